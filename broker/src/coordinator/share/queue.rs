@@ -119,6 +119,10 @@ impl QueueState {
         let stored =
             self.head.filter(|stored| stored.generation == head.generation && stored.sequence <= head.sequence);
         let stored = stored.ok_or(ShareStateError::FencedState)?;
+        if !(0..=head.end_offset).contains(&start_offset) {
+            return Err(ShareStateError::InvalidBatch);
+        }
+        // A leader passes its limit by up to one scan, and this write may delete as many pages as it adds.
         let added = pages.iter().filter(|page| !page.data.is_empty() && !self.pages.contains_key(&page.number));
         if self.pages.len() + added.count() > 3 * MAX_PAGES
             || pages.iter().any(|page| page.number < 0 || page.data.len() > MAX_PAGE_BYTES)

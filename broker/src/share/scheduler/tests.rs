@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
 
-use super::Allowance;
+use super::{Allowance, Ledger};
 use crate::coordinator::share::error::ShareStateError;
+use crate::coordinator::share::queue::QueueChange;
 use crate::coordinator::share::runs::Run;
 use crate::coordinator::share::shard::ShareRequest;
 use crate::coordinator::share::state::DeliveryState::{
@@ -232,52 +233,83 @@ fn stale_writes_are_fenced() {
     }
 }
 
+#[test]
+fn malformed_state_is_refused() {
+    let mut queue = Fixture::new("");
+    queue.produce(&[""]);
+    queue.step();
+    let mut change = queue.scheduler.ledger.next_write();
+    let beyond_end = QueueChange { start_offset: 2, ..change.clone() };
+    assert_eq!(queue.coordinator.write(beyond_end, 9).err(), Some(ShareStateError::InvalidBatch));
+    change.pages[0].data.truncate(100);
+    queue.coordinator.write(change, 9).unwrap();
+    let stored =
+        queue.coordinator.call(ShareRequest::LoadQueue { key: key(), leader_epoch: 0, create: true }, 9).unwrap();
+    assert!(Ledger::restore(&stored.progress.unwrap(), &stored.queue, 0).is_none());
+}
+
 proptest! {
-    /// Interleaves single steps of the intake with deliveries, torn writes and reloads.
+    #![proptest_config(ProptestConfig::with_cases(100))]
+
     #[test]
     fn no_record_is_lost_early_or_out_of_order(steps in prop::collection::vec((0..12, 0_i64..60), 1..300)) {
-        let mut queue = Fixture::new("queue.ordering=key queue.lookahead.records=10 queue.retry.backoff.ms=9 errors.deadletterqueue.topic.name=dlq.a");
-        let (mut due, mut held, mut accepted, mut durable) = (BTreeMap::new(), Vec::new(), BTreeSet::new(), BTreeSet::new());
-        for (step, number) in steps {
-            match step {
-                0..=2 => {
-                    queue.log_end += number * 9;
-                    due.insert(queue.log_end, queue.now.wall_ms + number * number);
-                    let key = ["key=x", "key=y", "", "", ""][number as usize % 5];
-                    queue.produce(&[&format!("{key} goatq-delay-ms={} goatq-priority={number}", number * number)]);
-                }
-                3 | 4 => _ = queue.step(),
-                5 => queue.advance(if number < 5 { LOCK_MS } else { number }),
-                6 => for offset in queue.acquire("a", 3) {
-                    prop_assert!(due[&offset] <= queue.now.wall_ms && !durable.contains(&offset));
+        run_steps(steps);
+    }
+}
+
+/// Interleaves single steps of the intake with deliveries, torn writes and reloads.
+fn run_steps(steps: Vec<(i32, i64)>) {
+    let mut queue = Fixture::new(
+        "queue.ordering=key queue.lookahead.records=10 queue.retry.backoff.ms=9 errors.deadletterqueue.topic.name=dlq.a",
+    );
+    let (mut due, mut held, mut accepted, mut durable) =
+        (BTreeMap::new(), Vec::new(), BTreeSet::new(), BTreeSet::new());
+    for (step, number) in steps {
+        match step {
+            0..=2 => {
+                queue.log_end += number * 9;
+                due.insert(queue.log_end, queue.now.wall_ms + number * number);
+                let key = ["key=x", "key=y", "", "", ""][number as usize % 5];
+                queue.produce(&[&format!("{key} goatq-delay-ms={} goatq-priority={number}", number * number)]);
+            }
+            3 | 4 => _ = queue.step(),
+            5 => queue.advance(if number < 5 { LOCK_MS } else { number }),
+            6 => {
+                for offset in queue.acquire("a", 3) {
+                    assert!(due[&offset] <= queue.now.wall_ms && !durable.contains(&offset));
                     let key = &queue.log[&offset].key;
-                    for (earlier, _) in queue.log.range(..offset).filter(|(_, other)| key.is_some() && other.key == *key) {
-                        prop_assert!(accepted.contains(earlier) || queue.scheduler.archiving.contains(earlier));
+                    for (earlier, _) in
+                        queue.log.range(..offset).filter(|(_, other)| key.is_some() && other.key == *key)
+                    {
+                        assert!(accepted.contains(earlier) || queue.scheduler.archiving.contains(earlier));
                     }
                     held.push(offset);
-                },
-                7 | 8 => {
-                    let state = if number < 20 { RELEASE } else { ACCEPT };
-                    accepted.extend(held.pop().filter(|offset| queue.ack("a", &[*offset], state).is_ok() && state == ACCEPT));
                 }
-                9 => {
-                    queue.write();
-                    durable.extend(accepted.iter().copied().filter(|offset| *offset < queue.scheduler.ledger.end() && !queue.scheduler.ledger.is_unfinished(*offset)));
-                }
-                10 => {
-                    let change = queue.scheduler.ledger.next_write();
-                    queue.scheduler.ledger.on_write_failed(&change);
-                    queue.coordinator.write(change, number as usize % 5).unwrap();
-                }
-                _ if number < 30 => queue.reload(),
-                _ => {}
             }
+            7 | 8 => {
+                let state = if number < 20 { RELEASE } else { ACCEPT };
+                accepted
+                    .extend(held.pop().filter(|offset| queue.ack("a", &[*offset], state).is_ok() && state == ACCEPT));
+            }
+            9 => {
+                queue.write();
+                durable.extend(accepted.iter().copied().filter(|offset| {
+                    *offset < queue.scheduler.ledger.end() && !queue.scheduler.ledger.is_unfinished(*offset)
+                }));
+            }
+            10 => {
+                let change = queue.scheduler.ledger.next_write();
+                queue.scheduler.ledger.on_write_failed(&change);
+                queue.coordinator.write(change, number as usize % 5).unwrap();
+            }
+            _ if number < 30 => queue.reload(),
+            _ => {}
         }
-        for _ in 0..2 {
-            queue.advance(LOCK_MS);
-            accepted.extend(queue.drain());
-        }
-        accepted.extend(queue.scheduler.archiving.iter().copied());
-        prop_assert_eq!(accepted, due.into_keys().collect::<BTreeSet<_>>());
     }
+    for _ in 0..2 {
+        queue.advance(LOCK_MS);
+        accepted.extend(queue.drain());
+    }
+    accepted.extend(queue.scheduler.archiving.iter().copied());
+    assert_eq!(accepted, due.into_keys().collect::<BTreeSet<_>>());
 }

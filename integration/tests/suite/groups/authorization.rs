@@ -2,6 +2,7 @@
 
 use goatq_integration::cluster::send_request;
 use goatq_integration::node::{Node, free_port};
+use goatq_integration::peer::Peer;
 use goatq_protocol::message::create_acls::AclCreation;
 use goatq_protocol::message::describe_share_group_offsets::{ShareOffsetsGroup, ShareOffsetsTopic};
 use goatq_protocol::message::streams_group_heartbeat::{Subtopology, TopicInfo, Topology};
@@ -13,6 +14,7 @@ use goatq_protocol::message::{
     SaslAuthenticateRequest, SaslHandshakeRequest, ShareGroupDescribeRequest, ShareGroupHeartbeatRequest,
     StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest, StreamsGroupTopologyDescriptionUpdateRequest,
 };
+use goatq_protocol::wire::Message;
 use goatq_protocol::{ErrorCode, Uuid};
 
 use super::shares::{GROUP, SMALL_INTERNAL_TOPICS, create_queue, rewind};
@@ -150,4 +152,29 @@ fn streams_groups_act_with_the_permissions_of_the_client() {
     assert_eq!([describe(false), describe(true)], [(0, None), (denied, None)]);
     allow_read(&node, TOPIC_RESOURCE, "output");
     assert_eq!(describe(true), (0, Some(update.topology_description)));
+}
+
+/// Lacks all fields of the private request that loads and writes queue state.
+#[derive(Debug, Clone, PartialEq, Message)]
+#[message(key = Envelope, versions = "10005", flexible = "10005+")]
+struct QueueStateRequest {}
+
+/// A refusal, which has empty arrays and a null head.
+#[derive(Debug, Clone, PartialEq, Message)]
+#[message(key = Envelope, versions = "10005", flexible = "10005+")]
+struct QueueStateResponse {
+    error_code: i16,
+    state_epoch: i32,
+    start_offset: i64,
+    state_batches: Vec<i8>,
+    head: i8,
+    pages: Vec<i8>,
+}
+
+#[test]
+fn only_nodes_reach_queue_state() {
+    let (node, mut ada) = start();
+    assert_eq!(ada.request(10_005, &QueueStateRequest {}).error_code, ErrorCode::ClusterAuthorizationFailed.code());
+    let malformed = Peer::connect(node.address()).unwrap().request(&QueueStateRequest {}, 10_005);
+    assert_eq!(malformed.unwrap(), None);
 }
