@@ -34,6 +34,7 @@ pub(crate) mod describe_log_dirs;
 pub(crate) mod describe_producers;
 pub(crate) mod describe_quorum;
 pub(crate) mod describe_share_group_offsets;
+pub(crate) mod describe_tiering;
 pub(crate) mod describe_topic_partitions;
 pub(crate) mod describe_transactions;
 pub(crate) mod describe_user_scram_credentials;
@@ -229,6 +230,7 @@ impl Dispatcher {
                     Ok(Started::Running(Box::pin(write_dead_letters::handle(cx, body))))
                 }
                 queue_state::VERSION => Ok(Started::Running(Box::pin(queue_state::handle(cx, body)))),
+                describe_tiering::VERSION => Ok(Started::Done(cx.reply(&describe_tiering::handle(&cx)))),
                 forward::VERSION => Ok(Started::Running(Box::pin(forward::handle(cx, body)))),
                 describe_activity::VERSION => Ok(Started::Done(cx.reply(&describe_activity::handle(&cx)))),
                 _ => Err(CloseReason::UnknownApi(api_key.code())),

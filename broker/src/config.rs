@@ -26,6 +26,7 @@ pub mod settings;
 mod silence;
 pub mod table;
 pub mod throttled;
+pub(crate) mod tiering;
 pub mod topic;
 pub mod validator;
 

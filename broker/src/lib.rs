@@ -10,9 +10,10 @@
 //! - `mirror`: copies of other clusters' topics.
 //! - `share`: share partitions and share sessions.
 //! - `coordinator`: the group, transaction and share coordinators.
-//! - `replica`: fetching from leaders, ISR changes, repair, moves, retention and compaction.
+//! - `replica`: fetching from leaders, ISR changes, repair, moves, retention, compaction and uploads.
 //! - `cluster`: metadata, broker registration and connections to other nodes.
 //! - [`partition`]: local partitions and log directories.
+//! - `remote`: the part of a tiered partition that is in the object store.
 //! - [`fetch`]: fetch sessions and read planning.
 //! - [`net`]: listeners, connections and framing.
 //! - [`config`]: configuration keys, sources and typed views.
@@ -37,6 +38,7 @@ pub mod net;
 pub mod node;
 mod objects;
 pub mod partition;
+mod remote;
 mod replica;
 pub mod replication;
 pub mod runtime;

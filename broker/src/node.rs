@@ -23,6 +23,7 @@ use crate::net::certificates::Certificates;
 use crate::net::sasl::SaslServer;
 use crate::partition::PartitionRegistry;
 use crate::partition::directories::Directories;
+use crate::replica::tiering::Tiering;
 use crate::replication::throttle::Throttles;
 use crate::runtime::clock::Clock;
 use crate::runtime::purgatory::Purgatory;
@@ -54,6 +55,7 @@ pub struct Node {
     /// The records acquired by share group members.
     pub(crate) shares: Arc<Shares>,
     pub(crate) mirrors: Arc<Mirrors>,
+    pub(crate) tiering: Arc<Tiering>,
     /// Writes transaction markers.
     pub(crate) markers: Arc<Markers>,
     /// Sends transaction requests to other brokers.

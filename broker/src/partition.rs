@@ -21,6 +21,7 @@ pub(crate) mod queue;
 mod read;
 pub mod registry;
 mod replica;
+mod tiered;
 mod transactions;
 pub mod validate;
 
@@ -141,6 +142,7 @@ pub struct Partition {
     handing_over: AtomicI32,
     /// Whether only a mirror may append.
     mirrored: AtomicBool,
+    pub(crate) tier: tiered::Tier,
     failed: AtomicBool,
     closed: AtomicBool,
     /// Whether other nodes have replicas.
@@ -189,6 +191,7 @@ impl Partition {
             leader_epoch: AtomicI32::new(NONE),
             handing_over: AtomicI32::new(NONE),
             mirrored: AtomicBool::new(false),
+            tier: tiered::Tier::default(),
             failed: AtomicBool::new(false),
             closed: AtomicBool::new(false),
             replicated: AtomicBool::new(false),
@@ -294,9 +297,9 @@ impl Partition {
         self.leader_epoch.load(Ordering::Acquire)
     }
 
-    /// Returns the first readable offset.
+    /// Returns the first readable offset, which may be in the object store.
     pub fn log_start_offset(&self) -> i64 {
-        self.log().log_start_offset()
+        self.start_with_remote(self.local_start_offset())
     }
 
     /// Returns the offset of the next record. Records from the high watermark up to it are not committed yet.
@@ -323,7 +326,7 @@ impl Partition {
 
     /// Reports a corrupt segment for repair. Returns whether other replicas exist to repair it from.
     pub fn report_corruption(&self, segment: i64) -> bool {
-        let repairable = self.is_replicated();
+        let repairable = self.is_replicated() && segment != tiered::REMOTE_SEGMENT;
         if repairable && !self.repair_pending.swap(true, Ordering::AcqRel) {
             let corruption = Corruption { topic_id: self.name.topic_id, index: self.name.index, segment };
             // The receiver is gone during shutdown.

@@ -5,3 +5,4 @@ pub(crate) mod in_sync;
 pub(crate) mod moves;
 pub(crate) mod repair;
 pub(crate) mod tasks;
+pub(crate) mod tiering;

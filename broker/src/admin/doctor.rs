@@ -2,9 +2,11 @@
 
 mod nodes;
 mod replication;
+mod tiering;
 
 use std::fmt::Display;
 
+use goatq_controller::format::BASE_FORMAT_LEVEL;
 use goatq_protocol::message::DescribeLogDirsRequest;
 use serde::Serialize;
 
@@ -12,12 +14,13 @@ use super::cluster::Cluster;
 use super::configs::{ConfigEntry, Resource, describe_request, entries, value_of};
 use super::topics::Topic;
 use super::{Admin, AdminError, ErrorKind, Result, Target, check, single};
+use crate::api::describe_tiering::{self, DescribeTieringRequest};
 use crate::mirror::wire::MirrorState;
 use crate::net::certificates::CERTIFICATE_EXPIRY;
 use crate::runtime::clock::{Clock, SystemClock};
 
 /// The values of [`Finding::check`].
-pub(crate) const CHECKS: [&str; 10] = [
+pub(crate) const CHECKS: [&str; 11] = [
     "quorum",
     "brokers",
     "partitions",
@@ -28,6 +31,7 @@ pub(crate) const CHECKS: [&str; 10] = [
     "transactions",
     "certificates",
     "mirrors",
+    tiering::CHECK,
 ];
 /// The most names that a summary lists.
 const MAX_EXAMPLES: usize = 5;
@@ -99,6 +103,7 @@ impl Admin {
         findings.extend(or_skipped("transactions", transactions));
         findings.extend(certificates);
         findings.extend(or_skipped("mirrors", self.check_mirrors().await));
+        findings.extend(or_skipped(tiering::CHECK, self.check_tiering(&live).await));
         findings.sort_by_key(|finding| finding.severity);
         Ok(findings)
     }
@@ -115,6 +120,27 @@ impl Admin {
             let remedy = "Run `goatq mirror status`, and see docs/migration.md.";
             Finding::new(severity, "mirrors", summary, remedy).affecting(mirror.all_problems().iter())
         });
+        Ok(findings.collect())
+    }
+
+    async fn check_tiering(&self, brokers: &[i32]) -> Result<Vec<Finding>> {
+        // Kafka and older releases would close the connection.
+        if self.format_levels().await?.0 <= BASE_FORMAT_LEVEL {
+            return Ok(Vec::new());
+        }
+        let requests = brokers.iter().map(|id| (*id, DescribeTieringRequest {})).collect();
+        let findings =
+            self.query_each(requests, describe_tiering::VERSION).await.into_iter().flat_map(|(id, response)| {
+                let found = response.and_then(|response| {
+                    check(response.error_code, None)?;
+                    let status = serde_json::from_slice(&response.status);
+                    Ok(tiering::findings(
+                        id,
+                        &status.map_err(|error| AdminError::new(ErrorKind::Failed, error.to_string()))?,
+                    ))
+                });
+                or_skipped(tiering::CHECK, found.map_err(|error| error.about(format_args!("node {id}"))))
+            });
         Ok(findings.collect())
     }
 

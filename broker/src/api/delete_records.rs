@@ -14,9 +14,10 @@ use goatq_storage::error::LogError;
 use tokio::time::Instant;
 
 use super::RequestContext;
-use super::common::partition_error::{find_leader_partition, is_internal};
+use super::common::partition_error::{find_leader_partition, is_internal, leader_code};
 use crate::partition::Partition;
 use crate::replica::in_sync::broker_status;
+use crate::replica::tiering::TierError;
 use crate::runtime::purgatory::Signal;
 
 /// Offset that stands for the high watermark.
@@ -24,10 +25,12 @@ const HIGH_WATERMARK: i64 = -1;
 /// How often to recheck replica liveness, which bounds the wait for a broker that has died.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// A partition whose local log start offset has been advanced to `offset`.
+/// A partition whose records below `offset` are being deleted.
 struct Deleted {
     partition: Arc<Partition>,
     offset: i64,
+    /// For a tiered partition, the leader epoch in which the manifest still has to record the offset.
+    tiered_epoch: Option<i32>,
 }
 
 pub(crate) async fn handle(cx: &RequestContext, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
@@ -50,7 +53,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: DeleteRecordsRequest) -
         let mut partitions = Vec::with_capacity(pending.len());
         for (partition_index, deleted) in pending {
             let (low_watermark, error) = match deleted {
-                Ok(deleted) => wait_for_low_watermark(cx, &deleted, deadline).await,
+                Ok(deleted) => complete(cx, &deleted, deadline).await,
                 Err(error) => (-1, error),
             };
             partitions.push(DeleteRecordsPartitionResult { partition_index, low_watermark, error_code: error.code() });
@@ -70,10 +73,16 @@ fn delete(cx: &RequestContext, topic: &str, requested: &DeleteRecordsPartition) 
     if (config.compact && !config.delete) || partition.is_mirrored() {
         return Err(ErrorCode::PolicyViolation);
     }
+    let tiered_epoch = partition.is_tiered().then(|| partition.leader_epoch());
+    partition.check_leader(-1).map_err(leader_code)?;
     let high_watermark = partition.high_watermark();
     let offset = if requested.offset == HIGH_WATERMARK { high_watermark } else { requested.offset };
     if offset < 0 || offset > high_watermark {
         return Err(ErrorCode::OffsetOutOfRange);
+    }
+    cx.log_change("deleted records", topic, format_args!("partition={} before_offset={offset}", partition.index()));
+    if tiered_epoch.is_some() {
+        return Ok(Deleted { partition, offset, tiered_epoch });
     }
     partition.log().advance_start_offset(offset, high_watermark).map_err(|error| match error {
         LogError::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
@@ -83,13 +92,25 @@ fn delete(cx: &RequestContext, topic: &str, requested: &DeleteRecordsPartition) 
         }
     })?;
     partition.nudge_readers();
-    cx.log_change("deleted records", topic, format_args!("partition={} before_offset={offset}", partition.index()));
-    Ok(Deleted { partition, offset })
+    Ok(Deleted { partition, offset, tiered_epoch })
+}
+
+/// Completes a deletion, and returns the low watermark.
+async fn complete(cx: &RequestContext, deleted: &Deleted, deadline: Instant) -> (i64, ErrorCode) {
+    let Deleted { partition, offset, tiered_epoch } = deleted;
+    if let Some(leader_epoch) = tiered_epoch {
+        match Box::pin(cx.node.tiering.change(partition, *leader_epoch, *offset, None)).await {
+            Ok(()) => {}
+            Err(TierError::Rejected(_)) => return (-1, ErrorCode::NotLeaderOrFollower),
+            Err(_) => return (-1, ErrorCode::RequestTimedOut),
+        }
+    }
+    wait_for_low_watermark(cx, deleted, deadline).await
 }
 
 /// Waits until the low watermark reaches the requested offset or the deadline passes, then returns the low watermark.
 async fn wait_for_low_watermark(cx: &RequestContext, deleted: &Deleted, deadline: Instant) -> (i64, ErrorCode) {
-    let Deleted { partition, offset } = deleted;
+    let Deleted { partition, offset, .. } = deleted;
     loop {
         // Register before checking, so that an update in between is not missed.
         let signal = Signal::default();

@@ -2,10 +2,10 @@
 //!
 //! Version 2 adds isolation levels, 4 leader epochs (KIP-320), 5 OFFSET_NOT_AVAILABLE (KIP-207), 7 the max timestamp
 //! (KIP-734), 8 and 9 the earliest local and latest tiered offsets (KIP-405, KIP-1005), 10 a timeout, and 11 the
-//! earliest offset pending upload (KIP-1023). goatQ has no tiered storage, so the earliest local offset is the log
-//! start offset and the tiered offsets are unknown.
+//! earliest offset pending upload (KIP-1023).
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use goatq_controller::image::AclOperation;
 use goatq_protocol::ErrorCode;
@@ -15,6 +15,7 @@ use goatq_protocol::message::list_offsets::{
     ListOffsetsTopicResponse, MAX_TIMESTAMP,
 };
 use goatq_storage::log::TimestampOffset;
+use tokio::time::{Instant, timeout_at};
 
 use super::RequestContext;
 use super::common::partition_error::{find_leader_partition, find_replica, read_code};
@@ -37,6 +38,8 @@ pub(crate) async fn handle(cx: &RequestContext, request: ListOffsetsRequest) -> 
         (CONSUMER, _) => Isolation::HighWatermark,
         _ => Isolation::LogEnd,
     };
+    let timeout = u64::try_from(request.timeout_ms).ok().filter(|ms| *ms > 0).map(Duration::from_millis);
+    let deadline = Instant::now() + timeout.unwrap_or_else(|| cx.node.config.remote_list_offsets_timeout());
     let mut seen = BTreeSet::new();
     let mut duplicates = BTreeSet::new();
     for topic in &request.topics {
@@ -57,7 +60,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: ListOffsetsRequest) -> 
             } else if duplicates.contains(&(&topic.name, requested.partition_index)) {
                 Err(ErrorCode::InvalidRequest)
             } else {
-                find(cx, &topic.name, requested, (isolation, request.replica_id == DEBUGGING)).await
+                find(cx, &topic.name, requested, (isolation, request.replica_id == DEBUGGING), deadline).await
             };
             partitions.push(response(requested.partition_index, found));
         }
@@ -94,6 +97,7 @@ async fn find(
     topic: &str,
     requested: &ListOffsetsPartition,
     (isolation, any_replica): (Isolation, bool),
+    remote_deadline: Instant,
 ) -> Result<Option<TimestampOffset>, ErrorCode> {
     if min_version_for(requested.timestamp).is_none_or(|since| cx.api_version < since) {
         return Err(ErrorCode::UnsupportedVersion);
@@ -111,7 +115,12 @@ async fn find(
             _ => ErrorCode::LeaderNotAvailable,
         });
     }
-    look_up(&partition, requested.timestamp, isolation).await.map_err(|error| {
+    let lookup = look_up(&partition, requested.timestamp, isolation);
+    let found = match partition.is_tiered() {
+        true => timeout_at(remote_deadline, lookup).await.map_err(|_| ErrorCode::RequestTimedOut)?,
+        false => lookup.await,
+    };
+    found.map_err(|error| {
         tracing::warn!(?partition, %error, "ListOffsets lookup failed; returning an error for the partition");
         read_code(&error)
     })
@@ -123,24 +132,24 @@ async fn look_up(
     isolation: Isolation,
 ) -> Result<Option<TimestampOffset>, PartitionReadError> {
     let offset_result = |offset, leader_epoch| Ok(Some(TimestampOffset { timestamp: UNKNOWN, offset, leader_epoch }));
+    let with_epoch = |offset| match partition.is_leader() && offset == partition.log_end_offset() {
+        true => offset_result(offset, partition.leader_epoch()),
+        false => offset_result(offset, partition.epoch_at(offset).unwrap_or(-1)),
+    };
     let end = partition.end_for(isolation);
     let found = match timestamp {
         LATEST_TIMESTAMP => return offset_result(end, partition.leader_epoch()),
-        EARLIEST_TIMESTAMP | EARLIEST_LOCAL_TIMESTAMP => {
-            let start = partition.log_start_offset();
-            if partition.is_leader() && start == partition.log().log_end_offset() {
-                return offset_result(start, partition.leader_epoch());
-            }
-            // DeleteRecords may have moved the start past the first epochs of the oldest segment.
-            let epochs = partition.log().epochs();
-            return offset_result(
-                start,
-                epochs.iter().rfind(|(_, offset)| *offset <= start).map_or(-1, |(epoch, _)| *epoch),
-            );
+        EARLIEST_TIMESTAMP => return with_epoch(partition.log_start_offset()),
+        EARLIEST_LOCAL_TIMESTAMP => {
+            return with_epoch(partition.local_start_offset().max(partition.log_start_offset()));
         }
-        LATEST_TIERED_TIMESTAMP | EARLIEST_PENDING_UPLOAD_TIMESTAMP => return offset_result(UNKNOWN, -1),
-        MAX_TIMESTAMP => partition.log().max_timestamp_offset().await?,
-        timestamp => partition.log().offset_for_timestamp(timestamp).await?,
+        LATEST_TIERED_TIMESTAMP => return with_epoch(partition.remote_end_offset().map_or(UNKNOWN, |end| end - 1)),
+        EARLIEST_PENDING_UPLOAD_TIMESTAMP if partition.is_tiered() => {
+            return with_epoch(partition.remote_end_offset().unwrap_or_else(|| partition.log_start_offset()));
+        }
+        EARLIEST_PENDING_UPLOAD_TIMESTAMP => return offset_result(UNKNOWN, -1),
+        MAX_TIMESTAMP => partition.max_timestamp_offset().await?,
+        timestamp => partition.offset_for_timestamp(timestamp).await?,
     };
     // Offsets at or above the high watermark (or last stable offset) are not visible to this client.
     Ok(found.filter(|found| found.offset < end))

@@ -13,7 +13,7 @@ use super::key::Status;
 use super::layers::{Dynamic, Layers};
 use super::machine::Machine;
 use super::settings::{ConfigErrors, Problem, Settings};
-use super::{BrokerConfig, GroupSettings, TopicConfig, rules, table};
+use super::{BrokerConfig, GroupSettings, TopicConfig, rules, table, tiering};
 
 /// The current [`BrokerConfig`], replaced as a whole when a dynamic key changes.
 #[derive(Debug)]
@@ -50,6 +50,9 @@ fn derive_defaults(settings: &mut Settings, machine: &Machine) {
     settings.derive("socket.send.buffer.bytes", "-1".to_owned());
     settings.derive("socket.receive.buffer.bytes", "-1".to_owned());
     settings.derive("socket.listen.backlog.size", "4096".to_owned());
+    if settings.get(tiering::URL).is_some() {
+        settings.derive(tiering::SYSTEM_ENABLE, "true".to_owned());
+    }
     let listeners = settings.get("listeners").or(settings.default_of("listeners")).unwrap_or_default();
     let names = settings.get("controller.listener.names").or(settings.default_of("controller.listener.names"));
     let controllers: Vec<_> = super::check::list_items(names.unwrap_or_default()).collect();

@@ -30,6 +30,7 @@ pub(super) fn violations(layers: &Layers<'_>, config: &BrokerConfig) -> Vec<Viol
     rules.cleaner();
     rules.groups();
     rules.violations.extend(super::sasl::violations(layers, config));
+    rules.violations.extend(super::tiering::violation(layers));
     rules.violations
 }
 

@@ -157,7 +157,7 @@ fn validates_individual_entries() {
         ("authorizer.class.name", "my.Authorizer", Err("String must be one of")),
         ("sasl.enabled.mechanisms", "DIGEST-MD5", Err("String must be one of: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512")),
         ("ssl.client.auth", "always", Err("must be one of")),
-        ("remote.log.storage.system.enable", "true", Ok(1)),
+        ("remote.log.storage.manager.class.name", "org.example.Plugin", Ok(1)),
         ("create.topic.policy.class.name", "a.B", Err("Names a Java class")),
     ];
     for (name, value, expected) in cases {
@@ -463,6 +463,7 @@ fn honoured_keys_are_read() {
         &sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../protocol/security/src/sasl"), &["tests.rs"]),
         include_str!("live.rs"),
         include_str!("topic.rs"),
+        include_str!("tiering.rs"),
         include_str!("group.rs"),
         include_str!("group/streams.rs"),
         include_str!("queue.rs"),

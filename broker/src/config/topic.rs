@@ -56,9 +56,9 @@ pub struct TopicConfig {
 
 /// Reads values that were validated when stored. If one is invalid anyway, for example in metadata written by another
 /// version, the default is used so that the topic still opens.
-struct Values<'a> {
-    overrides: &'a BTreeMap<String, String>,
-    layers: &'a Layers<'a>,
+pub(super) struct Values<'a> {
+    pub(super) overrides: &'a BTreeMap<String, String>,
+    pub(super) layers: &'a Layers<'a>,
 }
 
 impl Values<'_> {
@@ -72,7 +72,7 @@ impl Values<'_> {
         inherited.map_or_else(|| key.default.unwrap_or_default().to_owned(), |text| text.trim().to_owned())
     }
 
-    fn number<T: TryFrom<i64> + FromStr + Default>(&self, name: &str) -> T {
+    pub(super) fn number<T: TryFrom<i64> + FromStr + Default>(&self, name: &str) -> T {
         self.text(name).parse::<i64>().ok().and_then(|number| T::try_from(number).ok()).unwrap_or_default()
     }
 
@@ -80,7 +80,7 @@ impl Values<'_> {
         self.text(name).parse().unwrap_or(0.5)
     }
 
-    fn flag(&self, name: &str) -> bool {
+    pub(super) fn flag(&self, name: &str) -> bool {
         self.text(name).eq_ignore_ascii_case("true")
     }
 

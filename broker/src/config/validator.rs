@@ -11,7 +11,7 @@ use goatq_controller::image::{ConfigKind, ConfigResource, MetadataImage};
 use super::group::streams::StreamsSettings;
 use super::key::{Key, Kind, Scope, Status};
 use super::layers::{Dynamic, Layers};
-use super::{GroupSettings, LiveConfig, check, client_metrics, overrides, queue, table};
+use super::{GroupSettings, LiveConfig, check, client_metrics, overrides, queue, table, tiering};
 use crate::security::quotas::entity::Entity;
 
 /// Validates changes against one node's configuration. All nodes in a cluster use the same table.
@@ -44,12 +44,6 @@ fn check_topic(values: &BTreeMap<String, String>, changed: &[&str]) -> Checked {
         let key = table::topic_key(name);
         let key = key.ok_or_else(|| InvalidConfig(format!("Unknown topic config name: {name}")))?;
         let value = values.get(*name).map(String::as_str).unwrap_or_default();
-        if key.name == "remote.storage.enable" && value.trim().eq_ignore_ascii_case("true") {
-            return reject(
-                "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log \
-                 storage.",
-            );
-        }
         check_value(key, value)?;
     }
     let number = |name: &str| values.get(name).and_then(|value| value.trim().parse::<i64>().ok());
@@ -163,7 +157,12 @@ impl TableValidator {
 impl ConfigValidator for TableValidator {
     fn validate(&self, resource: &ConfigResource, values: &BTreeMap<String, String>, changed: &[&str]) -> Checked {
         match resource.kind {
-            ConfigKind::Topic => check_topic(values, changed),
+            ConfigKind::Topic => {
+                check_topic(values, changed)?;
+                self.config
+                    .with_layers(|layers| tiering::validate(&resource.name, values, layers))
+                    .map_err(InvalidConfig)
+            }
             ConfigKind::Broker => self.check_broker(&resource.name, values, changed),
             ConfigKind::Group => self.config.with_layers(|layers| check_group(values, changed, layers)),
             ConfigKind::ClientMetrics => client_metrics::validate(values).map_err(InvalidConfig),

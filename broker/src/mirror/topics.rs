@@ -20,6 +20,7 @@ use super::link::Link;
 use super::source::{SourceMetadata, check};
 use super::wire::MirrorError;
 use crate::cluster::auto_create::default_replication_factor;
+use crate::config::tiering::is_tiering_key;
 use crate::config::validator::TableValidator;
 use crate::runtime::re2::Pattern;
 
@@ -160,7 +161,11 @@ impl Mirrors {
         let (validator, resource) =
             (TableValidator::new(self.config.clone()), ConfigResource::topic(&*described.resource_name));
         let mut wanted = Vec::new();
-        for config in described.configs.iter().filter(|config| !LOCAL_KEYS.contains(&&*config.name)) {
+        for config in described
+            .configs
+            .iter()
+            .filter(|config| !LOCAL_KEYS.contains(&&*config.name) && !is_tiering_key(&config.name))
+        {
             let (key, Some(value)) = (&config.name, &config.value) else { continue };
             let alone = || BTreeMap::from([(key.to_string(), value.to_string())]);
             let differs = || self.config.topic(Some(&alone())) != self.config.topic(None);

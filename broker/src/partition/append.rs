@@ -112,7 +112,7 @@ impl Partition {
             base_offset: appended.base_offset,
             last_offset: appended.last_offset,
             log_append_time_ms: appended.log_append_time_ms,
-            log_start_offset: appended.log_start_offset,
+            log_start_offset: self.start_with_remote(appended.log_start_offset),
             leader_epoch: epoch,
         })
     }

@@ -54,7 +54,9 @@ impl Partition {
     pub(crate) fn follow_log_start(&self, leader_epoch: i32, source_start: i64) -> Result<(), LogError> {
         let leader = self.leader.lock();
         let start = source_start.min(self.high_watermark());
-        if self.mirrors_in(leader.as_ref(), leader_epoch) && start > self.log_start_offset() {
+        if self.is_tiered() {
+            self.tier.source_start.store(start, Ordering::Relaxed);
+        } else if self.mirrors_in(leader.as_ref(), leader_epoch) && start > self.log_start_offset() {
             self.log().advance_start_offset(start, start)?;
             drop(leader);
             self.nudge_readers();
@@ -64,7 +66,7 @@ impl Partition {
 
     /// Reads the header of the batch that ends at `end`, unless it has been deleted.
     pub(crate) async fn batch_before(&self, end: i64) -> Result<Option<BatchHeader>, PartitionReadError> {
-        if end <= self.log_start_offset() {
+        if end <= self.local_start_offset() {
             return Ok(None);
         }
         let bounds = ReadBounds { max_bytes: 1, min_one_batch: true };

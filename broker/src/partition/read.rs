@@ -6,6 +6,7 @@ use goatq_storage::log::{AbortedTxn, LogSlice};
 use super::replica::Replica;
 use super::{Partition, PartitionReadError};
 use crate::fetch::planner::{Isolation, ReadBounds};
+use crate::remote::RemoteRead;
 
 /// The result of a read. Records on disk have not been loaded yet.
 #[derive(Debug)]
@@ -40,7 +41,8 @@ impl Partition {
     }
 
     /// Finds whole batches, starting with the one that contains `offset`, within `isolation` and `bounds`. With no
-    /// bounds, only validates the offset. Does not block on disk.
+    /// bounds, only validates the offset. Does not block on disk. Returns no records while they load from the object
+    /// store, and nudges the gates afterwards.
     ///
     /// # Errors
     /// See [`PartitionReadError`]. An offset between the visible end and the log end is valid and returns no records.
@@ -52,8 +54,13 @@ impl Partition {
     ) -> Result<PartitionRead, PartitionReadError> {
         let high_watermark = self.high_watermark();
         let last_stable_offset = self.last_stable_offset();
-        let (start, end) = (self.log().log_start_offset(), self.log().log_end_offset());
-        if offset < start || offset > end {
+        let (local_start, end) = (self.local_start_offset(), self.log_end_offset());
+        let start = self.start_with_remote(local_start);
+        // Followers copy only local records.
+        if offset < start
+            || (offset < local_start && isolation == Isolation::LogEnd && bounds.is_some())
+            || offset > end
+        {
             return Err(PartitionReadError::OutOfRange { start, end });
         }
         let upper_bound = match isolation {
@@ -63,7 +70,10 @@ impl Partition {
         };
         let slice = match bounds {
             Some(bounds) if offset < upper_bound => {
-                let slice = self.log().read(offset, bounds.max_bytes, upper_bound, bounds.min_one_batch)?;
+                let slice = match offset < local_start {
+                    true => self.read_remote(RemoteRead { offset, upper_bound, bounds })?,
+                    false => self.log().read(offset, bounds.max_bytes, upper_bound, bounds.min_one_batch)?,
+                };
                 (!slice.is_empty()).then_some(slice)
             }
             _ => None,
@@ -78,10 +88,11 @@ impl Partition {
         if epoch == self.leader_epoch() {
             return Some((epoch, self.log().log_end_offset()));
         }
-        match self.leader.lock().as_ref() {
+        let local = match self.leader.lock().as_ref() {
             Some(leader) => leader.end_of_epoch(epoch, &Replica(&self.log())),
             None => self.log().end_offset_for_epoch(epoch),
-        }
+        };
+        local.map(|local| self.end_of_remote_epoch(epoch, local))
     }
 
     /// Returns the aborted transactions that overlap `from..to`.
@@ -89,12 +100,14 @@ impl Partition {
     /// # Errors
     /// See [`PartitionReadError`].
     pub async fn aborted_transactions(&self, from: i64, to: i64) -> Result<Vec<AbortedTxn>, PartitionReadError> {
-        Ok(self.log().aborted_transactions(from, to).await?)
+        let mut aborted = self.log().aborted_transactions(from, to).await?;
+        self.add_remote_aborted(from, to, &mut aborted).await?;
+        Ok(aborted)
     }
 
     /// Reads about `max_bytes` of committed batches, starting with the one that contains `offset`, and at least one if
     /// available. Concatenated, the chunks form whole batches; the first may start below `offset`. An empty result
-    /// means that `offset` is the high watermark.
+    /// means that `offset` is the high watermark. Waits for the object store if necessary.
     ///
     /// # Errors
     /// See [`PartitionReadError`].
@@ -104,9 +117,23 @@ impl Partition {
         max_bytes: usize,
     ) -> Result<Vec<Bytes>, PartitionReadError> {
         let bounds = ReadBounds { max_bytes, min_one_batch: true };
-        match self.read(offset, Some(bounds), Isolation::HighWatermark)?.slice {
-            Some(slice) => Ok(slice.load().await?),
-            None => Ok(Vec::new()),
+        let mut local_offset = offset;
+        loop {
+            let local_start = self.local_start_offset();
+            if let Some(remote) = self.remote().filter(|_| (self.log_start_offset()..local_start).contains(&offset)) {
+                match Box::pin(remote.read(RemoteRead { offset, upper_bound: self.high_watermark(), bounds })).await? {
+                    Some(batches) => return Ok(vec![batches]),
+                    None => local_offset = local_start,
+                }
+            }
+            let loaded = match self.read(local_offset, Some(bounds), Isolation::HighWatermark).map(|read| read.slice) {
+                Ok(Some(slice)) => slice.load().await.map_err(PartitionReadError::from),
+                other => other.map(|_| Vec::new()),
+            };
+            // Local retention may have deleted the records meanwhile.
+            if self.local_start_offset() <= local_start.max(offset) || !self.is_tiered() {
+                return loaded;
+            }
         }
     }
 }

@@ -208,7 +208,7 @@ impl Partition {
     }
 
     /// Keeps a copy of the records that the leader lacks. A failure does not keep the replica out of the ISR.
-    fn save_before_truncation(&self, offset: i64) {
+    pub(super) fn save_before_truncation(&self, offset: i64) {
         match self.log().save_before_truncation(offset) {
             Ok(None) => {}
             Ok(Some(file)) => {

@@ -20,6 +20,7 @@ pub mod start;
 mod storage;
 #[cfg(test)]
 pub(crate) mod testing;
+mod tiering;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -32,6 +33,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::cluster::lifecycle::{Registration, controlled_shutdown};
 use crate::node::Node;
+use crate::objects::Bucket;
 use crate::partition::LastAppend;
 use crate::replica::tasks::high_watermarks::checkpoint;
 use crate::telemetry::health::{Health, Phase};
@@ -73,7 +75,19 @@ impl RunningNode {
     /// See [`StartError`]. Components already started are stopped, and the log directories are not marked as cleanly
     /// shut down.
     pub async fn start(options: NodeOptions) -> Result<Self, StartError> {
-        start::start(options).await
+        start::start(options, None).await
+    }
+
+    /// Like [`Self::start`], with `store` in place of the configured object store. For simulations.
+    ///
+    /// # Errors
+    /// See [`Self::start`].
+    #[doc(hidden)]
+    pub async fn start_with_store(
+        options: NodeOptions,
+        store: Arc<dyn object_store::ObjectStore>,
+    ) -> Result<Self, StartError> {
+        start::start(options, Some(Bucket::new(store))).await
     }
 
     /// Returns the state shared with request handlers.

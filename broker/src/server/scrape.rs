@@ -7,6 +7,7 @@ mod mirrors;
 mod process;
 mod quorum;
 mod storage;
+mod tiering;
 mod waiting;
 
 use std::fmt;
@@ -229,6 +230,7 @@ impl Collector for StateCollector {
         view.storage(&mut encoder)?;
         view.topic_gauges(&mut encoder)?;
         view.in_sync_gauges(&mut encoder)?;
+        view.tiering(&mut encoder)?;
         view.mirrors(&mut encoder)?;
         view.waiting(&mut encoder)?;
         view.groups(&mut encoder, &mut self.lag.lock())

@@ -263,7 +263,7 @@ pub(super) async fn initial_offset(shares: &Shares, partition: &Partition, rules
         ShareStart::Since(age) => {
             let age = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
             let since = shares.clock.wall_ms().saturating_sub(age);
-            match partition.log().offset_for_timestamp(since).await {
+            match partition.offset_for_timestamp(since).await {
                 Ok(found) => found.map_or(latest, |found| found.offset.min(latest)),
                 Err(error) => {
                     tracing::warn!(?partition, %error, "offset lookup by timestamp failed; the share group starts from the earliest offset");

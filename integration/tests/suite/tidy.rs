@@ -80,8 +80,8 @@ const UNFINISHED: &[&str] = &["TODO", "FIXME", "XXX", "todo!(", "unimplemented!(
 const LAYERS: &[(&str, &str)] = &[
     (
         "broker/src/",
-        "main lib compat cli server admin api node mirror share coordinator replica cluster partition fetch net config \
-         security replication telemetry objects runtime",
+        "main lib compat cli server admin api node mirror share coordinator replica cluster partition remote fetch \
+         net config security replication telemetry objects runtime",
     ),
     ("storage/src/", "lib compat log_dir log commit producer segment cache layout health io types config error"),
 ];

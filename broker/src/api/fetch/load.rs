@@ -104,11 +104,15 @@ impl FetchOperation<'_> {
             // A follower's partitions never go idle, because each fetch must report its progress on all of them.
             let may_idle = kind != Kind::Sessionless && params.follower.is_none();
             let watched = may_idle && target.is_idle(cx, params.isolation, &mut watch);
-            let Target { requested, partition, read, diverging, preferred_replica, .. } = target;
+            let Target { requested, partition, mut read, diverging, preferred_replica, .. } = target;
             let log_start = match (&partition, &read) {
-                // A follower that has fallen out of range resumes from this log's start offset.
+                // A follower that has fallen out of range resumes from the local start offset.
                 (Ok(partition), Err(ErrorCode::OffsetOutOfRange)) if params.follower.is_some() => {
-                    partition.log_start_offset()
+                    let local_start = partition.local_start_offset();
+                    if partition.has_moved(requested.position.fetch_offset) {
+                        read = Err(ErrorCode::OffsetMovedToTieredStorage);
+                    }
+                    local_start.max(partition.log_start_offset())
                 }
                 _ => -1,
             };

@@ -100,9 +100,16 @@ impl<'a> FetchOperation<'a> {
 
     /// Polls until enough bytes are available, something else needs an immediate response, or the wait expires.
     pub(super) async fn wait_for_min_bytes(&mut self) {
-        let mut done = false;
+        let (mut done, started) = (false, self.deadline - self.params.max_wait);
         loop {
             let (bytes, respond_now) = self.poll_partitions();
+            if let Some(has_records) = self.remote_progress() {
+                // A remote read returns one chunk at most, so waiting would not add to it.
+                done |= has_records;
+                let remote_wait = if bytes == 0 { self.cx.node.config.remote_fetch_max_wait() } else { Duration::ZERO };
+                self.deadline = started + self.params.max_wait.max(remote_wait);
+                self.params.min_bytes = self.params.min_bytes.max(1);
+            }
             done |= bytes >= self.params.min_bytes || respond_now || self.is_unsatisfiable();
             if done || Instant::now() >= self.deadline {
                 return;
@@ -115,6 +122,16 @@ impl<'a> FetchOperation<'a> {
             }
             done |= !self.process_wakeups();
         }
+    }
+
+    /// If any partition is read from the object store, returns whether one of them has records.
+    fn remote_progress(&self) -> Option<bool> {
+        let remote =
+            self.targets.iter().filter(|target| !target.idle && self.params.follower.is_none()).filter_map(|target| {
+                let (partition, read) = (target.partition.as_ref().ok()?, target.read.as_ref().ok()?);
+                (target.requested.position.fetch_offset < partition.local_start_offset()).then(|| read.slice.is_some())
+            });
+        remote.max()
     }
 
     /// Watches the high watermarks that a follower awaits. Returns `None` if one has been reached or cannot be watched.
@@ -342,7 +359,10 @@ fn read(
     match partition.read(position.fetch_offset, bounds, isolation) {
         Ok(read) => Ok(ReadOutcome::Records(read)),
         Err(error) => {
-            if !matches!(error, PartitionReadError::OutOfRange { .. }) {
+            // The tiering task reports an object store that is down.
+            let is_remote = matches!(error, PartitionReadError::Storage(_))
+                && position.fetch_offset < partition.local_start_offset();
+            if !is_remote && !matches!(error, PartitionReadError::OutOfRange { .. }) {
                 tracing::error!(?partition, offset = position.fetch_offset, %error, "failed to read the log for Fetch; returning an error for the partition");
             }
             Err(report_read_error(partition, &error))

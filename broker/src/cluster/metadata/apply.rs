@@ -30,6 +30,7 @@ use crate::config::validator::CLUSTER_WIDE_ONLY;
 use crate::config::{LiveConfig, TopicConfig};
 use crate::partition::directories::{Directories, LogLocation, recovery_thread_count};
 use crate::partition::{Assignment, Partition, PartitionContext, PartitionName, PartitionRegistry};
+use crate::remote::{RemoteLog, RemoteStore};
 use crate::replication::returning::{self, MissingRecords, Opened};
 use crate::runtime::clock::Clock;
 use crate::runtime::threads::offload::Offload;
@@ -57,6 +58,7 @@ pub(crate) struct ApplyParts {
     pub(crate) config: Arc<LiveConfig>,
     /// Open partitions.
     pub(crate) partitions: Arc<PartitionRegistry>,
+    pub(crate) remote_store: Arc<RemoteStore>,
     /// Per-topic metrics.
     pub(crate) metrics: Arc<Metrics>,
     /// Wall time for logs.
@@ -82,6 +84,7 @@ struct Parts {
     losses: UnboundedSender<DetectedLoss>,
     config: Arc<LiveConfig>,
     partitions: Arc<PartitionRegistry>,
+    remote_store: Arc<RemoteStore>,
     metrics: Arc<Metrics>,
     clock: Arc<dyn Clock>,
     offload: Offload,
@@ -114,6 +117,7 @@ impl Applier {
             losses: parts.losses,
             config: parts.config,
             partitions: parts.partitions,
+            remote_store: parts.remote_store,
             metrics: parts.metrics,
             clock: parts.clock,
             offload: parts.offload,
@@ -213,7 +217,20 @@ impl Parts {
         for (partition, config) in reconfigured {
             partition.log().reconfigure(config.log.clone());
             partition.set_config(config);
+            self.set_remote(&partition, image);
         }
+        for partition in steps.manifests.iter().filter_map(|(id, index)| self.partitions.get_by_id(*id, *index)) {
+            self.set_remote(&partition, image);
+        }
+    }
+
+    fn set_remote(&self, partition: &Partition, image: &MetadataImage) {
+        partition.set_remote(RemoteLog::of(
+            &self.remote_store,
+            image,
+            partition.topic(),
+            (partition.topic_id(), partition.index()),
+        ));
     }
 
     fn topic_config(&self, topic: &str, image: &MetadataImage) -> Arc<TopicConfig> {
@@ -345,7 +362,7 @@ impl Parts {
                 if let Ok(log) = &log {
                     self.report_if_replaced(key, log, dir, image);
                 }
-                self.on_log_opened(key, (config, TopicQueue::of(image, &key.topic)), log, dir);
+                self.on_log_opened(key, config, log, dir, image);
             }
         }
     }
@@ -378,9 +395,10 @@ impl Parts {
     fn on_log_opened(
         &self,
         key: &PartitionKey,
-        (config, queue): (Arc<TopicConfig>, Option<TopicQueue>),
+        config: Arc<TopicConfig>,
         log: Result<Arc<Log>, OpenLogError>,
         dir: &LogDir,
+        image: &MetadataImage,
     ) {
         match log {
             Ok(log) => {
@@ -389,7 +407,8 @@ impl Parts {
                 let counts = self.metrics.topics.topic(&key.topic);
                 self.check_loss(key, &config, &log, dir);
                 let partition = Partition::new(name, self.context.clone(), log, config, counts);
-                partition.set_queue_config(queue);
+                partition.set_queue_config(TopicQueue::of(image, &key.topic));
+                self.set_remote(&partition, image);
                 if let Some(known) = dir.high_watermark(&key.topic, key.index) {
                     partition.remember_committed(known, dir.last_shutdown() == LastShutdown::Unclean);
                 }
@@ -451,6 +470,8 @@ impl Parts {
         if let (Some(partition), Some(assigned)) = (partition, assigned) {
             let is_mirrored = image.topics.mirrors().is_read_only(key.id);
             partition.set_mirrored(is_mirrored || partition.is_mirrored());
+            self.set_remote(&partition, image);
+            partition.adopt_remote(&assignment(assigned));
             partition.assign(assignment(assigned), self.clock.monotonic());
             partition.set_mirrored(is_mirrored);
             self.report_directory(key, assigned);

@@ -34,12 +34,15 @@ pub(crate) struct Plan {
     pub(crate) keep: Vec<PartitionKey>,
     /// Topics whose configuration changed.
     pub(crate) reconfigure: BTreeSet<String>,
+    /// Partitions whose manifest changed, by topic id and index.
+    pub(crate) manifests: Vec<(Uuid, i32)>,
 }
 
 /// Computes the steps that take node `node_id` from `before` to `after`.
 pub(crate) fn plan(before: &MetadataImage, after: &MetadataImage, node_id: i32) -> Plan {
     let delta = MetadataDelta::between(before, after);
     let mut plan = Plan { acls: delta.acls, ..Plan::default() };
+    plan.manifests = before.topics.remote_logs().changed(after.topics.remote_logs());
     for change in &delta.topics {
         plan_topic(&mut plan, change, node_id);
         if before.topics.mirrors().is_read_only(change.id) && !after.topics.mirrors().is_read_only(change.id) {

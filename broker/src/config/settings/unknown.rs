@@ -22,7 +22,8 @@ const HARMLESS: &[(&str, &str)] = &[
         "There is no JMX or metrics reporter; scrape /metrics on the HTTP listener.",
     ),
     ("opts heap. jvm. gc.log. log4j tools.log4j", "There is no JVM. GOATQ_LOG sets the log level."),
-    ("confluent. kafka.rest. strimzi. rsm.config. rlmm.config.", "It configures an extension of Kafka."),
+    ("confluent. kafka.rest. strimzi. rlmm.config.", "It configures an extension of Kafka."),
+    ("rsm.config.", "It configures a plugin of Kafka. Set remote.log.storage.url and remote.log.storage.options."),
     (
         "control.plane.listener. leader.imbalance.per.broker. offsets.commit.required.acks password.encoder. \
          controlled.shutdown.max.retries controlled.shutdown.retry. log.cleanup.interval.",

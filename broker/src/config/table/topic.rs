@@ -1,6 +1,6 @@
 //! Topic config keys.
 
-use super::{NO_TIERING, UNCLEAN_ELECTION};
+use super::{NO_UPLOAD_DELAY, UNCLEAN_ELECTION};
 use crate::config::key::Valid::{Any, AnyOf, AtLeast, Between, GzipLevel, OneOf, Ratio, ThrottledReplicas};
 use crate::config::key::keys;
 use crate::config::queue::MAX_DELAY_MS;
@@ -39,8 +39,10 @@ keys! { pub(super) KEYS:
         "Bytes of records between offset index entries.";
     "leader.replication.throttled.replicas" List Some(""), Medium Cluster ThrottledReplicas, Honoured
         "Replicas subject to leader.replication.throttled.rate, as partition:broker pairs, or * for all.";
-    "local.retention.bytes" Long Some("-2"), Medium Cluster AtLeast(-2), Inert NO_TIERING;
-    "local.retention.ms" Long Some("-2"), Medium Cluster AtLeast(-2), Inert NO_TIERING;
+    "local.retention.bytes" Long Some("-2"), Medium Cluster AtLeast(-2), Honoured
+        "Size above which a tiered partition deletes uploaded segments locally; -2 for retention.bytes.";
+    "local.retention.ms" Long Some("-2"), Medium Cluster AtLeast(-2), Honoured
+        "Age at which a tiered partition deletes an uploaded segment locally; -2 for retention.ms.";
     "max.compaction.lag.ms" Long Some("9223372036854775807"), Medium Cluster AtLeast(1), Honoured
         "Time after which a record is compacted even if the log is mostly clean.";
     "max.decompressed.message.bytes" Int Some("2147483639"), Medium Cluster Between(1, 2147483639), Honoured
@@ -76,11 +78,14 @@ keys! { pub(super) KEYS:
          The topic's other queue configs need it.";
     "queue.message.ttl.ms" Long Some("-1"), Medium Cluster AtLeast(-1), Honoured
         "Time from when a record is due until it expires for share groups; -1 for no limit.";
-    "remote.copy.lag.bytes" Long Some("-1"), Medium Cluster AtLeast(-1), Inert NO_TIERING;
-    "remote.copy.lag.ms" Long Some("0"), Medium Cluster AtLeast(-1), Inert NO_TIERING;
-    "remote.log.copy.disable" Boolean Some("false"), Medium Cluster Any, Inert NO_TIERING;
-    "remote.log.delete.on.disable" Boolean Some("false"), Medium Cluster Any, Inert NO_TIERING;
-    "remote.storage.enable" Boolean Some("false"), Medium Cluster Any, Refused NO_TIERING;
+    "remote.copy.lag.bytes" Long Some("-1"), Medium Cluster AtLeast(-1), Inert NO_UPLOAD_DELAY;
+    "remote.copy.lag.ms" Long Some("0"), Medium Cluster AtLeast(-1), Inert NO_UPLOAD_DELAY;
+    "remote.log.copy.disable" Boolean Some("false"), Medium Cluster Any, Honoured
+        "Whether a tiered topic stops uploading. Its remote records stay readable until retention deletes them.";
+    "remote.log.delete.on.disable" Boolean Some("false"), Medium Cluster Any, Honoured
+        "Whether remote.storage.enable may be turned off, which deletes the remote records.";
+    "remote.storage.enable" Boolean Some("false"), Medium Cluster Any, Honoured
+        "Whether sealed segments are uploaded to the object store.";
     "retention.bytes" Long Some("-1"), Medium Cluster Any, Honoured
         "Size of a partition above which its oldest segments are deleted; -1 for no limit.";
     "retention.ms" Long Some("604800000"), Medium Cluster AtLeast(-1), Honoured

@@ -19,6 +19,9 @@ pub(super) async fn apply(
     offload: Offload,
 ) {
     let (now, now_ms) = clocks;
+    if data.error_code == ErrorCode::OffsetMovedToTieredStorage.code() {
+        partition.on_offset_moved(requested, data.log_start_offset);
+    }
     let Some(rejection) = rejection(partition, &data) else {
         let fetched = LeaderRecords {
             records: data.records.unwrap_or_default(),

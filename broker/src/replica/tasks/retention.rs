@@ -24,7 +24,11 @@ fn retain(parts: &TaskParts) -> (usize, u64) {
             break;
         }
         partition.expire_message_ids(now_ms);
-        let limit = partition.retention_limit(now_ms, || parts.stopping());
+        // The tiering task moves the start of a tiered log.
+        let limit = match partition.is_tiered() {
+            true => Ok(partition.local_start_offset()),
+            false => partition.retention_limit(now_ms, || parts.stopping()),
+        };
         match limit.and_then(|limit| partition.log().retain(now_ms, limit)) {
             Ok(removed) => {
                 if removed.segments > 0 {

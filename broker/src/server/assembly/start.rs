@@ -48,13 +48,16 @@ use crate::net::Transport;
 use crate::net::certificates::Certificates;
 use crate::net::sasl::SaslServer;
 use crate::node::Node;
+use crate::objects::Bucket;
 use crate::partition::directories::{Directories, recovery_thread_count};
 use crate::partition::{Corruption, PartitionProposal, PartitionRegistry};
+use crate::remote::RemoteStore;
 use crate::replica::tasks;
 use crate::replica::tasks::TaskParts;
 use crate::replication::throttle::Throttles;
 use crate::runtime::clock::Clock;
 use crate::runtime::purgatory::Purgatory;
+use crate::runtime::threads::background::Background;
 use crate::runtime::threads::offload::Offload;
 use crate::runtime::threads::workers::Workers;
 use crate::security::audit::AuditLog;
@@ -113,6 +116,7 @@ pub(super) struct StartupContext {
     pub(super) audit: Arc<AuditLog>,
     pub(super) sasl: Arc<SaslServer>,
     pub(super) certificates: Arc<Certificates>,
+    pub(super) remote_store: Arc<RemoteStore>,
     pub(super) tracker: TaskTracker,
     commits: TaskTracker,
     pub(super) cancel: CancellationToken,
@@ -120,7 +124,7 @@ pub(super) struct StartupContext {
 }
 
 impl StartupContext {
-    async fn new(options: &NodeOptions, cancel: CancellationToken) -> Result<Self, StartError> {
+    async fn new(options: &NodeOptions, bucket: Option<Bucket>, cancel: CancellationToken) -> Result<Self, StartError> {
         let config = Arc::new(LiveConfig::new(options.settings.clone(), options.machine.clone())?);
         let (initial_config, live) = (config.current(), config.clone());
         let mut seeds = StdRng::from_seed(options.seed);
@@ -135,7 +139,10 @@ impl StartupContext {
         }
         let authorizer =
             |access| Arc::new(Authorizer::new(access).with_listener_super_users(config.listener_super_users()));
+        let tracker = TaskTracker::new();
+        let background = Background::current(tracker.clone(), cancel.clone());
         Ok(Self {
+            remote_store: super::tiering::store(&config, bucket, background, options.offload),
             certificates,
             dialer: NodeDialer::new(options.transport.clone(), config.clone()),
             access: initial_config.security.access.clone().map(authorizer),
@@ -152,7 +159,7 @@ impl StartupContext {
             entropy: Entropy::from_seed(next_seed(&mut seeds)),
             seeds,
             commit_purgatory: Purgatory::new(MAX_COMMIT_WAITERS),
-            tracker: TaskTracker::new(),
+            tracker,
             commits: TaskTracker::new(),
             cancel,
             injected_bug: options.planted,
@@ -180,16 +187,20 @@ fn next_seed(seeds: &mut StdRng) -> [u8; 32] {
 /// # Errors
 /// See [`StartError`]. Components already started are stopped, and the log directories are not marked as cleanly shut
 /// down.
-pub(super) async fn start(options: NodeOptions) -> Result<RunningNode, StartError> {
+pub(super) async fn start(options: NodeOptions, bucket: Option<Bucket>) -> Result<RunningNode, StartError> {
     let cancel = CancellationToken::new();
     let guard = cancel.clone().drop_guard();
-    let running = start_all(options, cancel).await?;
+    let running = start_all(options, bucket, cancel).await?;
     guard.disarm();
     Ok(running)
 }
 
-async fn start_all(options: NodeOptions, cancel: CancellationToken) -> Result<RunningNode, StartError> {
-    let mut starting = StartupContext::new(&options, cancel).await?;
+async fn start_all(
+    options: NodeOptions,
+    bucket: Option<Bucket>,
+    cancel: CancellationToken,
+) -> Result<RunningNode, StartError> {
+    let mut starting = StartupContext::new(&options, bucket, cancel).await?;
     let initial_config = starting.config.current();
     let http = start_http(&starting).await?;
     check_directories(&starting, options.disk.clone()).await?;
@@ -352,6 +363,7 @@ fn applier(
 ) -> Applier {
     let ReportSenders { proposals, corruptions, misplaced, losses } = reports;
     Applier::new(ApplyParts {
+        remote_store: starting.remote_store.clone(),
         quotas: starting.quotas.clone(),
         authorizer: starting.access.clone(),
         context: replication::context(starting, config, (proposals, corruptions)),
@@ -387,6 +399,7 @@ fn node(
         auto_create: AutoCreate::new(controller.clone(), config.clone(), applied.clone()),
         producer_ids,
         fetch: FetchState::new(fetch_limits(&initial_config), starting.seed()),
+        tiering: super::tiering::start(starting, (&controller, &applied), &partitions),
         commit_purgatory: starting.commit_purgatory.clone(),
         clock: starting.clock.clone(),
         metrics: starting.metrics.clone(),

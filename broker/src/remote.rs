@@ -1,0 +1,27 @@
+//! The part of a tiered partition's log that is in the object store (KIP-405), and how a broker reads it.
+//!
+//! ```text
+//! log start          local start      remote end      last stable offset
+//!     |-------------------|---------------|------------------|----------
+//!     | only in the store | in both       | only on the replicas
+//! ```
+//!
+//! 1. The manifest in the metadata decides which objects exist. Only the current leader changes it.
+//! 2. Remote records are committed and their transactions are decided. No election truncates them.
+//! 3. A replica deletes its copy only after the manifest lists the object and the replica itself has opened it.
+//! 4. An object is deleted only when the manifest does not list it and never can.
+//! 5. No fetch waits for the store while it has other records to return.
+//!
+//! [`crate::replica::tiering`] uploads and deletes.
+
+mod cache;
+mod manifest;
+mod read;
+mod store;
+mod times;
+
+pub(crate) use manifest::{ObjectId, RemoteLog};
+pub(crate) use read::RemoteRead;
+pub(crate) use store::RemoteStore;
+
+type Result<T> = std::result::Result<T, crate::objects::ObjectError>;

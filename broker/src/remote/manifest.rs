@@ -1,0 +1,176 @@
+//! Finds a partition's objects.
+//!
+//! The manifest is a tree. Its root is in the metadata and has about [`PAGE_ENTRIES`] entries for each level at most.
+//! Older entries are in pages in the store, so the metadata grows with the logarithm of the number of segments.
+
+use std::sync::Arc;
+
+use futures_util::FutureExt;
+use goatq_controller::image::{ConfigResource, MetadataImage};
+use goatq_controller::record::{RemoteEntry, RemoteLogRecord};
+use goatq_protocol::Uuid;
+
+use super::{RemoteStore, Result};
+use crate::config::tiering::is_enabled;
+use crate::objects::{Key, Layout, ObjectError, Seal, SegmentName, SegmentReader};
+
+/// Entries in a page.
+const PAGE_ENTRIES: usize = 16;
+const SEGMENT_SUFFIX: &str = ".segment";
+const PAGE_SUFFIX: &str = ".manifest";
+/// The random bits of an object's id. The others hold the revision.
+const RANDOM_BITS: u32 = 88;
+
+/// Identifies one of a partition's objects.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ObjectId(SegmentName);
+
+impl ObjectId {
+    /// Returns `None` for a key that this cluster's tiered storage cannot have written.
+    pub(crate) fn parse(layout: &Layout, key: &Key) -> Option<Self> {
+        let page = key.as_ref().strip_suffix(PAGE_SUFFIX).map(|stem| Key::from(format!("{stem}{SEGMENT_SUFFIX}")));
+        layout.parse(page.as_ref().unwrap_or(key)).map(Self)
+    }
+
+    /// Returns the only revision of the manifest at which the controller accepts the object.
+    pub(crate) fn revision(self) -> i64 {
+        (self.0.id.to_u128() >> RANDOM_BITS) as i64
+    }
+}
+
+/// A partition's remote log, as of one metadata image.
+pub(crate) struct RemoteLog {
+    pub(crate) store: Arc<RemoteStore>,
+    pub(crate) layout: Layout,
+    pub(crate) manifest: Arc<RemoteLogRecord>,
+    /// `remote.storage.enable`. Without it the manifest is empty, but objects may remain to be deleted.
+    pub(crate) enabled: bool,
+}
+
+impl RemoteLog {
+    /// Returns `None` for a partition that has neither tiered storage nor a manifest.
+    pub(crate) fn of(
+        store: &Arc<RemoteStore>,
+        image: &MetadataImage,
+        topic: &str,
+        (topic_id, partition_id): (Uuid, i32),
+    ) -> Option<Self> {
+        let enabled = image.config(&ConfigResource::topic(topic)).is_some_and(is_enabled);
+        let empty = || Arc::new(RemoteLogRecord { topic_id, partition_id, ..RemoteLogRecord::default() });
+        let manifest =
+            image.topics.remote_logs().get(topic_id, partition_id).cloned().or_else(|| enabled.then(empty))?;
+        Some(Self { store: store.clone(), layout: Layout::tiered(&image.cluster_id), manifest, enabled })
+    }
+
+    /// Returns an id for an object that is to be added to this revision of the manifest.
+    pub(crate) fn new_id(&self, random: Uuid) -> Uuid {
+        let revision = u128::from(self.manifest.revision.unsigned_abs());
+        Uuid::from_u128((revision << RANDOM_BITS) | (random.to_u128() % (1 << RANDOM_BITS)))
+    }
+
+    pub(crate) fn key(&self, entry: &RemoteEntry) -> Key {
+        let RemoteLogRecord { topic_id, partition_id: partition, .. } = *self.manifest;
+        let key =
+            self.layout.segment(&SegmentName { topic_id, partition, base_offset: entry.base_offset, id: entry.id });
+        if entry.level == 0 { key } else { key.as_ref().replace(SEGMENT_SUFFIX, PAGE_SUFFIX).into() }
+    }
+
+    /// Returns the leader epoch of the remote record at `offset`.
+    pub(crate) fn epoch_at(&self, offset: i64) -> Option<i32> {
+        self.manifest.epochs.iter().rfind(|epoch| epoch.start_offset <= offset).map(|epoch| epoch.epoch)
+    }
+
+    /// Reads a segment's footer from the store. See [`RemoteStore::bucket`] for where it may run.
+    pub(crate) fn open(&self, segment: &RemoteEntry) -> impl Future<Output = Result<SegmentReader>> + Send + use<> {
+        let (store, key) = (self.store.clone(), self.key(segment));
+        let seal = Seal {
+            size: segment.object_bytes.cast_unsigned(),
+            footer_bytes: segment.footer_bytes.cast_unsigned(),
+            checksum: segment.checksum.cast_unsigned(),
+        };
+        async move { SegmentReader::open(store.bucket()?, key, seal).await }
+    }
+
+    /// Like [`Self::open`], through the cache.
+    pub(super) async fn footer(&self, segment: &RemoteEntry) -> Result<Arc<SegmentReader>> {
+        let bytes = segment.footer_bytes.cast_unsigned().into();
+        self.store.footers.get((segment.id, 0), bytes, || self.open(segment).boxed()).await
+    }
+
+    /// Returns the entries of a page.
+    pub(super) async fn page(&self, page: RemoteEntry) -> Result<Arc<Vec<RemoteEntry>>> {
+        let load = || {
+            let (store, key) = (self.store.clone(), self.key(&page));
+            async move {
+                let entries: Vec<RemoteEntry> = store.bucket()?.get_document(&key).await?;
+                match summarize(&entries, page.id) == Some(page) {
+                    true => Ok(entries),
+                    false => Err(ObjectError::corrupt(&key, "it is not the page that the manifest lists")),
+                }
+            }
+            .boxed()
+        };
+        self.store.pages.get((page.id, 0), 0, load).await
+    }
+
+    /// If a level of the root is full, writes its oldest entries to a page, reads that back and returns its entry.
+    pub(crate) async fn write_page(&self, id: Uuid) -> Result<Option<RemoteEntry>> {
+        let mut levels = self.manifest.entries.chunk_by(|a, b| a.level == b.level);
+        let entries = levels.find_map(|level| level.get(..PAGE_ENTRIES)).unwrap_or_default();
+        let Some(page) = summarize(entries, id) else { return Ok(None) };
+        self.store.bucket()?.put_document(&self.key(&page), &entries).await?;
+        self.page(page).await.map(|_| Some(page))
+    }
+
+    /// Returns the first segment that ends above `offset` and the log start, and that matches. A page must match if any
+    /// of its entries does.
+    pub(crate) async fn find(
+        &self,
+        offset: i64,
+        mut matches: impl FnMut(&RemoteEntry) -> bool,
+    ) -> Result<Option<RemoteEntry>> {
+        let offset = offset.max(self.manifest.start_offset);
+        let mut stack: Vec<RemoteEntry> = self.manifest.entries.iter().rev().copied().collect();
+        while let Some(entry) = stack.pop() {
+            match entry.level {
+                _ if entry.end_offset <= offset || !matches(&entry) => {}
+                0 => return Ok(Some(entry)),
+                _ => stack.extend(self.page(entry).await?.iter().rev()),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the segment that contains `offset`, or else the next one.
+    pub(crate) async fn segment_at(&self, offset: i64) -> Result<Option<RemoteEntry>> {
+        self.find(offset, |_| true).await
+    }
+
+    /// Returns whether the manifest still needs an object.
+    pub(crate) async fn lists(&self, ObjectId(name): ObjectId) -> Result<bool> {
+        let mut is_listed = false;
+        let visit = |entry: &RemoteEntry| {
+            is_listed |= entry.id == name.id;
+            true
+        };
+        self.find(name.base_offset, visit).await?;
+        Ok(is_listed)
+    }
+}
+
+/// Returns the entry of a page that lists `entries`.
+fn summarize(entries: &[RemoteEntry], id: Uuid) -> Option<RemoteEntry> {
+    let (first, last) = (entries.first()?, entries.last()?);
+    Some(RemoteEntry {
+        id,
+        level: entries.iter().map(|entry| entry.level).max()?.checked_add(1)?,
+        base_offset: first.base_offset,
+        end_offset: last.end_offset,
+        base_position: first.base_position,
+        end_position: last.end_position,
+        max_timestamp: entries.iter().map(|entry| entry.max_timestamp).max()?,
+        retention_timestamp: entries.iter().map(|entry| entry.retention_timestamp).max()?,
+        checksum: entries.iter().fold(0, |crc, entry| crc32c::crc32c_append(crc, &entry.id.0)).cast_signed(),
+        ..RemoteEntry::default()
+    })
+}

@@ -1,0 +1,56 @@
+//! A runtime for bulk work that must delay neither connections nor group commit.
+
+use std::io;
+
+use tokio::runtime::{Builder, Handle};
+use tokio::sync::oneshot;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+/// Runs tasks until the node stops.
+#[derive(Debug, Clone)]
+pub(crate) struct Background {
+    handle: Handle,
+    tracker: TaskTracker,
+    cancel: CancellationToken,
+}
+
+impl Background {
+    /// Uses the caller's runtime.
+    pub(crate) fn current(tracker: TaskTracker, cancel: CancellationToken) -> Self {
+        Self { handle: Handle::current(), tracker, cancel }
+    }
+
+    /// Moves later tasks to a thread of their own, if the process can start one.
+    pub(crate) fn on_thread(mut self, name: &str) -> Self {
+        match self.start_thread(name) {
+            Ok(handle) => self.handle = handle,
+            Err(error) => tracing::warn!(name, %error, "cannot start a thread; its tasks run on the main thread"),
+        }
+        self
+    }
+
+    fn start_thread(&self, name: &str) -> io::Result<Handle> {
+        let runtime = Builder::new_current_thread().enable_all().thread_name(name).build()?;
+        let (handle, cancel) = (runtime.handle().clone(), self.cancel.clone());
+        std::thread::Builder::new().name(name.to_owned()).spawn(move || runtime.block_on(cancel.cancelled()))?;
+        Ok(handle)
+    }
+
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.tracker.spawn_on(self.cancel.clone().run_until_cancelled_owned(task), &self.handle);
+    }
+
+    /// Starts a task and returns a future of its result, which never completes if the node stops first.
+    pub(crate) fn run<F>(&self, task: F) -> impl Future<Output = F::Output> + Send + use<F>
+    where
+        F: Future<Output: Send> + Send + 'static,
+    {
+        let (sender, receiver) = oneshot::channel();
+        self.spawn(async move { drop(sender.send(task.await)) });
+        async move {
+            let Ok(result) = receiver.await else { return std::future::pending().await };
+            result
+        }
+    }
+}

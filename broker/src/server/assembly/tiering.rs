@@ -1,0 +1,54 @@
+//! Builds the node's part in tiered storage.
+
+use std::sync::Arc;
+
+use goatq_controller::Controller;
+use goatq_controller::entropy::Entropy;
+
+use super::start::StartupContext;
+use crate::cluster::metadata::applied::AppliedMetadata;
+use crate::config::LiveConfig;
+use crate::objects::Bucket;
+use crate::partition::PartitionRegistry;
+use crate::remote::RemoteStore;
+use crate::replica::tiering::{Tiering, TieringState};
+use crate::runtime::threads::background::Background;
+use crate::runtime::threads::offload::Offload;
+
+/// `bucket` replaces the configured store.
+pub(super) fn store(
+    config: &LiveConfig,
+    bucket: Option<Bucket>,
+    background: Background,
+    offload: Offload,
+) -> Arc<RemoteStore> {
+    let config = config.tiering();
+    let has_thread = config.store.is_ok() && offload == Offload::Threads;
+    let background = if has_thread { background.on_thread("tiering") } else { background };
+    Arc::new(RemoteStore::new(config, bucket, background))
+}
+
+pub(super) fn start(
+    starting: &mut StartupContext,
+    (controller, applied): (&Controller, &AppliedMetadata),
+    partitions: &Arc<PartitionRegistry>,
+) -> Arc<Tiering> {
+    let config = starting.config.current();
+    let tiering = Arc::new(Tiering {
+        node_id: config.identity.node_id,
+        store: starting.remote_store.clone(),
+        state: TieringState::new(starting.config.tiering().task_interval),
+        config: starting.config.clone(),
+        clock: starting.clock.clone(),
+        offload: starting.offload,
+        planted: starting.injected_bug,
+        entropy: Entropy::from_seed(starting.seed()).into(),
+        controller: controller.clone(),
+        applied: applied.clone(),
+        partitions: partitions.clone(),
+    });
+    if config.quorum.is_broker {
+        tiering.start();
+    }
+    tiering
+}
