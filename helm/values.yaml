@@ -184,6 +184,22 @@ provisioning:
   nodeSelector: {}
   tolerations: []
 
+# A CronJob that runs `goatq backup create`; see docs/backup.md. Its pods use the settings for hooks above.
+backup:
+  enabled: false
+  schedule: "0 * * * *"
+  # For this cluster alone: a URL such as s3://BUCKET/PREFIX, or /backup with existingClaim.
+  location: ""
+  # A Secret whose keys become environment variables, such as AWS_ACCESS_KEY_ID.
+  existingSecret: ""
+  # A PersistentVolumeClaim to mount at /backup.
+  existingClaim: ""
+  # Deletes older backups after each new one, for example 30d. Empty keeps all.
+  keepWithin: ""
+  # For example ["--exclude-topics=scratch-.*"].
+  extraArgs: []
+  extraEnvVars: []
+
 # If false, nodes refuse to start with a listener that does not authenticate clients.
 allowInsecureListeners: true
 

@@ -32,5 +32,6 @@ externalAccess:
 provisioning:
   waitTimeout: 5m
   resources: { requests: { cpu: 50m, memory: 64Mi }, limits: { memory: 512Mi } }
+backup: { schedule: "0 * * * *" }
 console: {}
 metrics: { prometheusRule: {}, dashboard: {} }

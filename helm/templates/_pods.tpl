@@ -43,8 +43,8 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end }}
 
 {{/*
-Takes the root and a list of steps (name, command, args, user). Prints the spec of a pod that runs them in order. The
-image has no shell, so each step is a container.
+Takes the root and a list of steps (name, command, args, user, store). Prints the spec of a pod that runs them in order.
+The image has no shell, so each step is a container.
 */}}
 {{- define "goatq.adminPodSpec" -}}
 {{- $root := first . }}
@@ -68,11 +68,18 @@ restartPolicy: Never
       {{- with .user }}
       - { name: PASSWORD_USER, valueFrom: {{ include "goatq.passwordSource" . }} }
       {{- end }}
+      {{- with (.store).extraEnvVars }}{{ toYaml . | nindent 6 }}{{ end }}
+    {{- with (.store).existingSecret }}
+    envFrom: [{ secretRef: { name: {{ quote . }} } }]
+    {{- end }}
     terminationMessagePolicy: FallbackToLogsOnError
     resources: {{ toJson $values.provisioning.resources }}
     securityContext: {{ toJson $values.containerSecurityContext }}
     volumeMounts:
       - { name: chart, mountPath: /etc/goatq-chart, readOnly: true }
+      {{- if (.store).existingClaim }}
+      - { name: backup, mountPath: /backup }
+      {{- end }}
       {{- if $tls }}
       - { name: tls, mountPath: /etc/goatq-tls, readOnly: true }
       {{- end }}
@@ -81,6 +88,9 @@ restartPolicy: Never
 {{- end }}
 volumes:
   - { name: chart, configMap: { name: {{ $values.plan.name }}-chart } }
+  {{- with ((first $steps).store).existingClaim }}
+  - { name: backup, persistentVolumeClaim: { claimName: {{ quote . }} } }
+  {{- end }}
   {{- if $tls }}
   - { name: tls, secret: { secretName: {{ quote $values.plan.tlsSecret }} } }
   {{- end }}
@@ -97,15 +107,19 @@ metadata:
   annotations:
     helm.sh/hook: {{ .hook }}
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
-spec:
-  backoffLimit: 2
-  template:
-    metadata:
-      labels:
-        {{- include "goatq.adminSelector" .root | nindent 8 }}
-        {{- with .root.Values.provisioning.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
-      {{- with .root.Values.provisioning.podAnnotations }}
-      annotations: {{- toYaml . | nindent 8 }}
-      {{- end }}
-    spec: {{- include "goatq.adminPodSpec" (list .root .steps) | nindent 6 }}
+spec: {{- include "goatq.adminJobSpec" . | nindent 2 }}
+{{- end }}
+
+{{/* Takes root and steps. */}}
+{{- define "goatq.adminJobSpec" -}}
+backoffLimit: 2
+template:
+  metadata:
+    labels:
+      {{- include "goatq.adminSelector" .root | nindent 6 }}
+      {{- with .root.Values.provisioning.podLabels }}{{ toYaml . | nindent 6 }}{{ end }}
+    {{- with .root.Values.provisioning.podAnnotations }}
+    annotations: {{- toYaml . | nindent 6 }}
+    {{- end }}
+  spec: {{- include "goatq.adminPodSpec" (list .root .steps) | nindent 4 }}
 {{- end }}

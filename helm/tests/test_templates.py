@@ -25,7 +25,7 @@ def test_lint():
 @pytest.mark.parametrize("values", FILES, ids=lambda path: path.stem)
 def test_objects_match_the_kubernetes_schemas(values):
     for item in render("-f", values, release="r" * 53).values():
-        limit = {"StatefulSet": 52, "Service": 63, "Job": 63}.get(item["kind"], 253)
+        limit = {"StatefulSet": 52, "Service": 63, "Job": 63, "CronJob": 52}.get(item["kind"], 253)
         assert len(item["metadata"]["name"]) <= limit
         assert not re.search(r"=[\d.]+e\+\d|<nil>|%!", json.dumps(item))
         if item["kind"] not in ("ServiceMonitor", "PrometheusRule"):
@@ -47,6 +47,7 @@ def test_objects_match_the_kubernetes_schemas(values):
         ('listeners.client.protocol=SASL_PLAINTEXT,sasl.interbroker.password=a"b', "double quote"),
         ("listeners.client.protocol=SASL_PLAINTEXT,sasl.interbroker.user=user1", "the nodes' own user"),
         ("authorization.enabled=true", "nodes that authenticate"),
+        ("backup.enabled=true", "needs backup.location"),
         ("externalAccess.enabled=true", "0 addresses for 1 pods"),
     ],
 )
@@ -101,6 +102,16 @@ def test_provisioned_names_stay_text():
     job = render("--set-json", f"provisioning={json.dumps(provisioning)}")["Job/goatq-provisioning"]
     args = job["spec"]["template"]["spec"]["containers"][0]["args"]
     assert [expand(word, {"PASSWORD_NODE": "secret"}) for word in args[-2:]] == ["--", name]
+
+
+def test_backups_are_pruned_only_after_a_new_one():
+    job = render("-f", VALUES / "load-balancers.yaml")["CronJob/goatq-backup"]["spec"]["jobTemplate"]
+    pod = job["spec"]["template"]["spec"]
+    [create], [prune] = pod["initContainers"], pod["containers"]
+    assert " ".join(create["args"]) == "backup create --wait=5m --skip=users -- /backup"
+    assert " ".join(prune["args"]) == "backup prune --wait=5m --yes --keep-within=30d -- /backup"
+    assert create["envFrom"] == prune["envFrom"] == [{"secretRef": {"name": "store"}}]
+    assert {"name": "backup", "persistentVolumeClaim": {"claimName": "backups"}} in pod["volumes"]
 
 
 def test_alerts_select_the_release_and_link_to_the_runbook():

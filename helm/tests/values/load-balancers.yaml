@@ -19,3 +19,11 @@ metrics:
   serviceMonitor: { enabled: true, clientMetrics: true, strimziLabels: true }
   prometheusRule: { enabled: true, runbookUrl: "https://docs.example/runbook", disabled: [GoatQDiskLow] }
   dashboard: { enabled: true }
+backup:
+  enabled: true
+  location: /backup
+  existingClaim: backups
+  existingSecret: store
+  keepWithin: 30d
+  extraArgs: [--skip=users]
+  extraEnvVars: [{ name: AWS_REGION, value: eu-west-1 }]
