@@ -4,6 +4,7 @@
 //! partitions or groups send a few requests per broker. The caller supplies the connections through a [`Connector`].
 
 pub(crate) mod acls;
+pub(crate) mod backup;
 mod client;
 pub(crate) mod cluster;
 pub(crate) mod configs;

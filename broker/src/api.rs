@@ -10,6 +10,7 @@ pub(crate) mod alter_replica_log_dirs;
 pub(crate) mod alter_share_group_offsets;
 pub(crate) mod alter_user_scram_credentials;
 pub(crate) mod api_versions;
+pub(crate) mod backup;
 pub(crate) mod common;
 pub(crate) mod consumer_group_describe;
 pub(crate) mod consumer_group_heartbeat;
@@ -225,6 +226,7 @@ impl Dispatcher {
         if api_key == ApiKey::Envelope && !self.of_controller {
             return match api_version {
                 crate::fetch::ahead::VERSION => Ok(Started::Running(Box::pin(fetch_ahead::handle(cx, body)))),
+                backup::wire::VERSION => Ok(Started::Running(Box::pin(backup::handle(cx, body)))),
                 crate::mirror::wire::VERSION => Ok(Started::Running(Box::pin(mirror::handle(cx, body)))),
                 crate::share::wire::WRITE_DEAD_LETTERS => {
                     Ok(Started::Running(Box::pin(write_dead_letters::handle(cx, body))))

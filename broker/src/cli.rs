@@ -7,6 +7,7 @@
 mod output;
 
 mod acl;
+mod backup;
 mod cluster;
 mod config;
 mod connect;
@@ -79,6 +80,9 @@ enum Command {
     /// Manage access control lists.
     #[command(alias = "acls")]
     Acl(Box<connect::Remote<acl::AclCommand>>),
+    /// Back up a cluster to a directory or bucket, and restore it.
+    #[command(alias = "backups")]
+    Backup(Box<backup::Backup>),
     /// Copy a Kafka or goatQ cluster with the same offsets, to migrate or as a standby.
     #[command(alias = "mirrors")]
     Mirror(connect::Remote<mirror::MirrorCommand>),
@@ -163,6 +167,7 @@ pub fn main() -> ExitCode {
         Some(Command::Queue(remote)) => remote.run(queue::run),
         Some(Command::User(remote)) => remote.run(user::run),
         Some(Command::Acl(remote)) => remote.run(acl::run),
+        Some(Command::Backup(arguments)) => backup::run(&arguments),
         Some(Command::Mirror(remote)) => remote.run(mirror::run),
         Some(Command::Quota(remote)) => remote.run(quota::run),
         Some(Command::Cluster { command }) => cluster::run(&command),

@@ -17,6 +17,7 @@ mod fetcher;
 mod link;
 mod offsets;
 mod promote;
+pub(crate) mod restore;
 mod security;
 mod source;
 mod status;
@@ -27,6 +28,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytestring::ByteString;
 use goatq_controller::Controller;
 use goatq_controller::decide::mirrors::{ChangeMirror, MirrorChange};
 use goatq_controller::image::MetadataImage;
@@ -107,7 +109,7 @@ impl Mirrors {
         let mirrors = image.topics.mirrors();
         let mut links = self.links.0.lock();
         links.retain(|_, (link, _)| mirrors.by_name(&link.mirror.name) == Some(&link.mirror));
-        for mirror in mirrors.iter().filter(|mirror| !mirror.promoted) {
+        for mirror in mirrors.iter().filter(|mirror| !mirror.promoted && !restore::is_restore(mirror)) {
             if links.contains_key(&mirror.id) {
                 continue;
             }
@@ -153,6 +155,14 @@ impl Mirrors {
     fn link(&self, mirror_id: Uuid) -> Result<Arc<Link>, MirrorError> {
         let found = self.links.0.lock().get(&mirror_id).map(|(link, _)| link.clone());
         found.ok_or_else(|| MirrorError::unavailable(format!("the mirror is not running on broker {}", self.node_id)))
+    }
+
+    /// Returns whether a log's directory has space outside its reserve, as for a producer.
+    fn has_space(&self, topic: &ByteString, partition: i32) -> bool {
+        let location = self.directories.locations().get(&(topic.clone(), partition)).copied();
+        location
+            .and_then(|location| self.directories.open().get(location.dir_index))
+            .is_none_or(|dir| dir.health().has_space())
     }
 
     /// Deletes a mirror and, with `topics`, its read-only topics.

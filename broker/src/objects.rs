@@ -14,13 +14,13 @@ mod settings;
 mod tests;
 mod writer;
 
-pub(crate) use bucket::Bucket;
+pub(crate) use bucket::{Bucket, Listed};
 pub(crate) use footer::{Block, Seal, SegmentState};
 pub(crate) use layout::{Layout, SegmentName};
 pub(crate) use object_store::path::Path as Key;
 pub(crate) use reader::SegmentReader;
 pub(crate) use settings::StoreSettings;
-pub(crate) use writer::{SegmentSummary, SegmentWriter};
+pub(crate) use writer::{SegmentSummary, SegmentWriter, max_timestamp};
 
 /// Size of an upload's parts, and of the reads that go through a whole object. S3 requires at least 5 MiB.
 const PART_BYTES: usize = 8 << 20;

@@ -40,6 +40,8 @@ pub(crate) struct OffsetChange {
     pub(crate) partition: i32,
     pub(crate) from: Option<i64>,
     pub(crate) to: i64,
+    #[serde(skip)]
+    pub(crate) metadata: Option<String>,
 }
 
 impl ResetPlan {
@@ -51,6 +53,7 @@ impl ResetPlan {
         let partition = |change: &OffsetChange| OffsetCommitRequestPartition {
             partition_index: change.partition,
             committed_offset: change.to,
+            committed_metadata: change.metadata.as_deref().map(Into::into),
             ..Default::default()
         };
         let topics = self.by_topic().map(|changes| OffsetCommitRequestTopic {
@@ -107,7 +110,7 @@ impl Admin {
                 }
                 _ => offset,
             };
-            changes.push(OffsetChange { topic, partition, from, to });
+            changes.push(OffsetChange { topic, partition, from, to, metadata: None });
         }
         Ok(ResetPlan {
             group: group.to_owned(),

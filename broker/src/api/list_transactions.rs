@@ -29,6 +29,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: ListTransactionsRequest
         states: known.collect(),
         producers: Arc::new(request.producer_id_filters.into_iter().collect()),
         longer_than_ms: (request.duration_filter >= 0).then_some(request.duration_filter),
+        updated_by_ms: None,
     };
     let is_unknown = |name: &str| TxnState::from_name(name).is_none() && !TRANSIENT_STATES.contains(&name);
     let unknown = request.state_filters.iter().filter(|name| is_unknown(name)).cloned();

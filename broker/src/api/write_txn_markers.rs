@@ -3,29 +3,33 @@
 //! Sent by transaction coordinators, and by `kafka-transactions.sh abort` to end hanging transactions. With transaction
 //! version 2, a marker's epoch is higher than that of the transaction's records; otherwise the marker is stale and is
 //! rejected (KIP-1228).
+//!
+//! Unlike in Kafka, a marker's timestamp is the time of the coordinator's decision, which backups rely on.
 
 use futures_util::future::join_all;
 use goatq_controller::image::AclOperation;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::write_txn_markers::{
     WritableTxnMarker, WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
-    WriteTxnMarkersRequest, WriteTxnMarkersResponse,
+    WriteTxnMarkersResponse,
 };
 
 use super::RequestContext;
 use super::common::partition_error::not_hosted_code;
 use crate::coordinator::txn::markers::MarkerError;
+use crate::coordinator::txn::wire::WriteTxnMarkersRequest;
 use crate::partition::{ProducerEpoch, TxnEnd};
 
 /// First transaction version that bumps the producer epoch on every transaction.
 const EPOCH_BUMP_TXN_VERSION: i8 = 2;
 
 pub(crate) async fn handle(cx: &RequestContext, request: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {
-    let markers = join_all(request.markers.into_iter().map(|marker| write(cx, marker))).await;
+    let time_ms = if request.decided_ms < 0 { cx.node.clock.wall_ms() } else { request.decided_ms };
+    let markers = join_all(request.markers.into_iter().map(|marker| write(cx, marker, time_ms))).await;
     WriteTxnMarkersResponse { markers }
 }
 
-async fn write(cx: &RequestContext, marker: WritableTxnMarker) -> WritableTxnMarkerResult {
+async fn write(cx: &RequestContext, marker: WritableTxnMarker, time_ms: i64) -> WritableTxnMarkerResult {
     let end = TxnEnd {
         producer: ProducerEpoch { id: marker.producer_id, epoch: marker.producer_epoch },
         committed: marker.transaction_result,
@@ -34,7 +38,8 @@ async fn write(cx: &RequestContext, marker: WritableTxnMarker) -> WritableTxnMar
     };
     // Write concurrently. With sequential writes, the sender could time out and retry.
     let topics = marker.topics.into_iter().map(async |topic| {
-        let partitions = topic.partition_indexes.iter().map(|index| write_to_partition(cx, &topic.name, *index, &end));
+        let partitions =
+            topic.partition_indexes.iter().map(|index| write_to_partition(cx, &topic.name, *index, &end, time_ms));
         let partitions = join_all(partitions).await;
         WritableTxnMarkerTopicResult { name: topic.name, partitions }
     });
@@ -46,6 +51,7 @@ async fn write_to_partition(
     topic: &str,
     index: i32,
     end: &TxnEnd,
+    time_ms: i64,
 ) -> WritableTxnMarkerPartitionResult {
     // Brokers have ClusterAction; an operator who aborts a hanging transaction needs only Alter.
     if !cx.may_on_cluster(AclOperation::Alter)
@@ -53,7 +59,7 @@ async fn write_to_partition(
     {
         return WritableTxnMarkerPartitionResult { partition_index: index, error_code: error.code() };
     }
-    let error = match cx.node.markers.write(topic, index, end).await {
+    let error = match cx.node.markers.write(topic, index, end, time_ms).await {
         Ok(()) => ErrorCode::None,
         Err(MarkerError::NotLeader) => not_hosted_code(&cx.node.image(), topic, index),
         Err(MarkerError::ProducerFenced) => ErrorCode::InvalidProducerEpoch,

@@ -80,6 +80,15 @@ pub(super) fn with_flags_last(mut arguments: Vec<OsString>) -> Vec<OsString> {
     arguments
 }
 
+/// Runs a command. Prints its error, and returns the exit code for the kind of error.
+pub(super) fn block_on(command: impl Future<Output = anyhow::Result<ExitCode>>) -> anyhow::Result<ExitCode> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let result = runtime.block_on(Box::pin(command));
+    // A name lookup that timed out may still be running.
+    runtime.shutdown_background();
+    Ok(result.unwrap_or_else(|error| exit::report(&error)))
+}
+
 // A family of subcommands that all connect.
 #[derive(Debug, Args)]
 pub(super) struct Remote<C: Subcommand> {
@@ -123,11 +132,7 @@ impl ClientArgs {
             command_config: self.command_config.clone().or_else(|| variable("GOATQ_COMMAND_CONFIG").map(Into::into)),
             ..self.clone()
         };
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let result = runtime.block_on(Box::pin(async { command(&args.connect().await?).await }));
-        // A name lookup that timed out may still be running.
-        runtime.shutdown_background();
-        Ok(result.unwrap_or_else(|error| exit::report(&error)))
+        block_on(async { command(&args.connect().await?).await })
     }
 
     fn properties(&self) -> anyhow::Result<Properties> {

@@ -116,14 +116,9 @@ pub(super) async fn run(admin: &Admin, client: &ClientArgs, command: &MirrorComm
     }
 }
 
-/// Joins comma-separated patterns into one. A comma in `{1,3}` or `[a,b]` separates nothing.
+/// Joins comma-separated patterns into one.
 fn any_of(lists: &[String]) -> String {
-    let mut depth = 0;
-    let is_separator = |character: char| {
-        depth += i32::from("{[".contains(character)) - i32::from("}]".contains(character));
-        character == ',' && depth <= 0
-    };
-    lists.join(",").split(is_separator).map(str::trim).collect::<Vec<_>>().join("|")
+    lists.iter().flat_map(|list| super::parse::patterns(list)).collect::<Vec<_>>().join("|")
 }
 
 /// Formats a list under a heading, or nothing if it is empty.

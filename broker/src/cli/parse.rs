@@ -79,6 +79,22 @@ pub(super) fn log_position(text: &str) -> Result<Position, String> {
     if text.starts_with('+') { Err("a shift counts back from the end, as in -10".to_owned()) } else { position(text) }
 }
 
+/// Parses a fixed time. An age would name another time when the command is repeated.
+pub(super) fn instant_ms(text: &str) -> Result<i64, String> {
+    let parsed = time_ms(text.strip_prefix('@').unwrap_or(text), 0).filter(|time_ms| *time_ms > 0);
+    parsed.ok_or_else(|| "expected a time such as 2030-01-31T12:00:00Z, or @UNIX_TIME".to_owned())
+}
+
+/// Splits comma-separated patterns. A comma in `{1,3}` or `[a,b]` separates nothing.
+pub(super) fn patterns(list: &str) -> impl Iterator<Item = &str> {
+    let mut depth = 0;
+    let is_separator = move |character: char| {
+        depth += i32::from("{[".contains(character)) - i32::from("}]".contains(character));
+        character == ',' && depth <= 0
+    };
+    list.split(is_separator).map(str::trim)
+}
+
 fn position_at(text: &str, now_ms: i64) -> Option<Position> {
     Some(match (text.to_lowercase().as_str(), text.parse()) {
         ("start" | "earliest" | "beginning" | "oldest", _) => Position::Start,

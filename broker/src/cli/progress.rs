@@ -26,11 +26,16 @@ impl Progress {
 
     /// Shows `text` until `work` completes.
     pub(super) async fn during<T>(text: &str, work: impl Future<Output = T>) -> T {
+        Self::following(|| text.to_owned(), work).await
+    }
+
+    /// Shows the current result of `text` until `work` completes.
+    pub(super) async fn following<T>(text: impl Fn() -> String, work: impl Future<Output = T>) -> T {
         let (mut progress, mut work) = (Self::new(), Box::pin(work));
         loop {
             match tokio::time::timeout(POLL_INTERVAL, &mut work).await {
                 Ok(result) => return result,
-                Err(_) => progress.update(text.to_owned()),
+                Err(_) => progress.update(text()),
             }
         }
     }

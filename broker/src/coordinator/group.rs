@@ -17,7 +17,7 @@ mod leave;
 mod member;
 mod offsets;
 mod rebalance;
-mod records;
+pub(crate) mod records;
 pub(crate) mod request;
 mod shard;
 pub(crate) mod share;
@@ -161,8 +161,8 @@ impl GroupCoordinator {
     ///
     /// # Errors
     /// See [`CallError`].
-    pub(crate) async fn end_transaction(&self, partition: i32, end: &TxnEnd) -> Result<(), CallError> {
-        self.runtime.end_transaction(partition, end).await
+    pub(crate) async fn end_transaction(&self, partition: i32, end: &TxnEnd, time_ms: i64) -> Result<(), CallError> {
+        self.runtime.end_transaction(partition, end, time_ms).await
     }
 
     /// Handles JoinGroup, generating an id for a new member. Waits until the join phase completes.

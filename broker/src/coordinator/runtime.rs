@@ -82,11 +82,6 @@ impl<M: StateMachine> Runtime<M> {
         Self { parts, loads, shards: RwLock::new(BTreeMap::new()) }
     }
 
-    /// Returns the current time.
-    pub(crate) fn now(&self) -> Now {
-        now(&*self.parts.clock)
-    }
-
     /// Starts loading a shard from `log` after this node becomes leader in `epoch`. Does nothing if the shard already
     /// has that epoch or a later one. Must be called from a Tokio runtime.
     pub(crate) fn elected(&self, partition: i32, epoch: i32, log: Arc<dyn CoordinatorLog>) {
@@ -149,7 +144,7 @@ impl<M: StateMachine> Runtime<M> {
     /// See [`CallError`].
     pub(crate) async fn call(&self, partition: i32, request: M::Request) -> Result<M::Response, CallError> {
         let shard = self.shards.read().get(&partition).cloned().ok_or(CallError::NotCoordinator)?;
-        let receiver = shard.call(request, self.now())?;
+        let receiver = shard.call(request, &*self.parts.clock)?;
         receiver.await.unwrap_or(Err(CallError::NotCoordinator))
     }
 
@@ -157,9 +152,9 @@ impl<M: StateMachine> Runtime<M> {
     ///
     /// # Errors
     /// See [`CallError`].
-    pub(crate) async fn end_transaction(&self, partition: i32, end: &TxnEnd) -> Result<(), CallError> {
+    pub(crate) async fn end_transaction(&self, partition: i32, end: &TxnEnd, time_ms: i64) -> Result<(), CallError> {
         let shard = self.shards.read().get(&partition).cloned().ok_or(CallError::NotCoordinator)?;
-        let (log, end) = shard.end_transaction(end, self.now())?;
+        let (log, end) = shard.end_transaction(end, time_ms)?;
         let committed = tokio::time::timeout(self.parts.limits.write_timeout, log.committed(end)).await;
         Ok(committed.unwrap_or(Err(WriteError::TimedOut))?)
     }
@@ -209,7 +204,8 @@ impl<M: StateMachine> Runtime<M> {
 }
 
 impl<M: StateMachine> Shard<M> {
-    fn call(&self, request: M::Request, now: Now) -> Result<shard::ResponseReceiver<M>, CallError> {
+    /// Reads the clock under the lock, so that requests run in the order of their times.
+    fn call(&self, request: M::Request, clock: &dyn Clock) -> Result<shard::ResponseReceiver<M>, CallError> {
         let mut phase = self.phase.lock();
         let core = match &mut *phase {
             Phase::Loading => return Err(CallError::Loading),
@@ -217,7 +213,7 @@ impl<M: StateMachine> Shard<M> {
             Phase::Active(core) => core,
         };
         let before = core.next_wakeup();
-        let (receiver, result) = core.call(request, now);
+        let (receiver, result) = core.call(request, now(clock));
         let sooner = core.next_wakeup().sooner_than(&before);
         if result.is_err() {
             drop(phase);
@@ -229,14 +225,14 @@ impl<M: StateMachine> Shard<M> {
         Ok(receiver)
     }
 
-    fn end_transaction(&self, end: &TxnEnd, now: Now) -> Result<(Arc<dyn CoordinatorLog>, i64), CallError> {
+    fn end_transaction(&self, end: &TxnEnd, time_ms: i64) -> Result<(Arc<dyn CoordinatorLog>, i64), CallError> {
         let mut phase = self.phase.lock();
         let core = match &mut *phase {
             Phase::Loading => return Err(CallError::Loading),
             Phase::Closed => return Err(CallError::NotCoordinator),
             Phase::Active(core) => core,
         };
-        let (log, ended) = (core.log().clone(), core.end_transaction(end, now));
+        let (log, ended) = (core.log().clone(), core.end_transaction(end, time_ms));
         drop(phase);
         if ended == Err(WriteError::NotLeader) {
             self.close();

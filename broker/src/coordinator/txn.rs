@@ -17,6 +17,7 @@ mod shard;
 pub(crate) mod state;
 #[cfg(test)]
 mod tests;
+pub(crate) mod wire;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,7 +44,7 @@ use marker_sender::MarkerSender;
 use markers::Markers;
 use request::{AddRequest, InitRequest, ListedTxn, TxnFilter, TxnRequest, TxnResponse};
 use shard::{TxnRules, TxnShard};
-use state::{EndRequest, Txn};
+use state::{EndRequest, Txn, TxnState};
 
 /// Maximum transactional ids per shard.
 const MAX_IDS: usize = 1_000_000;
@@ -213,6 +214,20 @@ impl TxnCoordinator {
             }
         }
         Ok(listed)
+    }
+
+    /// Returns this node's shards, if they have written the markers of all transactions decided by `time_ms`.
+    pub(crate) async fn completed_by(&self, time_ms: i64) -> Result<Vec<i32>, TxnError> {
+        let states = [TxnState::PrepareCommit, TxnState::PrepareAbort].into();
+        let filter = TxnFilter { states, updated_by_ms: Some(time_ms), ..TxnFilter::default() };
+        let mut shards = Vec::new();
+        for (partition, _) in self.runtime.partitions() {
+            match self.runtime.call(partition, TxnRequest::List(filter.clone())).await? {
+                TxnResponse::Listed(pending) if pending.is_empty() => shards.push(partition),
+                _ => return Err(TxnError::Concurrent),
+            }
+        }
+        Ok(shards)
     }
 
     /// Sends a request, and resends it with a newly allocated producer id if the shard needs one.

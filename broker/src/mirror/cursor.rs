@@ -157,6 +157,23 @@ impl Cursor {
         }
     }
 
+    /// Returns what to append for batches from a backup whose log starts at `log_start`. Skips those that the log has.
+    pub(super) fn on_restored(&mut self, records: &Bytes, log_start: i64) -> Result<Vec<Batch>, Fault> {
+        let mut appended = Vec::new();
+        for batch in split(records) {
+            let batch = self.localize(batch.map_err(Fault::invalid)?)?;
+            if batch.header().base_offset >= self.log.end {
+                self.cross_gap(batch.header().base_offset, &mut appended)?;
+                self.push(batch, &mut appended)?;
+                // A restore sends only transactions whose markers it has.
+                self.log.open.clear();
+            }
+        }
+        self.source_start = log_start;
+        self.cross_gap(log_start, &mut appended)?;
+        Ok(appended)
+    }
+
     /// Checks a source batch and gives it the stored producer id.
     fn localize(&self, batch: Batch) -> Result<Batch, Fault> {
         batch.verify_crc().map_err(Fault::invalid)?;

@@ -270,7 +270,7 @@ impl Fetcher {
         // The log start offset moves even if the disk is full, because that is what frees space.
         partition.follow_log_start(leader_epoch, fetched.log_start).map_err(MirrorError::unavailable)?;
         if bytes > 0 {
-            if !self.has_space(&followed.assigned) {
+            if !self.mirrors.has_space(&followed.assigned.topic.name, partition.index()) {
                 return Err(MirrorError::unavailable("the log directory is full"));
             }
             let appended = partition.append_mirrored(batches, leader_epoch, end, self.mirrors.clock.wall_ms());
@@ -285,15 +285,6 @@ impl Fetcher {
             .lock()
             .insert(followed.id(), Progress { leader_epoch, state, message: None, source_epoch, source_end });
         Ok(())
-    }
-
-    /// Returns whether the log's directory has space outside its reserve, as for a producer.
-    fn has_space(&self, assigned: &Assigned) -> bool {
-        let directories = &self.mirrors.directories;
-        let location = directories.locations().get(&(assigned.topic.name.clone(), assigned.partition.index())).copied();
-        location
-            .and_then(|location| directories.open().get(location.dir_index))
-            .is_none_or(|dir| dir.health().has_space())
     }
 
     fn on_fault(&self, followed: &mut Followed, fault: &Fault) {

@@ -16,6 +16,7 @@ use goatq_protocol::{ErrorCode, Uuid};
 use tokio::time::{sleep, timeout};
 
 use super::link::{Link, locate, pattern, shortened};
+use super::restore::{is_restore, unfinished};
 use super::source::{SourceMetadata, check};
 use super::status::end_offsets;
 use super::wire::{CopiedOffsets, MirrorCall, MirrorError, MirrorState, PartitionReport, Promote, Promotion};
@@ -68,6 +69,9 @@ impl Mirrors {
     /// Promotes topics if nothing prevents it now.
     pub(crate) async fn promote(&self, options: &Promote) -> Result<Promotion, MirrorError> {
         let mirror = self.find(&options.name)?;
+        if is_restore(&mirror) {
+            return Err(MirrorError::invalid(unfinished(&mirror)));
+        }
         let only = options.topics.as_deref().map(pattern).transpose()?;
         if let Some(only) = &only
             && !self.applied.image().topics.mirrors().topics_of(mirror.id).any(|topic| only.matches(&topic.name))

@@ -12,6 +12,7 @@ use tokio::time::timeout;
 
 use super::Mirrors;
 use super::link::{Link, shortened};
+use super::restore::{is_restore, unfinished};
 use super::wire::{
     BrokerReport, EndOffsets, MirrorCall, MirrorError, MirrorState, MirrorStatus, PartitionReport, PartitionStatus,
 };
@@ -88,7 +89,8 @@ impl Mirrors {
     }
 
     async fn status_of(&self, mirror: &MirrorRecord) -> MirrorStatus {
-        let report = self.gather(mirror.id).await;
+        let mut report = self.gather(mirror.id).await;
+        report.problems.extend(is_restore(mirror).then(|| unfinished(mirror)));
         MirrorStatus {
             name: mirror.name.to_string(),
             source: mirror.source.to_string(),

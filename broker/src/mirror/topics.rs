@@ -29,10 +29,11 @@ const TOPICS_PER_REQUEST: usize = 100;
 /// The `config_source` of a value that is set on the topic.
 const TOPIC_OVERRIDE: i8 = 1;
 /// Configs that name brokers, and so belong to one cluster.
-const LOCAL_KEYS: [&str; 2] = ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
+pub(super) const LOCAL_KEYS: [&str; 2] =
+    ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
 /// Configs that decide which records a topic accepts and keeps. If the source's default differs from this cluster's,
 /// the mirror sets it on the topic.
-const INHERITED_KEYS: [&str; 11] = [
+pub(super) const INHERITED_KEYS: [&str; 11] = [
     "cleanup.policy",
     "compression.type",
     "delete.retention.ms",
@@ -60,6 +61,12 @@ pub(super) struct TopicPlan {
     differs: BTreeMap<(ByteString, ByteString), bool>,
 }
 
+/// Splits new topics into groups that the controller accepts in one request.
+pub(super) fn creation_chunks(topics: &[(NewTopic, Uuid)]) -> std::slice::Chunks<'_, (NewTopic, Uuid)> {
+    let largest = topics.iter().map(|(topic, _)| topic.partitions.unsigned_abs() as usize).max().unwrap_or(1);
+    topics.chunks((MAX_PARTITIONS_PER_REQUEST / largest.max(1)).clamp(1, TOPICS_PER_REQUEST))
+}
+
 impl Mirrors {
     /// Copies the mirror's topics, or those that match `only`. Returns the problems.
     pub(super) async fn copy_topics(
@@ -69,10 +76,8 @@ impl Mirrors {
         only: Option<&Pattern>,
     ) -> Result<Vec<String>, MirrorError> {
         let TopicPlan { create, grow, configure, mut problems, .. } = self.plan_topics(link, source, only).await?;
-        let largest = create.iter().map(|(topic, _)| topic.partitions.unsigned_abs() as usize).max().unwrap_or(1);
-        let per_request = (MAX_PARTITIONS_PER_REQUEST / largest.max(1)).clamp(1, TOPICS_PER_REQUEST);
         let mut changes: Vec<_> =
-            create.chunks(per_request).map(|topics| MirrorChange::AddTopics(topics.to_vec())).collect();
+            creation_chunks(&create).map(|topics| MirrorChange::AddTopics(topics.to_vec())).collect();
         changes.extend(grow.chunks(TOPICS_PER_REQUEST).map(|topics| MirrorChange::AddPartitions(topics.to_vec())));
         changes.extend(configure.chunks(TOPICS_PER_REQUEST).map(|topics| MirrorChange::Configure(topics.to_vec())));
         for change in changes {

@@ -83,7 +83,7 @@ impl MirrorError {
         Self::new(ErrorCode::InvalidRequest, message)
     }
 
-    pub(super) fn unavailable(message: impl Display) -> Self {
+    pub(crate) fn unavailable(message: impl Display) -> Self {
         Self::new(ErrorCode::BrokerNotAvailable, message)
     }
 }

@@ -1,7 +1,7 @@
 //! Uploads a segment object as a stream.
 
 use bytes::Bytes;
-use goatq_protocol::record::{Batch, NO_TIMESTAMP, split};
+use goatq_protocol::record::{Batch, Limits, NO_TIMESTAMP, split};
 use object_store::{MultipartUpload, ObjectStoreExt, PutPayload, PutPayloadMut};
 use serde::{Deserialize, Serialize};
 
@@ -98,7 +98,7 @@ impl SegmentWriter {
             bytes: block.bytes + batch.size() as u32,
             checksum: batch.chunks().into_iter().fold(block.checksum, crc32c::crc32c_append),
             next_offset: header.next_offset(),
-            max_timestamp: block.max_timestamp.max(header.max_timestamp),
+            max_timestamp: block.max_timestamp.max(max_timestamp(batch)),
             ..block
         });
         Ok(())
@@ -147,4 +147,14 @@ impl SegmentWriter {
             seal,
         })
     }
+}
+
+/// Returns the largest timestamp in a batch. Old Sarama producers leave the one in the header unset.
+pub(crate) fn max_timestamp(batch: &Batch) -> i64 {
+    let mut max = batch.header().max_timestamp;
+    if max < batch.header().base_timestamp.max(0) {
+        // No consumer can read the records after an invalid one.
+        let _ = batch.scan_records(Limits::default(), |record| max = max.max(record.timestamp));
+    }
+    max
 }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::time::Duration;
 
 use goatq_protocol::Uuid;
 use parking_lot::RwLock;
@@ -37,6 +38,8 @@ impl TopicPartitions {
 #[derive(Debug, Default)]
 pub struct PartitionRegistry {
     topics: RwLock<Topics>,
+    /// On the monotonic clock.
+    compaction_paused_until: RwLock<Duration>,
 }
 
 #[derive(Debug, Default)]
@@ -46,6 +49,15 @@ struct Topics {
 }
 
 impl PartitionRegistry {
+    /// Keeps the cleaner from starting on any log while a backup reads compacted ones.
+    pub(crate) fn pause_compaction(&self, until: Duration) {
+        *self.compaction_paused_until.write() = until;
+    }
+
+    pub(crate) fn is_compaction_paused(&self, now: Duration) -> bool {
+        now < *self.compaction_paused_until.read()
+    }
+
     /// Returns a topic's partitions by topic name.
     pub fn topic(&self, name: &str) -> Option<Arc<TopicPartitions>> {
         self.topics.read().by_name.get(name).cloned()

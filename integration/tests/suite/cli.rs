@@ -1,5 +1,6 @@
 //! The commands that connect to a cluster, run as processes against real nodes.
 
+mod backup;
 mod cluster;
 mod dev;
 mod groups;

@@ -64,6 +64,7 @@ const PURE: &[&str] = &[
     "broker/src/replication",
     "broker/src/share/scheduler",
     "broker/src/mirror/cursor.rs",
+    "broker/src/admin/backup/cut.rs",
     "broker/src/partition/validate.rs",
     "broker/src/partition/queue/message_ids.rs",
     "broker/src/cluster/quorum/backoff.rs",

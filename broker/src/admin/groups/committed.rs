@@ -13,7 +13,7 @@ use super::{ByGroup, GroupOffset, GroupType};
 use crate::admin::{Admin, Result, Target, check, known, single};
 
 impl Admin {
-    pub(super) async fn committed(
+    pub(in crate::admin) async fn committed(
         &self,
         coordinator: Target,
         group_type: GroupType,

@@ -23,7 +23,7 @@ pub(in crate::api) fn is_internal(topic: &str) -> bool {
 
 /// The message of the `POLICY_VIOLATION` that a change to a mirrored topic gets.
 pub(in crate::api) const MIRRORED: &str =
-    "The topic is a read-only mirror until `goatq mirror promote` makes it writable.";
+    "The topic is a read-only mirror until `goatq mirror promote` makes it writable, or its restore finishes.";
 
 /// Returns whether the topic is mirrored and not promoted.
 pub(in crate::api) fn is_mirrored(image: &MetadataImage, topic: &str) -> bool {

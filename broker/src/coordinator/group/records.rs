@@ -133,7 +133,7 @@ impl GroupRecord {
     }
 
     /// Decodes a log record into owned data. Returns `None` for unknown record types.
-    pub(super) fn decode(key: &Bytes, value: Option<&Bytes>) -> Result<Option<Self>, RecordError> {
+    pub(crate) fn decode(key: &Bytes, value: Option<&Bytes>) -> Result<Option<Self>, RecordError> {
         let (version, body) = split_version(key.clone()).map_err(decode_error("key"))?;
         match version {
             0 | OFFSET_KEY => {

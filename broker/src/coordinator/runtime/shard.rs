@@ -162,8 +162,8 @@ impl<M: StateMachine> ShardCore<M> {
 
     /// Appends and replays a transaction marker. Returns the offset the high watermark must reach for it to be
     /// committed.
-    pub(super) fn end_transaction(&mut self, end: &TxnEnd, now: Now) -> Result<i64, WriteError> {
-        let offset = self.log.end_transaction(end, now.wall_ms)?;
+    pub(super) fn end_transaction(&mut self, end: &TxnEnd, time_ms: i64) -> Result<i64, WriteError> {
+        let offset = self.log.end_transaction(end, time_ms)?;
         self.machine.on_committed(self.log.high_watermark());
         self.machine.replay_transaction_end(offset, end.producer.id, end.committed);
         self.appended = offset.saturating_add(1);

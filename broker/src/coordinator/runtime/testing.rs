@@ -182,7 +182,7 @@ impl<M: StateMachine> TestShard<M> {
 
     /// Writes a transaction marker.
     pub(crate) fn end_transaction(&mut self, end: &TxnEnd) {
-        self.core.end_transaction(end, self.now).expect("the test shard keeps its leadership");
+        self.core.end_transaction(end, self.now.wall_ms).expect("the test shard keeps its leadership");
     }
 
     /// Advances the clock, firing each timer at its own deadline.

@@ -9,14 +9,13 @@ use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use goatq_protocol::ErrorCode;
-use goatq_protocol::message::write_txn_markers::{
-    WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
-};
+use goatq_protocol::message::write_txn_markers::{WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersResponse};
 
 use super::TxnCoordinator;
 use super::markers::MarkerError;
 use super::request::{PreparedTxn, TxnRequest, TxnResponse};
 use super::state::{TopicPartition, by_topic};
+use super::wire::WriteTxnMarkersRequest;
 use crate::coordinator::runtime::shard::CallError;
 use crate::partition::TxnEnd;
 use crate::runtime::backoff::ExponentialBackoff;
@@ -107,10 +106,13 @@ impl MarkerSender {
     }
 
     /// Writes all of a transaction's markers, then tells the shard to complete it.
-    async fn deliver(&self, PreparedTxn { number, id, end, mut partitions }: PreparedTxn) -> Result<(), Resigned> {
+    async fn deliver(
+        &self,
+        PreparedTxn { number, id, end, decided_ms, mut partitions }: PreparedTxn,
+    ) -> Result<(), Resigned> {
         let mut backoff = ExponentialBackoff::new(INITIAL_BACKOFF, MAX_BACKOFF);
         loop {
-            let Some(remaining) = self.write(&end, partitions).await else {
+            let Some(remaining) = self.write(&end, decided_ms, partitions).await else {
                 tracing::warn!(
                     transactional_id = &*id,
                     "transaction coordinator fenced; leaving the remaining markers to the new coordinator"
@@ -145,7 +147,12 @@ impl MarkerSender {
 
     /// Writes a marker to each partition, skipping deleted ones. Returns the partitions to retry, or `None` if this
     /// coordinator is fenced.
-    async fn write(&self, end: &TxnEnd, partitions: Vec<TopicPartition>) -> Option<Vec<TopicPartition>> {
+    async fn write(
+        &self,
+        end: &TxnEnd,
+        decided_ms: i64,
+        partitions: Vec<TopicPartition>,
+    ) -> Option<Vec<TopicPartition>> {
         let mut remaining = Vec::new();
         let mut by_leader: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
         let image = self.coordinator.placement.images.borrow().clone();
@@ -159,9 +166,9 @@ impl MarkerSender {
         }
         let writes = by_leader.into_iter().map(async |(leader, partitions)| {
             if leader == self.coordinator.placement.node_id {
-                self.write_local(end, partitions).await
+                self.write_local(end, decided_ms, partitions).await
             } else {
-                self.write_remote(leader, end, partitions).await
+                self.write_remote(leader, end, decided_ms, partitions).await
             }
         });
         for (partition, outcome) in join_all(writes).await.into_iter().flatten() {
@@ -181,10 +188,15 @@ impl MarkerSender {
         Some(remaining)
     }
 
-    async fn write_local(&self, end: &TxnEnd, partitions: Vec<TopicPartition>) -> Vec<(TopicPartition, Outcome)> {
+    async fn write_local(
+        &self,
+        end: &TxnEnd,
+        decided_ms: i64,
+        partitions: Vec<TopicPartition>,
+    ) -> Vec<(TopicPartition, Outcome)> {
         let markers = &self.coordinator.parts.markers;
         let writes = partitions.into_iter().map(async |(topic, index)| {
-            let outcome = markers.write(&topic, index, end).await.into();
+            let outcome = markers.write(&topic, index, end, decided_ms).await.into();
             ((topic, index), outcome)
         });
         join_all(writes).await
@@ -194,9 +206,10 @@ impl MarkerSender {
         &self,
         leader: i32,
         end: &TxnEnd,
+        decided_ms: i64,
         partitions: Vec<TopicPartition>,
     ) -> Vec<(TopicPartition, Outcome)> {
-        let request = WriteTxnMarkersRequest { markers: vec![marker(end, &partitions)] };
+        let request = WriteTxnMarkersRequest { markers: vec![marker(end, &partitions)], decided_ms };
         let response = self.coordinator.parts.inter_broker.send(leader, &request, VERSION).await;
         let response =
             response.inspect_err(|error| tracing::debug!(leader, %error, "WriteTxnMarkers request failed; retrying"));

@@ -8,7 +8,6 @@ use crate::coordinator::group::GroupCoordinator;
 use crate::coordinator::runtime::log::WriteError;
 use crate::coordinator::runtime::shard::CallError;
 use crate::partition::{CommitError, PartitionRegistry, TxnEnd};
-use crate::runtime::clock::Clock;
 
 /// The reason a marker was not written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -48,26 +47,24 @@ pub(crate) struct Markers {
     pub(crate) partitions: Arc<PartitionRegistry>,
     /// Handles markers for transactional offset commits.
     pub(crate) groups: Arc<GroupCoordinator>,
-    /// Source of time.
-    pub(crate) clock: Arc<dyn Clock>,
     /// How long a marker may take to be committed.
     pub(crate) timeout: Duration,
 }
 
 impl Markers {
-    /// Writes a marker and waits for it to commit.
+    /// Writes a marker with the timestamp `time_ms` and waits for it to commit.
     ///
     /// # Errors
     /// See [`MarkerError`]. All errors except fencing are retriable.
-    pub(crate) async fn write(&self, topic: &str, index: i32, end: &TxnEnd) -> Result<(), MarkerError> {
+    pub(crate) async fn write(&self, topic: &str, index: i32, end: &TxnEnd, time_ms: i64) -> Result<(), MarkerError> {
         if topic == InternalTopic::ConsumerOffsets.name() {
-            return self.groups.end_transaction(index, end).await.map_err(|error| match error {
+            return self.groups.end_transaction(index, end, time_ms).await.map_err(|error| match error {
                 CallError::NotCoordinator | CallError::Loading | CallError::Overloaded => MarkerError::NotLeader,
                 CallError::Write(error) => error.into(),
             });
         }
         let partition = self.partitions.get(topic, index).ok_or(MarkerError::NotLeader)?;
-        let appended = partition.end_transaction(end, self.clock.wall_ms()).map_err(WriteError::from)?;
+        let appended = partition.end_transaction(end, time_ms).map_err(WriteError::from)?;
         let committed = partition.wait_committed(appended.last_offset, appended.leader_epoch);
         match tokio::time::timeout(self.timeout, committed).await {
             Ok(Ok(())) => Ok(()),

@@ -39,6 +39,8 @@ pub(crate) struct TxnFilter {
     pub(crate) producers: Arc<BTreeSet<i64>>,
     /// Matches only transactions that have run longer than this.
     pub(crate) longer_than_ms: Option<i64>,
+    /// Matches only transactions that last changed by this time.
+    pub(crate) updated_by_ms: Option<i64>,
 }
 
 /// A request to a transaction coordinator shard.
@@ -69,6 +71,8 @@ pub(crate) struct PreparedTxn {
     pub(crate) number: u64,
     pub(crate) id: ByteString,
     pub(crate) end: TxnEnd,
+    /// The timestamp of all its markers, whichever coordinator sends them.
+    pub(crate) decided_ms: i64,
     pub(crate) partitions: Vec<TopicPartition>,
 }
 

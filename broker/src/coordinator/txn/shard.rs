@@ -198,6 +198,7 @@ impl TxnShard {
             (filter.states.is_empty() || filter.states.contains(&txn.state))
                 && (filter.producers.is_empty() || filter.producers.contains(&txn.producer.id))
                 && filter.longer_than_ms.is_none_or(|longer| elapsed_ms > longer)
+                && filter.updated_by_ms.is_none_or(|time_ms| txn.updated_ms <= time_ms)
         };
         let matching = self.ids.iter().filter(|(_, entry)| matches_filter(&entry.txn));
         let listed = |(id, TxnEntry { txn, .. }): (&ByteString, &TxnEntry)| ListedTxn {
@@ -228,7 +229,13 @@ impl TxnShard {
             coordinator_epoch: self.epoch,
             has_later_epoch: txn.bumps_epoch,
         };
-        Some(PreparedTxn { number, id: id.clone(), end, partitions: txn.partitions.iter().cloned().collect() })
+        Some(PreparedTxn {
+            number,
+            id: id.clone(),
+            end,
+            decided_ms: txn.updated_ms,
+            partitions: txn.partitions.iter().cloned().collect(),
+        })
     }
 
     fn next_prepared(&mut self, call: CallId, epoch: i32, after: u64) -> Effects<Self> {

@@ -185,6 +185,7 @@ fn request(directive: &str, args: &Args) -> TxnRequest {
             states: args.list("states").iter().filter_map(|name: &String| TxnState::from_name(name)).collect(),
             producers: Arc::new(args.list("producers").iter().map(|id: &String| id.parse().expect("an id")).collect()),
             longer_than_ms: args.get("longer"),
+            updated_by_ms: None,
         }),
         "courier" => TxnRequest::NextPrepared { epoch: args.or("epoch", 5), after: args.or("after", 0) },
         "ended" => TxnRequest::MarkersWritten { id, number: args.or("number", 1) },

@@ -44,7 +44,8 @@ async fn work(parts: &TaskParts, schedule: &Mutex<Schedule>, worker: u64) {
     let mut round = worker;
     while !parts.stopping() {
         let cleaner = parts.config.current().cleaner.clone();
-        let next = if cleaner.enabled { choose(parts, schedule) } else { None };
+        let is_paused = parts.partitions.is_compaction_paused(parts.clock.monotonic());
+        let next = if cleaner.enabled && !is_paused { choose(parts, schedule) } else { None };
         let Some(partition) = next else {
             tokio::select! {
                 () = parts.cancel.cancelled() => return,

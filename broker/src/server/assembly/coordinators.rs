@@ -59,12 +59,7 @@ pub(super) fn start(
         tasks: starting.tracker.clone(),
         cancel: starting.cancel.clone(),
     }));
-    let markers = Arc::new(Markers {
-        partitions: partitions.clone(),
-        groups: groups.clone(),
-        clock: starting.clock.clone(),
-        timeout: MARKER_TIMEOUT,
-    });
+    let markers = Arc::new(Markers { partitions: partitions.clone(), groups: groups.clone(), timeout: MARKER_TIMEOUT });
     let routing = (starting.dialer.clone(), applied.clone(), lost.clone());
     let new_client = |purpose| Arc::new(InterBrokerClient::new(replication::peers(&config, routing.clone(), purpose)));
     // Adding partitions uses a short timeout so that a dead broker does not stall producers. Markers get the full

@@ -7,14 +7,14 @@ use tempfile::TempDir;
 use super::*;
 
 /// A node with a SASL_SSL listener whose certificate expires in ten days. `root` is its super user.
-struct Secured {
+pub(super) struct Secured {
     _node: Node,
     address: String,
     files: TempDir,
 }
 
 impl Secured {
-    fn start() -> Self {
+    pub(super) fn start() -> Self {
         let (files, address) = (tempfile::tempdir().unwrap(), format!("127.0.0.1:{}", free_port().unwrap()));
         let arguments = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 10 -subj /CN=broker \
                          -addext subjectAltName=IP:127.0.0.1 -keyout key.pem -out cert.pem";
@@ -36,7 +36,7 @@ impl Secured {
         secured
     }
 
-    fn login(&self, user: &str, password: &str) -> Cli {
+    pub(super) fn login(&self, user: &str, password: &str) -> Cli {
         let (dir, address, jaas) = (self.files.path().display(), &self.address, jaas(user, password));
         let text = format!(
             "bootstrap.servers={address}\nsecurity.protocol=SASL_SSL\nssl.truststore.type=PEM\n\

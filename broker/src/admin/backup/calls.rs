@@ -1,0 +1,89 @@
+//! Sends backup requests, and finds the leaders of partitions.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use goatq_controller::format::BASE_FORMAT_LEVEL;
+use goatq_protocol::{ErrorCode, Uuid};
+use serde::de::DeserializeOwned;
+
+use super::{failed, transient};
+use crate::admin::topics::Topic;
+use crate::admin::{Admin, AdminError, ErrorKind, Result, Target};
+use crate::api::backup::wire::{BackupCall, BackupRequest, VERSION};
+
+impl Admin {
+    /// Kafka and older releases would close the connection on a backup request.
+    pub(super) async fn require_backups(&self) -> Result<()> {
+        if self.format_levels().await?.0 > BASE_FORMAT_LEVEL {
+            return Ok(());
+        }
+        let message = "backups need a goatQ cluster at format level 2; run `goatq cluster upgrade`";
+        Err(AdminError::new(ErrorKind::Conflict, message))
+    }
+
+    /// Makes a call once. `T` is the result type that its variant names.
+    pub(super) async fn backup_call<T: DeserializeOwned>(
+        &self,
+        target: Target,
+        call: &BackupCall,
+        records: Bytes,
+    ) -> Result<T> {
+        let request = BackupRequest { json: serde_json::to_vec(call).map_err(failed)?.into(), records };
+        self.send(target, &request, VERSION).await?.outcome.result().map_err(|error| {
+            if error.code == ErrorCode::BrokerNotAvailable.code() { transient(error.message) } else { error.into() }
+        })
+    }
+
+    /// Makes a call that any broker can serve, with retries.
+    pub(super) async fn backup_call_any<T: DeserializeOwned>(&self, call: &BackupCall) -> Result<T> {
+        self.retrying(|| self.backup_call(Target::Any, call, Bytes::new())).await
+    }
+}
+
+/// Caches each topic's metadata until a request fails.
+pub(super) struct Leaders<'a> {
+    admin: &'a Admin,
+    topics: RefCell<BTreeMap<String, Topic>>,
+}
+
+impl<'a> Leaders<'a> {
+    pub(super) fn new(admin: &'a Admin) -> Self {
+        Self { admin, topics: RefCell::default() }
+    }
+
+    /// Runs `request` for the partition's leader, with retries.
+    pub(super) async fn call<T>(
+        &self,
+        topic: &str,
+        partition: i32,
+        request: impl AsyncFn(Target) -> Result<T>,
+    ) -> Result<T> {
+        let attempt = || async {
+            let result = async { request(Target::Broker(self.leader(topic, partition).await?)).await }.await;
+            result.inspect_err(|_| drop(self.topics.borrow_mut().remove(topic)))
+        };
+        self.admin.retrying(attempt).await
+    }
+
+    async fn leader(&self, name: &str, partition: i32) -> Result<i32> {
+        if let Some(topic) = self.topics.borrow().get(name) {
+            return topic.leader(partition);
+        }
+        let topic = self.admin.topic(name).await.map_err(maybe_stale)?;
+        self.topics.borrow_mut().entry(name.to_owned()).or_insert(topic).leader(partition)
+    }
+
+    pub(super) async fn is_deleted(&self, name: &str, id: Uuid) -> bool {
+        match self.admin.topic(name).await {
+            Ok(topic) => topic.id != id.to_string(),
+            Err(error) => error.kind == ErrorKind::NotFound,
+        }
+    }
+}
+
+/// Makes "not found" transient: a broker may not know a new topic yet.
+pub(super) fn maybe_stale(error: AdminError) -> AdminError {
+    if error.kind == ErrorKind::NotFound { transient(error.message) } else { error }
+}

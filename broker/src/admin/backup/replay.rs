@@ -1,0 +1,68 @@
+//! Reads a partition from a backup, as of a restore point.
+
+use goatq_protocol::record::{Batch, split};
+
+use super::cut::{Cut, RestorePoint};
+use super::failed;
+use super::manifest::{Segment, TopicCopy};
+use super::repository::Repository;
+use crate::admin::Result;
+use crate::objects::SegmentReader;
+
+/// The size of a read, and so of an append.
+const READ_BYTES: u64 = 4 << 20;
+
+/// One partition in a backup.
+#[derive(Clone, Copy)]
+pub(super) struct StoredLog<'a> {
+    pub(super) repository: &'a Repository,
+    pub(super) topic: &'a TopicCopy,
+    pub(super) partition: i32,
+}
+
+impl StoredLog<'_> {
+    /// Visits, in groups, the restored batches that end after offset `from`. Also passes the offset that is reached.
+    pub(super) async fn replay(
+        self,
+        point: RestorePoint,
+        from: i64,
+        mut visit: impl AsyncFnMut(Vec<Batch>, i64) -> Result<()>,
+    ) -> Result<()> {
+        let segments = &self.topic.partitions[self.partition as usize].segments;
+        let mut cut = Cut::new(point);
+        for segment in segments {
+            if segment.summary.next_offset > from && cut.must_scan(&segment.transactions) {
+                let (reader, mut offset) = (self.open(segment).await?, 0);
+                while let Some(batches) = read(&reader, &mut offset).await? {
+                    batches.iter().for_each(|batch| cut.scan(batch.header()));
+                }
+            }
+            cut.end_segment(&segment.transactions);
+        }
+        let mut offset = from;
+        for segment in segments.iter().filter(|segment| segment.summary.next_offset > from) {
+            let reader = self.open(segment).await?;
+            while let Some(batches) = read(&reader, &mut offset).await? {
+                let mut kept = Vec::new();
+                for batch in batches {
+                    kept.extend(cut.apply(batch)?.filter(|batch| batch.header().next_offset() > from));
+                }
+                visit(kept, offset).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn open(self, segment: &Segment) -> Result<SegmentReader> {
+        let key = self.repository.layout.segment(&segment.name(self.topic.description.id, self.partition));
+        Ok(SegmentReader::open(&self.repository.bucket, key, segment.summary.seal).await?)
+    }
+}
+
+/// Reads the next blocks from `offset` on, and advances it.
+async fn read(reader: &SegmentReader, offset: &mut i64) -> Result<Option<Vec<Batch>>> {
+    let Some(first) = reader.block_at_offset(*offset) else { return Ok(None) };
+    let span = reader.span(first, READ_BYTES);
+    *offset = reader.blocks()[span.end - 1].next_offset;
+    split(&reader.read(span).await?).collect::<Result<_, _>>().map(Some).map_err(failed)
+}

@@ -1,0 +1,76 @@
+//! goatQ's own requests for backups; see [`wire`]. They read and write credentials, so all need ALTER on the cluster.
+
+mod settings;
+pub(crate) mod wire;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use goatq_controller::image::AclOperation;
+use goatq_protocol::wire::Versioned;
+
+use super::RequestContext;
+use crate::cluster::auto_create::InternalTopic;
+use crate::mirror::wire::{MirrorError, MirrorResponse};
+use crate::net::Outcome;
+use crate::node::Node;
+use wire::{BackupCall, BackupRequest, BackupResponse, ClusterDescription, Settled, VERSION};
+
+/// How long one request pauses compaction.
+const COMPACTION_PAUSE: Duration = Duration::from_secs(20);
+
+pub(super) async fn handle(cx: RequestContext, body: Bytes) -> Outcome {
+    let outcome = respond(&cx, body).await.unwrap_or_else(|error| MirrorResponse::new::<()>(&Err(error)));
+    cx.reply(&BackupResponse { outcome })
+}
+
+async fn respond(cx: &RequestContext, body: Bytes) -> Result<MirrorResponse, MirrorError> {
+    cx.check_cluster(AclOperation::Alter)
+        .map_err(|code| MirrorError::new(code, "Backups and restores need the Alter permission on the cluster."))?;
+    // The parser's message is dropped because it may quote a credential.
+    let invalid = || MirrorError::invalid("Invalid backup request. Use the goatq command of the broker's release.");
+    let request = BackupRequest::from_bytes(body, VERSION).map_err(|_| invalid())?;
+    let (node, mirrors) = (&*cx.node, &cx.node.mirrors);
+    Ok(match serde_json::from_slice(&request.json).map_err(|_| invalid())? {
+        BackupCall::PauseCompaction => {
+            node.partitions.pause_compaction(node.clock.monotonic() + COMPACTION_PAUSE);
+            MirrorResponse::new(&Ok(node.clock.wall_ms()))
+        }
+        BackupCall::Settle { time_ms } => MirrorResponse::new(&settle(node, time_ms).await),
+        BackupCall::Describe { applied_index } => {
+            mirrors.wait_applied(applied_index).await?;
+            cx.log_change("exported metadata for a backup", &node.image().cluster_id, "with SCRAM credentials");
+            let (topics, topic_defaults) = (mirrors.describe_topics(), mirrors.topic_defaults());
+            MirrorResponse::new(&Ok(ClusterDescription { topics, topic_defaults, settings: settings::export(node) }))
+        }
+        BackupCall::Begin(restore) => {
+            let begun = Box::pin(mirrors.begin_restore(&restore)).await?;
+            if !restore.validate_only {
+                cx.log_change("began restore", &restore.name, format_args!("topics={}", restore.topics.len()));
+            }
+            MirrorResponse::new(&Ok(begun))
+        }
+        BackupCall::Append(append) => MirrorResponse::new(&mirrors.append_restored(append, &request.records).await),
+        BackupCall::Finish { name, topics, settings } => {
+            let details = format!("configs={} acls={}", settings.configs.len(), settings.acls.len());
+            let warnings = Box::pin(settings::import(node, settings, topics.len())).await?;
+            cx.log_change("restored settings", &name, details);
+            Box::pin(mirrors.finish_restore(&name, topics)).await?;
+            MirrorResponse::new(&Ok(warnings))
+        }
+    })
+}
+
+async fn settle(node: &Node, time_ms: i64) -> Result<Settled, MirrorError> {
+    let pending = |reason: String| MirrorError::unavailable(format!("broker {}: {reason}", node.id));
+    let behind_ms = time_ms.saturating_sub(node.clock.wall_ms());
+    if behind_ms >= 0 {
+        return Err(pending(format!("its clock is {behind_ms} ms behind another broker's; synchronize the clocks")));
+    }
+    let shards = node.txns.completed_by(time_ms).await;
+    let shards = shards.map_err(|error| pending(format!("transaction markers are not written yet: {error}")))?;
+    let image = node.image();
+    let states = image.topics.by_name(InternalTopic::TransactionState.name());
+    let shard_count = states.map_or(0, |topic| topic.partitions.len());
+    Ok(Settled { shards, shard_count, applied_index: image.applied_index })
+}

@@ -1,0 +1,73 @@
+//! The requests of `goatq backup`, as JSON in a private version of Envelope. Those that hold credentials have no `Debug`.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use goatq_controller::image::{Acl, ConfigResource};
+use goatq_protocol::Uuid;
+use goatq_protocol::wire::Message;
+use serde::{Deserialize, Serialize};
+
+use crate::mirror::restore::{Append, BeginRestore, TopicDescription};
+use crate::mirror::wire::MirrorResponse;
+
+/// The private version of Envelope.
+pub(crate) const VERSION: i16 = 10_008;
+
+#[derive(Clone, Message)]
+#[message(key = Envelope, versions = "10008", flexible = "10008+")]
+pub(crate) struct BackupRequest {
+    /// A [`BackupCall`].
+    pub(crate) json: Bytes,
+    /// The batches of [`BackupCall::Append`].
+    pub(crate) records: Bytes,
+}
+
+#[derive(Clone, Message)]
+#[message(key = Envelope, versions = "10008", flexible = "10008+")]
+pub(crate) struct BackupResponse {
+    pub(crate) outcome: MirrorResponse,
+}
+
+/// An operation. Repeating one is harmless.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum BackupCall {
+    /// Keeps this broker from starting a compaction for a few seconds. Returns its wall-clock time.
+    PauseCompaction,
+    /// Fails until this broker has completed every transaction that it decides by that time. Returns [`Settled`].
+    Settle { time_ms: i64 },
+    /// Returns a [`ClusterDescription`], once the metadata is applied up to the index.
+    Describe { applied_index: i64 },
+    /// Creates read-only topics. Returns [`crate::mirror::restore::Begun`].
+    Begin(BeginRestore),
+    /// Returns the partition's end offset, once it is committed.
+    Append(Append),
+    /// Adds the settings and makes the topics writable, in leader epochs above the given ones. Returns warnings.
+    Finish { name: String, topics: Vec<(Uuid, Vec<i32>)>, settings: Settings },
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Settled {
+    /// The partitions of `__transaction_state` that this broker coordinates.
+    pub(crate) shards: Vec<i32>,
+    pub(crate) shard_count: usize,
+    pub(crate) applied_index: i64,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ClusterDescription {
+    /// The users' topics and `__consumer_offsets`.
+    pub(crate) topics: Vec<TopicDescription>,
+    /// The defaults that decide which records a topic accepts and keeps.
+    pub(crate) topic_defaults: BTreeMap<String, String>,
+    pub(crate) settings: Settings,
+}
+
+/// The metadata that belongs to no topic or single broker. Manifests store it in this form.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Settings {
+    /// Includes SCRAM credentials and quotas.
+    pub(crate) configs: Vec<(ConfigResource, BTreeMap<String, String>)>,
+    pub(crate) acls: Vec<Acl>,
+}
