@@ -7,7 +7,7 @@
 //! - [`simulation`]: phases and the fault schedule. [`nemesis`]: fault types. [`isr_race`]: a fault timed to an ISR
 //!   change. [`crash_budget`]: limits on crashes.
 //! - [`machine`]: a node with its disk and clocks. `disk_faults`: injected disk faults. [`net`], [`clock`]: the
-//!   simulated network and clock.
+//!   simulated network and clock. `store`: a faulty object store.
 //! - [`operator`]: runs in which an operator wipes, swaps or restores disks and changes the configuration.
 //! - [`crate::traffic`]: clients, their history and the checks on it.
 //! - [`invariants`]: one invariant per file. [`defect`]: planted defects that the invariants must detect.
@@ -23,3 +23,4 @@ pub mod nemesis;
 pub mod net;
 pub mod operator;
 pub mod simulation;
+mod store;

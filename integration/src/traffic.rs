@@ -23,6 +23,7 @@ pub(crate) mod mirror;
 mod mover;
 mod producer;
 mod share_consumer;
+pub(crate) mod tiered;
 pub mod trace;
 mod txn_producer;
 mod voters;

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use anyhow::Context;
 use clap::{Args, Parser, Subcommand};
 use goatq_integration::sim::defect::Defect;
-use goatq_integration::sim::simulation::{Options, Report, run, run_mirror};
+use goatq_integration::sim::simulation::{Options, Report, run, run_mirror, run_tiered};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
@@ -28,6 +28,9 @@ struct Cli {
     /// Add a second cluster that mirrors the first and is promoted.
     #[arg(long, global = true, conflicts_with = "operator")]
     mirror: bool,
+    /// Use tiered storage on a faulty object store.
+    #[arg(long, global = true, conflicts_with_all = ["operator", "mirror"])]
+    tiered: bool,
 }
 
 /// The kind of simulation.
@@ -36,13 +39,15 @@ enum Mode {
     Faults,
     Operator,
     Mirror,
+    Tiered,
 }
 
 impl Mode {
-    fn new(is_operator: bool, is_mirror: bool) -> Self {
+    fn new(is_operator: bool, is_mirror: bool, is_tiered: bool) -> Self {
         match (is_operator, is_mirror) {
             (true, _) => Self::Operator,
             (_, true) => Self::Mirror,
+            _ if is_tiered => Self::Tiered,
             _ => Self::Faults,
         }
     }
@@ -52,6 +57,7 @@ impl Mode {
             Self::Faults => None,
             Self::Operator => Some("--operator"),
             Self::Mirror => Some("--mirror"),
+            Self::Tiered => Some("--tiered"),
         }
     }
 }
@@ -110,8 +116,8 @@ struct SeedArgs {
 }
 
 fn main() -> anyhow::Result<ExitCode> {
-    let Cli { command, operator, mirror } = Cli::parse();
-    let mode = Mode::new(operator, mirror);
+    let Cli { command, operator, mirror, tiered } = Cli::parse();
+    let mode = Mode::new(operator, mirror, tiered);
     let (run_once, run_twice) = (|seed| run_once(seed, mode), |seed| run_twice(seed, mode));
     let passed = match command {
         Task::Replay { seed, loud, defect } => return Ok(replay(seed, mode, Options { loud, defect })),
@@ -135,6 +141,7 @@ fn replay(seed: u64, mode: Mode, options: Options) -> ExitCode {
         Mode::Faults => run(seed, options),
         Mode::Operator => goatq_integration::sim::operator::run(seed, options),
         Mode::Mirror => run_mirror(seed, options),
+        Mode::Tiered => run_tiered(seed, options),
     };
     let Report { trace, elapsed: lasted, faults, acked, violations, lines, .. } = report;
     let verdict = if violations.is_empty() { "good" } else { "BAD" };
@@ -180,7 +187,7 @@ fn run_twice(seed: u64, mode: Mode) -> anyhow::Result<bool> {
 /// Returns whether any simulation detects the defect.
 fn hunt(defect: Defect, first: u64, within: u64) -> anyhow::Result<bool> {
     for seed in (first..).zip(0..within).map(|(seed, _)| seed) {
-        let output = child(seed, Mode::new(defect.needs_operator(), false), Some(defect))?;
+        let output = child(seed, Mode::new(defect.needs_operator(), false, defect.needs_tiering()), Some(defect))?;
         if !output.status.success() {
             let text = String::from_utf8_lossy(&output.stdout);
             let shown = text

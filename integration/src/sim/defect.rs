@@ -29,6 +29,8 @@ impl Defect {
         ("delete-unknown-logs", Self::Node(Planted::DeleteUnknownLogs)),
         #[cfg(feature = "planted")]
         ("form-without-proof", Self::Node(Planted::FormWithoutProof)),
+        #[cfg(feature = "planted")]
+        ("delete-before-upload-recorded", Self::Node(Planted::DeleteBeforeUploadRecorded)),
     ];
 
     /// Looks up a defect by name.
@@ -49,6 +51,11 @@ impl Defect {
     /// Whether the defect shows only after an operator's mistake.
     pub fn needs_operator(self) -> bool {
         self.planted().is_some_and(|planted| planted.deletes_unknown_logs() || planted.forms_without_proof())
+    }
+
+    /// Whether the defect shows only with tiered storage.
+    pub fn needs_tiering(self) -> bool {
+        self.planted().is_some_and(Planted::deletes_before_upload_recorded)
     }
 
     /// Returns the defect to plant in the nodes, if any.

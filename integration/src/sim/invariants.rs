@@ -8,6 +8,7 @@ pub mod metadata;
 pub(super) mod mirror;
 pub mod one_leader;
 pub(super) mod silence;
+pub(super) mod tiering;
 pub(super) mod tokens;
 pub mod topics;
 

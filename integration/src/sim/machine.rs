@@ -25,6 +25,7 @@ use super::disk_faults::DiskStatus;
 use super::invariants::tokens::SASL_PORT;
 use super::nemesis::RESERVE;
 use super::net::SimNetwork;
+use super::store::FaultyStore;
 
 /// The client port.
 pub const PORT: u16 = 9092;
@@ -57,6 +58,7 @@ pub(super) struct State {
     pub(super) incarnation: u32,
     running: Option<Running>,
     pub(super) operator: OperatorState,
+    pub(super) store: Option<FaultyStore>,
 }
 
 /// What the operator has done to a machine, and what came of it.
@@ -144,6 +146,7 @@ impl Machine {
                 incarnation: 0,
                 running: None,
                 operator: OperatorState::default(),
+                store: None,
             }),
         })
     }
@@ -175,7 +178,12 @@ impl Machine {
             self.crash(CrashKind::PowerCut);
         }
         let is_failed = self.is_poisoned();
-        let node = match RunningNode::start(self.options()?).await {
+        let store = self.state.lock().store.clone();
+        let started = match store {
+            Some(store) => RunningNode::start_with_store(self.options()?, Arc::new(store)).await,
+            None => RunningNode::start(self.options()?).await,
+        };
+        let node = match started {
             Ok(node) => node,
             Err(error) if is_failed || self.disk_status().allows_start_failure() => {
                 tracing::info!(

@@ -10,8 +10,10 @@ mod disks;
 mod mirror;
 mod network;
 mod scenarios;
+mod tiered;
 
 pub use mirror::run_mirror;
+pub use tiered::run_tiered;
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -32,6 +34,7 @@ use super::isr_race::IsrRace;
 use super::machine::{ClusterSpec, CrashKind, DiskMode, Machine};
 use super::nemesis::{Fault, Injection, Nemesis, Roles};
 use super::net::SimClientEnv;
+use super::store::FaultyStore;
 use crate::traffic::checks;
 use crate::traffic::checks::Replicas;
 use crate::traffic::{self, LOAD, Shared, Stage, TrafficConfig};
@@ -134,6 +137,8 @@ struct Simulation {
     injections: usize,
     /// In a mirror run, the cluster that copies this one.
     destination: Option<mirror::Destination>,
+    /// In a tiered run, the object store.
+    store: Option<FaultyStore>,
     last_check: Duration,
     last_trace: Duration,
 }
@@ -185,10 +190,20 @@ impl Simulation {
                 Ok(())
             });
         }
+        Self { joining, ..Self::assemble(sim, machines, &spec, shared, rng) }
+    }
+
+    fn assemble(
+        sim: Sim<'static>,
+        machines: Vec<Arc<Machine>>,
+        spec: &ClusterSpec,
+        shared: Rc<Shared>,
+        mut rng: StdRng,
+    ) -> Self {
         Self {
             sim,
             machines,
-            joining,
+            joining: None,
             page_cache: spec.page_cache,
             crash_budget: CrashBudget::Unused,
             isr_race: None,
@@ -203,6 +218,7 @@ impl Simulation {
             network_fault: None,
             injections: 0,
             destination: None,
+            store: None,
             last_check: Duration::ZERO,
             last_trace: Duration::ZERO,
         }
@@ -265,7 +281,7 @@ impl Simulation {
                 invariant.check(&nodes)?;
             }
             self.check_silence(&nodes, now)?;
-            if !self.disks.is_any_slow() {
+            if !self.disks.is_any_slow() && self.store.is_none() {
                 poll_to_completion(self.coordinators.check(&nodes, false)).unwrap_or(Ok(()))?;
             }
             let violation = self.shared.history.borrow().violations.first().cloned();
@@ -396,6 +412,7 @@ impl Simulation {
             self.repair_network(&fault);
         }
         self.clear_disk_fault();
+        self.injections += self.store.as_ref().map_or(0, FaultyStore::heal);
         for down in &mut self.down {
             down.1 = Duration::ZERO;
         }

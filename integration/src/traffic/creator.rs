@@ -21,7 +21,9 @@ pub(super) async fn run(shared: Rc<Shared>, task: Task) {
     create(&shared, &mut client, (LOAD, &shared.config.load_configs), PARTITIONS).await;
     if shared.config.extra_clients {
         create(&shared, &mut client, (BEST_EFFORT_TOPIC, &[]), 1).await;
-        create(&shared, &mut client, (TXN_TOPIC, &[]), PARTITIONS).await;
+        let mut configs = shared.config.load_configs.clone();
+        configs.retain(|(name, _)| *name != "durability");
+        create(&shared, &mut client, (TXN_TOPIC, &configs), PARTITIONS).await;
     }
     shared.ready.set(true);
     let mut number = 0;

@@ -33,6 +33,11 @@ fn a_promoted_mirror_matches_its_source() {
     simulator(&["run", "--mirror", "--seeds", "2"]);
 }
 
+#[test]
+fn a_faulty_object_store_loses_nothing() {
+    simulator(&["run", "--tiered", "--seeds", "4"]);
+}
+
 /// A voter with a new disk restarts, so the leader handles two of its announcements at once.
 #[test]
 fn a_voter_that_announces_twice_regains_its_vote() {

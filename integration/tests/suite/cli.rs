@@ -7,6 +7,7 @@ mod groups;
 mod queues;
 mod security;
 mod terminal;
+mod tiering;
 mod topics;
 
 use std::io::{Seek, Write};

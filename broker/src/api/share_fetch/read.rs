@@ -112,7 +112,10 @@ impl Reader<'_> {
             {
                 return read;
             }
-            if bytes >= self.params.min_bytes.max(1) || is_last || !found.is_empty() {
+            // A remote read returns one chunk at most, so waiting would not add to it.
+            let has_remote =
+                candidates.iter().any(|candidate| candidate.offset < candidate.partition.local_start_offset());
+            if bytes >= self.params.min_bytes.max(1) || has_remote || is_last || !found.is_empty() {
                 let (acquired, charge) = self.acquire(candidates, deadline).await;
                 found.extend(acquired);
                 if !found.is_empty() || is_last {

@@ -1,0 +1,103 @@
+//! Tiered storage with replicas: new ones, elections, lost disks and stores that are not shared.
+
+use goatq_integration::cluster::{Cluster, partition, wait_for_brokers};
+
+use super::*;
+
+/// Starts three nodes whose store is `name` in `folder`, and creates the topic. Also returns its replicas.
+fn start(folder: &Path, name: &str, replicas: i32) -> (Cluster, Cli, Vec<i32>) {
+    let url = format!("remote.log.storage.url={}/{name}", folder.display());
+    let cluster = Cluster::start_with(3, &[&QUICK[1..], &[url.as_str(), "min.insync.replicas=1"]].concat()).unwrap();
+    cluster.nodes.iter().for_each(|node| wait_for_brokers(node, 3).unwrap());
+    let cli =
+        Cli { flags: format!("--wait 60s -b {}", Vec::from_iter(cluster.nodes.iter().map(Node::bootstrap)).join(",")) };
+    cli.ok(&format!("{CREATE} -r {replicas}"));
+    let replicas = wait_until("the topic", || partition(&cluster.nodes[0], "t", 0)).unwrap().replica_nodes;
+    (cluster, cli, replicas)
+}
+
+/// Returns the leader, once that is a running node.
+fn leader(cluster: &mut Cluster) -> &mut Node {
+    let id = wait_until("a leader", || {
+        let id = partition(cluster.any()?, "t", 0)?.map(|found| found.leader_id);
+        Ok(id.filter(|id| *id > 0 && cluster.node(*id).pid().is_some()))
+    });
+    cluster.node(id.unwrap())
+}
+
+#[test]
+fn a_new_replica_copies_no_remote_record_but_knows_their_producers() {
+    let store = tempfile::tempdir().unwrap();
+    let (mut cluster, cli, _) = start(store.path(), "shared", 1);
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis();
+    let recent = i32::try_from(now / 10_000).unwrap();
+    let producer = BatchOptions { producer_id: 7, producer_epoch: 0, base_sequence: 0, ..Default::default() };
+    write(leader(&mut cluster), 0..4);
+    assert_eq!(write_batch(leader(&mut cluster), recent, producer), 4);
+    wait_for_local_start(leader(&mut cluster), 6);
+    cli.ok("topic alter t -r 3 -y");
+    for node in &cluster.nodes {
+        assert_eq!(metric(node, "kafka_server_brokertopicmetrics_replicationbytesin_total"), 0);
+    }
+    cluster.nodes.iter_mut().for_each(|node| node.kill().and_then(|()| node.restart()).unwrap());
+    cluster.nodes.iter().for_each(wait_ready);
+    wait_for(Some(3), || partition(&cluster.nodes[0], "t", 0).unwrap().map(|found| found.isr_nodes.len()));
+    let first = partition(&cluster.nodes[0], "t", 0).unwrap().unwrap().replica_nodes[0];
+    cluster.node(first).terminate().unwrap();
+    assert_eq!(write_batch(leader(&mut cluster), recent, producer), 4, "a retry is a duplicate");
+    assert_eq!(cli.ok(CONSUME), numbers(0..4) + &numbers(recent..recent + 2));
+}
+
+#[test]
+fn an_unclean_election_and_a_lost_quorum_keep_the_remote_records() {
+    let store = tempfile::tempdir().unwrap();
+    let (mut cluster, cli, replicas) = start(store.path(), "shared", 2);
+    let (ahead, behind) = (replicas[0], replicas[1]);
+    write(leader(&mut cluster), 0..2);
+    cluster.node(behind).terminate().unwrap();
+    write(leader(&mut cluster), 2..8);
+    wait_for_local_start(cluster.node(ahead), 8);
+    cli.ok("topic alter t -c local.retention.bytes=-2 -c remote.log.copy.disable=true");
+    assert_eq!(write_batch(cluster.node(ahead), 100, BatchOptions::default()), 8);
+    cluster.node(ahead).terminate().unwrap();
+    cluster.node(behind).restart().unwrap();
+    wait_for(Some(behind), || {
+        cli.output("cluster unclean --elect", b"");
+        partition(cluster.any().ok()?, "t", 0).ok()?.map(|found| found.leader_id)
+    });
+    write(cluster.node(behind), 8..12);
+    cluster.node(ahead).restart().unwrap();
+    wait_for(12, || list_offset(&cluster.nodes[ahead as usize - 1], LATEST_TIMESTAMP).0);
+    assert_eq!(cli.ok(CONSUME), numbers(0..12));
+
+    cluster.node(ahead).terminate().unwrap();
+    for id in (1..=3).filter(|id| *id != ahead) {
+        cluster.node(id).kill().unwrap();
+    }
+    let recovered = cluster.node(ahead).command(&["cluster", "recover"]).unwrap().arg("--execute").output().unwrap();
+    assert!(recovered.status.success(), "{recovered:?}");
+    cluster.node(ahead).restart().unwrap();
+    assert_eq!(cli.ok(CONSUME), numbers(0..12));
+}
+
+#[test]
+fn nodes_that_do_not_share_their_directory_keep_their_records() {
+    let store = tempfile::tempdir().unwrap();
+    let (mut cluster, cli, _) = start(store.path(), "{id}", 3);
+    write(leader(&mut cluster), 0..6);
+    cli.shows("cluster doctor", "all nodes must share one remote.log.storage.url");
+    assert!(files(store.path(), "segment").is_empty());
+    cluster.nodes.iter().for_each(|node| assert_eq!(list_offset(node, EARLIEST_LOCAL_TIMESTAMP).0, 0));
+
+    // Copies of a directory that was once shared pass the leader's check, but not the followers'.
+    let probe = |of: i32, at: i32| {
+        store.path().join(format!("{at}/{}/tiered/nodes/{of}", goatq_integration::cluster::CLUSTER_ID))
+    };
+    for (of, at) in [(1, 2), (1, 3), (2, 1), (2, 3), (3, 1), (3, 2)] {
+        std::fs::copy(probe(of, of), probe(of, at)).unwrap();
+    }
+    wait_for_local_start(leader(&mut cluster), 6);
+    cli.shows("cluster doctor", "t-0 (local retention: object");
+    leader(&mut cluster).terminate().unwrap();
+    assert_eq!(cli.ok(CONSUME), numbers(0..6));
+}
