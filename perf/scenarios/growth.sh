@@ -74,7 +74,7 @@ compact() { # partitions
   "$GOATQ" topic alter t -c cleanup.policy=compact -c segment.ms=1000 -b "$bootstrap"
   # The cleaner skips the active segment, and only a write rolls it.
   sleep 2
-  write_keys $(($1 * 30))
+  produce --topic t --keys 2 --records $(($1 * 3)) --in-flight 50
   wait_for compacted "$1"
 }
 
@@ -86,7 +86,7 @@ workload_keys() {
 
 workload_compacted_partitions() {
   create t "$size" 1
-  step write write_keys $((size * 30))
+  step write produce --topic t --keys 2 --records $((size * 10)) --in-flight 50
   step compact compact "$size"
 }
 
