@@ -116,7 +116,7 @@ impl Shared {
     }
 
     /// Probes a node several times in quick succession, reporting each refused connection.
-    async fn probe(self: Arc<Self>, target: u64, node: QuorumNode) {
+    pub(super) async fn probe(self: Arc<Self>, target: u64, node: QuorumNode) {
         if !self.probing.lock().insert(target) {
             return;
         }

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use goatq_controller::Controller;
-use goatq_controller::raft::network::Loss;
 use goatq_controller::raft::wire;
 use goatq_protocol::Uuid;
 use goatq_protocol::wire::Versioned;
@@ -226,7 +225,8 @@ impl Quorum {
     }
 }
 
-/// Closes a mailbox with its connection, and reports that the broker may be down.
+/// Closes a mailbox with its connection, and checks whether the broker's port is closed. The end of the connection
+/// alone proves nothing: a broker reconnects to renew its SASL session, and cannot be asked for a heartbeat meanwhile.
 struct MailboxGuard {
     shared: Arc<Shared>,
     node: u64,
@@ -236,7 +236,7 @@ struct MailboxGuard {
 impl Drop for MailboxGuard {
     fn drop(&mut self) {
         if let Some(node) = self.shared.mailboxes.close(self.node, self.connection) {
-            self.shared.lost(self.node, &node, Loss::Ended);
+            self.shared.runtime.spawn(self.shared.clone().probe(self.node, node));
         }
     }
 }
