@@ -173,3 +173,6 @@ pub(super) fn on_config_change(
     });
     Ok(emptied.collect())
 }
+
+#[cfg(test)]
+mod tests;

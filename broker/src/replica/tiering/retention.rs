@@ -11,7 +11,10 @@ use crate::remote::RemoteLog;
 impl Tiering {
     /// Applies `retention.ms` and `retention.bytes` to the whole log, uploaded or not.
     pub(super) async fn expire(&self, task: &ReplicaTask) -> Result<()> {
-        let Some(remote) = task.remote() else { return Ok(()) };
+        let Some(remote) = task.remote() else {
+            *task.oldest.lock() = None;
+            return Ok(());
+        };
         let (partition, config) = (&task.partition, task.partition.config());
         let (ms, bytes) = if config.delete { (config.log.retention_ms, config.log.retention_bytes) } else { (-1, -1) };
         let (mut expired, oldest) = self.expired_end(task, &remote, ms, bytes).await?;

@@ -33,7 +33,7 @@ fn a_new_replica_copies_no_remote_record_but_knows_their_producers() {
     let recent = i32::try_from(now / 10_000).unwrap();
     let producer = BatchOptions { producer_id: 7, producer_epoch: 0, base_sequence: 0, ..Default::default() };
     write(leader(&mut cluster), 0..4);
-    assert_eq!(write_batch(leader(&mut cluster), recent, producer), 4);
+    assert_eq!(write_batch(leader(&mut cluster), recent, producer.clone()), 4);
     wait_for_local_start(leader(&mut cluster), 6);
     cli.ok("topic alter t -r 3 -y");
     for node in &cluster.nodes {
