@@ -22,6 +22,7 @@ mod member;
 pub(crate) mod mirror;
 mod mover;
 mod producer;
+pub(crate) mod queue;
 mod share_consumer;
 pub(crate) mod tiered;
 pub mod trace;

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use anyhow::Context;
 use clap::{Args, Parser, Subcommand};
 use goatq_integration::sim::defect::Defect;
-use goatq_integration::sim::simulation::{Options, Report, run, run_mirror, run_tiered};
+use goatq_integration::sim::simulation::{Options, Report, run, run_mirror, run_queue, run_tiered};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
@@ -31,6 +31,9 @@ struct Cli {
     /// Use tiered storage on a faulty object store.
     #[arg(long, global = true, conflicts_with_all = ["operator", "mirror"])]
     tiered: bool,
+    /// Run the clients of a work queue instead of the usual ones.
+    #[arg(long, global = true, conflicts_with_all = ["operator", "mirror", "tiered"])]
+    queue: bool,
 }
 
 /// The kind of simulation.
@@ -40,14 +43,16 @@ enum Mode {
     Operator,
     Mirror,
     Tiered,
+    Queue,
 }
 
 impl Mode {
-    fn new(is_operator: bool, is_mirror: bool, is_tiered: bool) -> Self {
-        match (is_operator, is_mirror) {
-            (true, _) => Self::Operator,
-            (_, true) => Self::Mirror,
-            _ if is_tiered => Self::Tiered,
+    /// Returns the mode in which a defect shows.
+    fn to_find(defect: Defect) -> Self {
+        match defect.planted() {
+            _ if defect.needs_operator() => Self::Operator,
+            Some(planted) if planted.forgets_queue_locks() => Self::Queue,
+            _ if defect.needs_tiering() => Self::Tiered,
             _ => Self::Faults,
         }
     }
@@ -58,6 +63,7 @@ impl Mode {
             Self::Operator => Some("--operator"),
             Self::Mirror => Some("--mirror"),
             Self::Tiered => Some("--tiered"),
+            Self::Queue => Some("--queue"),
         }
     }
 }
@@ -116,8 +122,9 @@ struct SeedArgs {
 }
 
 fn main() -> anyhow::Result<ExitCode> {
-    let Cli { command, operator, mirror, tiered } = Cli::parse();
-    let mode = Mode::new(operator, mirror, tiered);
+    let Cli { command, operator, mirror, tiered, queue } = Cli::parse();
+    let modes = [(operator, Mode::Operator), (mirror, Mode::Mirror), (tiered, Mode::Tiered), (queue, Mode::Queue)];
+    let mode = modes.into_iter().find_map(|(is_set, mode)| is_set.then_some(mode)).unwrap_or(Mode::Faults);
     let (run_once, run_twice) = (|seed| run_once(seed, mode), |seed| run_twice(seed, mode));
     let passed = match command {
         Task::Replay { seed, loud, defect } => return Ok(replay(seed, mode, Options { loud, defect })),
@@ -142,6 +149,7 @@ fn replay(seed: u64, mode: Mode, options: Options) -> ExitCode {
         Mode::Operator => goatq_integration::sim::operator::run(seed, options),
         Mode::Mirror => run_mirror(seed, options),
         Mode::Tiered => run_tiered(seed, options),
+        Mode::Queue => run_queue(seed, options),
     };
     let Report { trace, elapsed: lasted, faults, acked, violations, lines, .. } = report;
     let verdict = if violations.is_empty() { "good" } else { "BAD" };
@@ -187,7 +195,7 @@ fn run_twice(seed: u64, mode: Mode) -> anyhow::Result<bool> {
 /// Returns whether any simulation detects the defect.
 fn hunt(defect: Defect, first: u64, within: u64) -> anyhow::Result<bool> {
     for seed in (first..).zip(0..within).map(|(seed, _)| seed) {
-        let output = child(seed, Mode::new(defect.needs_operator(), false, defect.needs_tiering()), Some(defect))?;
+        let output = child(seed, Mode::to_find(defect), Some(defect))?;
         if !output.status.success() {
             let text = String::from_utf8_lossy(&output.stdout);
             let shown = text

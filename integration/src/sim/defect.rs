@@ -31,6 +31,8 @@ impl Defect {
         ("form-without-proof", Self::Node(Planted::FormWithoutProof)),
         #[cfg(feature = "planted")]
         ("delete-before-upload-recorded", Self::Node(Planted::DeleteBeforeUploadRecorded)),
+        #[cfg(feature = "planted")]
+        ("forget-queue-locks", Self::Node(Planted::ForgetQueueLocks)),
     ];
 
     /// Looks up a defect by name.

@@ -7,6 +7,7 @@ pub mod in_sync;
 pub mod metadata;
 pub(super) mod mirror;
 pub mod one_leader;
+pub(super) mod queue;
 pub(super) mod silence;
 pub(super) mod tiering;
 pub(super) mod tokens;

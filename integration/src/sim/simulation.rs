@@ -9,10 +9,12 @@
 mod disks;
 mod mirror;
 mod network;
+mod queue;
 mod scenarios;
 mod tiered;
 
 pub use mirror::run_mirror;
+pub use queue::run_queue;
 pub use tiered::run_tiered;
 
 use std::rc::Rc;
@@ -139,14 +141,27 @@ struct Simulation {
     destination: Option<mirror::Destination>,
     /// In a tiered run, the object store.
     store: Option<FaultyStore>,
+    is_queue: bool,
     last_check: Duration,
     last_trace: Duration,
 }
 
 impl Simulation {
     fn new(seed: u64, options: Options) -> Self {
+        let mut simulation = Self::without_clients(seed, options, false);
+        invariants::tokens::add_client(&mut simulation.sim, &simulation.shared);
+        for (name, client) in traffic::create_clients(&simulation.shared) {
+            simulation.sim.client(name, async move {
+                client.await;
+                Ok(())
+            });
+        }
+        simulation
+    }
+
+    fn without_clients(seed: u64, options: Options, is_queue: bool) -> Self {
         let mut rng = StdRng::seed_from_u64(seed);
-        let page_cache = rng.random_bool(0.3);
+        let page_cache = rng.random_bool(0.3) && !is_queue;
         let spec = ClusterSpec {
             machines: MACHINES,
             replication: 3,
@@ -156,7 +171,7 @@ impl Simulation {
                 0..=1 => DiskMode::Failing,
                 // No bit rot with page-cache durability: if the last ISR member is killed and finds its copy corrupt,
                 // the data is lost, because other replicas are not consulted.
-                2 if !page_cache => DiskMode::Corrupting(rng.random_range(1..=MACHINES)),
+                2 if !page_cache && !is_queue => DiskMode::Corrupting(rng.random_range(1..=MACHINES)),
                 _ => DiskMode::Reliable,
             },
             rolls: rng.random_bool(0.5),
@@ -165,7 +180,7 @@ impl Simulation {
         // Bit rot needs sealed segments, so they must fill up.
         let padded = matches!(spec.disks, DiskMode::Corrupting(_)) || rng.random_bool(0.1);
         let mut sim = new_network(&mut rng);
-        let newcomer = rng.random_bool(0.3).then_some(MACHINES + 1);
+        let newcomer = (rng.random_bool(0.3) && !is_queue).then_some(MACHINES + 1);
         let config = TrafficConfig {
             newcomer,
             nodes: (1..=spec.machines).collect(),
@@ -183,14 +198,7 @@ impl Simulation {
             let at = Duration::from_millis(rng.random_range(1_000..5_000));
             (Machine::new(id, &spec, rng.random()), at)
         });
-        invariants::tokens::add_client(&mut sim, &shared);
-        for (name, client) in traffic::create_clients(&shared) {
-            sim.client(name, async move {
-                client.await;
-                Ok(())
-            });
-        }
-        Self { joining, ..Self::assemble(sim, machines, &spec, shared, rng) }
+        Self { joining, is_queue, ..Self::assemble(sim, machines, &spec, shared, rng) }
     }
 
     fn assemble(
@@ -219,6 +227,7 @@ impl Simulation {
             injections: 0,
             destination: None,
             store: None,
+            is_queue: false,
             last_check: Duration::ZERO,
             last_trace: Duration::ZERO,
         }
@@ -345,7 +354,8 @@ impl Simulation {
             Fault::Stop(id) => self.stop(*id),
             Fault::ClockJump(id, by_ms) => {
                 self.note(&format!("{fault:?}"));
-                self.machine(*id).jump_clock(*by_ms);
+                // Due times follow the leader's clock, so a queue's clocks only fall behind, and by little.
+                self.machine(*id).jump_clock(if self.is_queue { -(by_ms.abs() % 1_000) } else { *by_ms });
                 self.shared.history.borrow_mut().clock_jumped = true;
             }
             Fault::Disk(id, disk_fault) => {

@@ -89,7 +89,7 @@ pub(super) async fn create(
 }
 
 /// Sends the request to random nodes until `is_done` accepts the result.
-async fn retry_until<R: Request>(
+pub(super) async fn retry_until<R: Request>(
     client: &mut Client,
     request: &R,
     version: i16,

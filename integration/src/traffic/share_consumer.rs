@@ -25,13 +25,13 @@ use super::client::Client;
 use super::group::coordinator;
 use super::{LOAD, PARTITIONS, Shared, Task, load_partitions, random_sleep};
 
-const GROUP: &str = "queue";
+pub(super) const GROUP: &str = "queue";
 const ALTER_OFFSETS: i16 = 0;
 const HEARTBEAT: i16 = 1;
 const SHARE_FETCH: i16 = 1;
 const SHARE_ACKNOWLEDGE: i16 = 1;
-const ACCEPT: i8 = 1;
-const RELEASE: i8 = 2;
+pub(super) const ACCEPT: i8 = 1;
+pub(super) const RELEASE: i8 = 2;
 
 /// Acquired offset ranges by partition.
 type AcquiredRanges = BTreeMap<i32, Vec<(i64, i64)>>;
@@ -39,7 +39,7 @@ type AcquiredRanges = BTreeMap<i32, Vec<(i64, i64)>>;
 pub(super) async fn run(shared: Rc<Shared>, task: Task) {
     let mut client = Client::once_ready(&shared, task.rng).await;
     if task.number == 0 {
-        reset_offsets(&mut client).await;
+        reset_offsets(&mut client, PARTITIONS).await;
         shared.history.borrow_mut().share.initialized = true;
     }
     while !shared.history.borrow().share.initialized {
@@ -57,10 +57,10 @@ pub(super) async fn run(shared: Rc<Shared>, task: Task) {
     }
 }
 
-/// Sets the group's start offsets to 0 before any member joins.
-async fn reset_offsets(client: &mut Client) {
+/// Sets the group's start offsets to 0 before any member joins. Returns the topic's id.
+pub(super) async fn reset_offsets(client: &mut Client, partitions: i32) -> Uuid {
     let partition = |partition_index| AlterSharePartition { partition_index, start_offset: 0 };
-    let topic = AlterShareTopic { topic_name: LOAD.into(), partitions: (0..PARTITIONS).map(partition).collect() };
+    let topic = AlterShareTopic { topic_name: LOAD.into(), partitions: (0..partitions).map(partition).collect() };
     let request = AlterShareGroupOffsetsRequest { group_id: GROUP.into(), topics: vec![topic] };
     loop {
         let node = coordinator(client, GROUP).await;
@@ -69,7 +69,7 @@ async fn reset_offsets(client: &mut Client) {
             && !response.responses.is_empty()
             && response.responses.iter().flat_map(|topic| &topic.partitions).all(|partition| partition.error_code == 0)
         {
-            return;
+            return response.responses[0].topic_id;
         }
         random_sleep(&mut client.rng, 200).await;
     }

@@ -22,7 +22,7 @@ use goatq_protocol::{ApiKey, ErrorCode};
 use rand::RngExt;
 
 use super::client::Client;
-use super::history::{TxnOutcome, Value};
+use super::history::{PartitionKey, TxnOutcome, Value};
 use super::{PARTITIONS, Shared, TXN_TOPIC, Task, random_sleep};
 
 const FIND_COORDINATOR: i16 = 3;
@@ -38,17 +38,7 @@ const TIMEOUT_MS: i32 = 8_000;
 
 pub(super) async fn run(shared: Rc<Shared>, task: Task) {
     let mut client = Client::once_ready(&shared, task.rng).await;
-    let mut producer = TxnProducer {
-        id: format!("transactor-{}", task.number).into(),
-        name: FIRST_PRODUCER + task.number,
-        bumps_epoch: task.number % 2 == 1,
-        producer: (-1, -1),
-        sequences: BTreeMap::new(),
-        coordinator: None,
-        started: Duration::ZERO,
-        has_lost_init: false,
-        needs_init: false,
-    };
+    let mut producer = TxnProducer::new(task.number);
     producer.init(&shared, &mut client).await;
     for number in 0.. {
         let last = shared.draining();
@@ -76,7 +66,7 @@ pub(super) async fn run(shared: Rc<Shared>, task: Task) {
     producer.init(&shared, &mut client).await;
 }
 
-struct TxnProducer {
+pub(super) struct TxnProducer {
     id: ByteString,
     name: u32,
     /// Whether the epoch is bumped with each transaction.
@@ -99,6 +89,47 @@ fn code(code: i16) -> ErrorCode {
 }
 
 impl TxnProducer {
+    pub(super) fn new(number: u32) -> Self {
+        Self {
+            id: format!("transactor-{}", number).into(),
+            name: FIRST_PRODUCER + number,
+            bumps_epoch: number % 2 == 1,
+            producer: (-1, -1),
+            sequences: BTreeMap::new(),
+            coordinator: None,
+            started: Duration::ZERO,
+            has_lost_init: false,
+            needs_init: false,
+        }
+    }
+
+    pub(super) fn batch_options(&self, base_sequence: i32) -> BatchOptions {
+        let (producer_id, producer_epoch) = self.producer;
+        BatchOptions { producer_id, producer_epoch, base_sequence, transactional: true, ..BatchOptions::default() }
+    }
+
+    /// Runs a transaction of one batch, as a producer that bumps its epoch.
+    pub(super) async fn write_one(
+        &mut self,
+        shared: &Shared,
+        client: &mut Client,
+        (target, batch): (&PartitionKey, Bytes),
+        commits: bool,
+    ) -> TxnOutcome {
+        self.started = shared.now();
+        let outcome = match produce_batch(client, Some(self.id.clone()), target, batch, PRODUCE[1]).await {
+            Ok(()) => self.end(shared, client, commits).await,
+            Err(error) => {
+                self.check_failure(shared, ApiKey::Produce, error);
+                TxnOutcome::Aborted
+            }
+        };
+        if self.needs_init {
+            self.init(shared, client).await;
+        }
+        outcome
+    }
+
     /// Sends a request to the coordinator, finding it first if needed. Returns `None` if there is no response.
     async fn request_coordinator<R: Request>(
         &mut self,
@@ -142,7 +173,7 @@ impl TxnProducer {
     }
 
     /// Initializes the producer, aborting any open transaction.
-    async fn init(&mut self, shared: &Shared, client: &mut Client) {
+    pub(super) async fn init(&mut self, shared: &Shared, client: &mut Client) {
         let request = InitProducerIdRequest {
             transactional_id: Some(self.id.clone()),
             transaction_timeout_ms: TIMEOUT_MS,
@@ -228,34 +259,14 @@ impl TxnProducer {
         value: Value,
     ) -> Result<(), ErrorCode> {
         let target = (TXN_TOPIC.to_owned(), partition);
-        let sequence = self.sequences.entry(partition).or_insert(0);
-        let request = request(&self.id, self.producer, (partition, *sequence), (value, shared.env.wall_ms()));
-        loop {
-            let Some(leader) = client.leader(&target).await else {
-                random_sleep(&mut client.rng, 200).await;
-                continue;
-            };
-            let response = client.request(leader.node, &request, PRODUCE[usize::from(self.bumps_epoch)]).await;
-            let response = response.ok().and_then(|response| response.responses.into_iter().next());
-            let response = response.and_then(|topic| topic.partition_responses.into_iter().next());
-            match response.map(|response| code(response.error_code)) {
-                Some(ErrorCode::None) => {
-                    *sequence += 1;
-                    return Ok(());
-                }
-                Some(
-                    error @ (ErrorCode::InvalidProducerEpoch
-                    | ErrorCode::InvalidProducerIdMapping
-                    | ErrorCode::InvalidTxnState
-                    | ErrorCode::TransactionAbortable
-                    | ErrorCode::OutOfOrderSequenceNumber),
-                ) => return Err(error),
-                _ => {
-                    client.invalidate_leader(&target);
-                    random_sleep(&mut client.rng, 100).await;
-                }
-            }
-        }
+        let sequence = self.sequences.get(&partition).copied().unwrap_or(0);
+        let (mut builder, bytes) = (BatchBuilder::new(self.batch_options(sequence)), value.to_bytes());
+        let record = NewRecord { timestamp: shared.env.wall_ms(), value: Some(&bytes), ..NewRecord::default() };
+        builder.push(record).expect("a small record always fits");
+        let batch = builder.build().expect("a small batch always encodes");
+        produce_batch(client, Some(self.id.clone()), &target, batch, PRODUCE[usize::from(self.bumps_epoch)]).await?;
+        self.sequences.insert(partition, sequence + 1);
+        Ok(())
     }
 
     /// Ends the transaction.
@@ -296,21 +307,38 @@ impl TxnProducer {
     }
 }
 
-fn request(
-    id: &ByteString,
-    (producer_id, producer_epoch): (i64, i16),
-    (index, base_sequence): (i32, i32),
-    (value, timestamp): (Value, i64),
-) -> ProduceRequest {
-    let options =
-        BatchOptions { producer_id, producer_epoch, base_sequence, transactional: true, ..BatchOptions::default() };
-    let mut builder = BatchBuilder::new(options);
-    let bytes = value.to_bytes();
-    builder
-        .push(NewRecord { timestamp, value: Some(&bytes), ..NewRecord::default() })
-        .expect("a small record always fits");
-    let records: Bytes = builder.build().expect("a small batch always encodes");
-    let data = PartitionProduceData { index, records: Some(records.into()) };
-    let topic = TopicProduceData { name: TXN_TOPIC.into(), partition_data: vec![data], ..TopicProduceData::default() };
-    ProduceRequest { transactional_id: Some(id.clone()), acks: -1, timeout_ms: 1_000, topic_data: vec![topic] }
+/// Sends a batch until it is acknowledged or its transaction has failed.
+pub(super) async fn produce_batch(
+    client: &mut Client,
+    transactional_id: Option<ByteString>,
+    target: &PartitionKey,
+    batch: Bytes,
+    version: i16,
+) -> Result<(), ErrorCode> {
+    let partition_data = vec![PartitionProduceData { index: target.1, records: Some(batch.into()) }];
+    let topic = TopicProduceData { name: target.0.as_str().into(), partition_data, ..TopicProduceData::default() };
+    let request = ProduceRequest { transactional_id, acks: -1, timeout_ms: 1_000, topic_data: vec![topic] };
+    loop {
+        let Some(leader) = client.leader(target).await else {
+            random_sleep(&mut client.rng, 200).await;
+            continue;
+        };
+        let response = client.request(leader.node, &request, version).await;
+        let response = response.ok().and_then(|response| response.responses.into_iter().next());
+        let response = response.and_then(|topic| topic.partition_responses.into_iter().next());
+        match response.map(|response| code(response.error_code)) {
+            Some(ErrorCode::None) => return Ok(()),
+            Some(
+                error @ (ErrorCode::InvalidProducerEpoch
+                | ErrorCode::InvalidProducerIdMapping
+                | ErrorCode::InvalidTxnState
+                | ErrorCode::TransactionAbortable
+                | ErrorCode::OutOfOrderSequenceNumber),
+            ) => return Err(error),
+            _ => {
+                client.invalidate_leader(target);
+                random_sleep(&mut client.rng, 100).await;
+            }
+        }
+    }
 }

@@ -38,6 +38,11 @@ fn a_faulty_object_store_loses_nothing() {
     simulator(&["run", "--tiered", "--seeds", "4"]);
 }
 
+#[test]
+fn a_queue_accounts_for_every_record() {
+    simulator(&["run", "--queue", "--seeds", "3"]);
+}
+
 /// A voter with a new disk restarts, so the leader handles two of its announcements at once.
 #[test]
 fn a_voter_that_announces_twice_regains_its_vote() {

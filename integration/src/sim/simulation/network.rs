@@ -12,7 +12,8 @@ use crate::traffic;
 impl Simulation {
     fn others(&self, id: i32) -> Vec<String> {
         let machines = self.machines.iter().filter(|machine| machine.id != id).map(|machine| machine.host.clone());
-        machines.chain(traffic::names()).collect()
+        // A queue's clients keep their links, so that a deposed leader still serves them.
+        machines.chain(traffic::names().filter(|_| !self.is_queue)).collect()
     }
 
     pub(super) fn check_silence(&mut self, nodes: &[NodeView], now: Duration) -> Result<(), String> {

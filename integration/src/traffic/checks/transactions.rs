@@ -15,7 +15,7 @@ pub fn check(history: &History, replicas: &Replicas) -> Vec<String> {
             replicas.get(&partition).and_then(|by_node| by_node.values().max_by_key(|replica| replica.high_watermark));
         let Some(replica) = longest else { continue };
         let (visible, open) = read_committed(replica);
-        visible.into_iter().for_each(|value| found.entry(value).or_default().push(partition.1));
+        visible.into_iter().for_each(|(_, value)| found.entry(value).or_default().push(partition.1));
         violations.extend(open.map(|offset| format!("hanging transaction in {partition:?} at offset {offset}")));
     }
     for (value, (partitions, outcome)) in &history.transactions {
@@ -35,19 +35,20 @@ pub fn check(history: &History, replicas: &Replicas) -> Vec<String> {
     violations
 }
 
-/// Returns the committed values and the first offset of any open transaction.
-fn read_committed(replica: &Replica) -> (Vec<Value>, Option<i64>) {
+/// Returns the committed values with their offsets, and the first offset of any open transaction.
+pub(crate) fn read_committed(replica: &Replica) -> (Vec<(i64, Value)>, Option<i64>) {
     let mut visible = Vec::new();
     let mut open: BTreeMap<i64, Vec<(i64, Value)>> = BTreeMap::new();
     for (offset, stored) in &replica.records {
         match (stored.txn_role, stored.value) {
             (Some(TxnRole::Data(producer)), Some(value)) => open.entry(producer).or_default().push((*offset, value)),
             (Some(TxnRole::Commit(producer)), _) => {
-                visible.extend(open.remove(&producer).into_iter().flatten().map(|(_, value)| value));
+                visible.extend(open.remove(&producer).into_iter().flatten());
             }
             (Some(TxnRole::Abort(producer)), _) => {
                 open.remove(&producer);
             }
+            (None, Some(value)) => visible.push((*offset, value)),
             _ => {}
         }
     }
