@@ -33,6 +33,7 @@ pub(crate) mod describe_delegation_token;
 pub(crate) mod describe_groups;
 pub(crate) mod describe_log_dirs;
 pub(crate) mod describe_producers;
+mod describe_queues;
 pub(crate) mod describe_quorum;
 pub(crate) mod describe_share_group_offsets;
 pub(crate) mod describe_tiering;
@@ -57,6 +58,7 @@ pub(crate) mod list_config_resources;
 pub(crate) mod list_groups;
 pub(crate) mod list_offsets;
 pub(crate) mod list_partition_reassignments;
+mod list_share_partitions;
 pub(crate) mod list_transactions;
 pub(crate) mod metadata;
 mod mirror;
@@ -233,6 +235,10 @@ impl Dispatcher {
                 }
                 queue_state::VERSION => Ok(Started::Running(Box::pin(queue_state::handle(cx, body)))),
                 describe_tiering::VERSION => Ok(Started::Done(cx.reply(&describe_tiering::handle(&cx)))),
+                crate::share::wire::DESCRIBE_QUEUES => Ok(Started::Alone(Box::pin(describe_queues::handle(cx, body)))),
+                list_share_partitions::VERSION => {
+                    Ok(Started::Done(cx.reply(&list_share_partitions::handle(&cx, body))))
+                }
                 forward::VERSION => Ok(Started::Running(Box::pin(forward::handle(cx, body)))),
                 describe_activity::VERSION => Ok(Started::Done(cx.reply(&describe_activity::handle(&cx)))),
                 _ => Err(CloseReason::UnknownApi(api_key.code())),

@@ -19,6 +19,7 @@ pub(crate) mod readable;
 pub(crate) mod scheduler;
 pub(crate) mod session;
 pub(crate) mod stats;
+mod survey;
 #[cfg(test)]
 mod tests;
 pub(crate) mod wire;

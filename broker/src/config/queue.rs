@@ -179,6 +179,11 @@ pub(crate) fn lookahead_records(overrides: Option<&Overrides>) -> usize {
     Values(overrides.unwrap_or(&Overrides::new()), table::group_key).parse("queue.lookahead.records")
 }
 
+/// Returns whether any topic or group has a work queue config.
+pub(crate) fn has_queues(image: &MetadataImage) -> bool {
+    image.configs.iter().any(|(_, overrides)| overrides.keys().any(|name| is_queue_key(name)))
+}
+
 /// Returns whether a topic or group key is one that nodes at format level 1 do not know.
 fn is_queue_key(name: &str) -> bool {
     name.starts_with("queue.") || name.starts_with("errors.deadletterqueue.") && name != DEAD_LETTERS_ENABLE

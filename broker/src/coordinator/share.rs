@@ -6,6 +6,7 @@
 //! defines the log format. `queue` holds the additional state of a queue.
 
 pub(crate) mod error;
+pub(crate) mod listing;
 pub(crate) mod queue;
 pub(crate) mod records;
 pub(crate) mod remote;

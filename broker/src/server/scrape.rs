@@ -5,6 +5,7 @@ mod groups;
 pub(crate) mod leaders;
 mod mirrors;
 mod process;
+mod queues;
 mod quorum;
 mod storage;
 mod tiering;
@@ -232,6 +233,7 @@ impl Collector for StateCollector {
         view.in_sync_gauges(&mut encoder)?;
         view.tiering(&mut encoder)?;
         view.mirrors(&mut encoder)?;
+        view.queues(&mut encoder)?;
         view.waiting(&mut encoder)?;
         view.groups(&mut encoder, &mut self.lag.lock())
     }

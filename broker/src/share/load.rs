@@ -101,7 +101,7 @@ impl Shares {
         }
     }
 
-    fn has_queue_settings(&self, group: &str, partition: &Partition) -> bool {
+    pub(super) fn has_queue_settings(&self, group: &str, partition: &Partition) -> bool {
         let image = self.images.borrow().clone();
         (TopicQueue::of(&image, partition.topic()).is_some() || !GroupQueue::of(&image, group).is_plain())
             && image.features.format_level() > BASE_FORMAT_LEVEL

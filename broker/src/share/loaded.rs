@@ -193,6 +193,11 @@ impl LoadedSharePartition {
         self.state.lock().machine.is_saving()
     }
 
+    /// Counts the records that members hold.
+    pub(super) fn in_flight(&self, now: Duration) -> i64 {
+        self.state.lock().machine.in_flight(now)
+    }
+
     /// Wakes delayed share fetches.
     pub(crate) fn notify(&self) {
         self.availability.advance(self.availability.reached() + 1);

@@ -369,6 +369,15 @@ impl SharePartition {
         true
     }
 
+    /// Counts the records whose acquisition locks have not expired.
+    pub(super) fn in_flight(&self, now: Duration) -> i64 {
+        let held = self
+            .records
+            .iter()
+            .filter(|run| matches!(run.value.state, RecordState::Acquired { until, .. } if until > now));
+        held.map(|run| run.last - run.first + 1).sum()
+    }
+
     /// Whether a save awaits [`Self::on_saved`].
     pub(crate) fn is_saving(&self) -> bool {
         self.saving.is_some()

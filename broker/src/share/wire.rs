@@ -7,7 +7,6 @@ use goatq_protocol::wire::Message;
 
 pub(crate) const DESCRIBE_QUEUES: i16 = 10_004;
 pub(crate) const WRITE_DEAD_LETTERS: i16 = 10_006;
-pub(crate) const LIST_SHARE_PARTITIONS: i16 = 10_016;
 
 /// Asks a broker for the share partitions that it leads.
 #[derive(Debug, Clone, PartialEq, Message)]
@@ -40,19 +39,4 @@ pub(crate) struct WriteDeadLettersRequest {
 pub(crate) struct WriteDeadLettersResponse {
     /// Empty once the batch is committed.
     pub(crate) error: ByteString,
-}
-
-/// Asks a share coordinator for its share partitions with this leader.
-#[derive(Debug, Clone, PartialEq, Message)]
-#[message(key = Envelope, versions = "10016", flexible = "10016+")]
-pub(crate) struct ListSharePartitionsRequest {
-    pub(crate) leader: i32,
-}
-
-#[derive(Debug, Clone, PartialEq, Message)]
-#[message(key = Envelope, versions = "10016", flexible = "10016+")]
-pub(crate) struct ListSharePartitionsResponse {
-    pub(crate) error_code: i16,
-    /// A `Listing` in JSON.
-    pub(crate) listing: Bytes,
 }

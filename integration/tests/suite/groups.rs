@@ -16,7 +16,7 @@ mod lapses;
 mod mixed;
 mod requests;
 mod scheduling;
-mod shares;
+pub(crate) mod shares;
 mod show;
 mod walk;
 mod wire;

@@ -16,6 +16,7 @@ mod fetch_sessions;
 mod groups;
 mod mirror;
 mod output;
+mod queues;
 mod quorum;
 mod reference;
 mod replication;

@@ -127,6 +127,7 @@ fn metrics_page_is_current() {
     cluster.nodes.iter().for_each(|node| wait_for_brokers(node, 3).unwrap());
     let _group_member = generate_traffic(&cluster.nodes[0]);
     let standby = start_standby(&cluster.nodes[0]);
+    crate::queues::create_idle_queue(&cluster.nodes);
     let mut families = BTreeMap::new();
     wait_until("every metric has a sample", || {
         for node in cluster.nodes.iter().chain([&standby]) {

@@ -7,7 +7,7 @@ mod admin;
 mod admin_log;
 mod audit;
 mod forwarding;
-mod nodes;
+pub(crate) mod nodes;
 mod quotas;
 mod sasl;
 mod sessions;
@@ -55,7 +55,7 @@ fn log_in(peer: &mut Peer, mechanism: &str, token: &str) -> (ErrorCode, Option<E
     (code(response.error_code), authenticated.map(|response| code(response.error_code)))
 }
 
-fn logged_in(address: SocketAddr, user: &str) -> Peer {
+pub(crate) fn logged_in(address: SocketAddr, user: &str) -> Peer {
     let mut peer = Peer::connect(address).unwrap();
     assert_eq!(log_in(&mut peer, "PLAIN", &format!("\0{user}\0secret")), (None, Some(None)));
     peer

@@ -7,7 +7,7 @@
 
 mod authorization;
 mod back_to_back;
-mod producer;
+pub(crate) mod producer;
 mod walk;
 
 use std::path::Path;

@@ -1,6 +1,6 @@
 //! Counts the records that leave a work queue without being accepted.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use parking_lot::Mutex;
@@ -38,17 +38,24 @@ impl QueueOutcomes {
         counts.entry(key).or_default()[outcome as usize] += records;
     }
 
-    /// Writes the counters, and drops those of deleted topics.
-    pub(crate) fn encode(&self, encoder: &mut DescriptorEncoder<'_>, exists: impl Fn(&str) -> bool) -> fmt::Result {
+    /// Writes the counters. Those of `loaded` groups and topics start at 0; the others are written a last time.
+    pub(crate) fn encode(
+        &self,
+        encoder: &mut DescriptorEncoder<'_>,
+        loaded: &BTreeSet<(String, String)>,
+    ) -> fmt::Result {
         let help = "Records that left a queue unaccepted: dead_lettered, expired, filtered, or lost to retention.";
         let mut metric = Metric::counter(encoder, "goatq_queue_records", help)?;
         let mut counts = self.0.lock();
-        counts.retain(|(_, topic), _| topic.is_empty() || exists(topic));
+        for key in loaded.iter().take(MAX_QUEUES) {
+            counts.entry(key.clone()).or_default();
+        }
         for ((group, topic), counts) in counts.iter() {
             for (outcome, count) in OUTCOMES.iter().zip(counts) {
                 metric.count(&[("group", group), ("topic", topic), ("outcome", outcome)], *count)?;
             }
         }
+        counts.retain(|key, _| key.1.is_empty() || loaded.contains(key));
         Ok(())
     }
 }

@@ -17,18 +17,18 @@ const HELLO: i16 = 30_000;
 const POLL: i16 = 30_031;
 
 /// Node 1 is the only controller; other nodes are brokers. The test's own client uses the PLAINTEXT listener.
-struct Topology {
+pub(crate) struct Topology {
     ports: Vec<u16>,
     protocol: &'static str,
 }
 
 impl Topology {
-    fn new(protocol: &'static str) -> Self {
+    pub(crate) fn new(protocol: &'static str) -> Self {
         Self { ports: free_ports(4).unwrap(), protocol }
     }
 
     /// Returns a node's inter-broker address, or for 0 the controller's.
-    fn address(&self, id: usize) -> SocketAddr {
+    pub(crate) fn address(&self, id: usize) -> SocketAddr {
         SocketAddr::from(([127, 0, 0, 1], self.ports[id]))
     }
 
@@ -44,6 +44,8 @@ impl Topology {
             "listener.name.plaintext.super.users=User:ANONYMOUS",
             "super.users=User:node",
             "min.insync.replicas=2",
+            "offsets.topic.num.partitions=1",
+            "share.coordinator.state.topic.num.partitions=2",
             if id == 1 { "process.roles=broker,controller" } else { "process.roles=broker" },
             &format!("node.id={id}"),
             &format!("cluster.id={CLUSTER_ID}"),
@@ -53,7 +55,7 @@ impl Topology {
         Node::start_with_listener(Some(&listeners), &[&settings, extra].concat()).unwrap()
     }
 
-    fn start_as(&self, id: usize, mechanism: &str, (user, password): (&str, &str)) -> Node {
+    pub(crate) fn start_as(&self, id: usize, mechanism: &str, (user, password): (&str, &str)) -> Node {
         let login = format!("required username=\"{user}\" password=\"{password}\"");
         let settings = [
             "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512",
