@@ -12,6 +12,7 @@
 //! [`crate::replication::follower`] decides what to fetch and how to handle responses; [`crate::cluster::peers`]
 //! connects to leaders.
 
+mod active;
 mod assignment;
 mod flow;
 mod response;
@@ -42,6 +43,7 @@ use crate::runtime::clock::Clock;
 use crate::runtime::threads::offload::Offload;
 use crate::runtime::threads::workers::Workers;
 use crate::telemetry::metrics::replication::ReplicationCounts;
+use active::ActivePartitions;
 pub(crate) use assignment::ReplicaFetchers;
 use flow::{BUSY_INTERVAL, Flow};
 use session::{FetchSession, PartitionId, SessionDelta};
@@ -116,6 +118,8 @@ struct LeaderFetcher {
     partitions: watch::Receiver<Arc<Followed>>,
     session: FetchSession,
     flow: Flow,
+    /// Set by a round that got a response.
+    active: Option<ActivePartitions>,
     /// Whether the next request may be sent before the last response is durable.
     may_fetch_ahead: bool,
     /// Partitions whose disk is very slow or full.
@@ -132,6 +136,7 @@ impl LeaderFetcher {
             partitions,
             session: FetchSession::default(),
             flow: Flow::default(),
+            active: None,
             may_fetch_ahead: false,
             stalled: BTreeSet::new(),
             short_wait_until: None,
@@ -172,11 +177,13 @@ impl LeaderFetcher {
     async fn round(&mut self, connection: &mut dyn LeaderConnection, keep_until: Instant) -> Result<Round, PeerError> {
         let followed = self.partitions.borrow_and_update().clone();
         self.stalled.retain(|key| followed.get(key).is_some_and(|partition| partition.has_undurable()));
-        self.wait_durable(&followed).await;
+        let active = self.active_partitions(&followed);
+        let visited = active.partitions();
+        self.wait_durable(visited).await;
         let now = self.parts.clock.monotonic();
-        let (fetch_positions, syncing) = self.fetch_positions(&followed, now);
+        let (fetch_positions, syncing) = self.fetch_positions(visited, now);
         self.may_fetch_ahead = false;
-        if fetch_positions.is_empty() {
+        if fetch_positions.is_empty() && active.is_all() {
             // All partitions are backing off; a new assignment may end that early.
             let resumes = followed.values().filter_map(|partition| partition.fetch_paused_until());
             let resumes = resumes.filter(|at| *at > now).min();
@@ -186,17 +193,22 @@ impl LeaderFetcher {
         }
         // A request delayed at the leader holds up partitions whose backoff expires in the meantime. There are none if
         // all partitions are in the request.
-        let resumes = if fetch_positions.len() == followed.len() {
+        let resumes = if fetch_positions.len() == visited.len() {
             None
         } else {
-            followed.values().filter_map(|partition| partition.fetch_paused_until()).filter(|at| *at > now).min()
+            visited.values().filter_map(|partition| partition.fetch_paused_until()).filter(|at| *at > now).min()
         };
         let max_wait = resumes.map_or(self.parts.config.max_wait, |at| self.parts.config.max_wait.min(at - now));
-        let (awaited, wait_limit) = self.awaited_high_watermarks(&followed, &fetch_positions);
+        let (awaited, wait_limit) = self.awaited_high_watermarks(visited, &fetch_positions);
         // A fetch ahead must not wait at the leader, because the acknowledgement has to follow it.
         let max_wait = if syncing.is_empty() { self.cap_wait(max_wait.min(wait_limit)) } else { Duration::ZERO };
         awaited.keys().for_each(|key| self.session.resend(*key));
-        let delta = self.session.next_request(fetch_positions);
+        let mut revisit = active.unfinished(&fetch_positions);
+        revisit.extend(syncing.iter().map(|it| (it.topic_id, it.partition)));
+        let delta = match active.is_all() {
+            true => self.session.next_request(fetch_positions),
+            false => self.session.update(visited.keys().copied(), fetch_positions),
+        };
         let request = self.request(delta, &awaited, max_wait);
         let response = tokio::select! {
             response = connection.fetch(request, syncing) => response?,
@@ -205,6 +217,10 @@ impl LeaderFetcher {
         match ErrorCode::from_code(response.error_code) {
             Some(ErrorCode::None) => {
                 self.session.on_response(response.session_id);
+                for topic in &response.responses {
+                    revisit.extend(topic.partitions.iter().map(|data| (topic.topic_id, data.partition_index)));
+                }
+                self.active = Some(active.narrow_to(revisit));
                 self.process_response(&followed, response).await;
             }
             code => {
@@ -218,6 +234,13 @@ impl LeaderFetcher {
             }
         }
         Ok(Round::Completed)
+    }
+
+    /// Chooses the partitions of a round. A new session and an exceeded throttle concern all of them.
+    fn active_partitions(&mut self, followed: &Arc<Followed>) -> ActivePartitions {
+        let now = self.parts.clock.monotonic();
+        let needs_all = self.session.is_new() || self.parts.throttles.follower().is_exceeded(now);
+        ActivePartitions::for_round(self.active.take().filter(|_| !needs_all), followed, now)
     }
 
     /// Returns the positions to fetch now and those that are not durable yet. Skips partitions that exceed the

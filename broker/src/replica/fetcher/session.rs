@@ -36,15 +36,30 @@ pub(super) struct FetchSession {
 impl FetchSession {
     /// Builds the next request so that the session holds exactly these partitions.
     pub(super) fn next_request(&mut self, positions: BTreeMap<PartitionId, FetchPosition>) -> SessionDelta {
-        let fresh = self.epoch == INITIAL_EPOCH;
-        if fresh {
+        if self.is_new() {
             self.known.clear();
         }
-        let changed = positions.iter().filter(|(key, position)| self.known.get(key) != Some(position));
-        let partitions = changed.map(|(key, position)| (*key, *position)).collect();
-        let forgotten = self.known.keys().filter(|key| !positions.contains_key(key)).copied().collect();
-        self.known = positions;
+        let known: Vec<_> = self.known.keys().copied().collect();
+        self.update(known, positions)
+    }
+
+    /// Builds the next request from the `visited` partitions alone. Those without a position leave the session.
+    pub(super) fn update(
+        &mut self,
+        visited: impl IntoIterator<Item = PartitionId>,
+        positions: BTreeMap<PartitionId, FetchPosition>,
+    ) -> SessionDelta {
+        let absent = visited.into_iter().filter(|key| !positions.contains_key(key));
+        let forgotten = absent.filter(|key| self.known.remove(key).is_some()).collect();
+        let changed =
+            positions.into_iter().filter(|(key, position)| self.known.insert(*key, *position) != Some(*position));
+        let partitions = changed.collect();
         SessionDelta { id: self.id, epoch: self.epoch, partitions, forgotten }
+    }
+
+    /// Returns whether the next request must list all partitions.
+    pub(super) fn is_new(&self) -> bool {
+        self.epoch == INITIAL_EPOCH
     }
 
     /// Makes the next request list this partition even if its position has not changed.
@@ -95,6 +110,16 @@ mod tests {
         let third = session.next_request([(key(2), at(1))].into());
         assert_eq!((third.epoch, third.partitions.len(), third.forgotten), (2, 0, vec![key(0), key(1)]));
         assert_eq!(session.requested(key(0)), None);
+    }
+
+    #[test]
+    fn an_update_keeps_the_partitions_that_it_does_not_visit() {
+        let mut session = FetchSession::default();
+        session.next_request([(key(0), at(5)), (key(1), at(6)), (key(2), at(7))].into());
+        session.on_response(77);
+        let delta = session.update([key(1), key(2), key(3)], [(key(1), at(9))].into());
+        assert_eq!((delta.partitions, delta.forgotten), (vec![(key(1), at(9))], vec![key(2)]));
+        assert_eq!((session.requested(key(0)), session.requested(key(2))), (Some(at(5)), None));
     }
 
     #[test]
