@@ -215,6 +215,8 @@ struct State {
 struct Invalidations {
     head: Head,
     invalidated_at: BTreeMap<String, u64>,
+    /// The oldest frame when obsolete entries were last removed. No more become obsolete until it changes.
+    pruned_at: Option<u64>,
 }
 
 /// Cumulative journal counters.
@@ -286,7 +288,7 @@ impl Journal {
             dir: dir.to_owned(),
             limits,
             state: Mutex::default(),
-            invalidations: Mutex::new(Invalidations { head, invalidated_at: BTreeMap::new() }),
+            invalidations: Mutex::new(Invalidations { head, ..Invalidations::default() }),
             missed: AtomicU64::new(0),
             needs_slots: AtomicBool::new(false),
             ready: AtomicUsize::new(0),
@@ -537,13 +539,15 @@ impl Journal {
             }
             (state.next_sequence, state.slots.iter().filter_map(|slot| slot.first_sequence).min())
         };
-        let Invalidations { head, invalidated_at } = &mut *invalidations;
+        let Invalidations { head, invalidated_at, pruned_at } = &mut *invalidations;
         // A round in progress may still write data that it collected earlier, but only one frame.
         let needed = |name: &String, _: &mut u64| {
             invalidated_at.get(name).is_none_or(|at| oldest.is_none_or(|first| first <= *at))
         };
-        head.min_histories.retain(needed);
-        invalidated_at.retain(|name, _| head.min_histories.contains_key(name));
+        if std::mem::replace(pruned_at, oldest) != oldest {
+            head.min_histories.retain(needed);
+            invalidated_at.retain(|name, _| head.min_histories.contains_key(name));
+        }
         for name in names {
             head.min_histories.insert(name.to_owned(), history);
             invalidated_at.insert(name.to_owned(), next);
