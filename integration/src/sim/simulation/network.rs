@@ -6,6 +6,7 @@ use super::super::invariants::NodeView;
 use super::super::invariants::silence::cuts_off;
 use super::super::machine::host;
 use super::super::nemesis::Fault;
+use super::tiered::CLIENT_HOST;
 use super::{Simulation, TICK};
 use crate::traffic;
 
