@@ -5,8 +5,8 @@ use super::{BatchError, Decompressor, RecordFault};
 
 /// A header takes at least two bytes: key length and value length.
 const MIN_HEADER_LEN: usize = 2;
-/// The size of the decompression buffer.
-const READ_BUFFER: usize = 32 * 1024;
+/// Bytes decompressed at a time. It holds a whole LZ4 block of the usual size, which saves the decoder a copy.
+const READ_BUFFER: usize = 64 * 1024;
 
 /// An error that has no record index attached yet.
 #[derive(Debug)]
@@ -63,6 +63,7 @@ pub(super) struct RawRecord<F> {
 }
 
 /// Parses one complete record, calling `on_header` for each header.
+#[inline]
 pub(super) fn parse_record<I: Input>(
     input: &mut I,
     mut on_header: impl FnMut(I::Field, Option<I::Field>),
@@ -88,6 +89,7 @@ pub(super) fn parse_record<I: Input>(
     Ok(RawRecord { timestamp_delta, offset_delta, key, value })
 }
 
+#[inline(always)]
 fn nullable_field<I: Input>(input: &mut I) -> Result<Option<I::Field>, I::Fault> {
     let len = read_varint(input)?;
     if len == -1 {
@@ -111,6 +113,7 @@ pub(super) struct Slice<'a>(pub(super) &'a [u8]);
 
 impl<'a> Slice<'a> {
     /// Splits off the next record.
+    #[inline]
     pub(super) fn next_record(&mut self) -> Result<Slice<'a>, RecordFault> {
         let len = read_length(self)?;
         let (record, rest) = self.0.split_at_checked(len).ok_or(RecordFault::LengthTooLarge)?;
@@ -123,12 +126,14 @@ impl<'a> Input for Slice<'a> {
     type Field = &'a [u8];
     type Fault = RecordFault;
 
+    #[inline]
     fn byte(&mut self) -> Result<u8, RecordFault> {
         let (byte, rest) = self.0.split_first().ok_or(RecordFault::Truncated)?;
         self.0 = rest;
         Ok(*byte)
     }
 
+    #[inline(always)]
     fn unsigned(&mut self, max_len: u32) -> Result<u64, RecordFault> {
         // Fast path for the common one- and two-byte varints. A byte-by-byte loop would dominate the cost of a small
         // record.
@@ -141,6 +146,7 @@ impl<'a> Input for Slice<'a> {
         Ok(value)
     }
 
+    #[inline]
     fn field(&mut self, len: usize) -> Result<&'a [u8], RecordFault> {
         let (field, rest) = self.0.split_at_checked(len).ok_or(RecordFault::Truncated)?;
         self.0 = rest;
@@ -181,6 +187,7 @@ impl Stream {
     }
 
     /// Takes the next record if all of it is in the buffer. A slice parses faster than the stream.
+    #[inline]
     pub(super) fn next_buffered(&mut self) -> Option<Slice<'_>> {
         let mut rest = Slice(&self.buffer[self.position..self.filled]);
         let record = rest.next_record().ok()?;

@@ -7,12 +7,14 @@ const MAX_VARINT_LEN: u32 = 5;
 const MAX_VARLONG_LEN: u32 = 10;
 
 /// Reads a zigzag varint of at most 32 bits.
+#[inline(always)]
 pub(super) fn read_varint<I: Input>(input: &mut I) -> Result<i32, I::Fault> {
     let raw = u32::try_from(input.unsigned(MAX_VARINT_LEN)?).map_err(|_| RecordFault::Varint)?;
     Ok((raw >> 1) as i32 ^ -((raw & 1) as i32))
 }
 
 /// Reads a zigzag varint of at most 64 bits.
+#[inline(always)]
 pub(super) fn read_varlong<I: Input>(input: &mut I) -> Result<i64, I::Fault> {
     let raw = input.unsigned(MAX_VARLONG_LEN)?;
     Ok((raw >> 1) as i64 ^ -((raw & 1) as i64))
