@@ -1,6 +1,5 @@
 //! Listeners, connections and framing. This layer is independent of the APIs: a [`Service`] handles the frames.
 
-mod assignments;
 pub(crate) mod certificates;
 pub(crate) mod client;
 pub mod close;

@@ -38,7 +38,7 @@ pub(super) fn run(args: &SettingsArgs) -> anyhow::Result<ExitCode> {
         Workers::start(threads.max(machine.cores)).context("failed to start the network threads")?;
     workers.set_limit(threads);
     let options = node_options(settings, machine, workers, loggers)?;
-    // One thread runs everything except connections: metadata, coordinators, group commit, background tasks and HTTP.
+    // The main thread runs metadata, coordinators, background tasks and HTTP.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().thread_name("goatq").build()?;
     let exit_code = runtime.block_on(async {
         let node = RunningNode::start(options).await?;

@@ -473,6 +473,7 @@ fn honoured_keys_are_read() {
         include_str!("../../../protocol/security/src/providers.rs"),
         include_str!("../net/certificates.rs"),
         include_str!("../server/assembly/network.rs"),
+        include_str!("../server/assembly/threads.rs"),
         &sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../protocol/security/src/tls"), &["tests.rs"]),
     ];
     let sources = sources.concat();

@@ -17,16 +17,16 @@ use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::assignments::ThreadAssignment;
 use super::close::CloseReason;
 use super::deadlines::{DeadlineConfig, Deadlines, Observation};
 use super::frames::Frames;
 use super::info::ConnectionInfo;
 use super::outbox::Outbox;
 use super::service::{Outcome, Service, Started};
-use super::transport::{Incoming, ReadSide, Stream};
+use super::transport::{ReadSide, Stream};
 use crate::runtime::budget::{Charge, MemoryBudget};
-use crate::runtime::threads::pace::{Flow, Wait};
+use crate::runtime::threads::activity::{Activity, PendingAck};
+use crate::runtime::threads::tuning::Tuning;
 use crate::telemetry::metrics::network::NetworkMetrics;
 
 /// How often a connection with a partial frame or unread responses checks its deadlines.
@@ -67,6 +67,7 @@ pub(super) struct Shared {
     /// main budget, and they cannot complete until follower fetches get through.
     pub(super) reserve: MemoryBudget,
     pub(super) metrics: Arc<NetworkMetrics>,
+    pub(super) tuning: Arc<Tuning>,
     /// Cancelled to stop reading requests.
     pub(super) drain: CancellationToken,
 }
@@ -77,7 +78,7 @@ struct InFlight {
     /// Held until the request completes.
     _charge: Option<Charge>,
     _counted: InFlightGuard,
-    _wait: Option<Wait>,
+    _pending_ack: Option<PendingAck>,
 }
 
 /// Counts a request in the in-flight metric until dropped.
@@ -118,11 +119,11 @@ struct Reader {
     eof: bool,
 }
 
-/// A connection's state without its socket. Moves with the connection to another thread.
+/// A connection's state without its socket.
 pub(super) struct Connection {
     info: Arc<ConnectionInfo>,
     shared: Arc<Shared>,
-    assignment: Arc<ThreadAssignment>,
+    activity: Arc<Activity>,
     reader: Reader,
     in_flight: VecDeque<InFlight>,
     held: Option<PendingFrame>,
@@ -138,36 +139,15 @@ pub(super) struct Connection {
     throttled_until: Option<Instant>,
 }
 
-/// Why a thread stopped serving a connection.
-pub(super) enum Ended {
-    /// The connection closed.
-    Closed(CloseReason),
-    /// The connection is migrating to another thread.
-    Moved {
-        /// The target thread.
-        worker: usize,
-        /// The socket.
-        incoming: Incoming,
-        /// The connection state.
-        connection: Box<Connection>,
-    },
-}
-
-/// Why [`Connection::run`] returned.
-enum Exit {
-    Close(CloseReason),
-    Move(usize),
-}
-
 impl Connection {
     /// Creates the state for a new connection.
-    pub(super) fn new(info: Arc<ConnectionInfo>, shared: Arc<Shared>, assignment: Arc<ThreadAssignment>) -> Self {
+    pub(super) fn new(info: Arc<ConnectionInfo>, shared: Arc<Shared>, activity: Arc<Activity>) -> Self {
         let frames = Frames::new(info.login.max_request_size(shared.config.max_frame));
         let deadlines = Deadlines::new(shared.config.deadlines.clone(), Duration::ZERO);
         Self {
             info,
             shared,
-            assignment,
+            activity,
             reader: Reader { frames, charge: None, uses_reserve: false, waiting: false, eof: false },
             in_flight: VecDeque::new(),
             held: None,
@@ -181,29 +161,17 @@ impl Connection {
         }
     }
 
-    /// Returns information about the peer.
-    pub(super) fn info(&self) -> &Arc<ConnectionInfo> {
-        &self.info
-    }
-
-    /// Serves the connection over `stream` until it closes or migrates. Records its traffic in the thread's `flow`.
-    pub(super) async fn serve(mut self: Box<Self>, mut stream: Stream, flow: Arc<Flow>) -> Ended {
-        match self.run(&mut stream, &flow).await {
-            Exit::Close(reason) => {
-                if self.outbox.is_empty() {
-                    // Ignore errors: the peer may already have disconnected.
-                    let _ = stream.split().1.shut_down().await;
-                }
-                Ended::Closed(reason)
-            }
-            Exit::Move(worker) => match stream.detach() {
-                Ok(incoming) => Ended::Moved { worker, incoming, connection: self },
-                Err(error) => Ended::Closed(error.into()),
-            },
+    /// Serves the connection over `stream` until it closes.
+    pub(super) async fn serve(mut self, mut stream: Stream) -> CloseReason {
+        let reason = self.run(&mut stream).await;
+        if self.outbox.is_empty() {
+            // Ignore errors: the peer may already have disconnected.
+            let _ = stream.split().1.shut_down().await;
         }
+        reason
     }
 
-    async fn run(&mut self, stream: &mut Stream, flow: &Arc<Flow>) -> Exit {
+    async fn run(&mut self, stream: &mut Stream) -> CloseReason {
         let shared = Arc::clone(&self.shared);
         let (mut read, mut write) = stream.split();
         let mut drained = pin!(shared.drain.cancelled());
@@ -211,20 +179,17 @@ impl Connection {
         let mut tick_is_short = self.is_busy();
         let mut gathered = false;
         loop {
-            self.start_requests(flow);
+            self.start_requests();
             if let Some(reason) = self.finished() {
-                return Exit::Close(reason);
+                return reason;
             }
-            if !gathered && !self.outbox.is_empty() && flow.is_saturated() {
+            if !gathered && !self.outbox.is_empty() && self.activity.is_saturated() {
                 gathered = true;
                 match self.gather(&mut read).await {
                     Ok(true) => continue,
                     Ok(false) => {}
-                    Err(error) => return Exit::Close(error.into()),
+                    Err(error) => return error.into(),
                 }
-            }
-            if let Some(worker) = self.assignment.take_migration() {
-                return Exit::Move(worker);
             }
             if !tick_is_short && self.is_busy() {
                 tick.as_mut().reset(Instant::now() + self.tick_period());
@@ -239,13 +204,10 @@ impl Connection {
                 outcome = next_outcome(&mut self.in_flight), if may_pop && !self.in_flight.is_empty() => {
                     self.on_outcome(outcome);
                 }
-                written = self.outbox.write(&mut write, self.assignment.should_pace_cold_reads()), if !self.outbox.is_empty() => {
+                written = self.outbox.write(&mut write), if !self.outbox.is_empty() => {
                     match written {
-                        Ok(bytes) => {
-                            gathered = false;
-                            flow.sent(bytes as u64);
-                        }
-                        Err(error) => return Exit::Close(error.into()),
+                        Ok(_) => gathered = false,
+                        Err(error) => return error.into(),
                     }
                 }
                 charge = shared.budget.charge(uncharged.unwrap_or(0)), if uncharged.is_some() => {
@@ -255,14 +217,14 @@ impl Connection {
                 }
                 filled = self.reader.fill(&mut read, &shared), if may_read => {
                     if let Err(error) = filled {
-                        return Exit::Close(error.into());
+                        return error.into();
                     }
                 }
                 () = wait_for_throttle(throttled_until), if throttled_until.is_some() => self.throttled_until = None,
                 () = &mut drained, if self.closing.is_none() => self.closing = Some(CloseReason::Shutdown),
                 () = &mut tick => {
                     if let Some(reason) = self.deadlines.on_tick(self.observe(), self.started.elapsed()) {
-                        return Exit::Close(reason);
+                        return reason;
                     }
                     if !self.is_busy() {
                         self.reader.release();
@@ -333,7 +295,7 @@ impl Connection {
     }
 
     /// Starts buffered requests as far as ordering and limits allow.
-    fn start_requests(&mut self, flow: &Arc<Flow>) {
+    fn start_requests(&mut self) {
         while self.may_start() {
             // The previous frame may have advanced authentication.
             self.reader.frames.allow(self.info.login.max_request_size(self.shared.config.max_frame));
@@ -362,14 +324,13 @@ impl Connection {
                 self.held = Some(PendingFrame { frame: held.frame, charge });
                 return;
             }
-            flow.record_request(held.frame.len(), pipelined);
-            self.start(held.frame, charge, pipelined, flow);
+            self.start(held.frame, charge, pipelined);
         }
     }
 
-    fn start(&mut self, frame: Bytes, charge: Option<Charge>, pipelined: bool, flow: &Arc<Flow>) {
+    fn start(&mut self, frame: Bytes, charge: Option<Charge>, pipelined: bool) {
         self.requests += 1;
-        self.assignment.record_request(frame.len());
+        self.activity.record_request(frame.len());
         let (polled, exclusive) = match self.shared.service.call(&self.info, frame) {
             Started::Done(outcome) => (Ok(outcome), false),
             Started::Running(future) => (first_poll(future), !pipelined),
@@ -386,9 +347,9 @@ impl Connection {
         // Waiting for the response would admit a whole pipeline of requests beyond the quota.
         self.apply_throttle();
         // Only pipelined requests count as waiting; others may be waiting for data that has not been sent yet.
-        let wait = (pipelined && matches!(progress, Progress::Running(_))).then(|| flow.wait());
+        let wait = (pipelined && matches!(progress, Progress::Running(_))).then(|| self.activity.pending_ack());
         let counted = InFlightGuard::new(&self.shared.metrics);
-        self.in_flight.push_back(InFlight { progress, _charge: charge, _counted: counted, _wait: wait });
+        self.in_flight.push_back(InFlight { progress, _charge: charge, _counted: counted, _pending_ack: wait });
     }
 
     fn on_outcome(&mut self, outcome: Outcome) {
@@ -410,8 +371,10 @@ impl Connection {
         }
         match outcome {
             Outcome::Reply(reply) => {
-                if reply.cold {
-                    self.assignment.record_cold_read();
+                if reply.cold
+                    && let Some(rate) = self.shared.tuning.catch_up_rate()
+                {
+                    self.outbox.limit_cold(&reply, rate);
                 }
                 self.outbox.push(reply);
             }

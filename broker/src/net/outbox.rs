@@ -10,6 +10,7 @@
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
+use std::num::NonZeroU64;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
@@ -36,9 +37,8 @@ const PAGE_CACHE_CHECK_BYTES: u64 = 4 << 20;
 const PAGE_CACHE_CHECK_TTL: Duration = Duration::from_millis(100);
 /// Bytes written before yielding to the thread's other connections.
 const YIELD_AFTER_BYTES: usize = 512 << 10;
-
-/// Bytes per second for cold reads while latency-sensitive clients are active.
-const COLD_RATE: f64 = 200e6;
+/// The longest delay of a cold response, which keeps a low rate limit from causing timeouts.
+const MAX_COLD_DELAY: Duration = Duration::from_secs(1);
 
 /// Frames waiting to be written, kept as their original chunks so that payloads are not copied.
 #[derive(Default)]
@@ -60,14 +60,16 @@ pub(super) struct Outbox {
 }
 
 impl Outbox {
+    /// Delays the next write as far as needed to send cold responses at `rate` bytes per second.
+    pub(super) fn limit_cold(&mut self, reply: &Reply, rate: NonZeroU64) {
+        let due = self.cold_at.unwrap_or_else(Instant::now).max(Instant::now());
+        let bytes: usize = reply.chunks.iter().map(Chunk::len).sum();
+        self.cold_at = Some(due + Duration::from_secs_f64(bytes as f64 / rate.get() as f64).min(MAX_COLD_DELAY));
+        self.held_until = Some(due);
+    }
+
     pub(super) fn push(&mut self, reply: Reply) {
-        let Reply { chunks, mut charge, cold } = reply;
-        if cold {
-            let due = self.cold_at.unwrap_or_else(Instant::now).max(Instant::now());
-            let bytes: usize = chunks.iter().map(Chunk::len).sum();
-            self.cold_at = Some(due + Duration::from_secs_f64(bytes as f64 / COLD_RATE));
-            self.held_until = Some(due);
-        }
+        let Reply { chunks, mut charge, .. } = reply;
         let last = chunks.len().saturating_sub(1);
         for (at, chunk) in chunks.into_iter().enumerate() {
             self.bytes += chunk.len();
@@ -92,14 +94,10 @@ impl Outbox {
         self.written
     }
 
-    /// Writes as much as the socket accepts and returns the byte count. Cold data is rate-limited if `pace_cold` is
-    /// set, that is, while other connections carry many small requests. Cancel-safe.
-    pub(super) async fn write(&mut self, side: &mut WriteSide<'_>, pace_cold: bool) -> io::Result<usize> {
-        match self.held_until {
-            Some(due) if pace_cold => tokio::time::sleep_until(due).await,
-            // Data sent while pacing is off does not count against later responses.
-            Some(_) => self.cold_at = None,
-            None => {}
+    /// Writes as much as the socket accepts and returns the byte count. Cancel-safe.
+    pub(super) async fn write(&mut self, side: &mut WriteSide<'_>) -> io::Result<usize> {
+        if let Some(due) = self.held_until {
+            tokio::time::sleep_until(due).await;
         }
         self.held_until = None;
         if self.bytes_since_yield >= YIELD_AFTER_BYTES {

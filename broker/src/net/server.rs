@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use rustls::ServerConfig;
 use tokio::sync::Notify;
@@ -15,9 +14,8 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::assignments::{ThreadAssignment, ThreadAssignments};
 use super::close::{CloseReason, Fault};
-use super::connection::{Connection, ConnectionConfig, Ended, Shared};
+use super::connection::{Connection, ConnectionConfig, Shared};
 use super::handshakes::Handshake;
 use super::info::{ConnectionInfo, DisconnectGuard, ThrottleTime};
 use super::limits::{Accepting, Admission, ConnectionLimits, LimitConfig};
@@ -89,7 +87,6 @@ pub struct Server {
 
 struct State {
     shared: Arc<Shared>,
-    assignments: ThreadAssignments,
     limits: Mutex<ConnectionLimits>,
     slot_freed: Notify,
     next_id: AtomicU64,
@@ -127,7 +124,7 @@ impl BoundListeners {
         Ok(bound)
     }
 
-    /// Starts accepting. Connections run on as few of the `workers` as can handle the load.
+    /// Starts accepting. The `workers` take new connections in turn.
     pub fn serve(
         self,
         config: NetConfig,
@@ -142,11 +139,11 @@ impl BoundListeners {
             reserve: MemoryBudget::new(config.request_budget.total() / RESERVE_DIVISOR),
             budget: config.request_budget,
             metrics,
+            tuning: Arc::clone(workers.tuning()),
             drain: CancellationToken::new(),
         };
         let state = Arc::new(State {
             shared: Arc::new(shared),
-            assignments: ThreadAssignments::new(),
             limits: Mutex::new(ConnectionLimits::new(config.limits, Duration::ZERO)),
             slot_freed: Notify::new(),
             next_id: AtomicU64::new(1),
@@ -169,13 +166,6 @@ impl BoundListeners {
             };
             tracker.spawn(acceptor.run(listener));
         }
-        let (balanced, drain) = (Arc::clone(&state), state.shared.drain.clone());
-        tracker.spawn(async move {
-            tokio::select! {
-                () = drain.cancelled() => {}
-                () = balanced.assignments.keep_balanced(&balanced.workers) => {}
-            }
-        });
         Server { state, tracker, kill, addresses }
     }
 }
@@ -226,7 +216,6 @@ struct Acceptor {
 /// Counts an open connection; dropping it frees the slot, also when the connection's task panics.
 struct Slot {
     state: Arc<State>,
-    connection: u64,
     ip: IpAddr,
     policy: Option<Arc<ListenerPolicy>>,
     counts: Arc<ListenerCounts>,
@@ -289,7 +278,6 @@ impl Acceptor {
         let id = state.next_id.fetch_add(1, Ordering::Relaxed);
         let slot = Slot {
             state: Arc::clone(state),
-            connection: id,
             ip: peer.ip(),
             policy: self.policy.clone(),
             counts: Arc::clone(&self.counts),
@@ -304,12 +292,11 @@ impl Acceptor {
             keepsake: DisconnectGuard::default(),
             rest: ThrottleTime::default(),
         };
-        let assignment = state.assignments.assign(id);
-        let task = ConnectionTask { slot, tracker: self.tracker.clone(), kill: self.kill.clone() };
-        match self.policy.as_ref().and_then(|policy| policy.handshakes.as_ref()) {
-            Some(handshakes) => task.start_with_tls(handshakes.begin(id), incoming, info, assignment),
-            None => task.start(incoming, info, assignment),
-        }
+        let worker = state.workers.assign(id);
+        let handshakes = self.policy.as_ref().and_then(|policy| policy.handshakes.as_ref());
+        let handshake = handshakes.map(|handshakes| handshakes.begin(id));
+        let task = ConnectionTask { slot, worker, kill: self.kill.clone() };
+        state.workers.spawn_on(worker, self.tracker.track_future(Box::pin(task.run(handshake, incoming, info))));
     }
 
     fn refuse(&self, peer: SocketAddr, limit: &'static str) {
@@ -323,58 +310,29 @@ impl Acceptor {
 /// The handles that accompany a connection to its thread.
 struct ConnectionTask {
     slot: Slot,
-    tracker: TaskTracker,
+    worker: usize,
     kill: CancellationToken,
 }
 
 impl ConnectionTask {
-    fn start(self, incoming: Incoming, info: ConnectionInfo, assignment: Arc<ThreadAssignment>) {
-        let worker = assignment.worker();
-        let connection = Connection::new(Arc::new(info), Arc::clone(&self.slot.state.shared), assignment);
-        self.spawn_on(worker, incoming, Box::new(connection));
-    }
-
-    /// Runs the TLS handshake on the connection's thread, and then the connection.
-    fn start_with_tls(
-        self,
-        handshake: Handshake,
-        incoming: Incoming,
-        mut info: ConnectionInfo,
-        assignment: Arc<ThreadAssignment>,
-    ) {
-        let (state, worker) = (Arc::clone(&self.slot.state), assignment.worker());
-        let task = self.tracker.clone().track_future(async move {
-            let shared = &self.slot.state.shared;
+    /// Runs the TLS handshake, if there is one, and then the connection.
+    async fn run(self, handshake: Option<Handshake>, mut incoming: Incoming, mut info: ConnectionInfo) {
+        let State { shared, workers, .. } = &*self.slot.state;
+        if let Some(handshake) = handshake {
             let secured = handshake.run(incoming, &mut info, shared.config.deadlines.login, &self.slot.counts);
-            if let Some(incoming) = shared.drain.run_until_cancelled(secured).await.flatten() {
-                self.start(incoming, info, assignment);
-            }
-        });
-        state.workers.spawn_on(worker, Box::pin(task));
-    }
-
-    /// Runs the connection on thread `worker`.
-    fn spawn_on(self, worker: usize, incoming: Incoming, connection: Box<Connection>) {
-        let state = Arc::clone(&self.slot.state);
-        let flow = state.workers.flow(worker);
-        let token = self.tracker.token();
-        // Boxed because the future is recursive: a migrating connection spawns another such task.
-        let task: BoxFuture<'static, ()> = Box::pin(async move {
-            let _counted = token;
-            let info = Arc::clone(connection.info());
-            let ended = match incoming.attach() {
-                Ok(stream) => tokio::select! {
-                    ended = connection.serve(stream, flow) => ended,
-                    () = self.kill.cancelled() => Ended::Closed(CloseReason::Shutdown),
-                },
-                Err(error) => Ended::Closed(CloseReason::Broken(error.kind())),
-            };
-            match ended {
-                Ended::Closed(reason) => self.slot.closed(&reason, &info),
-                Ended::Moved { worker, incoming, connection } => self.spawn_on(worker, incoming, connection),
-            }
-        });
-        state.workers.spawn_on(worker, task);
+            let Some(secured) = shared.drain.run_until_cancelled(Box::pin(secured)).await.flatten() else { return };
+            incoming = secured;
+        }
+        let info = Arc::new(info);
+        let connection = Connection::new(Arc::clone(&info), Arc::clone(shared), workers.activity(self.worker));
+        let reason = match incoming.attach() {
+            Ok(stream) => tokio::select! {
+                reason = connection.serve(stream) => reason,
+                () = self.kill.cancelled() => CloseReason::Shutdown,
+            },
+            Err(error) => CloseReason::Broken(error.kind()),
+        };
+        self.slot.closed(&reason, &info);
     }
 }
 
@@ -395,7 +353,6 @@ impl Slot {
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        self.state.assignments.free(self.connection);
         self.state.limits.lock().on_close(self.ip);
         if let Some(policy) = &self.policy {
             policy.on_close(self.ip);

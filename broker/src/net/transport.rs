@@ -26,11 +26,6 @@ use tls::{Session, TlsSocket};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 
-/// A congestion control algorithm that is always available, needs no privileges, and sets no timers in normal
-/// operation.
-#[cfg(target_os = "linux")]
-const UNPACED: &[u8] = b"reno";
-
 /// Socket options for a listener and the sockets it accepts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SocketConfig {
@@ -161,17 +156,6 @@ impl Transport {
     }
 }
 
-/// Disables TCP pacing. With BBR, the kernel sets a timer for every 64 KiB, even on loopback, where there is no
-/// congestion.
-#[cfg(target_os = "linux")]
-fn disable_pacing(socket: &Socket) {
-    // Best effort: keep the default if this is not permitted.
-    let _ = socket.set_tcp_congestion(UNPACED);
-}
-
-#[cfg(not(target_os = "linux"))]
-fn disable_pacing(_socket: &Socket) {}
-
 /// Binds a TCP listener. As in Java, `0.0.0.0` and `::` both accept IPv4 and IPv6 clients where the system can.
 /// Returns the listener and `address` with the bound port.
 pub(crate) fn listen(
@@ -202,10 +186,6 @@ fn bind_socket(address: SocketAddr, config: &SocketConfig) -> io::Result<tokio::
     }
     if let Some(bytes) = config.receive_buffer {
         socket.set_recv_buffer_size(bytes)?;
-    }
-    if address.ip().is_loopback() {
-        // Set this on the listener, because a socket that starts out paced never fully stops pacing.
-        disable_pacing(&socket);
     }
     socket.bind(&address.into())?;
     socket.listen(i32::try_from(config.backlog).unwrap_or(i32::MAX))?;
@@ -276,9 +256,6 @@ impl Incoming {
         let keepalive = TcpKeepalive::new().with_time(Duration::from_secs(120));
         let socket = SockRef::from(&stream);
         socket.set_tcp_keepalive(&keepalive)?;
-        if self.peer.ip().to_canonical().is_loopback() {
-            disable_pacing(&socket);
-        }
         let socket = tokio::net::TcpStream::from_std(stream)?;
         let inner = match session {
             Some(session) => Connected::Tls(TlsSocket::new(socket, session)),
@@ -494,7 +471,6 @@ mod tests {
         let accepted = listener.accept().await.unwrap();
         let Detached::Socket(accepted) = &accepted.inner else { panic!("expected an OS socket") };
         let socket = SockRef::from(accepted);
-        assert!(socket.tcp_congestion().unwrap().starts_with(UNPACED), "loopback connections are not paced");
         // Linux doubles the requested size.
         assert_eq!(socket.send_buffer_size().unwrap(), 100_000);
         assert_eq!(socket.recv_buffer_size().unwrap(), 80_000);

@@ -1,17 +1,20 @@
 //! Threads and scheduling.
 //!
 //! - [`workers`]: the network threads that serve connections.
-//! - [`balance`]: how many of them are active, and which connections each one serves.
-//! - [`pace`]: adaptive delays that let a thread batch requests.
-//! - `commit_pace`: the same delays for group commit.
-//! - `idle`: the machine's idle CPU time.
-//! - `background`: a runtime for bulk transfers.
+//! - `activity`: what a network thread is doing, for batching.
+//! - `commit`: the group commit threads.
+//! - `tuning`: optional delays and rate limits.
 //! - [`offload`]: blocking work.
 
+pub(crate) mod activity;
 pub(crate) mod background;
-pub mod balance;
-pub(crate) mod commit_pace;
-pub(crate) mod idle;
+pub(crate) mod commit;
 pub mod offload;
-pub mod pace;
+pub(crate) mod tuning;
 pub mod workers;
+
+// Public policies of the last release. The broker does not use them.
+#[doc(hidden)]
+pub mod balance;
+#[doc(hidden)]
+pub mod pace;

@@ -20,6 +20,7 @@ pub mod start;
 mod storage;
 #[cfg(test)]
 pub(crate) mod testing;
+mod threads;
 mod tiering;
 
 use std::collections::BTreeMap;

@@ -6,6 +6,9 @@ use crate::config::key::keys;
 
 keys! { pub(super) KEYS:
     "delete.records.purgatory.purge.interval.requests" Int Some("1"), Medium ReadOnly Any, Inert OWN_PURGATORY;
+    "fetch.catchup.max.bytes.per.second" Long Some("0"), Low Cluster AtLeast(0), Honoured
+        "Limits each consumer connection that reads from disk, to protect the latency of other clients. Followers are \
+         exempt, and a response is delayed by at most a second. 0 means no limit.";
     "fetch.max.bytes" Int Some("57671680"), Medium ReadOnly AtLeast(1024), Honoured
         "Maximum bytes of records in a Fetch response. A single larger batch is still returned.";
     "fetch.purgatory.purge.interval.requests" Int Some("1000"), Medium ReadOnly Any, Inert OWN_PURGATORY;

@@ -43,6 +43,9 @@ keys! { pub(super) KEYS:
         "How often logs are checked against log.flush.interval.ms. Also the default for that key.";
     "log.flush.start.offset.checkpoint.interval.ms" Int Some("60000"), High ReadOnly AtLeast(0),
         Inert OWN_CHECKPOINTS;
+    "log.group.commit.interval.us" Int Some("0"), Low Cluster Between(0, 100_000), Honoured
+        "Minimum microseconds between the group commits of a log directory. Saves disk operations and CPU time, and \
+         adds up to as much produce latency. Durability is unchanged.";
     "log.index.interval.bytes" Int Some("4096"), Medium Cluster AtLeast(0), Honoured
         "Bytes of records between offset index entries.";
     "log.index.size.max.bytes" Int Some("10485760"), Medium Cluster AtLeast(4), Honoured

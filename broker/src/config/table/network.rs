@@ -46,11 +46,14 @@ keys! { pub(super) KEYS:
     "max.in.flight.requests.per.connection" Int Some("64"), Medium ReadOnly AtLeast(1), Honoured
         "Maximum number of in-flight requests per connection. At the limit, the broker stops reading from the \
          connection.";
+    "network.thread.linger.us" Int Some("0"), Low Cluster Between(0, 10_000), Honoured
+        "Microseconds that a network thread sleeps after small requests, so that one wake-up serves several. Saves CPU \
+         time at high request rates, and adds as much latency.";
     "num.io.threads" Int Some("8"), High Cluster AtLeast(1), Inert OWN_THREADS;
     "num.network.threads" Int Some("3"), High Cluster AtLeast(1), Honoured
         "Number of network threads. Each reads, processes and responds to the requests on its own connections. \
          Defaults to one per core. A dynamic value is capped at the number of cores or the static value, whichever is \
-         higher.";
+         higher, and applies to new connections.";
     "queued.max.request.bytes" Long Some("-1"), Medium ReadOnly Any, Honoured
         "Total memory for in-flight requests, in bytes. Must be at least socket.request.max.bytes. -1 uses a \
          quarter of the host's or container's memory.";

@@ -55,7 +55,7 @@ async fn drain(mut outbox: Outbox) -> (Vec<u8>, io::Result<()>) {
         while !outbox.is_empty() && result.is_ok() {
             result = tokio::select! {
                 biased;
-                written = outbox.write(&mut side, false) => written.map(drop),
+                written = outbox.write(&mut side) => written.map(drop),
                 // Cancel and restart the write, as a connection does when another event arrives.
                 () = tokio::task::yield_now() => Ok(()),
             };
@@ -154,30 +154,16 @@ async fn deleted_file_is_still_sent() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn cold_responses_are_paced_when_other_clients_are_active() {
-    for (pace_cold, cold) in [(true, true), (true, false), (false, true)] {
+async fn cold_responses_are_sent_at_the_configured_rate() {
+    for (rate, expected) in [(10_000, Duration::from_millis(200)), (1, 2 * MAX_COLD_DELAY)] {
+        let (mut stream, _client) = pair().await;
         let (mut outbox, start) = (Outbox::default(), Instant::now());
         for byte in [1, 2, 3] {
-            outbox.push(Reply { chunks: vec![Bytes::from(vec![byte; 1_000]).into()], charge: None, cold });
+            let reply = Reply { chunks: vec![Bytes::from(vec![byte; 1_000]).into()], charge: None, cold: true };
+            outbox.limit_cold(&reply, NonZeroU64::new(rate).unwrap());
+            outbox.push(reply);
+            outbox.write(&mut stream.split().1).await.unwrap();
         }
-        let (mut stream, _client) = pair().await;
-        let (_, mut side) = stream.split();
-        while !outbox.is_empty() {
-            outbox.write(&mut side, pace_cold).await.unwrap();
-        }
-        let due = Duration::from_secs_f64(2_000.0 / COLD_RATE);
-        assert_eq!(start.elapsed() >= due, pace_cold && cold, "after {:?}", start.elapsed());
+        assert_eq!((start.elapsed(), outbox.written()), (expected, 3_000));
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn unpaced_reads_do_not_delay_later_responses() {
-    let (mut outbox, start) = (Outbox::default(), Instant::now());
-    let (mut stream, _client) = pair().await;
-    let (_, mut side) = stream.split();
-    for pace_cold in [false, false, true] {
-        outbox.push(Reply { chunks: vec![Bytes::from(vec![0; 1_000]).into()], charge: None, cold: true });
-        outbox.write(&mut side, pace_cold).await.unwrap();
-    }
-    assert_eq!(start.elapsed(), Duration::ZERO);
 }

@@ -1,9 +1,10 @@
-//! Tests connection migration between threads while requests are in flight.
+//! Tests how the server runs connections.
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::net::TcpStream;
 
@@ -67,7 +68,7 @@ async fn expect(stream: &mut (impl AsyncRead + Unpin), text: &str) {
 }
 
 #[tokio::test]
-async fn migration_keeps_buffered_and_in_flight_requests() {
+async fn connections_use_all_threads_and_respond_in_order() {
     let (workers, threads) = Workers::start(2).unwrap();
     let service = Arc::new(Echo::default());
     let mut listeners = BoundListeners::default();
@@ -87,22 +88,16 @@ async fn migration_keeps_buffered_and_in_flight_requests() {
     while server.state.shared.metrics.requests_in_flight.get() < 8 {
         tokio::task::yield_now().await;
     }
-    assert_eq!(*service.threads.lock(), BTreeSet::from(["net-0".to_owned()]));
-    // The first thread is saturated, so two of the four connections migrate on their next event.
-    for _ in 0..3 {
-        server.state.assignments.tick(0.1, &[1.0, 0.0], 2.0);
-        server.state.assignments.touch();
-    }
     for stream in &mut streams {
         stream.write_all(&frame("is not whole yet")[9..]).await.unwrap();
-        stream.write_all(&frame("after the move")).await.unwrap();
+        stream.write_all(&frame("comes last")).await.unwrap();
     }
     while server.state.shared.metrics.requests_in_flight.get() < 16 {
         tokio::task::yield_now().await;
     }
     for stream in &mut streams {
         service.gate.notify_waiters();
-        for text in ["waits for it", "comes second", "is not whole yet", "after the move"] {
+        for text in ["waits for it", "comes second", "is not whole yet", "comes last"] {
             expect(stream, text).await;
         }
         stream.write_all(&frame("and once more")).await.unwrap();

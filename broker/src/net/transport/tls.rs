@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn tls_session_survives_migration() {
+    async fn tls_session_survives_reattaching() {
         let tls = server_config();
         let listener = Transport::System.bind("127.0.0.1:0".parse().unwrap(), &SocketConfig::default()).unwrap();
         let listener = listener.with_tls(Some(tls));

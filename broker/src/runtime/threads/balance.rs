@@ -1,13 +1,4 @@
-//! A pure policy for how many threads serve connections, and which thread serves each.
-//!
-//! Fewer threads are better as long as they keep up. A producer and a consumer on one thread exchange records without
-//! waking another core, and each wake-up serves more requests with fewer system calls. Connections therefore start on
-//! the first thread. Another thread is added when the active ones stay saturated and the machine has spare CPU, and is
-//! removed when one fewer has sufficed for a longer time. Without spare CPU, an extra thread only competes with those
-//! it should help.
-//!
-//! Catch-up consumers, which read from disk, receive megabytes at a time. They are moved to an unused thread if there
-//! is one, so that the OS can preempt them in favour of latency-sensitive clients.
+//! A policy for moving connections between threads, kept only for programs written against the last release.
 
 /// Utilization of the active threads above which another thread is added.
 const SPREAD_ABOVE: f64 = 0.85;

@@ -1,15 +1,4 @@
-//! A pure policy for adaptive batching delays on threads that wake thousands of times per second.
-//!
-//! A single request is cheap, but waking a thread for it, and the peer for its response, costs as much as handling
-//! several requests together. When small requests arrive at a high rate from clients that do not wait for each
-//! response, a 0.5 ms delay lets one wake-up serve several requests, their responses and the fetches waiting for them.
-//! Network cards coalesce interrupts for the same reason.
-//!
-//! Delays would slow clients that wait for each response or limit their in-flight requests, so throughput is monitored.
-//! A thread periodically runs without delays, and keeps using them only if they make no difference. If the long delay
-//! hurts, it tries a shorter one. A thread never delays while its requests are waiting for a disk.
-//!
-//! Group commit uses the same policy (`commit_pace`); there, a wake-up is a write and a flush.
+//! A policy for adaptive batching delays, kept only for programs written against the last release.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

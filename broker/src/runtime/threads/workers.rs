@@ -7,13 +7,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use tokio::runtime::{Builder, Handle};
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::commit_pace::CommitPacer;
-use super::pace::{Flow, Pace};
+use super::activity::Activity;
+use super::tuning::{Tuning, sleep};
 
 /// The runtimes that serve connections.
 ///
@@ -21,11 +19,12 @@ use super::pace::{Flow, Pace};
 #[derive(Debug)]
 pub struct Workers {
     handles: Vec<Handle>,
-    flows: Vec<Arc<Flow>>,
+    activities: Vec<Arc<Activity>>,
     /// Whether the runtimes have dedicated threads.
     threaded: bool,
     /// How many of the runtimes may serve connections.
     limit: Arc<AtomicUsize>,
+    tuning: Arc<Tuning>,
 }
 
 /// The threads of [`Workers`], to be joined at shutdown.
@@ -43,31 +42,34 @@ impl Workers {
     pub fn current() -> Self {
         Self {
             handles: vec![Handle::current()],
-            flows: vec![Arc::default()],
+            activities: vec![Arc::default()],
             threaded: false,
             limit: Arc::new(1.into()),
+            tuning: Arc::default(),
         }
     }
 
-    /// Starts `count` threads (at least one), each with its own runtime and with batching delays chosen by [`Pace`].
+    /// Starts `count` threads (at least one), each with its own runtime.
     ///
     /// # Errors
     /// Fails if the process is out of threads or file descriptors.
     pub fn start(count: usize) -> io::Result<(Self, WorkerThreads)> {
-        let stop = CancellationToken::new();
-        let (mut handles, mut flows, mut threads) = (Vec::new(), Vec::new(), Vec::new());
+        let (stop, tuning) = (CancellationToken::new(), Arc::default());
+        let (mut handles, mut activities, mut threads) = (Vec::new(), Vec::new(), Vec::new());
         for number in 0..count.max(1) {
-            let flow = Arc::default();
-            let runtime =
-                Builder::new_current_thread().enable_all().on_thread_park(batching_delay(Arc::clone(&flow))).build()?;
-            flows.push(flow);
+            let activity = Arc::default();
+            let runtime = Builder::new_current_thread()
+                .enable_all()
+                .on_thread_park(on_park(Arc::clone(&activity), Arc::clone(&tuning)))
+                .build()?;
+            activities.push(activity);
             handles.push(runtime.handle().clone());
             let stop = stop.clone();
             let thread = std::thread::Builder::new().name(format!("net-{number}"));
             threads.push(thread.spawn(move || runtime.block_on(stop.cancelled()))?);
         }
         Ok((
-            Self { handles, flows, threaded: true, limit: Arc::new(count.max(1).into()) },
+            Self { handles, activities, threaded: true, limit: Arc::new(count.max(1).into()), tuning },
             WorkerThreads { stop, threads },
         ))
     }
@@ -77,11 +79,16 @@ impl Workers {
         self.handles.len()
     }
 
-    /// Restricts connections to the first `count` runtimes, or to all if there are fewer. Returns their number.
+    /// Restricts new connections to the first `count` runtimes, or to all if there are fewer. Returns their number.
     pub(crate) fn set_limit(&self, count: usize) -> usize {
         let count = count.clamp(1, self.handles.len());
         self.limit.store(count, Ordering::Relaxed);
         count
+    }
+
+    /// Returns the runtime that serves connection number `connection`. Runtimes take turns.
+    pub(crate) fn assign(&self, connection: u64) -> usize {
+        (connection % self.limit.load(Ordering::Relaxed) as u64) as usize
     }
 
     /// Returns whether these are dedicated threads rather than a test's runtime.
@@ -94,15 +101,14 @@ impl Workers {
         Busy { handles: self.handles.clone(), limit: self.limit.clone() }
     }
 
-    /// Returns the traffic counters of thread `worker`, modulo the thread count.
-    pub(crate) fn flow(&self, worker: usize) -> Arc<Flow> {
-        Arc::clone(&self.flows[worker % self.flows.len()])
+    /// Returns the activity of thread `worker`, modulo the thread count.
+    pub(crate) fn activity(&self, worker: usize) -> Arc<Activity> {
+        Arc::clone(&self.activities[worker % self.activities.len()])
     }
 
-    /// Creates a pacer for a disk that these threads write to. Returns `None` on a test runtime, whose clock may be
-    /// simulated, or if no timer is available. Must be called within a runtime.
-    pub(crate) fn commit_pacer(&self) -> Option<CommitPacer> {
-        self.threaded.then(|| CommitPacer::new(self.flows.clone()).ok()).flatten()
+    /// Returns the settings that the node's threads share.
+    pub(crate) fn tuning(&self) -> &Arc<Tuning> {
+        &self.tuning
     }
 
     /// Spawns a future on runtime `worker`, modulo the runtime count. The future must create its own runtime-bound
@@ -112,18 +118,11 @@ impl Workers {
     }
 }
 
-/// Builds the hook that applies the batching delay before a thread parks.
-fn batching_delay(flow: Arc<Flow>) -> impl Fn() + Send + Sync + 'static {
-    let (started_at, pace) = (Instant::now(), Mutex::new(Pace::default()));
+/// Builds the hook that runs when a thread is out of work.
+fn on_park(activity: Arc<Activity>, tuning: Arc<Tuning>) -> impl Fn() + Send + Sync + 'static {
     move || {
-        let batching_delay = pace.lock().on_park(started_at.elapsed(), flow.done());
-        flow.parked();
-        if let Some(batching_delay) = batching_delay.filter(|_| !flow.is_awaited()) {
-            #[expect(
-                clippy::disallowed_methods,
-                reason = "no task is ready, and the delay batches the requests that arrive meanwhile"
-            )]
-            std::thread::sleep(batching_delay);
+        if activity.park() {
+            sleep(tuning.linger());
         }
     }
 }
@@ -138,16 +137,11 @@ pub(crate) struct Busy {
 impl Busy {
     /// Returns the total busy time since startup.
     pub(crate) fn total(&self) -> Duration {
-        self.each().iter().sum()
-    }
-
-    /// Returns the busy time of each runtime.
-    pub(crate) fn each(&self) -> Vec<Duration> {
-        let busy_time = |handle: &Handle| {
+        let busy_time = |handle: &Handle| -> Duration {
             let metrics = handle.metrics();
             (0..metrics.num_workers()).map(|worker| metrics.worker_total_busy_duration(worker)).sum()
         };
-        self.handles.iter().map(busy_time).collect()
+        self.handles.iter().map(busy_time).sum()
     }
 
     /// Returns the number of runtimes that may serve connections.

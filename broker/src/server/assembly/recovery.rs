@@ -14,12 +14,13 @@ use goatq_storage::log_dir::{CLUSTER_METADATA_DIR, LastShutdown, LogRequest};
 use tokio_util::task::TaskTracker;
 
 use super::cluster::{cluster_config, identity, metadata_storage};
-use super::storage::{OpenDirs, open_dirs, run_commits};
+use super::storage::{OpenDirs, open_dirs};
 use super::{NodeOptions, preflight};
 use crate::cluster::dialer::NodeDialer;
 use crate::cluster::quorum::transport::Peers;
 use crate::config::LiveConfig;
 use crate::partition::directories::recovery_thread_count;
+use crate::runtime::threads::commit::run_commits;
 
 type LocalReplicas = BTreeMap<(Uuid, i32), LocalReplica>;
 

@@ -27,7 +27,7 @@ use super::http::start_http;
 use super::listeners::{Addresses, bind, serve};
 use super::network::client_quotas;
 use super::sasl;
-use super::storage::{OpenDirs, configured_or_known_cluster, open_dirs, run_commits};
+use super::storage::{OpenDirs, configured_or_known_cluster, open_dirs};
 use super::{format_marker, preflight, replication};
 use crate::cluster::auto_create::AutoCreate;
 use crate::cluster::dialer::NodeDialer;
@@ -58,6 +58,7 @@ use crate::replication::throttle::Throttles;
 use crate::runtime::clock::Clock;
 use crate::runtime::purgatory::Purgatory;
 use crate::runtime::threads::background::Background;
+use crate::runtime::threads::commit::run_commits;
 use crate::runtime::threads::offload::Offload;
 use crate::runtime::threads::workers::Workers;
 use crate::security::audit::AuditLog;
@@ -211,7 +212,9 @@ async fn start_all(
     let (controller, transport) = start_controller(&mut starting, &initial_config, &dirs, options.disk, &all).await?;
     // Taken before other nodes can add to it.
     let local_image = controller.image();
-    let workers = share_workers(&starting, options.workers);
+    let workers = Arc::new(options.workers);
+    let follow = super::threads::follow_config(starting.config.clone(), workers.clone());
+    starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(follow));
     let peers = serve_peers(&starting, &initial_config, &transport, &controller, &mut bound, &workers);
     let partitions = Arc::new(PartitionRegistry::default());
     let (reports, mut receivers) = ReportSenders::new();
@@ -425,23 +428,6 @@ fn node(
         config,
         controller,
     })
-}
-
-/// Shares the network threads, and keeps the number in use at `num.network.threads`.
-fn share_workers(starting: &StartupContext, workers: Workers) -> Arc<Workers> {
-    let shared = Arc::new(workers);
-    let workers = shared.clone();
-    let (config, mut changes) = (starting.config.clone(), starting.config.changes());
-    let mut count = config.current().network.threads;
-    starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(async move {
-        while changes.changed().await.is_ok() {
-            if std::mem::replace(&mut count, config.current().network.threads) != count {
-                let threads = workers.set_limit(count);
-                tracing::info!(requested = count, threads, "changed the number of network threads");
-            }
-        }
-    }));
-    shared
 }
 
 fn throttles(config: &BrokerConfig) -> Throttles {

@@ -10,10 +10,8 @@ use goatq_storage::config::CacheLimits;
 use goatq_storage::health::Reserve;
 use goatq_storage::io::Disk;
 use goatq_storage::log_dir::{LastShutdown, LogDir, LogDirConfig, LogDirError};
-use tokio_util::task::TaskTracker;
 
 use crate::config::BrokerConfig;
-use crate::runtime::threads::workers::Workers;
 
 /// The node's open log directories.
 #[derive(Clone)]
@@ -142,19 +140,5 @@ fn dir_config(
         caches: CacheLimits { open_files: open_files.max(16), ..caches },
         recovery_threads: recovery_thread_count,
         journal: JournalLimits { files: journal.files.min(open_files.max(64) * 4), ..journal },
-    }
-}
-
-/// Starts each directory's group commit loop, paced for requests from `workers`. A loop ends when its directory is
-/// closed.
-pub(super) fn run_commits(dirs: &[Arc<LogDir>], workers: &Workers, tracker: &TaskTracker) {
-    for dir in dirs {
-        let (dir, pace) = (dir.clone(), workers.commit_pacer());
-        tracker.spawn(async move {
-            match pace {
-                Some(pace) => dir.run(pace).await,
-                None => dir.run(()).await,
-            }
-        });
     }
 }

@@ -1,5 +1,7 @@
 //! Changes at run time.
 
+use std::time::Duration;
+
 use goatq_integration::client::{self, CLIENT_TIMEOUT};
 use goatq_integration::cluster::{CLUSTER_ID, Cluster, partition, send_request, wait_for_brokers, wait_until};
 use goatq_integration::node::Node;
@@ -30,6 +32,24 @@ fn thread_counts_change_and_ignored_keys_warn() {
         set(&node, (BROKER, "1"), name, value);
         wait_until(line, || Ok(node.log().contains(line).then_some(()))).unwrap();
     }
+}
+
+#[test]
+fn the_commit_interval_spaces_acknowledgements() {
+    let node = Node::start(&["log.group.commit.interval.us=100000", "auto.create.topics.enable=true"]).unwrap();
+    let producer: BaseProducer = client::config(&node).set("linger.ms", "0").create().unwrap();
+    let produce = || {
+        producer.send(BaseRecord::<(), _>::to("paced").partition(0).payload("one")).unwrap();
+        wait_until("the acknowledgement", || {
+            producer.poll(Duration::from_millis(1));
+            Ok((producer.in_flight_count() == 0).then_some(()))
+        })
+        .unwrap();
+    };
+    produce();
+    let started = tokio::time::Instant::now();
+    (0..11).for_each(|_| produce());
+    assert!(started.elapsed() >= Duration::from_secs(1), "{:?}", started.elapsed());
 }
 
 #[test]

@@ -1,0 +1,33 @@
+//! Applies the thread settings, at start-up and whenever they change.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use crate::config::LiveConfig;
+use crate::runtime::threads::workers::Workers;
+
+/// Keeps the number of network threads in use and their tuning in step with `config`.
+pub(super) fn follow_config(config: Arc<LiveConfig>, workers: Arc<Workers>) -> impl Future<Output = ()> {
+    let (mut changes, mut count) = (config.changes(), config.current().network.threads);
+    tune(&config, &workers);
+    async move {
+        while changes.changed().await.is_ok() {
+            tune(&config, &workers);
+            if std::mem::replace(&mut count, config.current().network.threads) != count {
+                let threads = workers.set_limit(count);
+                tracing::info!(requested = count, threads, "changed the number of network threads");
+            }
+        }
+    }
+}
+
+fn tune(config: &LiveConfig, workers: &Workers) {
+    let tuning = workers.tuning();
+    for (key, setting) in [
+        ("network.thread.linger.us", &tuning.linger_us),
+        ("log.group.commit.interval.us", &tuning.commit_interval_us),
+        ("fetch.catchup.max.bytes.per.second", &tuning.catch_up_rate),
+    ] {
+        setting.store(config.with_layers(|layers| layers.get(key)).unwrap_or(0), Ordering::Relaxed);
+    }
+}
