@@ -25,6 +25,7 @@ pub(crate) mod redrive;
 pub(crate) mod reset;
 pub(crate) mod topics;
 pub(crate) mod transactions;
+mod undelete;
 pub(crate) mod users;
 
 pub(crate) use client::{Admin, Connection, Connector, TIMEOUT_MS, Target};

@@ -85,6 +85,7 @@ pub(crate) mod streams_group_topology_description_update;
 pub(crate) mod sync_group;
 pub(crate) mod table;
 pub(crate) mod txn_offset_commit;
+pub(crate) mod undelete;
 pub(crate) mod unregister_broker;
 pub(crate) mod unregister_controller;
 pub(crate) mod update_features;
@@ -230,6 +231,7 @@ impl Dispatcher {
                 crate::fetch::ahead::VERSION => Ok(Started::Running(Box::pin(fetch_ahead::handle(cx, body)))),
                 backup::wire::VERSION => Ok(Started::Running(Box::pin(backup::handle(cx, body)))),
                 crate::mirror::wire::VERSION => Ok(Started::Running(Box::pin(mirror::handle(cx, body)))),
+                undelete::VERSION => Ok(Started::Running(Box::pin(undelete::handle(cx, body)))),
                 crate::share::wire::WRITE_DEAD_LETTERS => {
                     Ok(Started::Running(Box::pin(write_dead_letters::handle(cx, body))))
                 }

@@ -41,6 +41,7 @@ use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering};
 use std::time::Duration;
 
 use goatq_controller::planted::Planted;
+use goatq_controller::topic_name;
 use goatq_protocol::Uuid;
 use goatq_storage::config::Durability;
 use goatq_storage::log::Log;
@@ -219,6 +220,11 @@ impl Partition {
     /// Returns the topic id.
     pub fn topic_id(&self) -> Uuid {
         self.name.topic_id
+    }
+
+    /// Returns whether the topic is deleted but recoverable. The partition is then replicated, but hidden from clients.
+    pub(crate) fn is_deleted(&self) -> bool {
+        topic_name::is_hidden(self.topic())
     }
 
     /// Returns the partition index.

@@ -114,7 +114,12 @@ impl Load {
             };
             (broker.id, BrokerLoad { rack: broker.rack.clone(), standing, free_bytes: free(broker.id) })
         });
-        let partitions = image.topics.iter().flat_map(|topic| {
+        // Recoverable topics take part only for as long as they must leave a broker.
+        let must_leave = |id: &i32| settings.drain.contains(id) || lost.contains(id);
+        let topics = image.topics.all().filter(|topic| {
+            !topic.is_deleted() || topic.partitions.iter().any(|partition| partition.replicas.iter().any(must_leave))
+        });
+        let partitions = topics.flat_map(|topic| {
             let reported = &reported;
             (0..).zip(&topic.partitions).map(move |(number, partition)| PartitionLoad {
                 topic: topic.name.clone(),

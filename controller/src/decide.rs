@@ -34,6 +34,7 @@ pub mod reassign;
 pub mod remote;
 pub mod tokens;
 pub mod topics;
+pub mod undelete;
 
 /// Maximum partitions created by one request, as in Kafka. Larger requests are rejected before any work is done.
 pub const MAX_PARTITIONS_PER_REQUEST: usize = 10_000;

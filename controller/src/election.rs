@@ -16,8 +16,8 @@
 //! removing ones. It completes when all target replicas are in sync.
 
 use crate::{
-    image::{LOST_DIRECTORY, NO_LEADER, PartitionImage},
-    record::{NO_LEADER_CHANGE, PartitionChangeRecord},
+    image::{LOST_DIRECTORY, NO_LEADER, PartitionImage, TopicImage},
+    record::{IncompletePartitionRecord, MetadataRecord, NO_LEADER_CHANGE, PartitionChangeRecord},
 };
 use goatq_protocol::Uuid;
 
@@ -300,6 +300,13 @@ impl<'a> Change<'a> {
         let was_eligible = |replica: &i32| self.before.isr.contains(replica) || self.before.elr.contains(replica);
         let outside = |replica: &i32| !self.after.isr.contains(replica) && self.lossy != Some(*replica);
         self.after.elr = self.after.replicas.iter().copied().filter(|id| was_eligible(id) && outside(id)).collect();
+    }
+
+    /// Like [`Self::record`]. Adds a note if a recoverable topic is left to a replica that may have lost records.
+    pub(crate) fn records(self, topic: &TopicImage, partition_id: i32) -> impl Iterator<Item = MetadataRecord> + use<> {
+        let is_incomplete = topic.is_deleted() && self.lossy.is_some_and(|replica| self.after.isr == [replica]);
+        let note = is_incomplete.then(|| IncompletePartitionRecord { topic_id: topic.id, partition_id }.into());
+        self.record(topic.id, partition_id).map(MetadataRecord::from).into_iter().chain(note)
     }
 
     /// Builds the record, or returns `None` if nothing changed.

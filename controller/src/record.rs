@@ -11,6 +11,7 @@ pub mod acl;
 pub mod broker;
 pub mod cluster;
 pub mod config;
+mod deletion;
 pub mod mirror;
 pub mod remote;
 pub mod token;
@@ -20,6 +21,7 @@ pub use acl::AclRecord;
 pub use broker::{BrokerChangeRecord, EndpointPart, FeaturePart, RegisterBrokerRecord, UnregisterBrokerRecord};
 pub use cluster::{BrokerEpochRecord, ClusterRecord, FeatureLevelRecord, FormatLevelRecord, ProducerIdsRecord};
 pub use config::ConfigRecord;
+pub use deletion::{IncompletePartitionRecord, TopicDeletionRecord};
 pub use mirror::{
     MirrorAclRecord, MirrorProducerIdsRecord, MirrorRecord, MirrorTopicRecord, SourceProperty, StoppedPartition,
 };
@@ -144,6 +146,10 @@ metadata_records! {
     20 v 0 level 2 => MirrorAcl(MirrorAclRecord),
     /// Divides producer ids between this cluster and the sources of its mirrors.
     21 v 0 level 2 => MirrorProducerIds(MirrorProducerIdsRecord),
+    /// Hides a deleted topic, or undeletes it.
+    22 v 0 level 2 => TopicDeletion(TopicDeletionRecord),
+    /// Notes a possible loss in a recoverable topic.
+    23 v 0 level 2 => IncompletePartition(IncompletePartitionRecord),
     /// Sets the manifest of a tiered partition.
     26 v 0 level 2 => RemoteLog(RemoteLogRecord),
     /// Drops the manifests of a removed topic.

@@ -17,7 +17,8 @@ use crate::{
     },
     record::{
         AclRecord, BrokerChangeRecord, ConfigRecord, DelegationTokenRecord, MetadataRecord, MirrorTopicRecord,
-        NO_LEADER_CHANGE, PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
+        NO_LEADER_CHANGE, PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord, TopicDeletionRecord,
+        TopicRecord,
     },
 };
 
@@ -115,6 +116,10 @@ pub fn replay(image: &mut MetadataImage, record: &MetadataRecord) -> Result<(), 
             image.configs.remove(&ConfigResource::topic(&*topic.name));
             image.topics.add_removal(Removal::topic(record.topic_id));
             image.topics.remote_logs.on_topic_removed(record.topic_id);
+        }
+        MetadataRecord::TopicDeletion(record) => change_deletion(image, record)?,
+        MetadataRecord::IncompletePartition(record) => {
+            image.topics.deletions.mark_incomplete(record.topic_id, record.partition_id)
         }
         MetadataRecord::Removal(record) => image.topics.add_removal(Removal {
             topic_id: record.topic_id,
@@ -273,15 +278,42 @@ fn change_broker(image: &mut MetadataImage, record: &BrokerChangeRecord) -> Resu
 
 fn add_topic(image: &mut MetadataImage, record: &TopicRecord) -> Result<(), ReplayError> {
     let (name, id) = (copy_string(&record.name), record.topic_id);
-    if image.topics.by_id(&id).is_some() || image.topics.by_name(&name).is_some() {
+    if image.topics.any_by_id(&id).is_some() || image.topics.by_name(&name).is_some() {
         return Err(ReplayError::TopicExists { name, id });
     }
     image.topics.add(TopicImage { id, name, partitions: Vec::new() });
     Ok(())
 }
 
+fn change_deletion(image: &mut MetadataImage, record: &TopicDeletionRecord) -> Result<(), ReplayError> {
+    let (name, id) = (copy_string(&record.current_name), record.topic_id);
+    match image.topics.any_by_name(&name) {
+        Some(named) if named.id == id => {}
+        Some(_) => return Err(ReplayError::TopicExists { name, id }),
+        None => rename_topic(image, id, name)?,
+    }
+    image.topics.deletions.set(copy_record(record));
+    Ok(())
+}
+
+/// Renames a topic. Brokers close and reopen its logs, which like a restart needs a new leader epoch.
+fn rename_topic(image: &mut MetadataImage, id: Uuid, name: ByteString) -> Result<(), ReplayError> {
+    let mut topic = Arc::unwrap_or_clone(image.topics.remove(&id).ok_or(ReplayError::NoTopic(id))?);
+    let (old, new) = (ConfigResource::topic(&*topic.name), ConfigResource::topic(&*name));
+    for (key, value) in image.configs.get(&old).cloned().unwrap_or_default() {
+        image.configs.set(&new, &key, Some(&value));
+    }
+    image.configs.remove(&old);
+    for partition in topic.partitions.iter_mut().map(Arc::make_mut) {
+        partition.leader_epoch = increment("a leader epoch", partition.leader_epoch)?;
+        partition.partition_epoch = increment("a partition epoch", partition.partition_epoch)?;
+    }
+    image.topics.add(TopicImage { name, ..topic });
+    Ok(())
+}
+
 fn add_partition(image: &mut MetadataImage, record: &PartitionRecord) -> Result<(), ReplayError> {
-    let topic = image.topics.by_id(&record.topic_id).ok_or(ReplayError::NoTopic(record.topic_id))?;
+    let topic = image.topics.any_by_id(&record.topic_id).ok_or(ReplayError::NoTopic(record.topic_id))?;
     let (partition, count) = (record.partition_id, topic.partitions.len());
     if usize::try_from(partition) != Ok(count) {
         return Err(ReplayError::NoPartition { topic: record.topic_id, partition, count });
@@ -304,7 +336,7 @@ fn add_partition(image: &mut MetadataImage, record: &PartitionRecord) -> Result<
 }
 
 fn change_partition(image: &mut MetadataImage, record: &PartitionChangeRecord) -> Result<(), ReplayError> {
-    let topic = image.topics.by_id(&record.topic_id).ok_or(ReplayError::NoTopic(record.topic_id))?;
+    let topic = image.topics.any_by_id(&record.topic_id).ok_or(ReplayError::NoTopic(record.topic_id))?;
     let missing = ReplayError::NoPartition {
         topic: record.topic_id,
         partition: record.partition_id,
@@ -332,6 +364,9 @@ fn change_partition(image: &mut MetadataImage, record: &PartitionChangeRecord) -
     set(&mut partition.elr, record.elr.as_ref());
     set(&mut partition.last_known_elr, record.last_known_elr.as_ref());
     let (topic_id, partition_epoch) = (record.topic_id, partition.partition_epoch);
+    if record.unclean {
+        image.topics.deletions.mark_incomplete(topic_id, record.partition_id);
+    }
     for broker in removed {
         image.topics.add_removal(Removal { topic_id, replica: Some((record.partition_id, broker)), partition_epoch });
     }

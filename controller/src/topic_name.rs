@@ -5,6 +5,7 @@
 //! these rules also prevent escaping the log directory.
 
 use bytestring::ByteString;
+use goatq_protocol::Uuid;
 use serde::{Deserialize, Serialize};
 
 /// Maximum name length in bytes. With a partition suffix, it still fits a 255-byte file name.
@@ -57,4 +58,17 @@ pub fn check(name: &str) -> Result<(), TopicNameError> {
 /// Normalizes a name as metrics do, replacing dots with underscores. Returns `None` if it has neither character.
 pub fn fold(name: &str) -> Option<ByteString> {
     name.contains(['.', '_']).then(|| name.replace('.', "_").into())
+}
+
+/// No valid name begins like this.
+const HIDDEN_PREFIX: &str = "deleted@";
+
+/// Returns the name that a deleted topic has while it is recoverable.
+pub fn hidden(id: Uuid) -> ByteString {
+    format!("{HIDDEN_PREFIX}{id}").into()
+}
+
+/// Whether this is the name of a recoverable topic, which clients must not see.
+pub fn is_hidden(name: &str) -> bool {
+    name.starts_with(HIDDEN_PREFIX)
 }

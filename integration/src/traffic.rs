@@ -27,6 +27,7 @@ mod share_consumer;
 pub(crate) mod tiered;
 pub mod trace;
 mod txn_producer;
+pub(crate) mod undeleter;
 mod voters;
 
 use std::cell::{Cell, RefCell};

@@ -148,6 +148,11 @@ impl DirHealth {
         self.check_space().is_ok_and(|space| space.available.saturating_sub(bytes) > self.reserve.on(space))
     }
 
+    /// Returns how many bytes must be freed for the free space to be twice the reserve.
+    pub fn shortfall(&self) -> u64 {
+        self.check_space().map_or(0, |space| self.reserve.on(space).saturating_mul(2).saturating_sub(space.available))
+    }
+
     /// Records an append; call it for each one. Checks the free space every few MiB, with a system call of about a
     /// microsecond.
     pub fn appended(&self, bytes: u64) {

@@ -49,6 +49,7 @@ mod logs;
 mod meta_properties;
 mod offset_checkpoint;
 mod quarantine;
+mod rename;
 #[cfg(test)]
 mod tests;
 

@@ -260,3 +260,13 @@ export interface Mirror {
   problems: string[];
   partitions: MirrorPartition[];
 }
+
+export interface DeletedTopic {
+  name: string;
+  id: string;
+  partitions: number;
+  deleted_ms: number;
+  expires_ms: number;
+  offline_partitions: number[];
+  incomplete_partitions: number[];
+}

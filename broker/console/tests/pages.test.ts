@@ -43,7 +43,9 @@ function startTraffic() {
 
 before(async () => {
   browser = await launch();
-  nodes = await startCluster(["broker,controller", "broker,controller", "broker,controller"]);
+  nodes = await startCluster(["broker,controller", "broker,controller", "broker,controller"], {
+    "deleted.topic.retention.ms": "3600000",
+  });
   node = nodes[0];
   await eventually(() => createTopic("orders", 6));
   startTraffic();
@@ -92,6 +94,27 @@ test("a topic is created, configured, grown and deleted", async () => {
   await tab.see("Deleted topic");
   await tab.go("topic?name=inventory");
   await tab.see("Not found");
+});
+
+test("a deleted topic is undeleted under a new name, or purged", async () => {
+  for (const name of ["mistake", "obsolete"]) {
+    await createTopic(name);
+    await eventually(() => node.call("DELETE", `topic?name=${name}`));
+  }
+  await tab.go("topics");
+  await tab.row("obsoleteComplete").waitFor();
+  await tab.screenshot("deleted");
+  await tab.press("Undelete", "mistake");
+  await tab.fill({ Name: "orders" });
+  await tab.press("Undelete");
+  await tab.see("already exists");
+  await tab.fill({ Name: "rescued" });
+  await tab.press("Undelete");
+  await tab.row("rescuedHealthy").waitFor();
+  await tab.press("Purge", "obsolete");
+  await tab.press("Purge");
+  await tab.see("Purged topic obsolete");
+  await tab.row("obsolete").waitFor({ state: "detached" });
 });
 
 test("the message browser seeks, pages, filters and tails", async () => {

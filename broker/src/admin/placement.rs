@@ -19,14 +19,21 @@ impl Admin {
         let (cluster, dirs, mut drained) = (self.cluster().await?, self.log_dirs(true).await?, self.drained().await?);
         drained.extend(draining);
         let (moves, topics) = (self.reassignments().await?, self.topics(None).await?);
-        Ok(Load { brokers: brokers(&cluster.brokers, &dirs, &drained), partitions: partitions(&topics, &dirs, &moves) })
+        let mut partitions = partitions(&topics, &dirs, &moves);
+        partitions.extend(self.deleted_partitions_on(draining).await?);
+        Ok(Load { brokers: brokers(&cluster.brokers, &dirs, &drained), partitions })
     }
 
     /// Returns the number of replicas assigned to each of the brokers.
     pub(crate) async fn replica_counts(&self, brokers: &[i32]) -> Result<BTreeMap<i32, usize>> {
         let topics = self.topics(None).await?;
         let partitions = topics.iter().flat_map(|topic| &topic.partitions);
-        Ok(brokers.iter().map(|id| (*id, partitions.clone().filter(|it| it.replicas.contains(id)).count())).collect())
+        let mut counts = BTreeMap::new();
+        for id in brokers {
+            let deleted = self.deleted_partitions_on(&[*id]).await?.len();
+            counts.insert(*id, deleted + partitions.clone().filter(|it| it.replicas.contains(id)).count());
+        }
+        Ok(counts)
     }
 
     /// Estimates how much the new replicas of these reassignments still lack.

@@ -1,11 +1,12 @@
 //! DeleteTopics (key 20, versions 1-6).
 //!
 //! From version 6, topics can be given by name or by id (KIP-516). With `delete.topic.enable=false` nothing is deleted
-//! (KIP-322).
+//! (KIP-322). With `deleted.topic.retention.ms` the topics stay recoverable, which Kafka clients cannot tell.
 
 use std::collections::BTreeSet;
 
 use goatq_controller::decide::topics::{DeleteTopicError, DeleteTopics, TopicReference};
+use goatq_controller::decide::undelete::{self, HideTopics};
 use goatq_controller::image::AclOperation;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::delete_topics::{DeletableTopicResult, DeleteTopicsRequest, DeleteTopicsResponse};
@@ -14,6 +15,9 @@ use super::RequestContext;
 use super::common::distinct::duplicates;
 use super::common::mutation_quota::MutationQuota;
 use super::common::submit::{WireError, refusal, submit};
+
+const NOT_RECOVERABLE: &str = "deleted.topic.retention.ms is set, but topics are recoverable only from format level 2. \
+                               Run `goatq cluster upgrade`, or set it to 0 to delete topics for good.";
 
 fn error_code(error: &DeleteTopicError) -> ErrorCode {
     match error {
@@ -47,7 +51,15 @@ pub(crate) async fn handle(cx: &RequestContext, request: DeleteTopicsRequest) ->
         let charged = known.map_or(Ok(()), |known| quota.charge(&known.name, known.partitions.len()));
         charged.map_err(|error| responses.push(result(topic.clone(), Some(error)))).is_ok()
     });
-    match submit(cx, DeleteTopics { topics: topics.clone() }, request.timeout_ms).await {
+    let (delete, retention_ms) = (DeleteTopics { topics: topics.clone() }, cx.node.config.deleted_topic_retention_ms());
+    let submitted = if retention_ms == 0 {
+        submit(cx, delete, request.timeout_ms).await
+    } else if cx.node.image().features.format_level() >= undelete::FORMAT_LEVEL {
+        submit(cx, HideTopics { delete, now_ms: cx.node.clock.wall_ms(), retention_ms }, request.timeout_ms).await
+    } else {
+        Err((ErrorCode::PolicyViolation, NOT_RECOVERABLE.into()))
+    };
+    match submitted {
         Ok(response) => responses
             .extend(response.topics.into_iter().map(|(topic, outcome)| result(topic, outcome.err().map(wire_error)))),
         Err(error) => responses.extend(topics.into_iter().map(|topic| result(topic, Some(error.clone())))),

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use bytestring::ByteString;
 use goatq_controller::image::AclOperation;
+use goatq_controller::topic_name::is_hidden;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::describe_log_dirs::{
     DescribableLogDirTopic, DescribeLogDirsPartition, DescribeLogDirsRequest, DescribeLogDirsResponse,
@@ -52,7 +53,9 @@ fn topics(cx: &DescribeContext, dir_index: usize, dir: &LogDir) -> Vec<DescribeL
         topics.entry(topic).or_default().push(partition);
     };
     for log in dir.logs() {
-        let Some((topic, index)) = parse_partition_dir(log.name()) else { continue };
+        let Some((topic, index)) = parse_partition_dir(log.name()).filter(|(topic, _)| !is_hidden(topic)) else {
+            continue;
+        };
         let topic = ByteString::from(topic);
         if cx.requested.contains(&topic, index) {
             let end = cx.partitions.get(&topic, index).map_or(0, |partition| partition.high_watermark());

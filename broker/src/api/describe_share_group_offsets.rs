@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bytestring::ByteString;
 use futures_util::future::join_all;
 use goatq_controller::image::AclOperation;
+use goatq_controller::topic_name::is_hidden;
 use goatq_protocol::message::describe_share_group_offsets::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, DescribedShareOffsets,
     DescribedSharePartition, DescribedShareTopic, ShareOffsetsGroup, ShareOffsetsTopic,
@@ -80,7 +81,12 @@ async fn topics_with_state(cx: &RequestContext, group: &ByteString) -> Result<Ve
         Err(GroupError::GroupNotFound | GroupError::InvalidGroupId) => return Ok(Vec::new()),
         found => found?,
     };
-    let topics: BTreeMap<_, _> = found.states.partitions().map(|(_, name, all)| (name.clone(), all.clone())).collect();
+    let image = cx.node.image();
+    let topics = found.states.partitions().filter_map(|(id, name, all)| {
+        let name = image.topics.any_by_id(&id).map_or(name, |topic| &topic.name);
+        (!is_hidden(name)).then(|| (name.clone(), all.clone()))
+    });
+    let topics: BTreeMap<_, _> = topics.collect();
     let topics = topics.into_iter();
     Ok(topics
         .map(|(topic_name, all)| ShareOffsetsTopic { topic_name, partitions: all.into_iter().collect() })

@@ -16,6 +16,7 @@ use goatq_protocol::{ErrorCode, Uuid};
 use super::RequestContext;
 use super::common::distinct::distinct;
 use super::common::group_error::{code, error_code};
+use super::common::submit::catch_up;
 use crate::coordinator::group::request::{FetchRequest, FetchedOffset, FetchedTopic};
 
 /// First version that batches multiple groups.
@@ -65,6 +66,10 @@ async fn fetch(
     if let Err(error) = cx.check_group(AclOperation::Describe, &requested.group_id) {
         return OffsetFetchResponseGroup { group_id: requested.group_id, topics: Vec::new(), error_code: error.code() };
     }
+    if may_miss_an_undelete(&cx.node.image(), &requested) && catch_up(cx).await.is_err() {
+        let error_code = ErrorCode::CoordinatorLoadInProgress.code();
+        return OffsetFetchResponseGroup { group_id: requested.group_id, topics: Vec::new(), error_code };
+    }
     let may_describe = |name: &str| cx.check_topic(AclOperation::Describe, name);
     let image = cx.node.image();
     let by_id = cx.api_version >= TOPIC_ID_VERSION;
@@ -99,6 +104,14 @@ async fn fetch(
             OffsetFetchResponseGroup { group_id: requested.group_id, topics: Vec::new(), error_code }
         }
     }
+}
+
+/// Returns whether the client may know of an undelete that this broker does not. A response without offsets would make
+/// the consumer reset its position.
+fn may_miss_an_undelete(image: &MetadataImage, requested: &OffsetFetchRequestGroup) -> bool {
+    let mut by_name = requested.topics.iter().flatten().filter(|topic| topic.topic_id.is_zero());
+    image.topics.deletions().recoverable().next().is_some()
+        && by_name.any(|topic| image.topics.by_name(&topic.name).is_none())
 }
 
 /// Resolves a requested topic to its name and id. A topic requested by name does not need to exist.

@@ -3,6 +3,7 @@
 mod change;
 mod consume;
 mod produce;
+mod undelete;
 
 use std::process::ExitCode;
 
@@ -37,6 +38,10 @@ pub(super) enum TopicCommand {
     /// Delete topics with their records.
     #[command(alias = "rm")]
     Delete(change::Delete),
+    /// Bring back a deleted topic with its records, configs and group offsets. Without a topic, list the recoverable ones.
+    Undelete(undelete::Undelete),
+    /// Remove a deleted topic for good and free its space.
+    Purge(undelete::Purge),
     /// Delete a topic's oldest records.
     Trim(change::Trim),
     /// Write one record per line of standard input.
@@ -59,6 +64,8 @@ pub(super) async fn run(admin: &Admin, args: &ClientArgs, command: &TopicCommand
         TopicCommand::Create(command) => command.run(admin, args).await,
         TopicCommand::Alter(command) => command.run(admin, args).await,
         TopicCommand::Delete(command) => command.run(admin, args).await,
+        TopicCommand::Undelete(command) => command.run(admin, args).await,
+        TopicCommand::Purge(command) => command.run(admin, args).await,
         TopicCommand::Trim(command) => command.run(admin, args).await,
         TopicCommand::Produce(command) => command.run(admin, args).await,
         TopicCommand::Consume(command) => command.run(admin, args).await,

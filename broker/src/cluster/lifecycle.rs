@@ -228,7 +228,7 @@ pub(crate) async fn catch_up(
         let is_local = partition.replicas.contains(&node) && !partition.adding_replicas.contains(&node);
         is_local && !partition.is_lost(node) && partition.has_leader() && !partition.isr.contains(&node)
     };
-    let all_in_sync = |image: &Arc<MetadataImage>| !image.topics.iter().any(|topic| topic.partitions.iter().any(lags));
+    let all_in_sync = |image: &Arc<MetadataImage>| !image.topics.all().any(|topic| topic.partitions.iter().any(lags));
     tokio::select! {
         () = cancel.cancelled() => {}
         caught_up = images.wait_for(all_in_sync) => if caught_up.is_ok() { health.caught_up() },

@@ -117,6 +117,11 @@ impl LiveConfig {
         self.current.read().config.clone()
     }
 
+    /// Returns `deleted.topic.retention.ms`.
+    pub(crate) fn deleted_topic_retention_ms(&self) -> i64 {
+        self.with_layers(|layers| layers.get("deleted.topic.retention.ms")).unwrap_or(0)
+    }
+
     /// Returns `num.replica.fetchers`.
     pub(crate) fn replica_fetchers(&self) -> u32 {
         self.with_layers(|layers| layers.get("num.replica.fetchers")).unwrap_or(1).max(1)

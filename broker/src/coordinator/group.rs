@@ -18,6 +18,7 @@ mod member;
 mod offsets;
 mod rebalance;
 pub(crate) mod records;
+mod renames;
 pub(crate) mod request;
 mod shard;
 pub(crate) mod share;
@@ -35,7 +36,7 @@ use std::time::Duration;
 
 use bytestring::ByteString;
 use futures_util::future::join_all;
-use goatq_controller::image::{MetadataDelta, MetadataImage};
+use goatq_controller::image::{DeletionsImage, MetadataDelta, MetadataImage};
 use goatq_protocol::Uuid;
 use parking_lot::Mutex;
 use rand::RngExt;
@@ -112,6 +113,8 @@ pub(crate) struct GroupCoordinator {
     placement: Placement,
     rng: Mutex<StdRng>,
     runtime: Runtime<GroupShard>,
+    /// The deletions that each shard's offsets are known to reflect.
+    followed: Mutex<BTreeMap<i32, DeletionsImage>>,
 }
 
 impl GroupCoordinator {
@@ -137,7 +140,7 @@ impl GroupCoordinator {
             partitions: parts.offsets.partitions,
             images: parts.images,
         };
-        Self { rules, placement, rng: Mutex::new(parts.rng), runtime }
+        Self { rules, placement, rng: Mutex::new(parts.rng), runtime, followed: Mutex::default() }
     }
 
     /// Checks each idle shard's durable state against a replay of its log. Returns the partition, the leader epoch and
@@ -383,7 +386,24 @@ impl GroupCoordinator {
     }
 
     async fn call(&self, group: &str, request: GroupRequest) -> Result<GroupResponse, GroupError> {
+        if matches!(request, GroupRequest::Commit(_) | GroupRequest::Fetch(_) | GroupRequest::DeleteOffsets { .. }) {
+            self.follow_renames(self.partition_of(group)).await?;
+        }
         Ok(self.call_shard(group, request).await?)
+    }
+
+    /// Brings a shard's offsets up to date with the topics that have been hidden or undeleted.
+    async fn follow_renames(&self, partition: i32) -> Result<(), CallError> {
+        let image = self.placement.images.borrow().clone();
+        let deletions = image.topics.deletions();
+        if !self.followed.lock().entry(partition).or_default().differs(deletions) {
+            return Ok(());
+        }
+        let response = self.runtime.call(partition, GroupRequest::FollowRenames(image.clone())).await?;
+        if matches!(response, GroupResponse::RenamesFollowed { is_complete: true }) {
+            self.followed.lock().insert(partition, deletions.clone());
+        }
+        Ok(())
     }
 
     fn new_uuid(&self) -> String {
@@ -403,9 +423,17 @@ impl Coordinator for GroupCoordinator {
         &self.runtime
     }
 
+    fn on_elected(self: &Arc<Self>, partition: i32, _epoch: i32) {
+        self.followed.lock().remove(&partition);
+    }
+
     /// Deletes the offsets of deleted topics. Any missed because a shard is loading or a write fails are left to
     /// expire.
     async fn on_metadata(&self, before: &MetadataImage, after: &MetadataImage) {
+        if before.topics.deletions().differs(after.topics.deletions()) {
+            // After a failure, the shard's next request for offsets tries again.
+            join_all(self.runtime.partitions().into_iter().map(|(partition, _)| self.follow_renames(partition))).await;
+        }
         let changes = MetadataDelta::between(before, after).topics.into_iter();
         let deleted: Vec<(ByteString, Uuid)> =
             changes.filter(|change| change.after.is_none()).map(|change| (change.name, change.id)).collect();

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use bytestring::ByteString;
 use goatq_protocol::Uuid;
@@ -45,13 +46,15 @@ pub(crate) struct Directories {
     requested: MoveRequests,
     /// The future logs of moves in progress.
     future_logs: Mutex<BTreeMap<ReplicaName, FutureLog>>,
+    /// Recoverable topics that were purged because one of these directories was short of space.
+    pub(crate) early_purges: AtomicU64,
 }
 
 impl Directories {
     /// Creates the set. `open` must not be empty; `failed` lists the directories that could not be opened.
     pub(crate) fn new(open: Vec<Arc<LogDir>>, failed: Vec<PathBuf>, config: Arc<LiveConfig>) -> Self {
         let (locations, requested, future_logs) = (Mutex::default(), MoveRequests::default(), Mutex::default());
-        Self { open, failed, config, locations, requested, future_logs }
+        Self { open, failed, config, locations, requested, future_logs, early_purges: AtomicU64::new(0) }
     }
 
     /// Returns the opened directories, in `log.dirs` order.

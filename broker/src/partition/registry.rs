@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use goatq_controller::topic_name::is_hidden;
 use goatq_protocol::Uuid;
 use parking_lot::RwLock;
 
@@ -34,7 +35,8 @@ impl TopicPartitions {
     }
 }
 
-/// All partitions that this node holds, by topic name or id and index.
+/// All partitions that this node holds, by topic name or id and index. Only [`Self::all`] and the `any_` lookups
+/// include those of recoverable topics.
 #[derive(Debug, Default)]
 pub struct PartitionRegistry {
     topics: RwLock<Topics>,
@@ -60,21 +62,37 @@ impl PartitionRegistry {
 
     /// Returns a topic's partitions by topic name.
     pub fn topic(&self, name: &str) -> Option<Arc<TopicPartitions>> {
+        self.any_topic(name).filter(|_| !is_hidden(name))
+    }
+
+    pub(crate) fn any_topic(&self, name: &str) -> Option<Arc<TopicPartitions>> {
         self.topics.read().by_name.get(name).cloned()
     }
 
     /// Returns a topic's partitions by topic id.
     pub fn topic_by_id(&self, id: Uuid) -> Option<Arc<TopicPartitions>> {
+        self.any_topic_by_id(id).filter(|topic| !is_hidden(&topic.name))
+    }
+
+    pub(crate) fn any_topic_by_id(&self, id: Uuid) -> Option<Arc<TopicPartitions>> {
         self.topics.read().by_id.get(&id).cloned()
     }
 
     /// Looks up a local partition by topic name and index.
     pub fn get(&self, topic: &str, index: i32) -> Option<Arc<Partition>> {
+        self.any_by_name(topic, index).filter(|_| !is_hidden(topic))
+    }
+
+    pub(crate) fn any_by_name(&self, topic: &str, index: i32) -> Option<Arc<Partition>> {
         self.topics.read().by_name.get(topic)?.get(index).cloned()
     }
 
     /// Looks up a local partition by topic id and index.
     pub fn get_by_id(&self, topic_id: Uuid, index: i32) -> Option<Arc<Partition>> {
+        self.any_by_id(topic_id, index).filter(|partition| !partition.is_deleted())
+    }
+
+    pub(crate) fn any_by_id(&self, topic_id: Uuid, index: i32) -> Option<Arc<Partition>> {
         self.topics.read().by_id.get(&topic_id)?.get(index).cloned()
     }
 

@@ -71,7 +71,7 @@ impl IsrUpdater {
                 sleep(RETRY_BACKOFF).await;
             }
             for (entry, response) in batch.drain(..).zip(responses) {
-                if let Some(partition) = self.partitions.get_by_id(entry.topic_id, entry.index) {
+                if let Some(partition) = self.partitions.any_by_id(entry.topic_id, entry.index) {
                     partition.on_isr_response(&entry.proposal, response);
                 }
             }

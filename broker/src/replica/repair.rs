@@ -76,7 +76,7 @@ impl SegmentRepairer {
                     None => return,
                 },
             };
-            let Some(partition) = self.partitions.get_by_id(corruption.topic_id, corruption.index) else { continue };
+            let Some(partition) = self.partitions.any_by_id(corruption.topic_id, corruption.index) else { continue };
             tokio::select! {
                 () = cancel.cancelled() => return,
                 () = self.try_repair(&partition, corruption.segment) => partition.finish_repair(),

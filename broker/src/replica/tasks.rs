@@ -7,6 +7,7 @@ mod compaction;
 pub(crate) mod high_watermarks;
 mod maintenance;
 mod producers;
+pub(crate) mod purge;
 mod retention;
 
 use std::future::Future;

@@ -1,6 +1,7 @@
 //! Metrics read from node state at scrape time: partitions, logs, groups, consumer lag, brokers and directories.
 
 mod cluster;
+mod deleted;
 mod groups;
 pub(crate) mod leaders;
 mod mirrors;
@@ -223,12 +224,14 @@ impl Collector for StateCollector {
         let Some(node) = self.node.upgrade() else { return Ok(()) };
         let mut groups = node.groups.groups(groups::MAX_GROUPS);
         groups.iter_mut().for_each(|group| shorten_label(&mut group.group));
-        let view = View { image: node.image(), partitions: node.partitions.all(), groups, node };
+        let (deleted, partitions): (Vec<_>, _) = node.partitions.all().into_iter().partition(|it| it.is_deleted());
+        let view = View { image: node.image(), partitions, groups, node };
         view.replica_gauges(&mut encoder)?;
         view.cluster(&mut encoder)?;
         view.quorum(&mut encoder, &mut self.quorum.lock())?;
         process::encode(&mut encoder)?;
         view.storage(&mut encoder)?;
+        view.deleted_topics(&mut encoder, &deleted)?;
         view.topic_gauges(&mut encoder)?;
         view.in_sync_gauges(&mut encoder)?;
         view.tiering(&mut encoder)?;

@@ -135,7 +135,7 @@ impl Command for AlterPartition {
 type Found<'a> = (&'a TopicImage, &'a PartitionImage);
 
 fn check<'a>(image: &'a MetadataImage, broker: i32, new: &NewIsr) -> Result<Found<'a>, AlterPartitionError> {
-    let topic = image.topics.by_id(&new.topic_id).ok_or(AlterPartitionError::UnknownTopic)?;
+    let topic = image.topics.any_by_id(&new.topic_id).ok_or(AlterPartitionError::UnknownTopic)?;
     let partition = topic.partition(new.partition).ok_or(AlterPartitionError::UnknownPartition)?;
     let epoch_of = |replica| {
         image

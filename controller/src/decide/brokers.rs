@@ -349,14 +349,13 @@ pub(super) fn partition_changes(
     change: impl for<'a> Fn(Change<'a>, &str, (Uuid, i32)) -> Change<'a>,
 ) -> Vec<MetadataRecord> {
     let mut records = Vec::new();
-    for topic in cx.image.topics.iter() {
+    for topic in cx.image.topics.all() {
         let affected = (0..).zip(&topic.partitions).filter(|(_, partition)| partition.replicas.contains(&broker));
         let mut min_insync = None;
         for (index, partition) in affected {
             let min_insync = *min_insync.get_or_insert_with(|| cx.min_insync(&topic.name));
             let change = change(Change::of(partition, min_insync), &topic.name, (topic.id, index));
-            let record = change.record(topic.id, index);
-            records.extend(record.map(MetadataRecord::from));
+            records.extend(change.records(topic, index));
         }
     }
     records

@@ -206,7 +206,7 @@ fn clear_stale_elrs(cx: &Context<'_>, changes: &[MetadataRecord]) -> Vec<Metadat
     };
     let names: BTreeSet<ByteString> = changes.iter().filter_map(changed).collect();
     let cluster_wide = names.iter().any(|name| name.is_empty());
-    let topics = cx.image.topics.iter().filter(|topic| cluster_wide || names.contains(&topic.name));
+    let topics = cx.image.topics.all().filter(|topic| cluster_wide || names.contains(&topic.name));
     let mut records = Vec::new();
     for topic in topics.filter(|_| !names.is_empty()) {
         for (index, _) in (0..).zip(&topic.partitions).filter(|(_, partition)| !partition.elr.is_empty()) {

@@ -112,7 +112,7 @@ impl Command for AssignDirectories {
         let mut records: Vec<MetadataRecord> = Vec::new();
         for placed in self.replicas.into_iter().take(MAX_PARTITIONS_PER_REQUEST) {
             let PlacedReplica { topic_id, partition: index, directory, anew } = placed;
-            let Some(topic) = cx.image.topics.by_id(&topic_id) else { continue };
+            let Some(topic) = cx.image.topics.any_by_id(&topic_id) else { continue };
             let Some(partition) = topic.partition(index) else { continue };
             if !seen.insert((topic_id, index)) || !partition.replicas.contains(&self.id) {
                 continue;
@@ -126,7 +126,7 @@ impl Command for AssignDirectories {
                 change.in_directory(self.id, directory).ready(alive)
             };
             let change = change.completed(alive);
-            records.extend(change.record(topic_id, index).map(MetadataRecord::from));
+            records.extend(change.records(topic, index));
         }
         Decision { records, response: Ok(()) }
     }

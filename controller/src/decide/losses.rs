@@ -61,14 +61,14 @@ impl Command for ReportLosses {
         let mut seen = BTreeSet::new();
         let mut records: Vec<MetadataRecord> = Vec::new();
         for short in self.replicas.into_iter().take(MAX_PARTITIONS_PER_REQUEST) {
-            let Some(topic) = cx.image.topics.by_id(&short.topic_id) else { continue };
+            let Some(topic) = cx.image.topics.any_by_id(&short.topic_id) else { continue };
             let Some(partition) = topic.partition(short.partition) else { continue };
             if !seen.insert((short.topic_id, short.partition)) || !partition.replicas.contains(&self.id) {
                 continue;
             }
             let change = Change::of(partition, cx.min_insync(&topic.name));
             let change = change.restarted(self.id, short.restart_state(), others).ready(alive).completed(alive);
-            records.extend(change.record(short.topic_id, short.partition).map(MetadataRecord::from));
+            records.extend(change.records(topic, short.partition));
         }
         Decision { records, response: Ok(()) }
     }

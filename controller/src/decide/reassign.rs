@@ -76,7 +76,7 @@ impl Command for AlterPartitionReassignments {
         let mut seen = BTreeSet::new();
         let mut response = Vec::with_capacity(self.topics.len().min(1_000));
         for (name, partitions) in self.topics {
-            let topic = cx.image.topics.by_name(&name);
+            let topic = cx.image.topics.any_by_name(&name);
             let mut results = Vec::with_capacity(partitions.len().min(1_000));
             for (index, target) in partitions {
                 let found = topic.and_then(|topic| Some((&**topic, topic.partition(index)?)));

@@ -206,7 +206,7 @@ fn create(
     Ok((created, records))
 }
 
-fn check_name(
+pub(super) fn check_name(
     topic: &NewTopic,
     cx: &Context<'_>,
     folded: &BTreeMap<ByteString, ByteString>,
@@ -296,7 +296,7 @@ fn manual_assignment(topic: &NewTopic, cx: &Context<'_>) -> Result<Vec<Vec<i32>>
 fn unused_id(cx: &mut Context<'_>) -> Uuid {
     loop {
         let id = cx.entropy.uuid();
-        if !id.is_reserved() && cx.image.topics.by_id(&id).is_none() {
+        if !id.is_reserved() && cx.image.topics.any_by_id(&id).is_none() {
             return id;
         }
     }

@@ -20,7 +20,7 @@ pub fn records(image: &MetadataImage) -> impl Iterator<Item = MetadataRecord> + 
         ProducerIdsRecord { next_producer_id: image.next_producer_id, ..ProducerIdsRecord::default() }.into(),
     ];
     let brokers = image.brokers.iter().map(|broker| broker_record(broker).into());
-    let topics = image.topics.iter().flat_map(|topic| topic_records(topic));
+    let topics = image.topics.all().flat_map(|topic| topic_records(topic));
     let configs = image.configs.iter().flat_map(|(resource, values)| {
         values.iter().map(move |(key, value)| config_record(resource, key, Some(value)).into())
     });
@@ -30,6 +30,7 @@ pub fn records(image: &MetadataImage) -> impl Iterator<Item = MetadataRecord> + 
     let removals = image.topics.removals().iter().map(|removal| removal_record(removal).into());
     let state =
         cluster.into_iter().chain(features).chain(counters).chain(brokers).chain(topics).chain(configs).chain(acls);
+    let state = state.chain(image.topics.deletions().iter().map(|deletion| deletion.clone().into()));
     let state = state.chain(image.delegation_tokens().values().map(|token| (**token).clone().into()));
     let state = state.chain(image.topics.mirrors().records());
     let state = state.chain(image.topics.remote_logs().iter().map(|manifest| (**manifest).clone().into()));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytestring::ByteString;
 use goatq_protocol::Uuid;
 
-use super::{MirrorsImage, RemoteLogsImage, Removal, RemovalHistory, ordered::OrderedMap};
+use super::{DeletionsImage, MirrorsImage, RemoteLogsImage, Removal, RemovalHistory, ordered::OrderedMap};
 use crate::topic_name;
 
 /// The leader of a partition that has none.
@@ -92,6 +92,11 @@ pub struct TopicImage {
 }
 
 impl TopicImage {
+    /// Whether the topic is deleted but recoverable.
+    pub fn is_deleted(&self) -> bool {
+        topic_name::is_hidden(&self.name)
+    }
+
     /// Looks up a partition by index.
     pub fn partition(&self, partition: i32) -> Option<&PartitionImage> {
         self.partitions.get(usize::try_from(partition).ok()?).map(|found| &**found)
@@ -103,7 +108,7 @@ impl TopicImage {
     }
 }
 
-/// All topics, by id and by name.
+/// All topics, by id and by name. Only [`Self::all`] and the `any_` lookups include recoverable topics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TopicsImage {
     by_id: OrderedMap<Uuid, Arc<TopicImage>>,
@@ -111,6 +116,8 @@ pub struct TopicsImage {
     /// Names containing a dot or underscore, keyed by their normalized metric form. See [`crate::topic_name::fold`].
     by_folded: OrderedMap<ByteString, ByteString>,
     partitions: usize,
+    hidden_topics: usize,
+    pub(crate) deletions: DeletionsImage,
     removals: RemovalHistory,
     pub(crate) mirrors: MirrorsImage,
     pub(crate) remote_logs: RemoteLogsImage,
@@ -119,42 +126,62 @@ pub struct TopicsImage {
 impl TopicsImage {
     /// Looks up a topic by id.
     pub fn by_id(&self, id: &Uuid) -> Option<&Arc<TopicImage>> {
+        self.any_by_id(id).filter(|topic| !topic.is_deleted())
+    }
+
+    /// Looks up a topic by id, even if it is deleted but recoverable.
+    pub fn any_by_id(&self, id: &Uuid) -> Option<&Arc<TopicImage>> {
         self.by_id.get(id)
     }
 
     /// Looks up a topic by name.
     pub fn by_name(&self, name: &str) -> Option<&Arc<TopicImage>> {
+        self.by_id(self.by_name.get(name)?)
+    }
+
+    /// Looks up a topic by its name or hidden name.
+    pub fn any_by_name(&self, name: &str) -> Option<&Arc<TopicImage>> {
         self.by_id.get(self.by_name.get(name)?)
     }
 
     /// Returns the id of the named topic.
     pub fn id_of(&self, name: &str) -> Option<Uuid> {
-        self.by_name.get(name).copied()
+        self.by_name.get(name).copied().filter(|_| !topic_name::is_hidden(name))
     }
 
     /// Iterates over all topics in name order.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<TopicImage>> + '_ {
+        self.all().filter(|topic| !topic.is_deleted())
+    }
+
+    /// Iterates over all topics that have replicas, including recoverable ones.
+    pub fn all(&self) -> impl Iterator<Item = &Arc<TopicImage>> + '_ {
         self.by_name.values().filter_map(|id| self.by_id.get(id))
     }
 
     /// Iterates over the topics in name order, starting at `name`.
     pub fn iter_from(&self, name: &str) -> impl Iterator<Item = &Arc<TopicImage>> + '_ {
-        self.by_name.range_from(name).filter_map(|(_, id)| self.by_id.get(id))
+        self.by_name.range_from(name).filter_map(|(_, id)| self.by_id(id))
     }
 
     /// Number of topics.
     pub fn len(&self) -> usize {
-        self.by_id.len()
+        self.by_id.len() - self.hidden_topics
     }
 
     /// Whether there are no topics.
     pub fn is_empty(&self) -> bool {
-        self.by_id.is_empty()
+        self.len() == 0
     }
 
     /// Number of partitions of all topics.
     pub fn partition_count(&self) -> usize {
         self.partitions
+    }
+
+    /// The topics that are recoverable or have been undeleted.
+    pub fn deletions(&self) -> &DeletionsImage {
+        &self.deletions
     }
 
     /// Recent topic deletions and replica removals.
@@ -187,7 +214,10 @@ impl TopicsImage {
 
     /// Adds a topic. Its id and name must be unused.
     pub(crate) fn add(&mut self, topic: TopicImage) {
-        self.partitions += topic.partitions.len();
+        match topic.is_deleted() {
+            true => self.hidden_topics += 1,
+            false => self.partitions += topic.partitions.len(),
+        }
         self.by_name.insert(topic.name.clone(), topic.id);
         if let Some(folded) = topic_name::fold(&topic.name) {
             self.by_folded.insert(folded, topic.name.clone());
@@ -202,7 +232,11 @@ impl TopicsImage {
         if let Some(folded) = topic_name::fold(&topic.name) {
             self.by_folded.remove(&*folded);
         }
-        self.partitions -= topic.partitions.len();
+        match topic.is_deleted() {
+            true => self.hidden_topics -= 1,
+            false => self.partitions -= topic.partitions.len(),
+        }
+        self.deletions.remove(*id);
         if self.mirrors.is_read_only(*id) {
             self.mirrors.topics.remove(id);
         }
@@ -213,7 +247,7 @@ impl TopicsImage {
     pub(crate) fn push_partition(&mut self, id: &Uuid, partition: PartitionImage) {
         if let Some(topic) = self.by_id.get_mut(id) {
             Arc::make_mut(topic).partitions.push(Arc::new(partition));
-            self.partitions += 1;
+            self.partitions += usize::from(!topic.is_deleted());
         }
     }
 

@@ -5,7 +5,7 @@ use goatq_protocol::Uuid;
 
 fn every_kind() -> Vec<MetadataRecord> {
     let id = Uuid::from_u128(500);
-    cluster_kinds(id).into_iter().chain(mirror_kinds(id)).chain(remote_kinds(id)).collect()
+    cluster_kinds(id).into_iter().chain(mirror_kinds(id)).chain(deletion_kinds(id)).chain(remote_kinds(id)).collect()
 }
 
 fn cluster_kinds(id: Uuid) -> Vec<MetadataRecord> {
@@ -80,6 +80,22 @@ fn cluster_kinds(id: Uuid) -> Vec<MetadataRecord> {
     ]
 }
 
+fn deletion_kinds(topic_id: Uuid) -> [MetadataRecord; 2] {
+    let (current_name, former_names) = ("u".into(), vec!["t".into()]);
+    [
+        TopicDeletionRecord {
+            topic_id,
+            current_name,
+            former_names,
+            deleted_ms: 1,
+            expires_ms: 2,
+            incomplete_partitions: vec![3],
+        }
+        .into(),
+        IncompletePartitionRecord { topic_id, partition_id: 3 }.into(),
+    ]
+}
+
 fn mirror_kinds(id: Uuid) -> [MetadataRecord; 4] {
     let properties = vec![SourceProperty { key: "k".into(), value: "v".into() }];
     let stopped = vec![StoppedPartition { partition: 1, reason: "r".into() }];
@@ -112,7 +128,7 @@ fn records_of_every_kind_round_trip() {
     let records = every_kind();
     assert_eq!(MetadataRecord::decode_all(encoded(&records)).unwrap(), records);
     let kinds: std::collections::BTreeSet<u16> = records.iter().map(MetadataRecord::kind).collect();
-    assert!(kinds.into_iter().eq((1..=21).chain(26..=27)), "every_kind() is missing a record type");
+    assert!(kinds.into_iter().eq((1..=23).chain(26..=27)), "every_kind() is missing a record type");
 }
 
 /// Pins the version 0 encoding of every record. It is stored on disk, so any change needs a new version.

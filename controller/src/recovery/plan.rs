@@ -61,7 +61,7 @@ impl RecoveryPlan {
             let (broker_id, broker_epoch) = (broker.id, broker.epoch);
             plan.records.push(BrokerChangeRecord { broker_id, broker_epoch, fenced: 1, ..Default::default() }.into());
         }
-        for topic in image.topics.iter() {
+        for topic in image.topics.all() {
             for (index, partition) in (0..).zip(&topic.partitions) {
                 let key = (topic.id, index);
                 let local = local.get(&key).filter(|_| partition.replicas.contains(&survivor));

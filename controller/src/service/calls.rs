@@ -35,6 +35,7 @@ use crate::{
         remote::{ChangeRemoteLog, RemoveRemoteLogs},
         tokens::{AlterToken, CreateToken, RemoveExpiredTokens},
         topics::{CreateTopics, DeleteTopics},
+        undelete::{HideTopics, PurgeTopics, UndeleteTopic},
     },
     liveness::{BrokerHeartbeat, HeartbeatOutcome},
     raft::{
@@ -170,6 +171,7 @@ macro_rules! calls {
 }
 
 calls! {
+    HideTopics, PurgeTopics, UndeleteTopic,
     ChangeRemoteLog, RemoveRemoteLogs,
     AlterToken, CreateToken, RemoveExpiredTokens,
     ChangeMirror, CreateMirror,

@@ -322,5 +322,5 @@ async fn sleep_until(wake: Option<Instant>) {
 }
 
 fn leads_any(image: &MetadataImage, broker: i32) -> bool {
-    image.topics.iter().any(|topic| topic.partitions.iter().any(|partition| partition.leader == broker))
+    image.topics.all().any(|topic| topic.partitions.iter().any(|partition| partition.leader == broker))
 }

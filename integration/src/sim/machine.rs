@@ -334,6 +334,10 @@ fn settings(id: i32, spec: &ClusterSpec) -> Vec<(&'static str, String)> {
         // Node 2 fills its responses and so fetches ahead.
         ("replica.fetch.max.bytes", text(if id == 2 { "2048" } else { "1048576" })),
         ("num.replica.fetchers", text(if id == 3 { "2" } else { "1" })),
+        (
+            "deleted.topic.retention.ms",
+            text(if id == crate::traffic::undeleter::RETAINING_NODE { "31536000000" } else { "0" }),
+        ),
         ("replica.socket.timeout.ms", text("1000")),
         ("replica.fetch.backoff.ms", text("100")),
         ("min.insync.replicas", spec.min_insync.to_string()),

@@ -150,7 +150,8 @@ impl Simulation {
     fn new(seed: u64, options: Options) -> Self {
         let mut simulation = Self::without_clients(seed, options, false);
         invariants::tokens::add_client(&mut simulation.sim, &simulation.shared);
-        for (name, client) in traffic::create_clients(&simulation.shared) {
+        let undeleter = traffic::undeleter::client(&simulation.shared);
+        for (name, client) in traffic::create_clients(&simulation.shared).into_iter().chain([undeleter]) {
             simulation.sim.client(name, async move {
                 client.await;
                 Ok(())
@@ -442,7 +443,7 @@ impl Simulation {
                 let image = view.node.image();
                 let fully_replicated = image
                     .topics
-                    .iter()
+                    .all()
                     .flat_map(|topic| &topic.partitions)
                     .all(|partition| is_fully_replicated(partition));
                 fully_replicated && Some(image.applied_index) == newest

@@ -9,10 +9,10 @@ use goatq_protocol::record::{BatchBuilder, BatchOptions, NewRecord};
 use rand::RngExt;
 
 use super::client::Client;
-use super::history::Value;
+use super::history::{PartitionKey, Value};
 use super::{Shared, Task, random_sleep};
 
-const PRODUCE: i16 = 9;
+pub(super) const PRODUCE: i16 = 9;
 /// Keeps its values distinct from those of idempotent producers.
 const FIRST_PRODUCER: u32 = 1_000;
 
@@ -23,20 +23,9 @@ pub(super) async fn run(shared: Rc<Shared>, task: Task) {
         let last = shared.draining();
         let value = Value { producer: FIRST_PRODUCER + task.number, number };
         shared.history.borrow_mut().best_effort.entry(target.clone()).or_default().insert(value);
-        let mut builder = BatchBuilder::new(BatchOptions::default());
-        let bytes = value.to_bytes();
-        let record = NewRecord { timestamp: shared.env.wall_ms(), value: Some(&bytes), ..NewRecord::default() };
-        builder.push(record).expect("a small record always fits");
-        let records = builder.build().expect("a small batch always encodes");
-        let data = PartitionProduceData { index: target.1, records: Some(records.into()) };
-        let topic = TopicProduceData {
-            name: target.0.as_str().into(),
-            partition_data: vec![data],
-            ..TopicProduceData::default()
-        };
         // The last record must be acknowledged.
         let acks = i16::from(last || client.rng.random_bool(0.5));
-        let request = ProduceRequest { acks, timeout_ms: 1_000, topic_data: vec![topic], ..ProduceRequest::default() };
+        let request = request(&shared, &target, value, acks);
         loop {
             let Some(leader) = client.leader(&target).await else {
                 random_sleep(&mut client.rng, 200).await;
@@ -68,4 +57,17 @@ pub(super) async fn run(shared: Rc<Shared>, task: Task) {
         }
         random_sleep(&mut client.rng, 300).await;
     }
+}
+
+/// Builds a request with one record and no producer id.
+pub(super) fn request(shared: &Shared, target: &PartitionKey, value: Value, acks: i16) -> ProduceRequest {
+    let mut builder = BatchBuilder::new(BatchOptions::default());
+    let bytes = value.to_bytes();
+    let record = NewRecord { timestamp: shared.env.wall_ms(), value: Some(&bytes), ..NewRecord::default() };
+    builder.push(record).expect("a small record always fits");
+    let records = builder.build().expect("a small batch always encodes");
+    let data = PartitionProduceData { index: target.1, records: Some(records.into()) };
+    let topic =
+        TopicProduceData { name: target.0.as_str().into(), partition_data: vec![data], ..TopicProduceData::default() };
+    ProduceRequest { acks, timeout_ms: 1_000, topic_data: vec![topic], ..ProduceRequest::default() }
 }

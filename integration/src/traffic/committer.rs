@@ -12,7 +12,7 @@ use rand::RngExt;
 
 use super::client::Client;
 use super::group::{self, Committer, committed, coordinator};
-use super::{Shared, Task, random_sleep};
+use super::{LOAD, Shared, Task, random_sleep};
 
 pub(super) const GROUP: &str = "group";
 /// Retries for the final offset to become visible.
@@ -42,7 +42,7 @@ async fn commit(shared: &Shared, client: &mut Client, offset: i64) {
     let committer = Committer { group: GROUP, member: ByteString::new(), generation: -1 };
     loop {
         let node = coordinator(client, GROUP).await;
-        let code = group::commit(client, node, &committer, (0, offset)).await;
+        let code = group::commit(client, node, &committer, (LOAD, 0, offset)).await;
         {
             let mut history = shared.history.borrow_mut();
             history.trace.note(shared.now(), format_args!("commit {offset} at {node}: {code:?}"));
@@ -68,7 +68,7 @@ async fn check(shared: &Shared, client: &mut Client, mut retries: u32) {
     let during_faults = retries == 0;
     loop {
         let node = coordinator(client, GROUP).await;
-        if let Some(found) = committed(client, node, GROUP, 0).await {
+        if let Some(found) = committed(client, node, GROUP, (LOAD, 0)).await {
             let mut history = shared.history.borrow_mut();
             let acked = history.committed;
             history.trace.note(shared.now(), format_args!("committed {found}"));

@@ -9,7 +9,7 @@ use goatq_protocol::message::offset_commit::{
 use goatq_protocol::message::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 
 use super::client::Client;
-use super::{LOAD, random_sleep};
+use super::random_sleep;
 
 const FIND_COORDINATOR: i16 = 4;
 const OFFSET_COMMIT: i16 = 9;
@@ -39,17 +39,17 @@ pub(super) async fn coordinator(client: &mut Client, group: &'static str) -> i32
     }
 }
 
-/// Commits an offset for a load partition. Returns `None` if there is no response.
+/// Commits an offset for a partition. Returns `None` if there is no response.
 pub(super) async fn commit(
     client: &mut Client,
     node: i32,
     committer: &Committer,
-    (partition_index, committed_offset): (i32, i64),
+    (topic, partition_index, committed_offset): (&str, i32, i64),
 ) -> Option<ErrorCode> {
     let partition =
         OffsetCommitRequestPartition { partition_index, committed_offset, ..OffsetCommitRequestPartition::default() };
     let topic = OffsetCommitRequestTopic {
-        name: LOAD.into(),
+        name: topic.into(),
         partitions: vec![partition],
         ..OffsetCommitRequestTopic::default()
     };
@@ -65,10 +65,15 @@ pub(super) async fn commit(
     ErrorCode::from_code(partition.error_code)
 }
 
-/// Fetches the committed offset of a load partition, which is -1 if unset. Returns `None` if the request fails.
-pub(super) async fn committed(client: &mut Client, node: i32, group: &'static str, partition: i32) -> Option<i64> {
+/// Fetches the committed offset of a partition, which is -1 if unset. Returns `None` if the request fails.
+pub(super) async fn committed(
+    client: &mut Client,
+    node: i32,
+    group: &'static str,
+    (topic, partition): (&str, i32),
+) -> Option<i64> {
     let topic = OffsetFetchRequestTopics {
-        name: LOAD.into(),
+        name: topic.into(),
         partition_indexes: vec![partition],
         ..OffsetFetchRequestTopics::default()
     };

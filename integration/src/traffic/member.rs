@@ -19,7 +19,7 @@ use rand::RngExt;
 
 use super::client::Client;
 use super::group::{Committer, commit, committed, coordinator};
-use super::{PARTITIONS, Shared, Task, random_sleep};
+use super::{LOAD, PARTITIONS, Shared, Task, random_sleep};
 
 const GROUP: &str = "members";
 /// Retries for the final offsets to become visible.
@@ -140,7 +140,7 @@ impl Member {
     /// Fetches the committed offsets of newly assigned partitions. Returns whether that succeeded.
     async fn fetch_positions(&mut self, client: &mut Client, partitions: Vec<i32>) -> bool {
         for partition in partitions {
-            let Some(offset) = committed(client, self.node, self.group, partition).await else { return false };
+            let Some(offset) = committed(client, self.node, self.group, (LOAD, partition)).await else { return false };
             self.positions.insert(partition, offset.max(0));
         }
         true
@@ -185,7 +185,7 @@ impl Member {
             shared.history.borrow().member_commits.get(&(self.group, partition)).copied().unwrap_or(-1)
         };
         let before = acked(shared);
-        let code = commit(client, self.node, &committer, (partition, offset)).await;
+        let code = commit(client, self.node, &committer, (LOAD, partition, offset)).await;
         let mut history = shared.history.borrow_mut();
         let message = format_args!("{} commits {partition}:{offset} in {}: {code:?}", self.id, self.generation);
         history.trace.note(shared.now(), message);
@@ -236,7 +236,7 @@ async fn check(shared: &Shared, client: &mut Client, group: &'static str, partit
     let acked = shared.history.borrow().member_commits.get(&(group, partition)).copied().unwrap_or(-1);
     loop {
         let node = coordinator(client, group).await;
-        match committed(client, node, group, partition).await {
+        match committed(client, node, group, (LOAD, partition)).await {
             Some(found) if found >= acked => return,
             Some(found) if retries == 0 => {
                 let message = format!(

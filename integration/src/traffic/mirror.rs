@@ -79,7 +79,7 @@ async fn call(shared: &Shared, client: &mut Client, call: &Json) -> Json {
 async fn group_offset(client: &mut Client) -> i64 {
     loop {
         let node = coordinator(client, committer::GROUP).await;
-        match committed(client, node, committer::GROUP, 0).await {
+        match committed(client, node, committer::GROUP, (LOAD, 0)).await {
             Some(offset) => return offset,
             None => random_sleep(&mut client.rng, 200).await,
         }

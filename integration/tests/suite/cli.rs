@@ -9,6 +9,7 @@ mod security;
 mod terminal;
 mod tiering;
 mod topics;
+mod undelete;
 
 use std::io::{Seek, Write};
 use std::process::{Command, Output};

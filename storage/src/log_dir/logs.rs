@@ -120,7 +120,7 @@ impl LogDir {
         *self.recovery_threads.lock() = count;
     }
 
-    fn recovery_threads(&self) -> usize {
+    pub(super) fn recovery_threads(&self) -> usize {
         *self.recovery_threads.lock()
     }
 
@@ -444,7 +444,7 @@ fn logs_over_limit(logs: &BTreeMap<String, Arc<Log>>, limit: u64) -> BTreeSet<St
     excess.map(|(_, name)| name.clone()).collect()
 }
 
-fn offsets_of(log: &Log, recovery_point: i64) -> CheckpointedOffsets {
+pub(super) fn offsets_of(log: &Log, recovery_point: i64) -> CheckpointedOffsets {
     CheckpointedOffsets {
         recovery_point: Some(recovery_point),
         log_start_offset: log.log_start_offset(),

@@ -152,6 +152,14 @@ impl Tables {
     }
 }
 
+/// All that the checkpoint files know of a log that is being renamed.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Entries {
+    /// In the order of [`Tables::all`].
+    offsets: [Option<i64>; 4],
+    is_lost: bool,
+}
+
 /// The checkpointed offsets of one log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct CheckpointedOffsets {
@@ -302,6 +310,42 @@ impl OffsetCheckpoints {
         let stale = |table: &&mut Table| names.iter().any(|name| table.on_disk.contains_key(name));
         let all = tables.all();
         all.into_iter().filter(stale).try_for_each(|table| self.write_table(table))
+    }
+
+    /// Carries out step 2 of [`super::rename`]. Pass each log's entries to [`Self::finish_rename`], even on failure.
+    pub(super) fn begin_rename(&self, sources: &[String], targets: &[String]) -> (Vec<Entries>, io::Result<()>) {
+        let tables = &mut *self.tables.lock();
+        let mut entries = Vec::new();
+        for (source, target) in sources.iter().zip(targets) {
+            let offsets = tables.all().map(|table| table.current.get(source).copied());
+            entries.push(Entries { offsets, is_lost: tables.lost.contains(source) });
+            tables.recovery.current.remove(source);
+            tables.high_watermarks.current.remove(source);
+            for table in [&mut tables.start, &mut tables.cleaner] {
+                table.current.extend(table.current.get(source).map(|offset| (target.clone(), *offset)));
+            }
+        }
+        let is_stale = |table: &&mut Table| {
+            sources.iter().chain(targets).any(|name| table.current.get(name) != table.on_disk.get(name))
+        };
+        (entries, tables.all().into_iter().filter(is_stale).try_for_each(|table| self.write_table(table)))
+    }
+
+    /// Stores a log's entries under the name that its folder has.
+    pub(super) fn finish_rename(&self, name: &str, entries: Entries) {
+        let mut tables = self.tables.lock();
+        tables.lost.extend(entries.is_lost.then(|| name.to_owned()));
+        for (table, offset) in tables.all().into_iter().zip(entries.offsets) {
+            table.current.extend(offset.map(|offset| (name.to_owned(), offset)));
+        }
+    }
+
+    /// If the log `source` has vanished, records the same for `target`.
+    pub(super) fn copy_vanished(&self, source: &str, target: &str) {
+        if let Some(end) = self.vanished(source) {
+            self.tables.lock().recovery.current.insert(target.to_owned(), end);
+            self.mark_vanished(target);
+        }
     }
 
     /// Writes the files whose content changed. Durable when it returns.

@@ -214,6 +214,39 @@ fn uncheckpointed_bytes_are_bounded_across_logs() {
     );
 }
 
+#[test]
+fn a_rename_that_fails_at_any_step_leaves_whole_logs_after_a_crash() {
+    let steps = ["recovery-point", "log-start", "replication-offset", "t-0", "u-0", "t-1", "u-1", "nothing"];
+    for (seed, step) in (0..80).zip(steps.into_iter().cycle()) {
+        let disk = SimDisk::new(seed);
+        let dir = open(&disk).unwrap();
+        for partition in 0..2 {
+            let log = dir.open_log(request(partition), 0).unwrap();
+            (0..5).for_each(|_| append(&log, 100));
+            log.checkpoint(0).unwrap();
+            log.advance_start_offset(2, 5).unwrap();
+            dir.set_high_watermarks([(log.name(), 5)].into_iter());
+        }
+        dir.checkpoint(0).unwrap();
+        disk.inject(crate::io::sim::Fault::FailNames(step.to_owned()));
+        let mut images = Vec::new();
+        let renamed = dir.rename_logs(("t", "u"), &[0, 1], 0, |_| images.push(disk.crash_image()));
+        assert_eq!(renamed.is_ok(), disk.pending_faults() == 1, "{step}: {renamed:?}");
+        assert!(renamed.is_err() || dir.high_watermark("u", 1) == Some(5));
+        for image in images.into_iter().chain([disk.crash()]) {
+            let dir = open(&image).unwrap();
+            for partition in 0..2 {
+                let mut logs = ["t", "u"].map(|topic| {
+                    let log = dir.open_log(LogRequest { topic: topic.to_owned(), ..request(partition) }, 0).unwrap();
+                    (log.log_start_offset(), log.log_end_offset(), log.loss().is_some())
+                });
+                logs.sort_unstable();
+                assert_eq!(logs, [(0, 0, false), (2, 5, false)], "seed {seed}, {step}");
+            }
+        }
+    }
+}
+
 fn request(partition: i32) -> LogRequest {
     LogRequest {
         topic: "t".to_owned(),

@@ -6,6 +6,7 @@ import { TopicLink } from "../components/links";
 import { number, Table, text } from "../components/table";
 import { bytes, count } from "../format";
 import type { TopicSummary } from "../types";
+import { DeletedTopics } from "./deleted";
 
 function CreateTopic() {
   const submit = async (field: Fields) => {
@@ -83,6 +84,7 @@ export function Topics() {
           )}
         </Loaded>
       </Card>
+      <DeletedTopics />
     </Page>
   );
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytestring::ByteString;
+use goatq_controller::decide::undelete::PurgeTopics;
 use goatq_controller::image::AclOperation;
 use goatq_controller::service::SubmitError;
 use goatq_controller::service::calls::LeaderRequest;
@@ -61,6 +62,12 @@ pub(in crate::api) async fn submit<C: LeaderRequest>(
         Ok(Err(error)) => Err((submit_code(&error), error.to_string().into())),
         Err(_) => Err((ErrorCode::RequestTimedOut, "The request timed out.".into())),
     }
+}
+
+/// Waits until this node has applied all that the controller has committed, by way of an empty command. Needs format
+/// level 2.
+pub(in crate::api) async fn catch_up(cx: &RequestContext) -> Result<(), WireError> {
+    submit(cx, PurgeTopics::default(), 0).await.map(drop)
 }
 
 /// Returns the `error_code` and `error_message` fields of a response.

@@ -437,6 +437,7 @@ impl PartitionResolver<'_> {
         if self.last.as_ref().is_none_or(|(topic, _)| *topic != key.topic) {
             let found = match &key.topic {
                 TopicKey::Name(name) => self.cx.node.partitions.topic(name),
+                TopicKey::Id(id) if self.is_follower => self.cx.node.partitions.any_topic_by_id(*id),
                 TopicKey::Id(id) => self.cx.node.partitions.topic_by_id(*id),
             };
             let allowed = self.check(&key.topic, found.as_deref());

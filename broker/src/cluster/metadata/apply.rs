@@ -11,6 +11,7 @@ use goatq_controller::decide::directories::PlacedReplica;
 use goatq_controller::decide::losses::ShortReplica;
 use goatq_controller::entropy::Entropy;
 use goatq_controller::image::{ConfigResource, LOST_DIRECTORY, MetadataImage, PartitionImage};
+use goatq_controller::topic_name::is_hidden;
 use goatq_protocol::Uuid;
 use goatq_storage::commit::group_commit::NoListener;
 use goatq_storage::config::Durability;
@@ -105,6 +106,7 @@ impl Applier {
             clock: parts.clock.clone(),
             entropy: Mutex::new(parts.entropy),
             planted: parts.context.planted,
+            misnamed: Mutex::default(),
         };
         let parts = Parts {
             reconciler,
@@ -204,6 +206,7 @@ impl Parts {
             self.partitions.remove(key.id, key.index);
         }
         self.reconciler.remove(Transition { before, after: image }, &steps.remove);
+        self.rename(&steps.rename, image);
         for topic in &steps.deleted_topics {
             // The topic may have been recreated under the same name.
             if image.topics.by_name(topic).is_none() {
@@ -219,7 +222,7 @@ impl Parts {
             partition.set_config(config);
             self.set_remote(&partition, image);
         }
-        for partition in steps.manifests.iter().filter_map(|(id, index)| self.partitions.get_by_id(*id, *index)) {
+        for partition in steps.manifests.iter().filter_map(|(id, index)| self.partitions.any_by_id(*id, *index)) {
             self.set_remote(&partition, image);
         }
     }
@@ -233,8 +236,24 @@ impl Parts {
         ));
     }
 
+    /// Closes the partitions of hidden or undeleted topics and renames their logs, along with any that failed before.
+    fn rename(&self, keys: &[PartitionKey], image: &MetadataImage) {
+        for key in keys {
+            self.reconciler.queue_rename(key, self.partitions.remove(key.id, key.index).as_deref());
+        }
+        for (topic_id, partition) in self.reconciler.rename_queued(image) {
+            // Another replica can lead until a retry succeeds.
+            self.misplaced.send(PlacedReplica { topic_id, partition, directory: LOST_DIRECTORY, anew: false }).ok();
+        }
+    }
+
     fn topic_config(&self, topic: &str, image: &MetadataImage) -> Arc<TopicConfig> {
         let mut config = self.config.topic(image.config(&ConfigResource::topic(topic)));
+        if is_hidden(topic) {
+            // The records stay as they were at the deletion, and a purge frees their space at once.
+            let log = &mut Arc::make_mut(&mut config).log;
+            (log.retention_ms, log.retention_bytes, log.file_delete_delay_ms) = (-1, -1, 0);
+        }
         if image.topics.id_of(topic).is_some_and(|id| image.topics.mirrors().is_read_only(id)) {
             // The log start offset follows the source's instead.
             let log = &mut Arc::make_mut(&mut config).log;
@@ -293,8 +312,8 @@ impl Parts {
 
     /// Returns the open partitions of a topic.
     fn partitions_of(&self, topic: &str, image: &MetadataImage) -> Vec<Arc<Partition>> {
-        let Some(partitions) = self.partitions.topic(topic) else { return Vec::new() };
-        let count = image.topics.by_name(topic).map_or(0, |topic| topic.partition_count());
+        let Some(partitions) = self.partitions.any_topic(topic) else { return Vec::new() };
+        let count = image.topics.any_by_name(topic).map_or(0, |topic| topic.partition_count());
         (0..count).filter_map(|index| partitions.get(index).cloned()).collect()
     }
 
@@ -309,7 +328,7 @@ impl Parts {
         if let Some(choose_directory) = directories.locations().get(&name) {
             return Some(choose_directory.dir_index).filter(|dir_index| is_healthy(*dir_index));
         }
-        let partition = image.topics.by_id(&key.id).and_then(|topic| topic.partition(key.index));
+        let partition = image.topics.any_by_id(&key.id).and_then(|topic| topic.partition(key.index));
         let assigned = partition.and_then(|partition| partition.directory(self.context.node_id)).unwrap_or(Uuid::ZERO);
         let named = directories.with_id(assigned);
         if named.is_none() && !assigned.is_zero() && !directories.failed().is_empty() {
@@ -339,7 +358,11 @@ impl Parts {
         let mut configs = BTreeMap::new();
         let mut by_dir: BTreeMap<usize, Vec<(&PartitionKey, Arc<TopicConfig>)>> = BTreeMap::new();
         let restorable = LazyCell::new(|| self.reconciler.restorable());
-        for key in keys.iter().filter(|key| self.partitions.get_by_id(key.id, key.index).is_none()) {
+        for key in keys.iter().filter(|key| self.partitions.any_by_id(key.id, key.index).is_none()) {
+            if self.reconciler.awaits_rename(key) {
+                self.pending_open.lock().insert(key.clone());
+                continue;
+            }
             let config = configs.entry(&key.topic).or_insert_with(|| self.topic_config(&key.topic, image)).clone();
             match self.choose_directory(key, image, &restorable) {
                 Some(choose_directory) => by_dir.entry(choose_directory).or_default().push((key, config)),
@@ -370,7 +393,8 @@ impl Parts {
     /// Returns the partitions that failed to open and are still assigned to this node.
     fn still_pending(&self, image: &MetadataImage) -> Vec<PartitionKey> {
         let is_assigned = |key: &PartitionKey| {
-            let partition = image.topics.by_id(&key.id).and_then(|topic| topic.partition(key.index));
+            let topic = image.topics.any_by_id(&key.id).filter(|topic| topic.name == key.topic);
+            let partition = topic.and_then(|topic| topic.partition(key.index));
             partition.is_some_and(|partition| partition.replicas.contains(&self.context.node_id))
         };
         let mut pending_open = self.pending_open.lock();
@@ -383,7 +407,7 @@ impl Parts {
     /// The test uses only what is on disk, because an earlier process may have created the log and stopped before it
     /// reported it. A broker neither fetches nor checkpoints high watermarks until the controller has this report.
     fn report_if_replaced(&self, key: &PartitionKey, log: &Arc<Log>, dir: &LogDir, image: &MetadataImage) {
-        let partition = image.topics.by_id(&key.id).and_then(|topic| topic.partition(key.index));
+        let partition = image.topics.any_by_id(&key.id).and_then(|topic| topic.partition(key.index));
         let assigned = partition.and_then(|partition| partition.directory(self.context.node_id));
         let is_lost = assigned.is_some_and(|id| !id.is_zero() && self.directories.with_id(id).is_none());
         if is_lost && log.log_end_offset() == 0 && dir.high_watermark(&key.topic, key.index).is_none() {
@@ -404,7 +428,7 @@ impl Parts {
             Ok(log) => {
                 self.pending_open.lock().remove(key);
                 let name = PartitionName { topic: Arc::from(&*key.topic), topic_id: key.id, index: key.index };
-                let counts = self.metrics.topics.topic(&key.topic);
+                let counts = if is_hidden(&key.topic) { Arc::default() } else { self.metrics.topics.topic(&key.topic) };
                 self.check_loss(key, &config, &log, dir);
                 let partition = Partition::new(name, self.context.clone(), log, config, counts);
                 partition.set_queue_config(TopicQueue::of(image, &key.topic));
@@ -464,8 +488,8 @@ impl Parts {
     }
 
     fn assign(&self, key: &PartitionKey, image: &MetadataImage) {
-        let partition = self.partitions.get_by_id(key.id, key.index);
-        let topic = image.topics.by_id(&key.id);
+        let partition = self.partitions.any_by_id(key.id, key.index);
+        let topic = image.topics.any_by_id(&key.id);
         let assigned = topic.and_then(|topic| topic.partition(key.index));
         if let (Some(partition), Some(assigned)) = (partition, assigned) {
             let is_mirrored = image.topics.mirrors().is_read_only(key.id);

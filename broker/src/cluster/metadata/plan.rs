@@ -28,7 +28,9 @@ pub(crate) struct Plan {
     pub(crate) acls: bool,
     /// Partitions that are not this node's any more: to be closed, their logs deleted or quarantined.
     pub(crate) remove: Vec<PartitionKey>,
-    /// Topics that no longer exist.
+    /// Partitions that stay on this node while their topic is hidden or undeleted, under their old name.
+    pub(crate) rename: Vec<PartitionKey>,
+    /// Names that topics have given up.
     pub(crate) deleted_topics: Vec<ByteString>,
     /// Partitions that this node must host. Those already open only get the new assignment.
     pub(crate) keep: Vec<PartitionKey>,
@@ -65,8 +67,10 @@ pub(crate) fn plan(before: &MetadataImage, after: &MetadataImage, node_id: i32) 
 }
 
 fn plan_topic(plan: &mut Plan, change: &TopicChange, node_id: i32) {
-    if change.after.is_none() {
-        plan.deleted_topics.push(change.name.clone());
+    let old_name = change.before.as_ref().map_or(&change.name, |topic| &topic.name);
+    let is_renamed = *old_name != change.name;
+    if change.after.is_none() || is_renamed {
+        plan.deleted_topics.push(old_name.clone());
     }
     for &index in &change.partitions {
         let has_replica = |topic: &Option<std::sync::Arc<goatq_controller::image::TopicImage>>| {
@@ -75,8 +79,12 @@ fn plan_topic(plan: &mut Plan, change: &TopicChange, node_id: i32) {
         };
         let key = PartitionKey { topic: change.name.clone(), id: change.id, index };
         match (has_replica(&change.before), has_replica(&change.after)) {
+            (true, true) if is_renamed => {
+                plan.rename.push(PartitionKey { topic: old_name.clone(), ..key });
+                plan.keep.push(key);
+            }
             (_, true) => plan.keep.push(key),
-            (true, false) => plan.remove.push(key),
+            (true, false) => plan.remove.push(PartitionKey { topic: old_name.clone(), ..key }),
             (false, false) => {}
         }
     }

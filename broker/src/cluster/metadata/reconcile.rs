@@ -5,8 +5,11 @@
 //!    replayed the removal may have been restored from a backup.
 //! 2. Every other such log is quarantined, and so is each surplus copy of an assigned log.
 //! 3. A quarantined log is restored when its topic id and partition are assigned here and it is the node's only copy.
+//! 4. A log follows its topic id to a new name when the topic is hidden or undeleted; see [`rename`].
 //!
 //! All methods block.
+
+mod rename;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -46,27 +49,32 @@ pub(super) struct Reconciler {
     pub(super) clock: Arc<dyn Clock>,
     pub(super) entropy: Mutex<Entropy>,
     pub(super) planted: Option<Planted>,
+    pub(super) misnamed: Mutex<rename::Misnamed>,
 }
 
 impl Reconciler {
     /// Matches the folders found at start-up with the metadata. `images.before` is what the node had on its own disk.
     pub(super) fn adopt(&self, images: Transition<'_>) {
         let dirs = self.directories.open();
-        let mut copies: BTreeMap<ReplicaName, Vec<(usize, bool, &PartitionImage)>> = BTreeMap::new();
+        let mut copies: BTreeMap<ReplicaName, Vec<(usize, &FoundPartition, &PartitionImage)>> = BTreeMap::new();
         for (at, dir) in dirs.iter().enumerate() {
             let logs = dir.quarantined().len();
             if logs > 0 {
                 tracing::warn!(dir = %dir.path().display(), logs, "found quarantined logs (*-stray). {REMEDY}");
             }
             let mut removed = Vec::new();
-            for FoundPartition { topic, partition, topic_id } in dir.found() {
-                let (earlier_id, current_id) = (images.before.topics.id_of(topic), images.after.topics.id_of(topic));
+            for found @ FoundPartition { topic, partition, topic_id } in dir.found() {
+                let deletion = topic_id.and_then(|id| images.after.topics.deletions().get(id));
+                let current_name = deletion.map_or(topic.as_str(), |deletion| &deletion.current_name);
+                let id_in = |image: &MetadataImage, name| image.topics.any_by_name(name).map(|topic| topic.id);
+                let (earlier_id, current_id) =
+                    (id_in(images.before, topic.as_str()), id_in(images.after, current_name));
                 // A crash during creation leaves a folder without an id.
                 let is_current = topic_id.or(earlier_id).is_none_or(|id| Some(id) == current_id);
-                match self.assignment(images.after, topic, *partition) {
+                match self.assignment(images.after, current_name, *partition) {
                     Some(assigned) if is_current => {
-                        let name = (topic.as_str().into(), *partition);
-                        copies.entry(name).or_default().push((at, topic_id.is_some(), assigned));
+                        let name = (current_name.into(), *partition);
+                        copies.entry(name).or_default().push((at, found, assigned));
                     }
                     _ if self.may_delete(images, *topic_id, *partition) => removed.push((topic.as_str(), *partition)),
                     Some(_) => self.quarantine(dir, (topic, *partition), *topic_id != earlier_id, OTHER_TOPIC),
@@ -75,16 +83,28 @@ impl Reconciler {
             }
             self.delete(dir, &removed);
         }
+        self.rename_vanished(images.after, |name| copies.contains_key(name));
         for (name, mut copies) in copies {
             // After a move between directories the copy that has moved more often is the newer one. Otherwise the
             // metadata names the directory.
-            copies.sort_by_key(|&(at, has_id, assigned)| {
+            copies.sort_by_key(|&(at, found, assigned)| {
                 let is_named = assigned.directory(self.node_id) == Some(dirs[at].directory_id());
-                std::cmp::Reverse((dirs[at].moves(&name.0, name.1), is_named, has_id))
+                std::cmp::Reverse((
+                    dirs[at].moves(&found.topic, name.1),
+                    is_named,
+                    found.topic_id.is_some(),
+                    name.0 == found.topic,
+                ))
             });
-            let Some((&(at, ..), surplus)) = copies.split_first() else { continue };
-            surplus.iter().for_each(|(at, ..)| self.quarantine(&dirs[*at], (&name.0, name.1), false, DUPLICATE));
-            self.directories.locations().insert(name, LogLocation { dir_index: at, newly_created: false });
+            let Some((&(at, found, _), surplus)) = copies.split_first() else { continue };
+            surplus
+                .iter()
+                .for_each(|(at, copy, _)| self.quarantine(&dirs[*at], (&copy.topic, name.1), false, DUPLICATE));
+            let home = LogLocation { dir_index: at, newly_created: false };
+            match found.topic_id.filter(|_| name.0 != found.topic) {
+                Some(id) => self.misnamed.lock().insert((id, name.1), found.topic.as_str().into(), home),
+                None => drop(self.directories.locations().insert(name, home)),
+            }
         }
         for (at, dir) in dirs.iter().enumerate().filter(|(_, dir)| !dir.found_futures().is_empty()) {
             if let Err(error) = self.adopt_futures(images, at, dir) {
@@ -101,7 +121,9 @@ impl Reconciler {
             let is_current = future.topic_id.is_none_or(|id| images.after.topics.id_of(&future.topic) == Some(id));
             if has_source && is_current {
                 self.directories.resume_move(name, to);
-            } else if self.may_delete(images, future.topic_id, future.partition) {
+            } else if self.may_delete(images, future.topic_id, future.partition)
+                || future.topic_id.is_some_and(|id| self.misnamed.lock().contains((id, future.partition)))
+            {
                 dir.disk().remove_dir_all(&future.path)?;
             } else {
                 self.quarantine_folder(dir, &future, false, NO_SOURCE);
@@ -113,8 +135,8 @@ impl Reconciler {
     /// Deletes or quarantines the logs of partitions that are no longer assigned to this broker.
     pub(super) fn remove(&self, images: Transition<'_>, keys: &[PartitionKey]) {
         let mut removed: BTreeMap<usize, Vec<(&str, i32)>> = BTreeMap::new();
-        for key in keys {
-            let Some(home) = self.directories.remove_replica(&(key.topic.clone(), key.index)) else { continue };
+        let located: Vec<_> = keys.iter().filter_map(|key| self.take_location(key)).collect();
+        for (key, home) in &located {
             let dir = &self.directories.open()[home.dir_index];
             // A folder that never opened may belong to another topic.
             let topic_id = match dir.log(&key.topic, key.index) {
@@ -176,12 +198,16 @@ impl Reconciler {
     }
 
     fn assignment<'a>(&self, image: &'a MetadataImage, topic: &str, partition: i32) -> Option<&'a PartitionImage> {
-        image.topics.by_name(topic)?.partition(partition).filter(|partition| partition.replicas.contains(&self.node_id))
+        image
+            .topics
+            .any_by_name(topic)?
+            .partition(partition)
+            .filter(|partition| partition.replicas.contains(&self.node_id))
     }
 
     fn may_delete(&self, Transition { before, after }: Transition<'_>, topic_id: Option<Uuid>, partition: i32) -> bool {
         let is_removed = |id: Uuid| {
-            let assigned = after.topics.by_id(&id).and_then(|topic| self.assignment(after, &topic.name, partition));
+            let assigned = after.topics.any_by_id(&id).and_then(|topic| self.assignment(after, &topic.name, partition));
             assigned.is_none()
                 && after.topics.removals().removed_since(before.topics.removals(), id, partition, self.node_id)
         };

@@ -14,6 +14,9 @@ keys! { pub(super) KEYS:
         "Default replication factor for new topics. If unset, the number of brokers is used, up to three.";
     "delete.topic.enable" Boolean Some("true"), High ReadOnly Any, Honoured
         "Whether topics can be deleted; otherwise DeleteTopics is refused.";
+    "deleted.topic.retention.ms" Long Some("0"), Medium Cluster AtLeast(0), Honoured
+        "How long a deleted topic stays recoverable with `goatq topic undelete`, unless a disk runs short of space. \
+         With 0, a deletion is final.";
     "max.request.partition.size.limit" Int Some("2000"), Medium ReadOnly AtLeast(1), Honoured
         "Maximum number of partitions in a DescribeTopicPartitions response.";
     "min.insync.replicas" Int Some("1"), High Cluster AtLeast(1), Honoured

@@ -1,6 +1,7 @@
 //! DescribeGroups, ListGroups and the group snapshots for metrics.
 
 use bytestring::ByteString;
+use goatq_controller::topic_name::is_hidden;
 
 use super::error::GroupError;
 use super::request::{DescribedGroup, ListFilter, ListedGroup};
@@ -76,7 +77,7 @@ impl GroupShard {
         let shares = self.shares.iter().map(|(id, group)| (id, group.state(), group.member_count()));
         let streams = self.streams.iter().map(|(id, group)| (id, group.state(), group.member_count()));
         let snapshot = |(id, state, members): (&ByteString, &'static str, usize)| {
-            let topics = self.offsets.for_group(id).into_iter().flatten();
+            let topics = self.offsets.for_group(id).into_iter().flatten().filter(|(topic, _)| !is_hidden(topic));
             let offsets = topics.flat_map(|(topic, partitions)| {
                 partitions.iter().map(|(partition, offset)| (topic.to_string(), *partition, offset.value.offset))
             });

@@ -54,6 +54,12 @@ impl OffsetStore {
         self.get(group, topic, *partition).map(|committed| &committed.value)
     }
 
+    /// Iterates over the offsets of all open transactions, each with its topic.
+    pub(super) fn pending(&self) -> impl Iterator<Item = (&ByteString, &StoredOffset)> {
+        let topics = self.pending_txns.values().flat_map(BTreeMap::values).flatten();
+        topics.flat_map(|(topic, partitions)| partitions.values().map(move |pending| (topic, &pending.value)))
+    }
+
     /// Returns the keys written by a producer's open transaction.
     pub(super) fn pending_keys(&self, producer: i64) -> Vec<OffsetKey> {
         let groups = self.pending_txns.get(&producer).into_iter().flatten();
@@ -304,7 +310,7 @@ impl GroupShard {
     fn visible_offset(&self, request: &FetchRequest, topic: &ByteString, partition: i32) -> Option<&StoredOffset> {
         let key = (request.group.clone(), topic.clone(), partition);
         let committed = if request.require_stable { None } else { self.uncommitted.committed(&key) };
-        committed.unwrap_or_else(|| self.offsets.value(&key))
+        committed.unwrap_or_else(|| self.offsets.value(&key)).filter(|offset| !self.is_concealed(topic, offset))
     }
 
     fn fetch_offset(

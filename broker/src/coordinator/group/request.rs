@@ -352,6 +352,8 @@ pub(crate) enum GroupRequest {
     List(ListFilter),
     /// Deletes the offsets of these deleted topics, given by name and id.
     TopicsDeleted(Vec<(ByteString, Uuid)>),
+    /// Moves the offsets of hidden and undeleted topics to the names in this image.
+    FollowRenames(Arc<MetadataImage>),
 }
 
 /// The response to the [`GroupRequest`] variant of the same name.
@@ -375,4 +377,8 @@ pub(crate) enum GroupResponse {
     Describe(Result<DescribedGroup, GroupError>),
     List(Vec<ListedGroup>),
     TopicsDeleted,
+    /// Unless complete, the request must be repeated after a transaction has ended.
+    RenamesFollowed {
+        is_complete: bool,
+    },
 }

@@ -264,6 +264,7 @@ impl StateMachine for GroupShard {
             // when replication is slow.
             GroupRequest::Describe(group) => run_event.reply(call, GroupResponse::Describe(shard.describe(&group))),
             GroupRequest::List(filter) => run_event.reply(call, GroupResponse::List(shard.list(&filter))),
+            GroupRequest::FollowRenames(image) => shard.follow_renames(run_event, call, &image),
             GroupRequest::TopicsDeleted(topics) => shard.delete_topics(run_event, call, &topics),
         })
     }

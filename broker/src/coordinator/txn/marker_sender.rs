@@ -1,6 +1,6 @@
 //! Delivers commit and abort markers to every partition of a prepared transaction.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,6 +27,10 @@ const INITIAL_BACKOFF: Duration = Duration::from_millis(5);
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
 /// Maximum transactions per shard with markers in flight.
 const MAX_IN_FLIGHT: usize = 10_000;
+
+/// How much later than a topic's deletion a transaction may seem to start and still have written to it, because clocks
+/// differ and brokers learn of the deletion late.
+const DELETION_MARGIN_MS: i64 = 60_000;
 
 /// Sends the markers for one shard during one leader epoch.
 pub(super) struct MarkerSender {
@@ -108,26 +112,34 @@ impl MarkerSender {
     /// Writes all of a transaction's markers, then tells the shard to complete it.
     async fn deliver(
         &self,
-        PreparedTxn { number, id, end, decided_ms, mut partitions }: PreparedTxn,
+        PreparedTxn { number, id, end, started_ms, decided_ms, partitions }: PreparedTxn,
     ) -> Result<(), Resigned> {
         let mut backoff = ExponentialBackoff::new(INITIAL_BACKOFF, MAX_BACKOFF);
+        let mut written = BTreeSet::new();
         loop {
-            let Some(remaining) = self.write(&end, decided_ms, partitions).await else {
+            let pending: Vec<_> = self.destinations(&partitions, started_ms).difference(&written).cloned().collect();
+            if pending.is_empty() {
+                break;
+            }
+            written.extend(pending.iter().cloned());
+            let Some(remaining) = self.write(&end, decided_ms, pending).await else {
                 tracing::warn!(
                     transactional_id = &*id,
                     "transaction coordinator fenced; leaving the remaining markers to the new coordinator"
                 );
                 return Ok(());
             };
-            partitions = remaining;
-            if partitions.is_empty() {
-                break;
+            if remaining.is_empty() {
+                continue;
+            }
+            for partition in &remaining {
+                written.remove(partition);
             }
             let delay = backoff.next_delay();
             if delay >= MAX_BACKOFF {
                 tracing::warn!(
                     transactional_id = &*id,
-                    ?partitions,
+                    partitions = ?remaining,
                     "failed to write transaction markers to some partitions; retrying"
                 );
             }
@@ -145,8 +157,21 @@ impl MarkerSender {
         Ok(())
     }
 
-    /// Writes a marker to each partition, skipping deleted ones. Returns the partitions to retry, or `None` if this
-    /// coordinator is fenced.
+    /// Returns the existing partitions that a transaction may have written to, under their current names. They include
+    /// those of topics that were hidden since, where the transaction would otherwise hang after an undelete.
+    fn destinations(&self, partitions: &[TopicPartition], started_ms: i64) -> BTreeSet<TopicPartition> {
+        let image = self.coordinator.placement.images.borrow().clone();
+        let candidates = partitions.iter().flat_map(|(name, index)| {
+            let deleted = image.topics.deletions().formerly(name).into_iter();
+            let since = deleted.filter(|it| started_ms <= it.deleted_ms.saturating_add(DELETION_MARGIN_MS));
+            since.map(|deletion| &deletion.current_name).chain([name]).map(|name| (name.clone(), *index))
+        });
+        candidates
+            .filter(|(name, index)| image.topics.any_by_name(name).is_some_and(|it| it.partition(*index).is_some()))
+            .collect()
+    }
+
+    /// Writes a marker to each partition. Returns the partitions to retry, or `None` if this coordinator is fenced.
     async fn write(
         &self,
         end: &TxnEnd,
@@ -157,11 +182,10 @@ impl MarkerSender {
         let mut by_leader: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
         let image = self.coordinator.placement.images.borrow().clone();
         for partition in partitions {
-            let leader = image.topics.by_name(&partition.0).and_then(|topic| topic.partition(partition.1));
+            let leader = image.topics.any_by_name(&partition.0).and_then(|topic| topic.partition(partition.1));
             match leader.map(|partition| partition.leader) {
                 Some(leader) if leader >= 0 => by_leader.entry(leader).or_default().push(partition),
-                Some(_) => remaining.push(partition),
-                None => {}
+                _ => remaining.push(partition),
             }
         }
         let writes = by_leader.into_iter().map(async |(leader, partitions)| {

@@ -63,7 +63,7 @@ impl Markers {
                 CallError::Write(error) => error.into(),
             });
         }
-        let partition = self.partitions.get(topic, index).ok_or(MarkerError::NotLeader)?;
+        let partition = self.partitions.any_by_name(topic, index).ok_or(MarkerError::NotLeader)?;
         let appended = partition.end_transaction(end, time_ms).map_err(WriteError::from)?;
         let committed = partition.wait_committed(appended.last_offset, appended.leader_epoch);
         match tokio::time::timeout(self.timeout, committed).await {

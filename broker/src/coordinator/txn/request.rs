@@ -71,6 +71,7 @@ pub(crate) struct PreparedTxn {
     pub(crate) number: u64,
     pub(crate) id: ByteString,
     pub(crate) end: TxnEnd,
+    pub(crate) started_ms: i64,
     /// The timestamp of all its markers, whichever coordinator sends them.
     pub(crate) decided_ms: i64,
     pub(crate) partitions: Vec<TopicPartition>,

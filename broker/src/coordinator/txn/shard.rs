@@ -233,6 +233,7 @@ impl TxnShard {
             number,
             id: id.clone(),
             end,
+            started_ms: txn.started_ms,
             decided_ms: txn.updated_ms,
             partitions: txn.partitions.iter().cloned().collect(),
         })

@@ -89,7 +89,7 @@ fn choose(parts: &TaskParts, schedule: &Mutex<Schedule>) -> Option<Arc<Partition
     let Schedule { busy, due } = &mut *schedule.lock();
     let dirty_ratio = |partition: &Partition| {
         let Cleanable { dirty_ratio, due } = partition.log().cleanable(now_ms, partition.high_watermark())?;
-        (due && !busy.contains(partition.log().name())).then_some(dirty_ratio)
+        (due && !partition.is_deleted() && !busy.contains(partition.log().name())).then_some(dirty_ratio)
     };
     let next = |due: &mut Vec<DueLog>| {
         let logs = std::iter::from_fn(|| due.pop());

@@ -116,13 +116,15 @@ fn local_replicas(
     let mut replicas = LocalReplicas::new();
     for dir in &dirs.data {
         for found in dir.found() {
-            let topic = image.topics.by_name(&found.topic).filter(|topic| found.topic_id == Some(topic.id));
+            let topic = found.topic_id.and_then(|id| image.topics.any_by_id(&id));
+            let topic =
+                topic.filter(|topic| topic.name == found.topic || image.topics.deletions().get(topic.id).is_some());
             let Some(topic) = topic.filter(|topic| topic.partition(found.partition).is_some()) else { continue };
             let request = LogRequest {
                 topic: found.topic.clone(),
                 partition: found.partition,
                 topic_id: found.topic_id,
-                config: live.topic(image.config(&ConfigResource::topic(&*found.topic))).log.clone(),
+                config: live.topic(image.config(&ConfigResource::topic(&*topic.name))).log.clone(),
                 listener: Arc::new(NoListener),
             };
             let log = dir.open_log(request, now_ms).with_context(|| {
@@ -163,7 +165,7 @@ fn describe_nodes(
 fn describe_partitions(image: &MetadataImage, plan: &RecoveryPlan, local: &LocalReplicas) -> anyhow::Result<String> {
     let mut at_risk = Vec::new();
     for (key @ (topic_id, index), outcome) in &plan.partitions {
-        let topic = image.topics.by_id(topic_id).context("the plan names an unknown topic")?;
+        let topic = image.topics.any_by_id(topic_id).context("the plan names an unknown topic")?;
         let risk = match (outcome, local.get(key)) {
             (PartitionOutcome::InSync(_), _) => continue,
             (PartitionOutcome::OutOfSync, Some(log)) => {

@@ -489,6 +489,8 @@ fn start_background_tasks(starting: &StartupContext, node: &Arc<Node>, dirs: &Op
         cancel: starting.cancel.clone(),
     };
     tasks::start(&parts, &starting.tracker);
+    let purges = tasks::purge::run(parts, node.applied.clone(), node.directories.clone());
+    starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(purges));
     let quorum = &node.config.current().quorum;
     if quorum.is_controller && !quorum.is_standalone(node.id) {
         let elections = UncleanElections::new(&node.config).run(node.controller.clone());

@@ -1,6 +1,7 @@
 //! The routes of the JSON API, which docs/console-api.md describes.
 
 use axum::response::Response;
+use goatq_protocol::Uuid;
 use serde::Deserialize;
 
 use super::call::{Call, invalid, json};
@@ -20,6 +21,14 @@ const SCRAM_ITERATIONS: std::ops::RangeInclusive<i32> = 4096..=16_384;
 #[serde(deny_unknown_fields)]
 struct PartitionCount {
     partitions: i32,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Undelete {
+    name: String,
+    #[serde(default)]
+    force: bool,
 }
 
 #[derive(Deserialize)]
@@ -63,6 +72,12 @@ pub(super) async fn dispatch(method: &str, route: &str, call: &Call) -> Result<R
         ("GET", "topic") => json(admin.describe_topic(name()?).await),
         ("PATCH", "topic") => json(admin.add_partitions(name()?, call.body::<PartitionCount>()?.partitions).await),
         ("DELETE", "topic") => json(admin.delete_topic(name()?).await),
+        ("GET", "deleted-topics") => json(admin.deleted_topics().await),
+        ("POST", "deleted-topic/undelete") => {
+            let Undelete { name, force } = call.body()?;
+            json(admin.undelete_topic(topic_id(call)?, &name, force).await)
+        }
+        ("DELETE", "deleted-topic") => json(admin.purge_topic(topic_id(call)?).await),
         ("POST", "records") => records::produce(call).await,
         ("POST", "records/read") => records::read(call).await,
         ("GET", "groups") => json(summaries::groups(admin).await),
@@ -87,6 +102,10 @@ pub(super) async fn dispatch(method: &str, route: &str, call: &Call) -> Result<R
         ("DELETE", "acls") => json(admin.delete_acls(&call.body::<Vec<_>>()?).await),
         _ => Err(HttpError::new(ErrorKind::NotFound, format!("there is no route {method} {API_PREFIX}{route}"))),
     }
+}
+
+fn topic_id(call: &Call) -> Result<Uuid> {
+    call.parameter("id")?.parse().map_err(|_| invalid("query parameter id is not a topic id"))
 }
 
 fn resource(call: &Call) -> Result<Resource> {

@@ -37,7 +37,7 @@ impl Invariant for IsrHasCommitted {
         for view in nodes {
             for partition in view.node.partitions().all() {
                 let key = (partition.topic_id(), partition.index());
-                let known = self.newest.topics.by_id(&key.0).and_then(|topic| topic.partition(key.1));
+                let known = self.newest.topics.any_by_id(&key.0).and_then(|topic| topic.partition(key.1));
                 // Replicas in a failed directory stay eligible but cannot lead until it returns (KIP-858). Any log that
                 // the broker has for them elsewhere is a new one.
                 let eligible = known.is_some_and(|known| {

@@ -11,7 +11,7 @@ use super::*;
 /// Free space depends on the machine.
 const DOCTOR: &str = "cluster doctor --ignore disks";
 
-fn start_cluster(settings: &[&str]) -> (Cluster, Cli) {
+pub(super) fn start_cluster(settings: &[&str]) -> (Cluster, Cli) {
     let cluster = Cluster::start_with(3, &[&SMALL[..], &["balancer.mode=off"], settings].concat()).unwrap();
     let cli = Cli::of(&cluster.nodes[0]);
     cli.ok("cluster wait --brokers 3");

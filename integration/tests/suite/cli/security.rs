@@ -147,3 +147,26 @@ fn quotas_are_set_and_removed() {
     let left = json!([{ "entity": { "user": "app", "client-id": null }, "values": { "consumer_byte_rate": 2e6 } }]);
     assert_eq!(root.json("quota list"), left);
 }
+
+#[test]
+fn undelete_and_purge_follow_the_acls_of_both_names() {
+    let secured = Secured::start();
+    let (root, app) = (secured.login("root", "secret"), secured.login("app", "secret"));
+    let allow = |operation, topic| {
+        root.ok(&format!("acl create --allow-principal app --operation {operation} --topic {topic}"))
+    };
+    root.pipe("user create app --password-file -", "secret");
+    root.ok("cluster config set deleted.topic.retention.ms=3600000");
+    root.ok("topic produce private --value v");
+    root.ok("topic delete private -y");
+    allow("All", "mine");
+    assert_eq!(app.json("topic undelete"), json!([]));
+    allow("Describe", "private");
+    app.fails("topic purge private -y", 4, "ACL on the topic");
+    allow("Delete", "private");
+    app.fails("topic undelete private", 4, "ACL on the topic");
+    app.fails("topic undelete private --as mine", 4, "ACL on the topic");
+    allow("Read", "private");
+    app.ok("topic undelete private --as mine");
+    assert_eq!(app.ok("topic consume mine -e"), "v\n");
+}

@@ -255,3 +255,19 @@ fn a_kafka_plugin_is_not_replaced_by_a_local_directory() {
         Cli::of(&node).fails(CREATE, 2, "remote.log.storage.url");
     }
 }
+
+#[test]
+fn a_recoverable_topic_keeps_its_objects_until_the_purge() {
+    let (mut node, cli, store) = start();
+    cli.ok("cluster config set deleted.topic.retention.ms=3600000");
+    write(&node, 0..8);
+    wait_until("a segment is only remote", || Ok((list_offset(&node, EARLIEST_LOCAL_TIMESTAMP).0 > 0).then_some(())))
+        .unwrap();
+    cli.ok("topic delete t -y");
+    node.kill().and_then(|()| node.restart()).unwrap();
+    cli.ok("topic undelete t --as u --wait 1m");
+    assert_eq!(cli.ok("topic consume u -e"), numbers(0..8));
+    cli.ok("topic delete u -y");
+    cli.ok("topic purge u -y");
+    wait_for(0, || files(&store, "segment").len());
+}

@@ -24,6 +24,7 @@ async fn an_open_log_is_deleted_after_a_reassignment_and_quarantined_if_its_topi
         clock: node.clock.clone(),
         entropy: Mutex::new(Entropy::from_seed([1; 32])),
         planted: None,
+        misnamed: Mutex::default(),
     };
     let remove = |index, after: &MetadataImage| {
         node.partitions.remove(topic_id, index).unwrap();

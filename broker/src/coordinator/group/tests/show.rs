@@ -162,7 +162,7 @@ pub(super) fn format_response(reply: Result<GroupResponse, CallError>) -> String
         }
         GroupResponse::Streams(reply) => format!("{reply:?}"),
         GroupResponse::Share(reply) => sharing::format_response(reply),
-        GroupResponse::TopicsDeleted => "done".to_owned(),
+        GroupResponse::TopicsDeleted | GroupResponse::RenamesFollowed { .. } => "done".to_owned(),
     }
 }
 

@@ -1,0 +1,76 @@
+// The recoverable topics, below the list of topics.
+import { call, url, useQuery } from "../api";
+import { Action, Field, type Fields, Form } from "../components/forms";
+import { Alert, Badge, Card } from "../components/layout";
+import { actions, number, Table, text } from "../components/table";
+import { count, dateTime } from "../format";
+import type { DeletedTopic } from "../types";
+
+function problem({ incomplete_partitions: incomplete, offline_partitions: offline }: DeletedTopic) {
+  if (incomplete.length) return `${count(incomplete.length)} incomplete`;
+  return offline.length ? `${count(offline.length)} offline` : "";
+}
+
+const time = (ms: number) => dateTime(ms).replace(/\.\d+$/, "");
+
+function Actions({ topic }: { topic: DeletedTopic }) {
+  const { id } = topic;
+  const undelete = async (field: Fields) => {
+    const name = field("name").trim();
+    await call("POST", url("deleted-topic/undelete", { id }), { name, force: field("force") === "on" });
+    return `Undeleted topic ${name}.`;
+  };
+  const purge = async () => {
+    await call("DELETE", url("deleted-topic", { id }));
+    return `Purged topic ${topic.name}.`;
+  };
+  return (
+    <>
+      <Action label="Undelete" title={`Undelete ${topic.name}`}>
+        <Form button="Undelete" submit={undelete}>
+          <p>The topic returns with its records, configs and group offsets. If its name is taken, choose another.</p>
+          <Field label="Name">
+            <input name="name" defaultValue={topic.name} required autocomplete="off" />
+          </Field>
+          {problem(topic) && (
+            <label class="row">
+              <input type="checkbox" name="force" required />
+              Undelete although records may be missing
+            </label>
+          )}
+        </Form>
+      </Action>
+      <Action label="Purge" title={`Purge ${topic.name}`} kind="danger">
+        <Form button="Purge" destructive submit={purge}>
+          <p>
+            This removes the records of the deleted topic <strong>{topic.name}</strong>. It cannot be undone.
+          </p>
+        </Form>
+      </Action>
+    </>
+  );
+}
+
+export function DeletedTopics() {
+  const { data, error } = useQuery<DeletedTopic[]>("deleted-topics");
+  if (!data?.length) return null;
+  return (
+    <Card title="Deleted topics" aside="Recoverable until they expire or a disk needs the space">
+      <Alert error={error} />
+      <Table<DeletedTopic>
+        rows={data}
+        id={(topic) => topic.id}
+        columns={[
+          text("Name", (topic) => topic.name),
+          text("State", problem, (topic) => (
+            <Badge tone={problem(topic) ? "bad" : "good"}>{problem(topic) || "Complete"}</Badge>
+          )),
+          number("Partitions", (topic) => topic.partitions),
+          text("Deleted", (topic) => time(topic.deleted_ms)),
+          text("Expires", (topic) => time(topic.expires_ms)),
+          actions((topic) => <Actions topic={topic} />),
+        ]}
+      />
+    </Card>
+  );
+}
