@@ -6,15 +6,14 @@ use super::super::invariants::NodeView;
 use super::super::invariants::silence::cuts_off;
 use super::super::machine::host;
 use super::super::nemesis::Fault;
-use super::tiered::CLIENT_HOST;
 use super::{Simulation, TICK};
 use crate::traffic;
 
 impl Simulation {
     fn others(&self, id: i32) -> Vec<String> {
         let machines = self.machines.iter().filter(|machine| machine.id != id).map(|machine| machine.host.clone());
-        // A queue's clients keep their links, so that a deposed leader still serves them.
-        machines.chain(traffic::names().filter(|_| !self.is_queue)).collect()
+        // In queue and tiered runs the clients keep their links, so that a deposed leader still serves them.
+        machines.chain(traffic::names().filter(|_| !self.is_queue && self.store.is_none())).collect()
     }
 
     pub(super) fn check_silence(&mut self, nodes: &[NodeView], now: Duration) -> Result<(), String> {

@@ -28,8 +28,6 @@ const SETTINGS: [(&str, &str); 6] = [
     ("remote.log.cache.bytes", "1048576"),
     ("log.segment.delete.delay.ms", "100"),
 ];
-/// All clients run on one host, because each host adds to the cost of a step.
-pub(super) const CLIENT_HOST: &str = "clients";
 /// The clients of every run, by the start of their names.
 const CLIENTS: [&str; 4] = ["creator", "producer", "consumer-0", "deleter"];
 /// Each run adds one kind of these.
@@ -77,7 +75,8 @@ impl Simulation {
         shared.working.set(clients.len() as u32);
         let (clients, reader) =
             (FuturesUnordered::from_iter(clients.into_iter().map(|(_, client)| client)), shared.clone());
-        sim.client(CLIENT_HOST, async move {
+        // One host for all clients, because each host adds to the cost of a step.
+        sim.client("clients", async move {
             tokio::join!(clients.count(), reread(&reader));
             Ok(())
         });

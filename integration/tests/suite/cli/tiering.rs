@@ -230,7 +230,7 @@ fn uploads_can_be_paused_and_remote_data_deleted() {
         ("remote.log.copy.disable=true", "must be -2 or equal"),
         ("remote.storage.enable=false", "remote.log.delete.on.disable"),
     ] {
-        cli.fails(&format!("topic alter t -c {config}"), 2, message);
+        cli.fails(&format!("topic alter t -c {config}"), 1, message);
     }
     write(&node, 0..4);
     wait_for_local_start(&node, 4);
@@ -252,7 +252,7 @@ fn a_kafka_plugin_is_not_replaced_by_a_local_directory() {
     for settings in [&plugin[..], &[]] {
         let node = Node::start(settings).unwrap();
         wait_ready(&node);
-        Cli::of(&node).fails(CREATE, 2, "remote.log.storage.url");
+        Cli::of(&node).fails(CREATE, 1, "remote.log.storage.url");
     }
 }
 
