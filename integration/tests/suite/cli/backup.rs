@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use goatq_integration::cluster::send_request;
+use goatq_integration::cluster::{Cluster, send_request};
 use goatq_protocol::message::AlterShareGroupOffsetsRequest;
 use goatq_protocol::message::alter_share_group_offsets::{AlterSharePartition, AlterShareTopic};
 use serde_json::json;
@@ -80,6 +80,22 @@ fn a_new_cluster_gets_the_same_offsets_configs_and_groups() {
     new.shows("group lag", "g t 0 4 8");
     new.shows("group lag", "s t 0 4 8");
     assert_eq!((&new.json("group describe s")["type"], new.json("mirror status")), (&json!("share"), json!([])));
+}
+
+#[test]
+fn a_tiered_topic_of_three_nodes_fits_one_node_without_tiering() {
+    let (_dir, at) = location();
+    let cluster = Cluster::start_with(3, &[&format!("remote.log.storage.url={at}")]).unwrap();
+    let old = Cli::of(cluster.any().unwrap());
+    old.ok("cluster wait --brokers 3 --wait 1m");
+    old.ok("topic create t --replication-factor 3 -c min.insync.replicas=2 -c remote.storage.enable=true");
+    old.ok("topic produce t --value a");
+    old.ok(&format!("backup create {at}"));
+    let (_node, new) = start();
+    let output = new.ok(&format!("backup restore {at}"));
+    assert!(output.contains("replication factor 3 get 1") && output.contains("t stays on local disks"), "{output}");
+    new.ok("topic produce t --value b");
+    assert_eq!(records(&new, "t"), "0:a,1:b,");
 }
 
 #[test]
@@ -188,7 +204,10 @@ fn a_key_stays_deleted_when_compaction_removes_its_tombstone_between_backups() {
     cli.ok(&format!("backup restore {at} --topic t --rename-to copy -c cleanup.policy=delete"));
     assert!(keys("copy").starts_with("kept,"));
     assert_eq!(bounds(&cli, "copy")[1], bounds(&cli, "t")[1]);
-    cli.shows(&format!("backup restore {at} --topic t --rename-to x --at 2020-01-01 --dry-run"), "x is compacted");
+    let as_of = format!("backup restore {at} --topic t --rename-to x --at 2020-01-01 --dry-run");
+    assert!(!cli.ok(&as_of).contains("x is compacted"), "the first backup has the whole history");
+    cli.ok(&format!("backup prune {at} --keep 1 -y"));
+    assert!(cli.ok(&as_of).contains("x is compacted"));
 }
 
 #[test]
