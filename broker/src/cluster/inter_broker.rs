@@ -55,7 +55,7 @@ impl InterBrokerClient {
         let _permit = acquired.map_err(|_| PeerError::Timeout)?;
         let idle = self.pools.lock().get_mut(&broker).and_then(|pool| pool.idle.pop());
         if let Some(mut connection) = idle {
-            match connection.send(request, version).await {
+            match connection.send_until(request, version, self.until_fenced(broker)).await {
                 Ok(response) => {
                     self.return_to_pool(broker, connection);
                     return Ok(response);
@@ -64,10 +64,26 @@ impl InterBrokerClient {
                 Err(error) => return Err(error),
             }
         }
-        let mut connection = self.peers.dial(broker).await?;
-        let response = connection.send(request, version).await?;
+        let mut connection = tokio::select! {
+            biased;
+            connection = self.peers.dial(broker) => connection?,
+            () = self.until_fenced(broker) => return Err(PeerError::Timeout),
+        };
+        let response = connection.send_until(request, version, self.until_fenced(broker)).await?;
         self.return_to_pool(broker, connection);
         Ok(response)
+    }
+
+    /// Completes when the broker goes from unfenced to fenced. It may never respond, and its partitions have new leaders.
+    async fn until_fenced(&self, broker: i32) {
+        let mut images = self.peers.applied.watch();
+        for fenced in [false, true] {
+            let reached = images.wait_for(|image| image.brokers.get(broker).is_some_and(|it| it.fenced == fenced));
+            let is_stopping = reached.await.is_err();
+            if is_stopping {
+                std::future::pending::<()>().await;
+            }
+        }
     }
 
     fn return_to_pool(&self, broker: i32, connection: TcpConnection) {

@@ -155,7 +155,21 @@ impl TcpConnection {
     /// # Errors
     /// See [`PeerError`].
     pub(crate) async fn send<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response, PeerError> {
-        let response = timeout(self.request_timeout, self.client.call(request, version)).await;
+        self.send_until(request, version, std::future::pending::<()>()).await
+    }
+
+    /// Like [`Self::send`], but also times out when `give_up` completes.
+    pub(super) async fn send_until<R: Request>(
+        &mut self,
+        request: &R,
+        version: i16,
+        give_up: impl Future<Output = ()>,
+    ) -> Result<R::Response, PeerError> {
+        let response = tokio::select! {
+            biased;
+            response = timeout(self.request_timeout, self.client.call(request, version)) => response,
+            () = give_up => Ok(Err(ClientError::Timeout)),
+        };
         self.finish(response)
     }
 
