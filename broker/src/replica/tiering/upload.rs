@@ -121,6 +121,8 @@ impl Tiering {
             writer.append(batches).await?;
             tokio::task::yield_now().await;
         }
+        // A log that a directory move has closed may read as empty. This call changes nothing, but fails on such a log.
+        log.advance_start_offset(0, 0)?;
         Ok(())
     }
 
