@@ -1,7 +1,7 @@
 //! Listeners, connections, requests.
 
 use super::{OWN_SOCKETS, OWN_THREADS};
-use crate::config::key::Valid::{Any, AtLeast, OneOf, OneOfIgnoringCase};
+use crate::config::key::Valid::{Any, AtLeast, Between, OneOf, OneOfIgnoringCase};
 use crate::config::key::keys;
 
 keys! { pub(super) KEYS:
