@@ -204,6 +204,7 @@ pub(crate) fn record(image: &MetadataImage, before: &MetadataImage, record: &Met
         MetadataRecord::Removal(record) => format!("{record:?}"),
         MetadataRecord::ProducerIds(record) => format!("producer ids up to {}", record.next_producer_id),
         MetadataRecord::BrokerEpoch(record) => format!("next broker epoch {}", record.next_broker_epoch),
+        MetadataRecord::TopicDeletion(_) | MetadataRecord::IncompletePartition(_) => format!("{record:?}"),
     };
     format!("  > {text}\n")
 }
