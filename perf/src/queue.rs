@@ -28,8 +28,9 @@ use crate::run::Run;
 use crate::stats::Counts;
 use crate::workload::Progress;
 
-/// Without a rate, the most messages that are published and not yet acknowledged by a consumer.
-const MAX_DEPTH: usize = 10_000;
+/// Without a rate, how far publishers may run ahead of the consumers, beyond their unconfirmed messages. A short queue
+/// reaches its steady state during the warm-up.
+const MAX_DEPTH: usize = 2_000;
 /// How long the first message may take to arrive, behind any delayed backlog.
 const FIRST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long publishers wait for consumers that acknowledge nothing.
@@ -77,7 +78,8 @@ async fn measure(queue: &impl Queue, args: &QueueArgs) -> Result<Report> {
 
     let run = Run::new(&args.run);
     let wall_origin = wall().saturating_sub(run.clock.now());
-    let load = Load { args, run, wall_origin, value, progress: Progress::new(1, 0), depth: Semaphore::new(MAX_DEPTH) };
+    let depth = Semaphore::new(MAX_DEPTH + publishers.len() * usize::from(args.batch_records));
+    let load = Load { args, run, wall_origin, value, progress: Progress::new(1, 0), depth };
     let publishing = async {
         try_join_all(publishers.iter_mut().enumerate().map(|(index, client)| load.publish(index, client))).await?;
         load.progress.all_sent(load.run.clock.now() + args.delay.unwrap_or_default());
@@ -184,7 +186,7 @@ impl Load<'_> {
             let values = consumer.receive().await?;
             let (now, mut stats) = (self.run.clock.now(), self.run.stats.borrow_mut());
             self.progress.received.update(|total| total + held.len() as u64);
-            self.depth.add_permits(held.len());
+            self.depth.add_permits(values.len());
             let counts = Counts { records: 1, requests: 0, batch_bytes: self.args.record_size as u64 };
             for moment in held.drain(..) {
                 stats.completed(moment, moment, counts);

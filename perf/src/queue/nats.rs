@@ -1,5 +1,7 @@
 //! A NATS JetStream work-queue stream in files, with one durable pull consumer and explicit acknowledgements.
 
+use std::time::Duration;
+
 use anyhow::{Error, Result};
 use async_nats::jetstream::consumer::{AckPolicy, PullConsumer, pull};
 use async_nats::jetstream::stream::{Config, RetentionPolicy, StorageType};
@@ -8,6 +10,9 @@ use bytes::Bytes;
 
 use crate::args::QueueArgs;
 use crate::queue::client::{Consumer, Message, PREFETCH, Publisher, Queue, ready_deliveries};
+
+/// With a sync per message, a slow disk exceeds the default of 5 seconds.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A connection to the queue. The stream, its subject and its consumer have the same name.
 pub(super) struct WorkQueue {
@@ -18,7 +23,8 @@ pub(super) struct WorkQueue {
 
 impl WorkQueue {
     async fn connect(address: &str, name: &str) -> Result<Self> {
-        let context = jetstream::new(async_nats::connect(address).await?);
+        let mut context = jetstream::new(async_nats::connect(address).await?);
+        context.set_timeout(CONFIRM_TIMEOUT);
         Ok(Self { address: address.to_owned(), name: name.to_owned(), context })
     }
 }
