@@ -80,7 +80,7 @@ class Bench:
     def run_round(self, row: Row, number: int, cells: dict[Server, Cell]) -> None:
         def run_one(server: Server) -> None:
             with recording(cells[server]["failures"], f"{row.title}: {server.name}"):
-                if number == 0 and isinstance(server, Kafka):
+                if number == 0:
                     self.warm(row, server)
                 cells[server]["samples"].append(self.sample(row, server))
 
@@ -96,11 +96,13 @@ class Bench:
                     run_one(server)
 
     def warm(self, row: Row, server: Server) -> None:
-        deadline = time.monotonic() + row.warm_up_s * self.warm_up
+        is_jvm = isinstance(server, Kafka)
+        deadline = time.monotonic() + (row.warm_up_s if is_jvm else row.others_warm_up_s) * self.warm_up
         while time.monotonic() < deadline:
             # A cold JVM may fall behind an offered rate. A lasting fault fails the measured run too.
             with recording([], f"{row.title}: {server.name}, warm-up"):
-                if self.sample(row, server, ", warm-up")["JIT %"] < WARM_JIT_PERCENT:
+                sample = self.sample(row, server, ", warm-up")
+                if is_jvm and sample["JIT %"] < WARM_JIT_PERCENT:
                     return
             server.check_running()
 

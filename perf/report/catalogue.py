@@ -20,6 +20,8 @@ class Row:
     measures: tuple[str, ...]
     # Kafka repeats the load, unmeasured, for this long or until its JIT compiler is nearly idle.
     warm_up_s: float = 0
+    # The same for the other servers. A new goatQ node grows its journal during its first seconds of load.
+    others_warm_up_s: float = 0
     # The row's rounds as a multiple of --rounds. There is always at least one.
     rounds_factor: float = 1
     # The load mostly waits for timers, so all servers run it at the same time.
@@ -76,11 +78,11 @@ DISK = [
 ]
 OFFERED_RATES = {
     rate: Row("latency", f"{rate:,} records/s, end to end", partial(Loads.latency, rate=rate), LATENCY, warm_up_s)
-    for rate, warm_up_s in [(5_000, 25), (20_000, 2), (50_000, 0), (100_000, 0)]
+    for rate, warm_up_s in [(5_000, 18), (25_000, 2), (100_000, 0)]
 }
 ONE_NODE = [
+    Row("produce", "64 KiB batches", partial(Loads.produce, records=1_000_000), (*THROUGHPUT, "RSS MiB"), 22, 9),
     *OFFERED_RATES.values(),
-    Row("produce", "64 KiB batches", partial(Loads.produce, records=1_000_000), (*THROUGHPUT, "RSS MiB"), 6),
     Row(
         "synced",
         "64 KiB batches, Kafka with fsync",
@@ -98,7 +100,7 @@ ONE_NODE = [
     Row("rebalance", "1,000 members join, consumer protocol", partial(Loads.rebalance, classic=False), REBALANCE, 5),
 ]
 THREE_NODES = [
-    Row("replicated", "64 KiB batches, RF 3", partial(Loads.produce, records=300_000), (*THROUGHPUT, "RSS MiB"), 45),
+    Row("replicated", "64 KiB batches, RF 3", partial(Loads.produce, records=300_000), (*THROUGHPUT, "RSS MiB"), 45, 9),
     *(
         Row(
             "follower",
@@ -114,16 +116,16 @@ THREE_NODES = [
 ]
 SINGLE_MESSAGES = partial(Loads.queue, connections=32, batch_records=1)
 QUEUES = [
-    Row("queues", "32 publishers, 1 unconfirmed message each", SINGLE_MESSAGES, QUEUE, 25),
-    Row("queues", "4 publishers, 250 unconfirmed messages each", Loads.queue, QUEUE, 5),
+    Row("queues", "4 publishers, 250 unconfirmed messages each", Loads.queue, QUEUE, 10, 6),
+    Row("queues", "32 publishers, 1 unconfirmed message each", SINGLE_MESSAGES, QUEUE, 15),
     Row("queues", "1,000 messages/s, end to end", partial(Loads.queue, rate=1000), LATENCY, 2),
 ]
 PLAIN_SHARE_GROUPS = [
+    Row("plain-share", "Batches of 250", Loads.queue, QUEUE, others_warm_up_s=7, rounds_factor=2),
     Row("plain-share", "Single messages", SINGLE_MESSAGES, QUEUE, rounds_factor=2),
-    Row("plain-share", "Batches of 250", Loads.queue, QUEUE, rounds_factor=2),
 ]
 DELAYED = [
-    Row("lateness", "Lateness at 2,000 messages/s", partial(Loads.delayed, backlog=0), LATENCY),
+    Row("lateness", "Lateness at 2,000 messages/s", partial(Loads.delayed, backlog=0), LATENCY, others_warm_up_s=6),
     Row(
         "backlog",
         "The same behind 10 million delayed records",

@@ -42,7 +42,7 @@ def parse_arguments() -> argparse.Namespace:
     add("--port", type=int, default=24000, help="the first of 50 ports (default: 24000)")
     add("--rounds", type=int, default=3, help="runs per row and server (default: 3)")
     add("--scale", type=float, default=1, help="multiplies the length of each run; 0.01 to 3 (default: 1)")
-    add("--warm-up", type=float, default=1, help="multiplies the time limits of Kafka's warm-up (default: 1)")
+    add("--warm-up", type=float, default=1, help="multiplies the time limits of the warm-up (default: 1)")
     add("--only-goatq", action="store_true", help="leave out the other brokers")
     add("--render", action="store_true", help="only rewrite the page from the saved results")
     args = parser.parse_intermixed_args()
