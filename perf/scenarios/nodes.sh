@@ -74,6 +74,7 @@ until_says() { # bootstrap pattern
 }
 start_all() {
   mkdir -p "$DATA"
+  [ ! -e "$DATA/1" ] || die "$DATA held an earlier run; start again"
   for id in 1 2 3; do start $id; done
   "$GOATQ" cluster wait --brokers 3 -b "$bootstrap" --wait 2m >/dev/null
 }
