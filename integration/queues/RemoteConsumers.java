@@ -43,12 +43,14 @@ public final class RemoteConsumers {
             var responses = new PrintWriter(socket.getOutputStream(), true);
             var properties = new Properties();
             properties.load(new StringReader(requests.readLine().replace(' ', '\n')));
-            try (var consumer = new KafkaShareConsumer<>(properties, new StringDeserializer(), new StringDeserializer())) {
+            var text = new StringDeserializer();
+            try (var consumer = new KafkaShareConsumer<>(properties, text, text)) {
                 consumer.subscribe(List.of(properties.getProperty("group.id")));
                 responses.println("subscribed");
                 var held = new ArrayList<ConsumerRecord<String, String>>();
-                requests.lines().forEach(line ->
-                        responses.println(line.equals("poll") ? poll(consumer, held) : acknowledge(consumer, held, line)));
+                requests.lines()
+                        .map(line -> line.equals("poll") ? poll(consumer, held) : acknowledge(consumer, held, line))
+                        .forEach(responses::println);
             }
         } catch (IOException error) {
             throw new UncheckedIOException(error);
@@ -57,7 +59,9 @@ public final class RemoteConsumers {
 
     private static String poll(KafkaShareConsumer<String, String> consumer, List<ConsumerRecord<String, String>> held) {
         consumer.poll(Duration.ofMillis(500)).forEach(held::add);
-        return held.stream().map(r -> r.value() + ":" + r.deliveryCount().orElseThrow()).collect(Collectors.joining(" "));
+        return held.stream()
+                .map(r -> r.value() + ":" + r.deliveryCount().orElseThrow())
+                .collect(Collectors.joining(" "));
     }
 
     private static String acknowledge(

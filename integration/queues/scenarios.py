@@ -1,6 +1,6 @@
 """One scenario per feature. Each yields twice: when it is set up, and when the nodes are to be killed.
 
-Consumers stay open across the fault. Times are checked only as lower bounds, so that load cannot fail them.
+Consumers stay open across the fault. Times are checked only as lower bounds.
 """
 
 import time
@@ -56,7 +56,7 @@ def dead_letters_and_redrive(queue: Queue) -> Steps:
     equal(worker.take(3, by_value), ["accept", "reject-1", "release"])
     yield
     queue.send([Job("reject-2")])
-    equal(set(queue.drain(worker, by_value)), {"release", "reject-2"})
+    equal(set(worker.take(2, by_value) + queue.drain(worker, by_value)), {"release", "reject-2"})
     letters = queue.dead_letters(3, "delivery.count")
     equal(letters, {"reject-1": "1", "release": "3", "reject-2": "1"})
     # A leader that dies after it wrote a dead letter leaves its successor to write a second one.
@@ -124,7 +124,7 @@ def long_backoff(queue: Queue) -> Steps:
     worker.take(1, by_value)
     yield
     queue.send([Job("next")])
-    equal(queue.drain(worker, delayed=1), ["next"])
+    equal(worker.take(1) + queue.drain(worker, delayed=1), ["next"])
 
 
 def expiry(queue: Queue) -> Steps:
@@ -138,7 +138,8 @@ def expiry(queue: Queue) -> Steps:
     queue.send([Job("fresh"), *expiring])
     yield
     equal(queue.dead_letters(3, "message"), {job.value: "Record expired." for job in expiring})
-    equal(queue.drain(queue.worker()), ["fresh"])
+    worker = queue.worker()
+    equal(worker.take(1) + queue.drain(worker), ["fresh"])
 
 
 def key_order(queue: Queue) -> Steps:
@@ -216,7 +217,7 @@ def deduplication(queue: Queue) -> Steps:
     for ids in ["abc", "adcd", "d"]:
         send(ids)
     queue.send([Job("malformed", {"goatq-message-id": ""})], error=KafkaError.INVALID_RECORD)
-    equal(queue.drain(worker), ["c", "d"])
+    equal(worker.take(2) + queue.drain(worker), ["c", "d"])
 
 
 SCENARIOS = [

@@ -3,6 +3,7 @@
 import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
+from threading import Semaphore
 from typing import Any
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Producer, TopicPartition
@@ -19,6 +20,8 @@ SETTINGS = {
     "log.initial.task.delay.ms": "0",
     "log.retention.check.interval.ms": "1000",
 }
+# Dozens of commands at once would take the CPU from the nodes.
+COMMANDS = Semaphore(3)
 
 
 def equal(found: object, expected: object) -> None:
@@ -40,7 +43,8 @@ class Queue:
         self.workers: list[Worker] = []
 
     def command(self, verb: str, *flags: str) -> Any:
-        return self.cluster.goatq("queue", verb, self.name, *flags)
+        with COMMANDS:
+            return self.cluster.goatq("queue", verb, self.name, *flags)
 
     def worker(self, max_records: int = 500) -> Worker:
         own = {"group.id": self.name, "share.acknowledgement.mode": "explicit", "max.poll.records": str(max_records)}
