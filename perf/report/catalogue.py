@@ -116,7 +116,7 @@ THREE_NODES = [
 ]
 SINGLE_MESSAGES = partial(Loads.queue, connections=32, batch_records=1)
 QUEUES = [
-    Row("queues", "4 publishers, 250 unconfirmed messages each", Loads.queue, QUEUE, 10, 6),
+    Row("queues", "4 publishers, 250 unconfirmed messages each", partial(Loads.queue, warm_up=1.2), QUEUE, 10, 6),
     Row("queues", "32 publishers, 1 unconfirmed message each", SINGLE_MESSAGES, QUEUE, 15),
     Row("queues", "1,000 messages/s, end to end", partial(Loads.queue, rate=1000), LATENCY, 2),
 ]
