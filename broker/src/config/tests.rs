@@ -464,6 +464,7 @@ fn honoured_keys_are_read() {
         include_str!("live.rs"),
         include_str!("topic.rs"),
         include_str!("tiering.rs"),
+        include_str!("../../../controller/src/decide/remote.rs"),
         include_str!("group.rs"),
         include_str!("group/streams.rs"),
         include_str!("queue.rs"),
