@@ -7,9 +7,6 @@ pub enum Planted {
     /// The leader treats records as committed once they are durable locally.
     #[cfg(feature = "planted")]
     HighWatermarkBeforeIsr,
-    /// The leader counts the offset of a fetch ahead as durable.
-    #[cfg(feature = "planted")]
-    FetchAheadCounted,
     /// A follower truncates to its high watermark on a leader change (the bug fixed by KIP-101).
     #[cfg(feature = "planted")]
     TruncationToHighWatermark,
@@ -46,14 +43,6 @@ impl Planted {
     pub fn commits_alone(self) -> bool {
         #[cfg(feature = "planted")]
         return self == Self::HighWatermarkBeforeIsr;
-        #[cfg(not(feature = "planted"))]
-        match self {}
-    }
-
-    /// Whether a leader counts records that a follower is still syncing.
-    pub fn counts_fetch_ahead(self) -> bool {
-        #[cfg(feature = "planted")]
-        return self == Self::FetchAheadCounted;
         #[cfg(not(feature = "planted"))]
         match self {}
     }

@@ -173,13 +173,10 @@ impl Partition {
     pub(crate) fn on_follower_fetch_from(
         &self,
         (fetch_offset, leader_epoch): (i64, i32),
-        mut fetch: FollowerFetch,
+        fetch: FollowerFetch,
         status: Option<BrokerStatus>,
         now: Duration,
     ) -> Result<(), FollowerRefusal> {
-        if self.context.planted.is_some_and(Planted::counts_fetch_ahead) {
-            fetch.offset = fetch_offset;
-        }
         let mut leader = self.leader.lock();
         let state = leader.as_mut().filter(|state| leader_epoch < 0 || state.epoch() == leader_epoch);
         let state = state.ok_or(FollowerRefusal::NotAReplica)?;

@@ -18,8 +18,6 @@ impl Defect {
         #[cfg(feature = "planted")]
         ("high-watermark-before-isr", Self::Node(Planted::HighWatermarkBeforeIsr)),
         #[cfg(feature = "planted")]
-        ("fetch-ahead-counted", Self::Node(Planted::FetchAheadCounted)),
-        #[cfg(feature = "planted")]
         ("isr-without-epoch", Self::Node(Planted::IsrWithoutEpoch)),
         #[cfg(feature = "planted")]
         ("stale-controller", Self::Node(Planted::StaleController)),
