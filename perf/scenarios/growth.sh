@@ -4,13 +4,13 @@
 #
 #   perf/scenarios/growth.sh [WORKLOAD=USUAL_SIZE...]
 #
-# The default is partitions=1000 connections=600 groups=1000 keys=500000 compacted_partitions=500. Takes the
+# The default is partitions=1000 connections=600 groups=1000 keys=500000 compacted_partitions=200. Takes the
 # environment of nodes.sh, and needs curl and Python 3.
 set -euo pipefail
 # shellcheck source=perf/scenarios/nodes.sh
 . "$(dirname "$0")/nodes.sh"
 ulimit -n "$(ulimit -Hn)"
-[ $# != 0 ] || set -- partitions=1000 connections=600 groups=1000 keys=500000 compacted_partitions=500
+[ $# != 0 ] || set -- partitions=1000 connections=600 groups=1000 keys=500000 compacted_partitions=200
 # A status request costs as much as there are partitions.
 poll_seconds=1
 settings=(max.connections.per.ip=1000000 group.initial.rebalance.delay.ms=0 log.cleaner.backoff.ms=1000
@@ -67,26 +67,32 @@ workload_groups() {
 }
 
 write_keys() { # count; writes each key twice
-  { seq "$1" && seq "$1"; } | sed 's/$/:value/' | "$GOATQ" topic produce t -K : -b "$bootstrap" 2>&1
+  { seq "$1" && seq "$1"; } | sed 's/$/:value/' >"$DATA/records"
+  "$GOATQ" topic produce t -K : -b "$bootstrap" <"$DATA/records" 2>&1
 }
 compacted() { [ "$(cat "$DATA"/?.log | grep 'log compacted' | grep -oE '\bt-[0-9]+' | sort -u | wc -l)" = "$1" ]; }
+# The cleaner skips the active segment, and only a write rolls it.
+roll() { # partitions
+  "$GOATQ" topic alter t -c segment.ms=5000 -b "$bootstrap"
+  sleep 6
+  write_keys $(($1 * 20))
+} >/dev/null
 compact() { # partitions
-  "$GOATQ" topic alter t -c cleanup.policy=compact -c segment.ms=1000 -b "$bootstrap"
-  # The cleaner skips the active segment, and only a write rolls it.
-  sleep 2
-  produce --topic t --keys 2 --records $(($1 * 3)) --in-flight 50
+  "$GOATQ" topic alter t -c cleanup.policy=compact -b "$bootstrap"
   wait_for compacted "$1"
 }
 
 workload_keys() {
   create t 1 1
   step write write_keys "$size"
+  roll 1
   step compact compact 1
 }
 
 workload_compacted_partitions() {
   create t "$size" 1
-  step write produce --topic t --keys 2 --records $((size * 10)) --in-flight 50
+  write_keys $((size * 20)) >/dev/null
+  roll "$size"
   step compact compact "$size"
 }
 
