@@ -45,7 +45,7 @@ workload_partitions() {
   local topics
   topics=$(seq -s, -f 't%g' $((size / 100)))
   step create create "$topics" 100 3
-  step write produce --topic "$topics" --records $((size * 10)) --in-flight 50
+  step write produce --topic "$topics" --records $((size * 3)) --in-flight 50
   step idle sleep 5
   step scrape scrape
   step fail-over fail_over
