@@ -162,7 +162,7 @@ impl Connection {
     }
 
     /// Serves the connection over `stream` until it closes.
-    pub(super) async fn serve(mut self, mut stream: Stream) -> CloseReason {
+    pub(super) async fn serve(mut self: Box<Self>, mut stream: Stream) -> CloseReason {
         let reason = self.run(&mut stream).await;
         if self.outbox.is_empty() {
             // Ignore errors: the peer may already have disconnected.

@@ -324,7 +324,8 @@ impl ConnectionTask {
             incoming = secured;
         }
         let info = Arc::new(info);
-        let connection = Connection::new(Arc::clone(&info), Arc::clone(shared), workers.activity(self.worker));
+        let connection =
+            Box::new(Connection::new(Arc::clone(&info), Arc::clone(shared), workers.activity(self.worker)));
         let reason = match incoming.attach() {
             Ok(stream) => tokio::select! {
                 reason = connection.serve(stream) => reason,
