@@ -10,6 +10,7 @@ use serde_json::json;
 
 use super::cluster::start_cluster;
 use super::*;
+use crate::groups::shares;
 
 const RETAIN: &str = "deleted.topic.retention.ms=3600000";
 
@@ -58,6 +59,22 @@ fn a_topic_is_invisible_and_returns_with_its_records_configs_and_offsets() {
     assert_eq!(cli.ok("topic consume t -e"), numbers(2..10));
     assert_eq!(cli.ok("topic consume t -e -g g"), numbers(6..10));
     cli.fails("topic undelete t", 5, "no such topic is recoverable");
+}
+
+#[test]
+fn a_share_group_keeps_its_start_offset() {
+    let (mut node, cli) = start_retaining();
+    shares::create_queue(&node, "jobs");
+    cli.pipe("topic produce jobs", numbers(0..10));
+    let mut seek = shares::rewind("jobs");
+    seek.topics[0].partitions[0].start_offset = 4;
+    send_request(&node, &seek, 0).unwrap();
+    shares::await_start_offset(&node, 4);
+    cli.ok("topic delete jobs -y");
+    node.kill().unwrap();
+    restart(&mut node, &cli);
+    cli.ok("topic undelete jobs --as work");
+    shares::await_start_offset(&node, 4);
 }
 
 #[test]
