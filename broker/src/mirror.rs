@@ -34,6 +34,7 @@ use goatq_controller::decide::mirrors::{ChangeMirror, MirrorChange};
 use goatq_controller::image::MetadataImage;
 use goatq_controller::record::MirrorRecord;
 use goatq_protocol::{ErrorCode, Uuid};
+use goatq_storage::log_dir::LogDir;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use tokio_util::sync::CancellationToken;
@@ -159,10 +160,12 @@ impl Mirrors {
 
     /// Returns whether a log's directory has space outside its reserve, as for a producer.
     fn has_space(&self, topic: &ByteString, partition: i32) -> bool {
-        let location = self.directories.locations().get(&(topic.clone(), partition)).copied();
-        location
-            .and_then(|location| self.directories.open().get(location.dir_index))
-            .is_none_or(|dir| dir.health().has_space())
+        self.directory_of(topic, partition).is_none_or(|dir| dir.health().has_space())
+    }
+
+    fn directory_of(&self, topic: &ByteString, partition: i32) -> Option<&Arc<LogDir>> {
+        let location = self.directories.locations().get(&(topic.clone(), partition)).copied()?;
+        self.directories.open().get(location.dir_index)
     }
 
     /// Deletes a mirror and, with `topics`, its read-only topics.

@@ -244,7 +244,15 @@ impl Mirrors {
         let committed = tokio::time::timeout(PEER_WAIT, partition.wait_committed(cursor.end() - 1, leader_epoch)).await;
         let committed = committed.map_err(|_| MirrorError::unavailable("too few replicas have the records"))?;
         committed.map_err(MirrorError::unavailable)?;
+        let old_start = partition.log_start_offset();
         partition.follow_log_start(leader_epoch, append.log_start).map_err(MirrorError::unavailable)?;
+        if partition.log_start_offset() > old_start
+            && let Some(dir) = self.directory_of(&topic.name, append.partition).cloned()
+        {
+            // Nothing repeats the new start after a crash, which would bring deleted records back.
+            let now_ms = self.clock.wall_ms();
+            self.offload.run(move || dir.checkpoint(now_ms)).await.map_err(MirrorError::unavailable)?;
+        }
         Ok(cursor.end())
     }
 
