@@ -26,7 +26,8 @@ fn signal(node: &Node, name: &str) {
 
 #[test]
 fn delete_records_waits_for_all_live_replicas() {
-    let mut cluster = cluster(&[]);
+    // The paused follower must stay a live replica.
+    let mut cluster = cluster(&["node.silence.timeout.ms=0"]);
     await_isr_size(&cluster.nodes, 3);
     let leader_id = leader(&cluster.nodes[0], 0);
     produce_until(cluster.node(leader_id), -1, ErrorCode::None);
