@@ -319,6 +319,8 @@ impl Log {
         let _compaction = self.compaction.lock();
         let _structure = self.structure.lock();
         let mut state = self.state.lock();
+        // A failed close may have reopened the log meanwhile.
+        state.closed = true;
         state.tail.clear();
         state.unsynced.clear();
         state.staging.clear();

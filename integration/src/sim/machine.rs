@@ -299,6 +299,28 @@ const FAILURE_TIMEOUTS: [(&str, &str); 5] = [
     ("node.silence.timeout.ms", "750"),
 ];
 
+const GROUP_SETTINGS: &[(&str, &str)] = &[
+    ("group.streams.session.timeout.ms", "1000"),
+    ("group.streams.heartbeat.interval.ms", "250"),
+    ("group.streams.initial.rebalance.delay.ms", "100"),
+    ("group.streams.assignment.interval.ms", "100"),
+    ("group.streams.num.standby.replicas", "1"),
+    ("group.consumer.min.session.timeout.ms", "1000"),
+    ("group.consumer.session.timeout.ms", "1000"),
+    ("group.consumer.min.heartbeat.interval.ms", "250"),
+    ("group.consumer.heartbeat.interval.ms", "250"),
+    ("group.share.min.session.timeout.ms", "5000"),
+    ("group.share.session.timeout.ms", "5000"),
+    ("group.share.min.heartbeat.interval.ms", "500"),
+    ("group.share.heartbeat.interval.ms", "500"),
+    ("group.share.min.record.lock.duration.ms", "5000"),
+    ("group.share.record.lock.duration.ms", "5000"),
+    // Keep lost responses from exhausting the delivery attempts.
+    ("group.share.delivery.count.limit", "10"),
+    ("group.initial.rebalance.delay.ms", "100"),
+    ("group.min.session.timeout.ms", "500"),
+];
+
 /// Returns the node settings. Timeouts are shortened so that a short run contains many elections.
 fn settings(id: i32, spec: &ClusterSpec) -> Vec<(&'static str, String)> {
     let voters: Vec<_> = (1..=spec.machines).map(|id| format!("{id}@{}:9093", host(id))).collect();
@@ -348,31 +370,12 @@ fn settings(id: i32, spec: &ClusterSpec) -> Vec<(&'static str, String)> {
         ("transaction.state.log.num.partitions", text("2")),
         ("share.coordinator.state.topic.replication.factor", spec.replication.to_string()),
         ("share.coordinator.state.topic.num.partitions", text("2")),
-        ("group.streams.session.timeout.ms", text("1000")),
-        ("group.streams.heartbeat.interval.ms", text("250")),
-        ("group.streams.initial.rebalance.delay.ms", text("100")),
-        ("group.streams.assignment.interval.ms", text("100")),
-        ("group.streams.num.standby.replicas", text("1")),
-        ("group.consumer.min.session.timeout.ms", text("1000")),
-        ("group.consumer.session.timeout.ms", text("1000")),
-        ("group.consumer.min.heartbeat.interval.ms", text("250")),
-        ("group.consumer.heartbeat.interval.ms", text("250")),
-        ("group.share.min.session.timeout.ms", text("5000")),
-        ("group.share.session.timeout.ms", text("5000")),
-        ("group.share.min.heartbeat.interval.ms", text("500")),
-        ("group.share.heartbeat.interval.ms", text("500")),
-        ("group.share.min.record.lock.duration.ms", text("5000")),
-        ("group.share.record.lock.duration.ms", text("5000")),
-        // Keep lost responses from exhausting the delivery attempts.
-        ("group.share.delivery.count.limit", text("10")),
-        ("group.initial.rebalance.delay.ms", text("100")),
-        ("group.min.session.timeout.ms", text("500")),
         ("auto.create.topics.enable", text("false")),
         ("log.segment.bytes", text("1048576")),
         // Wall clocks are set hours forward and back.
         ("log.message.timestamp.after.max.ms", i64::MAX.to_string()),
     ];
-    settings.extend(FAILURE_TIMEOUTS.map(|(name, ms)| (name, text(ms))));
+    settings.extend(FAILURE_TIMEOUTS.iter().chain(GROUP_SETTINGS).map(|(name, value)| (*name, text(value))));
     if spec.rolls {
         let intervals = ["log.roll.ms", "log.cleaner.backoff.ms", "log.retention.check.interval.ms"];
         settings.extend(intervals.map(|name| (name, text("1000"))));

@@ -110,7 +110,8 @@ impl Log {
                 state.closed |= closing;
                 plan
             };
-            self.execute_plan(&plan)?;
+            // A close that fails on a full disk can be repeated.
+            self.execute_plan(&plan).inspect_err(|_| self.state.lock().closed &= !closing)?;
             let mut state = self.state.lock();
             // The kernel reports a sync error only once. If another thread got it, our sync would still have succeeded.
             if self.health().is_poisoned() {
