@@ -265,7 +265,12 @@ impl TxnCoordinator {
         if id.is_empty() {
             return Err(TxnError::EmptyId);
         }
-        Ok(self.call_shard(id, request).await?)
+        let response = self.call_shard(id, request).await?;
+        if response.is_fatal() {
+            // A deposed coordinator has stale state. It cannot commit a write, so the producer gets a retriable error.
+            self.call_shard(id, TxnRequest::ConfirmLeadership).await?;
+        }
+        Ok(response)
     }
 }
 

@@ -62,6 +62,8 @@ pub(crate) enum TxnRequest {
     NextPrepared { epoch: i32, after: u64 },
     /// All markers have been written for the transaction with this sequence number.
     MarkersWritten { id: ByteString, number: u64 },
+    /// Completes once a write without effect is committed.
+    ConfirmLeadership,
 }
 
 /// A transaction in PrepareCommit or PrepareAbort, awaiting its markers.
@@ -101,4 +103,14 @@ pub(crate) enum TxnResponse {
     /// Empty only if the requesting marker sender has been superseded.
     Prepared(Vec<PreparedTxn>),
     Completed,
+}
+
+impl TxnResponse {
+    /// Returns whether the response makes the producer give up.
+    pub(super) fn is_fatal(&self) -> bool {
+        let (Self::Producer(Err(error)) | Self::Added(Err(error)) | Self::Verified(Err(error))) = self else {
+            return false;
+        };
+        matches!(error, TxnError::UnknownProducer | TxnError::Fenced | TxnError::InvalidState)
+    }
 }

@@ -308,6 +308,11 @@ impl StateMachine for TxnShard {
             TxnRequest::Describe(id) => respond(call, TxnResponse::Described(self.get(&id).cloned().map(Box::new))),
             TxnRequest::List(filter) => respond(call, TxnResponse::Listed(self.list(&filter, now))),
             TxnRequest::NextPrepared { epoch, after } => self.next_prepared(call, epoch, after),
+            TxnRequest::ConfirmLeadership => {
+                // No producer has the empty id, so its tombstone changes nothing.
+                let records = vec![TxnRecord { id: ByteString::new(), txn: None }];
+                Effects { records, ..respond(call, TxnResponse::Completed) }
+            }
             TxnRequest::MarkersWritten { id, number } => self.on_markers_written(call, &id, number, now),
         }
     }
