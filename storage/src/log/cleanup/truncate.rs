@@ -68,11 +68,15 @@ impl Log {
         self.truncate_epoch_file(point.offset)?;
         let mut state = self.state.lock();
         self.write_all_staged(&mut state)?;
-        self.invalidate_journal_for_truncation(&mut state, true)?;
+        self.invalidate_journal_for_truncation(&mut state)?;
         let result = self.truncate_at(&mut state, point, &mut truncation).and_then(|()| {
             // If offsets have gaps, the previous batch may end even lower.
             self.checkpoints.lower_recovery_point(&self.name, state.end)?;
-            if state.end < start { self.remove_all(&mut state, start, ProducerState::default()) } else { Ok(()) }
+            if state.end < start {
+                self.clear_epochs(&mut state)?;
+                self.remove_all(&mut state, start, ProducerState::default())?;
+            }
+            Ok(())
         });
         self.publish(&state);
         result.map_err(|error| LogError::Io(self.poison("truncation", error)))
@@ -98,20 +102,18 @@ impl Log {
         self.checkpoints.lower_recovery_point(&self.name, offset)?;
         let mut state = self.state.lock();
         self.write_all_staged(&mut state)?;
-        self.invalidate_journal_for_truncation(&mut state, false)?;
+        self.invalidate_journal_for_truncation(&mut state)?;
+        self.clear_epochs(&mut state).map_err(|error| self.on_preparation_error(error))?;
         let restarted = self.remove_all(&mut state, offset, producers);
         self.publish(&state);
         restarted.map_err(|error| LogError::Io(self.poison("truncation", error)))
     }
 
-    /// Invalidates the log's journal entries, first syncing its files if `keeps_data` is set. Nothing has been
+    /// Invalidates the log's journal entries, after syncing its files. Nothing has been
     /// truncated yet, so a full disk only fails the truncation, not the directory.
-    fn invalidate_journal_for_truncation(&self, state: &mut State, keeps_data: bool) -> Result<(), LogError> {
+    fn invalidate_journal_for_truncation(&self, state: &mut State) -> Result<(), LogError> {
         let ended = self.end_history(state)?;
-        let result = if keeps_data { self.detach_from_journal(&ended) } else { self.invalidate_journal(ended.next) };
-        result.map_err(|error| {
-            LogError::Io(if is_resource_exhausted(&error) { error } else { self.poison("truncation", error) })
-        })
+        self.detach_from_journal(&ended).map_err(|error| self.on_preparation_error(error))
     }
 
     /// Removes the epochs from offset `from` on from the leader epoch file. Recovery trusts the file, so it must never
@@ -129,15 +131,25 @@ impl Log {
             return Ok(());
         }
         let written = files::write_epochs(self.resources.disk().as_ref(), &self.dir, &epochs);
-        written.map_err(|error| {
-            LogError::Io(if is_resource_exhausted(&error) { error } else { self.poison("truncation", error) })
-        })
+        written.map_err(|error| self.on_preparation_error(error))
+    }
+
+    /// Empties the leader epoch file, which must precede [`Self::remove_all`].
+    fn clear_epochs(&self, state: &mut State) -> io::Result<()> {
+        let mut epochs = state.epochs.clone();
+        epochs.truncate_end(i64::MIN);
+        state.epochs_on_disk = None;
+        files::write_epochs(self.resources.disk().as_ref(), &self.dir, &epochs)?;
+        state.epochs = epochs;
+        Ok(())
+    }
+
+    /// Poisons the directory, unless it only ran out of space or descriptors before any record was removed.
+    fn on_preparation_error(&self, error: io::Error) -> LogError {
+        LogError::Io(if is_resource_exhausted(&error) { error } else { self.poison("truncation", error) })
     }
 
     fn remove_all(&self, state: &mut State, offset: i64, producers: ProducerState) -> io::Result<()> {
-        state.epochs.truncate_end(i64::MIN);
-        state.epochs_on_disk = None;
-        files::write_epochs(self.resources.disk().as_ref(), &self.dir, &state.epochs)?;
         self.delete_segments_from(state, i64::MIN)?;
         let (disk, has_producers) = (self.resources.disk().as_ref(), producers.len() > 0);
         if has_producers {
