@@ -108,9 +108,12 @@ pub(crate) enum TxnResponse {
 impl TxnResponse {
     /// Returns whether the response makes the producer give up.
     pub(super) fn is_fatal(&self) -> bool {
-        let (Self::Producer(Err(error)) | Self::Added(Err(error)) | Self::Verified(Err(error))) = self else {
-            return false;
-        };
-        matches!(error, TxnError::UnknownProducer | TxnError::Fenced | TxnError::InvalidState)
+        match self {
+            Self::Producer(Err(error)) | Self::Added(Err(error)) | Self::Verified(Err(error)) => {
+                matches!(error, TxnError::UnknownProducer | TxnError::Fenced | TxnError::InvalidState)
+            }
+            Self::Verified(Ok(included)) => included.contains(&false),
+            _ => false,
+        }
     }
 }
