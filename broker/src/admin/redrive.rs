@@ -42,7 +42,7 @@ pub(crate) struct Totals {
 pub(crate) struct Redrive<'a> {
     admin: &'a Admin,
     group: String,
-    /// Whoever can write dead letters must not be able to direct a redrive to other topics.
+    /// A user who can write dead letters must not be able to direct a redrive to other topics.
     allowed_topics: BTreeSet<String>,
     topic_id: String,
     dry_run: bool,
