@@ -87,6 +87,11 @@ impl SilenceDetector {
         }
     }
 
+    /// Stops watching the nodes that have left the quorum. Their beacons are ignored, so they would appear silent.
+    pub(crate) fn retain_members(&mut self, is_member: impl Fn(i32) -> bool) {
+        self.nodes.retain(|id, _| is_member(*id));
+    }
+
     pub(crate) fn record_beacon(&mut self, mut beacon: Beacon) {
         beacon.timeout = beacon.timeout.max(self.timeout);
         self.nodes.insert(beacon.node_id, WatchedNode { beacon, age: Duration::ZERO });

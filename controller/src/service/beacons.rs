@@ -43,12 +43,10 @@ impl LeaderRequest for BeaconCall {
     type Answer = ();
 
     async fn answer(self, controller: &Controller) -> Result<(), SubmitError> {
-        let running = &controller.running;
-        let is_member = |id: i32| u64::try_from(id).is_ok_and(|id| running.members.get(id).is_some());
-        let Some(mut beacon) = self.filter(|beacon| is_member(beacon.node_id)) else { return Ok(()) };
-        beacon.missed.retain(|id| is_member(*id));
+        let Some(mut beacon) = self.filter(|beacon| controller.is_member(beacon.node_id)) else { return Ok(()) };
+        beacon.missed.retain(|id| controller.is_member(*id));
         let may_confirm = !beacon.missed.is_empty();
-        running.beacons.detector.lock().record_beacon(beacon);
+        controller.running.beacons.detector.lock().record_beacon(beacon);
         if may_confirm {
             controller.wake_if_any_silent();
         }
@@ -76,6 +74,7 @@ impl Controller {
             }
             let metrics = running.server_metrics();
             let voters: BTreeSet<_> = metrics.membership_config.voter_ids().collect();
+            beacons.detector.lock().retain_members(|id| self.is_member(id));
             beacons.detector.lock().tick(voters.iter().filter_map(|id| i32::try_from(*id).ok()).collect());
             let beacon = Beacon {
                 node_id,
@@ -108,6 +107,10 @@ impl Controller {
     ) -> bool {
         let client = NodeClient { transport: &*self.running.transport, target, node: &node, timeout };
         client.call::<()>(BeaconCall::NAME, &beacon).await.is_ok()
+    }
+
+    fn is_member(&self, id: i32) -> bool {
+        u64::try_from(id).is_ok_and(|id| self.running.members.get(id).is_some())
     }
 
     fn wake_if_any_silent(&self) {

@@ -52,6 +52,15 @@ fn the_longer_timeout_applies() {
 }
 
 #[test]
+fn a_node_that_left_the_quorum_is_not_silent() {
+    let mut detector = after(beacon(3, &[]), 6, 1);
+    detector.retain_members(|id| id != 2);
+    assert!(is_any_silent(&detector));
+    detector.retain_members(|id| id != 3);
+    assert!(!is_any_silent(&detector));
+}
+
+#[test]
 fn silence_needs_current_beacons_from_a_majority_of_the_voters() {
     let mut detector = after(beacon(3, &[]), 6, 5);
     for other in [beacon(2, &[3]), beacon(4, &[]), beacon(6, &[3])] {
