@@ -173,26 +173,12 @@ macro_rules! calls {
 calls! {
     HideTopics, PurgeTopics, UndeleteTopic,
     ChangeRemoteLog, RemoveRemoteLogs,
-    CreateToken, RemoveExpiredTokens,
+    AlterToken, CreateToken, RemoveExpiredTokens,
     ChangeMirror, CreateMirror,
     AllocateProducerIds, AlterConfigs, AlterPartition, AlterPartitionReassignments, AssignDirectories, ChangeBroker, CreateAcls,
     CreatePartitions, CreateTopics, DeleteAcls, DeleteTopics, ElectLeaders, IncrementalAlterConfigs, RegisterBroker, ReportLosses, UnregisterBroker;
     AddVoter, Announce, BrokerHeartbeat, BrokerReport, Describe, DescribeFormat, ForgetNode, LogDiverged, ProbeLog,
-    AlterToken, BeaconCall, RemoveVoter, UpdateFeatures, WantHeartbeat
-}
-
-impl LeaderRequest for AlterToken {
-    const NAME: &'static str = "AlterToken";
-    type Answer = <Self as Command>::Response;
-
-    async fn answer(self, controller: &Controller) -> Result<Self::Answer, SubmitError> {
-        let response = controller.submit_here(self).await?;
-        if response.is_err() {
-            // A deposed leader may not know the token, and its owner would then take it for revoked.
-            controller.confirm_leadership().await?;
-        }
-        Ok(response)
-    }
+    BeaconCall, RemoveVoter, UpdateFeatures, WantHeartbeat
 }
 
 async fn handle_json<C: LeaderRequest>(controller: &Controller, body: &[u8]) -> Result<Bytes, SubmitError> {

@@ -7,7 +7,7 @@ use std::{collections::VecDeque, sync::Arc};
 
 use bytes::{Bytes, BytesMut};
 use openraft::{
-    ServerState,
+    ReadPolicy, ServerState,
     async_runtime::watch::WatchReceiver,
     errors::{ClientWriteError, RaftError},
 };
@@ -130,7 +130,7 @@ impl Writer {
             }
             let decided = self.decide(waiting);
             if decided.records.is_empty() {
-                return complete_all(decided.jobs, Ok(()));
+                return complete_all(decided.jobs, self.confirm_current(decided.based_on).await);
             }
             let records = decided.records.clone();
             let data = EntryData { based_on: decided.based_on, records: decided.records };
@@ -148,6 +148,14 @@ impl Writer {
             }
         }
         complete_all(waiting.drain(..), Err(SubmitError::NotLeader { leader: None }));
+    }
+
+    /// Confirms with a majority that the image of a decision without records was current. No commit shows that, and a
+    /// deposed leader would reject what its successor has created.
+    async fn confirm_current(&self, based_on: i64) -> Result<(), SubmitError> {
+        let is_leader = self.raft.ensure_linearizable(ReadPolicy::ReadIndex).await.is_ok();
+        let is_current = is_leader && self.images.borrow().changed_index == based_on;
+        if is_current { Ok(()) } else { Err(SubmitError::NotLeader { leader: None }) }
     }
 
     /// Waits until this node leads and has applied all entries of earlier terms. Fails if another node may be the

@@ -60,6 +60,16 @@ async fn a_command_waits_for_the_next_leader() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_isolated_leader_rejects_nothing() {
+    let quorum = Quorum::start().await;
+    let id = quorum.leader().await;
+    let (leader, create) = (quorum.node(id), CreateTopics { topics: vec![NewTopic::named("t")], validate_only: false });
+    assert!(leader.submit_here(create.clone()).await.unwrap().topics[0].1.is_err(), "there is no broker");
+    quorum.network.isolated.lock().insert(id);
+    assert!(matches!(leader.submit_here(create).await, Err(SubmitError::NotLeader { .. })));
+}
+
+#[tokio::test(start_paused = true)]
 async fn observer_replicates_metadata_and_is_described() {
     let mut quorum = Quorum::start().await;
     quorum.set(1).await;
