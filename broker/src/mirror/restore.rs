@@ -250,8 +250,8 @@ impl Mirrors {
             && let Some(dir) = self.directory_of(&topic.name, append.partition).cloned()
         {
             // Nothing repeats the new start after a crash, which would bring deleted records back.
-            let now_ms = self.clock.wall_ms();
-            self.offload.run(move || dir.checkpoint(now_ms)).await.map_err(MirrorError::unavailable)?;
+            let log = partition.log();
+            self.offload.run(move || dir.save_start_offset(log.name())).await.map_err(MirrorError::unavailable)?;
         }
         Ok(cursor.end())
     }

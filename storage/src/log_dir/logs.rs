@@ -344,6 +344,15 @@ impl LogDir {
         self.checkpoint_logs(now_ms, true)
     }
 
+    /// Makes a log's start offset survive a restart, without checkpointing any log. Blocks.
+    pub fn save_start_offset(&self, name: &str) -> Result<(), MaintenanceError> {
+        let _running = self.maintenance.lock();
+        let stamp = self.checkpoints.begin_round();
+        let Some(log) = self.logs.lock().get(name).cloned() else { return Ok(()) };
+        self.checkpoints.propose(name, stamp, offsets_of(&log, log.recovery_point()));
+        Ok(self.checkpoints.write()?)
+    }
+
     fn checkpoint_logs(&self, now_ms: i64, all: bool) -> Result<(), MaintenanceError> {
         let logs = self.logs.lock().clone();
         let stamp = self.checkpoints.begin_round();

@@ -228,6 +228,20 @@ fn the_log_start_offset_is_persisted() {
 }
 
 #[test]
+fn a_log_start_offset_is_saved_without_a_checkpoint() {
+    let disk = SimDisk::new(1);
+    let dir = open(&disk);
+    let log = dir.open_log(request("t", 0), 0).unwrap();
+    append_many(&log, 10, b"x");
+    commit(&dir);
+    log.advance_start_offset(4, 10).unwrap();
+    dir.save_start_offset(log.name()).unwrap();
+    assert_eq!(log.recovery_point(), 0);
+    let log = open(&disk.crash()).open_log(request("t", 0), 0).unwrap();
+    assert_eq!((log.log_start_offset(), log.log_end_offset()), (4, 10));
+}
+
+#[test]
 fn high_watermarks_are_persisted_and_deleted_with_their_logs() {
     let disk = SimDisk::new(1);
     let dir = open(&disk);
