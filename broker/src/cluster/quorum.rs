@@ -15,7 +15,6 @@ pub(crate) mod lane;
 mod mailbox;
 pub(crate) mod poller;
 pub(crate) mod service;
-pub(crate) mod thread;
 pub(crate) mod transport;
 
 #[cfg(test)]

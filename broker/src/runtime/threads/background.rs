@@ -7,6 +7,14 @@ use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+/// Starts a thread that runs until `cancel`, and returns its runtime.
+pub(crate) fn start_thread(name: &str, cancel: CancellationToken) -> io::Result<Handle> {
+    let runtime = Builder::new_current_thread().enable_all().thread_name(name).build()?;
+    let handle = runtime.handle().clone();
+    std::thread::Builder::new().name(name.to_owned()).spawn(move || runtime.block_on(cancel.cancelled()))?;
+    Ok(handle)
+}
+
 /// Runs tasks until the node stops.
 #[derive(Debug, Clone)]
 pub(crate) struct Background {
@@ -23,18 +31,11 @@ impl Background {
 
     /// Moves later tasks to a thread of their own, if the process can start one.
     pub(crate) fn on_thread(mut self, name: &str) -> Self {
-        match self.start_thread(name) {
+        match start_thread(name, self.cancel.clone()) {
             Ok(handle) => self.handle = handle,
             Err(error) => tracing::warn!(name, %error, "cannot start a thread; its tasks run on the main thread"),
         }
         self
-    }
-
-    fn start_thread(&self, name: &str) -> io::Result<Handle> {
-        let runtime = Builder::new_current_thread().enable_all().thread_name(name).build()?;
-        let (handle, cancel) = (runtime.handle().clone(), self.cancel.clone());
-        std::thread::Builder::new().name(name.to_owned()).spawn(move || runtime.block_on(cancel.cancelled()))?;
-        Ok(handle)
     }
 
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {

@@ -31,9 +31,9 @@ use crate::cluster::metadata::applied::AppliedMetadata;
 use crate::cluster::quorum::access::PeerAccess;
 use crate::cluster::quorum::frame::MAX_REQUEST;
 use crate::cluster::quorum::identity::Identity;
+use crate::cluster::quorum::poller;
 use crate::cluster::quorum::service::{PeerService, Ready};
 use crate::cluster::quorum::transport::Peers;
-use crate::cluster::quorum::{poller, thread};
 use crate::config::BrokerConfig;
 use crate::config::broker::QuorumAddress;
 use crate::config::listener::{Listener, SecurityProtocol};
@@ -43,6 +43,7 @@ use crate::net::server::{NetConfig, Server};
 use crate::net::service::Service;
 use crate::partition::directories::Directories;
 use crate::runtime::budget::MemoryBudget;
+use crate::runtime::threads::background::start_thread;
 use crate::runtime::threads::offload::Offload;
 use crate::runtime::threads::workers::Workers;
 use crate::telemetry::health::Health;
@@ -191,12 +192,13 @@ pub(super) async fn start_controller(
     Ok((controller, peers))
 }
 
-/// Returns the runtime for quorum connections: a new thread's, except on a standalone or simulated node.
+/// Returns the runtime for quorum connections and beacons: a new thread's, except on a standalone or simulated node.
+/// That thread serves no client listener and waits for no disk, so a node under load does not appear silent.
 fn quorum_runtime(starting: &StartupContext, is_standalone: bool) -> Result<Handle, StartError> {
     if is_standalone || starting.offload != Offload::Threads {
         return Ok(Handle::current());
     }
-    thread::start(starting.cancel.clone()).map_err(|error| {
+    start_thread("quorum", starting.cancel.clone()).map_err(|error| {
         goatq_controller::service::StartError::Raft(format!("failed to start the quorum thread: {error}")).into()
     })
 }

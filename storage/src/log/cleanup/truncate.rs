@@ -60,8 +60,7 @@ impl Log {
         }
         // Outside the state lock, because this may copy most of a segment.
         let truncation = segment.prepare_truncation(self.resources.disk().as_ref(), point.position);
-        let mut truncation = truncation
-            .map_err(|error| if is_resource_exhausted(&error) { error } else { self.poison("truncation", error) })?;
+        let mut truncation = truncation.map_err(|error| self.on_preparation_error(error))?;
         if point.offset < recovery_point {
             self.checkpoints.lower_recovery_point(&self.name, point.offset)?;
         }
