@@ -48,4 +48,6 @@ pub(crate) mod share;
 pub mod telemetry;
 
 #[doc(hidden)]
+pub use admin::backup::simulated::BackupCommand;
+#[doc(hidden)]
 pub use compat::*;

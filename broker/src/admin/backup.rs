@@ -16,6 +16,7 @@ pub(crate) mod manifest;
 mod replay;
 pub(crate) mod repository;
 pub(crate) mod restore;
+pub(crate) mod simulated;
 
 use std::cell::Cell;
 use std::fmt::Display;

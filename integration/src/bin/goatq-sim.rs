@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use anyhow::Context;
 use clap::{Args, Parser, Subcommand};
 use goatq_integration::sim::defect::Defect;
-use goatq_integration::sim::simulation::{Options, Report, run, run_mirror, run_queue, run_tiered};
+use goatq_integration::sim::simulation::{Options, Report, run, run_backup, run_mirror, run_queue, run_tiered};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
@@ -34,6 +34,9 @@ struct Cli {
     /// Run the clients of a work queue instead of the usual ones.
     #[arg(long, global = true, conflicts_with_all = ["operator", "mirror", "tiered"])]
     queue: bool,
+    /// Back up and restore tiered topics during the faults.
+    #[arg(long, global = true, conflicts_with_all = ["operator", "mirror", "tiered", "queue"])]
+    backup: bool,
 }
 
 /// The kind of simulation.
@@ -44,6 +47,7 @@ enum Mode {
     Mirror,
     Tiered,
     Queue,
+    Backup,
 }
 
 impl Mode {
@@ -64,6 +68,7 @@ impl Mode {
             Self::Mirror => Some("--mirror"),
             Self::Tiered => Some("--tiered"),
             Self::Queue => Some("--queue"),
+            Self::Backup => Some("--backup"),
         }
     }
 }
@@ -122,8 +127,14 @@ struct SeedArgs {
 }
 
 fn main() -> anyhow::Result<ExitCode> {
-    let Cli { command, operator, mirror, tiered, queue } = Cli::parse();
-    let modes = [(operator, Mode::Operator), (mirror, Mode::Mirror), (tiered, Mode::Tiered), (queue, Mode::Queue)];
+    let Cli { command, operator, mirror, tiered, queue, backup } = Cli::parse();
+    let modes = [
+        (operator, Mode::Operator),
+        (mirror, Mode::Mirror),
+        (tiered, Mode::Tiered),
+        (queue, Mode::Queue),
+        (backup, Mode::Backup),
+    ];
     let mode = modes.into_iter().find_map(|(is_set, mode)| is_set.then_some(mode)).unwrap_or(Mode::Faults);
     let (run_once, run_twice) = (|seed| run_once(seed, mode), |seed| run_twice(seed, mode));
     let passed = match command {
@@ -150,6 +161,7 @@ fn replay(seed: u64, mode: Mode, options: Options) -> ExitCode {
         Mode::Mirror => run_mirror(seed, options),
         Mode::Tiered => run_tiered(seed, options),
         Mode::Queue => run_queue(seed, options),
+        Mode::Backup => run_backup(seed, options),
     };
     let Report { trace, elapsed: lasted, faults, acked, violations, lines, .. } = report;
     let verdict = if violations.is_empty() { "good" } else { "BAD" };

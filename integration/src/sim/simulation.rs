@@ -6,6 +6,7 @@
 //!    must finish, each within 40 s of simulated time.
 //! 4. The history is checked against the nodes' state.
 
+mod backup;
 mod disks;
 mod mirror;
 mod network;
@@ -13,6 +14,7 @@ mod queue;
 mod scenarios;
 mod tiered;
 
+pub use backup::run_backup;
 pub use mirror::run_mirror;
 pub use queue::run_queue;
 pub use tiered::run_tiered;
@@ -142,6 +144,8 @@ struct Simulation {
     /// In a tiered run, the object store.
     store: Option<FaultyStore>,
     is_queue: bool,
+    /// Limits a clock jump, in milliseconds, to what the run's workload tolerates.
+    clock_jump: fn(i64) -> i64,
     last_check: Duration,
     last_trace: Duration,
 }
@@ -229,6 +233,7 @@ impl Simulation {
             destination: None,
             store: None,
             is_queue: false,
+            clock_jump: |by_ms| by_ms,
             last_check: Duration::ZERO,
             last_trace: Duration::ZERO,
         }
@@ -355,8 +360,7 @@ impl Simulation {
             Fault::Stop(id) => self.stop(*id),
             Fault::ClockJump(id, by_ms) => {
                 self.note(&format!("{fault:?}"));
-                // Due times follow the leader's clock, so a queue's clocks only fall behind, and by little.
-                self.machine(*id).jump_clock(if self.is_queue { -(by_ms.abs() % 1_000) } else { *by_ms });
+                self.machine(*id).jump_clock((self.clock_jump)(*by_ms));
                 self.shared.history.borrow_mut().clock_jumped = true;
             }
             Fault::Disk(id, disk_fault) => {

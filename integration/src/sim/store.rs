@@ -94,9 +94,8 @@ pub(super) struct FaultyStore {
 }
 
 impl FaultyStore {
-    pub(super) fn new(seed: u64) -> Self {
-        let mut rng = StdRng::seed_from_u64(seed);
-        let faults = Faults { rate: rng.random_range(0.01..0.12), rng, down_until: Duration::ZERO, injected: 0 };
+    pub(super) fn new(seed: u64, rate: f64) -> Self {
+        let faults = Faults { rate, rng: StdRng::seed_from_u64(seed), down_until: Duration::ZERO, injected: 0 };
         Self { objects: Arc::default(), faults: Arc::new(Mutex::new(faults)) }
     }
 

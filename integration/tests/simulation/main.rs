@@ -39,6 +39,11 @@ fn a_faulty_object_store_loses_nothing() {
 }
 
 #[test]
+fn a_restore_has_what_was_committed_before_its_backup() {
+    simulator(&["run", "--backup", "--seeds", "2"]);
+}
+
+#[test]
 fn a_queue_accounts_for_every_record() {
     simulator(&["run", "--queue", "--seeds", "3"]);
 }

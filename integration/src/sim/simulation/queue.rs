@@ -9,6 +9,8 @@ use crate::traffic::queue::{LOCK_MS, QueueLoad};
 /// Runs the queue simulation for a seed.
 pub fn run_queue(seed: u64, options: Options) -> Report {
     let mut simulation = Simulation::without_clients(seed, options, true);
+    // Due times follow the leader's clock, so the clocks only fall behind, and by little.
+    simulation.clock_jump = |by_ms| -(by_ms.abs() % 1_000);
     for machine in &simulation.machines {
         machine.state.lock().operator.settings = vec![("group.share.min.record.lock.duration.ms", LOCK_MS.to_string())];
     }

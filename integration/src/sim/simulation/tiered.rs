@@ -35,13 +35,13 @@ const OTHER_CLIENTS: [&str; 4] = ["transactor", "transactor", "mover", "sharer"]
 
 /// Runs the tiered storage simulation for a seed.
 pub fn run_tiered(seed: u64, options: Options) -> Report {
-    let mut simulation = Simulation::tiered(StdRng::seed_from_u64(seed), options);
-    let outcome = simulation.run_faults().and_then(|()| simulation.verify_tiered());
+    let mut simulation = Simulation::tiered(StdRng::seed_from_u64(seed), options, &OTHER_CLIENTS);
+    let outcome = simulation.run_faults().and_then(|()| simulation.verify_tiered().map(drop));
     Report::new(seed, &simulation.shared, simulation.sim.elapsed(), simulation.injections, outcome)
 }
 
 impl Simulation {
-    fn tiered(mut rng: StdRng, Options { loud, defect }: Options) -> Self {
+    pub(super) fn tiered(mut rng: StdRng, Options { loud, defect }: Options, other_clients: &[&str]) -> Self {
         let disks = if rng.random_bool(0.5) { DiskMode::Failing } else { DiskMode::Reliable };
         let page_cache = rng.random_bool(0.2);
         let spec =
@@ -62,14 +62,14 @@ impl Simulation {
         };
         let shared = Shared::new(config, Rc::new(SimClientEnv), rng.random());
         shared.history.borrow_mut().trace.loud = loud;
-        let (mut sim, store) = (new_network(&mut rng), FaultyStore::new(rng.random()));
+        let (mut sim, store) = (new_network(&mut rng), FaultyStore::new(rng.random(), rng.random_range(0.01..0.12)));
         let machines: Vec<_> = (1..=MACHINES).map(|id| Machine::new(id, &spec, rng.random())).collect();
         for machine in &machines {
             machine.state.lock().operator.settings = SETTINGS.map(|(name, value)| (name, value.to_owned())).to_vec();
             machine.state.lock().store = Some(store.clone());
             add_host(&mut sim, machine);
         }
-        let other = OTHER_CLIENTS[rng.random_range(0..OTHER_CLIENTS.len())];
+        let other = other_clients[rng.random_range(0..other_clients.len())];
         let mut clients = traffic::create_clients(&shared);
         clients.retain(|(name, _)| CLIENTS.iter().chain([&other]).any(|kind| name.starts_with(kind)));
         shared.working.set(clients.len() as u32);
@@ -98,7 +98,8 @@ impl Simulation {
         })
     }
 
-    fn verify_tiered(&mut self) -> Result<(), String> {
+    /// Checks the tiered partitions and returns their records.
+    pub(super) fn verify_tiered(&mut self) -> Result<Replicas, String> {
         self.run_until("old records are remote and all are stable", Self::is_tiered_and_settled)?;
         let mut ends = Vec::new();
         for view in self.nodes() {
@@ -120,7 +121,8 @@ impl Simulation {
             Ok(())
         });
         self.run_until("every replica has been read from its start", |_| result.borrow().is_some())?;
-        let violations = checks::check(&self.shared.history.borrow(), &result.take().unwrap_or_default());
-        violations.into_iter().next().map_or(Ok(()), Err)
+        let replicas = result.take().unwrap_or_default();
+        let violations = checks::check(&self.shared.history.borrow(), &replicas);
+        violations.into_iter().next().map_or(Ok(replicas), Err)
     }
 }
