@@ -95,6 +95,10 @@ impl FetchState {
         self.sessions.lock().cache.begin(request, now)
     }
 
+    pub(crate) fn wake_all_every(&self, interval: Duration, session_id: i32, now: Duration) {
+        self.sessions.lock().cache.wake_all_every(interval, session_id, now);
+    }
+
     pub(crate) fn wake(&self, kind: Kind, indexes: Vec<u64>) -> Option<Vec<SessionPartition>> {
         self.sessions.lock().cache.wake(kind, indexes)
     }

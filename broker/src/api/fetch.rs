@@ -25,6 +25,7 @@ use crate::fetch::ahead::SyncingPartition;
 use crate::fetch::planner::Isolation;
 use crate::fetch::session::{FINAL_EPOCH, NO_SESSION, PartitionKey, Position, SessionError, SessionRequest, TopicKey};
 use crate::net::{Outcome, Reply};
+use crate::replica::in_sync::LAG_CHECKS;
 use crate::security::quotas::QuotaType;
 use follower::FollowerReport;
 use read::{FetchOperation, FetchParams, Follower};
@@ -64,6 +65,11 @@ pub(super) async fn serve(cx: &RequestContext, request: FetchRequest, syncing: &
     let now = cx.node.clock.monotonic();
     let rack = client_rack(cx, params, &request);
     let report = params.follower.map(|_| FollowerReport::new(&request, syncing)).unwrap_or_default();
+    if params.follower.is_some() {
+        // Keeps the followers of idle partitions from appearing to lag when the next record arrives.
+        let interval = cx.node.config.current().replication.max_lag / LAG_CHECKS;
+        cx.node.fetch.wake_all_every(interval, request.session_id, now);
+    }
     let session = match cx.node.fetch.begin(session_request(cx.api_version, replica_id, params.isolation, request), now)
     {
         Ok(session) => session,

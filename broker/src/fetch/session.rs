@@ -228,6 +228,7 @@ struct Session<W> {
     isolation: Isolation,
     created: Duration,
     last_used: Duration,
+    last_full_read: Duration,
     /// Partitions by session index. A partition that returns records moves to the end.
     order: BTreeMap<u64, CachedPartition>,
     indexes: BTreeMap<PartitionKey, u64>,
@@ -290,11 +291,15 @@ impl<W: Watches> Session<W> {
                 watch
             }
             None => {
-                self.ready = self.order.keys().copied().collect();
+                self.wake_all();
                 W::default()
             }
         };
         (watch, self.partitions_at(self.ready.iter().copied()))
+    }
+
+    fn wake_all(&mut self) {
+        self.ready = self.order.keys().copied().collect();
     }
 
     /// Marks these partitions as ready. Returns those that are still in the session.

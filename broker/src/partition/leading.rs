@@ -116,6 +116,10 @@ impl Partition {
         let (shrinks, expands) = (without(&before, after), without(after, &before));
         self.context.counts.isr_shrinks.add(u64::from(shrinks));
         self.context.counts.isr_expands.add(u64::from(expands));
+        if shrinks {
+            // A follower rejoins through a fetch, and its session skips the partition until the watch fires.
+            self.log_end.nudge();
+        }
         if shrinks || expands {
             let change = if shrinks { "shrank" } else { "expanded" };
             tracing::info!(partition = ?self, ?before, ?after, leader_epoch = leader.epoch(), "ISR {change}");

@@ -20,6 +20,8 @@ use crate::partition::{PartitionProposal, PartitionRegistry};
 use crate::replication::leader::{BrokerStatus, IsrResponse, UNKNOWN_EPOCH};
 use crate::runtime::clock::Clock;
 
+/// How many times a leader checks its followers per `replica.lag.time.max.ms`.
+pub(crate) const LAG_CHECKS: u32 = 12;
 /// Maximum proposals per request.
 const MAX_PROPOSALS: usize = 1_000;
 /// Timeout for a controller request.
@@ -48,9 +50,9 @@ impl IsrUpdater {
         }
     }
 
-    /// Has each leader check for lagging followers and slow disks, twelve times per `replica.lag.time.max.ms`.
+    /// Has each leader check for lagging followers and slow disks.
     async fn tick_leaders(&self) {
-        let mut ticks = interval((self.max_lag / 12).max(Duration::from_millis(1)));
+        let mut ticks = interval((self.max_lag / LAG_CHECKS).max(Duration::from_millis(1)));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             ticks.tick().await;

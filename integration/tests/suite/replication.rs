@@ -4,6 +4,7 @@
 mod deleted;
 mod frozen;
 mod groups;
+mod idle;
 mod kills;
 mod lost_disks;
 mod min_insync;

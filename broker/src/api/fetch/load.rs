@@ -101,9 +101,10 @@ impl FetchOperation<'_> {
         let mut parts = Vec::with_capacity(targets.len());
         let mut cold = 0;
         for target in targets {
-            // A follower's partitions never go idle, because each fetch must report its progress on all of them.
-            let may_idle = kind != Kind::Sessionless && params.follower.is_none();
-            let watched = may_idle && target.is_idle(cx, params.isolation, &mut watch);
+            // In this order, because an ISR change after the check must fire the watch.
+            let watched = kind != Kind::Sessionless
+                && target.is_idle(cx, params.isolation, &mut watch)
+                && params.follower.is_none_or(|follower| target.is_caught_up(follower));
             let Target { requested, partition, mut read, diverging, preferred_replica, .. } = target;
             let log_start = match (&partition, &read) {
                 // A follower that has fallen out of range resumes from the local start offset.

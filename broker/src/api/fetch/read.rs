@@ -51,6 +51,8 @@ pub(super) struct Target {
     pub(super) preferred_replica: Option<i32>,
     /// The last read found nothing, and the watch has not fired since.
     idle: bool,
+    /// The offset that this request has acknowledged to the leader.
+    acknowledged: Option<i64>,
 }
 
 /// A fetch in progress.
@@ -232,7 +234,9 @@ impl<'a> FetchOperation<'a> {
             respond_now |= target.preferred_replica.is_some();
             let mut found = read(partition, position, bounds.flatten(), self.params);
             if let (Ok(ReadOutcome::Records(_)), Some(follower_fetch)) = (&found, follower_fetch) {
-                found = record_follower_fetch(partition, position, &self.report, follower_fetch).and(found);
+                let acknowledged = record_follower_fetch(partition, position, &self.report, follower_fetch);
+                target.acknowledged = acknowledged.ok();
+                found = acknowledged.and(found);
             }
             target.read = match found {
                 Ok(ReadOutcome::Records(read)) => Ok(read),
@@ -288,6 +292,7 @@ fn targets(cx: &RequestContext, is_follower: bool, requested: Vec<SessionPartiti
         diverging: None,
         preferred_replica: None,
         idle: false,
+        acknowledged: None,
     };
     requested.into_iter().map(target).collect()
 }
@@ -296,6 +301,14 @@ impl Target {
     /// Returns whether the partition had nothing to read and is being watched for new records.
     pub(super) fn is_idle(&self, cx: &RequestContext, isolation: Isolation, watch: &mut Watch) -> bool {
         self.idle || self.is_empty(isolation) && self.watch(cx, isolation, watch) == Some(Watched::Placed)
+    }
+
+    /// Returns whether an idle follower and the leader have nothing more to exchange: the follower is in the ISR, has
+    /// acknowledged its whole log, and learns from this response that all of it is committed.
+    pub(super) fn is_caught_up(&self, follower: Follower) -> bool {
+        let (Ok(partition), Ok(read)) = (&self.partition, &self.read) else { return false };
+        let end = self.requested.position.fetch_offset;
+        self.acknowledged == Some(end) && read.high_watermark >= end && partition.is_in_sync(follower.node)
     }
 
     /// Registers a watch for records beyond the last read. Returns `None` if the partition failed.
@@ -386,18 +399,20 @@ fn preferred_replica(cx: &RequestContext, partition: &Partition, position: &Posi
     select_replica(rack, cx.node.id, &followers, rack_of)
 }
 
-/// Records a follower's fetch position on the leader, once its log is known not to diverge.
+/// Records a follower's fetch position on the leader, once its log is known not to diverge. Returns the acknowledged
+/// offset.
 fn record_follower_fetch(
     partition: &Partition,
     position: &Position,
     report: &FollowerReport,
     (follower, status, now): (Follower, Option<BrokerStatus>, Duration),
-) -> Result<(), ErrorCode> {
+) -> Result<i64, ErrorCode> {
     let Follower { node, broker_epoch } = follower;
     let (offset, log_start) = (report.acknowledged(partition, position.fetch_offset), position.log_start_offset);
     let fetch = FollowerFetch { node, broker_epoch, offset, log_start };
     partition
         .on_follower_fetch_from((position.fetch_offset, position.current_leader_epoch), fetch, status, now)
+        .map(|()| offset)
         .map_err(|refusal| match refusal {
             // The follower may have seen a newer assignment than this broker.
             FollowerRefusal::NotAReplica if position.current_leader_epoch >= 0 => ErrorCode::UnknownLeaderEpoch,

@@ -105,6 +105,16 @@ impl<W: Watches> SessionCache<W> {
         Ok(FetchContext { partitions, quiet, watch, kind: Kind::Incremental { id, epoch: next_epoch(epoch) } })
     }
 
+    /// Makes the session's next request read its quiet partitions too, unless that happened within `interval`.
+    pub(crate) fn wake_all_every(&mut self, interval: Duration, id: i32, now: Duration) {
+        if let Some(session) = self.sessions.get_mut(&id)
+            && now.saturating_sub(session.last_full_read) >= interval
+        {
+            session.last_full_read = now;
+            session.wake_all();
+        }
+    }
+
     /// Returns the partitions at these session indexes, which the borrowed watch woke during the request. Returns
     /// `None` if the session was evicted or has moved to another epoch.
     pub fn wake(&mut self, kind: Kind, indexes: Vec<u64>) -> Option<Vec<SessionPartition>> {
@@ -177,6 +187,7 @@ impl<W: Watches> SessionCache<W> {
             isolation,
             created: now,
             last_used: now,
+            last_full_read: now,
             order: BTreeMap::new(),
             indexes: BTreeMap::new(),
             next_index: 0,

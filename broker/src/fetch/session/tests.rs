@@ -113,6 +113,19 @@ fn incremental_requests_and_responses_carry_only_changes() {
 }
 
 #[test]
+fn quiet_partitions_are_read_once_per_interval() {
+    let mut cache = cache(10);
+    open(&mut cache, 42, &[("a", 0, 10)], NOW);
+    for (epoch, seconds, reads) in [(1, 1, 1), (2, 2, 0), (3, 3, 1), (4, 5, 0), (5, 6, 1)] {
+        let now = NOW + Duration::from_secs(seconds);
+        cache.wake_all_every(Duration::from_secs(3), 42, now);
+        let context = cache.begin(request(42, epoch, &[]), now).expect("next epoch");
+        assert_eq!(context.partitions.len(), reads, "after {seconds} s");
+        finish_at(&mut cache, &context, &[ReadSummary { watched: true, ..quiet(10) }], now, 0).expect("same epoch");
+    }
+}
+
+#[test]
 fn partition_with_records_moves_to_end() {
     let mut cache = cache(10);
     open(&mut cache, 42, &[("a", 0, 0), ("b", 0, 0)], NOW);

@@ -7,7 +7,7 @@ use super::session::PartitionId;
 use super::{Followed, Positions};
 
 /// How often a round visits all partitions, for changes that the fetcher did not cause, such as a new log start offset.
-const FULL_ROUND_INTERVAL: Duration = Duration::from_millis(200);
+const FULL_ROUND_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The partitions that a round visits. The leader's session keeps the positions of the others.
 pub(super) struct ActivePartitions {
