@@ -170,3 +170,11 @@ groups:
         annotations:
           summary: "Mirror {{ $labels.mirror }} is not copying everything."
           runbook_url: docs/runbook.md#goatqmirrorstalled
+
+      - alert: GoatQTieredStorageFailing
+        expr: goatq_remote_store_up{job=~".*goatq.*"} == 0 or goatq_remote_failing_partitions{job=~".*goatq.*"} > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot write or read some of its tiered data."
+          runbook_url: docs/runbook.md#goatqtieredstoragefailing

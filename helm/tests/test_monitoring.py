@@ -82,6 +82,8 @@ class Cluster:
             "log.dirs": f"node-{node}",
             "min.insync.replicas": 2,
             "offsets.topic.num.partitions": 1,
+            "remote.log.storage.url": self.work / "objects",
+            "remote.log.manager.task.interval.ms": 1000,
             "share.coordinator.state.topic.num.partitions": 1,
         }
         return self.start(
@@ -236,3 +238,19 @@ def test_alerts_fire_for_growing_lag_a_stuck_queue_and_a_dead_broker(cluster):
     for node in (follower, 2):
         cluster.nodes[node] = cluster.start_node(node)
     cluster.expect('sum(kafka_brokers) == 3 unless on () ALERTS{severity="critical"}')
+
+
+def test_alert_fires_while_the_object_store_fails(cluster):
+    alert = 'ALERTS{alertname="GoatQTieredStorageFailing"}'
+    cluster.expect(f"sum(goatq_remote_store_up) == 3 unless on () {alert}")
+    [probe] = (cluster.work / "objects").rglob("nodes/0")
+
+    def block_probe():
+        probe.unlink()
+        probe.mkdir()
+        return True
+
+    wait_until("a directory has taken the place of the node's probe object", block_probe)
+    cluster.expect_alert("TieredStorageFailing", f'instance="{cluster.http[0]}"')
+    probe.rmdir()
+    cluster.expect(f"absent({alert})")
