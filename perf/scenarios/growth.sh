@@ -14,7 +14,7 @@ ulimit -n "$(ulimit -Hn)"
 # A status request costs as much as there are partitions.
 poll_seconds=1
 settings=(max.connections.per.ip=1000000 group.initial.rebalance.delay.ms=0 log.cleaner.backoff.ms=1000
-  log.initial.task.delay.ms=1000 log.retention.check.interval.ms=1000
+  log.initial.task.delay.ms=1000
   group.consumer.session.timeout.ms=600000 group.consumer.max.session.timeout.ms=600000)
 
 cpu_ms() { # Prints each node's pid and CPU time.
