@@ -239,7 +239,7 @@ impl Parts {
     /// Closes the partitions of hidden or undeleted topics and renames their logs, along with any that failed before.
     fn rename(&self, keys: &[PartitionKey], image: &MetadataImage) {
         for key in keys {
-            self.reconciler.queue_rename(key, self.partitions.remove(key.id, key.index).as_deref());
+            self.reconciler.queue_rename(key, self.partitions.remove(key.id, key.index).as_deref(), image);
         }
         for (topic_id, partition) in self.reconciler.rename_queued(image) {
             // Another replica can lead until a retry succeeds.

@@ -43,6 +43,10 @@ impl Misnamed {
     }
 }
 
+fn current_name(image: &MetadataImage, id: Uuid) -> ByteString {
+    image.topics.any_by_id(&id).map_or_else(|| hidden(id), |topic| topic.name.clone())
+}
+
 impl Reconciler {
     /// Forgets where a replica's log is. Returns its key, with the name that the folder has, and its location.
     pub(super) fn take_location(&self, key: &PartitionKey) -> Option<(PartitionKey, LogLocation)> {
@@ -52,10 +56,20 @@ impl Reconciler {
     }
 
     /// Marks a log for [`Self::rename_queued`]. `key` has the old name, and `closed` is the partition if it was open.
-    pub(in crate::cluster::metadata) fn queue_rename(&self, key: &PartitionKey, closed: Option<&Partition>) {
+    pub(in crate::cluster::metadata) fn queue_rename(
+        &self,
+        key: &PartitionKey,
+        closed: Option<&Partition>,
+        image: &MetadataImage,
+    ) {
+        let had_log = closed.is_some() || self.misnamed.lock().contains((key.id, key.index));
         let Some((key, home)) = self.take_location(key) else { return };
+        let dir = &self.directories.open()[home.dir_index];
+        if !had_log && home.newly_created && dir.folder(&key.topic, key.index).is_none() {
+            // The folder could not be created, as on a full disk. The log starts under its new name.
+            return dir.rename_vanished((&key.topic, &current_name(image, key.id)), key.index);
+        }
         if let Some(partition) = closed.filter(|partition| partition.is_replicated()) {
-            let dir = &self.directories.open()[home.dir_index];
             dir.set_high_watermarks([(partition.log().name(), partition.high_watermark())].into_iter());
         }
         self.misnamed.lock().insert((key.id, key.index), key.topic, home);
@@ -70,7 +84,7 @@ impl Reconciler {
     /// Gives the marked logs their topics' names. Returns the replicas for which that has failed for the first time.
     pub(in crate::cluster::metadata) fn rename_queued(&self, image: &MetadataImage) -> Vec<ReplicaId> {
         let misnamed = &mut *self.misnamed.lock();
-        let name_of = |id| image.topics.any_by_id(&id).map_or_else(|| hidden(id), |topic| topic.name.clone());
+        let name_of = |id| current_name(image, id);
         self.rename_each(misnamed, hidden, name_of);
         self.rename_each(misnamed, name_of, name_of);
         let reported = std::mem::replace(&mut misnamed.failed, misnamed.logs.keys().copied().collect());
