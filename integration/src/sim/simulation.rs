@@ -251,6 +251,8 @@ impl Simulation {
             while self.sim.elapsed() < next {
                 self.step()?;
             }
+            // A node that crashes now may be the only one that has applied the newest metadata.
+            self.check_invariants(&self.nodes())?;
             let injection = self.nemesis.choose(self.roles());
             self.inject(injection);
         }
@@ -292,9 +294,7 @@ impl Simulation {
             }
             self.drive_isr_race(&nodes, now);
             self.step_destination(now)?;
-            for invariant in &mut self.invariants {
-                invariant.check(&nodes)?;
-            }
+            self.check_invariants(&nodes)?;
             self.check_silence(&nodes, now)?;
             if !self.disks.is_any_slow() && self.store.is_none() {
                 poll_to_completion(self.coordinators.check(&nodes, false)).unwrap_or(Ok(()))?;
@@ -311,6 +311,10 @@ impl Simulation {
             self.note(&state);
         }
         Ok(())
+    }
+
+    fn check_invariants(&mut self, nodes: &[NodeView]) -> Result<(), String> {
+        self.invariants.iter_mut().try_for_each(|invariant| invariant.check(nodes))
     }
 
     /// Ends expired faults and starts machines that are due.

@@ -17,6 +17,9 @@ impl Simulation {
     }
 
     pub(super) fn check_silence(&mut self, nodes: &[NodeView], now: Duration) -> Result<(), String> {
+        if let Some((Fault::Isolate(id), _)) = self.network_fault {
+            self.silence.record_isolation(id, now);
+        }
         let is_reachable = |id| {
             self.machines.iter().any(|machine| machine.id == id && machine.is_serving())
                 && self.isr_race.is_none()
