@@ -215,30 +215,19 @@ fn crash_recovery_scans_only_past_the_recovery_point() {
 
 #[test]
 fn the_log_start_offset_is_persisted() {
-    let disk = SimDisk::new(1);
-    let dir = open(&disk);
-    let log = dir.open_log(request("t", 0), 0).unwrap();
-    append_many(&log, 10, b"x");
-    commit(&dir);
-    log.advance_start_offset(4, 10).unwrap();
-    dir.checkpoint(0).unwrap();
-    let dir = open(&disk.crash());
-    let log = dir.open_log(request("t", 0), 0).unwrap();
-    assert_eq!((log.log_start_offset(), log.log_end_offset()), (4, 10));
-}
-
-#[test]
-fn a_log_start_offset_is_saved_without_a_checkpoint() {
-    let disk = SimDisk::new(1);
-    let dir = open(&disk);
-    let log = dir.open_log(request("t", 0), 0).unwrap();
-    append_many(&log, 10, b"x");
-    commit(&dir);
-    log.advance_start_offset(4, 10).unwrap();
-    dir.save_start_offset(log.name()).unwrap();
-    assert_eq!(log.recovery_point(), 0);
-    let log = open(&disk.crash()).open_log(request("t", 0), 0).unwrap();
-    assert_eq!((log.log_start_offset(), log.log_end_offset()), (4, 10));
+    for with_checkpoint in [true, false] {
+        let disk = SimDisk::new(1);
+        let dir = open(&disk);
+        let log = dir.open_log(request("t", 0), 0).unwrap();
+        append_many(&log, 10, b"x");
+        commit(&dir);
+        log.advance_start_offset(4, 10).unwrap();
+        let saved = if with_checkpoint { dir.checkpoint(0) } else { dir.save_start_offset(log.name()) };
+        saved.unwrap();
+        assert_eq!(log.recovery_point() > 0, with_checkpoint);
+        let log = open(&disk.crash()).open_log(request("t", 0), 0).unwrap();
+        assert_eq!((log.log_start_offset(), log.log_end_offset()), (4, 10));
+    }
 }
 
 #[test]
