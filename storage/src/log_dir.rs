@@ -40,6 +40,7 @@ use crate::config::{CacheLimits, MAX_UNCHECKPOINTED_BYTES};
 use crate::io::{Disk, Entry, FileLock, parallel, read_small_file, replace_file};
 use crate::log::{Log, LogResources};
 
+mod backlog;
 mod clean_shutdown;
 mod deletion;
 mod error;

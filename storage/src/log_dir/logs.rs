@@ -8,10 +8,11 @@ use std::{
 
 use goatq_protocol::Uuid;
 
+use super::backlog::Backlog;
 use super::offset_checkpoint::CheckpointedOffsets;
 use super::{FoundPartition, LastShutdown, LogDir, clean_shutdown};
 use crate::commit::group_commit::DurableListener;
-use crate::config::{LogConfig, MAX_CHECKPOINTS_PER_ROUND};
+use crate::config::LogConfig;
 use crate::error::{LogError, OpenError};
 use crate::io::{DiskFile, is_out_of_descriptors, is_resource_exhausted, parallel, replace_file};
 use crate::layout::names::{parse_partition_dir, partition_dir};
@@ -85,10 +86,6 @@ pub enum MaintenanceError {
 pub struct FailedLogs(pub Vec<(String, LogError)>);
 
 impl FailedLogs {
-    fn add(&mut self, name: String, error: LogError) {
-        self.0.push((name, error));
-    }
-
     fn into_result(self) -> Result<(), MaintenanceError> {
         if self.0.is_empty() { Ok(()) } else { Err(MaintenanceError::Logs { failed: self }) }
     }
@@ -353,42 +350,41 @@ impl LogDir {
         Ok(self.checkpoints.write()?)
     }
 
+    /// Runs every second over all logs, so it must cost little for a log that is not due.
     fn checkpoint_logs(&self, now_ms: i64, all: bool) -> Result<(), MaintenanceError> {
-        let logs = self.logs.lock().clone();
+        // Begin the round first, so that it rejects the offsets of any listed log that is then deleted.
         let stamp = self.checkpoints.begin_round();
-        let mut failed = FailedLogs::default();
-        let (over_limit, scheduled) = (logs_over_limit(&logs, self.max_uncheckpointed_bytes), logs_due(&logs, now_ms));
-        let is_due = |name: &String| all || scheduled.contains(name) || over_limit.contains(name);
-        let (due, others): (BTreeMap<_, _>, _) = logs.into_iter().partition(|(name, _)| is_due(name));
-        let checkpointed = self.checkpoint_in_parallel(due, |log| log.checkpoint(now_ms));
-        let untouched = others.into_iter().map(|(name, log): (String, Arc<Log>)| {
-            let point = log.recovery_point();
-            (name, log, Ok(point))
-        });
-        for (name, log, point) in checkpointed.into_iter().chain(untouched) {
-            match point {
-                Ok(point) => self.checkpoints.propose(&name, stamp, offsets_of(&log, point)),
-                // The log was deleted meanwhile.
-                Err(LogError::Closed) => {}
-                Err(error) => failed.add(name, error),
-            }
+        let logs = self.logs();
+        let mut backlog = Backlog::default();
+        for (index, log) in logs.iter().enumerate() {
+            self.checkpoints.propose(log.name(), stamp, offsets_of(log, log.recovery_point()));
+            backlog.add(index, log.checkpoint_due(now_ms), log.uncheckpointed_bytes());
         }
+        let due = match all {
+            true => logs,
+            false => backlog.select(self.max_uncheckpointed_bytes).map(|index| logs[index].clone()).collect(),
+        };
+        let mut failed = self.checkpoint_in_parallel(due, stamp, |log| log.checkpoint(now_ms));
+        // These logs were deleted meanwhile.
+        failed.0.retain(|(_, error)| !matches!(error, LogError::Closed));
         // Save the successful checkpoints even if other logs failed.
         self.checkpoints.write()?;
         failed.into_result()
     }
 
-    /// Checkpoints logs in parallel, so that their syncs share file system commits. Returns each log with its recovery
-    /// point.
+    /// Checkpoints logs in parallel, so that their syncs share file system commits, and proposes their new offsets.
     fn checkpoint_in_parallel(
         &self,
-        logs: BTreeMap<String, Arc<Log>>,
+        logs: Vec<Arc<Log>>,
+        stamp: u64,
         checkpoint: impl Fn(&Log) -> Result<i64, LogError> + Sync,
-    ) -> Vec<(String, Arc<Log>, Result<i64, LogError>)> {
-        parallel::map(self.recovery_threads(), logs.into_iter().collect(), |(name, log)| {
-            let point = checkpoint(&log);
-            (name, log, point)
-        })
+    ) -> FailedLogs {
+        let failures = parallel::map(self.recovery_threads(), logs, |log| {
+            let proposed =
+                checkpoint(&log).map(|point| self.checkpoints.propose(log.name(), stamp, offsets_of(&log, point)));
+            proposed.err().map(|error| (log.name().to_owned(), error))
+        });
+        FailedLogs(failures.into_iter().flatten().collect())
     }
 
     /// Shuts down cleanly: closes all logs, writes the checkpoint files and the clean shutdown marker, and makes
@@ -396,15 +392,8 @@ impl LogDir {
     /// none (KIP-966). Blocks.
     pub fn close_clean(&self, broker_epoch: i64, now_ms: i64) -> Result<(), MaintenanceError> {
         let _running = self.maintenance.lock();
-        let logs: BTreeMap<String, Arc<Log>> = std::mem::take(&mut *self.logs.lock());
-        let stamp = self.checkpoints.begin_round();
-        let mut failed = FailedLogs::default();
-        for (name, log, point) in self.checkpoint_in_parallel(logs, |log| log.close(now_ms)) {
-            match point {
-                Ok(point) => self.checkpoints.propose(&name, stamp, offsets_of(&log, point)),
-                Err(error) => failed.add(name, error),
-            }
-        }
+        let logs = std::mem::take(&mut *self.logs.lock()).into_values().collect();
+        let failed = self.checkpoint_in_parallel(logs, self.checkpoints.begin_round(), |log| log.close(now_ms));
         self.commit.close();
         failed.into_result()?;
         if self.health.is_poisoned() {
@@ -428,29 +417,6 @@ impl LogDir {
         let marker = self.path.join(clean_shutdown::FILE_NAME);
         Ok(replace_file(&*self.disk, &marker, clean_shutdown::encode(broker_epoch).as_bytes())?)
     }
-}
-
-/// Returns the logs whose checkpoints are due, up to the per-round limit.
-fn logs_due(logs: &BTreeMap<String, Arc<Log>>, now_ms: i64) -> BTreeSet<String> {
-    let due = logs.iter().filter_map(|(name, log)| Some((log.checkpoint_due(now_ms)?, name)));
-    let mut due: Vec<(i64, &String)> = due.collect();
-    due.sort_unstable();
-    due.into_iter().take(MAX_CHECKPOINTS_PER_ROUND).map(|(_, name)| name.clone()).collect()
-}
-
-/// Returns the logs with the most uncheckpointed data, as many as needed to bring the total of the others within
-/// `limit`.
-fn logs_over_limit(logs: &BTreeMap<String, Arc<Log>>, limit: u64) -> BTreeSet<String> {
-    let mut uncheckpointed: Vec<(u64, &String)> =
-        logs.iter().map(|(name, log)| (log.uncheckpointed_bytes(), name)).collect();
-    uncheckpointed.sort_unstable_by(|a, b| b.cmp(a));
-    let mut total: u64 = uncheckpointed.iter().map(|(bytes, _)| bytes).sum();
-    let excess = uncheckpointed.into_iter().take_while(|(bytes, _)| {
-        let above = total > limit;
-        total = total.saturating_sub(*bytes);
-        above
-    });
-    excess.map(|(_, name)| name.clone()).collect()
 }
 
 pub(super) fn offsets_of(log: &Log, recovery_point: i64) -> CheckpointedOffsets {

@@ -258,8 +258,9 @@ impl OffsetCheckpoints {
         tables.lost.remove(name);
         let values = [recovery_point, values.log_start_offset, values.first_dirty_offset];
         for (table, value) in tables.log_tables().into_iter().zip(values) {
-            if value > 0 || table.current.contains_key(name) {
-                table.current.insert(name.to_owned(), value);
+            match table.current.get_mut(name) {
+                Some(stored) => *stored = value,
+                None => table.current.extend((value > 0).then(|| (name.to_owned(), value))),
             }
         }
     }
