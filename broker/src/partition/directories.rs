@@ -122,6 +122,13 @@ impl Directories {
         self.locations.lock()
     }
 
+    /// Counts the logs in each directory.
+    pub(crate) fn log_counts(&self) -> Vec<usize> {
+        let mut counts = vec![0; self.open().len()];
+        self.locations().values().for_each(|location| counts[location.dir_index] += 1);
+        counts
+    }
+
     /// Selects a healthy directory for a new replica, avoiding cordoned ones unless all are cordoned. The lowest disk
     /// usage, in steps of 10%, wins. Ties go to the fewest replicas in `counts`, because new replicas are empty and
     /// would otherwise all land in one directory.

@@ -10,8 +10,8 @@ use parking_lot::RwLock;
 
 use super::Partition;
 
-/// The local partitions of one topic. Immutable: the registry replaces it on every change.
-#[derive(Debug)]
+/// The local partitions of one topic. A reader's copy never changes.
+#[derive(Debug, Clone)]
 pub struct TopicPartitions {
     name: Arc<str>,
     id: Uuid,
@@ -107,21 +107,20 @@ impl PartitionRegistry {
     pub fn insert(&self, partition: Arc<Partition>) {
         let id = partition.topic_id();
         let mut topics = self.topics.write();
-        let mut partitions = topics.by_id.get(&id).map(|topic| topic.partitions.clone()).unwrap_or_default();
+        let mut partitions = topics.take(id).map(|topic| topic.partitions).unwrap_or_default();
         let name = Arc::clone(&partition.name.topic);
         partitions.insert(partition.index(), partition);
-        topics.set(TopicPartitions { name, id, partitions });
+        topics.put(TopicPartitions { name, id, partitions });
     }
 
     /// Removes and closes a partition, waking its waiters.
     pub fn remove(&self, topic_id: Uuid, index: i32) -> Option<Arc<Partition>> {
         let removed = {
             let mut topics = self.topics.write();
-            let topic = topics.by_id.get(&topic_id)?;
-            let mut partitions = topic.partitions.clone();
-            let removed = partitions.remove(&index)?;
-            let name = Arc::clone(&topic.name);
-            topics.set(TopicPartitions { name, id: topic_id, partitions });
+            let removed = Arc::clone(topics.by_id.get(&topic_id)?.get(index)?);
+            let mut topic = topics.take(topic_id)?;
+            topic.partitions.remove(&index);
+            topics.put(topic);
             removed
         };
         removed.close();
@@ -130,19 +129,23 @@ impl PartitionRegistry {
 }
 
 impl Topics {
-    fn set(&mut self, topic: TopicPartitions) {
-        let (name, id) = (Arc::clone(&topic.name), topic.id);
+    /// Takes a topic out to change it. Copies it only if a reader holds it: a copy per partition would make opening or
+    /// deleting a topic quadratic.
+    fn take(&mut self, id: Uuid) -> Option<TopicPartitions> {
+        let topic = self.by_id.remove(&id)?;
         // A recreated topic has the same name as the deleted one, and the name must resolve to the new topic.
-        let owns_name = self.by_name.get(&name).is_none_or(|named| named.id == id || !topic.partitions.is_empty());
-        if topic.partitions.is_empty() {
-            self.by_id.remove(&id);
-            if owns_name {
-                self.by_name.remove(&name);
-            }
-            return;
+        if self.by_name.get(&topic.name).is_some_and(|named| named.id == id) {
+            self.by_name.remove(&topic.name);
         }
-        let topic = Arc::new(topic);
-        self.by_id.insert(id, Arc::clone(&topic));
-        self.by_name.insert(name, topic);
+        Some(Arc::unwrap_or_clone(topic))
+    }
+
+    /// Stores a topic, unless it has no partitions.
+    fn put(&mut self, topic: TopicPartitions) {
+        if !topic.partitions.is_empty() {
+            let topic = Arc::new(topic);
+            self.by_id.insert(topic.id, Arc::clone(&topic));
+            self.by_name.insert(Arc::clone(&topic.name), topic);
+        }
     }
 }

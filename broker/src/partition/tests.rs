@@ -301,6 +301,24 @@ fn recreated_topic_is_found_by_name() {
 }
 
 #[test]
+fn registry_changes_leave_a_readers_topic_unchanged() {
+    let (fixture, registry, id) = (leading(Durability::Fsync), PartitionRegistry::default(), Uuid::from_u128(7));
+    let insert = |index| {
+        let (name, like) = (PartitionName { topic: "t".into(), topic_id: id, index }, &fixture.partition);
+        registry.insert(Partition::new(name, like.context.clone(), like.log(), like.config(), Arc::default()));
+    };
+    let indexes = |topic: &TopicPartitions| Vec::from_iter((0..4).filter(|index| topic.get(*index).is_some()));
+    (0..2).for_each(insert);
+    let held = registry.topic("t").expect("registered");
+    insert(2);
+    assert!(registry.remove(id, 0).is_some());
+    assert!(registry.remove(id, 3).is_none());
+    assert_eq!(indexes(&held), [0, 1]);
+    assert_eq!(indexes(&registry.topic("t").expect("registered")), [1, 2]);
+    assert_eq!(indexes(&registry.topic_by_id(id).expect("registered")), [1, 2]);
+}
+
+#[test]
 fn coordinators_append_one_whole_batch() {
     let fixture = leading(Durability::Fsync);
     let partition = &fixture.partition;

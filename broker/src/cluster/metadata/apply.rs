@@ -319,14 +319,20 @@ impl Parts {
 
     /// Chooses a log's directory: the one that holds it (even in quarantine), else the one in the metadata, else the
     /// one with the fewest logs. Returns `None` while a directory that may hold it is offline: an empty log created
-    /// elsewhere would be mistaken for the original.
-    fn choose_directory(&self, key: &PartitionKey, image: &MetadataImage, restorable: &Restorable) -> Option<usize> {
+    /// elsewhere would be mistaken for the original. `counts` has the logs per directory, once a call has needed them.
+    fn choose_directory(
+        &self,
+        key: &PartitionKey,
+        image: &MetadataImage,
+        restorable: &Restorable,
+        counts: &mut Option<Vec<usize>>,
+    ) -> Option<usize> {
         let directories = &self.directories;
         let is_healthy =
             |dir_index: usize| directories.open().get(dir_index).is_some_and(|dir| !dir.health().is_poisoned());
         let name = (key.topic.clone(), key.index);
-        if let Some(choose_directory) = directories.locations().get(&name) {
-            return Some(choose_directory.dir_index).filter(|dir_index| is_healthy(*dir_index));
+        if let Some(location) = directories.locations().get(&name) {
+            return Some(location.dir_index).filter(|dir_index| is_healthy(*dir_index));
         }
         let partition = image.topics.any_by_id(&key.id).and_then(|topic| topic.partition(key.index));
         let assigned = partition.and_then(|partition| partition.directory(self.context.node_id)).unwrap_or(Uuid::ZERO);
@@ -340,12 +346,10 @@ impl Parts {
             }
         });
         let restored = restored.ok()?;
-        let mut counts = vec![0_usize; directories.open().len()];
-        for choose_directory in directories.locations().values() {
-            counts[choose_directory.dir_index] += 1;
-        }
+        let counts = counts.get_or_insert_with(|| directories.log_counts());
         let requested = directories.take_requested_dir(&name);
-        let dir_index = restored.or(requested).or(named).unwrap_or_else(|| directories.select_for_new_replica(&counts));
+        let dir_index = restored.or(requested).or(named).unwrap_or_else(|| directories.select_for_new_replica(counts));
+        counts[dir_index] += 1;
         if restored.is_none() {
             self.reconciler.clear_name(key, &directories.open()[dir_index]);
         }
@@ -358,14 +362,15 @@ impl Parts {
         let mut configs = BTreeMap::new();
         let mut by_dir: BTreeMap<usize, Vec<(&PartitionKey, Arc<TopicConfig>)>> = BTreeMap::new();
         let restorable = LazyCell::new(|| self.reconciler.restorable());
+        let mut counts = None;
         for key in keys.iter().filter(|key| self.partitions.any_by_id(key.id, key.index).is_none()) {
             if self.reconciler.awaits_rename(key) {
                 self.pending_open.lock().insert(key.clone());
                 continue;
             }
             let config = configs.entry(&key.topic).or_insert_with(|| self.topic_config(&key.topic, image)).clone();
-            match self.choose_directory(key, image, &restorable) {
-                Some(choose_directory) => by_dir.entry(choose_directory).or_default().push((key, config)),
+            match self.choose_directory(key, image, &restorable, &mut counts) {
+                Some(dir_index) => by_dir.entry(dir_index).or_default().push((key, config)),
                 None => {
                     tracing::warn!(topic = %key.topic, partition = key.index, "partition is offline: its log directory has failed");
                 }
@@ -504,8 +509,8 @@ impl Parts {
 
     /// Reports a replica's directory to the controller if the metadata differs.
     fn report_directory(&self, key: &PartitionKey, assigned: &PartitionImage) {
-        let choose_directory = self.directories.locations().get(&(key.topic.clone(), key.index)).copied();
-        let Some(LogLocation { dir_index, newly_created: anew }) = choose_directory else { return };
+        let location = self.directories.locations().get(&(key.topic.clone(), key.index)).copied();
+        let Some(LogLocation { dir_index, newly_created: anew }) = location else { return };
         let Some(dir) = self.directories.open().get(dir_index) else { return };
         let (known, directory) = (assigned.directory(self.context.node_id), dir.directory_id());
         if !dir.health().is_poisoned() && known.is_some_and(|known| known != directory) {
