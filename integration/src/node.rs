@@ -102,8 +102,22 @@ impl Node {
 
     /// Starts the process again after [`Node::kill`] or [`Node::terminate`].
     pub fn restart(&mut self) -> anyhow::Result<()> {
+        self.spawn(self.command(&["serve"])?)
+    }
+
+    /// Like [`Node::restart`], with a hard limit on open files.
+    pub fn restart_with_open_files(&mut self, limit: usize) -> anyhow::Result<()> {
+        let (serve, mut shell) = (self.command(&["serve"])?, Command::new("sh"));
+        shell.args(["-c", r#"ulimit -n "$0" && exec "$@""#, &limit.to_string()]);
+        shell.arg(serve.get_program()).args(serve.get_args());
+        for (removed, _) in serve.get_envs() {
+            shell.env_remove(removed);
+        }
+        self.spawn(shell)
+    }
+
+    fn spawn(&mut self, mut command: Command) -> anyhow::Result<()> {
         let log = std::fs::OpenOptions::new().create(true).append(true).open(self.log_path())?;
-        let mut command = self.command(&["serve"])?;
         command.current_dir(self.folder.path()).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         self.process = Some(command.spawn().context("failed to spawn goatq")?);
         let started = std::time::Instant::now();

@@ -240,9 +240,6 @@ impl<'a> ConfigBuilder<'a> {
         let (listeners, advertised) = self.listeners()?;
         let inter_broker_listener = self.inter_broker_listener(&listeners)?;
         let request_memory = self.number("queued.max.request.bytes")?;
-        // Reserve some file descriptors for segments, indexes and peer connections.
-        let files = usize::try_from(self.machine.open_files).unwrap_or(usize::MAX);
-        let for_connections = files / 100 * 75;
         let quota_windows = ThrottleConfig {
             rate: UNLIMITED,
             windows: self.size("quota.window.num")?,
@@ -261,7 +258,7 @@ impl<'a> ConfigBuilder<'a> {
                 .filter(|bytes| *bytes > 0)
                 .unwrap_or(self.machine.memory / 4),
             max_in_flight: self.size("max.in.flight.requests.per.connection")?,
-            max_connections: self.size("max.connections")?.min(for_connections.max(64)),
+            max_connections: self.size("max.connections")?.min(self.machine.shared_descriptors().max(64)),
             max_connections_per_ip: self.size("max.connections.per.ip")?,
             max_connections_per_ip_overrides: self.per_ip_overrides()?,
             max_connection_creation_rate: clamp(self.number("max.connection.creation.rate")?, 0, u32::MAX),

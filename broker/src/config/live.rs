@@ -112,6 +112,10 @@ impl LiveConfig {
         &self.settings
     }
 
+    pub(crate) fn machine(&self) -> &Machine {
+        &self.machine
+    }
+
     /// Returns the current snapshot. This is cheap, so take one per operation rather than caching it.
     pub fn current(&self) -> Arc<BrokerConfig> {
         self.current.read().config.clone()

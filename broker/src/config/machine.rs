@@ -35,6 +35,12 @@ impl Machine {
             host_name: uname.nodename().to_string_lossy().into_owned(),
         }
     }
+
+    /// Returns the file descriptors that connections may use, and that journals borrow while they do not. The rest are
+    /// for segments, indexes and peer connections.
+    pub(crate) fn shared_descriptors(&self) -> usize {
+        usize::try_from(self.open_files).unwrap_or(usize::MAX) / 100 * 75
+    }
 }
 
 /// Returns the minimum of the host's memory and all applicable cgroup limits.

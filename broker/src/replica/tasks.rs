@@ -26,6 +26,7 @@ use crate::partition::PartitionRegistry;
 use crate::runtime::clock::Clock;
 use crate::runtime::threads::offload::Offload;
 use crate::telemetry::health::Health;
+use crate::telemetry::metrics::Metrics;
 
 /// Dependencies of the background tasks.
 #[derive(Clone)]
@@ -44,6 +45,8 @@ pub(crate) struct TaskParts {
     pub(crate) controller: Controller,
     /// The partitions whose logs are maintained.
     pub(crate) partitions: Arc<PartitionRegistry>,
+    /// Counts the open connections.
+    pub(crate) metrics: Arc<Metrics>,
     /// Runs blocking disk work.
     pub(crate) offload: Offload,
     /// Notified of fatal disk failures.

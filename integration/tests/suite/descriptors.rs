@@ -1,14 +1,19 @@
-//! A node that runs out of file descriptors keeps running, and catches up on the failed work once the limit is raised.
+//! A node shares its file descriptors between connections and journals. If it runs out of them, it keeps running, and
+//! catches up on the failed work once the limit is raised.
 
+use std::net::TcpStream;
 use std::time::Duration;
 
 use goatq_integration::client;
+use goatq_integration::cluster::{create_topic, wait_for_brokers, wait_until};
 use goatq_integration::ledger::Ledger;
 use goatq_integration::node::Node;
 use goatq_integration::workload::{Writer, read_all};
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
 use rdkafka::client::DefaultClientContext;
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
+
+use crate::data_safety::support::metric;
 
 const TOPIC: &str = "narrow";
 const PARTITIONS: i32 = 3;
@@ -46,4 +51,24 @@ fn node_survives_a_lowered_open_file_limit() {
     ledger.read_all(read_all(&client::config(&node), TOPIC, PARTITIONS).unwrap()).unwrap();
     assert!(node.terminate().unwrap().success(), "{}", node.log());
     assert!(!node.data().join(".goatq-poisoned").exists());
+}
+
+#[test]
+fn the_journal_borrows_descriptors_until_connections_need_them() {
+    // Without borrowing, a journal under this limit syncs its files whenever it holds 228.
+    const OPEN_FILES: usize = 768;
+    const PARTITIONS: i32 = 340;
+    let mut node = Node::start(&[]).unwrap();
+    node.kill().unwrap();
+    node.restart_with_open_files(OPEN_FILES).unwrap();
+    wait_for_brokers(&node, 1).unwrap();
+    assert_eq!(create_topic(&node, TOPIC, PARTITIONS, 1).unwrap().0, 0);
+    let writer = Writer::start(client::config(&node), TOPIC, PARTITIONS).unwrap();
+    let wait_for = |name, count| wait_until(name, || Ok((metric(&node, name) >= count).then_some(()))).unwrap();
+    wait_for("goatq_group_commit_journaled_total", 3 * u64::from(PARTITIONS.unsigned_abs()));
+    writer.finish().unwrap();
+    assert_eq!(metric(&node, "goatq_journal_synced_files_total"), 0);
+
+    let _connections: Vec<_> = (0..200).map(|_| TcpStream::connect(node.address()).unwrap()).collect();
+    wait_for("goatq_journal_synced_files_total", PARTITIONS.unsigned_abs().into());
 }

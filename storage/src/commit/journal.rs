@@ -23,7 +23,7 @@
 //! | [`Journal::open`], [`Journal::prepare`], `Journal::invalidate`, [`Journal::close`] | on a thread that may block |
 
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet},
     fmt, io,
     path::{Path, PathBuf},
     sync::{
@@ -35,9 +35,10 @@ use std::{
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use crate::io::{AlignedBuffer, DirectFile, DirectMode, Disk, DiskFile, IoFuture, handle_id};
+use crate::io::{AlignedBuffer, DirectFile, DirectMode, Disk, DiskFile, IoFuture, parallel};
 
 mod choice;
+mod covered;
 mod frame;
 mod head;
 mod prepare;
@@ -47,6 +48,7 @@ mod tests;
 
 pub(crate) use choice::Route;
 use choice::{Capacity, Thresholds};
+use covered::CoveredFiles;
 use frame::{FrameBuilder, HEADER_LEN, Location, Stamp};
 use head::Head;
 pub use replay::Replayed;
@@ -71,6 +73,7 @@ pub struct JournalLimits {
     /// Maximum size of a frame.
     pub frame_bytes: usize,
     /// Maximum number of segment files with journaled, unsynced data. The journal holds them open.
+    /// [`Journal::allow_files`] raises this limit.
     pub files: usize,
     /// The journal is created only after this many commit rounds could have used it, so a mostly idle directory gets
     /// none.
@@ -189,8 +192,6 @@ struct Slot {
     /// Sequence number of the slot's first durable frame. After reuse it keeps the old value until the new first frame
     /// is durable.
     first_sequence: Option<u64>,
-    /// Segment files with data that is durable only in this slot, keyed by handle ID, with the ID of the owning log.
-    covered: HashMap<usize, (u64, Arc<dyn DiskFile>)>,
 }
 
 #[derive(Default)]
@@ -202,6 +203,7 @@ struct State {
     incarnation: u64,
     next_sequence: u64,
     slots: Vec<Slot>,
+    covered: CoveredFiles,
     active: Option<usize>,
     /// End of the last frame in the active slot.
     position: u64,
@@ -245,6 +247,8 @@ pub struct Journal {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
     limits: JournalLimits,
+    /// The current limit on covered files, at least `limits.files`.
+    max_files: AtomicUsize,
     state: Mutex<State>,
     /// Held while the head file is written. Lock it before `state`.
     invalidations: Mutex<Invalidations>,
@@ -282,11 +286,12 @@ impl Journal {
         threads: usize,
     ) -> io::Result<(Arc<Journal>, Replayed)> {
         let mut synced = BTreeMap::new();
-        let (head, replayed) = replay::replay(&*disk, dir, clean_shutdown, threads, &mut synced)?;
+        let (head, replayed) = replay::replay(&*disk, dir, clean_shutdown, (threads, limits.files), &mut synced)?;
         let journal = Journal {
             disk,
             dir: dir.to_owned(),
             limits,
+            max_files: AtomicUsize::new(limits.files),
             state: Mutex::default(),
             invalidations: Mutex::new(Invalidations { head, ..Invalidations::default() }),
             missed: AtomicU64::new(0),
@@ -318,6 +323,17 @@ impl Journal {
     /// Returns the configured limits.
     pub(crate) fn limits(&self) -> &JournalLimits {
         &self.limits
+    }
+
+    /// Lets the journal hold `count` segment files open, but never fewer than [`JournalLimits::files`]. While more logs
+    /// than about three quarters of the limit take turns to append, nearly every append costs a sync of its file. After
+    /// a decrease, the journal starts to release files at the next maintenance round.
+    pub fn allow_files(&self, count: usize) {
+        self.max_files.store(count.max(self.limits.files), Ordering::Relaxed);
+    }
+
+    fn is_at_file_limit(&self, state: &State) -> bool {
+        state.covered.len() >= self.max_files.load(Ordering::Relaxed)
     }
 
     fn thresholds(&self) -> Thresholds {
@@ -381,8 +397,7 @@ impl Journal {
                 // The name is too long to belong to a valid log.
                 return (all_to_files, None);
             }
-            let identity = handle_id(&staged_write.file);
-            state.slots[slot].covered.entry(identity).or_insert_with(|| (offer.owner, staged_write.file.clone()));
+            state.covered.insert(slot, offer.owner, &staged_write.file);
         }
         let stamp = Stamp {
             incarnation: state.incarnation,
@@ -407,9 +422,9 @@ impl Journal {
     /// Returns the slot for a frame of at least `bytes`, switching to a free slot if the active one is full.
     fn find_slot(&self, state: &mut State, bytes: usize) -> Option<usize> {
         let left = u64::from(self.limits.slot_bytes).saturating_sub(state.position);
-        let too_many_files = state.covered_files() >= self.limits.files;
+        let too_many_files = self.is_at_file_limit(state);
         let at_sync_threshold =
-            state.active.is_some_and(|slot| state.slots[slot].covered.len() >= self.file_sync_threshold());
+            state.active.is_some_and(|slot| state.covered.count_in(slot) >= self.file_sync_threshold());
         if state.active.is_some() && (left < bytes as u64 || too_many_files || at_sync_threshold) {
             state.seal();
         }
@@ -428,10 +443,10 @@ impl Journal {
         state.active
     }
 
-    /// Returns the number of covered segment files at which a sync is due. It is half the limit, leaving the other half
-    /// for the rounds that run meanwhile.
+    /// Returns the number of covered segment files at which a sync is due. It leaves a quarter of the limit for the
+    /// rounds that run meanwhile.
     fn file_sync_threshold(&self) -> usize {
-        (self.limits.files / 2).max(1)
+        (self.max_files.load(Ordering::Relaxed) / 4 * 3).max(1)
     }
 
     fn capacity(&self, state: &State) -> Capacity {
@@ -476,34 +491,31 @@ impl Journal {
     /// possible, because deleted files occupy disk space until the journal closes them.
     pub(crate) fn due(&self, urgent: bool) -> Option<DueSlots> {
         let mut state = self.state.lock();
-        if urgent && !state.in_flight && state.active.is_some_and(|slot| !state.slots[slot].covered.is_empty()) {
+        let urgent = urgent || self.is_at_file_limit(&state);
+        if urgent && !state.in_flight && state.active.is_some_and(|slot| state.covered.count_in(slot) > 0) {
             state.seal();
         }
         let sealed: Vec<usize> =
             (0..state.slots.len()).filter(|slot| state.slots[*slot].phase == SlotPhase::Sealed).collect();
-        let too_many_files = state.covered_files() >= self.file_sync_threshold();
+        let too_many_files = state.covered.len() >= self.file_sync_threshold();
         let full = sealed.len() * 2 >= self.limits.slots || sealed.len() == state.slots.len();
         if sealed.is_empty() || !(too_many_files || full || urgent) {
             return None;
         }
-        let (mut files, mut owners) = (HashMap::new(), BTreeSet::new());
-        for (identity, (owner, file)) in sealed.iter().flat_map(|slot| &state.slots[*slot].covered) {
-            owners.insert(*owner);
-            files.insert(*identity, file.clone());
-        }
-        Some(DueSlots { slots: sealed, owners, files: files.into_values().collect() })
+        let (owners, files) = state.covered.in_slots(&sealed).unzip();
+        Some(DueSlots { slots: sealed, owners, files })
     }
 
-    /// Returns whether more than `synced` of the due files may be synced yet. The allowance is twice the number of
-    /// files that newer frames cover, so the backlog clears before an equal one builds up. It is unlimited when slots
-    /// are running out.
+    /// Returns whether more than `synced` of the due files may be synced yet. The allowance is three times the number
+    /// of files that newer frames cover, so the backlog clears before those reach the file limit. It is unlimited when
+    /// slots or files are running out.
     pub(crate) fn may_sync_more(&self, due: &DueSlots, synced: usize) -> bool {
         let state = self.state.lock();
         let others = || state.slots.iter().enumerate().filter(|(slot, _)| !due.slots.contains(slot));
-        let since: usize = others().map(|(_, slot)| slot.covered.len()).sum();
+        let since: usize = others().map(|(slot, _)| state.covered.count_in(slot)).sum();
         let used = state.slots.iter().filter(|slot| slot.phase == SlotPhase::Sealed).count();
         let free = others().any(|(_, slot)| slot.phase != SlotPhase::Sealed);
-        synced <= since.saturating_mul(2) || used * 2 >= self.limits.slots || !free
+        synced <= since.saturating_mul(3) || used * 2 >= self.limits.slots || !free || self.is_at_file_limit(&state)
     }
 
     /// Frees the slots from `Journal::due` after their data has been written and synced. Returns the number of slots
@@ -515,17 +527,15 @@ impl Journal {
         for slot in &due.slots {
             if let Some(slot) = state.slots.get_mut(*slot) {
                 slot.phase = SlotPhase::Free;
-                slot.covered = HashMap::new();
             }
         }
+        state.covered.remove_slots(&due.slots);
         due.slots.len()
     }
 
     /// Releases the open files of a deleted log, whose journaled data no longer needs to reach them.
     pub(crate) fn release_files(&self, owner: u64) {
-        for slot in &mut self.state.lock().slots {
-            slot.covered.retain(|_, (other, _)| *other != owner);
-        }
+        self.state.lock().covered.remove_owner(owner);
     }
 
     /// Invalidates the entries of the named logs from histories before `history`, in both written and in-flight frames.
@@ -565,14 +575,9 @@ impl Journal {
             if !state.started {
                 return Ok(());
             }
-            state
-                .slots
-                .iter_mut()
-                .flat_map(|slot| std::mem::take(&mut slot.covered).into_values())
-                .map(|(_, file)| file)
-                .collect()
+            std::mem::take(&mut state.covered).into_files()
         };
-        files.iter().try_for_each(|file| file.sync_now())?;
+        parallel::sync_all(&files).collect::<io::Result<()>>()?;
         invalidations.head =
             Head { incarnation: invalidations.head.incarnation.saturating_add(1), min_histories: BTreeMap::new() };
         invalidations.head.write(&*self.disk, &self.dir)
@@ -585,10 +590,6 @@ impl State {
         if let Some(slot) = self.active.take() {
             self.slots[slot].phase = SlotPhase::Sealed;
         }
-    }
-
-    fn covered_files(&self) -> usize {
-        self.slots.iter().map(|slot| slot.covered.len()).sum()
     }
 }
 

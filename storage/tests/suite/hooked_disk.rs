@@ -5,7 +5,10 @@ use std::{
     io::{self, IoSlice},
     os::fd::BorrowedFd,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicUsize, Ordering},
+    },
 };
 
 use bytes::Bytes;
@@ -28,15 +31,24 @@ type Hook = dyn Fn(Change, &Path) + Send + Sync;
 pub(crate) struct HookedDisk {
     sim: SimDisk,
     hook: Arc<Hook>,
+    /// Each open file holds a weak reference.
+    open_files: Arc<()>,
+    peak_open_files: Arc<AtomicUsize>,
 }
 
 impl HookedDisk {
     pub(crate) fn new(sim: SimDisk, hook: impl Fn(Change, &Path) + Send + Sync + 'static) -> HookedDisk {
-        HookedDisk { sim, hook: Arc::new(hook) }
+        HookedDisk { sim, hook: Arc::new(hook), open_files: Arc::default(), peak_open_files: Arc::default() }
+    }
+
+    pub(crate) fn peak_open_files(&self) -> usize {
+        self.peak_open_files.load(Ordering::Relaxed)
     }
 
     fn wrap(&self, path: &Path, file: Arc<dyn DiskFile>) -> Arc<dyn DiskFile> {
-        Arc::new(HookedFile { hook: self.hook.clone(), path: path.to_owned(), file })
+        let _counted = Arc::downgrade(&self.open_files);
+        self.peak_open_files.fetch_max(Arc::weak_count(&self.open_files), Ordering::Relaxed);
+        Arc::new(HookedFile { hook: self.hook.clone(), path: path.to_owned(), file, _counted })
     }
 }
 
@@ -105,6 +117,7 @@ impl Disk for HookedDisk {
 }
 
 struct HookedFile {
+    _counted: Weak<()>,
     hook: Arc<Hook>,
     path: PathBuf,
     file: Arc<dyn DiskFile>,

@@ -277,7 +277,10 @@ impl Simulation {
         match self.rng.random_range(0..100) {
             0..50 => self.append(),
             50..75 => self.commit_round(),
-            75..80 => self.dir.maintain(self.now_ms).unwrap(),
+            75..80 => {
+                self.dir.commit().journal().unwrap().allow_files(self.rng.random_range(0..20));
+                self.dir.maintain(self.now_ms).unwrap();
+            }
             80..82 => self.dir.checkpoint(self.now_ms).unwrap(),
             82..89 => self.create(),
             89..91 => self.delete(),

@@ -3,6 +3,7 @@
 mod deletion;
 mod descriptors;
 mod free_space;
+mod journal_files;
 mod loss;
 mod moves;
 
@@ -15,7 +16,7 @@ use goatq_protocol::{
     Uuid,
     record::{Batch, BatchBuilder, BatchOptions, NewRecord},
 };
-use goatq_storage::commit::group_commit::{CommitStats, NoListener};
+use goatq_storage::commit::group_commit::NoListener;
 use goatq_storage::commit::journal::JournalLimits;
 use goatq_storage::config::{CacheLimits, LogConfig};
 use goatq_storage::error::AppendError;
@@ -101,57 +102,6 @@ fn logs_are_created_discovered_and_opened_once() {
     let dir = open(&disk.crash());
     let found: Vec<_> = dir.found().iter().map(|found| (found.topic.as_str(), found.partition)).collect();
     assert_eq!(found, [("a", 0), ("b", 3)], "a created log survives any crash");
-}
-
-/// Appends to `partitions` logs round-robin for ten rounds, committing each append before the next. The journal may
-/// hold `files` files open. Returns the commit statistics and the maximum number of syncs around one append.
-fn append_round_robin(partitions: i32, files: usize) -> (CommitStats, u64) {
-    let disk = SimDisk::new(1);
-    let journal = JournalLimits { slot_bytes: 512 << 10, files, patience: 1, ..JournalLimits::default() };
-    let dir = LogDir::open(Arc::new(disk.clone()), Path::new(DIR), LogDirConfig { journal, ..config() }).unwrap();
-    let logs: Vec<_> = (0..partitions).map(|partition| dir.open_log(request("a", partition), 0).unwrap()).collect();
-    logs.iter().for_each(|log| append_many(log, 1, b"the names of a new log are synced"));
-    let mut max_syncs = 0;
-    tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
-        let run = tokio::spawn({
-            let dir = dir.clone();
-            async move { dir.run(()).await }
-        });
-        for round in 0..10 {
-            for log in &logs {
-                let before = disk.counters().syncs;
-                append(log, b"x");
-                while log.durable_end() < log.log_end_offset() {
-                    tokio::task::yield_now().await;
-                }
-                // Give the disk time for many more syncs.
-                for _ in 0..100 {
-                    tokio::task::yield_now().await;
-                }
-                max_syncs = if round < 3 { 0 } else { max_syncs.max(disk.counters().syncs - before) };
-            }
-            dir.maintain(round).unwrap();
-        }
-        run.abort();
-    });
-    (dir.commit().stats(), max_syncs)
-}
-
-#[test]
-fn the_journal_is_freed_at_its_open_file_limit() {
-    let (stats, _) = append_round_robin(20, 8);
-    // All commits are journaled except those of the first round (no journal yet) and the second (the only slot is being
-    // freed).
-    assert!(stats.journaled >= 160, "{stats:?}");
-    // After every four new files, the earlier ones are synced.
-    assert!(stats.journal.checkpoints >= 35 && stats.journal.files <= 5 * stats.journal.checkpoints, "{stats:?}");
-}
-
-#[test]
-fn journaled_files_are_synced_a_few_at_a_time() {
-    let (stats, max_syncs) = append_round_robin(300, 256);
-    assert!(stats.journaled >= 2_400 && stats.journal.files > 1_500, "{stats:?}");
-    assert!((1..=32).contains(&max_syncs), "{max_syncs} of 128 at once");
 }
 
 #[test]

@@ -1,5 +1,5 @@
 //! Log and directory maintenance, about once per second: free space checks, checkpoints, removal of deleted segments
-//! and logs, `flush.ms`, and disk failure detection.
+//! and logs, the journals' file limits, `flush.ms`, and disk failure detection.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -47,7 +47,11 @@ async fn run_once(parts: &TaskParts, reported: &AtomicUsize) {
 
 fn maintain_all(parts: &TaskParts) {
     let now_ms = parts.clock.wall_ms();
+    let journal_files = journal_files(parts);
     for dir in parts.dirs.iter().filter(|dir| !dir.health().is_poisoned()) {
+        if let Some(journal) = dir.commit().journal() {
+            journal.allow_files(journal_files);
+        }
         maintain(dir, now_ms);
     }
     for partition in parts.partitions.all() {
@@ -59,6 +63,12 @@ fn maintain_all(parts: &TaskParts) {
             tracing::warn!(log = log.name(), %error, "failed to remove the files of deleted segments");
         }
     }
+}
+
+/// Returns each data directory's share of the file descriptors that connections leave unused.
+fn journal_files(parts: &TaskParts) -> usize {
+    let unused = parts.config.machine().shared_descriptors().saturating_sub(parts.metrics.network.connections());
+    unused / (parts.dirs.len() - usize::from(!parts.metadata_has_partitions)).max(1)
 }
 
 fn maintain(dir: &LogDir, now_ms: i64) {

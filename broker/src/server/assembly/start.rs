@@ -484,6 +484,7 @@ fn start_background_tasks(starting: &StartupContext, node: &Arc<Node>, dirs: &Op
         metadata_has_partitions: dirs.data.iter().any(|dir| Arc::ptr_eq(dir, &dirs.metadata)),
         controller: node.controller.clone(),
         partitions: node.partitions.clone(),
+        metrics: node.metrics.clone(),
         offload: starting.offload,
         health: starting.health.clone(),
         cancel: starting.cancel.clone(),

@@ -69,6 +69,12 @@ impl NetworkMetrics {
         self.listeners.write().entry(name.to_owned()).or_default().clone()
     }
 
+    /// Returns the open connections of all listeners.
+    pub(crate) fn connections(&self) -> usize {
+        let open: i64 = self.listeners.read().values().map(|counts| counts.connections.get()).sum();
+        usize::try_from(open).unwrap_or(0)
+    }
+
     /// Exposes the usage of this budget as a metric. Only the first call has an effect.
     pub fn watch_memory(&self, budget: MemoryBudget) {
         self.request_memory.get_or_init(|| budget);

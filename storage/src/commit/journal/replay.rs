@@ -33,17 +33,83 @@ pub struct Replayed {
     pub files: usize,
 }
 
-/// The segment files opened so far, by log name and base offset.
-type TouchedFiles = BTreeMap<(String, i64), Arc<dyn DiskFile>>;
+/// A segment file, by log name and base offset.
+type SegmentKey<'a> = (&'a str, i64);
+/// The base offsets of the synced segment files, by log name.
+type SyncedFiles = BTreeMap<String, BTreeSet<i64>>;
+
+/// Writes entries to their segments and syncs those. The slots may refer to more files than can be open at once.
+struct Restorer<'a> {
+    disk: &'a dyn Disk,
+    dir: &'a Path,
+    threads: usize,
+    max_files: usize,
+    /// The files that still need a sync.
+    open: BTreeMap<(String, i64), Arc<dyn DiskFile>>,
+    synced: &'a mut SyncedFiles,
+    written_bytes: u64,
+}
+
+impl Restorer<'_> {
+    fn restore(&mut self, work: BTreeMap<SegmentKey<'_>, Vec<Entry<'_>>>) -> io::Result<()> {
+        let work = Vec::from_iter(work);
+        for chunk in work.chunks(self.max_files) {
+            let unopened =
+                chunk.iter().filter(|((name, segment), _)| !self.open.contains_key(&((*name).to_owned(), *segment)));
+            if self.open.len() + unopened.count() > self.max_files {
+                self.sync()?;
+            }
+            let restored =
+                parallel::map(self.threads, chunk.iter().collect(), |(key, entries)| self.restore_file(*key, entries));
+            for (((name, segment), _), restored) in chunk.iter().zip(restored) {
+                let Some((file, written)) = restored? else { continue };
+                self.written_bytes += written;
+                // Sync a file once even if it needed no write: a killed process may have left its data in the page cache.
+                if written > 0 || !self.synced.get(*name).is_some_and(|synced| synced.contains(segment)) {
+                    self.open.insert(((*name).to_owned(), *segment), file);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the file and the number of bytes written, or `None` if the file no longer exists.
+    fn restore_file(
+        &self,
+        (name, segment): SegmentKey<'_>,
+        entries: &[Entry<'_>],
+    ) -> io::Result<Option<(Arc<dyn DiskFile>, u64)>> {
+        let open = || self.disk.open(&segment_path(self.dir, name, segment), OpenMode::Write);
+        let file = match self.open.get(&(name.to_owned(), segment)).cloned().map_or_else(open, Ok) {
+            // The log was deleted, or retention removed the segment.
+            Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
+                return Ok(None);
+            }
+            file => file?,
+        };
+        let written = entries.iter().map(|entry| restore_entry(&*file, entry)).sum::<io::Result<u64>>()?;
+        Ok(Some((file, written)))
+    }
+
+    /// Syncs and closes the open files.
+    fn sync(&mut self) -> io::Result<()> {
+        let (keys, files): (Vec<_>, Vec<_>) = std::mem::take(&mut self.open).into_iter().unzip();
+        parallel::sync_all(&files).collect::<io::Result<()>>()?;
+        for (name, segment) in keys {
+            self.synced.entry(name).or_default().insert(segment);
+        }
+        Ok(())
+    }
+}
 
 /// Replays the journal into the segments, syncs them and empties the journal. Returns the new head, and adds the synced
-/// segment files to `synced`.
+/// segment files to `synced`. Holds at most `max_files` of them open.
 pub(super) fn replay(
     disk: &dyn Disk,
     dir: &Path,
     clean_shutdown: bool,
-    threads: usize,
-    synced: &mut BTreeMap<String, BTreeSet<i64>>,
+    (threads, max_files): (usize, usize),
+    synced: &mut SyncedFiles,
 ) -> io::Result<(Head, Replayed)> {
     let Some(mut head) = Head::read(disk, dir)? else {
         remove_slots(disk, dir)?;
@@ -55,18 +121,15 @@ pub(super) fn replay(
         return Ok((head, replayed));
     }
     if !clean_shutdown {
-        let mut touched = TouchedFiles::new();
+        let max_files = max_files.max(1);
+        let mut restorer = Restorer { disk, dir, threads, max_files, open: BTreeMap::new(), synced, written_bytes: 0 };
         for (sequence, slot) in &slots {
             let stamp = Stamp { incarnation: head.incarnation, sequence: *sequence, slot: *slot, position: 0 };
-            replay_slot(disk, dir, &head, stamp, threads, &mut touched, &mut replayed)?;
+            replayed.frames += replay_slot(&head, stamp, &mut restorer)?;
         }
-        replayed.files = touched.len();
-        // Sync even the files that needed no write: a killed process may have left their data in the page cache only.
-        for (log, segment) in touched.keys() {
-            synced.entry(log.clone()).or_default().insert(*segment);
-        }
-        let files: Vec<Arc<dyn DiskFile>> = touched.into_values().collect();
-        parallel::sync_all(&files).collect::<io::Result<()>>()?;
+        restorer.sync()?;
+        replayed.bytes = restorer.written_bytes;
+        replayed.files = synced.values().map(BTreeSet::len).sum();
         let Replayed { frames, bytes, files } = replayed;
         tracing::info!(dir = %dir.display(), frames, bytes, files, "replayed journal after unclean shutdown");
     }
@@ -101,22 +164,15 @@ fn valid_slots(disk: &dyn Disk, dir: &Path, incarnation: u64) -> io::Result<Vec<
     Ok(slots)
 }
 
-fn replay_slot(
-    disk: &dyn Disk,
-    dir: &Path,
-    head: &Head,
-    mut stamp: Stamp,
-    threads: usize,
-    touched: &mut TouchedFiles,
-    replayed: &mut Replayed,
-) -> io::Result<()> {
+/// Replays the slot that starts with `stamp`, and returns the number of its valid frames.
+fn replay_slot(head: &Head, mut stamp: Stamp, restorer: &mut Restorer<'_>) -> io::Result<u64> {
     let number = usize::try_from(stamp.slot).unwrap_or(usize::MAX);
-    let file = disk.open(&slot_path(dir, number), OpenMode::Read)?;
+    let file = restorer.disk.open(&slot_path(restorer.dir, number), OpenMode::Read)?;
     let len = usize::try_from(file.len()?.min(MAX_SLOT_BYTES)).map_err(io::Error::other)?;
     let mut content = vec![0; len];
     let read = file.read_at(&mut content, 0)?;
-    let mut work: BTreeMap<(&str, i64), Vec<Entry<'_>>> = BTreeMap::new();
-    let mut rest = &content[..read];
+    let mut work: BTreeMap<SegmentKey<'_>, Vec<Entry<'_>>> = BTreeMap::new();
+    let (mut rest, mut frames) = (&content[..read], 0);
     while let Some((entries, frame_len)) = frame::parse(rest, stamp) {
         for entry in entries {
             let invalidated =
@@ -125,33 +181,14 @@ fn replay_slot(
                 work.entry((entry.location.name, entry.location.segment)).or_default().push(entry);
             }
         }
-        replayed.frames += 1;
+        frames += 1;
         stamp.sequence += 1;
         stamp.position = stamp.position.saturating_add(u32::try_from(frame_len).unwrap_or(u32::MAX));
         rest = rest.get(frame_len..).unwrap_or_default();
         debug_assert!(frame_len.is_multiple_of(ALIGNMENT));
     }
-    let opened = parallel::map(threads, work.into_iter().collect(), |((name, segment), entries)| {
-        let already_open = touched.get(&(name.to_owned(), segment)).cloned();
-        let file = match already_open.map_or_else(|| disk.open(&segment_path(dir, name, segment), OpenMode::Write), Ok)
-        {
-            // The log was deleted, or retention removed the segment.
-            Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
-                return Ok(None);
-            }
-            file => file?,
-        };
-        let mut written = 0;
-        for entry in entries {
-            written += restore_entry(&*file, &entry)?;
-        }
-        Ok(Some(((name.to_owned(), segment), file, written)))
-    });
-    for (key, file, written) in opened.into_iter().collect::<io::Result<Vec<_>>>()?.into_iter().flatten() {
-        replayed.bytes += written;
-        touched.insert(key, file);
-    }
-    Ok(())
+    restorer.restore(work)?;
+    Ok(frames)
 }
 
 fn segment_path(dir: &Path, name: &str, segment: i64) -> PathBuf {
