@@ -4,13 +4,13 @@
 #
 #   perf/scenarios/growth.sh [WORKLOAD=USUAL_SIZE...]
 #
-# The default is partitions=1000 connections=600 groups=1000 keys=500000 compacted_partitions=200. Takes the
-# environment of nodes.sh, and needs curl and Python 3.
+# The default is partitions=1000 topic_partitions=1000 connections=600 groups=1000 keys=500000 compacted_partitions=200.
+# Takes the environment of nodes.sh, and needs curl, Python 3 and a hard limit of 20,000 open files.
 set -euo pipefail
 # shellcheck source=perf/scenarios/nodes.sh
 . "$(dirname "$0")/nodes.sh"
 ulimit -n "$(ulimit -Hn)"
-[ $# != 0 ] || set -- partitions=1000 connections=600 groups=1000 keys=500000 compacted_partitions=200
+[ $# != 0 ] || set -- partitions=1000 topic_partitions=1000 connections=600 groups=1000 keys=500000 compacted_partitions=200
 # A status request costs as much as there are partitions.
 poll_seconds=1
 settings=(max.connections.per.ip=1000000 group.initial.rebalance.delay.ms=0 log.cleaner.backoff.ms=1000
@@ -20,13 +20,20 @@ settings=(max.connections.per.ip=1000000 group.initial.rebalance.delay.ms=0 log.
 cpu_ms() { # Prints each node's pid and CPU time.
   for pid in "${node[@]}"; do awk -v hz="$(getconf CLK_TCK)" '{ print $1, ($14 + $15) * 1000 / hz }' "/proc/$pid/stat"; done
 }
-peak_kib() { for pid in "${node[@]}"; do cat "/proc/$pid/status"; done | awk '/^VmHWM/ { sum += $2 } END { print sum }'; }
+kib() { # field of /proc/PID/status; prints the sum over the nodes
+  for pid in "${node[@]}"; do cat "/proc/$pid/status"; done | awk -v field="$1:" '$1 == field { sum += $2 } END { print sum }'
+}
+# The peak hides growth if the kernel has evicted pages of the binary. The growth of anonymous memory is a lower bound too.
+added_mib() {
+  local peak=$(($(kib VmHWM) - empty_peak_kib)) anonymous=$(($(kib RssAnon) - empty_anonymous_kib))
+  echo $(((peak > anonymous ? peak : anonymous) / 1024))
+}
 step() { # name command...
   local used begun=$SECONDS
   cpu_ms >"$DATA/cpu"
   "${@:2}" >/dev/null
   used=$(cpu_ms | awk 'NR == FNR { before[$1] = $2; next } { sum += $2 - before[$1] } END { print sum }' "$DATA/cpu" -)
-  echo "$1 $used $((($(peak_kib) - empty_kib) / 1024)) $((SECONDS - begun))" >>"$DATA/steps-$size"
+  echo "$1 $used $(added_mib) $((SECONDS - begun))" >>"$DATA/steps-$size"
 }
 create() { # topics partitions replicas
   "$PERF" topic create --bootstrap "$bootstrap" --topic "$1" --partitions "$2" --replication-factor "$3"
@@ -47,8 +54,15 @@ workload_partitions() {
   step create create "$topics" 100 3
   step write produce --topic "$topics" --records $((size * 3)) --in-flight 50
   step idle sleep 5
+  # The first write also creates the journals, which costs the same at any size.
+  step rewrite produce --topic "$topics" --records $((size * 3)) --in-flight 50
   step scrape scrape
   step fail-over fail_over
+}
+
+workload_topic_partitions() {
+  step create create t "$size" 3
+  step delete "$PERF" topic delete --bootstrap "$bootstrap" --topic t
 }
 
 workload_connections() {
@@ -102,7 +116,7 @@ for workload; do
   [[ $(type -t "workload_$name") && $usual =~ ^[0-9]+$ ]] || die "$workload is not WORKLOAD=SIZE; see the head of $0"
   for size in "$usual" $((usual * 10)); do
     start_all
-    empty_kib=$(peak_kib)
+    empty_peak_kib=$(kib VmHWM) empty_anonymous_kib=$(kib RssAnon)
     "workload_$name"
     end KILL 1 2 3
     if grep -h 'was silent' "$DATA"/?.log; then result=1; fi
