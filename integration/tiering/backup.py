@@ -45,6 +45,19 @@ def consumer(cluster: Cluster, group: str, isolation: str = "read_committed") ->
     )
 
 
+def committed(cluster: Cluster, group: str, topic: str) -> Any:
+    """Returns a group's offset for partition 0. librdkafka does not retry while the coordinator is new or moving."""
+    found: list[Any] = []
+
+    def fetch() -> bool:
+        with closing(consumer(cluster, group)) as member:
+            found.extend(member.committed([TopicPartition(topic, 0)], TIMEOUT_S))
+        return bool(found)
+
+    until(f"the coordinator of {group} responds", fetch)
+    return found[0]
+
+
 def drain(reader: Any) -> Iterator[Any]:
     """Yields records until every partition has reached its end."""
     unfinished = set(PARTITIONS)
@@ -117,8 +130,7 @@ class Writer:
         certain = {number for number, (_, after) in self.commits.items() if after <= earliest}
         possible = {number for number, (before, _) in self.commits.items() if before <= latest}
         check(certain and certain <= found <= possible, f"{self.name}: {certain=} {found=} {possible=}")
-        with closing(consumer(cluster, self.name)) as member:
-            [commit] = member.committed([TopicPartition(topic, 0)], TIMEOUT_S)
+        commit = committed(cluster, self.name, topic)
         check((commit.offset, commit.metadata) == (max(found), self.name), f"{self.name}: {commit}, {found=}")
 
 
@@ -220,8 +232,7 @@ def main(binary: str, megabytes: str = "30") -> None:
         with Cluster(cluster.binary, work, SETTINGS | {"cluster.id": "fresh-goats-fresh-goaw"}) as cluster:
             cluster.goatq("cluster", "wait", "--brokers=3")
             # Creates __consumer_offsets while all nodes run.
-            with closing(consumer(cluster, "unused")) as member:
-                member.committed([TopicPartition("events", 0)], TIMEOUT_S)
+            committed(cluster, "unused", "events")
             scenario.restore(cluster)
 
 
