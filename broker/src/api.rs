@@ -177,6 +177,7 @@ impl RequestContext {
     /// Encodes `response` as a reply whose zero-copy parts are sent from `files`, in order. `charge` is the reply's
     /// share of the response memory budget.
     fn reply_with_files<R: Response>(&self, response: &R, files: Vec<FileRange>, charge: Option<Charge>) -> Outcome {
+        self.node.metrics.requests.record_error_codes(response, self.api_version);
         let mut files = files.into_iter();
         let chunk = |part| match part {
             Part::Bytes(bytes) => Ok(Chunk::Memory(bytes)),

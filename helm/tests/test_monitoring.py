@@ -151,6 +151,8 @@ def test_every_dashboard_query_returns_data(cluster):
     }
     queries = [target["expr"] for panel in dashboard["panels"] for target in panel.get("targets", [])]
     queries += [re.fullmatch(r"label_values\((.*), \w+\)", variable["query"])[1] for variable in variables]
+    # Followers' fetch errors can fill the error panel too, but only by chance.
+    cluster.expect('kafka_network_requestmetrics_errors_total{request="CreateTopics", error="TOPIC_ALREADY_EXISTS"}')
     for query in queries:
         cluster.expect(re.sub(r"\$(\w+)", lambda name: values[name[1]], query))
     print(f"{len(queries)} queries returned data")

@@ -66,6 +66,10 @@ pub trait Message: Sized + Default {
     /// # Errors
     /// Fails if a value is too large for its wire type.
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError>;
+
+    /// Calls `visit` with each `error_code` and `partition_error_code` that `version` carries, at any depth, including
+    /// NONE. These are the fields that Kafka's error metrics count.
+    fn visit_error_codes(&self, _version: i16, _visit: &mut dyn FnMut(i16)) {}
 }
 
 /// A top-level message, with its own version range.

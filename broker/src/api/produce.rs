@@ -18,12 +18,12 @@ use std::time::Duration;
 use bytestring::ByteString;
 use futures_util::FutureExt;
 use goatq_controller::image::AclOperation;
+use goatq_protocol::ErrorCode;
 use goatq_protocol::message::produce::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceData, PartitionProduceResponse,
     ProduceRequest, ProduceResponse, TopicProduceData, TopicProduceResponse,
 };
 use goatq_protocol::wire::Records;
-use goatq_protocol::{ApiKey, ErrorCode};
 use tokio::time::Instant;
 
 use super::common::partition_error::{MIRRORED, append_code, commit_code, is_internal, leader_hint, not_hosted_code};
@@ -161,7 +161,7 @@ pub(crate) fn start(cx: RequestContext, request: ProduceRequest) -> Stage<impl F
         Err(error) => {
             let responses: Vec<_> = request.topic_data.into_iter().map(|topic| reject_topic(topic, error)).collect();
             if acks == Ok(Acks::None) {
-                return Stage::Completed(complete_without_acks(&cx, &responses));
+                return Stage::Completed(complete_without_acks(&cx, responses));
             }
             return Stage::Completed(cx.reply(&ProduceResponse { responses, ..ProduceResponse::default() }));
         }
@@ -187,7 +187,7 @@ pub(crate) fn start(cx: RequestContext, request: ProduceRequest) -> Stage<impl F
     // If this uses up the budget, the connection yields before it reads its next request.
     offload::charge(cost).now_or_never();
     if acks == Acks::None && offloaded.is_empty() && unverified.is_empty() {
-        return Stage::Completed(complete_without_acks(&cx, &responses));
+        return Stage::Completed(complete_without_acks(&cx, responses));
     }
     // Appends that need no fsync may already be complete.
     pending.retain(|pending| !pending.is_satisfied(acks));
@@ -215,7 +215,7 @@ pub(crate) fn start(cx: RequestContext, request: ProduceRequest) -> Stage<impl F
             pending.extend(transaction::verify_and_append(&cx, &id, acks, unverified, &mut responses).await);
         }
         if acks == Acks::None {
-            return complete_without_acks(&cx, &responses);
+            return complete_without_acks(&cx, responses);
         }
         wait_for_acks(&cx, acks, pending, deadline, &mut responses).await;
         let handover_deadline = deadline.min(Instant::now() + HANDOVER_TIMEOUT);
@@ -229,11 +229,6 @@ pub(crate) fn start(cx: RequestContext, request: ProduceRequest) -> Stage<impl F
 }
 
 fn build_reply(cx: &RequestContext, throttle_time_ms: i32, mut responses: Vec<TopicProduceResponse>) -> Outcome {
-    let errors = responses.iter().flat_map(|topic| &topic.partition_responses);
-    for error in errors.filter(|partition| partition.error_code != 0) {
-        let error = ErrorCode::from_code(error.error_code).unwrap_or(ErrorCode::UnknownServerError);
-        cx.node.metrics.requests.errors(ApiKey::Produce, error, 1);
-    }
     let node_endpoints =
         if cx.api_version >= LEADER_HINTS_VERSION { add_leader_hints(cx, &mut responses) } else { Vec::new() };
     cx.reply(&ProduceResponse { responses, throttle_time_ms, node_endpoints })
@@ -443,15 +438,16 @@ async fn wait_for_acks(
 }
 
 /// Completes an `acks=0` request. There is no response, so the only way to signal an error is to close the connection.
-fn complete_without_acks(cx: &RequestContext, responses: &[TopicProduceResponse]) -> Outcome {
+fn complete_without_acks(cx: &RequestContext, responses: Vec<TopicProduceResponse>) -> Outcome {
     let mut partitions =
         responses.iter().flat_map(|topic| topic.partition_responses.iter().map(move |partition| (topic, partition)));
     let Some((topic, failed)) = partitions.find(|(_, partition)| partition.error_code != 0) else {
         return Outcome::NoReply;
     };
     let error = ErrorCode::from_code(failed.error_code).unwrap_or(ErrorCode::UnknownServerError);
-    cx.node.metrics.requests.errors(ApiKey::Produce, error, 1);
     let reason = format!("{}-{}: {}", topic.name, failed.index, error.name());
+    let unsent = ProduceResponse { responses, ..ProduceResponse::default() };
+    cx.node.metrics.requests.record_error_codes(&unsent, cx.api_version);
     Outcome::Close(CloseReason::UnacknowledgedProduceFailed(reason))
 }
 

@@ -20,6 +20,7 @@ mod queues;
 mod quorum;
 mod reference;
 mod replication;
+mod request_metrics;
 mod security;
 mod serve;
 mod tidy;

@@ -54,6 +54,7 @@ fn message(parsed: &Struct) -> TokenStream {
     let tagged: Vec<&Field> = parsed.fields.iter().filter(|field| field.tag.is_some()).collect();
     let decode_tags = decode_tags(&tagged);
     let encode_tags = encode_tags(&tagged);
+    let error_codes = error_codes(parsed);
     let mutable = (!parsed.fields.is_empty()).then(|| quote!(mut));
     quote! {
         impl wire::Message for #name {
@@ -73,8 +74,40 @@ fn message(parsed: &Struct) -> TokenStream {
                 #encode_tags
                 ::core::result::Result::Ok(())
             }
+
+            #error_codes
         }
     }
+}
+
+/// Generates `visit_error_codes`. Returns `None` if the struct has neither an error code nor nested structs.
+fn error_codes(parsed: &Struct) -> Option<TokenStream> {
+    let visit = |field: &Field| {
+        let name = &field.name;
+        let nested = quote!(wire::Message::visit_error_codes(nested, version, visit););
+        let body = match (&field.shape, field.nullable) {
+            (Shape::Scalar("i16"), _) if name == "error_code" || name == "partition_error_code" => {
+                quote!(visit(self.#name);)
+            }
+            (Shape::Scalar(_) | Shape::ScalarList(_), _) => return None,
+            (Shape::Struct(_), None) => quote!(let nested = &self.#name; #nested),
+            (Shape::Struct(_), Some(_)) => {
+                quote!(if let ::core::option::Option::Some(nested) = &self.#name { #nested })
+            }
+            (Shape::StructList(_), None) => quote!(for nested in &self.#name { #nested }),
+            (Shape::StructList(_), Some(_)) => quote!(for nested in self.#name.iter().flatten() { #nested }),
+        };
+        Some(guarded(field.versions, body))
+    };
+    let visits: Vec<TokenStream> = parsed.fields.iter().filter_map(visit).collect();
+    (!visits.is_empty()).then(|| {
+        quote! {
+            fn visit_error_codes(&self, version: i16, visit: &mut dyn ::core::ops::FnMut(i16)) {
+                let _ = version;
+                #(#visits)*
+            }
+        }
+    })
 }
 
 fn root_traits(parsed: &Struct, root: &Root) -> TokenStream {

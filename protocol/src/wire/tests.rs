@@ -169,3 +169,39 @@ fn reads_are_confined_to_the_tagged_field() {
     let mut reader = Reader::new(Bytes::from_static(&[0, 0, 0, 1, 1, 0, 1, 3, b'a', b'b', 0]), true);
     assert_eq!(Sample::decode(&mut reader, 1), Err(DecodeError::Truncated { wanted: 2, left: 0 }));
 }
+
+/// A struct with an error code in each position.
+#[derive(Debug, Clone, PartialEq, Message)]
+struct Results {
+    #[field(versions = "1+")]
+    error_code: i16,
+    topic_config_error_code: i16,
+    one: PartitionResult,
+    optional: Option<PartitionResult>,
+    list: Vec<PartitionResult>,
+    #[field(versions = "0")]
+    optional_list: Option<Vec<PartitionResult>>,
+}
+
+#[derive(Debug, Clone, PartialEq, Message)]
+struct PartitionResult {
+    partition_error_code: i16,
+}
+
+#[test]
+fn the_error_codes_of_a_version_are_visited() {
+    let result = |partition_error_code| PartitionResult { partition_error_code };
+    let results = Results {
+        error_code: 1,
+        topic_config_error_code: 2,
+        one: result(3),
+        optional: Some(result(4)),
+        list: vec![result(0), result(5)],
+        optional_list: Some(vec![result(6)]),
+    };
+    for (version, expected) in [(0, [3, 4, 0, 5, 6]), (1, [1, 3, 4, 0, 5])] {
+        let mut codes = Vec::new();
+        results.visit_error_codes(version, &mut |code| codes.push(code));
+        assert_eq!(codes, expected);
+    }
+}

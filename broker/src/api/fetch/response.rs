@@ -6,7 +6,7 @@ use goatq_protocol::message::fetch::{
     PartitionData,
 };
 use goatq_protocol::wire::Records;
-use goatq_protocol::{ApiKey, ErrorCode, Uuid};
+use goatq_protocol::{ErrorCode, Uuid};
 use goatq_storage::log::{AbortedTxn, FileRange};
 
 use super::super::RequestContext;
@@ -111,9 +111,6 @@ fn partition_data(
 ) -> PartitionData {
     if result.error == ErrorCode::KafkaStorageError && cx.api_version < STORAGE_ERROR_VERSION {
         result.error = ErrorCode::NotLeaderOrFollower;
-    }
-    if result.error != ErrorCode::None {
-        cx.node.metrics.requests.errors(ApiKey::Fetch, result.error, 1);
     }
     let records = match result.records {
         FetchedRecords::Memory(chunks) | FetchedRecords::Disk(chunks) => Records::from_iter(chunks),

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use goatq_protocol::ApiKey;
 use goatq_protocol::ErrorCode;
+use goatq_protocol::wire::Response;
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
@@ -102,6 +103,20 @@ impl RequestMetrics {
         api.total.observe(local + remote);
         api.local.observe(local);
         api.remote.observe(remote);
+    }
+
+    /// Counts the error codes of a response: its own, and that of each topic, partition or group in it.
+    pub(crate) fn record_error_codes<R: Response>(&self, response: &R, version: i16) {
+        // Envelope carries goatQ's private requests, which have no request metrics.
+        if R::KEY == ApiKey::Envelope {
+            return;
+        }
+        let mut successes = 0;
+        response.visit_error_codes(version, &mut |code| match ErrorCode::from_code(code) {
+            Some(ErrorCode::None) => successes += 1,
+            error => self.errors(R::KEY, error.unwrap_or(ErrorCode::UnknownServerError), 1),
+        });
+        self.errors(R::KEY, ErrorCode::None, successes);
     }
 
     /// Records `count` response entries with `error` (Kafka counts NONE too).
