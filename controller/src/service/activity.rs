@@ -13,6 +13,8 @@ pub struct CommitTotals {
     pub entries: u64,
     /// The sum of their times from proposal to application.
     pub latency: Duration,
+    /// The unclean leader elections in them.
+    pub unclean_elections: u64,
 }
 
 impl CommitTotals {

@@ -96,6 +96,7 @@ struct DecidedBatch {
     jobs: Vec<Box<dyn Job>>,
     based_on: i64,
     records: Bytes,
+    unclean_elections: u64,
 }
 
 impl Writer {
@@ -136,7 +137,10 @@ impl Writer {
             let data = EntryData { based_on: decided.based_on, records: decided.records };
             let proposed = Instant::now();
             match self.raft.client_write(data).await.inspect(|_| commits.lock().record(proposed.elapsed())) {
-                Ok(written) if written.data == Applied::Done => return complete_all(decided.jobs, Ok(())),
+                Ok(written) if written.data == Applied::Done => {
+                    commits.lock().unclean_elections += decided.unclean_elections;
+                    return complete_all(decided.jobs, Ok(()));
+                }
                 // Another leader changed the image after the decision: requeue at the front.
                 Ok(_) => decided.jobs.into_iter().rev().for_each(|job| waiting.push_front(job)),
                 Err(error) => {
@@ -192,27 +196,29 @@ impl Writer {
         let mut newest = MetadataImage::clone(&image);
         let mut out = BytesMut::new();
         let mut jobs = Vec::new();
+        let mut unclean_elections = 0;
         while out.len() < BATCH_BYTES
             && let Some(mut job) = waiting.pop_front()
         {
             match self.decide_one(&mut *job, &newest, &mut out) {
-                Ok(after) => {
+                Ok((after, records)) => {
                     newest = after;
+                    unclean_elections += records.iter().filter(|record| is_unclean_election(record)).count() as u64;
                     jobs.push(job);
                 }
                 Err(error) => job.complete(Err(error)),
             }
         }
-        DecidedBatch { jobs, based_on, records: out.freeze() }
+        DecidedBatch { jobs, based_on, records: out.freeze(), unclean_elections }
     }
 
-    /// Decides one command, appends its records to `out` and returns the resulting image.
+    /// Decides one command, appends its records to `out` and returns the resulting image and the records.
     fn decide_one(
         &mut self,
         job: &mut dyn Job,
         image: &MetadataImage,
         out: &mut BytesMut,
-    ) -> Result<MetadataImage, SubmitError> {
+    ) -> Result<(MetadataImage, Vec<MetadataRecord>), SubmitError> {
         let Rules { validator, defaults, supported, entropy } = &mut self.rules;
         let mut cx = Context { image, validator: &**validator, defaults, supported, entropy };
         let records = job.decide(&mut cx);
@@ -231,8 +237,12 @@ impl Writer {
                 return Err(error);
             }
         }
-        Ok(after)
+        Ok((after, records))
     }
+}
+
+fn is_unclean_election(record: &MetadataRecord) -> bool {
+    matches!(record, MetadataRecord::PartitionChange(change) if change.unclean)
 }
 
 fn complete_all(jobs: impl IntoIterator<Item = Box<dyn Job>>, outcome: Result<(), SubmitError>) {

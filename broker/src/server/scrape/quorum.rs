@@ -70,6 +70,9 @@ impl View {
             let help = format!("Times that this voter received nothing from a node for {part}node.silence.timeout.ms.");
             Metric::counter(encoder, &format!("goatq_quorum_{name}_nodes"), &help)?.count(&[], count)?;
         }
+        let help = "Unclean leader elections, automatic or requested, that this node ran as the active controller.";
+        Metric::counter(encoder, "kafka_controller_controllerstats_uncleanleaderelections", help)?
+            .count(&[], activity.commits.unclean_elections)?;
         let at = self.node.clock.monotonic();
         let rates = history.advance(Sample { at, last_index: status.last_index, commits: activity.commits });
         let (appended, fetched) =
@@ -99,7 +102,8 @@ mod tests {
     use super::*;
 
     fn sample(seconds: u64, entries: u32) -> Sample {
-        let commits = CommitTotals { entries: entries.into(), latency: Duration::from_millis(250) * entries };
+        let latency = Duration::from_millis(250) * entries;
+        let commits = CommitTotals { entries: entries.into(), latency, unclean_elections: 0 };
         Sample { at: Duration::from_secs(seconds), last_index: entries.into(), commits }
     }
 

@@ -36,8 +36,6 @@ impl View {
         let polls = self.node.fetch.partition_polls();
         Metric::counter(encoder, "goatq_fetch_partition_looks", "Times that a fetch checked a partition for data.")?
             .count(&[], polls)?;
-        let unclean = "kafka_controller_controllerstats_uncleanleaderelections";
-        Metric::counter(encoder, unclean, "Automatic unclean leader elections; always 0.")?.count(&[], 0)?;
         self.followers(encoder)
     }
 

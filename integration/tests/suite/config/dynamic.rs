@@ -10,9 +10,12 @@ use goatq_protocol::message::incremental_alter_configs::{AlterConfigsResource, A
 use goatq_protocol::message::{CreateTopicsRequest, IncrementalAlterConfigsRequest};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 
+use crate::data_safety::support::metric;
+
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 const UNCLEAN: &str = "unclean.leader.election.enable";
+const UNCLEAN_ELECTIONS: &str = "kafka_controller_controllerstats_uncleanleaderelections_total";
 
 fn set(node: &Node, (resource_type, resource): (i8, &str), name: &str, value: &str) {
     let configs = vec![AlterableConfig { name: name.into(), config_operation: 0, value: Some(value.into()) }];
@@ -92,4 +95,5 @@ fn unclean_elections_run_only_where_they_are_enabled() {
     let reader: BaseProducer = client::config(node).create().unwrap();
     let end = |topic| reader.client().fetch_watermarks(topic, 0, CLIENT_TIMEOUT).unwrap().1;
     assert_eq!(TOPICS.map(end), [0, 1, 0]);
+    assert_eq!(cluster.nodes.iter().map(|node| metric(node, UNCLEAN_ELECTIONS)).sum::<u64>(), 2);
 }
