@@ -1,22 +1,28 @@
 //! The file that holds the blocks of a queue's index.
 //!
-//! It is created in the partition's directory and unlinked at once. It is never synced, no other process reads it, and
-//! its space is freed when the queue drops it or the process ends.
+//! It is created in the partition's directory and unlinked at once. No other process reads it, and its space is freed
+//! when the queue drops it or the process ends.
 
 use std::io::{self, IoSlice};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use goatq_storage::io::{DiskFile, OpenMode};
+use tokio::task::JoinHandle;
 
 use super::Queue;
 use crate::share::scheduler::index::Block;
 
 const NAME: &str = "queue-index.tmp";
+/// How many written bytes start a sync.
+const SYNC_BYTES: usize = 8 << 20;
 
 /// Has no file while all entries fit in memory.
 #[derive(Default)]
-pub(super) struct IndexFile(Option<Arc<dyn DiskFile>>);
+pub(super) struct IndexFile {
+    file: Option<Arc<dyn DiskFile>>,
+    syncer: Syncer,
+}
 
 impl IndexFile {
     /// Writes the entries that the index has no room for. After a failure they are back in memory.
@@ -39,10 +45,11 @@ impl IndexFile {
     pub(super) async fn refill(&mut self, queue: &Queue) -> io::Result<bool> {
         let (has_blocks, next) =
             queue.update(|scheduler, _| (scheduler.index.has_blocks(), scheduler.index.next_read()));
-        if let Some(file) = self.0.take_if(|_| !has_blocks) {
+        if let Some(file) = self.file.take_if(|_| !has_blocks) {
+            self.syncer = Syncer::default();
             queue.shares.offload.run(move || drop(file)).await;
         }
-        let (Some(file), Some(block)) = (&self.0, next) else { return Ok(false) };
+        let (Some(file), Some(block)) = (&self.file, next) else { return Ok(false) };
         let read = file.read(block.position, block.len).await;
         let mut scheduler = queue.scheduler.lock();
         if read.as_ref().is_ok_and(|data| scheduler.index.restore(block, data)) {
@@ -53,7 +60,8 @@ impl IndexFile {
     }
 
     async fn write(&mut self, queue: &Queue, blocks: Vec<(Block, Bytes)>) -> io::Result<()> {
-        let (shares, file, path) = (queue.shares.clone(), self.0.clone(), queue.partition.log().dir().join(NAME));
+        let (shares, file, path) = (queue.shares.clone(), self.file.clone(), queue.partition.log().dir().join(NAME));
+        let bytes = blocks.iter().map(|(block, _)| block.len).sum();
         let create = move || {
             // All queues use one name, so that a crash leaves at most one empty file.
             let disk = shares.index_disk.lock();
@@ -65,7 +73,61 @@ impl IndexFile {
             blocks.iter().try_for_each(|(block, data)| file.write_at(&[IoSlice::new(data)], block.position))?;
             io::Result::Ok(file)
         };
-        self.0 = Some(queue.shares.offload.run(write).await?);
+        let file = self.file.insert(queue.shares.offload.run(write).await?);
+        self.syncer.on_written(&**file, bytes).await
+    }
+}
+
+/// Syncs the file in the background, which bounds its dirty pages to about twice [`SYNC_BYTES`].
+///
+/// The index need not be durable. But the kernel would write a large one back in one burst, which delays every synced
+/// append on that disk.
+#[derive(Default)]
+struct Syncer {
+    /// Bytes written since the latest sync started.
+    unsynced: usize,
+    in_flight: Option<JoinHandle<io::Result<()>>>,
+}
+
+impl Syncer {
+    /// Waits only if a sync is due while the previous one is still in flight.
+    async fn on_written(&mut self, file: &dyn DiskFile, bytes: usize) -> io::Result<()> {
+        self.unsynced += bytes;
+        if self.unsynced < SYNC_BYTES {
+            return Ok(());
+        }
+        if let Some(previous) = self.in_flight.take() {
+            previous.await??;
+        }
+        self.unsynced = 0;
+        self.in_flight = Some(tokio::spawn(file.sync()));
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+    use goatq_storage::io::Disk;
+    use goatq_storage::io::sim::SimDisk;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_writer_waits_only_for_a_disk_that_is_two_syncs_behind() {
+        let disk = SimDisk::new(1);
+        let file = disk.open("/index".as_ref(), OpenMode::Create).unwrap();
+        let mut syncer = Syncer::default();
+        disk.stall("index");
+        for _ in 0..3 {
+            assert!(matches!(syncer.on_written(&*file, SYNC_BYTES / 2).now_or_never(), Some(Ok(()))));
+        }
+        let mut behind = std::pin::pin!(syncer.on_written(&*file, SYNC_BYTES / 2));
+        tokio::task::yield_now().await;
+        assert!((&mut behind).now_or_never().is_none());
+        disk.resume();
+        behind.await.unwrap();
+        tokio::task::yield_now().await;
+        assert_eq!(disk.counters().syncs, 2);
     }
 }
