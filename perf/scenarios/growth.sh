@@ -20,9 +20,6 @@ settings=(max.connections.per.ip=1000000 group.initial.rebalance.delay.ms=0 log.
 cpu_ms() { # Prints each node's pid and CPU time.
   for pid in "${node[@]}"; do awk -v hz="$(getconf CLK_TCK)" '{ print $1, ($14 + $15) * 1000 / hz }' "/proc/$pid/stat"; done
 }
-kib() { # field of /proc/PID/status; prints the sum over the nodes
-  for pid in "${node[@]}"; do cat "/proc/$pid/status"; done | awk -v field="$1:" '$1 == field { sum += $2 } END { print sum }'
-}
 # The peak hides growth if the kernel has evicted pages of the binary. The growth of anonymous memory is a lower bound too.
 added_mib() {
   local peak=$(($(kib VmHWM) - empty_peak_kib)) anonymous=$(($(kib RssAnon) - empty_anonymous_kib))

@@ -49,7 +49,10 @@ finish() {
 }
 trap finish EXIT
 status() { "$GOATQ" cluster status -b "${1:-$bootstrap}" 2>/dev/null; }
-rss() { for id in "${!node[@]}"; do sed -n 's/^VmRSS:[^0-9]*\([0-9]*\) kB/\1/p' "/proc/${node[$id]}/status"; done | paste -sd+ | bc; }
+kib() { # field of /proc/PID/status; prints the sum over the nodes
+  for pid in "${node[@]}"; do cat "/proc/$pid/status"; done | awk -v field="$1:" '$1 == field { sum += $2 } END { print sum }'
+}
+rss() { kib VmRSS; }
 now() { date +%s.%N; }
 since() { printf %.2f "$(bc <<<"$(now) - $1")"; }
 die() {
