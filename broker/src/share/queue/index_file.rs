@@ -45,9 +45,9 @@ impl IndexFile {
     pub(super) async fn refill(&mut self, queue: &Queue) -> io::Result<bool> {
         let (has_blocks, next) =
             queue.update(|scheduler, _| (scheduler.index.has_blocks(), scheduler.index.next_read()));
-        if let Some(file) = self.file.take_if(|_| !has_blocks) {
-            self.syncer = Syncer::default();
-            queue.shares.offload.run(move || drop(file)).await;
+        if !has_blocks {
+            // The disk closes an unlinked file in the background.
+            *self = Self::default();
         }
         let (Some(file), Some(block)) = (&self.file, next) else { return Ok(false) };
         let read = file.read(block.position, block.len).await;
