@@ -21,6 +21,7 @@ pub(crate) mod queue;
 mod read;
 pub mod registry;
 mod replica;
+mod sequence_gaps;
 mod tiered;
 mod transactions;
 pub mod validate;
@@ -54,6 +55,7 @@ use crate::replication::leader::Leader;
 use crate::runtime::purgatory::{OffsetGate, Purgatory};
 use crate::telemetry::metrics::replication::ReplicationCounts;
 use crate::telemetry::metrics::topics::TopicCounts;
+use sequence_gaps::SequenceGaps;
 use transactions::VerificationGuards;
 
 /// Sentinel for no leader or no leader epoch.
@@ -138,6 +140,7 @@ pub struct Partition {
     leader_epoch: AtomicI32,
     /// Producers that may begin a transaction here.
     admissions: Mutex<VerificationGuards>,
+    sequence_gaps: Mutex<SequenceGaps>,
     queue: queue::QueueState,
     /// The leader epoch in which client appends are rejected because of a handover.
     handing_over: AtomicI32,
@@ -186,6 +189,7 @@ impl Partition {
             follower: Mutex::new(None),
             leader: Mutex::new(None),
             admissions: Mutex::default(),
+            sequence_gaps: Mutex::default(),
             queue: queue::QueueState::default(),
             is_leader: AtomicBool::new(false),
             leader_id: AtomicI32::new(NONE),

@@ -10,6 +10,7 @@
 //! Kafka, `acks=1` means the records are on the leader's disk.
 
 mod offload;
+mod pipeline;
 mod transaction;
 
 use std::sync::Arc;
@@ -26,6 +27,7 @@ use goatq_protocol::message::produce::{
 use goatq_protocol::wire::Records;
 use tokio::time::Instant;
 
+use self::pipeline::{Refusals, SequencedBatch, TopicKey};
 use super::common::partition_error::{MIRRORED, append_code, commit_code, is_internal, leader_hint, not_hosted_code};
 use super::{RequestContext, Stage};
 use crate::net::{CloseReason, Outcome};
@@ -42,6 +44,8 @@ const LEADER_HINTS_VERSION: i16 = 10;
 const TOPIC_ID_VERSION: i16 = 13;
 /// Most invalid records that a response names. Its partitions get equal shares, but at least one each.
 const MAX_RECORD_ERRORS: usize = 100_000;
+/// The error message of a batch that would overtake a refused one.
+const FOLLOWS_REFUSED: &str = "the producer's previous batch for this partition was refused; retry both in order";
 
 /// Which replicas must have the records before the broker responds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -176,6 +180,8 @@ pub(crate) fn start(cx: RequestContext, request: ProduceRequest) -> Stage<impl F
         now_ms,
         partitions: request.topic_data.iter().map(|topic| topic.partition_data.len()).sum(),
         cost: 0,
+        refusals: Refusals::of(&cx.connection),
+        not_appended: Vec::new(),
         pending: Vec::new(),
         handovers: Vec::new(),
         unverified: Vec::new(),
@@ -183,19 +189,22 @@ pub(crate) fn start(cx: RequestContext, request: ProduceRequest) -> Stage<impl F
     };
     let topics = request.topic_data.into_iter().enumerate();
     let mut responses: Vec<_> = topics.map(|(position, topic)| append.topic(position, topic)).collect();
-    let AppendStage { mut pending, handovers, mut unverified, offloaded, cost, .. } = append;
+    let AppendStage { mut pending, handovers, mut unverified, offloaded, cost, mut not_appended, .. } = append;
+    let blocks_connection = !unverified.is_empty() || !offloaded.is_empty();
+    if !blocks_connection {
+        record_refusals(&cx, std::mem::take(&mut not_appended), &responses);
+    }
     // If this uses up the budget, the connection yields before it reads its next request.
     offload::charge(cost).now_or_never();
-    if acks == Acks::None && offloaded.is_empty() && unverified.is_empty() {
+    if acks == Acks::None && !blocks_connection {
         return Stage::Completed(complete_without_acks(&cx, responses));
     }
     // Appends that need no fsync may already be complete.
     pending.retain(|pending| !pending.is_satisfied(acks));
-    if pending.is_empty() && handovers.is_empty() && unverified.is_empty() && offloaded.is_empty() {
+    if pending.is_empty() && handovers.is_empty() && !blocks_connection {
         return Stage::Completed(build_reply(&cx, throttle_time_ms, responses));
     }
     let deadline = Instant::now() + timeout;
-    let blocks_connection = !unverified.is_empty() || !offloaded.is_empty();
     let completion = async move {
         for OffloadedAppend { response_index, log, records, pace } in offloaded {
             let options = ClientAppend { pace, ..acks.append_options(&cx) };
@@ -214,6 +223,7 @@ pub(crate) fn start(cx: RequestContext, request: ProduceRequest) -> Stage<impl F
         if let Some(id) = transaction.filter(|_| !unverified.is_empty()) {
             pending.extend(transaction::verify_and_append(&cx, &id, acks, unverified, &mut responses).await);
         }
+        record_refusals(&cx, not_appended, &responses);
         if acks == Acks::None {
             return complete_without_acks(&cx, responses);
         }
@@ -226,6 +236,19 @@ pub(crate) fn start(cx: RequestContext, request: ProduceRequest) -> Stage<impl F
     };
     // Later requests on the connection may come from the same producer, and must not overtake a deferred append.
     if blocks_connection { Stage::Exclusive(completion) } else { Stage::Waiting(completion) }
+}
+
+/// Lets the connection remember the batches that the producer will retry. Call this after the request's last append.
+fn record_refusals(
+    cx: &RequestContext,
+    not_appended: Vec<((usize, usize), SequencedBatch)>,
+    responses: &[TopicProduceResponse],
+) {
+    for ((topic, partition), batch) in not_appended {
+        if let Some(response) = responses.get(topic).and_then(|topic| topic.partition_responses.get(partition)) {
+            Refusals::create(&cx.connection).record(batch, response.error_code);
+        }
+    }
 }
 
 fn build_reply(cx: &RequestContext, throttle_time_ms: i32, mut responses: Vec<TopicProduceResponse>) -> Outcome {
@@ -243,6 +266,9 @@ struct AppendStage<'a> {
     partitions: usize,
     /// The [`offload::cost`] of the batches validated so far.
     cost: usize,
+    refusals: Option<Refusals>,
+    /// The idempotent batches that this stage refused or deferred, with their positions in the response.
+    not_appended: Vec<((usize, usize), SequencedBatch)>,
     pending: Vec<PendingAck>,
     handovers: Vec<PendingHandover>,
     unverified: Vec<UnverifiedAppend>,
@@ -251,7 +277,7 @@ struct AppendStage<'a> {
 
 impl AppendStage<'_> {
     fn topic(&mut self, position: usize, topic: TopicProduceData) -> TopicProduceResponse {
-        let found = self.find(&topic);
+        let (found, key) = (self.find(&topic), TopicKey::of(&topic));
         let by_id = self.cx.api_version >= TOPIC_ID_VERSION;
         // The topic may exist although this node has no replica of it.
         let image = (by_id && found.is_none()).then(|| self.cx.node.image());
@@ -264,17 +290,20 @@ impl AppendStage<'_> {
         };
         let mut responses = Vec::with_capacity(topic.partition_data.len());
         for data in topic.partition_data {
-            let index = data.index;
+            let (index, batch) = (data.index, SequencedBatch::of(key, &data));
             let response_index = (position, responses.len());
             let appended = allowed.map_err(Failure::from);
-            let appended = appended.and_then(|()| self.partition(name, found.as_deref(), response_index, data));
+            let appended = appended.and_then(|()| self.partition(name, found.as_deref(), response_index, data, batch));
             let response = match appended {
                 Ok((log, appended)) => {
                     let response = success(index, &appended);
                     self.pending.push(PendingAck::new(response_index, log, &appended));
                     response
                 }
-                Err(failure) => failed(index, failure.limit_records(|| self.partitions)),
+                Err(failure) => {
+                    self.not_appended.extend(batch.map(|batch| (response_index, batch)));
+                    failed(index, failure.limit_records(|| self.partitions))
+                }
             };
             responses.push(response);
         }
@@ -294,6 +323,7 @@ impl AppendStage<'_> {
         found: Option<&TopicPartitions>,
         response_index: (usize, usize),
         data: PartitionProduceData,
+        batch: Option<SequencedBatch>,
     ) -> Result<(Arc<Partition>, Appended), Failure> {
         let Some(partition) = found.and_then(|found| found.get(data.index)) else {
             return Err(not_hosted_code(&self.cx.node.image(), name, data.index).into());
@@ -305,6 +335,13 @@ impl AppendStage<'_> {
             return Err(Failure { message: Some(MIRRORED.into()), ..ErrorCode::PolicyViolation.into() });
         }
         partition.counts().produce_requests.add(1);
+        if let Some(error) = batch.and_then(|batch| self.refusals.as_ref()?.take(batch)) {
+            let leader_epoch = partition.leader_epoch();
+            if partition.is_handing_over(leader_epoch) {
+                self.handovers.push(PendingHandover { log: Arc::clone(partition), leader_epoch });
+            }
+            return Err(Failure { message: Some(FOLLOWS_REFUSED.into()), ..error.into() });
+        }
         let cost = offload::cost(partition, data.records.as_ref());
         if cost > 0 && self.cost >= offload::FIRST_STAGE_COST {
             self.offloaded.push(OffloadedAppend {

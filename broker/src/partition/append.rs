@@ -99,6 +99,9 @@ impl Partition {
             return Err(AppendError::HandsOver { leader_epoch: epoch });
         }
         permit()?;
+        if origin == Origin::Client {
+            self.check_first_gap(batch.header(), epoch)?;
+        }
         let appended = self.log().append(vec![batch], AppendOptions { leader_epoch: epoch, origin, now_ms })?;
         if !alone {
             self.log_end.advance(self.log().log_end_offset());

@@ -34,7 +34,7 @@ impl Partition {
 
     /// Returns whether a handover is in progress in this epoch. Checked under the leader lock, so no client append
     /// follows the start of a handover.
-    pub(super) fn is_handing_over(&self, leader_epoch: i32) -> bool {
+    pub(crate) fn is_handing_over(&self, leader_epoch: i32) -> bool {
         self.handing_over.load(Ordering::Acquire) == leader_epoch
     }
 

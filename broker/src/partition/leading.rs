@@ -7,7 +7,7 @@ use goatq_controller::planted::Planted;
 use goatq_protocol::Uuid;
 use parking_lot::MutexGuard;
 
-use super::{Assignment, NONE, Partition};
+use super::{Assignment, NONE, Partition, SequenceGaps};
 use crate::replication::follower::Follower;
 use crate::replication::leader::{
     BrokerStatus, Effects, FollowerFetch, FollowerRefusal, FollowerState, IsrProposal, IsrResponse, Leader,
@@ -64,6 +64,7 @@ impl Partition {
             let (new, effects) = started.unzip();
             *leader = new;
             self.admissions.lock().end_all();
+            *self.sequence_gaps.lock() = SequenceGaps::default();
             // Release all waiters of the previous epoch.
             self.log_end.restart(self.log().log_end_offset());
             self.durable.restart(self.log().durable_end());

@@ -2,12 +2,14 @@
 //! end up byte-identical.
 
 mod deleted;
+mod elections;
 mod frozen;
 mod groups;
 mod idle;
 mod kills;
 mod lost_disks;
 mod min_insync;
+mod pipelined;
 mod racks;
 mod rolling;
 mod rot;

@@ -1,0 +1,55 @@
+//! Preferred leader elections under load.
+
+use goatq_integration::client;
+use goatq_integration::cluster::{create_topic, metadata, send_request, wait_until};
+use goatq_integration::ledger::Ledger;
+use goatq_integration::node::Node;
+use goatq_integration::workload::{Writer, read_all};
+use goatq_protocol::message::alter_partition_reassignments::{ReassignablePartition, ReassignableTopic};
+use goatq_protocol::message::{AlterPartitionReassignmentsRequest, ElectLeadersRequest};
+
+use crate::replication::support::cluster;
+
+const TOPIC: &str = "elected";
+const PARTITIONS: i32 = 9;
+const ROUNDS: i32 = 15;
+
+/// Makes another broker the leader of every partition.
+fn rotate_leaders(node: &Node, round: i32) {
+    let replicas = |index| (0..3).map(|position| (index + round + position) % 3 + 1).collect::<Vec<i32>>();
+    let partitions =
+        (0..PARTITIONS).map(|at| ReassignablePartition { partition_index: at, replicas: Some(replicas(at)) });
+    let topics = vec![ReassignableTopic { name: TOPIC.into(), partitions: partitions.collect() }];
+    let reassign = AlterPartitionReassignmentsRequest { timeout_ms: 15_000, topics, ..Default::default() };
+    let elect = ElectLeadersRequest { election_type: 0, topic_partitions: None, timeout_ms: 15_000 };
+    wait_until("the preferred replicas lead", || {
+        send_request(node, &reassign, 0)?;
+        send_request(node, &elect, 2)?;
+        let topics = metadata(node)?.topics;
+        let mut partitions =
+            topics.iter().filter(|topic| topic.name.as_deref() == Some(TOPIC)).flat_map(|topic| &topic.partitions);
+        Ok(partitions.all(|partition| partition.leader_id == replicas(partition.partition_index)[0]).then_some(()))
+    })
+    .unwrap();
+}
+
+#[test]
+fn leader_changes_cause_no_duplicates() {
+    let cluster = cluster(&[]);
+    let node = &cluster.nodes[0];
+    assert_eq!(create_topic(node, TOPIC, PARTITIONS, 3).unwrap().0, 0);
+    let config = client::config_of(&cluster.nodes);
+    let writer = Writer::start(config.clone(), TOPIC, PARTITIONS).unwrap();
+    writer.wait_for_acks(300).unwrap();
+    for round in 0..ROUNDS {
+        rotate_leaders(node, round);
+        writer.wait_for_acks(200).unwrap();
+    }
+    let mut ledger = Ledger::default();
+    let acknowledged = writer.finish().unwrap();
+    // librdkafka reports no offset for a batch that the success of a later one acknowledges.
+    acknowledged.iter().filter(|(_, place)| place.1 >= 0).for_each(|&(value, place)| ledger.acknowledge(value, place));
+    let records = read_all(&config, TOPIC, PARTITIONS).unwrap();
+    ledger.read_all(records.iter().copied()).unwrap();
+    assert_eq!(records.len(), acknowledged.len());
+}
