@@ -7,13 +7,13 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use goatq_protocol::client::{ClientCodec, response_length};
+use goatq_protocol::client::{ClientCodec, decode_correlated, response_length};
 use goatq_protocol::message::metadata::{MetadataRequest, MetadataRequestTopic};
 use goatq_protocol::wire::Request;
 use rand::RngExt;
 use rand::rngs::StdRng;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::client_env::{ClientEnv, Socket};
 use super::history::PartitionKey;
@@ -49,6 +49,16 @@ pub struct Leader {
 struct Connection {
     stream: Box<dyn Socket>,
     codec: ClientCodec,
+}
+
+impl Connection {
+    async fn read_frame(&mut self) -> io::Result<Bytes> {
+        let mut size = [0; 4];
+        self.stream.read_exact(&mut size).await?;
+        let mut frame = vec![0; response_length(size, MAX_RESPONSE_BYTES).map_err(io::Error::other)?];
+        self.stream.read_exact(&mut frame).await?;
+        Ok(frame.into())
+    }
 }
 
 impl Client {
@@ -106,6 +116,35 @@ impl Client {
         response
     }
 
+    /// Sends requests on one connection, `pause` apart, and only then reads. Returns the responses that arrive.
+    pub(super) async fn pipeline<R: Request>(
+        &mut self,
+        node: i32,
+        requests: &[R],
+        pause: Duration,
+        version: i16,
+    ) -> Vec<R::Response> {
+        let mut responses = Vec::new();
+        let exchange = async {
+            let mut correlation_ids = Vec::new();
+            for request in requests {
+                if !correlation_ids.is_empty() {
+                    sleep(pause).await;
+                }
+                correlation_ids.push(self.send(node, request, version).await.ok()?.codec.correlation_id());
+            }
+            let connection = self.connections.get_mut(&node)?;
+            for id in correlation_ids {
+                responses.push(decode_correlated(connection.read_frame().await.ok()?, id, version).ok()?);
+            }
+            Some(())
+        };
+        if timeout(REQUEST_TIMEOUT, exchange).await.ok().flatten().is_none() {
+            self.connections.remove(&node);
+        }
+        responses
+    }
+
     /// Sends a request that has no response.
     ///
     /// # Errors
@@ -134,11 +173,8 @@ impl Client {
 
     async fn exchange<R: Request>(&mut self, node: i32, request: &R, version: i16) -> io::Result<R::Response> {
         let connection = self.send(node, request, version).await?;
-        let mut size = [0; 4];
-        connection.stream.read_exact(&mut size).await?;
-        let mut frame = vec![0; response_length(size, MAX_RESPONSE_BYTES).map_err(io::Error::other)?];
-        connection.stream.read_exact(&mut frame).await?;
-        connection.codec.decode(Bytes::from(frame), version).map_err(io::Error::other)
+        let frame = connection.read_frame().await?;
+        connection.codec.decode(frame, version).map_err(io::Error::other)
     }
 
     /// Returns a partition's cached leader, or fetches it from a random node.

@@ -1,7 +1,8 @@
-//! An idempotent `acks=all` producer for one partition. It retries each batch until acknowledged before sending the
-//! next.
+//! An idempotent `acks=all` producer for one partition. It retries its records until they are acknowledged before
+//! sending more. Every second producer pipelines them as two batches.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use goatq_protocol::ErrorCode;
@@ -18,6 +19,8 @@ const INIT_PRODUCER_ID: i16 = 4;
 const PRODUCE: i16 = 9;
 /// The `base_offset` when the response has none.
 const UNKNOWN_OFFSET: i64 = -1;
+/// Longest pause between two pipelined batches, in which the cause of the first one's error can end.
+const MAX_PIPELINE_PAUSE_MS: u64 = 100;
 
 pub(super) async fn run(shared: Rc<Shared>, task: Task) {
     let mut client = Client::once_ready(&shared, task.rng).await;
@@ -62,19 +65,26 @@ impl Producer {
         let values: Vec<_> = (self.next..self.next + count).map(|number| self.value(number)).collect();
         shared.history.borrow_mut().sent.entry(self.partition.clone()).or_default().extend(values.iter().copied());
         let padding = client.rng.random_range(0..=shared.config.padding);
-        let batch = self.batch(&values, shared.env.wall_ms(), padding);
+        let batches = values.chunks(values.len().div_ceil(if self.name % 2 == 1 { 2 } else { 1 }));
+        let mut pending: Vec<_> =
+            batches.map(|values| (values, self.batch(values, shared.env.wall_ms(), padding))).collect();
         self.next += count;
         loop {
             let Some(leader) = client.leader(&self.partition).await else {
                 random_sleep(&mut client.rng, 200).await;
                 continue;
             };
-            let response = client.request(leader.node, &self.request(batch.clone()), PRODUCE).await;
-            let response = response.ok().and_then(|response| response.responses.into_iter().next());
-            let response = response.and_then(|topic| topic.partition_responses.into_iter().next());
-            let code = response.as_ref().and_then(|response| ErrorCode::from_code(response.error_code));
-            let offset = response.map_or(UNKNOWN_OFFSET, |response| response.base_offset);
-            if self.record_result(shared, &values, code, offset) {
+            let requests: Vec<_> = pending.iter().map(|(_, batch)| self.request(batch.clone())).collect();
+            let pause = Duration::from_millis(client.rng.random_range(0..=MAX_PIPELINE_PAUSE_MS));
+            let mut responses = client.pipeline(leader.node, &requests, pause, PRODUCE).await.into_iter();
+            pending.retain(|(values, _)| {
+                let response = responses.next().and_then(|response| response.responses.into_iter().next());
+                let response = response.and_then(|topic| topic.partition_responses.into_iter().next());
+                let code = response.as_ref().and_then(|response| ErrorCode::from_code(response.error_code));
+                let offset = response.map_or(UNKNOWN_OFFSET, |response| response.base_offset);
+                !self.record_result(shared, values, code, offset)
+            });
+            if pending.is_empty() {
                 return;
             }
             client.invalidate_leader(&self.partition);
@@ -91,7 +101,7 @@ impl Producer {
                 let message = format!("acknowledgement without an offset: {:?} {values:?} {code:?}", self.partition);
                 history.violation(shared.now(), message);
             }
-            // Each batch is acknowledged before the next is sent, so every leader must know all earlier ones.
+            // Every leader must know the acknowledged batches, and must not let a batch overtake a refused one.
             Some(
                 ErrorCode::OutOfOrderSequenceNumber | ErrorCode::UnknownProducerId | ErrorCode::InvalidProducerEpoch,
             ) => {
