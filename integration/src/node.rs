@@ -211,10 +211,19 @@ impl Node {
 
     /// Resident memory in bytes, as the kernel counts it.
     pub fn resident_bytes(&self) -> anyhow::Result<u64> {
+        self.status_bytes("VmRSS:")
+    }
+
+    /// Resident memory in bytes without mapped files. The kernel pages the binary in at any time, megabytes at once.
+    pub fn anonymous_bytes(&self) -> anyhow::Result<u64> {
+        self.status_bytes("RssAnon:")
+    }
+
+    fn status_bytes(&self, field: &str) -> anyhow::Result<u64> {
         let pid = self.pid().context("the node is not running")?;
         let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
-        let line = status.lines().find(|line| line.starts_with("VmRSS:")).context("no VmRSS")?;
-        let kib: u64 = line.split_whitespace().nth(1).context("VmRSS has no value")?.parse()?;
+        let value = status.lines().find_map(|line| line.strip_prefix(field)?.split_whitespace().next());
+        let kib: u64 = value.with_context(|| format!("the process status has no {field}"))?.parse()?;
         Ok(kib * 1024)
     }
 

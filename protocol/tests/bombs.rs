@@ -11,10 +11,10 @@ use goatq_protocol::record::{
 const DECOMPRESSED_BYTES: usize = 32 << 20;
 const MIB: usize = 1 << 20;
 
-/// Returns this process's resident memory in bytes.
+/// Returns this process's resident memory in bytes, without mapped files such as its binary.
 fn resident() -> usize {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
-    let line = status.lines().find(|line| line.starts_with("VmRSS:")).unwrap();
+    let line = status.lines().find(|line| line.starts_with("RssAnon:")).unwrap();
     let kib: usize = line.split_whitespace().nth(1).unwrap().parse().unwrap();
     kib * 1024
 }

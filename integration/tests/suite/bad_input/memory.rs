@@ -9,19 +9,19 @@ use super::peer::{Peer, TestBroker};
 
 const CONNECTIONS: usize = 500;
 
-/// Opens connections and returns the growth in resident memory once the node has read their data.
+/// Opens connections and returns the growth in allocated memory once the node has read their data.
 fn memory_growth(broker: &TestBroker, connect: impl Fn(usize) -> Peer) -> u64 {
     let node = broker.node().expect("the test started this broker");
     // Warm up shared allocations.
     drop((0..20).map(&connect).collect::<Vec<_>>());
-    let before = node.resident_bytes().unwrap();
+    let before = node.anonymous_bytes().unwrap();
     let peers: Vec<_> = (0..CONNECTIONS).map(connect).collect();
     // Give the node time to read everything, while checking that it still accepts connections.
     for _ in 0..20 {
         assert!(broker.is_alive());
         std::thread::sleep(Duration::from_millis(10));
     }
-    let after = node.resident_bytes().unwrap();
+    let after = node.anonymous_bytes().unwrap();
     drop(peers);
     after.saturating_sub(before)
 }

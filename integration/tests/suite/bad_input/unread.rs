@@ -82,12 +82,12 @@ fn unread_responses_use_bounded_memory() {
     let bench = TestBroker::with(node);
     let node = bench.node().expect("the test started its own node");
     let requests = requests(&bench, REQUESTS_EACH).unwrap();
-    let before = node.resident_bytes().unwrap();
+    let before = node.anonymous_bytes().unwrap();
     let mut peers: Vec<_> = (0..CLIENTS).map(|_| bench.connect_with_small_buffer().unwrap()).collect();
     peers.iter_mut().for_each(|peer| peer.write(&requests).unwrap());
     let mut peak = before;
-    await_timeouts(node, CLIENTS as u64, || peak = peak.max(node.resident_bytes().unwrap())).unwrap();
-    assert!(peak - before <= MAX_MEMORY_GROWTH, "resident memory grew from {before} to {peak} bytes");
+    await_timeouts(node, CLIENTS as u64, || peak = peak.max(node.anonymous_bytes().unwrap())).unwrap();
+    assert!(peak - before <= MAX_MEMORY_GROWTH, "allocated memory grew from {before} to {peak} bytes");
     for peer in &mut peers {
         let response_count = response_count(peer);
         assert!(response_count < REQUESTS_EACH, "{response_count}");
