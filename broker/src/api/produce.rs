@@ -27,7 +27,7 @@ use goatq_protocol::message::produce::{
 use goatq_protocol::wire::Records;
 use tokio::time::Instant;
 
-use self::pipeline::{Refusals, SequencedBatch, TopicKey};
+use self::pipeline::{NotAppended, Refusals, SequencedBatch, TopicKey};
 use super::common::partition_error::{MIRRORED, append_code, commit_code, is_internal, leader_hint, not_hosted_code};
 use super::{RequestContext, Stage};
 use crate::net::{CloseReason, Outcome};
@@ -189,10 +189,10 @@ pub(crate) fn start(cx: RequestContext, request: ProduceRequest) -> Stage<impl F
     };
     let topics = request.topic_data.into_iter().enumerate();
     let mut responses: Vec<_> = topics.map(|(position, topic)| append.topic(position, topic)).collect();
-    let AppendStage { mut pending, handovers, mut unverified, offloaded, cost, mut not_appended, .. } = append;
+    let AppendStage { mut pending, handovers, mut unverified, offloaded, cost, not_appended, .. } = append;
     let blocks_connection = !unverified.is_empty() || !offloaded.is_empty();
     if !blocks_connection {
-        record_refusals(&cx, std::mem::take(&mut not_appended), &responses);
+        pipeline::record_refusals(&cx.connection, &not_appended, &responses);
     }
     // If this uses up the budget, the connection yields before it reads its next request.
     offload::charge(cost).now_or_never();
@@ -223,7 +223,9 @@ pub(crate) fn start(cx: RequestContext, request: ProduceRequest) -> Stage<impl F
         if let Some(id) = transaction.filter(|_| !unverified.is_empty()) {
             pending.extend(transaction::verify_and_append(&cx, &id, acks, unverified, &mut responses).await);
         }
-        record_refusals(&cx, not_appended, &responses);
+        if blocks_connection {
+            pipeline::record_refusals(&cx.connection, &not_appended, &responses);
+        }
         if acks == Acks::None {
             return complete_without_acks(&cx, responses);
         }
@@ -236,19 +238,6 @@ pub(crate) fn start(cx: RequestContext, request: ProduceRequest) -> Stage<impl F
     };
     // Later requests on the connection may come from the same producer, and must not overtake a deferred append.
     if blocks_connection { Stage::Exclusive(completion) } else { Stage::Waiting(completion) }
-}
-
-/// Lets the connection remember the batches that the producer will retry. Call this after the request's last append.
-fn record_refusals(
-    cx: &RequestContext,
-    not_appended: Vec<((usize, usize), SequencedBatch)>,
-    responses: &[TopicProduceResponse],
-) {
-    for ((topic, partition), batch) in not_appended {
-        if let Some(response) = responses.get(topic).and_then(|topic| topic.partition_responses.get(partition)) {
-            Refusals::create(&cx.connection).record(batch, response.error_code);
-        }
-    }
 }
 
 fn build_reply(cx: &RequestContext, throttle_time_ms: i32, mut responses: Vec<TopicProduceResponse>) -> Outcome {
@@ -267,8 +256,7 @@ struct AppendStage<'a> {
     /// The [`offload::cost`] of the batches validated so far.
     cost: usize,
     refusals: Option<Refusals>,
-    /// The idempotent batches that this stage refused or deferred, with their positions in the response.
-    not_appended: Vec<((usize, usize), SequencedBatch)>,
+    not_appended: Vec<NotAppended>,
     pending: Vec<PendingAck>,
     handovers: Vec<PendingHandover>,
     unverified: Vec<UnverifiedAppend>,
@@ -301,7 +289,7 @@ impl AppendStage<'_> {
                     response
                 }
                 Err(failure) => {
-                    self.not_appended.extend(batch.map(|batch| (response_index, batch)));
+                    self.not_appended.extend(batch.map(|batch| NotAppended { response_index, batch }));
                     failed(index, failure.limit_records(|| self.partitions))
                 }
             };

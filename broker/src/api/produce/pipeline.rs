@@ -15,7 +15,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
 use goatq_protocol::ErrorCode;
-use goatq_protocol::message::produce::{PartitionProduceData, TopicProduceData};
+use goatq_protocol::message::produce::{PartitionProduceData, TopicProduceData, TopicProduceResponse};
 use goatq_protocol::record::{BatchHeader, add_sequence};
 use parking_lot::Mutex;
 
@@ -71,6 +71,31 @@ impl SequencedBatch {
     }
 }
 
+/// An idempotent batch that the first stage refused or deferred.
+pub(super) struct NotAppended {
+    /// Topic and partition position in the response.
+    pub(super) response_index: (usize, usize),
+    pub(super) batch: SequencedBatch,
+}
+
+/// Lets the connection remember the batches that their producers will retry. Call this after the request's last append.
+pub(super) fn record_refusals(
+    connection: &ConnectionInfo,
+    batches: &[NotAppended],
+    responses: &[TopicProduceResponse],
+) {
+    if batches.is_empty() {
+        return;
+    }
+    connection.keepsake.keep(Refusals::default);
+    let Some(refusals) = Refusals::of(connection) else { return };
+    for &NotAppended { response_index: (topic, partition), batch } in batches {
+        if let Some(response) = responses.get(topic).and_then(|topic| topic.partition_responses.get(partition)) {
+            refusals.record(batch, response.error_code);
+        }
+    }
+}
+
 /// The refused batches that a connection's producers have not followed with another batch yet.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Refusals(Arc<Mutex<BTreeMap<SequenceKey, Refusal>>>);
@@ -83,19 +108,13 @@ struct Refusal {
 }
 
 impl Refusals {
-    /// Returns the connection's refusals, or `None` if it never had one.
+    /// Returns the connection's refusals, or `None` if all its batches were appended at once.
     pub(super) fn of(connection: &ConnectionInfo) -> Option<Self> {
         connection.keepsake.get()
     }
 
-    /// Returns the connection's refusals, to record one.
-    pub(super) fn create(connection: &ConnectionInfo) -> Self {
-        connection.keepsake.keep(Self::default);
-        Self::of(connection).unwrap_or_default()
-    }
-
     /// Records the error code of a batch that was not appended.
-    pub(super) fn record(&self, batch: SequencedBatch, error_code: i16) {
+    fn record(&self, batch: SequencedBatch, error_code: i16) {
         let Some(error) = RETRIED.into_iter().find(|error| error.code() == error_code) else { return };
         let mut refusals = self.0.lock();
         if refusals.len() >= MAX_REFUSALS && !refusals.contains_key(&batch.key) {
