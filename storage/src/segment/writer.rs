@@ -18,6 +18,7 @@ use super::index::time::TimeEntry;
 use super::{IndexSummary, Segment, relative, unindexed::header_timestamp};
 use crate::cache::files::FileSlot;
 use crate::config::LogConfig;
+use crate::io::is_resource_exhausted;
 
 /// Entries kept in memory before they are written.
 const PENDING_ENTRIES: usize = 256;
@@ -215,7 +216,15 @@ impl SegmentWriter {
         self.segment.unindexed.lock().observe(position, header);
         self.builder.add(position, header);
         self.size = position + header.size() as u64;
-        if self.builder.offsets.len() >= PENDING_ENTRIES { self.write_indexes() } else { Ok(()) }
+        // Each attempt encodes all buffered entries, so a full disk must not cause one per batch.
+        let pending = self.builder.offsets.len();
+        if pending > 0 && pending.is_multiple_of(PENDING_ENTRIES) { self.write_indexes_unless_full() } else { Ok(()) }
+    }
+
+    /// Like [`Self::write_indexes`], but without space or descriptors the entries stay in memory. A checkpoint or a
+    /// seal writes them before anything relies on the files.
+    pub(crate) fn write_indexes_unless_full(&mut self) -> io::Result<()> {
+        self.write_indexes().or_else(|error| if is_resource_exhausted(&error) { Ok(()) } else { Err(error) })
     }
 
     /// Writes the buffered index entries whose batches are in the file.

@@ -278,9 +278,10 @@ impl Log {
             OpenError::Io(error) => error,
             other => io::Error::other(other),
         })?;
-        scanned.writer.write_indexes()?;
-        segment.offset_index.get()?.sync_now()?;
-        segment.time_index.get()?.sync_now()?;
+        scanned.writer.write_indexes_unless_full()?;
+        // The scan cut off the entries of the removed batches.
+        segment.offset_index.get_or_create()?.sync_now()?;
+        segment.time_index.get_or_create()?.sync_now()?;
         Ok((scanned.writer, scanned.end))
     }
 

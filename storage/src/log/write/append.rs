@@ -221,11 +221,7 @@ impl Log {
         state.mark_unsynced(&file, now_ms);
         for batch in run {
             let position = state.writer.size();
-            match state.writer.record_written(position, batch.header()) {
-                // If the disk is full, the index entries stay in memory until space is freed.
-                Err(error) if !is_resource_exhausted(&error) => return Err(self.poison("index write", error).into()),
-                _ => {}
-            }
+            state.writer.record_written(position, batch.header()).map_err(|error| self.poison("index write", error))?;
             state.uncheckpointed_bytes = state.uncheckpointed_bytes.saturating_add(batch.size() as u64);
         }
         Ok(true)

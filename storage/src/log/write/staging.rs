@@ -22,7 +22,7 @@ use super::in_flight::{DirectTarget, InFlightWrite};
 use super::run::{Run, StagedBytes};
 use crate::commit::group_commit::WriteScope;
 use crate::commit::journal::StagedWrite;
-use crate::io::{DirectMode, is_resource_exhausted};
+use crate::io::DirectMode;
 use crate::log::Log;
 use crate::log::state::State;
 use crate::segment::Segment;
@@ -218,11 +218,7 @@ impl Log {
         state.changes += 1;
         for batch in batches {
             let position = state.writer.size();
-            match state.writer.record_staged(position, batch.header()) {
-                // If the disk is full, the index entries stay in memory until space is freed.
-                Err(error) if !is_resource_exhausted(&error) => return Err(self.poison("index write", error)),
-                _ => {}
-            }
+            state.writer.record_staged(position, batch.header()).map_err(|error| self.poison("index write", error))?;
             state.uncheckpointed_bytes = state.uncheckpointed_bytes.saturating_add(batch.size() as u64);
         }
         Ok(())

@@ -11,6 +11,7 @@ use goatq_storage::log::{Log, Origin};
 use goatq_storage::log_dir::{LogDir, LogDirConfig, LogRequest};
 
 use super::{DIR, append, append_as, commit, config, open, request};
+use crate::bench::wait;
 
 const MIB: u64 = 1 << 20;
 
@@ -104,6 +105,37 @@ fn preallocated_space_is_usable_on_a_full_disk() {
     for durability in [Durability::PageCache, Durability::Fsync] {
         assert_eq!(accepted_when_full(true, durability), [true; 3], "{durability:?}");
         assert_eq!(accepted_when_full(false, durability), [false; 3], "{durability:?}");
+    }
+}
+
+/// The index entries of the kept batches are still in memory. With 600 batches the disk filled up before the first ones
+/// were written.
+#[test]
+fn truncation_needs_no_space_for_index_entries() {
+    for (batches, is_full_throughout) in [(20, false), (600, true)] {
+        let disk = SimDisk::new(1);
+        let dir = open(&disk);
+        let durability = Durability::PageCache;
+        let config = LogConfig { segment_bytes: 1 << 20, preallocate: true, durability, ..LogConfig::default() };
+        let request =
+            || LogRequest { config: LogConfig { index_interval_bytes: 1, ..config.clone() }, ..request("t", 0) };
+        let log = dir.open_log(request(), 0).unwrap();
+        if is_full_throughout {
+            disk.set_capacity(0);
+        }
+        (0..batches).for_each(|offset| assert_eq!(append_as(&log, b"x", Origin::Coordinator).unwrap(), offset));
+        disk.set_capacity(0);
+        log.truncate_to(batches - 3).unwrap();
+        assert!(!dir.health().is_poisoned());
+        // Each record's timestamp is its offset.
+        let assert_indexed = |log: &Log| {
+            assert_eq!(log.log_end_offset(), batches - 3);
+            let found = wait(log.offset_for_timestamp(batches - 4)).unwrap();
+            assert_eq!(found.map(|found| found.offset), Some(batches - 4));
+        };
+        assert_indexed(&log);
+        disk.set_capacity(64 * MIB);
+        assert_indexed(&open(&disk.crash()).open_log(request(), 0).unwrap());
     }
 }
 
