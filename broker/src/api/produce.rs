@@ -206,20 +206,7 @@ pub(crate) fn start(cx: RequestContext, request: ProduceRequest) -> Stage<impl F
     }
     let deadline = Instant::now() + timeout;
     let completion = async move {
-        for OffloadedAppend { response_index, log, records, pace } in offloaded {
-            let options = ClientAppend { pace, ..acks.append_options(&cx) };
-            match offload::append_later(&cx, &log, records.clone(), options, now_ms).await {
-                Err(AppendError::NotInTransaction { producer, sequence }) => {
-                    unverified.push(UnverifiedAppend { response_index, log, records, producer, sequence, now_ms });
-                }
-                appended => pending.extend(record_append_result(
-                    &mut responses,
-                    response_index,
-                    log,
-                    appended.map_err(Into::into),
-                )),
-            }
-        }
+        pending.extend(append_remaining(&cx, acks, offloaded, now_ms, &mut unverified, &mut responses).await);
         if let Some(id) = transaction.filter(|_| !unverified.is_empty()) {
             pending.extend(transaction::verify_and_append(&cx, &id, acks, unverified, &mut responses).await);
         }
@@ -238,6 +225,31 @@ pub(crate) fn start(cx: RequestContext, request: ProduceRequest) -> Stage<impl F
     };
     // Later requests on the connection may come from the same producer, and must not overtake a deferred append.
     if blocks_connection { Stage::Exclusive(completion) } else { Stage::Waiting(completion) }
+}
+
+/// Appends the batches that the first stage offloaded, and moves those that begin a transaction to `unverified`.
+/// Returns the acknowledgements to wait for.
+async fn append_remaining(
+    cx: &RequestContext,
+    acks: Acks,
+    offloaded: Vec<OffloadedAppend>,
+    now_ms: i64,
+    unverified: &mut Vec<UnverifiedAppend>,
+    responses: &mut [TopicProduceResponse],
+) -> Vec<PendingAck> {
+    let mut pending = Vec::new();
+    for OffloadedAppend { response_index, log, records, pace } in offloaded {
+        let options = ClientAppend { pace, ..acks.append_options(cx) };
+        match offload::append_later(cx, &log, records.clone(), options, now_ms).await {
+            Err(AppendError::NotInTransaction { producer, sequence }) => {
+                unverified.push(UnverifiedAppend { response_index, log, records, producer, sequence, now_ms });
+            }
+            appended => {
+                pending.extend(record_append_result(responses, response_index, log, appended.map_err(Into::into)))
+            }
+        }
+    }
+    pending
 }
 
 fn build_reply(cx: &RequestContext, throttle_time_ms: i32, mut responses: Vec<TopicProduceResponse>) -> Outcome {
