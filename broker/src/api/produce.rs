@@ -24,6 +24,7 @@ use goatq_protocol::message::produce::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceData, PartitionProduceResponse,
     ProduceRequest, ProduceResponse, TopicProduceData, TopicProduceResponse,
 };
+use goatq_protocol::record::BatchHeader;
 use goatq_protocol::wire::Records;
 use tokio::time::Instant;
 
@@ -385,6 +386,12 @@ impl AppendStage<'_> {
             Err(error) => Err(error.into()),
         }
     }
+}
+
+/// Returns the header of a partition's batch. Decoded records are one chunk. The append refuses a malformed header and
+/// a second batch.
+fn batch_header(records: Option<&Records>) -> Option<BatchHeader> {
+    BatchHeader::parse(records?.chunks().first()?).ok()
 }
 
 /// Appends one partition's records and counts failures in the metrics.

@@ -6,13 +6,13 @@
 
 use std::sync::Arc;
 
-use goatq_protocol::record::{BatchHeader, Compression};
+use goatq_protocol::record::Compression;
 use goatq_protocol::wire::Records;
 use tokio::sync::oneshot;
 use tokio::task::JoinError;
 
 use super::super::RequestContext;
-use super::{append, needs_offload};
+use super::{append, batch_header, needs_offload};
 use crate::config::topic::TopicCompression;
 use crate::partition::validate::ValidationMode;
 use crate::partition::{AppendError, Appended, ClientAppend, Partition};
@@ -23,7 +23,7 @@ pub(super) const FIRST_STAGE_COST: usize = 1280;
 
 /// Returns the size of a batch in started KiB if validating it runs a codec, and otherwise 0.
 pub(super) fn cost(partition: &Partition, records: Option<&Records>) -> usize {
-    let header = records.and_then(|records| BatchHeader::parse(records.chunks().first()?).ok());
+    let header = batch_header(records);
     let runs_codec = header.is_some_and(|header| header.compression() != Ok(Compression::None))
         || matches!(partition.config().compression, TopicCompression::Fixed { codec: 1.., .. });
     if runs_codec { records.map_or(0, Records::len).div_ceil(1024) } else { 0 }

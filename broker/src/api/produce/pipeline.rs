@@ -16,9 +16,10 @@ use std::sync::Arc;
 
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::produce::{PartitionProduceData, TopicProduceData, TopicProduceResponse};
-use goatq_protocol::record::{BatchHeader, add_sequence};
+use goatq_protocol::record::add_sequence;
 use parking_lot::Mutex;
 
+use super::batch_header;
 use crate::net::ConnectionInfo;
 
 /// Maximum number of refusals that a connection remembers, one per producer and partition.
@@ -61,7 +62,7 @@ pub(super) struct SequencedBatch {
 impl SequencedBatch {
     /// Returns `None` unless the records come from an idempotent producer.
     pub(super) fn of(topic: TopicKey, data: &PartitionProduceData) -> Option<Self> {
-        let header = BatchHeader::parse(data.records.as_ref()?.chunks().first()?).ok()?;
+        let header = batch_header(data.records.as_ref())?;
         (header.has_producer_id() && header.base_sequence >= 0).then(|| Self {
             key: (header.producer_id, topic, data.index),
             epoch: header.producer_epoch,

@@ -9,7 +9,7 @@ use goatq_protocol::record::BatchHeader;
 
 use super::super::RequestContext;
 use super::offload::append_later;
-use super::{Acks, Failure, PendingAck, UnverifiedAppend, record_append_result};
+use super::{Acks, Failure, PendingAck, UnverifiedAppend, batch_header, record_append_result};
 use crate::api::common::txn_error::code;
 use crate::api::common::txn_verification::add_or_verify_partitions;
 use crate::coordinator::txn::error::TxnError;
@@ -25,8 +25,7 @@ const ABORTABLE_VERSION: i16 = 11;
 /// may write to, and must all come from one producer. Without such batches the transactional id is ignored.
 pub(super) fn check(cx: &RequestContext, request: &ProduceRequest) -> Result<(), ErrorCode> {
     let partitions = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
-    // Decoded records are one chunk. The append refuses a malformed header and a second batch.
-    let headers = partitions.filter_map(|data| BatchHeader::parse(data.records.as_ref()?.chunks().first()?).ok());
+    let headers = partitions.filter_map(|data| batch_header(data.records.as_ref()));
     let mut producers =
         headers.filter(BatchHeader::is_transactional).map(|header| (header.producer_id, header.producer_epoch));
     let Some(first) = producers.next() else { return Ok(()) };
