@@ -229,6 +229,7 @@ async fn healthz(State(state): State<HttpState>) -> Response {
 async fn readyz(State(state): State<HttpState>) -> Response {
     let unavailable = |text: String| (StatusCode::SERVICE_UNAVAILABLE, text);
     let (status, text) = match state.health.phase() {
+        Phase::Serving if state.health.is_blocked() => unavailable("not serving clients\n".to_owned()),
         Phase::Serving if state.health.has_caught_up() => (StatusCode::OK, "ready\n".to_owned()),
         Phase::Serving => unavailable("serving; its replicas are not all in sync yet\n".to_owned()),
         Phase::Starting(step) => unavailable(format!("starting: {step}\n")),

@@ -1,5 +1,6 @@
 //! Node health, as reported to probes.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
@@ -18,6 +19,22 @@ pub enum Phase {
     Failed(String),
 }
 
+/// A condition that needs an operator but that a restart does not fix, such as a lost quorum or a full disk.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Problem {
+    /// Names the node at fault, the cause and the remedy. Every change is logged, so it holds no running figure.
+    pub(crate) text: String,
+    /// Whether this node has stopped serving clients because of it.
+    pub(crate) blocks_readiness: bool,
+}
+
+impl Problem {
+    /// A problem of another node, or one with which this node still serves clients.
+    pub(crate) fn degraded(text: impl Into<String>) -> Self {
+        Self { text: text.into(), blocks_readiness: false }
+    }
+}
+
 /// Shared, observable health state of a node.
 #[derive(Debug)]
 pub struct Health {
@@ -26,7 +43,8 @@ pub struct Health {
     gate: Mutex<()>,
     /// Whether all local replicas have been in sync at some point since startup.
     caught_up: AtomicBool,
-    problems: Mutex<Vec<String>>,
+    /// By the `cluster doctor` check that they belong to.
+    problems: Mutex<BTreeMap<&'static str, Vec<Problem>>>,
 }
 
 impl Default for Health {
@@ -62,21 +80,28 @@ impl Health {
         self.caught_up.store(true, Ordering::Release);
     }
 
-    /// Conditions that need an operator but that a restart does not fix, such as a lost quorum or a full disk.
+    /// Returns the text of every current problem.
     pub(crate) fn problems(&self) -> Vec<String> {
-        self.problems.lock().clone()
+        self.problems.lock().values().flatten().map(|problem| problem.text.clone()).collect()
     }
 
-    /// Replaces the current problems and logs the changes.
-    pub(crate) fn set_problems(&self, problems: Vec<String>) {
-        let mut current = self.problems.lock();
-        for problem in problems.iter().filter(|problem| !current.contains(problem)) {
-            tracing::warn!("node is degraded: {problem}");
+    /// Whether a problem keeps this node from serving clients.
+    pub(crate) fn is_blocked(&self) -> bool {
+        self.problems.lock().values().flatten().any(|problem| problem.blocks_readiness)
+    }
+
+    /// Replaces the problems of one check and logs the changes. Each check has one caller.
+    pub(crate) fn set_problems(&self, check: &'static str, problems: Vec<Problem>) {
+        let mut all = self.problems.lock();
+        let previous = all.remove(check).unwrap_or_default();
+        for problem in problems.iter().filter(|problem| !previous.contains(problem)) {
+            tracing::warn!("node is degraded: {}", problem.text);
         }
-        if problems.is_empty() && !current.is_empty() {
+        if !problems.is_empty() {
+            all.insert(check, problems);
+        } else if all.is_empty() && !previous.is_empty() {
             tracing::info!("node is no longer degraded");
         }
-        *current = problems;
     }
 
     /// Moves to a phase. Phases only advance, and the first failure is final.

@@ -46,7 +46,7 @@ use crate::runtime::budget::MemoryBudget;
 use crate::runtime::threads::background::start_thread;
 use crate::runtime::threads::offload::Offload;
 use crate::runtime::threads::workers::Workers;
-use crate::telemetry::health::Health;
+use crate::telemetry::health::{Health, Problem};
 
 /// Memory budget for requests from other nodes, separate from the client budget. Always fits the largest request.
 const PEER_MEMORY: usize = MAX_REQUEST + (64 << 20);
@@ -227,7 +227,8 @@ async fn report_problems(controller: Controller, disks: Vec<Arc<DirHealth>>, hea
         let full = disks.iter().filter(|disk| !disk.has_space()).map(|disk| {
             format!("disk full: produce requests to {} fail. Add space or lower retention", disk.path().display())
         });
-        health.set_problems(quorum.into_iter().chain(full).collect());
+        health.set_problems("quorum", quorum.into_iter().map(Problem::degraded).collect());
+        health.set_problems("disks", full.map(Problem::degraded).collect());
     }
 }
 
