@@ -4,6 +4,7 @@
 
 mod cluster;
 mod coordinators;
+mod disks;
 mod dry_run;
 pub mod error;
 mod format_marker;

@@ -15,7 +15,6 @@ use goatq_controller::planted::Planted;
 use goatq_controller::service::{ClusterConfig, LocalNode, MetadataStorage, QuorumNode, QuorumTiming, UNKNOWN_NODE};
 use goatq_protocol::Uuid;
 use goatq_storage::config::Durability;
-use goatq_storage::health::DirHealth;
 use goatq_storage::io::Disk;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -186,8 +185,7 @@ pub(super) async fn start_controller(
         let polling = poller::run(peers.clone(), controller.clone(), configured_controllers(config));
         starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(polling));
     }
-    let disks = dirs.all().iter().map(|dir| dir.health().clone()).collect();
-    let report = report_problems(controller.clone(), disks, starting.health.clone());
+    let report = report_problems(controller.clone(), starting.health.clone());
     starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(report));
     Ok((controller, peers))
 }
@@ -220,15 +218,11 @@ pub(super) fn metadata_storage(disk: Arc<dyn Disk>, dirs: &OpenDirs, offload: Of
 }
 
 /// Keeps the health output current, also while the start waits for a quorum.
-async fn report_problems(controller: Controller, disks: Vec<Arc<DirHealth>>, health: Arc<Health>) {
+async fn report_problems(controller: Controller, health: Arc<Health>) {
     loop {
         tokio::time::sleep(HEALTH_INTERVAL).await;
         let quorum = controller.quorum_problem().map(|reason| format!("no metadata quorum: {reason}"));
-        let full = disks.iter().filter(|disk| !disk.has_space()).map(|disk| {
-            format!("disk full: produce requests to {} fail. Add space or lower retention", disk.path().display())
-        });
         health.set_problems("quorum", quorum.into_iter().map(Problem::degraded).collect());
-        health.set_problems("disks", full.map(Problem::degraded).collect());
     }
 }
 

@@ -460,6 +460,7 @@ async fn open_directories(
     let openers = recovery_thread_count(&config, starting.offload);
     let dirs = starting.offload.run(move || open_dirs(&disk, &config, openers, &mut entropy)).await?;
     run_commits(&dirs.all(), workers, &starting.commits);
+    super::disks::start(starting, &dirs);
     Ok(dirs)
 }
 
