@@ -13,6 +13,7 @@ pub mod header;
 pub mod message;
 pub mod properties;
 pub mod record;
+pub mod text;
 mod uuid;
 pub mod wire;
 

@@ -4,6 +4,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::text::decode_lossy;
+
 /// The only characters that Java treats as whitespace in this format.
 const BLANKS: [char; 3] = [' ', '\t', '\u{c}'];
 
@@ -43,23 +45,9 @@ pub fn parse(content: &[u8]) -> Result<BTreeMap<String, String>, PropertiesError
     entries(&decode(content)).into_iter().map(pair).collect()
 }
 
-/// Decodes a configuration file and converts its line ends to `\n`.
-///
-/// A byte order mark or a zero in the first two bytes selects UTF-16. Other input is UTF-8 if it is valid as such, and
-/// otherwise Latin-1.
+/// Decodes a configuration file with [`decode_lossy`] and converts its line ends to `\n`.
 pub fn decode(content: &[u8]) -> String {
-    let utf16 = |unit: fn([u8; 2]) -> u16| {
-        String::from_utf16_lossy(&content.as_chunks().0.iter().copied().map(unit).collect::<Vec<_>>())
-    };
-    let text = match content {
-        [0xff, 0xfe, ..] | [1..=255, 0, ..] => utf16(u16::from_le_bytes),
-        [0xfe, 0xff, ..] | [0, 1..=255, ..] => utf16(u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, bytes @ ..] | bytes => match std::str::from_utf8(bytes) {
-            Ok(text) => text.to_owned(),
-            Err(_) => bytes.iter().copied().map(char::from).collect(),
-        },
-    };
-    normalize_line_ends(text.trim_start_matches('\u{feff}'))
+    normalize_line_ends(&decode_lossy(content))
 }
 
 fn normalize_line_ends(text: &str) -> String {

@@ -143,7 +143,7 @@ impl Provider {
             Self::Directory { .. } if name.contains('/') => Err(fail("the key must be a file name without a slash")),
             Self::Directory { allowed } => {
                 let content = read_file(&check_path(&Path::new(path).join(name), allowed)?)?;
-                String::from_utf8(content).map_err(|_| fail("the file is not UTF-8"))
+                goatq_protocol::text::decode(&content).map_err(io::Error::other)
             }
         }
     }

@@ -51,7 +51,7 @@ fn read_text(path: &str) -> Result<String, SaslError> {
         Ok(length) if length as u64 > MAX_DOCUMENT_BYTES => {
             Err(SaslError::Config(format!("{path} is larger than {MAX_DOCUMENT_BYTES} bytes")))
         }
-        Ok(_) => Ok(String::from_utf8_lossy(&bytes).trim_start_matches('\u{feff}').to_owned()),
+        Ok(_) => Ok(goatq_protocol::text::decode_lossy(&bytes)),
         Err(error) => Err(SaslError::Config(format!("cannot read {path}: {error}"))),
     }
 }

@@ -25,7 +25,7 @@ pub struct MetaProperties {
 impl MetaProperties {
     /// Parses the file, or returns the reason it is invalid.
     pub fn parse(content: &[u8]) -> Result<MetaProperties, String> {
-        let properties = properties(std::str::from_utf8(content).map_err(|_| "it is not valid UTF-8".to_owned())?)?;
+        let properties = properties(&goatq_protocol::text::decode(content).map_err(|error| error.to_string())?)?;
         let get = |key: &str| properties.get(key).map(String::as_str);
         let required = |key: &str| get(key).ok_or_else(|| format!("it has no {key}"));
         match required("version")? {
@@ -92,7 +92,7 @@ mod tests {
 
     #[test]
     fn odd_but_legal_files_are_read_as_java_reads_them() {
-        let file = b"! old\n  node.id : 7\r\nversion 1\ncluster.id=a\\:b\\=c d\nother.key=x\n";
+        let file = b"\xef\xbb\xbf  node.id : 7\r\n! old\nversion 1\ncluster.id=a\\:b\\=c d\nother.key=x\n";
         let meta = MetaProperties::parse(file).unwrap();
         assert_eq!(meta, MetaProperties { cluster_id: "a:b=c d".to_owned(), node_id: 7, directory_id: None });
         assert_eq!(MetaProperties::parse(meta.encode().as_bytes()), Ok(meta));

@@ -7,6 +7,7 @@ use std::io::{self, Read};
 use std::path::Path;
 use std::sync::Arc;
 
+use goatq_protocol::text::{self, Encoding};
 use parking_lot::Mutex;
 
 use super::TlsError;
@@ -114,9 +115,15 @@ fn append_file(path: &Path, bytes: &mut Vec<u8>) -> io::Result<()> {
     if !path.metadata()?.is_file() {
         return Err(io::Error::other("it is not a regular file"));
     }
-    File::open(path)?.take(MAX_STORE_BYTES as u64 + 1).read_to_end(bytes)?;
-    if bytes.len() > MAX_STORE_BYTES {
+    let mut content = Vec::new();
+    File::open(path)?.take(MAX_STORE_BYTES as u64 + 1).read_to_end(&mut content)?;
+    if bytes.len() + content.len() > MAX_STORE_BYTES {
         return Err(io::Error::other(format!("it is larger than {MAX_STORE_BYTES} bytes")));
+    }
+    // No PKCS12 or JKS store starts as UTF-16 does.
+    match Encoding::detect(&content) {
+        (Encoding::Utf8, content) => bytes.extend_from_slice(content),
+        _ => bytes.extend_from_slice(text::decode_lossy(&content).as_bytes()),
     }
     Ok(())
 }

@@ -89,6 +89,19 @@ fn inline_pem_is_read_by_the_names_of_java_and_librdkafka() {
 }
 
 #[test]
+fn pem_files_in_utf16_are_read() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut properties = settings("");
+    for (key, name) in [("key", "node.key"), ("certificate", "node.crt"), ("truststore", "ca.crt")] {
+        let text = format!("\u{feff}{}", fs::read_to_string(file(name)).unwrap().replace('\n', "\r\n"));
+        let path = dir.path().join(name);
+        fs::write(&path, Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes))).unwrap();
+        properties.insert(format!("ssl.{key}.location"), path.display().to_string());
+    }
+    assert_eq!(login(&ServerTls::new(&properties).unwrap(), &ClientTls::new(&properties).unwrap()), NODE);
+}
+
+#[test]
 fn errors_name_the_setting_and_the_cause() {
     for (changes, expected) in [
         ("key.location=absent", "ssl.key.location: absent cannot be read: No such file"),

@@ -48,6 +48,15 @@ fn system_properties_are_expanded() {
     assert_eq!(expand("${b}", lookup), None);
 }
 
+#[test]
+fn a_file_in_utf16_is_read() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let text = "\u{feff}KafkaServer {\r\nPlainLoginModule required user_ada=\"sécret\";\r\n};\r\n";
+    std::fs::write(&file, Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes))).unwrap();
+    let modules = read_section(file.path().to_str().unwrap(), &["KafkaServer"]).unwrap();
+    assert_eq!(modules[0].options["user_ada"], "sécret");
+}
+
 proptest! {
     #[test]
     fn formatted_modules_parse_back(options in prop::collection::btree_map("(?s).{0,8}", "(?s).{0,8}", 0..4)) {
