@@ -192,6 +192,16 @@ impl Tail {
         Some((chunks, total))
     }
 
+    /// Returns whether the cached batches from `offset` to `upper_bound` total more than `len` bytes.
+    pub(crate) fn exceeds(&self, offset: i64, upper_bound: i64, len: usize) -> bool {
+        let start = self.batches.partition_point(|cached| cached.last_offset < offset);
+        let mut total = 0;
+        self.batches.range(start..).take_while(|cached| cached.last_offset < upper_bound).any(|cached| {
+            total += cached.len();
+            total > len
+        })
+    }
+
     /// Records a cache miss. If the budget could cover that reader's lag, the cache keeps that much from now on.
     pub(crate) fn record_miss(&mut self, budget: &TailBudget, offset: i64) {
         let (Some(first), Some(last)) = (self.batches.front(), self.batches.back()) else { return };
@@ -231,6 +241,7 @@ mod tests {
         assert_eq!((chunks.len(), total), (2, 2122), "a third batch would exceed max_bytes");
         assert_eq!(tail.read(115, 10, 1000, true, i64::MAX).unwrap().1, 1061, "the first batch ignores max_bytes");
         assert_eq!(tail.read(115, 10, 1000, false, i64::MAX).unwrap().1, 0);
+        assert!(tail.exceeds(180, 200, 1061) && !tail.exceeds(180, 190, 1061) && !tail.exceeds(180, 200, 2122));
         assert_eq!(tail.read(180, 1 << 20, 190, true, i64::MAX).unwrap().1, 1061, "190 is beyond the bound");
         assert_eq!(
             tail.read(180, 1 << 20, 189, true, i64::MAX).unwrap().1,

@@ -38,12 +38,14 @@ impl Log {
         state.tail.drop_below(self.resources.tails.floor(), pinned);
         if let Some((chunks, len)) = state.tail.read(offset, max_bytes, upper_bound, min_one_batch, pinned) {
             self.resources.reads.tail.fetch_add(len as u64, Ordering::Relaxed);
-            return Ok(LogSlice::memory(chunks, len));
+            return Ok(LogSlice::memory(chunks, len).partial(state.tail.exceeds(offset, upper_bound, len)));
         }
         state.tail.record_miss(&self.resources.tails, offset);
         let upper_bound = upper_bound.min(state.written);
         let range = Range { offset, upper_bound, max_bytes, min_one_batch };
-        Ok(LogSlice::disk(self.pending(&state, range)))
+        let pending = self.pending(&state, range);
+        let ends_with_segment = pending.target.end_offset < upper_bound;
+        Ok(LogSlice::disk(pending).partial(ends_with_segment))
     }
 
     /// Replans a disk read against the current segments.

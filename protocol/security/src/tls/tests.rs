@@ -89,6 +89,7 @@ fn inline_pem_is_read_by_the_names_of_java_and_librdkafka() {
 }
 
 #[test]
+#[expect(clippy::disallowed_methods, reason = "the test writes the files that it reads")]
 fn pem_files_in_utf16_are_read() {
     let dir = tempfile::tempdir().unwrap();
     let mut properties = settings("");

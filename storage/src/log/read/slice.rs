@@ -98,6 +98,7 @@ enum Content {
 #[derive(Debug)]
 pub struct LogSlice {
     content: Content,
+    is_partial: bool,
 }
 
 impl From<Bytes> for LogSlice {
@@ -110,11 +111,21 @@ impl From<Bytes> for LogSlice {
 
 impl LogSlice {
     pub(in crate::log) fn memory(chunks: Vec<Bytes>, len: usize) -> LogSlice {
-        LogSlice { content: Content::Memory { chunks, len } }
+        LogSlice { content: Content::Memory { chunks, len }, is_partial: false }
     }
 
     pub(in crate::log) fn disk(pending: PendingRead) -> LogSlice {
-        LogSlice { content: Content::Disk(Box::new(pending)) }
+        LogSlice { content: Content::Disk(Box::new(pending)), is_partial: false }
+    }
+
+    pub(in crate::log) fn partial(self, is_partial: bool) -> LogSlice {
+        LogSlice { is_partial, ..self }
+    }
+
+    /// Returns whether the read is known to stop before its upper bound, because the next batch does not fit or is in
+    /// another segment. Later appends cannot add to such a read.
+    pub fn is_partial(&self) -> bool {
+        self.is_partial
     }
 
     /// Returns whether there is no data yet. A slice on disk is never considered empty, although it may load no bytes
@@ -238,7 +249,7 @@ impl PendingRead {
 
     fn cold(mut self: Box<Self>) -> Located {
         self.cold = true;
-        Located::Cold(LogSlice { content: Content::Disk(self) })
+        Located::Cold(LogSlice { content: Content::Disk(self), is_partial: false })
     }
 
     /// Moves to the next segment. Returns false if there is none.

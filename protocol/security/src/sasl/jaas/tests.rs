@@ -49,6 +49,7 @@ fn system_properties_are_expanded() {
 }
 
 #[test]
+#[expect(clippy::disallowed_methods, reason = "the test writes the files that it reads")]
 fn a_file_in_utf16_is_read() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let text = "\u{feff}KafkaServer {\r\nPlainLoginModule required user_ada=\"sécret\";\r\n};\r\n";
