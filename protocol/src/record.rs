@@ -1,8 +1,8 @@
 //! Record batches of message format v2 (KIP-98): the bytes that producers send, logs store and consumers get.
 //!
 //! - [`BatchHeader`] and [`Batch`] read a batch without copying it; [`split`] splits a record set into batches.
-//! - [`Batch::records`], [`Batch::scan_records`] and [`Batch::validate_records`] stream the records of any codec, with
-//!   a limit on the decompressed size.
+//! - [`Batch::views`], [`Batch::scan_records`] and [`Batch::validate_records`] stream the records of any codec in
+//!   bounded memory. [`Batch::records`] also decodes every header, so it suits trusted batches only.
 //! - [`BatchBuilder`] writes batches; [`control`] handles the keys and values of control records.
 //!
 //! All input is untrusted: no function panics, overflows or allocates from a length that was not checked against the
@@ -25,6 +25,7 @@ mod rewrite;
 mod scan;
 mod validate;
 mod varint;
+mod view;
 
 #[cfg(test)]
 mod tests;
@@ -37,6 +38,7 @@ pub use header::{
     BATCH_HEADER_LEN, BatchHeader, LOG_OVERHEAD, NO_LEADER_EPOCH, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE,
     NO_TIMESTAMP, TimestampType, add_sequence,
 };
-pub use iter::{Record, RecordHeader, RecordIter};
+pub use iter::{Record, RecordHeader, RecordIter, RecordViews};
 pub use scan::RecordSummary;
-pub use validate::{Limits, RecordStats, Validation};
+pub use validate::{Limits, RecordStats, Validation, memory_limit};
+pub use view::RecordView;

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::FetchRequest;
 use goatq_protocol::message::fetch::{FetchPartition, FetchTopic, PartitionData};
-use goatq_protocol::record::{BatchError, Limits, Record, split};
+use goatq_protocol::record::{BatchError, Limits, Record, RecordHeader, split};
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::error::check_partition;
@@ -117,12 +117,18 @@ impl Decoded {
             if header.is_control() {
                 aborting.remove(&header.producer_id);
             } else if !(header.is_transactional() && aborting.contains(&header.producer_id)) {
-                for record in batch.records(Limits { max_decompressed_bytes: MAX_DECODED_BYTES as u64 }) {
+                for record in
+                    batch.views(Limits { max_decompressed_bytes: MAX_DECODED_BYTES as u64 }, MAX_DECODED_BYTES)
+                {
                     if self.records.len() >= max_records || *budget == 0 {
                         return Ok(());
                     }
-                    let record = ConsumedRecord::new(self.partition, record?);
+                    let record = record?;
                     if record.offset >= self.resume {
+                        if record.header_count() > MAX_DECODED_BYTES / size_of::<RecordHeader>() {
+                            return Err(BatchError::TooLarge { limit: MAX_DECODED_BYTES as u64 });
+                        }
+                        let record = ConsumedRecord::new(self.partition, record.into_record());
                         *budget = budget.saturating_sub(record.size());
                         self.resume = record.offset.saturating_add(1);
                         self.records.push_back(record);

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use goatq_protocol::record::control::end_txn_marker;
-use goatq_protocol::record::{Batch, BatchHeader, Limits, split};
+use goatq_protocol::record::{Batch, BatchHeader, Limits, RecordViews, memory_limit, split};
 use goatq_storage::error::AppendError as LogAppendError;
 use goatq_storage::log::Origin;
 use parking_lot::{Mutex, RwLock};
@@ -23,7 +23,7 @@ use super::validate::queue::{check_headers, without};
 use super::validate::{Refusal, RefusalKind};
 use super::{AppendError, Appended, Partition, PartitionReadError, TxnEnd};
 use crate::config::queue::TopicQueue;
-use crate::config::queue::headers::{self, QueueHeaders};
+use crate::config::queue::headers::QueueHeaders;
 use crate::runtime::threads::offload::Offload;
 use crate::telemetry::metrics::topics::Count;
 pub(crate) use message_ids::OpenTransaction;
@@ -74,9 +74,10 @@ impl Partition {
         self.queue.duplicates.get()
     }
 
-    /// Returns the limits for decoding stored batches.
-    pub(crate) fn decode_limits(&self) -> Limits {
-        Limits { max_decompressed_bytes: self.config().max_decompressed_message_bytes as u64 }
+    /// Decodes one of this partition's batches in bounded memory. The topic's current limit on the decompressed size does
+    /// not apply, because the batch may have been accepted under a higher one.
+    pub(crate) fn decode(&self, batch: &Batch) -> RecordViews {
+        batch.views(Limits::default(), memory_limit(self.config().max_message_bytes))
     }
 
     /// Appends a validated client batch. Refuses with [`RefusalKind::TakesLong`] if the caller must first call
@@ -110,7 +111,7 @@ impl Partition {
             if duplicates != removed {
                 // Compression must not block other producers, so the check repeats afterwards.
                 drop(state);
-                (kept, removed) = (without(&batch, &duplicates, self.decode_limits())?, duplicates);
+                (kept, removed) = (without(&batch, &duplicates, self.decode(&batch))?, duplicates);
                 continue;
             }
             let permit = || if *epoch == self.leader_epoch() { permit() } else { Err(AppendError::NotLeader) };
@@ -170,7 +171,7 @@ impl Partition {
                 }
                 drop(state);
                 for batch in partition.next_batches(&mut next, partition.log_end_offset())? {
-                    replay(&mut known, &batch, partition.decode_limits(), now_ms);
+                    replay(&mut known, &batch, partition.decode(&batch), now_ms);
                 }
             }
             Ok(())
@@ -203,15 +204,15 @@ impl Partition {
 }
 
 /// Applies a stored batch. Its timestamp stands in for the time of its append.
-fn replay(known: &mut MessageIds, batch: &Batch, limits: Limits, now_ms: i64) {
+fn replay(known: &mut MessageIds, batch: &Batch, records: RecordViews, now_ms: i64) {
     let header = batch.header();
     if header.is_control() {
         let committed = matches!(end_txn_marker(batch), Ok(Some(marker)) if marker.committed);
         return known.end_transaction(header.producer_id, committed);
     }
     // A record that cannot be decoded cannot be delivered either, so it suppresses no copy.
-    for record in batch.records(limits).flatten() {
-        if let Some(id) = QueueHeaders::parse(headers::of(&record), record.timestamp).message_id {
+    for record in records.flatten() {
+        if let Some(id) = QueueHeaders::parse(record.headers(), record.timestamp).message_id {
             known.insert(MessageId::new(id), record.offset, transaction(header), header.max_timestamp.min(now_ms));
         }
     }

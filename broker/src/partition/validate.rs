@@ -8,7 +8,9 @@
 pub(super) mod queue;
 mod records;
 
-use goatq_protocol::record::{Batch, BatchError, BatchErrorKind, Compression, Limits, RecordFault, TimestampType};
+use goatq_protocol::record::{
+    Batch, BatchError, BatchErrorKind, Compression, Limits, RecordFault, TimestampType, memory_limit,
+};
 use goatq_protocol::wire::Records;
 
 use self::records::RecordChecks;
@@ -20,7 +22,7 @@ const INLINE_BYTES: u64 = 4 << 20;
 /// Most bytes that a network thread decompresses per byte received, so that many tiny batches cannot occupy it either.
 const INLINE_RATIO: u64 = 32;
 /// Largest decompressed size of a batch that is rewritten in memory, as a multiple of `max.message.bytes`.
-const REWRITE_RATIO: u64 = 128;
+const REWRITE_RATIO: usize = 128;
 /// The first Produce version that allows zstd (KIP-110).
 const ZSTD_VERSION: i16 = 7;
 
@@ -163,7 +165,8 @@ pub fn validate(
     let converted = target.is_some() || !records.consecutive;
     if converted {
         let (codec, level) = target.map_or((codec, None), |(codec, level)| (codec, Some(level)));
-        let max_decompressed_bytes = (config.max_message_bytes as u64).saturating_mul(REWRITE_RATIO);
+        let max_decompressed_bytes =
+            config.max_message_bytes.saturating_mul(REWRITE_RATIO).min(memory_limit(config.max_message_bytes)) as u64;
         batch = batch.rewrite(codec, level, Limits { max_decompressed_bytes })?;
         check_size(&batch, config)?;
     }
@@ -182,7 +185,9 @@ fn inspect(
     pace: ValidationMode,
     mut checks: RecordChecks,
 ) -> Result<RecordChecks, Refusal> {
-    let topic_limit = config.max_decompressed_message_bytes as u64;
+    // The cleaner holds a batch in memory, and could not compact a log with a larger one.
+    let cleaner_limit = if config.compact { memory_limit(config.max_message_bytes) } else { usize::MAX };
+    let topic_limit = config.max_decompressed_message_bytes.min(cleaner_limit) as u64;
     let max_decompressed_bytes = match pace {
         ValidationMode::InPassing => topic_limit.min(INLINE_BYTES).min(batch.size() as u64 * INLINE_RATIO),
         ValidationMode::Thorough => topic_limit,

@@ -105,7 +105,7 @@ pub fn decode(batch: &Batch) -> Result<Entry, EntryError> {
     let (Ok(index), Ok(term)) = (u64::try_from(offset), u64::try_from(header.partition_leader_epoch)) else {
         return Err(content("its offset or leader epoch is negative"));
     };
-    let mut records = batch.records(Limits { max_decompressed_bytes: MAX_ENTRY as u64 });
+    let mut records = batch.views(Limits { max_decompressed_bytes: MAX_ENTRY as u64 }, usize::MAX);
     let record = records.next().ok_or_else(|| content("it has no record"))?;
     let record = record.map_err(|source| EntryError::Batch { offset, source })?;
     if records.next().is_some() || header.last_offset() != offset {

@@ -3,7 +3,7 @@ use bytes::Bytes;
 use super::header::{CRC_START, TIMESTAMP_TYPE_BIT, put};
 use super::{
     BATCH_HEADER_LEN, BatchError, BatchHeader, Compression, HeaderFault, LOG_OVERHEAD, Limits, RecordIter, RecordStats,
-    TimestampType, Validation, validate,
+    RecordViews, TimestampType, Validation, validate,
 };
 
 /// One v2 record batch: a 61-byte header, which the leader may modify, and the records as a shared slice of the source
@@ -146,7 +146,13 @@ impl Batch {
     /// Iterates over the records, decompressing as it goes. Uncompressed records are slices of `body`; compressed ones
     /// get a buffer each. An error, including an unknown codec, is yielded as the last item.
     pub fn records(&self, limits: Limits) -> RecordIter {
-        RecordIter::new(self, limits)
+        RecordIter(self.views(limits, usize::MAX))
+    }
+
+    /// Like [`records`](Self::records), but in bounded memory: headers stay encoded, and a record that decompresses to
+    /// more than `max_record_bytes` is [`BatchError::TooLarge`]. See [`memory_limit`](super::memory_limit).
+    pub fn views(&self, limits: Limits, max_record_bytes: usize) -> RecordViews {
+        RecordViews::new(self, limits, max_record_bytes)
     }
 
     /// Validates all records without retaining them. See [`Validation`].

@@ -4,7 +4,7 @@ use super::header::{CONTROL_BIT, CRC_START, DELETE_HORIZON_BIT, TIMESTAMP_TYPE_B
 use super::varint::{put_varint, put_varlong, varlong_len};
 use super::{
     BATCH_HEADER_LEN, Batch, BatchError, BatchHeader, Compression, LOG_OVERHEAD, NO_LEADER_EPOCH, NO_PRODUCER_EPOCH,
-    NO_PRODUCER_ID, NO_SEQUENCE, NO_TIMESTAMP, RecordHeader, TimestampType,
+    NO_PRODUCER_ID, NO_SEQUENCE, NO_TIMESTAMP, RecordHeader, RecordView, TimestampType,
 };
 
 /// The header fields of a new batch. The default is uncompressed, without a producer id.
@@ -161,15 +161,29 @@ impl BatchBuilder {
     /// # Errors
     /// Returns [`BuildError`] and leaves the builder unchanged.
     pub fn push_at(&mut self, offset: i64, record: NewRecord<'_>) -> Result<(), BuildError> {
+        self.push_with(offset, record, (0, &[]))
+    }
+
+    /// Appends a record of another batch at its own offset, without decoding its headers.
+    ///
+    /// # Errors
+    /// Returns [`BuildError`] and leaves the builder unchanged.
+    pub fn push_view(&mut self, view: &RecordView) -> Result<(), BuildError> {
+        let (key, value) = (view.key.as_deref(), view.value.as_deref());
+        let record = NewRecord { timestamp: view.timestamp, key, value, headers: &[] };
+        self.push_with(view.offset, record, (view.header_count, &view.encoded_headers))
+    }
+
+    fn push_with(&mut self, offset: i64, record: NewRecord<'_>, encoded: EncodedHeaders<'_>) -> Result<(), BuildError> {
         let delta = offset.checked_sub(self.options.base_offset).and_then(|delta| i32::try_from(delta).ok());
         let delta = delta.filter(|delta| *delta > self.last_delta).ok_or(BuildError::Offset { offset })?;
         let base = self.base_timestamp.unwrap_or(record.timestamp);
         let timestamp_delta = record.timestamp.wrapping_sub(base);
-        let len = record_len(timestamp_delta, delta, &record);
+        let len = record_len(timestamp_delta, delta, &record, encoded);
         let size = self.size().saturating_add(len).saturating_add(varlong_len(len as i64));
         let len = i32::try_from(len).ok().filter(|_| size <= i32::MAX as usize).ok_or(BuildError::TooLarge)?;
         put_varint(&mut self.buffer, len);
-        put_record(&mut self.buffer, timestamp_delta, delta, &record);
+        put_record(&mut self.buffer, timestamp_delta, delta, &record, encoded);
         self.base_timestamp = Some(base);
         self.max_timestamp = self.max_timestamp.max(record.timestamp);
         self.last_delta = delta;
@@ -255,12 +269,16 @@ impl BatchBuilder {
     }
 }
 
+/// The count and bytes of headers that precede those of a [`NewRecord`].
+type EncodedHeaders<'a> = (usize, &'a [u8]);
+
 fn nullable_len(field: Option<&[u8]>) -> usize {
     field.map_or(1, |field| varlong_len(field.len() as i64).saturating_add(field.len()))
 }
 
-fn record_len(timestamp_delta: i64, offset_delta: i32, record: &NewRecord<'_>) -> usize {
-    let headers = record.headers.iter().fold(varlong_len(record.headers.len() as i64), |sum, header| {
+fn record_len(timestamp_delta: i64, offset_delta: i32, record: &NewRecord<'_>, encoded: EncodedHeaders<'_>) -> usize {
+    let count_len = varlong_len((encoded.0 + record.headers.len()) as i64);
+    let headers = record.headers.iter().fold(count_len + encoded.1.len(), |sum, header| {
         sum.saturating_add(nullable_len(Some(&header.key))).saturating_add(nullable_len(header.value.as_deref()))
     });
     (1 + varlong_len(timestamp_delta) + varlong_len(i64::from(offset_delta)))
@@ -269,13 +287,20 @@ fn record_len(timestamp_delta: i64, offset_delta: i32, record: &NewRecord<'_>) -
         .saturating_add(headers)
 }
 
-fn put_record(out: &mut Vec<u8>, timestamp_delta: i64, offset_delta: i32, record: &NewRecord<'_>) {
+fn put_record(
+    out: &mut Vec<u8>,
+    timestamp_delta: i64,
+    offset_delta: i32,
+    record: &NewRecord<'_>,
+    encoded: EncodedHeaders<'_>,
+) {
     out.push(0);
     put_varlong(out, timestamp_delta);
     put_varint(out, offset_delta);
     put_nullable(out, record.key);
     put_nullable(out, record.value);
-    put_varlong(out, record.headers.len() as i64);
+    put_varlong(out, (encoded.0 + record.headers.len()) as i64);
+    out.extend_from_slice(encoded.1);
     for header in record.headers {
         put_nullable(out, Some(&header.key));
         put_nullable(out, header.value.as_deref());

@@ -117,6 +117,9 @@ impl EndTxnMarker {
     }
 }
 
+/// Far more than any control record takes.
+const MAX_RECORD_BYTES: usize = 1 << 20;
+
 /// Returns the type and value of a control batch's only record, or `None` for data batches and empty batches. A key
 /// that is too short yields `Unknown(-1)`.
 ///
@@ -126,7 +129,7 @@ pub fn control_record(batch: &Batch) -> Result<Option<(ControlRecordType, Bytes)
     if !batch.header().is_control() {
         return Ok(None);
     }
-    let Some(record) = batch.records(Limits::default()).next().transpose()? else { return Ok(None) };
+    let Some(record) = batch.views(Limits::default(), MAX_RECORD_BYTES).next().transpose()? else { return Ok(None) };
     let kind = record.key.as_deref().and_then(ControlRecordType::from_key);
     Ok(Some((kind.unwrap_or(ControlRecordType::Unknown(-1)), record.value.unwrap_or_default())))
 }

@@ -2,7 +2,7 @@ use bytes::Bytes;
 
 use super::header::add_sequence;
 use super::parse::{Fault, RawRecord, Slice, Stream, parse_record};
-use super::{Batch, BatchError, BatchHeader, Compression, Limits, NO_SEQUENCE, RecordFault, TimestampType};
+use super::{Batch, BatchError, BatchHeader, Compression, Limits, NO_SEQUENCE, RecordFault, RecordView, TimestampType};
 
 /// A decoded record, with its deltas resolved against the batch header.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,13 +30,28 @@ pub struct RecordHeader {
     pub value: Option<Bytes>,
 }
 
-/// An iterator over a batch's records, created by [`Batch::records`].
+/// An iterator over a batch's records, created by [`Batch::records`]. It checks what [`RecordViews`] does.
+#[derive(Debug)]
+pub struct RecordIter(pub(super) RecordViews);
+
+impl Iterator for RecordIter {
+    type Item = Result<Record, BatchError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        Some(self.0.next()?.map(RecordView::into_record))
+    }
+}
+
+impl std::iter::FusedIterator for RecordIter {}
+
+/// An iterator over a batch's records, created by [`Batch::views`].
 ///
 /// It checks that offsets strictly increase within the batch's range, that the count matches the header, and that no
 /// data follows the last record. On a violation it yields an error and ends.
 #[derive(Debug)]
-pub struct RecordIter {
+pub struct RecordViews {
     header: BatchHeader,
+    max_record_bytes: usize,
     source: Source,
     /// Records read so far.
     index: i32,
@@ -52,14 +67,14 @@ enum Source {
     Done,
 }
 
-impl RecordIter {
-    pub(super) fn new(batch: &Batch, limits: Limits) -> Self {
+impl RecordViews {
+    pub(super) fn new(batch: &Batch, limits: Limits, max_record_bytes: usize) -> Self {
         let header = *batch.header();
         let source = Source::open(batch, limits).unwrap_or_else(Source::Failed);
-        Self { header, source, index: 0, last_delta: -1 }
+        Self { header, max_record_bytes, source, index: 0, last_delta: -1 }
     }
 
-    fn advance(&mut self) -> Result<Option<Record>, BatchError> {
+    fn advance(&mut self) -> Result<Option<RecordView>, BatchError> {
         if let Source::Failed(error) = &self.source {
             return Err(error.clone());
         }
@@ -75,17 +90,14 @@ impl RecordIter {
         Ok(Some(record))
     }
 
-    fn read(&mut self) -> Result<Record, Fault> {
-        let bytes = self.source.next_record()?;
-        let mut headers = Vec::new();
-        let raw = parse_record(&mut Slice(&bytes), |key, value| {
-            headers.push(RecordHeader { key: bytes.slice_ref(key), value: value.map(|value| bytes.slice_ref(value)) });
-        })?;
+    fn read(&mut self) -> Result<RecordView, Fault> {
+        let bytes = self.source.next_record(self.max_record_bytes)?;
+        let raw = parse_record(&mut Slice(&bytes))?;
         if raw.offset_delta <= self.last_delta || raw.offset_delta > self.header.last_offset_delta {
             return Err(RecordFault::OffsetDelta.into());
         }
         self.last_delta = raw.offset_delta;
-        Ok(Record {
+        Ok(RecordView {
             offset: offset(&self.header, raw.offset_delta)?,
             timestamp: timestamp(&self.header, &raw),
             sequence: match self.header.base_sequence {
@@ -94,13 +106,14 @@ impl RecordIter {
             },
             key: raw.key.map(|key| bytes.slice_ref(key)),
             value: raw.value.map(|value| bytes.slice_ref(value)),
-            headers,
+            header_count: raw.header_count,
+            encoded_headers: bytes.slice(bytes.len() - raw.headers_len..),
         })
     }
 }
 
-impl Iterator for RecordIter {
-    type Item = Result<Record, BatchError>;
+impl Iterator for RecordViews {
+    type Item = Result<RecordView, BatchError>;
 
     fn next(&mut self) -> Option<Self::Item> {
         if matches!(self.source, Source::Done) {
@@ -114,7 +127,7 @@ impl Iterator for RecordIter {
     }
 }
 
-impl std::iter::FusedIterator for RecordIter {}
+impl std::iter::FusedIterator for RecordViews {}
 
 impl Source {
     fn open(batch: &Batch, limits: Limits) -> Result<Self, BatchError> {
@@ -130,7 +143,7 @@ impl Source {
         })
     }
 
-    fn next_record(&mut self) -> Result<Bytes, Fault> {
+    fn next_record(&mut self, max_bytes: usize) -> Result<Bytes, Fault> {
         match self {
             Self::Plain(rest) => {
                 let mut slice = Slice(rest);
@@ -141,6 +154,9 @@ impl Source {
             }
             Self::Compressed(stream) => {
                 let len = stream.next_length()?;
+                if len > max_bytes {
+                    return Err(BatchError::TooLarge { limit: max_bytes as u64 }.into());
+                }
                 stream.take(len)
             }
             Self::Failed(_) | Self::Done => Err(RecordFault::Truncated.into()),

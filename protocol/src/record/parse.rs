@@ -60,14 +60,14 @@ pub(super) struct RawRecord<F> {
     pub(super) offset_delta: i32,
     pub(super) key: Option<F>,
     pub(super) value: Option<F>,
+    pub(super) header_count: usize,
+    /// The encoded size of the headers, with which the record ends.
+    pub(super) headers_len: usize,
 }
 
-/// Parses one complete record, calling `on_header` for each header.
+/// Parses one complete record. Checks the headers and skips them.
 #[inline]
-pub(super) fn parse_record<I: Input>(
-    input: &mut I,
-    mut on_header: impl FnMut(I::Field, Option<I::Field>),
-) -> Result<RawRecord<I::Field>, I::Fault> {
+pub(super) fn parse_record<I: Input>(input: &mut I) -> Result<RawRecord<I::Field>, I::Fault> {
     // Record attributes are unused.
     input.byte()?;
     let timestamp_delta = read_varlong(input)?;
@@ -79,14 +79,23 @@ pub(super) fn parse_record<I: Input>(
     if headers > input.remaining() / MIN_HEADER_LEN {
         return Err(RecordFault::HeaderCount.into());
     }
+    let headers_len = input.remaining();
     for _ in 0..headers {
-        let key = nullable_field(input)?.ok_or(RecordFault::NegativeLength)?;
-        on_header(key, nullable_field(input)?);
+        parse_header(input)?;
     }
     if input.remaining() != 0 {
         return Err(RecordFault::LengthMismatch.into());
     }
-    Ok(RawRecord { timestamp_delta, offset_delta, key, value })
+    Ok(RawRecord { timestamp_delta, offset_delta, key, value, header_count: headers, headers_len })
+}
+
+/// A header's name and value.
+type RawHeader<F> = (F, Option<F>);
+
+#[inline]
+pub(super) fn parse_header<I: Input>(input: &mut I) -> Result<RawHeader<I::Field>, I::Fault> {
+    let key = nullable_field(input)?.ok_or(RecordFault::NegativeLength)?;
+    Ok((key, nullable_field(input)?))
 }
 
 #[inline(always)]
@@ -109,6 +118,7 @@ fn read_length<I: Input>(input: &mut I) -> Result<usize, I::Fault> {
 }
 
 /// Records in memory: a whole uncompressed batch, or one record of it.
+#[derive(Clone)]
 pub(super) struct Slice<'a>(pub(super) &'a [u8]);
 
 impl<'a> Slice<'a> {

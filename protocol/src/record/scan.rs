@@ -37,7 +37,7 @@ impl Batch {
         let (at_end, size) = if codec == Compression::None || self.body().is_empty() {
             let mut rest = Slice(self.body());
             for index in 0..header.record_count {
-                let raw = rest.next_record().and_then(|mut record| parse_record(&mut record, |_, _| ()));
+                let raw = rest.next_record().and_then(|mut record| parse_record(&mut record));
                 visit(RecordSummary::new(header, index, &raw.map_err(|fault| BatchError::record(index, fault))?));
             }
             (rest.0.is_empty(), self.body().len() as u64)
@@ -54,9 +54,9 @@ impl Batch {
 
 fn next_summary(stream: &mut Stream, header: &BatchHeader, index: i32) -> Result<RecordSummary, BatchError> {
     if let Some(mut record) = stream.next_buffered() {
-        let raw = parse_record(&mut record, |_, _| ()).map_err(|fault| BatchError::record(index, fault))?;
+        let raw = parse_record(&mut record).map_err(|fault| BatchError::record(index, fault))?;
         return Ok(RecordSummary::new(header, index, &raw));
     }
-    let raw = stream.next_length().and_then(|left| parse_record(&mut SkippingReader { stream, left }, |(), _| ()));
+    let raw = stream.next_length().and_then(|left| parse_record(&mut SkippingReader { stream, left }));
     Ok(RecordSummary::new(header, index, &raw.map_err(|fault| fault.at(index))?))
 }

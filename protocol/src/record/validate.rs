@@ -15,6 +15,11 @@ impl Default for Limits {
     }
 }
 
+/// Returns the most decompressed bytes of one batch to hold in memory: 128 MiB, or four times `max_message_bytes`.
+pub fn memory_limit(max_message_bytes: usize) -> usize {
+    max_message_bytes.saturating_mul(4).max(128 << 20)
+}
+
 /// Additional rules for [`Batch::validate_records`]. The format itself requires that records parse to the last byte,
 /// that their count matches the header, and that offset deltas are 0, 1, 2, … up to the last offset delta.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use goatq_protocol::record::{Batch, BatchBuilder, BatchHeader, BatchOptions, Limits, NewRecord};
+use goatq_protocol::record::{Batch, BatchBuilder, BatchHeader, BatchOptions, Limits, memory_limit};
 use serde::{Deserialize, Serialize};
 
 use super::failed;
@@ -95,12 +95,11 @@ impl Cut {
         }
         let options = BatchOptions::like(&header).map_err(failed)?;
         let mut kept = BatchBuilder::new(BatchOptions { last_offset: None, ..options });
-        for record in batch.records(Limits::default()) {
+        let limit = memory_limit(batch.size());
+        for record in batch.views(Limits { max_decompressed_bytes: limit as u64 }, limit) {
             let record = record.map_err(failed)?;
             if record.timestamp <= self.point.time_ms {
-                let (key, value) = (record.key.as_deref(), record.value.as_deref());
-                let new = NewRecord { timestamp: record.timestamp, key, value, headers: &record.headers };
-                kept.push_at(record.offset, new).map_err(failed)?;
+                kept.push_view(&record).map_err(failed)?;
             }
         }
         (!kept.is_empty()).then(|| kept.build_batch()).transpose().map_err(failed)

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use bytestring::ByteString;
 use goatq_protocol::record::control::end_txn_marker;
-use goatq_protocol::record::{Batch, Limits};
+use goatq_protocol::record::{Batch, Limits, memory_limit};
 
 use super::calls::maybe_stale;
 use super::cut::RestorePoint;
@@ -46,7 +46,7 @@ impl Shard {
             true => self.pending.entry(header.producer_id).or_default(),
             false => &mut self.committed,
         };
-        for record in batch.records(Limits::default()) {
+        for record in batch.views(Limits::default(), memory_limit(batch.size())) {
             let record = record.map_err(failed)?;
             // The coordinator skips unreadable records too.
             let decoded = GroupRecord::decode(&record.key.unwrap_or_default(), record.value.as_ref());

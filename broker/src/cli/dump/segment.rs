@@ -4,7 +4,7 @@ use std::io::Write;
 
 use bytes::Bytes;
 use goatq_protocol::record::control::control_record;
-use goatq_protocol::record::{BATCH_HEADER_LEN, Batch, BatchHeader, Limits, Record, TimestampType};
+use goatq_protocol::record::{BATCH_HEADER_LEN, Batch, BatchHeader, Limits, RecordView, TimestampType, memory_limit};
 use goatq_storage::io::DiskFile;
 
 /// A batch length above this is treated as corruption.
@@ -80,7 +80,7 @@ fn describe(batch: &Batch, position: u64, valid: bool, out: &mut dyn Write) -> s
 }
 
 fn describe_records(batch: &Batch, out: &mut dyn Write) -> std::io::Result<bool> {
-    for record in batch.records(Limits::default()) {
+    for record in batch.views(Limits::default(), memory_limit(batch.size())) {
         match record {
             Ok(record) => describe_record(batch, &record, out)?,
             Err(error) => {
@@ -96,21 +96,23 @@ fn display_bytes(bytes: Option<&Bytes>) -> String {
     bytes.map_or("null".to_owned(), |bytes| String::from_utf8_lossy(bytes).escape_debug().to_string())
 }
 
-fn describe_record(batch: &Batch, record: &Record, out: &mut dyn Write) -> std::io::Result<()> {
+fn describe_record(batch: &Batch, record: &RecordView, out: &mut dyn Write) -> std::io::Result<()> {
     let size =
         |bytes: &Option<Bytes>| bytes.as_ref().map_or(-1, |bytes| i64::try_from(bytes.len()).unwrap_or(i64::MAX));
-    let headers: Vec<_> = record.headers.iter().map(|header| display_bytes(Some(&header.key))).collect();
     write!(
         out,
-        "| offset: {} {}: {} keySize: {} valueSize: {} sequence: {} headerKeys: [{}]",
+        "| offset: {} {}: {} keySize: {} valueSize: {} sequence: {} headerKeys: [",
         record.offset,
         time_name(batch.header()),
         record.timestamp,
         size(&record.key),
         size(&record.value),
         record.sequence,
-        headers.join(",")
     )?;
+    for (index, (key, _)) in record.headers().enumerate() {
+        write!(out, "{}{}", if index == 0 { "" } else { "," }, String::from_utf8_lossy(key).escape_debug())?;
+    }
+    write!(out, "]")?;
     if batch.header().is_control() {
         let kind = control_record(batch).ok().flatten().map(|(kind, _)| format!("{kind:?}"));
         return writeln!(out, " control: {}", kind.unwrap_or_else(|| "unknown".to_owned()));

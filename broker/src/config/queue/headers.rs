@@ -1,7 +1,5 @@
 //! The record headers of work queues. Values are text; of several headers with one name, the last counts.
 
-use goatq_protocol::record::Record;
-
 use super::{GroupQueue, MAX_DELAY_MS, TopicQueue};
 
 /// Milliseconds from the record's timestamp until it is due.
@@ -33,11 +31,6 @@ const UNIX_SECONDS: std::ops::Range<i64> = 1_000_000_000..10_000_000_000;
 
 /// A header's name and value.
 pub(crate) type Header<'a> = (&'a [u8], Option<&'a [u8]>);
-
-/// Returns the headers of a decoded record.
-pub(crate) fn of(record: &Record) -> impl Iterator<Item = Header<'_>> + Clone {
-    record.headers.iter().map(|header| (&header.key[..], header.value.as_deref()))
-}
 
 /// Returns the value of the last header with this name. A null value is empty.
 pub(crate) fn last<'a>(headers: impl Iterator<Item = Header<'a>>, name: &str) -> Option<&'a [u8]> {

@@ -85,7 +85,7 @@ impl<M: StateMachine> Loader<M> {
             return Ok(());
         }
         let producer_id = header.is_transactional().then_some(header.producer_id);
-        for record in batch.records(Limits::default()) {
+        for record in batch.views(Limits::default(), record::memory_limit(batch.size())) {
             let record = record?;
             if record.offset < self.position {
                 continue;

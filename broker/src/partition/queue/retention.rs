@@ -3,11 +3,11 @@
 //! The rule depends only on the records and the topic's configs, so each replica applies it alone, with or without
 //! consumers. A replica reads a segment when retention is about to delete it.
 
-use goatq_protocol::record::Record;
+use goatq_protocol::record::RecordView;
 use goatq_storage::error::LogError;
 
 use crate::config::queue::TopicQueue;
-use crate::config::queue::headers::{self, QueueHeaders};
+use crate::config::queue::headers::QueueHeaders;
 use crate::partition::Partition;
 
 /// How long consumers have to process a delayed record before `retention.bytes` may delete it.
@@ -25,8 +25,8 @@ pub(super) struct Scan {
 }
 
 /// Returns until when a record must stay, if it has a claim of its own.
-fn kept_until_ms(record: &Record, config: &TopicQueue, grace_ms: i64) -> Option<i64> {
-    let parsed = QueueHeaders::parse(headers::of(record), record.timestamp);
+fn kept_until_ms(record: &RecordView, config: &TopicQueue, grace_ms: i64) -> Option<i64> {
+    let parsed = QueueHeaders::parse(record.headers(), record.timestamp);
     let window_end = parsed.message_id.map(|_| record.timestamp.saturating_add(config.deduplication_window_ms));
     parsed.due_ms(config).map(|due_ms| due_ms.saturating_add(grace_ms)).max(window_end)
 }
@@ -55,7 +55,7 @@ impl Partition {
         let retention_ms = Some(self.config().log.retention_ms).filter(|ms| *ms >= 0).unwrap_or(i64::MAX);
         let (before, inputs) = (*self.queue.retention.lock(), (config, retention_ms, self.leader_epoch()));
         let from = self.log().log_start_offset().max(if before.inputs == inputs { before.next } else { 0 });
-        let claim = |record: Record| {
+        let claim = |record: RecordView| {
             let grace_ms = if record.offset < by_size { retention_ms.min(SIZE_GRACE_MS) } else { retention_ms };
             let until_ms = kept_until_ms(&record, &config, grace_ms)?;
             (record.offset >= from && until_ms > now_ms).then_some((record.offset, until_ms))
@@ -64,7 +64,7 @@ impl Partition {
         while scan.next < end && !scan.is_held && !is_stopping() {
             let batches = self.next_batches(&mut scan.next, end).map_err(std::io::Error::other)?;
             let data = batches.iter().filter(|batch| !batch.header().is_control());
-            let held = data.flat_map(|batch| batch.records(self.decode_limits()).flatten()).find_map(claim);
+            let held = data.flat_map(|batch| self.decode(batch).flatten()).find_map(claim);
             if let Some((offset, until_ms)) = held {
                 (scan.next, scan.is_held) = (offset, true);
                 if !before.is_held {

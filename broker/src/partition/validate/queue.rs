@@ -1,12 +1,12 @@
 //! Checks the queue headers of a produced batch, and removes records from it.
 
-use goatq_protocol::record::{Batch, BatchBuilder, BatchOptions, BuildError, Limits, NewRecord};
+use goatq_protocol::record::{Batch, BatchBuilder, BatchOptions, BuildError, Limits, RecordViews};
 
 use super::records::MAX_RECORD_ERRORS;
 use super::{Refusal, RefusalKind};
 use crate::config::TopicConfig;
 use crate::config::queue::TopicQueue;
-use crate::config::queue::headers::{self, QueueHeaders};
+use crate::config::queue::headers::QueueHeaders;
 
 /// The broker decodes a queue's records in memory, so a batch may decompress to this or to `max.message.bytes`.
 const MAX_DECODED_BYTES: usize = 16 << 20;
@@ -20,9 +20,9 @@ pub(in crate::partition) fn check_headers(
 ) -> Result<(), Refusal> {
     let limits = Limits { max_decompressed_bytes: topic.max_message_bytes.max(MAX_DECODED_BYTES) as u64 };
     let mut errors = Vec::new();
-    for (index, record) in (0..).zip(batch.records(limits)) {
+    for (index, record) in (0..).zip(batch.views(limits, topic.max_message_bytes.max(MAX_DECODED_BYTES))) {
         let record = record?;
-        let parsed = QueueHeaders::parse(headers::of(&record), record.timestamp);
+        let parsed = QueueHeaders::parse(record.headers(), record.timestamp);
         if let Some(malformed) = parsed.malformed {
             errors.push((index, malformed.to_string()));
         } else if record.timestamp < 0 && (queue.delay_ms > 0 || queue.ttl_ms.is_some()) {
@@ -39,18 +39,16 @@ pub(in crate::partition) fn check_headers(
 }
 
 /// Returns the batch without the records at these ascending offsets. It keeps its range of offsets.
-pub(in crate::partition) fn without(batch: &Batch, offsets: &[i64], limits: Limits) -> Result<Batch, Refusal> {
+pub(in crate::partition) fn without(batch: &Batch, offsets: &[i64], records: RecordViews) -> Result<Batch, Refusal> {
     if usize::try_from(batch.header().record_count) == Ok(offsets.len()) {
         return Ok(batch.emptied());
     }
     let invalid = |error: BuildError| Refusal::new(RefusalKind::Invalid, error.to_string());
     let mut builder = BatchBuilder::new(BatchOptions::like(batch.header())?);
-    for record in batch.records(limits) {
+    for record in records {
         let record = record?;
         if offsets.binary_search(&record.offset).is_err() {
-            let (key, value) = (record.key.as_deref(), record.value.as_deref());
-            let kept = NewRecord { timestamp: record.timestamp, key, value, headers: &record.headers };
-            builder.push_at(record.offset, kept).map_err(invalid)?;
+            builder.push_view(&record).map_err(invalid)?;
         }
     }
     builder.build_batch().map_err(invalid)

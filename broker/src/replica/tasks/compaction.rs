@@ -127,13 +127,14 @@ fn compact(
         }
         !parts.stopping()
     };
-    let compacted = partition.log().compact(CompactOptions {
+    let options = CompactOptions {
         now_ms: parts.clock.wall_ms(),
         high_watermark: partition.high_watermark(),
         map_bytes,
         seed,
         throttle: &mut throttle,
-    });
+    };
+    let compacted = partition.log().compact_within(options, partition.config().max_message_bytes);
     if let Err(LogError::Damaged(ReadError::Corrupt { segment, .. })) = &compacted {
         // Repair promptly: the longer other replicas keep compacting, the less of this segment they retain.
         partition.report_corruption(*segment);

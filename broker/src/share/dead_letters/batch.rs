@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use goatq_protocol::record::{BatchBuilder, BatchOptions, BuildError, NewRecord, Record, RecordHeader, split};
+use goatq_protocol::record::{BatchBuilder, BatchOptions, BuildError, NewRecord, RecordHeader, RecordView, split};
 
 use super::{Cause, DeadLetter};
 use crate::config::queue::headers::{DLQ_DELIVERY_COUNT, DLQ_GROUP, DLQ_MESSAGE, DLQ_OFFSET, DLQ_PARTITION, DLQ_TOPIC};
@@ -49,7 +49,7 @@ impl LetterBatch {
             if self.next_offset().is_none_or(|next| next > batch.header().last_offset()) {
                 continue;
             }
-            for record in batch.records(self.source.decode_limits()).flatten() {
+            for record in self.source.decode(&batch).flatten() {
                 self.add_missing(record.offset)?;
                 if self.next_offset() == Some(record.offset) {
                     self.add(Some(record))?;
@@ -74,17 +74,16 @@ impl LetterBatch {
         Ok((self.letters.len(), self.builder.build()?))
     }
 
-    fn add(&mut self, record: Option<Record>) -> Result<(), BuildError> {
+    fn add(&mut self, record: Option<RecordView>) -> Result<(), BuildError> {
         let (letter, is_copy) = (self.letters[self.builder.record_count()], record.is_some());
-        let (key, value, mut headers) =
-            record.map(|record| (record.key, record.value, record.headers)).unwrap_or_default();
+        let (key, value) = record.as_ref().map_or((None, None), |it| (it.key.as_deref(), it.value.as_deref()));
         let context = self.context(letter);
-        headers.retain(|header| context.iter().all(|own| own.key != header.key));
-        headers.extend(context);
-        let len = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
-        let header_bytes: usize =
-            headers.iter().map(|header| HEADER_OVERHEAD + header.key.len() + len(&header.value)).sum();
-        let size = self.builder.size() + RECORD_OVERHEAD + len(&key) + len(&value) + header_bytes;
+        let copied = record.iter().flat_map(RecordView::headers);
+        let copied = copied.filter(|(name, _)| context.iter().all(|own| own.key != name));
+        let headers = copied.chain(context.iter().map(|own| (&own.key[..], own.value.as_deref())));
+        let len = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
+        let header_bytes: usize = headers.clone().map(|(name, value)| HEADER_OVERHEAD + name.len() + len(value)).sum();
+        let size = self.builder.size() + RECORD_OVERHEAD + len(key) + len(value) + header_bytes;
         if !self.builder.is_empty() && size > self.max_bytes.min(MAX_BATCH_BYTES) {
             self.letters.truncate(self.builder.record_count());
             return Ok(());
@@ -94,12 +93,11 @@ impl LetterBatch {
                 "writing a dead letter without its record, which exceeds the dead-letter topic's max.message.bytes");
             return self.add(None);
         }
-        self.builder.push(NewRecord {
-            timestamp: self.now_ms,
-            key: key.as_deref(),
-            value: value.as_deref(),
-            headers: &headers,
-        })
+        // The size check has bounded the number of headers.
+        let copy = Bytes::copy_from_slice;
+        let headers: Vec<_> =
+            headers.map(|(name, value)| RecordHeader { key: copy(name), value: value.map(copy) }).collect();
+        self.builder.push(NewRecord { timestamp: self.now_ms, key, value, headers: &headers })
     }
 
     fn context(&self, letter: DeadLetter) -> [RecordHeader; 6] {

@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use goatq_protocol::record::{Batch, BatchBuilder, BatchOptions, Compression, Limits, NewRecord};
+use goatq_protocol::record::{Batch, BatchBuilder, BatchOptions, Compression, RecordViews};
 
 use super::Queue;
 use crate::fetch::batches::{Span, slice, spans};
@@ -35,9 +35,10 @@ impl Queue {
         let deliverable = spans.iter().zip(found).filter(|(_, batch)| batch.is_readable);
         let batches = deliverable.map(|(span, _)| parse(&chunks, span)).collect::<Result<Vec<_>>>()?;
         let (group, is_cheap) = (self.key.group.clone(), batches.iter().all(is_cheap_to_decode));
+        let partition = self.partition.clone();
         let decode = move || {
             let mut entries = Vec::new();
-            for record in batches.iter().flat_map(|batch| batch.records(Limits::default())) {
+            for record in batches.iter().flat_map(|batch| partition.decode(batch)) {
                 let record = record.map_err(undecodable)?;
                 if entries.len() >= MAX_SCAN_RECORDS.min(rules.lookahead) {
                     return Ok((record.offset, entries));
@@ -73,8 +74,9 @@ impl Queue {
                     batches.push(batch.to_bytes());
                     found.extend(wanted);
                 } else {
+                    let (is_cheap, partition) = (is_cheap_to_decode(&batch), self.partition.clone());
                     let (part, offsets) =
-                        self.decode(is_cheap_to_decode(&batch), move || extract(&batch, &wanted)).await?;
+                        self.decode(is_cheap, move || extract(&batch, partition.decode(&batch), &wanted)).await?;
                     batches.extend(part);
                     found.extend(offsets);
                 }
@@ -121,16 +123,14 @@ fn parse(chunks: &[Bytes], span: &Span) -> Result<Batch> {
 }
 
 /// Copies the wanted records into an uncompressed batch with gaps, as compaction leaves it. Also returns their offsets.
-fn extract(batch: &Batch, wanted: &[i64]) -> Result<(Option<Bytes>, Vec<i64>)> {
+fn extract(batch: &Batch, records: RecordViews, wanted: &[i64]) -> Result<(Option<Bytes>, Vec<i64>)> {
     let options = BatchOptions::like(batch.header()).map_err(undecodable)?;
     let mut builder = BatchBuilder::new(BatchOptions { compression: Compression::None, ..options });
     let mut found = Vec::new();
-    for record in batch.records(Limits::default()) {
+    for record in records {
         let record = record.map_err(undecodable)?;
         if wanted.binary_search(&record.offset).is_ok() {
-            let (key, value) = (record.key.as_deref(), record.value.as_deref());
-            let copy = NewRecord { timestamp: record.timestamp, key, value, headers: &record.headers };
-            builder.push_at(record.offset, copy).map_err(undecodable)?;
+            builder.push_view(&record).map_err(undecodable)?;
             found.push(record.offset);
         }
         if wanted.last().is_none_or(|last| *last <= record.offset) {

@@ -4,7 +4,7 @@ use std::hash::{DefaultHasher, Hasher};
 use std::num::NonZeroU64;
 
 use bytes::{Buf, BufMut, TryGetError};
-use goatq_protocol::record::{BATCH_HEADER_LEN, Record};
+use goatq_protocol::record::{BATCH_HEADER_LEN, RecordView};
 
 use super::QueueRules;
 use crate::config::queue::headers::attributes;
@@ -44,8 +44,8 @@ fn hash(bytes: &[u8]) -> u64 {
 impl Entry {
     pub(super) const ENCODED_LEN: usize = 54;
 
-    pub(crate) fn of(record: &Record, group: &str, rules: &QueueRules) -> Self {
-        let headers = record.headers.iter().map(|header| (&header.key[..], header.value.as_deref()));
+    pub(crate) fn of(record: &RecordView, group: &str, rules: &QueueRules) -> Self {
+        let headers = record.headers();
         let found = attributes(headers.clone(), record.timestamp, rules.topic.as_ref(), group, &rules.group);
         let len = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
         let headers_len: usize = headers.map(|(name, value)| HEADER_OVERHEAD + name.len() + len(value)).sum();

@@ -10,7 +10,7 @@
 
 use std::{io, sync::Arc};
 
-use goatq_protocol::record::Limits;
+use goatq_protocol::record::{Limits, memory_limit};
 
 use super::compact::cleaner::{CleanError, Cleaner, CleanerStats, last_batches};
 use super::compact::map::OffsetMap;
@@ -67,7 +67,7 @@ impl Log {
         Some(Cleanable { dirty_ratio, due })
     }
 
-    /// Returns the read error that made the log uncleanable, if any. Compaction stays off until the log is reopened.
+    /// Returns why the log is uncleanable, if it is. Compaction stays off until the log is reopened.
     pub fn uncleanable(&self) -> Option<String> {
         self.state.lock().uncleanable.clone()
     }
@@ -118,6 +118,12 @@ impl Log {
     /// policy includes compaction. Corrupt data stops the run and makes the log [uncleanable](Self::uncleanable).
     /// Blocks.
     pub fn compact(&self, options: CompactOptions<'_>) -> Result<Compacted, LogError> {
+        self.compact_within(options, 0)
+    }
+
+    /// Like [`Self::compact`], for a topic with this `max.message.bytes`. A batch that the cleaner cannot process within
+    /// its [`memory_limit`] makes the log uncleanable.
+    pub fn compact_within(&self, options: CompactOptions<'_>, max_message_bytes: usize) -> Result<Compacted, LogError> {
         let _compaction = self.compaction.lock();
         let config = self.config();
         let mut done = Compacted { first_dirty_offset: self.first_dirty_offset(), ..Compacted::default() };
@@ -141,6 +147,7 @@ impl Log {
             now_ms,
             delete_retention_ms: config.delete_retention_ms,
             limits: Limits { max_decompressed_bytes: config.max_decompressed_bytes },
+            memory_limit: memory_limit(max_message_bytes),
             last_batches,
             epoch_starts,
             throttle: &mut throttle,
@@ -160,6 +167,11 @@ impl Log {
             Err(CleanError::Write(error)) => {
                 self.check_writable(&self.state.lock())?;
                 return Err(LogError::Io(self.poison("compaction", error)));
+            }
+            Err(error @ CleanError::TooLarge { .. }) => {
+                tracing::error!(log = %self.name, reason = %error, "marking the log uncleanable");
+                self.state.lock().uncleanable = Some(error.to_string());
+                return Err(LogError::Io(io::Error::other(error)));
             }
             Err(CleanError::Build(error)) => return Err(LogError::Io(io::Error::other(error))),
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use goatq_protocol::Uuid;
-use goatq_protocol::record::{Record, RecordHeader};
+use goatq_protocol::record::{BatchBuilder, BatchOptions, Limits, NewRecord, RecordHeader, RecordView};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
@@ -85,7 +85,7 @@ impl Coordinator {
 pub(super) struct Fixture {
     pub(super) scheduler: Scheduler,
     pub(super) coordinator: Coordinator,
-    pub(super) log: BTreeMap<i64, Record>,
+    pub(super) log: BTreeMap<i64, RecordView>,
     pub(super) log_end: i64,
     pub(super) file: BTreeMap<u64, Bytes>,
     pub(super) now: Now,
@@ -102,11 +102,14 @@ impl Fixture {
     /// Appends records, each given as its headers. The header `key` is also the key.
     pub(super) fn produce(&mut self, records: &[&str]) {
         for text in records {
-            let key = pairs(text).find(|(name, _)| name == "key").map(|(_, value)| value.into());
-            let headers =
+            let key = pairs(text).find(|(name, _)| name == "key").map(|(_, value)| value.into_bytes());
+            let headers: Vec<_> =
                 pairs(text).map(|(name, value)| RecordHeader { key: name.into(), value: Some(value.into()) }).collect();
-            let record =
-                Record { offset: self.log_end, timestamp: self.now.wall_ms, sequence: -1, key, value: None, headers };
+            let mut builder = BatchBuilder::new(BatchOptions { base_offset: self.log_end, ..BatchOptions::default() });
+            builder
+                .push(NewRecord { timestamp: self.now.wall_ms, key: key.as_deref(), value: None, headers: &headers })
+                .unwrap();
+            let record = builder.build_batch().unwrap().views(Limits::default(), usize::MAX).next().unwrap().unwrap();
             self.log.insert(self.log_end, record);
             self.log_end += 1;
         }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, io::IoSlice, sync::Arc};
 
 use goatq_protocol::record::{
-    Batch, BatchBuilder, BatchError, BatchHeader, BatchOptions, BuildError, Limits, NewRecord, Record,
+    Batch, BatchBuilder, BatchError, BatchHeader, BatchOptions, BuildError, Limits, RecordView,
     control::{ControlRecordType, control_record},
 };
 
@@ -33,6 +33,12 @@ pub(crate) enum CleanError {
     /// A batch cannot be rebuilt. Only other software can have written such a batch.
     #[error("failed to rebuild batch: {0}")]
     Build(#[from] BuildError),
+    /// The cleaner cannot skip such a batch: its records would outlive their tombstones.
+    #[error(
+        "the batch at offset {offset} decompresses to more than {limit} bytes; raise the topic's max.message.bytes to \
+         a quarter of the decompressed size and max.decompressed.message.bytes to all of it, then restart the broker"
+    )]
+    TooLarge { offset: i64, limit: u64 },
 }
 
 /// For each active producer ID: the last offset of its last data batch, if any, and the producer epoch.
@@ -58,6 +64,8 @@ pub(crate) struct Cleaner<'a> {
     pub(crate) now_ms: i64,
     pub(crate) delete_retention_ms: i64,
     pub(crate) limits: Limits,
+    /// The most bytes of one record to hold in memory. The retained records of a batch may take twice as much.
+    pub(crate) memory_limit: usize,
     pub(crate) last_batches: LastBatches,
     /// Start offsets of all leader epochs but the oldest, ascending. The first batch of each epoch is retained, at
     /// least as a header: a replica that copies the log learns epochs only from batches, and returning followers query
@@ -79,6 +87,14 @@ fn is_discardable(txns: &mut Transactions, batch: &Batch) -> bool {
         Err(_) => Some(ControlRecordType::Unknown(-1)),
     };
     txns.on_control_batch(batch.header(), kind)
+}
+
+/// Returns the record, or `None` if it is malformed.
+fn readable(header: &BatchHeader, record: Result<RecordView, BatchError>) -> Result<Option<RecordView>, CleanError> {
+    match record {
+        Err(BatchError::TooLarge { limit }) => Err(CleanError::TooLarge { offset: header.base_offset, limit }),
+        record => Ok(record.ok()),
+    }
 }
 
 /// Calls `visit` for each batch of a segment until it returns false.
@@ -123,15 +139,17 @@ impl Cleaner<'_> {
         txns: &mut Transactions,
     ) -> Result<bool, CleanError> {
         let mut full = false;
-        let limits = self.limits;
+        let (limits, memory_limit) = (self.limits, self.memory_limit);
         for_each_batch(segment, self.throttle, &mut |batch| {
             let header = *batch.header();
             let discard = is_discardable(txns, &batch);
             if !header.is_control() && !discard {
                 // Map the batch as a whole, so that the map ends on a batch boundary. An unreadable batch contributes
                 // no keys.
-                for record in batch.records(limits).map_while(Result::ok).filter(|record| record.offset >= from) {
-                    if let Some(key) = &record.key
+                for record in batch.views(limits, memory_limit) {
+                    let Some(record) = readable(&header, record)? else { break };
+                    if record.offset >= from
+                        && let Some(key) = &record.key
                         && !map.put(key, record.offset)
                     {
                         full = true;
@@ -157,7 +175,6 @@ impl Cleaner<'_> {
         let file = out.segment.log.get_or_create().map_err(CleanError::Write)?;
         file.truncate(0).map_err(CleanError::Write)?;
         let mut sink = Sink { file, buffer: Vec::new(), at: 0 };
-        let limits = self.limits;
         for (segment, aborted) in group {
             txns.add_aborted(aborted.iter().copied());
             self.stats.bytes_before += segment.size();
@@ -168,11 +185,13 @@ impl Cleaner<'_> {
                 last_batches: &self.last_batches,
                 epoch_starts: &self.epoch_starts,
                 end,
+                limits: self.limits,
+                memory_limit: self.memory_limit,
             };
             for_each_batch(segment, self.throttle, &mut |batch| {
                 let discard = is_discardable(txns, &batch);
                 stats.records_before += u64::try_from(batch.header().record_count).unwrap_or(0);
-                if let Some(kept) = rules.filter(&batch, discard, map, limits)? {
+                if let Some(kept) = rules.filter(&batch, discard, map)? {
                     stats.records_after += u64::try_from(kept.header().record_count).unwrap_or(0);
                     sink.write(&mut out, &kept).map_err(CleanError::Write)?;
                 }
@@ -220,39 +239,35 @@ struct RetainRules<'a> {
     last_batches: &'a LastBatches,
     epoch_starts: &'a [i64],
     end: i64,
+    limits: Limits,
+    memory_limit: usize,
 }
 
 impl RetainRules<'_> {
     /// Returns the retained part of a batch, or `None` if it is dropped. `discard` means that no transaction needs the
     /// batch.
-    fn filter(
-        &self,
-        batch: &Batch,
-        discard: bool,
-        map: &OffsetMap,
-        limits: Limits,
-    ) -> Result<Option<Batch>, CleanError> {
+    fn filter(&self, batch: &Batch, discard: bool, map: &OffsetMap) -> Result<Option<Batch>, CleanError> {
         let header = batch.header();
         let horizon_passed = header.delete_horizon_ms().is_some_and(|horizon| horizon <= self.now_ms);
         let discard_records = discard && (!header.is_control() || horizon_passed);
         let starts_epoch = self.epoch_starts.binary_search(&header.base_offset).is_ok();
         let must_retain = self.is_last_of_producer(header) || starts_epoch || header.next_offset() == self.end;
-        let records: Result<Vec<Record>, BatchError> = if discard_records {
-            Ok(Vec::new())
-        } else {
-            let should_retain = |record: &Record| header.is_control() || self.should_retain(record, header, map);
-            batch.records(limits).filter(|record| record.as_ref().map_or(true, should_retain)).collect()
-        };
-        let Ok(records) = records else {
-            // The keys of an unreadable batch are unknown, so retain it unchanged.
-            return Ok(Some(batch.clone()));
-        };
-        if records.is_empty() {
+        let (mut retained, mut tombstones) = (0, false);
+        if !discard_records {
+            for record in batch.views(self.limits, self.memory_limit) {
+                // The keys of an unreadable batch are unknown, so retain it unchanged.
+                let Some(record) = readable(header, record)? else { return Ok(Some(batch.clone())) };
+                if self.should_retain(&record, header, map) {
+                    retained += 1;
+                    tombstones |= !header.is_control() && record.value.is_none();
+                }
+            }
+        }
+        if retained == 0 {
             return Ok(must_retain.then(|| if header.record_count == 0 { batch.clone() } else { batch.emptied() }));
         }
-        let tombstones = !header.is_control() && records.iter().any(|record| record.value.is_none());
         let set_horizon = header.delete_horizon_ms().is_none() && (tombstones || (discard && header.is_control()));
-        let complete = usize::try_from(header.record_count) == Ok(records.len());
+        let complete = header.record_count == retained;
         if complete && !set_horizon {
             return Ok(Some(batch.clone()));
         }
@@ -260,7 +275,23 @@ impl RetainRules<'_> {
         if set_horizon {
             options.delete_horizon_ms = Some(self.horizon_ms);
         }
-        rebuild(options, &records).map(Some)
+        self.rebuild(batch, options, map).map(Some)
+    }
+
+    /// Builds a batch from the retained records, preserving their offsets.
+    fn rebuild(&self, batch: &Batch, options: BatchOptions, map: &OffsetMap) -> Result<Batch, CleanError> {
+        let (header, mut builder) = (batch.header(), BatchBuilder::new(options));
+        for record in batch.views(self.limits, self.memory_limit) {
+            let Some(record) = readable(header, record)? else { return Ok(batch.clone()) };
+            if self.should_retain(&record, header, map) {
+                builder.push_view(&record)?;
+            }
+            // A delete horizon lengthens the timestamp deltas, so a batch within the limit may grow past it.
+            if builder.size() > self.memory_limit.saturating_mul(2) {
+                return Err(CleanError::TooLarge { offset: header.base_offset, limit: self.memory_limit as u64 });
+            }
+        }
+        Ok(builder.build_batch()?)
     }
 
     fn is_last_of_producer(&self, header: &BatchHeader) -> bool {
@@ -273,8 +304,8 @@ impl RetainRules<'_> {
         })
     }
 
-    fn should_retain(&self, record: &Record, header: &BatchHeader, map: &OffsetMap) -> bool {
-        if map.latest().is_none_or(|latest| record.offset > latest) {
+    fn should_retain(&self, record: &RecordView, header: &BatchHeader, map: &OffsetMap) -> bool {
+        if header.is_control() || map.latest().is_none_or(|latest| record.offset > latest) {
             return true;
         }
         let Some(key) = &record.key else { return false };
@@ -282,21 +313,4 @@ impl RetainRules<'_> {
         let is_live = record.value.is_some() || header.delete_horizon_ms().is_none_or(|horizon| self.now_ms < horizon);
         newest && is_live
     }
-}
-
-/// Builds a batch from the retained records, preserving their offsets.
-fn rebuild(options: BatchOptions, records: &[Record]) -> Result<Batch, CleanError> {
-    let mut builder = BatchBuilder::new(options);
-    for record in records {
-        builder.push_at(
-            record.offset,
-            NewRecord {
-                timestamp: record.timestamp,
-                key: record.key.as_deref(),
-                value: record.value.as_deref(),
-                headers: &record.headers,
-            },
-        )?;
-    }
-    Ok(builder.build_batch()?)
 }
