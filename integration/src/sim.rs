@@ -9,6 +9,7 @@
 //! - [`machine`]: a node with its disk and clocks. `disk_faults`: injected disk faults. [`net`], [`clock`]: the
 //!   simulated network and clock. `store`: a faulty object store.
 //! - [`operator`]: runs in which an operator wipes, swaps or restores disks and changes the configuration.
+//! - [`lasting`]: the topologies, faults and checks of runs in which a fault lasts.
 //! - [`crate::traffic`]: clients, their history and the checks on it.
 //! - [`invariants`]: one invariant per file. [`defect`]: planted defects that the invariants must detect.
 
@@ -18,6 +19,7 @@ pub mod defect;
 mod disk_faults;
 pub mod invariants;
 pub mod isr_race;
+pub mod lasting;
 pub mod machine;
 pub mod nemesis;
 pub mod net;

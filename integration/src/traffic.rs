@@ -18,6 +18,7 @@ mod creator;
 mod deleter;
 mod group;
 pub mod history;
+pub(crate) mod lasting;
 mod member;
 pub(crate) mod mirror;
 mod mover;

@@ -81,7 +81,8 @@ impl Health {
     }
 
     /// Returns the text of every current problem.
-    pub(crate) fn problems(&self) -> Vec<String> {
+    #[doc(hidden)]
+    pub fn problems(&self) -> Vec<String> {
         self.problems.lock().values().flatten().map(|problem| problem.text.clone()).collect()
     }
 

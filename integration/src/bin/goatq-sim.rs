@@ -7,10 +7,16 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use anyhow::Context;
 use clap::{Args, Parser, Subcommand};
 use goatq_integration::sim::defect::Defect;
-use goatq_integration::sim::simulation::{Options, Report, run, run_backup, run_mirror, run_queue, run_tiered};
+use goatq_integration::sim::lasting::log_lines;
+use goatq_integration::sim::simulation::{
+    Options, Report, run, run_backup, run_lasting, run_mirror, run_queue, run_tiered,
+};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{EnvFilter, Layer};
 
 /// CPU time limit per simulation. Most take a second or two, or ten times that in a debug build. A livelocked run is
 /// killed and counts as a failure.
@@ -37,6 +43,9 @@ struct Cli {
     /// Back up and restore tiered topics during the faults.
     #[arg(long, global = true, conflicts_with_all = ["operator", "mirror", "tiered", "queue"])]
     backup: bool,
+    /// Keep a fault in place, at default timeouts, and check the cluster while it lasts.
+    #[arg(long, global = true, conflicts_with_all = ["operator", "mirror", "tiered", "queue", "backup"])]
+    lasting: bool,
 }
 
 /// The kind of simulation.
@@ -48,6 +57,7 @@ enum Mode {
     Tiered,
     Queue,
     Backup,
+    Lasting,
 }
 
 impl Mode {
@@ -69,6 +79,7 @@ impl Mode {
             Self::Tiered => Some("--tiered"),
             Self::Queue => Some("--queue"),
             Self::Backup => Some("--backup"),
+            Self::Lasting => Some("--lasting"),
         }
     }
 }
@@ -127,13 +138,14 @@ struct SeedArgs {
 }
 
 fn main() -> anyhow::Result<ExitCode> {
-    let Cli { command, operator, mirror, tiered, queue, backup } = Cli::parse();
+    let Cli { command, operator, mirror, tiered, queue, backup, lasting } = Cli::parse();
     let modes = [
         (operator, Mode::Operator),
         (mirror, Mode::Mirror),
         (tiered, Mode::Tiered),
         (queue, Mode::Queue),
         (backup, Mode::Backup),
+        (lasting, Mode::Lasting),
     ];
     let mode = modes.into_iter().find_map(|(is_set, mode)| is_set.then_some(mode)).unwrap_or(Mode::Faults);
     let (run_once, run_twice) = (|seed| run_once(seed, mode), |seed| run_twice(seed, mode));
@@ -150,11 +162,12 @@ fn main() -> anyhow::Result<ExitCode> {
 /// Runs one simulation in this process. All randomness derives from the seed.
 fn replay(seed: u64, mode: Mode, options: Options) -> ExitCode {
     mad_turmoil::rand::set_rng(StdRng::seed_from_u64(seed));
-    tracing_subscriber::fmt()
-        .with_env_filter(tracing_subscriber::EnvFilter::from_default_env())
-        .with_ansi(std::io::stdout().is_terminal())
-        .without_time()
+    let printed = tracing_subscriber::fmt::layer().with_ansi(std::io::stdout().is_terminal()).without_time();
+    tracing_subscriber::registry()
+        .with(printed.with_filter(EnvFilter::from_default_env()))
+        .with(matches!(mode, Mode::Lasting).then(log_lines::layer))
         .init();
+    let mut scenario = None;
     let report = match mode {
         Mode::Faults => run(seed, options),
         Mode::Operator => goatq_integration::sim::operator::run(seed, options),
@@ -162,6 +175,11 @@ fn replay(seed: u64, mode: Mode, options: Options) -> ExitCode {
         Mode::Tiered => run_tiered(seed, options),
         Mode::Queue => run_queue(seed, options),
         Mode::Backup => run_backup(seed, options),
+        Mode::Lasting => {
+            let (report, line) = run_lasting(seed, options);
+            scenario = Some(line);
+            report
+        }
     };
     let Report { trace, elapsed: lasted, faults, acked, violations, lines, .. } = report;
     let verdict = if violations.is_empty() { "good" } else { "BAD" };
@@ -173,6 +191,7 @@ fn replay(seed: u64, mode: Mode, options: Options) -> ExitCode {
         println!("Last events:");
         lines.iter().for_each(|line| println!("{line}"));
     }
+    scenario.iter().for_each(|line| println!("SCENARIO seed {seed}: {line}"));
     violations.iter().for_each(|violation| println!("VIOLATION {violation}"));
     ExitCode::FAILURE
 }

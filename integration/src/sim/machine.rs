@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use goatq_broker::config::machine::Machine as Size;
 use goatq_broker::config::settings::{Entry, Origin, Settings};
 use goatq_broker::net::Transport;
+use goatq_broker::net::transport::Network;
 use goatq_broker::node::Node;
 use goatq_broker::runtime::threads::offload::Offload;
 use goatq_broker::runtime::threads::workers::Workers;
@@ -33,7 +34,7 @@ pub const PORT: u16 = 9092;
 pub(super) const DATA: &str = "/data";
 /// The metadata log directory, when it is separate from the data.
 pub(super) const METADATA: &str = "/metadata";
-const CLUSTER_ID: &str = "goats-goats-goats-goaw";
+pub(super) const CLUSTER_ID: &str = "goats-goats-goats-goaw";
 
 /// A simulated machine. Node ids start at 1.
 pub struct Machine {
@@ -43,6 +44,7 @@ pub struct Machine {
     pub host: String,
     pub(super) metadata_dir: &'static str,
     settings: Vec<(&'static str, String)>,
+    network: Arc<dyn Network>,
     planted: Option<Planted>,
     skew: Arc<AtomicI64>,
     stop: Notify,
@@ -122,6 +124,16 @@ pub enum DiskMode {
 impl Machine {
     /// Creates a machine with an empty disk.
     pub fn new(id: i32, spec: &ClusterSpec, seed: u64) -> Arc<Self> {
+        Self::with_settings(id, spec, seed, settings(id, spec), Arc::new(SimNetwork))
+    }
+
+    pub(super) fn with_settings(
+        id: i32,
+        spec: &ClusterSpec,
+        seed: u64,
+        settings: Vec<(&'static str, String)>,
+        network: Arc<dyn Network>,
+    ) -> Arc<Self> {
         let mut seeds = StdRng::seed_from_u64(seed);
         let disk = SimDisk::new(seeds.next_u64());
         disk.set_slowness(3);
@@ -134,7 +146,8 @@ impl Machine {
             id,
             host: host(id),
             metadata_dir: metadata_dir(spec),
-            settings: settings(id, spec),
+            settings,
+            network,
             planted: spec.defect.and_then(Defect::planted),
             skew: Arc::default(),
             stop: Notify::new(),
@@ -227,7 +240,7 @@ impl Machine {
             machine: Size::default(),
             clock: Arc::new(SimClock::boot(at, self.skew.clone())),
             disk: Arc::new(state.disk.clone()),
-            transport: Transport::StandIn(Arc::new(SimNetwork)),
+            transport: Transport::StandIn(self.network.clone()),
             workers: Workers::current(),
             offload: Offload::Inline,
             loggers: Loggers::detached(),
@@ -276,6 +289,11 @@ impl Machine {
         self.state.lock().running.as_ref().is_some_and(|running| running.health.is_serving())
     }
 
+    /// The problems that the node reports to its probes.
+    pub(super) fn problems(&self) -> Vec<String> {
+        self.state.lock().running.as_ref().map(|running| running.health.problems()).unwrap_or_default()
+    }
+
     /// The disk.
     pub fn disk(&self) -> SimDisk {
         self.state.lock().disk.clone()
@@ -285,6 +303,10 @@ impl Machine {
 /// Returns a machine's host name.
 pub fn host(id: i32) -> String {
     format!("n{id}")
+}
+
+pub(super) fn id_of_host(host: &str) -> Option<i32> {
+    host.strip_prefix('n')?.parse().ok()
 }
 
 fn metadata_dir(spec: &ClusterSpec) -> &'static str {

@@ -8,6 +8,7 @@
 
 mod backup;
 mod disks;
+mod lasting;
 mod mirror;
 mod network;
 mod queue;
@@ -15,6 +16,7 @@ mod scenarios;
 mod tiered;
 
 pub use backup::run_backup;
+pub use lasting::run_lasting;
 pub use mirror::run_mirror;
 pub use queue::run_queue;
 pub use tiered::run_tiered;
