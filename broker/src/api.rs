@@ -194,6 +194,14 @@ impl RequestContext {
     }
 }
 
+/// Whether a broker that is fenced but gets no metadata still handles a request. Clients need these to find the other
+/// brokers, and operators to find the fault.
+fn is_served_while_fenced(api_key: ApiKey) -> bool {
+    use ApiKey::{ApiVersions, DescribeCluster, DescribeConfigs, DescribeLogDirs, DescribeQuorum, Envelope, Metadata};
+    matches!(api_key, ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate | Metadata | Envelope)
+        || matches!(api_key, DescribeCluster | DescribeConfigs | DescribeLogDirs | DescribeQuorum)
+}
+
 /// Dispatches request frames from all of a node's connections: `listeners.serve(config, workers,
 /// Arc::new(Dispatcher::new(node)), ..)`.
 pub struct Dispatcher {
@@ -225,6 +233,10 @@ impl Dispatcher {
         })?;
         let RequestHeader { api_key, api_version, correlation_id, client_id } = header;
         self.node.sasl.admit(connection, api_key)?;
+        if !self.of_controller && self.node.is_fenced_unaware() && !is_served_while_fenced(api_key) {
+            // Clients react to a closed connection by asking for metadata, whatever the request.
+            return Err(CloseReason::Shutdown);
+        }
         let (node, connection) = (Arc::clone(&self.node), Arc::clone(connection));
         let mut cx = RequestContext { node, connection, api_version, correlation_id, client_id, size };
         if api_key == ApiKey::Envelope && !self.of_controller {

@@ -2,10 +2,12 @@
 
 pub(crate) mod auto_create;
 pub(crate) mod dialer;
+pub(crate) mod fencing;
 pub(crate) mod inter_broker;
 pub(crate) mod lifecycle;
 pub(crate) mod lost;
 pub(crate) mod metadata;
 pub(crate) mod peers;
+pub(crate) mod probes;
 pub(crate) mod quorum;
 pub(crate) mod unclean_election;

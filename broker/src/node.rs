@@ -8,6 +8,7 @@ use goatq_controller::service::SubmitError;
 use goatq_controller::service::calls::LeaderRequest;
 
 use crate::cluster::auto_create::AutoCreate;
+use crate::cluster::fencing;
 use crate::cluster::inter_broker::InterBrokerClient;
 use crate::cluster::lost::LostBrokers;
 use crate::cluster::metadata::applied::AppliedMetadata;
@@ -120,6 +121,11 @@ impl Node {
         let response = self.controller.submit(command).await?;
         self.applied.wait_for(self.controller.image().applied_index).await;
         Ok(response)
+    }
+
+    /// See [`fencing::is_fenced_unaware`].
+    pub(crate) fn is_fenced_unaware(&self) -> bool {
+        fencing::is_fenced_unaware(self.id, &self.controller, &self.applied)
     }
 
     /// Returns the applied metadata image. A request that does several lookups should keep one image for a consistent

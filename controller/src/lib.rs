@@ -19,6 +19,7 @@ pub mod entropy;
 pub mod feature;
 pub mod format;
 pub mod image;
+mod links;
 pub mod liveness;
 pub mod placement;
 pub mod planted;

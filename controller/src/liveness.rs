@@ -5,6 +5,9 @@
 //! without further waiting. A node whose connections stay open (paused or partitioned) gets the full session timeout,
 //! unless the voters find it silent first (the `silence` module).
 //!
+//! A broker also loses its session if it takes no metadata, that is, if it responds to none of Raft's appends. When
+//! most brokers lack only their heartbeats or only their responses, the controller suspects itself and spares them.
+//!
 //! Pure: time is an argument (monotonic, from any fixed origin). A new leader grants every broker a full session,
 //! because it does not know their last heartbeat times. The broker in the leader's own process never expires.
 
@@ -76,6 +79,8 @@ const NOT_APPLIED: i64 = -1;
 struct Session {
     epoch: i64,
     last_heartbeat: Duration,
+    /// When the broker last responded to an append; `None` if the caller does not report that.
+    last_append: Option<Duration>,
     /// The applied metadata index from the last heartbeat.
     applied: i64,
 }
@@ -86,6 +91,7 @@ pub struct BrokerSessions {
     timeout: Duration,
     /// The broker in the controller's own process.
     local_id: i32,
+    has_local_broker: bool,
     sessions: BTreeMap<i32, Session>,
     /// Brokers in controlled shutdown that lead no partitions, with their epoch and the metadata index of the handover.
     shutting_down: BTreeMap<i32, (i64, i64)>,
@@ -94,7 +100,7 @@ pub struct BrokerSessions {
 impl BrokerSessions {
     /// Creates an empty tracker for the given local node. `timeout` is `broker.session.timeout.ms`.
     pub fn new(timeout: Duration, local_id: i32) -> Self {
-        Self { timeout, local_id, sessions: BTreeMap::new(), shutting_down: BTreeMap::new() }
+        Self { timeout, local_id, has_local_broker: false, sessions: BTreeMap::new(), shutting_down: BTreeMap::new() }
     }
 
     /// Drops all sessions after losing quorum leadership.
@@ -106,9 +112,14 @@ impl BrokerSessions {
     /// Syncs the sessions with the ids and epochs of the unfenced brokers. A new broker's session starts now.
     pub fn follow(&mut self, unfenced: impl Iterator<Item = (i32, i64)>, now: Duration) {
         let before = std::mem::take(&mut self.sessions);
-        for (id, epoch) in unfenced.filter(|(id, _)| *id != self.local_id) {
+        self.has_local_broker = false;
+        for (id, epoch) in unfenced {
+            if id == self.local_id {
+                self.has_local_broker = true;
+                continue;
+            }
             let known = before.get(&id).filter(|session| session.epoch == epoch).copied();
-            let new = Session { epoch, last_heartbeat: now, applied: NOT_APPLIED };
+            let new = Session { epoch, last_heartbeat: now, last_append: None, applied: NOT_APPLIED };
             self.sessions.insert(id, known.unwrap_or(new));
         }
     }
@@ -121,10 +132,38 @@ impl BrokerSessions {
         }
     }
 
+    /// Records how long ago each broker responded to an append. The first record of a session grants a full timeout.
+    pub(crate) fn record_appends(&mut self, ago: impl Fn(i32) -> Duration, now: Duration) {
+        for (id, session) in &mut self.sessions {
+            session.last_append = Some(session.last_append.map_or(now, |last| last.max(now.saturating_sub(ago(*id)))));
+        }
+    }
+
+    /// Whether `count` brokers are too many to fence on this controller's own evidence.
+    pub(crate) fn are_most(&self, count: usize) -> bool {
+        count >= 2 && count * 2 > self.sessions.len() + usize::from(self.has_local_broker)
+    }
+
+    /// Returns the brokers that this controller spares, because most brokers work with it in one direction only.
+    pub(crate) fn spared(&self, now: Duration) -> Vec<i32> {
+        let is_late = |last: Duration| now.saturating_sub(last) >= self.timeout / 2;
+        let is_one_way = |it: &Session| it.last_append.is_some_and(|last| is_late(last) != is_late(it.last_heartbeat));
+        let one_way: Vec<_> = self.sessions.iter().filter(|(_, it)| is_one_way(it)).map(|(id, _)| *id).collect();
+        if self.are_most(one_way.len()) { one_way } else { Vec::new() }
+    }
+
+    /// Returns the id and epoch of each broker that still sends heartbeats but has taken no metadata for the timeout.
+    pub(crate) fn without_metadata(&self, now: Duration) -> Vec<(i32, i64)> {
+        let is_over = |last: Duration| now.saturating_sub(last) >= self.timeout;
+        let starves = |it: &Session| it.last_append.is_some_and(is_over) && !is_over(it.last_heartbeat);
+        self.sessions.iter().filter(|(_, it)| starves(it)).map(|(id, session)| (*id, session.epoch)).collect()
+    }
+
     /// Extends every session by a time in which the controller did not run, and so could receive no heartbeat.
     pub(crate) fn discount_pause(&mut self, pause: Duration, now: Duration) {
         for session in self.sessions.values_mut() {
             session.last_heartbeat = session.last_heartbeat.saturating_add(pause).min(now);
+            session.last_append = session.last_append.map(|last| last.saturating_add(pause).min(now));
         }
     }
 

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use openraft::vote::leader_id_std::{CommittedLeaderId, LeaderId};
 
 pub mod admission;
+pub(crate) mod disk;
 pub mod entry;
 pub(crate) mod guard;
 pub(crate) mod history;

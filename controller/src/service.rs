@@ -48,11 +48,14 @@ mod activity;
 mod balance;
 mod beacons;
 pub mod calls;
+mod diagnosis;
 mod disconnects;
 mod format;
 mod formation;
 mod leader;
+mod links;
 mod rejoin;
+mod sessions;
 #[cfg(feature = "planted")]
 mod stale_controller;
 mod start;
@@ -288,6 +291,7 @@ struct Running {
     /// Lock order: after `sessions`.
     lost: Mutex<LostNodes>,
     beacons: beacons::Beacons,
+    links: links::LinkState,
     /// Incremented when `lost` changes, and while a node is silent.
     losses: watch::Sender<u64>,
     /// Time of the last leader message, or of this node's last announcement.
@@ -488,7 +492,7 @@ impl Controller {
 
     /// Bytes of the metadata log on disk.
     pub fn log_size(&self) -> u64 {
-        self.running.log.size()
+        self.running.guard.log.size()
     }
 
     /// Stops the controller. Queued commands fail with [`SubmitError::Stopped`]; all acknowledged ones are durable.

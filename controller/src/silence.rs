@@ -16,7 +16,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use crate::image::MetadataImage;
+use crate::{image::MetadataImage, links::Report};
 
 /// Beacons, and ticks, in one timeout.
 pub(crate) const BEACONS_PER_TIMEOUT: u32 = 5;
@@ -37,6 +37,9 @@ pub(crate) struct Beacon {
     pub(crate) last_index: Option<u64>,
     /// The nodes that the sender misses.
     pub(crate) missed: BTreeSet<i32>,
+    /// Absent in the beacons of release 0.2.
+    #[serde(default)]
+    pub(crate) report: Option<Report>,
 }
 
 #[derive(Debug)]
@@ -139,9 +142,14 @@ impl SilenceDetector {
 
     /// Returns the silent brokers, or `None` if there are none.
     pub(crate) fn silent_brokers(&self) -> Option<SilentBrokers> {
-        let silent: Vec<_> = self.silent().filter_map(|beacon| Some((beacon.node_id, beacon.broker_epoch?))).collect();
+        self.failed_brokers(self.silent().filter_map(|beacon| Some((beacon.node_id, beacon.broker_epoch?))).collect())
+    }
+
+    /// Treats the brokers with these ids and epochs as the silent ones.
+    pub(crate) fn failed_brokers(&self, silent: Vec<(i32, i64)>) -> Option<SilentBrokers> {
         let late = self.nodes.iter().filter(|(_, node)| node.is_late()).map(|(id, _)| *id);
-        (!silent.is_empty()).then(|| SilentBrokers { silent, late: late.collect() })
+        let late = late.chain(silent.iter().map(|(id, _)| *id));
+        (!silent.is_empty()).then(|| late.collect()).map(|late| SilentBrokers { silent, late })
     }
 }
 

@@ -78,7 +78,10 @@ fn invalid_topics(requested: Vec<MetadataRequestTopic>) -> Vec<MetadataResponseT
 }
 
 fn brokers(cx: &RequestContext, image: &MetadataImage) -> Vec<MetadataResponseBroker> {
-    let all: Vec<&BrokerImage> = image.brokers.iter().map(|broker| &**broker).collect();
+    // A broker that is fenced but gets no metadata sends its clients to the others.
+    let hidden = cx.node.is_fenced_unaware().then_some(cx.node.id).filter(|_| image.brokers.iter().count() > 1);
+    let all: Vec<&BrokerImage> =
+        image.brokers.iter().map(|broker| &**broker).filter(|broker| Some(broker.id) != hidden).collect();
     let reachable =
         advertised_brokers(&all, |id| cx.node.lost_brokers.is_in_grace_period(id)).into_iter().filter_map(|broker| {
             let endpoint = broker.endpoint(&cx.connection.listener)?;
@@ -221,6 +224,7 @@ fn describe_partition(
         None => (ErrorCode::LeaderNotAvailable, -1),
         // The controller is about to fence this broker.
         Some(broker) if cx.node.lost_brokers.is_lost(broker.id) => (ErrorCode::LeaderNotAvailable, -1),
+        Some(broker) if broker.id == cx.node.id && cx.node.is_fenced_unaware() => (ErrorCode::LeaderNotAvailable, -1),
         Some(broker) if broker.endpoint(listener).is_some() => (ErrorCode::None, broker.id),
         Some(_) if cx.api_version >= 6 => (ErrorCode::ListenerNotFound, -1),
         Some(_) => (ErrorCode::LeaderNotAvailable, -1),

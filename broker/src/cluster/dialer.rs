@@ -43,7 +43,7 @@ impl NodeDialer {
 
     /// Returns whether the endpoint's host refuses TCP connections.
     pub(crate) async fn is_refused(&self, endpoint: &Endpoint) -> bool {
-        let connected = self.transport.connect(&endpoint.host, endpoint.port).await;
+        let connected = self.open(endpoint).await;
         connected.is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
     }
 
@@ -54,18 +54,26 @@ impl NodeDialer {
         Endpoint { listener: listener.into(), host, port, security }
     }
 
-    /// Connects for quorum requests. A broker that polls for those is only checked for refusing connections.
-    pub(crate) async fn connect_quorum(&self, endpoint: &Endpoint) -> io::Result<Stream> {
+    /// Opens a TCP connection.
+    pub(crate) async fn open(&self, endpoint: &Endpoint) -> io::Result<Stream> {
+        self.transport.connect(&endpoint.host, endpoint.port).await
+    }
+
+    /// Authenticates for quorum requests. A broker that polls for those is only checked for refusing connections.
+    pub(crate) async fn authenticate_quorum(&self, stream: Stream, endpoint: &Endpoint) -> io::Result<Stream> {
         if endpoint.security == SecurityProtocol::Plaintext || self.config.is_controller_listener(&endpoint.listener) {
-            return self.connect(endpoint).await;
+            return self.authenticate(stream, endpoint).await;
         }
-        self.transport.connect(&endpoint.host, endpoint.port).await?;
         Err(io::Error::other("the broker has not connected to this controller"))
     }
 
-    /// Connects and authenticates. This node's own protocol for the listener overrides the one that the peer registered.
+    /// Connects and authenticates.
     pub(crate) async fn connect(&self, endpoint: &Endpoint) -> io::Result<Stream> {
-        let stream = self.transport.connect(&endpoint.host, endpoint.port).await?;
+        self.authenticate(self.open(endpoint).await?, endpoint).await
+    }
+
+    /// This node's own protocol for the listener overrides the one that the peer registered.
+    async fn authenticate(&self, stream: Stream, endpoint: &Endpoint) -> io::Result<Stream> {
         let protocol = self.config.listener_protocol(&endpoint.listener).unwrap_or(endpoint.security);
         if protocol == SecurityProtocol::Plaintext {
             return Ok(stream);

@@ -18,11 +18,13 @@ use tokio_util::sync::CancellationToken;
 
 use super::metadata::applied::AppliedMetadata;
 use crate::partition::directories::Directories;
+use crate::runtime::backoff::ExponentialBackoff;
 use crate::runtime::threads::offload::Offload;
 use crate::telemetry::health::{Health, Phase};
 
-/// Backoff between attempts while the quorum is unreachable.
+/// Backoff between attempts while the quorum is unreachable. It doubles up to the maximum.
 const RETRY_BACKOFF: Duration = Duration::from_millis(250);
+const MAX_RETRY_BACKOFF: Duration = Duration::from_secs(1);
 /// Maximum replicas reported in one request.
 const MAX_REPLICAS_PER_REQUEST: usize = 1_000;
 /// Number of failed attempts per logged warning.
@@ -134,12 +136,16 @@ impl Registration {
     }
 }
 
+fn new_backoff() -> ExponentialBackoff {
+    ExponentialBackoff::new(RETRY_BACKOFF, MAX_RETRY_BACKOFF)
+}
+
 /// Registers the broker, retrying indefinitely. On success, the local metadata contains the registration.
 ///
 /// # Errors
 /// Returns [`RegisterFailure`] if retrying cannot help.
 pub(crate) async fn register(registration: &Registration) -> Result<(), RegisterFailure> {
-    let mut attempts: u32 = 0;
+    let (mut attempts, mut backoff) = (0_u32, new_backoff());
     let mut command = registration.command.clone();
     let known = registration.controller.image().brokers.get(command.id).map_or(-1, |broker| broker.epoch);
     command.replaces = Some(known);
@@ -158,7 +164,7 @@ pub(crate) async fn register(registration: &Registration) -> Result<(), Register
                     tracing::warn!(%error, "broker registration failed: metadata quorum unreachable; retrying");
                 }
                 attempts = attempts.wrapping_add(1);
-                tokio::time::sleep(RETRY_BACKOFF).await;
+                tokio::time::sleep(backoff.next_delay()).await;
             }
         }
     }
@@ -172,19 +178,22 @@ pub(crate) async fn register(registration: &Registration) -> Result<(), Register
 /// # Errors
 /// Returns [`RegisterFailure`] if retrying cannot help.
 pub(crate) async fn wait_unfenced(registration: &Registration) -> Result<(), RegisterFailure> {
+    let mut backoff = new_backoff();
+    let is_applied =
+        || registration.controller.image().brokers.get(registration.command.id).is_some_and(|it| !it.fenced);
     loop {
         match registration.heartbeat().await {
-            Ok(Ok(response)) if !response.fenced => return Ok(()),
+            Ok(Ok(response)) if !response.fenced && is_applied() => return Ok(()),
             Ok(Err(unknown)) => registration.renew(unknown).await?,
             _ => {}
         }
-        tokio::time::sleep(RETRY_BACKOFF).await;
+        tokio::time::sleep(backoff.next_delay()).await;
     }
 }
 
 /// Sends heartbeats until cancelled. Fails the node if another process registers with its id.
 pub(crate) async fn send_heartbeats(registration: Registration, health: Arc<Health>, cancel: CancellationToken) {
-    let mut wait = registration.interval;
+    let (mut wait, mut backoff) = (registration.interval, new_backoff());
     let mut requested = registration.controller.heartbeats_wanted();
     loop {
         tokio::select! {
@@ -198,10 +207,7 @@ pub(crate) async fn send_heartbeats(registration: Registration, health: Arc<Heal
         };
         wait = registration.interval;
         match response {
-            Ok(Ok(response)) if response.fenced && !response.may_shut_down => {
-                tracing::warn!("this broker is fenced; it cannot lead partitions until the controller unfences it")
-            }
-            Ok(Ok(_)) => {}
+            Ok(Ok(_)) => backoff.reset(),
             Ok(Err(unknown)) => {
                 if let Err(error) = registration.renew(unknown).await {
                     return health.enter(Phase::Failed(error.to_string()));
@@ -210,7 +216,7 @@ pub(crate) async fn send_heartbeats(registration: Registration, health: Arc<Heal
             Err(SubmitError::Stopped) => return,
             Err(error) => {
                 tracing::debug!(%error, "heartbeat to the active controller failed; retrying");
-                wait = wait.min(RETRY_BACKOFF);
+                wait = wait.min(backoff.next_delay());
             }
         }
     }
@@ -248,6 +254,7 @@ pub(crate) async fn report_directories(
             () = cancel.cancelled() => return,
             received = misplaced.recv_many(&mut batch, MAX_REPLICAS_PER_REQUEST) => if received == 0 { return },
         }
+        let mut backoff = new_backoff();
         loop {
             let (id, epoch, replicas) = (registration.command.id, registration.epoch(), batch.clone());
             let result = tokio::select! {
@@ -258,7 +265,7 @@ pub(crate) async fn report_directories(
                 Ok(Ok(())) => break,
                 Err(SubmitError::Stopped) => return,
                 // The controller is unreachable, or the broker is about to register again.
-                Ok(Err(_)) | Err(_) => tokio::time::sleep(RETRY_BACKOFF).await,
+                Ok(Err(_)) | Err(_) => tokio::time::sleep(backoff.next_delay()).await,
             }
         }
         batch.clear();
@@ -279,6 +286,7 @@ pub(crate) async fn report_losses(
     found: Vec<DetectedLoss>,
     offload: Offload,
 ) -> Result<(), RegisterFailure> {
+    let mut backoff = new_backoff();
     for chunk in found.chunks(MAX_REPLICAS_PER_REQUEST) {
         loop {
             let (id, epoch) = (registration.command.id, registration.epoch());
@@ -287,7 +295,7 @@ pub(crate) async fn report_losses(
                 Ok(Ok(())) => break,
                 Ok(Err(unknown)) => registration.renew(unknown).await?,
                 Err(SubmitError::Stopped) => return Err(RegisterFailure::Stopped(SubmitError::Stopped)),
-                Err(_) => tokio::time::sleep(RETRY_BACKOFF).await,
+                Err(_) => tokio::time::sleep(backoff.next_delay()).await,
             }
         }
     }

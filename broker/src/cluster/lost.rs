@@ -7,7 +7,7 @@
 //! librdkafka clients must not see the broker disappear at the same moment as the leader changes. Tearing down the
 //! broker also drops the partition that is moving to its new leader, and the client only retries it a second later.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,17 +23,32 @@ const ENDPOINT_GRACE_PERIOD: Duration = Duration::from_secs(3);
 /// Brokers that recently closed or refused a fetcher's connection. Clones share state. Holds at most one entry per
 /// broker.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct LostBrokers(Arc<Mutex<BTreeMap<i32, Instant>>>);
+pub(crate) struct LostBrokers {
+    since: Arc<Mutex<BTreeMap<i32, Instant>>>,
+    /// The brokers to [probe](super::probes) next. A timeout counts too.
+    failures: Arc<Mutex<BTreeSet<i32>>>,
+}
 
 impl LostBrokers {
     /// Records a closed or refused connection. Only the first failure since the last successful connection counts.
     pub(crate) fn mark_lost(&self, broker: i32) {
-        self.0.lock().entry(broker).or_insert_with(Instant::now);
+        self.since.lock().entry(broker).or_insert_with(Instant::now);
+        self.mark_failed(broker);
+    }
+
+    /// Records a failed connection or request. A timeout alone does not make a broker lost.
+    pub(crate) fn mark_failed(&self, broker: i32) {
+        self.failures.lock().insert(broker);
+    }
+
+    /// Returns the brokers that have failed since the last call.
+    pub(super) fn take_failures(&self) -> BTreeSet<i32> {
+        std::mem::take(&mut self.failures.lock())
     }
 
     /// Records a successful connection.
     pub(crate) fn mark_reachable(&self, broker: i32) {
-        self.0.lock().remove(&broker);
+        self.since.lock().remove(&broker);
     }
 
     /// Returns whether the broker is suspected to be down.
@@ -47,7 +62,7 @@ impl LostBrokers {
     }
 
     fn is_lost_for_less_than(&self, time: Duration, broker: i32) -> bool {
-        self.0.lock().get(&broker).is_some_and(|since| since.elapsed() < time)
+        self.since.lock().get(&broker).is_some_and(|since| since.elapsed() < time)
     }
 }
 

@@ -97,7 +97,8 @@ impl TcpPeers {
         let first = registered.endpoints.first().filter(|_| self.config.listener.is_empty());
         let endpoint = registered.endpoint(&self.config.listener).or(first).ok_or(PeerError::NoEndpoint(broker))?;
         let connecting = self.dialer.connect(endpoint);
-        let connected = timeout(self.config.timeout, connecting).await.map_err(|_| PeerError::Timeout)?;
+        let connected = timeout(self.config.timeout, connecting).await.inspect_err(|_| self.lost.mark_failed(broker));
+        let connected = connected.map_err(|_| PeerError::Timeout)?;
         let stream = connected.inspect_err(|_| self.lost.mark_lost(broker))?;
         self.lost.mark_reachable(broker);
         let codec = ClientCodec::new(self.config.client_id.clone());
@@ -179,6 +180,7 @@ impl TcpConnection {
         if matches!(response, Err(PeerError::Timeout)) {
             // The caller may retry, and the original request must not arrive after the retry.
             self.client.stream.abandon();
+            self.lost.mark_failed(self.broker);
             return Err(PeerError::Timeout);
         }
         if matches!(response, Err(PeerError::Io(_))) {

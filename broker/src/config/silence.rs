@@ -17,6 +17,6 @@ impl LiveConfig {
         let timeout = Duration::from_millis(self.with_layers(|layers| layers.get(TIMEOUT)).ok()?);
         let fences = precedes(["broker.session.timeout.ms", "broker.heartbeat.interval.ms"]);
         let elects = precedes(["controller.quorum.election.timeout.ms", "controller.quorum.fetch.timeout.ms"]);
-        (!timeout.is_zero() && (fences || elects)).then_some(SilenceConfig { timeout, fences, elects })
+        (!timeout.is_zero()).then_some(SilenceConfig { timeout, fences, elects })
     }
 }

@@ -66,7 +66,7 @@ fn explicit_timeouts_turn_silence_detection_off() {
     assert_eq!(silence(&[("broker.heartbeat.interval.ms", "3000")]), Some((1250, false, true)));
     assert_eq!(silence(&[election]), Some((1250, true, false)));
     assert_eq!(silence(&[("controller.quorum.fetch.timeout.ms", "5000")]), Some((1250, true, false)));
-    assert_eq!(silence(&[session, election]), None);
+    assert_eq!(silence(&[session, election]), Some((1250, false, false)));
     assert_eq!(silence(&[session, election, ("node.silence.timeout.ms", "700")]), Some((700, true, true)));
     assert_eq!(silence(&[("node.silence.timeout.ms", "0")]), None);
 }

@@ -97,7 +97,7 @@ impl ElectionGate {
 
 /// State that the Raft network clients share with the controller service.
 pub(crate) struct HistoryGuard {
-    log: LogReader,
+    pub(crate) log: LogReader,
     pub(crate) elections: Mutex<ElectionGate>,
 }
 
@@ -109,7 +109,7 @@ impl HistoryGuard {
     /// Summarizes the local log, with digests of its last entries up to index `up_to`.
     pub(crate) async fn summary(&self, term: u64, committed: Option<LogId>, up_to: u64) -> io::Result<LogSummary> {
         let mut log = self.log.clone();
-        let last = log.last_entry_id();
+        let last = log.last_entry_id().await?;
         let mut entries = BTreeMap::new();
         // While a snapshot is being installed, the log may still hold entries that the snapshot overrides.
         if let Some(last) = last.filter(|last| Some(*last) >= committed) {
@@ -132,12 +132,13 @@ impl HistoryGuard {
         vote: super::Vote,
         committed: Option<LogId>,
     ) -> Result<(), TransportError> {
-        let last = self.log.last_entry_id().max(committed).map_or(0, |last| last.index);
+        let last_entry = async || self.log.last_entry_id().await.map_err(|error| follower.error(error));
+        let last = last_entry().await?.max(committed).map_or(0, |last| last.index);
         let Some(theirs) = follower.probe(last).await? else { return Ok(()) };
         let up_to = theirs.entries.keys().next_back().copied().unwrap_or(0);
         let ours = self.summary(vote.leader_id.term, committed, up_to).await.map_err(|error| follower.error(error))?;
         // The log is empty only if this node was deposed meanwhile and has installed a snapshot.
-        if self.log.last_entry_id().is_none() {
+        if last_entry().await?.is_none() {
             return Err(follower.error("the local metadata log is empty"));
         }
         let Some(index) = divergence(&ours, &theirs) else { return Ok(()) };

@@ -2,14 +2,18 @@
 //!
 //! Appends go to the page cache immediately and are completed in order by the directory's group commit, so a metadata
 //! change shares its sync with the node's other appends. Votes, truncation and purging wait until all earlier appends
-//! are durable, so writes are never reordered.
+//! are durable, so writes are never reordered. Every call that needs the disk, or the lock that the log holds while it
+//! writes, runs on the blocking pool.
 
 use std::{
     collections::VecDeque,
     fmt, io,
     ops::{Bound, RangeBounds},
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use bytes::{Bytes, BytesMut};
@@ -28,7 +32,9 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::{
-    Entry, LogId, MetadataRaft, entry, log_id,
+    Entry, LogId, MetadataRaft,
+    disk::{PendingWrite, PendingWrites, blocking},
+    entry, log_id,
     quorum_state::{self, QuorumState, QuorumStateFile},
 };
 use crate::service::MetadataStorage;
@@ -74,7 +80,7 @@ impl Checkpoints for NoCheckpoints {
 
 /// The durable end offset and the appends waiting for it.
 struct FlushTracker {
-    waiting: Mutex<VecDeque<(i64, IOFlushed<MetadataRaft>)>>,
+    waiting: Mutex<VecDeque<(i64, IOFlushed<MetadataRaft>, PendingWrite)>>,
     durable: watch::Sender<Durable>,
 }
 
@@ -96,11 +102,11 @@ impl DurableListener for FlushTracker {
             let next = {
                 let mut waiting = self.waiting.lock();
                 match waiting.front() {
-                    Some((end, _)) if *end <= durable_end => waiting.pop_front(),
+                    Some((end, ..)) if *end <= durable_end => waiting.pop_front(),
                     _ => None,
                 }
             };
-            let Some((_, callback)) = next else { break };
+            let Some((_, callback, _)) = next else { break };
             callback.io_completed(Ok(()));
         }
         self.durable.send_modify(|durable| durable.end = durable_end);
@@ -109,7 +115,7 @@ impl DurableListener for FlushTracker {
     fn on_poisoned(&self, reason: &str) {
         self.durable.send_modify(|durable| durable.failure = Some(reason.to_owned()));
         let waiting = std::mem::take(&mut *self.waiting.lock());
-        for (_, callback) in waiting {
+        for (_, callback, _) in waiting {
             callback.io_completed(Err(io::Error::other(reason.to_owned())));
         }
     }
@@ -121,6 +127,10 @@ struct Shared {
     log: Arc<Log>,
     flushing: Arc<FlushTracker>,
     vote: Mutex<Option<VoteOf<MetadataRaft>>>,
+    writes: PendingWrites,
+    /// The size of the log after the last change.
+    size: AtomicU64,
+    offload: bool,
 }
 
 /// Openraft's write handle to the log. One per node.
@@ -173,7 +183,8 @@ impl LogStore {
             return Err(io::Error::new(io::ErrorKind::NotFound, missing_log_message(&dir, &marker)));
         }
         create(storage, &dir)?;
-        let state = QuorumStateFile::open(&*storage.disk, &dir, node_id, directory_id)?;
+        let mut state = QuorumStateFile::open(&*storage.disk, &dir, node_id, directory_id)?;
+        state.offload = storage.offload;
         if !is_marked {
             replace_file(&*storage.disk, &marker, b"")?;
         }
@@ -204,7 +215,9 @@ impl LogStore {
         log.forget_loss().map_err(io_error)?;
         flushing.durable.send_modify(|durable| durable.end = log.durable_end());
         let vote = Mutex::new(state.state().vote);
-        Ok(LogStore { shared: Arc::new(Shared { log, flushing, vote }), storage: storage.clone(), state })
+        let size = AtomicU64::new(log.size());
+        let shared = Shared { log, flushing, vote, writes: PendingWrites::default(), size, offload: storage.offload };
+        Ok(LogStore { shared: Arc::new(shared), storage: storage.clone(), state })
     }
 
     /// Returns the underlying log, for reading its size and closing it.
@@ -221,8 +234,8 @@ impl LogStore {
         LogReader { shared: self.shared.clone() }
     }
 
-    fn last_log_id(&self) -> Option<LogId> {
-        self.reader().last_entry_id().or(self.purged())
+    async fn last_log_id(&self) -> io::Result<Option<LogId>> {
+        Ok(self.reader().last_entry_id().await?.or(self.purged()))
     }
 
     /// Waits until everything appended is durable.
@@ -243,6 +256,7 @@ impl LogStore {
     }
 
     async fn save(&mut self, state: QuorumState) -> io::Result<()> {
+        let _pending = self.shared.writes.begin();
         let saved = self.state.save(state).await;
         self.fail_dir_on_error(saved)
     }
@@ -256,20 +270,17 @@ impl LogStore {
         result
     }
 
-    /// Runs a blocking operation on the log.
-    async fn blocking<T: Send + 'static>(
-        &self,
-        call: impl FnOnce(&Log) -> io::Result<T> + Send + 'static,
-    ) -> io::Result<T> {
-        let log = self.shared.log.clone();
-        if !self.storage.offload {
-            return call(&log);
-        }
-        tokio::task::spawn_blocking(move || call(&log)).await.map_err(io_error)?
+    /// Runs a blocking change to the log.
+    async fn change(&self, call: impl FnOnce(&Log) -> io::Result<()> + Send + 'static) -> io::Result<()> {
+        let (shared, _pending) = (self.shared.clone(), self.shared.writes.begin());
+        let change = move || call(&shared.log).map(|()| shared.size.store(shared.log.size(), Ordering::Relaxed));
+        self.fail_dir_on_error(blocking(self.shared.offload, change).await)
     }
+}
 
+impl Shared {
     fn write(&self, entries: Vec<Entry>, callback: IOFlushed<MetadataRaft>) -> io::Result<()> {
-        let log = &self.shared.log;
+        let log = &self.log;
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else {
             callback.io_completed(Ok(()));
             return Ok(());
@@ -287,7 +298,7 @@ impl LogStore {
         }
         let batches = entries.iter().map(entry::encode).collect::<Result<Vec<_>, _>>().map_err(io_error)?;
         // Register first: the sync may finish before the append returns.
-        self.shared.flushing.waiting.lock().push_back((end, callback));
+        self.flushing.waiting.lock().push_back((end, callback, self.writes.begin()));
         let options = AppendOptions { leader_epoch: 0, origin: Origin::Replication, now_ms: 0 };
         log.append(batches, options).map(|_| ()).map_err(append_error)
     }
@@ -322,7 +333,7 @@ impl RaftLogStorage<MetadataRaft> for LogStore {
     type LogReader = LogReader;
 
     async fn get_log_state(&mut self) -> io::Result<LogState<MetadataRaft>> {
-        Ok(LogState { last_purged_log_id: self.purged(), last_log_id: self.last_log_id() })
+        Ok(LogState { last_purged_log_id: self.purged(), last_log_id: self.last_log_id().await? })
     }
 
     async fn get_log_reader(&mut self) -> LogReader {
@@ -338,13 +349,13 @@ impl RaftLogStorage<MetadataRaft> for LogStore {
     }
 
     async fn save_committed(&mut self, committed: Option<LogIdOf<MetadataRaft>>) -> io::Result<()> {
-        let noted = self.state.note(committed, self.durable_index());
-        self.fail_dir_on_error(noted)
+        let (write, _pending) = (self.state.prepare_note(committed, self.durable_index()), self.shared.writes.begin());
+        self.fail_dir_on_error(blocking(self.shared.offload, write).await.map(drop))
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<LogIdOf<MetadataRaft>>> {
         // The commit index is written without a sync, so it may have survived a crash that lost the entry it refers to.
-        Ok(self.state.state().committed.min(self.last_log_id()))
+        Ok(self.state.state().committed.min(self.last_log_id().await?))
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<MetadataRaft>) -> io::Result<()>
@@ -352,8 +363,8 @@ impl RaftLogStorage<MetadataRaft> for LogStore {
         I: IntoIterator<Item = EntryOf<MetadataRaft>> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let written = self.write(entries.into_iter().collect(), callback);
-        self.fail_dir_on_error(written)
+        let (shared, entries) = (self.shared.clone(), entries.into_iter().collect());
+        self.change(move |_| shared.write(entries, callback)).await
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogIdOf<MetadataRaft>>) -> io::Result<()> {
@@ -361,14 +372,12 @@ impl RaftLogStorage<MetadataRaft> for LogStore {
         let end = last_log_id.map_or(0, |last| offset(last.index + 1));
         let durable_index = self.durable_index().min(u64::try_from(end).unwrap_or(0));
         self.save(QuorumState { proven: durable_index, ..*self.state.state() }).await?;
-        let truncated = self
-            .blocking(move |log| match end <= log.log_start_offset() {
-                true => log.truncate_fully_and_start_at(log.log_start_offset()).map_err(log_error),
-                false if end < log.log_end_offset() => log.truncate_to(end).map_err(log_error),
-                false => Ok(()),
-            })
-            .await;
-        self.fail_dir_on_error(truncated)?;
+        self.change(move |log| match end <= log.log_start_offset() {
+            true => log.truncate_fully_and_start_at(log.log_start_offset()).map_err(log_error),
+            false if end < log.log_end_offset() => log.truncate_to(end).map_err(log_error),
+            false => Ok(()),
+        })
+        .await?;
         self.shared.flushing.durable.send_modify(|durable| durable.end = durable.end.min(end));
         Ok(())
     }
@@ -383,17 +392,15 @@ impl RaftLogStorage<MetadataRaft> for LogStore {
         let durable_index = self.durable_index();
         self.save(QuorumState { purged: Some(log_id), proven: durable_index, ..*self.state.state() }).await?;
         let start = offset(log_id.index + 1);
-        let purged = self
-            .blocking(move |log| {
-                if start >= log.log_end_offset() {
-                    return log.truncate_fully_and_start_at(start).map_err(log_error);
-                }
-                log.advance_start_offset(start, log.log_end_offset()).map_err(log_error)?;
-                log.retain(0, log.log_end_offset()).map_err(log_error)?;
-                log.purge(0).map(|_| ()).map_err(log_error)
-            })
-            .await;
-        self.fail_dir_on_error(purged)?;
+        self.change(move |log| {
+            if start >= log.log_end_offset() {
+                return log.truncate_fully_and_start_at(start).map_err(log_error);
+            }
+            log.advance_start_offset(start, log.log_end_offset()).map_err(log_error)?;
+            log.retain(0, log.log_end_offset()).map_err(log_error)?;
+            log.purge(0).map(|_| ()).map_err(log_error)
+        })
+        .await?;
         let log_end = self.shared.log.log_end_offset();
         self.shared.flushing.durable.send_modify(|durable| durable.end = log_end);
         Ok(())
@@ -402,19 +409,30 @@ impl RaftLogStorage<MetadataRaft> for LogStore {
 
 impl LogReader {
     /// The id of the last entry; `None` if the log is empty or wholly purged.
-    pub(crate) fn last_entry_id(&self) -> Option<LogId> {
-        let log = &self.shared.log;
-        let end = log.log_end_offset();
-        if end <= log.log_start_offset() {
-            return None;
-        }
-        let term = log.latest_epoch().and_then(|epoch| u64::try_from(epoch).ok())?;
-        Some(log_id(term, u64::try_from(end - 1).ok()?))
+    pub(crate) async fn last_entry_id(&self) -> io::Result<Option<LogId>> {
+        let log = self.shared.log.clone();
+        let last = move || {
+            let end = Some(log.log_end_offset()).filter(|end| *end > log.log_start_offset())?;
+            Some(log_id(u64::try_from(log.latest_epoch()?).ok()?, u64::try_from(end - 1).ok()?))
+        };
+        blocking(self.shared.offload, move || Ok(last())).await
+    }
+
+    /// The number of the oldest write that has not completed.
+    pub(crate) fn oldest_write(&self) -> Option<u64> {
+        self.shared.writes.oldest()
+    }
+
+    /// The bytes of the log.
+    pub(crate) fn size(&self) -> u64 {
+        self.shared.size.load(Ordering::Relaxed)
     }
 
     /// Reads the available entries in an index range: at least one, and up to about `max_bytes`.
     async fn read(&self, from: i64, upper: i64, max_bytes: usize) -> io::Result<Vec<Entry>> {
-        let slice = self.shared.log.read(from, max_bytes, upper, true).map_err(io_error)?;
+        let log = self.shared.log.clone();
+        let locate = move || log.read(from, max_bytes, upper, true).map_err(io_error);
+        let slice = blocking(self.shared.offload, locate).await?;
         let chunks = slice.load().await.map_err(io_error)?;
         let bytes = join(chunks);
         let mut entries = Vec::new();

@@ -188,6 +188,10 @@ impl Members {
         Some(node)
     }
 
+    pub(crate) fn ids(&self) -> Vec<u64> {
+        self.nodes.read().keys().copied().collect()
+    }
+
     pub(crate) fn set(&self, membership: &Membership) {
         *self.nodes.write() = membership.nodes().map(|(id, node)| (*id, node.clone())).collect();
     }
@@ -315,7 +319,7 @@ impl RaftNetworkV2<MetadataRaft> for Peer {
 
     async fn vote(&mut self, rpc: VoteRequest<MetadataRaft>, option: RPCOption) -> Rpc<VoteResponse<MetadataRaft>> {
         self.check_campaign(&rpc)?;
-        match self.call(QuorumRequest::Vote(rpc), option.soft_ttl()).await {
+        match self.call(QuorumRequest::Vote(rpc), option.hard_ttl()).await {
             Ok(QuorumResponse::Vote(response)) => Ok(response),
             Ok(_) => Err(unexpected_response().into()),
             Err(error) => Err(unreachable(&error).into()),
@@ -324,7 +328,7 @@ impl RaftNetworkV2<MetadataRaft> for Peer {
 
     async fn pre_vote(&mut self, rpc: VoteRequest<MetadataRaft>, option: RPCOption) -> Rpc<VoteResponse<MetadataRaft>> {
         self.check_campaign(&rpc)?;
-        match self.call(QuorumRequest::PreVote(rpc), option.soft_ttl()).await {
+        match self.call(QuorumRequest::PreVote(rpc), option.hard_ttl()).await {
             Ok(QuorumResponse::Vote(response)) => Ok(response),
             Ok(_) => Err(unexpected_response().into()),
             Err(error) => Err(unreachable(&error).into()),
@@ -355,7 +359,7 @@ impl RaftNetworkV2<MetadataRaft> for Peer {
         request: TransferLeaderRequest<MetadataRaft>,
         option: RPCOption,
     ) -> Rpc<TransferLeaderResponse<MetadataRaft>> {
-        match self.call(QuorumRequest::TransferLeader(request), option.soft_ttl()).await {
+        match self.call(QuorumRequest::TransferLeader(request), option.hard_ttl()).await {
             Ok(QuorumResponse::TransferLeader(response)) => Ok(response),
             Ok(_) => Err(unexpected_response().into()),
             Err(error) => Err(unreachable(&error).into()),

@@ -17,7 +17,7 @@ use bytes::{Buf, BufMut};
 use goatq_protocol::Uuid;
 use goatq_storage::io::{Disk, DiskFile, OpenMode, replace_file};
 
-use super::{LogId, Vote, log_id};
+use super::{LogId, Vote, disk::blocking, log_id};
 
 /// Name of the file in the directory of the metadata log.
 pub const FILE_NAME: &str = "quorum-state.bin";
@@ -54,6 +54,8 @@ pub struct QuorumStateFile {
     sequence: u64,
     /// The slot that holds the last synced state.
     synced_slot: usize,
+    /// Whether the async methods write on the blocking pool.
+    pub(super) offload: bool,
 }
 
 impl QuorumStateFile {
@@ -81,7 +83,7 @@ impl QuorumStateFile {
         if exists {
             file.sync_now()?;
         }
-        Ok(QuorumStateFile { file, state, sequence, synced_slot: slot })
+        Ok(QuorumStateFile { file, state, sequence, synced_slot: slot, offload: false })
     }
 
     /// Returns the current state.
@@ -92,27 +94,35 @@ impl QuorumStateFile {
     /// Writes a state; it is durable when this returns. After an error the file must not be written again.
     pub async fn save(&mut self, state: QuorumState) -> io::Result<()> {
         self.state = state;
-        let slot = self.write()?;
+        let slot = blocking(self.offload, self.next_write()).await?;
         self.file.sync().await?;
         self.synced_slot = slot;
         // Update the other slot without a sync. Once that reaches disk, a corrupt sector cannot restore an older vote.
-        self.write().map(|_| ())
+        blocking(self.offload, self.next_write()).await.map(drop)
     }
 
-    /// Writes the commit index and recovery point without a sync.
+    /// Writes the commit index and recovery point without a sync. Blocks.
     pub fn note(&mut self, committed: Option<LogId>, proven: u64) -> io::Result<()> {
+        self.prepare_note(committed, proven)().map(drop)
+    }
+
+    /// Like [`Self::note`], but returns the write for the caller to run.
+    pub(super) fn prepare_note(
+        &mut self,
+        committed: Option<LogId>,
+        proven: u64,
+    ) -> impl FnOnce() -> io::Result<usize> + use<> {
         self.state.committed = committed;
         self.state.proven = proven;
-        self.write().map(|_| ())
+        self.next_write()
     }
 
-    /// Writes the state to the slot that was not synced last, and returns that slot.
-    fn write(&mut self) -> io::Result<usize> {
-        let slot = 1 - self.synced_slot;
+    /// Returns a call that writes the state to the slot that was not synced last, and returns that slot.
+    fn next_write(&mut self) -> impl FnOnce() -> io::Result<usize> + use<> {
+        let (file, slot) = (self.file.clone(), 1 - self.synced_slot);
         self.sequence += 1;
         let content = encode(self.sequence, &self.state);
-        self.file.write_at(&[IoSlice::new(&content)], (slot * SLOT_BYTES) as u64)?;
-        Ok(slot)
+        move || file.write_at(&[IoSlice::new(&content)], (slot * SLOT_BYTES) as u64).map(|_| slot)
     }
 }
 

@@ -238,18 +238,20 @@ fn decode_header(mut block: Bytes) -> io::Result<SnapshotContent> {
 }
 
 /// The snapshot files of one directory.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct SnapshotStore {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
     /// The newest intact snapshot.
     current: Option<(SnapshotMeta, PathBuf)>,
+    /// Whether the async methods use the disk on the blocking pool.
+    pub(crate) offload: bool,
 }
 
 impl SnapshotStore {
     /// Loads the newest intact snapshot and removes temporary files left by interrupted writes. Blocks.
     pub fn open(disk: Arc<dyn Disk>, dir: &Path) -> io::Result<(SnapshotStore, Option<SnapshotContent>)> {
-        let mut store = SnapshotStore { disk, dir: dir.to_owned(), current: None };
+        let mut store = SnapshotStore { disk, dir: dir.to_owned(), current: None, offload: false };
         for (name, _) in store.names(&format!("{SUFFIX}.tmp"))? {
             store.disk.remove_file(&store.dir.join(name))?;
         }
@@ -286,7 +288,7 @@ impl SnapshotStore {
         decode(bytes.into())
     }
 
-    /// Opens the newest snapshot.
+    /// Opens the newest snapshot. Blocks.
     pub fn current(&self) -> io::Result<Option<(SnapshotMeta, SnapshotData)>> {
         let Some((meta, path)) = &self.current else { return Ok(None) };
         let file = self.disk.open(path, OpenMode::Read)?;
@@ -302,23 +304,40 @@ impl SnapshotStore {
         };
         let name = format!("{:020}-{:010}{SUFFIX}", last.index, last.leader_id.term);
         let (path, temporary) = (self.dir.join(&name), self.dir.join(format!("{name}.tmp")));
-        let file = self.disk.open(&temporary, OpenMode::Create)?;
+        let (content, written, target) = (bytes.clone(), temporary.clone(), path.clone());
+        let file = self.on_disk(move |store| store.write(&written, &content)).await?;
+        file.sync().await?;
+        let rename = move |store: &Self| {
+            store.disk.rename(&temporary, &target)?;
+            store.disk.open_dir(&store.dir)
+        };
+        self.on_disk(rename).await?.sync().await?;
+        // A local snapshot can finish after a newer one was received from the leader.
+        if self.current.as_ref().is_none_or(|(current, _)| current.last_log_id < meta.last_log_id) {
+            self.current = Some((meta, path));
+        }
+        self.on_disk(Self::remove_old).await?;
+        Ok(SnapshotData::File { file, len: bytes.len() as u64 })
+    }
+
+    /// Runs a blocking method on a copy of this store.
+    pub(super) async fn on_disk<T: Send + 'static>(
+        &self,
+        call: impl FnOnce(&Self) -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        let store = self.clone();
+        super::disk::blocking(self.offload, move || call(&store)).await
+    }
+
+    fn write(&self, path: &Path, bytes: &[u8]) -> io::Result<Arc<dyn DiskFile>> {
+        let file = self.disk.open(path, OpenMode::Create)?;
         file.truncate(0)?;
         let mut offset = 0;
         for chunk in bytes.chunks(1 << 20) {
             file.write_at(&[IoSlice::new(chunk)], offset)?;
             offset += chunk.len() as u64;
-            tokio::task::yield_now().await;
         }
-        file.sync().await?;
-        self.disk.rename(&temporary, &path)?;
-        self.disk.open_dir(&self.dir)?.sync().await?;
-        // A local snapshot can finish after a newer one was received from the leader.
-        if self.current.as_ref().is_none_or(|(current, _)| current.last_log_id < meta.last_log_id) {
-            self.current = Some((meta, path));
-        }
-        self.remove_old()?;
-        Ok(SnapshotData::File { file, len: offset })
+        Ok(file)
     }
 
     fn remove_old(&self) -> io::Result<()> {

@@ -145,7 +145,7 @@ impl RaftStateMachine<MetadataRaft> for StateMachine {
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<SnapshotOf<MetadataRaft, SnapshotData>>> {
-        let current = self.snapshots.lock().await.current()?;
+        let current = self.snapshots.lock().await.on_disk(SnapshotStore::current).await?;
         Ok(current.map(|(meta, snapshot)| openraft::Snapshot { meta, snapshot }))
     }
 }

@@ -1,4 +1,4 @@
-//! Exchanges beacons with the voters, and acts on the nodes that [`crate::silence`] finds silent.
+//! Exchanges beacons with the other nodes, and acts on the nodes that [`crate::silence`] finds silent.
 
 use std::{collections::BTreeSet, sync::OnceLock, time::Duration};
 
@@ -9,6 +9,7 @@ use tokio::time::MissedTickBehavior;
 use super::{Controller, QuorumNode, SubmitError, calls::LeaderRequest};
 use crate::{
     image::MetadataImage,
+    links::Report,
     raft::guard::NodeClient,
     silence::{BEACONS_PER_TIMEOUT, Beacon, SilenceDetector},
 };
@@ -29,7 +30,7 @@ pub struct SilenceConfig {
 
 #[derive(Default)]
 pub(super) struct Beacons {
-    config: OnceLock<SilenceConfig>,
+    pub(super) config: OnceLock<SilenceConfig>,
     pub(super) detector: Mutex<SilenceDetector>,
     /// The epoch in the local broker's last heartbeat.
     pub(super) broker_epoch: Mutex<Option<i64>>,
@@ -40,17 +41,20 @@ pub(super) type BeaconCall = Option<Beacon>;
 
 impl LeaderRequest for BeaconCall {
     const NAME: &'static str = "Beacon";
-    type Answer = ();
+    /// `None` unless both nodes send reports. Release 0.2 accepts no other response.
+    type Answer = Option<Report>;
 
-    async fn answer(self, controller: &Controller) -> Result<(), SubmitError> {
-        let Some(mut beacon) = self.filter(|beacon| controller.is_member(beacon.node_id)) else { return Ok(()) };
+    async fn answer(self, controller: &Controller) -> Result<Option<Report>, SubmitError> {
+        let Some(mut beacon) = self.filter(|beacon| controller.is_member(beacon.node_id)) else { return Ok(None) };
         beacon.missed.retain(|id| controller.is_member(*id));
-        let may_confirm = !beacon.missed.is_empty();
+        let (sender, report, may_confirm) = (beacon.node_id, beacon.report.take(), !beacon.missed.is_empty());
+        let wants_report = report.is_some() && controller.running.beacons.config.get().is_some();
+        controller.on_report(sender, Some(beacon.timeout), report);
         controller.running.beacons.detector.lock().record_beacon(beacon);
         if may_confirm {
-            controller.wake_if_any_silent();
+            controller.wake_if_any_failed();
         }
-        Ok(())
+        Ok(wants_report.then(|| controller.report_for(sender)))
     }
 }
 
@@ -62,6 +66,7 @@ impl Controller {
         let config = beacons.config.get_or_init(|| config);
         let (node_id, timeout) = (self.status().node_id, config.timeout.max(MIN_TIMEOUT));
         *beacons.detector.lock() = SilenceDetector::new(node_id, timeout);
+        self.start_links(node_id, timeout);
         let mut ticks = tokio::time::interval(timeout / BEACONS_PER_TIMEOUT);
         // A pause of this process must count as one tick.
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -73,9 +78,11 @@ impl Controller {
                 _ = ticks.tick() => {}
             }
             let metrics = running.server_metrics();
-            let voters: BTreeSet<_> = metrics.membership_config.voter_ids().collect();
+            let voters: BTreeSet<_> =
+                metrics.membership_config.voter_ids().filter_map(|id| i32::try_from(id).ok()).collect();
             beacons.detector.lock().retain_members(|id| self.is_member(id));
-            beacons.detector.lock().tick(voters.iter().filter_map(|id| i32::try_from(*id).ok()).collect());
+            beacons.detector.lock().tick(voters.clone());
+            let due = self.tick_links(timeout / BEACONS_PER_TIMEOUT, voters);
             let beacon = Beacon {
                 node_id,
                 timeout,
@@ -83,12 +90,13 @@ impl Controller {
                 term: config.elects.then_some(metrics.vote.leader_id().term),
                 last_index: self.last_log_index(),
                 missed: beacons.detector.lock().missed().collect(),
+                report: None,
             };
-            for voter in voters.into_iter().filter(|voter| *voter != metrics.id) {
-                let Some(node) = running.members.get(voter) else { continue };
-                tokio::spawn(self.clone().send_beacon(voter, node, Some(beacon.clone()), timeout));
+            for target in due {
+                let beacon = Beacon { report: Some(self.report_for(target)), ..beacon.clone() };
+                tokio::spawn(self.clone().send_beacon(target, beacon));
             }
-            self.wake_if_any_silent();
+            self.wake_if_any_failed();
         }
     }
 
@@ -97,24 +105,28 @@ impl Controller {
         self.running.beacons.detector.lock().silent().map(|beacon| beacon.node_id).collect()
     }
 
-    /// Returns whether the node responded in time. A release without beacons responds with an error, which counts.
-    pub(super) async fn send_beacon(
-        self,
-        target: u64,
-        node: QuorumNode,
-        beacon: BeaconCall,
-        timeout: Duration,
-    ) -> bool {
-        let client = NodeClient { transport: &*self.running.transport, target, node: &node, timeout };
-        client.call::<()>(BeaconCall::NAME, &beacon).await.is_ok()
+    async fn send_beacon(self, id: i32, beacon: Beacon) {
+        let Ok(target) = u64::try_from(id) else { return };
+        let Some(node) = &self.running.members.get(target) else { return };
+        let timeout = beacon.timeout.max(self.running.election_timeout);
+        let client = NodeClient { transport: &*self.running.transport, target, node, timeout };
+        if let Ok(report) = client.call::<Option<Report>>(BeaconCall::NAME, &Some(beacon)).await {
+            self.on_report(id, None, report.flatten());
+        }
     }
 
-    fn is_member(&self, id: i32) -> bool {
+    /// Returns whether the node responds in time. A release without beacons responds with an error, which counts.
+    pub(super) async fn responds(&self, target: u64, node: &QuorumNode, timeout: Duration) -> bool {
+        let client = NodeClient { transport: &*self.running.transport, target, node, timeout };
+        client.call::<()>(BeaconCall::NAME, &BeaconCall::None).await.is_ok()
+    }
+
+    pub(super) fn is_member(&self, id: i32) -> bool {
         u64::try_from(id).is_ok_and(|id| self.running.members.get(id).is_some())
     }
 
-    fn wake_if_any_silent(&self) {
-        if !self.silent_nodes().is_empty() {
+    fn wake_if_any_failed(&self) {
+        if !self.silent_nodes().is_empty() || (self.running.is_leader() && !self.unfit_nodes().is_empty()) {
             self.running.losses.send_modify(|count| *count = count.wrapping_add(1));
         }
     }

@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use super::{
     BrokerReport, Controller, QuorumStatus, SubmitError,
     beacons::BeaconCall,
+    disconnects::ConfirmLoss,
     format::DescribeFormat,
     voters::{AddVoter, ForgetNode, RemoveVoter},
 };
@@ -46,8 +47,9 @@ use crate::{
     },
 };
 
-/// Backoff between attempts to find the leader.
-const RETRY_BACKOFF: Duration = Duration::from_millis(50);
+/// Backoff between attempts to find the leader. It doubles up to the maximum, and ends when the leader changes.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
+const MAX_BACKOFF: Duration = Duration::from_millis(400);
 /// Timeout of a request to one node.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 /// A replaced leader that takes this long to respond to a probe is not expected to respond to a request either.
@@ -178,7 +180,7 @@ calls! {
     AllocateProducerIds, AlterConfigs, AlterPartition, AlterPartitionReassignments, AssignDirectories, ChangeBroker, CreateAcls,
     CreatePartitions, CreateTopics, DeleteAcls, DeleteTopics, ElectLeaders, IncrementalAlterConfigs, RegisterBroker, ReportLosses, UnregisterBroker;
     AddVoter, Announce, BrokerHeartbeat, BrokerReport, Describe, DescribeFormat, ForgetNode, LogDiverged, ProbeLog,
-    BeaconCall, RemoveVoter, UpdateFeatures, WantHeartbeat
+    BeaconCall, ConfirmLoss, RemoveVoter, UpdateFeatures, WantHeartbeat
 }
 
 async fn handle_json<C: LeaderRequest>(controller: &Controller, body: &[u8]) -> Result<Bytes, SubmitError> {
@@ -204,8 +206,10 @@ enum SendOutcome {
 impl Controller {
     /// Handles a call locally or forwards it to the leader.
     pub(crate) async fn call<C: LeaderRequest>(&self, call: C) -> Result<C::Answer, SubmitError> {
-        let mut body = None;
+        let (mut body, mut backoff) = (None, INITIAL_BACKOFF);
         let deadline = Instant::now() + self.running.request_timeout;
+        // One lost heartbeat must not cost the session, and a broker that gets no metadata must show that it runs.
+        let heartbeat_limit = (C::NAME == BrokerHeartbeat::NAME).then_some(self.running.election_timeout * 2);
         loop {
             let not_leader = match call.clone().answer(self).await {
                 Err(SubmitError::NotLeader { leader }) => SubmitError::NotLeader { leader },
@@ -218,12 +222,14 @@ impl Controller {
                 Some(body) => Bytes::clone(body),
                 None => body.insert(serde_json::to_vec(&call).map(Bytes::from).map_err(json_error)?).clone(),
             };
-            let timeout = deadline.saturating_duration_since(Instant::now()).min(ATTEMPT_TIMEOUT);
+            let timeout =
+                deadline.saturating_duration_since(Instant::now()).min(heartbeat_limit.unwrap_or(ATTEMPT_TIMEOUT));
             let call = LeaderCall { name: C::NAME.into(), body, deadline: timeout, relayed: false };
             match self.forward(call).await {
                 SendOutcome::Response(CallResponse { result: Ok(body), applied }) => {
                     let response = serde_json::from_slice(&body).map_err(json_error)?;
-                    self.wait_applied(applied, deadline).await;
+                    self.wait_applied(applied, heartbeat_limit.map_or(deadline, |limit| Instant::now() + limit / 2))
+                        .await;
                     return Ok(response);
                 }
                 SendOutcome::Response(CallResponse { result: Err(SubmitError::NotLeader { .. }), .. })
@@ -234,10 +240,11 @@ impl Controller {
                 }
                 SendOutcome::Response(CallResponse { result: Err(error), .. }) => return Err(error),
             }
-            if Instant::now() + RETRY_BACKOFF >= deadline {
+            if Instant::now() + backoff >= deadline {
                 return Err(not_leader);
             }
-            self.back_off().await?;
+            self.back_off(backoff).await?;
+            backoff = (backoff * 2).min(MAX_BACKOFF);
         }
     }
 
@@ -299,7 +306,7 @@ impl Controller {
         }
         let mut may_respond = !may_repeat;
         while may_respond {
-            let probe = self.clone().send_beacon(target, node.clone(), None, REPLACED_LEADER_TIMEOUT);
+            let probe = self.responds(target, node, REPLACED_LEADER_TIMEOUT);
             (may_respond, ()) = tokio::join!(probe, tokio::time::sleep(REPLACED_LEADER_TIMEOUT));
         }
     }
@@ -313,7 +320,7 @@ impl Controller {
 
     /// Waits for the backoff or a leader change. Fails if Raft has stopped, for example after a disk failure, since no
     /// leader will ever be found.
-    async fn back_off(&self) -> Result<(), SubmitError> {
+    async fn back_off(&self, backoff: Duration) -> Result<(), SubmitError> {
         let mut stop = self.running.stop.subscribe();
         let mut metrics = self.running.raft.server_metrics();
         let before = metrics.borrow_watched().current_leader;
@@ -327,7 +334,7 @@ impl Controller {
         };
         tokio::select! {
             ended = other_leader => ended,
-            () = tokio::time::sleep(RETRY_BACKOFF) => Ok(()),
+            () = tokio::time::sleep(backoff) => Ok(()),
             _ = stop.wait_for(|stop| *stop) => Err(SubmitError::Stopped),
         }
     }

@@ -3,22 +3,78 @@
 //! The leader probes disconnected brokers and fences those that send no heartbeat within a short lease. Voters watch
 //! the leader in the same way: if it disconnects and stays silent for that lease, they elect another without waiting
 //! for the election timeout. A false positive costs a leader change but loses no records.
+//!
+//! A firewall can close the connections of a single node, so a voter acts only once a majority has lost the node too.
 
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures_util::{StreamExt, stream::FuturesUnordered};
 use openraft::raft::TransferLeaderRequest;
+use serde::{Deserialize, Serialize};
 use tokio::{sync::watch, time::Instant};
 
-use super::{Controller, calls::LeaderRequest, calls::WantHeartbeat};
-use crate::raft::network::{LeaderCall, QuorumRequest};
+use super::{Controller, SubmitError, calls::LeaderRequest, calls::WantHeartbeat};
+use crate::raft::{
+    guard::NodeClient,
+    network::{LeaderCall, QuorumRequest},
+};
 
 /// Interval between probes of a disconnected broker, and the stagger between voters starting an election.
 pub(super) const PROBE_INTERVAL: Duration = Duration::from_millis(100);
 /// Timeout of a heartbeat probe.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Asks a voter whether it has lost a node too.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct ConfirmLoss {
+    node_id: i32,
+}
+
+impl LeaderRequest for ConfirmLoss {
+    const NAME: &'static str = "ConfirmLoss";
+    type Answer = bool;
+
+    async fn answer(self, controller: &Controller) -> Result<bool, SubmitError> {
+        let running = &controller.running;
+        let (deadline, timeout) = (running.lost.lock().end(self.node_id), running.election_timeout);
+        // An older entry may be left from before a restart, because a follower expects no contact from most nodes.
+        if deadline.is_some_and(|deadline| running.started.elapsed() < deadline.saturating_add(timeout)) {
+            return Ok(true);
+        }
+        let Ok(target) = u64::try_from(self.node_id) else { return Ok(true) };
+        let Some(node) = running.members.get(target) else { return Ok(true) };
+        Ok(!controller.responds(target, &node, timeout).await)
+    }
+}
+
 impl Controller {
+    /// Returns whether a majority of the voters have lost a node that this voter has lost. If not, drops the suspicion
+    /// until the next connection fails. A release that does not know the request counts as agreeing.
+    pub(super) async fn confirm_loss(&self, node_id: i32) -> bool {
+        let running = &self.running;
+        let voters: Vec<u64> = running.server_metrics().membership_config.voter_ids().collect();
+        let others = voters.iter().filter(|id| *id != running.raft.node_id() && i32::try_from(**id) != Ok(node_id));
+        let ask = |&target: &u64| async move {
+            let Some(node) = &running.members.get(target) else { return false };
+            let timeout = running.election_timeout * 2;
+            let client = NodeClient { transport: &*running.transport, target, node, timeout };
+            matches!(client.call(ConfirmLoss::NAME, &ConfirmLoss { node_id }).await, Ok(None | Some(true)))
+        };
+        let (mut responses, mut needed): (FuturesUnordered<_>, _) = (others.map(ask).collect(), voters.len() / 2);
+        while needed > 0
+            && let Some(agrees) = responses.next().await
+        {
+            needed -= usize::from(agrees);
+        }
+        let mut lost = running.lost.lock();
+        if needed > 0 {
+            lost.record_contact(node_id);
+        }
+        // The node may have made contact meanwhile.
+        lost.end(node_id).is_some()
+    }
+
     /// Subscribes to a counter that increments whenever the local broker should send a heartbeat immediately.
     pub fn heartbeats_wanted(&self) -> watch::Receiver<u64> {
         self.running.heartbeat_requests.subscribe()
@@ -101,6 +157,9 @@ impl Controller {
             let deadline = running.lost.lock().end(leader)?.saturating_add(stagger);
             if now < deadline {
                 return Some(deadline);
+            }
+            if !self.confirm_loss(leader).await {
+                return None;
             }
             tracing::warn!(leader, "quorum leader disconnected; starting an election");
         }

@@ -15,10 +15,9 @@ use crate::raft::{
     history::{FormationBlocker, LogSummary, formation_blocker},
 };
 
-/// Pause between two rounds of probes.
+/// Pause between two rounds of probes. It doubles up to the maximum.
 const PROBE_BACKOFF: Duration = Duration::from_millis(100);
-/// Election timeouts without contact after which a node reports that there is no quorum.
-const QUORUM_LOST_AFTER: u32 = 3;
+const MAX_PROBE_BACKOFF: Duration = Duration::from_millis(400);
 
 /// How far this process has got in joining the quorum.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -92,30 +91,6 @@ impl Controller {
         }
     }
 
-    /// Explains why this node has no working metadata quorum; `None` if it has one.
-    pub fn quorum_problem(&self) -> Option<String> {
-        const REMEDY: &str = "Start the missing voters, or run `goatq cluster recover` if their disks are lost";
-        if let JoinState::Blocked(blocker) = self.running.join_state.borrow().clone() {
-            return Some(blocker.to_string());
-        }
-        let limit = self.running.election_timeout * QUORUM_LOST_AFTER;
-        let mut contact = self.running.quorum_contact.lock();
-        if self.running.is_leader() {
-            let status = self.status();
-            let responds = |id: &&i32| {
-                **id == status.node_id
-                    || status
-                        .heard_ms
-                        .get(id)
-                        .is_some_and(|ago| Duration::from_millis(*ago) < self.running.election_timeout)
-            };
-            if status.voters.keys().filter(responds).count() * 2 > status.voters.len() {
-                *contact = tokio::time::Instant::now();
-            }
-        }
-        (contact.elapsed() > limit).then(|| format!("this node cannot reach a majority of the voters. {REMEDY}"))
-    }
-
     /// The message for the operator, if this node's log has diverged.
     pub(super) fn divergence(&self) -> Option<String> {
         match self.running.join_state.borrow().clone() {
@@ -151,8 +126,10 @@ impl Controller {
     /// `configured` once all of them have confirmed that they are empty.
     pub(super) async fn find_quorum(self, configured: BTreeMap<u64, QuorumNode>) {
         let probing = async {
+            let mut backoff = PROBE_BACKOFF;
             while self.probe_round(&configured).await.is_some() {
-                tokio::time::sleep(PROBE_BACKOFF).await;
+                tokio::time::sleep(backoff).await;
+                backoff = (backoff * 2).min(MAX_PROBE_BACKOFF);
             }
         };
         tokio::select! {

@@ -1,17 +1,16 @@
-//! The quorum leader's duties other than commands: admitting nodes, handling heartbeats and fencing silent brokers.
+//! The quorum leader's duties other than commands: admitting nodes, and sending and handling heartbeats.
 //! Also covers how a node announces itself to the leader.
 
 use std::{collections::BTreeMap, sync::atomic::Ordering, time::Duration};
 
 use openraft::{ChangeMembers, ReadPolicy, async_runtime::watch::WatchReceiver};
-use tokio::time::Instant;
+use tokio::time::{Instant, MissedTickBehavior};
 
 use super::calls::Announce;
-use super::disconnects::PROBE_INTERVAL;
 use super::writer::submit_error;
 use super::{Controller, QuorumNode, QuorumStatus, SubmitError};
 use crate::{
-    decide::brokers::{BrokerChange, ChangeBroker, UnknownBroker, registered},
+    decide::brokers::{ChangeBroker, UnknownBroker, registered},
     image::MetadataImage,
     liveness::{BrokerHeartbeat, HeartbeatOutcome, change},
     raft::admission::{Admission, Refusal, admit},
@@ -19,12 +18,10 @@ use crate::{
 
 /// A voter contacted within this many milliseconds is a candidate for leadership transfer.
 pub(super) const RECENT_CONTACT_MS: u64 = 2_000;
-/// Backoff before retrying an announcement or a failed fencing.
+/// Backoff before retrying an announcement. Each attempt also backs off within itself.
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 /// A node announces itself again after this long without leader contact.
 const REANNOUNCE_AFTER: Duration = Duration::from_secs(5);
-/// The longest sleep while sessions run. A pause of the controller costs a session at most this much.
-const MAX_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Controller {
     /// Sends a broker heartbeat to the active controller.
@@ -39,6 +36,23 @@ impl Controller {
             *self.running.beacons.broker_epoch.lock() = Some(beat.epoch);
         }
         self.call(beat).await
+    }
+
+    /// Has Raft send heartbeats whenever this node leads, until the controller stops.
+    pub(super) async fn send_leader_heartbeats(self, interval: Duration) {
+        let mut ticks = tokio::time::interval(interval);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut stop = self.running.stop.subscribe();
+        loop {
+            tokio::select! {
+                biased;
+                _ = stop.wait_for(|stop| *stop) => return,
+                _ = ticks.tick() => {}
+            }
+            if self.running.is_leader() && self.running.raft.trigger().heartbeat().await.is_err() {
+                return;
+            }
+        }
     }
 
     /// Returns the leader's view of the quorum.
@@ -113,6 +127,7 @@ impl Controller {
             image = self.image();
         }
         let Some(broker) = image.brokers.get(beat.id) else { return Ok(Err(UnknownBroker::NotRegistered(beat.id))) };
+        let beat = BrokerHeartbeat { ready: beat.ready && (!broker.fenced || self.may_unfence(beat.id)), ..beat };
         let mut next = change(broker, self.must_stay_unfenced(&image, &beat), &beat);
         // At most two transitions: controlled shutdown, then fencing.
         for _ in 0..2 {
@@ -244,80 +259,6 @@ impl Controller {
                 }
             }
         }
-    }
-
-    /// Fences silent brokers whenever this node is the leader. Sleeps until something changes or a session expires.
-    pub(super) async fn monitor_sessions(self) {
-        let mut stop = self.running.stop.subscribe();
-        let (mut images, mut metrics) = (self.watch(), self.running.raft.server_metrics());
-        let mut losses = self.running.losses.subscribe();
-        loop {
-            let wake = self.check_sessions().await;
-            let now = Instant::now();
-            let wake = wake.map(|wake| wake.clamp(now, now + MAX_CHECK_INTERVAL));
-            tokio::select! {
-                _ = stop.wait_for(|stop| *stop) => return,
-                changed = images.changed() => if changed.is_err() { return },
-                changed = metrics.changed() => if changed.is_err() { return },
-                changed = losses.changed() => if changed.is_err() { return },
-                () = sleep_until(wake) => {}
-            }
-            if let Some(pause) = wake.map(|wake| wake.elapsed()).filter(|late| *late > PROBE_INTERVAL) {
-                self.running.sessions.lock().discount_pause(pause, self.running.started.elapsed());
-            }
-        }
-    }
-
-    /// Checks the sessions once and returns the deadline for the next check.
-    async fn check_sessions(&self) -> Option<Instant> {
-        let running = &self.running;
-        if !running.is_leader() {
-            running.sessions.lock().forget();
-            return self.elect_if_leader_dead().await.map(|next| running.started + next);
-        }
-        if let Some(before) = running.last_leader.lock().take() {
-            running.lost.lock().lead_after(Some(before));
-        }
-        let (image, now) = (self.image(), running.started.elapsed());
-        let (mut expired, dead, to_probe, next) = {
-            let mut sessions = running.sessions.lock();
-            sessions.follow(image.brokers.unfenced().map(|broker| (broker.id, broker.epoch)), now);
-            let lost = running.lost.lock();
-            let suspected = lost.suspected().filter_map(|id| Some((id, sessions.epoch(id)?)));
-            let (dead, to_probe): (Vec<_>, Vec<_>) =
-                suspected.partition(|(id, _)| lost.is_gone(*id, Duration::ZERO, now));
-            let deadlines =
-                to_probe.iter().filter_map(|(id, _)| Some(lost.end(*id)?.min(now.saturating_add(PROBE_INTERVAL))));
-            (sessions.expired(now), dead, to_probe.clone(), deadlines.chain(sessions.next_expiry()).min())
-        };
-        self.request_heartbeats(to_probe.iter().map(|(id, _)| *id));
-        for (id, epoch) in &dead {
-            tracing::warn!(broker = id, epoch, "fencing broker: its connections closed and it sent no heartbeat");
-        }
-        for (id, epoch) in &expired {
-            tracing::warn!(broker = id, epoch, "fencing broker: its heartbeat session expired");
-        }
-        expired.extend(dead);
-        for (id, epoch) in self.silent_brokers_to_fence(&image) {
-            tracing::warn!(broker = id, epoch, "fencing broker: it was silent for node.silence.timeout.ms");
-            expired.push((id, epoch));
-        }
-        for (id, epoch) in &expired {
-            let fence = ChangeBroker { id: *id, epoch: *epoch, change: BrokerChange::Fence };
-            if let Err(error) = self.submit_here(fence).await {
-                tracing::debug!(broker = id, %error, "failed to fence broker; retrying");
-            }
-        }
-        // Failed fencings are retried. Successful ones change the image, which wakes this task.
-        let retry_at = running.started + running.started.elapsed() + RETRY_BACKOFF;
-        if expired.is_empty() { next.map(|next| running.started + next) } else { Some(retry_at) }
-    }
-}
-
-async fn sleep_until(wake: Option<Instant>) {
-    match wake {
-        Some(wake) => tokio::time::sleep_until(wake).await,
-        None => std::future::pending().await,
     }
 }
 

@@ -91,6 +91,7 @@ pub(super) async fn start(
         sessions: Mutex::new(BrokerSessions::new(config.session_timeout, config.node_id)),
         lost: Mutex::new(LostNodes::new(config.timing.lost_after)),
         beacons: Default::default(),
+        links: Default::default(),
         losses: watch::Sender::new(0),
         last_leader: Mutex::default(),
         heartbeat_requests: watch::Sender::new(0),
@@ -146,6 +147,7 @@ fn spawn_quorum_tasks(controller: &Controller, config: &ClusterConfig) {
     }
     if config.timing != QuorumTiming::ALONE {
         controller.watch_disconnects();
+        tokio::spawn(controller.clone().send_leader_heartbeats(config.timing.heartbeat));
         tokio::spawn(controller.clone().suppress_elections_of_replaced_disk());
         tokio::spawn(controller.clone().complete_interrupted_changes());
         tokio::spawn(controller.clone().monitor_sessions());
@@ -221,7 +223,8 @@ pub(crate) fn open_storage(
     directory_id: goatq_protocol::Uuid,
 ) -> io::Result<Opened> {
     let log_store = LogStore::open(storage, node_id, directory_id)?;
-    let (snapshots, content) = SnapshotStore::open(storage.disk.clone(), &log_store::directory(storage))?;
+    let (mut snapshots, content) = SnapshotStore::open(storage.disk.clone(), &log_store::directory(storage))?;
+    snapshots.offload = storage.offload;
     let snapshot_index = content.as_ref().and_then(|content| content.last).map(|last| last.index);
     if let Some(purged) = log_store.purged()
         && snapshot_index.is_none_or(|snapshot_index| snapshot_index < purged.index)
@@ -244,7 +247,13 @@ fn raft_config(config: &ClusterConfig) -> Result<Config, StartError> {
     let election_timeout = millis(timing.election_timeout);
     Config {
         cluster_name: "metadata".to_owned(),
-        heartbeat_interval: millis(timing.heartbeat),
+        // openraft abandons a heartbeat after this interval, which must therefore cover the longest round trip.
+        // `send_leader_heartbeats` sends them more often.
+        heartbeat_interval: millis(timing.heartbeat).max(election_timeout / 10 * 9),
+        enable_heartbeat: timing == QuorumTiming::ALONE,
+        // A leader without a majority falls silent, so that the voters that it still reaches may elect another. That
+        // takes them a lease and an election timeout, up to four times the setting.
+        quorum_loss_probe_interval: Some(election_timeout.saturating_mul(6)),
         election_timeout_min: election_timeout,
         election_timeout_max: election_timeout.saturating_mul(2),
         enable_pre_vote: Some(true),

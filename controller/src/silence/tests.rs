@@ -10,7 +10,15 @@ const EPOCH: i64 = 3;
 
 fn beacon(node_id: i32, missed: &[i32]) -> Beacon {
     let missed = missed.iter().copied().collect();
-    Beacon { node_id, timeout: TIMEOUT, broker_epoch: Some(EPOCH), term: Some(TERM), last_index: Some(10), missed }
+    Beacon {
+        node_id,
+        timeout: TIMEOUT,
+        broker_epoch: Some(EPOCH),
+        term: Some(TERM),
+        last_index: Some(10),
+        missed,
+        report: None,
+    }
 }
 
 /// Returns voter 1 of `voters`, `ticks` after the last beacon of a node.

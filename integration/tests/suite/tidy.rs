@@ -50,6 +50,7 @@ const PURE: &[&str] = &[
     "controller/src/decide",
     "controller/src/placement.rs",
     "controller/src/election.rs",
+    "controller/src/links",
     "controller/src/liveness.rs",
     "controller/src/raft/admission.rs",
     "controller/src/raft/history.rs",
@@ -67,6 +68,7 @@ const PURE: &[&str] = &[
     "broker/src/admin/backup/cut.rs",
     "broker/src/partition/validate.rs",
     "broker/src/partition/queue/message_ids.rs",
+    "broker/src/cluster/probes/targets.rs",
     "broker/src/cluster/quorum/backoff.rs",
     "broker/src/cluster/quorum/identity.rs",
 ];

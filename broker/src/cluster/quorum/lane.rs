@@ -31,8 +31,10 @@ use crate::net::transport::{ReadSide, Stream, WriteSide};
 
 /// Maximum queued requests, and maximum in-flight requests, per connection.
 pub(super) const QUEUE: usize = 64;
-/// Timeout for connecting plus the handshake.
+/// Timeout for opening a TCP connection, and the initial timeout for the TLS, SASL and quorum handshakes together.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The timeout of the handshakes doubles up to this whenever they exceed it, as they do with distant or slow nodes.
+const MAX_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(16);
 /// The interval and number of liveness probes after a node drops its connections.
 const PROBE_INTERVAL: Duration = Duration::from_millis(25);
 const PROBE_COUNT: usize = 8;
@@ -177,7 +179,7 @@ impl Lane {
     /// Runs until all senders are dropped.
     pub(super) async fn run(mut self) {
         let mut backoff = Backoff::default();
-        let mut held: Option<Outgoing> = None;
+        let (mut held, mut handshake_timeout): (Option<Outgoing>, _) = (None, CONNECT_TIMEOUT);
         loop {
             let first = match held.take() {
                 Some(first) => first,
@@ -187,12 +189,9 @@ impl Lane {
                 },
             };
             let node = first.node.clone();
-            let established = tokio::time::timeout(CONNECT_TIMEOUT, self.establish(&node)).await;
-            let reason = match established.unwrap_or_else(|_| Err("connection attempt timed out".to_owned())) {
+            let reason = match self.establish(&node, &mut handshake_timeout).await {
                 Ok(stream) => {
-                    backoff.succeeded();
-                    self.failure_log.on_connected(self.target);
-                    let (leftover, reason) = self.exchange(stream, node, first).await;
+                    let (leftover, reason) = self.exchange(stream, node, first, &mut backoff).await;
                     held = leftover;
                     match reason {
                         Some(reason) => reason,
@@ -218,22 +217,33 @@ impl Lane {
         }
     }
 
-    /// Connects and performs the handshake.
-    async fn establish(&self, node: &QuorumNode) -> Result<Stream, String> {
+    /// Connects and performs the handshakes. Adjusts their `timeout` for the next connection.
+    async fn establish(&self, node: &QuorumNode, timeout: &mut Duration) -> Result<Stream, String> {
         let mut last_error = "the node has no known endpoint".to_owned();
         for endpoint in self.shared.dialer.select(&node.endpoints) {
-            let mut stream = match self.shared.dialer.connect_quorum(endpoint).await {
+            let at_endpoint = |error: io::Error| format!("{}:{}: {error}", endpoint.host, endpoint.port);
+            let opened = tokio::time::timeout(CONNECT_TIMEOUT, self.shared.dialer.open(endpoint)).await;
+            let stream = match opened.unwrap_or_else(|_| Err(io::Error::other("connection attempt timed out"))) {
                 Ok(stream) => stream,
                 Err(error) => {
                     if error.kind() == io::ErrorKind::ConnectionRefused {
                         self.shared.lost(self.target, node, Loss::Refused);
                     }
-                    last_error = format!("{}:{}: {error}", endpoint.host, endpoint.port);
+                    last_error = at_endpoint(error);
                     continue;
                 }
             };
-            self.handshake(&mut stream, node).await?;
-            return Ok(stream);
+            let started = Instant::now();
+            let handshakes = async {
+                let mut stream = self.shared.dialer.authenticate_quorum(stream, endpoint).await.map_err(at_endpoint)?;
+                self.handshake(&mut stream, node).await.map(|()| stream)
+            };
+            let result = tokio::time::timeout(*timeout, handshakes).await;
+            *timeout = (started.elapsed() * 2).clamp(CONNECT_TIMEOUT, MAX_HANDSHAKE_TIMEOUT);
+            match result.unwrap_or_else(|_| Err(at_endpoint(io::Error::other("the handshake timed out")))) {
+                Ok(stream) => return Ok(stream),
+                Err(reason) => last_error = reason,
+            }
         }
         Err(last_error)
     }
@@ -275,12 +285,14 @@ impl Lane {
     }
 
     /// Sends and receives until an error occurs, the node's address changes, the SASL session ends, or all senders are
-    /// dropped. Returns a request that needs a new connection, or the reason for the failure.
+    /// dropped. Returns a request that needs a new connection, or the reason for the failure. Only a response ends the
+    /// backoff, because a node with a stalled disk completes every handshake.
     async fn exchange(
         &mut self,
         mut stream: Stream,
         node: QuorumNode,
         first: Outgoing,
+        backoff: &mut Backoff,
     ) -> (Option<Outgoing>, Option<String>) {
         let renew_at = stream.sasl_session.as_ref().map(|session| session.renew_at);
         let (read, write) = stream.split();
@@ -313,7 +325,13 @@ impl Lane {
                         }
                         break "the peer closed the connection".to_owned();
                     }
-                    Ok(_) => if let Err(fault) = pipeline.dispatch_responses(&mut received) { break fault.to_string() },
+                    Ok(_) => {
+                        if let Err(fault) = pipeline.dispatch_responses(&mut received) {
+                            break fault.to_string();
+                        }
+                        backoff.succeeded();
+                        self.failure_log.on_connected(self.target);
+                    }
                     Err(error) => {
                         self.shared.lost(self.target, &node, Loss::Ended);
                         break error.to_string();

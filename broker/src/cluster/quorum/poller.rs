@@ -23,7 +23,7 @@ use super::transport::Peers;
 
 /// How often the set of controllers is updated.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(250);
-/// The pause after a failed Poll.
+/// The pause after a failed Poll. The lane backs off further, and fails Polls without sending them meanwhile.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 /// Timeout of a Poll whose response may be a large log entry or a snapshot chunk.
 const LOG_TIMEOUT: Duration = Duration::from_secs(10);

@@ -221,8 +221,7 @@ pub(super) fn metadata_storage(disk: Arc<dyn Disk>, dirs: &OpenDirs, offload: Of
 async fn report_problems(controller: Controller, health: Arc<Health>) {
     loop {
         tokio::time::sleep(HEALTH_INTERVAL).await;
-        let quorum = controller.quorum_problem().map(|reason| format!("no metadata quorum: {reason}"));
-        health.set_problems("quorum", quorum.into_iter().map(Problem::degraded).collect());
+        health.set_problems("quorum", controller.problems().into_iter().map(Problem::degraded).collect());
     }
 }
 

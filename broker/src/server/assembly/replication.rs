@@ -14,6 +14,7 @@ use crate::cluster::dialer::NodeDialer;
 use crate::cluster::lost::LostBrokers;
 use crate::cluster::metadata::applied::AppliedMetadata;
 use crate::cluster::peers::{PeerConfig, Peers, TcpPeers};
+use crate::cluster::{fencing, probes};
 use crate::config::{BrokerConfig, LiveConfig};
 use crate::node::Node;
 use crate::partition::{Corruption, PartitionContext, PartitionProposal};
@@ -77,6 +78,16 @@ pub(super) fn start(
     };
     tracker.spawn(repairer.run(corruptions, cancel.clone()));
     tracker.spawn(watch_throttle_rates(node.config.clone(), node.throttles.clone(), cancel.clone()));
+}
+
+/// Starts the tasks that report unreachable brokers to the voters, and this broker's fencing to the operator.
+pub(super) fn start_fault_reports(starting: &StartupContext, node: &Node) {
+    let routing = (starting.dialer.clone(), node.applied.clone(), LostBrokers::default());
+    let peers = peers(&node.config.current(), routing, ("probe", Duration::ZERO));
+    let probes = probes::run(node.id, node.controller.clone(), node.lost_brokers.clone(), peers);
+    starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(probes));
+    let report = fencing::report(node.id, node.controller.clone(), node.applied.clone(), starting.health.clone());
+    starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(report));
 }
 
 /// Starts the task that moves replicas between log directories. It reports their new locations on `misplaced`.

@@ -273,6 +273,7 @@ async fn start_broker_lifecycle(
         return Ok(());
     }
     tracker.spawn(report::run(node.clone(), cancel.clone()));
+    replication::start_fault_reports(starting, node);
     starting.enter("unfencing");
     wait_unfenced(registration).await?;
     tracker.spawn(send_heartbeats(registration.clone(), starting.health.clone(), cancel.clone()));

@@ -51,7 +51,8 @@ async fn two_empty_voters_form_no_cluster_whether_or_not_the_third_runs() {
     quorum.start_node(1).await;
     sleep(SETTLE).await;
     for node in NODES {
-        assert!(quorum.node(node).quorum_problem().unwrap().contains("goatq cluster recover"));
+        let advice = if node == 1 { "goatq cluster doctor" } else { "goatq cluster recover" };
+        assert!(quorum.node(node).quorum_problem().unwrap().contains(advice));
         assert_eq!(quorum.node(node).status().last_index < 0, node != 1);
     }
 }

@@ -22,11 +22,14 @@ pub(super) fn is_fenced(controller: &Controller, broker: u64) -> bool {
     controller.image().brokers.get(number(broker)).unwrap().fenced
 }
 
-async fn beat(controller: &Controller, broker: u64) {
+pub(super) fn heartbeat_of(controller: &Controller, broker: u64) -> BrokerHeartbeat {
     let id = number(broker);
     let epoch = controller.image().brokers.get(id).unwrap().epoch;
-    let beat = BrokerHeartbeat { id, epoch, ready: true, want_shut_down: false, applied: 0, ..Default::default() };
-    controller.heartbeat(beat).await.unwrap().unwrap();
+    BrokerHeartbeat { id, epoch, ready: true, want_shut_down: false, applied: 0, ..Default::default() }
+}
+
+async fn beat(controller: &Controller, broker: u64) {
+    controller.heartbeat(heartbeat_of(controller, broker)).await.unwrap().unwrap();
 }
 
 /// Registers and unfences a node's broker.

@@ -29,6 +29,10 @@ use parking_lot::Mutex;
 pub(crate) struct TestNetwork {
     pub(crate) nodes: Arc<Mutex<BTreeMap<u64, Controller>>>,
     pub(crate) isolated: Arc<Mutex<BTreeSet<u64>>>,
+    /// Callers and targets whose requests are dropped. Requests in the other direction still get responses.
+    pub(crate) blocked: Arc<Mutex<BTreeSet<(u64, u64)>>>,
+    /// Added to each request and each response.
+    pub(crate) delay: Arc<Mutex<Duration>>,
     /// Each node's directory id. As in the real transport, Raft requests to a node with an unexpected directory fail.
     disks: Arc<Mutex<BTreeMap<u64, Uuid>>>,
     /// Each node's disconnect listener.
@@ -46,6 +50,11 @@ impl TestNetwork {
         let size = |entry: &Entry| if let EntryPayload::Normal(data) = &entry.payload { data.records.len() } else { 0 };
         let bytes: usize = append.entries.iter().map(size).sum();
         Duration::from_millis(1 + (bytes / bytes_per_ms) as u64)
+    }
+
+    /// Notifies one node that another refused its connection.
+    pub(crate) fn refuse(&self, caller: u64, target: u64) {
+        self.listeners.lock()[&caller](target, Loss::Refused);
     }
 
     /// Notifies all other nodes that this node's connections closed.
@@ -74,10 +83,14 @@ impl QuorumTransport for TestTransport {
             let reason = "directory id mismatch".to_owned();
             return Box::pin(async move { Err(TransportError { target, reason, sent: false }) });
         }
-        let open = move |network: &TestNetwork| network.isolated.lock().is_disjoint(&BTreeSet::from([from, target]));
+        let open = move |network: &TestNetwork| {
+            network.isolated.lock().is_disjoint(&BTreeSet::from([from, target]))
+                && !network.blocked.lock().contains(&(from, target))
+        };
         Box::pin(async move {
             let lost = |reason: &str| TransportError { target, reason: reason.to_owned(), sent: true };
-            let latency = network.latency(&request);
+            let delay = *network.delay.lock();
+            let latency = network.latency(&request) + delay;
             tokio::time::sleep(latency.min(deadline)).await;
             let node = network.nodes.lock().get(&target).cloned();
             if latency > deadline {
@@ -97,8 +110,12 @@ impl QuorumTransport for TestTransport {
             let response = tokio::time::timeout(deadline, node.handle(request)).await;
             let response =
                 response.map_err(|_| lost("request timed out"))?.map_err(|error| lost(&error.to_string()))?;
-            tokio::time::sleep(Duration::from_millis(1)).await;
-            if open(&network) { Ok(response) } else { Err(lost("the response was lost")) }
+            tokio::time::sleep(Duration::from_millis(1) + delay).await;
+            if open(&network) && latency + delay <= deadline {
+                Ok(response)
+            } else {
+                Err(lost("the response was lost"))
+            }
         })
     }
 }

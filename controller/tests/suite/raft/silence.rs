@@ -14,11 +14,12 @@ use crate::raft::{
     quorum::{NODES, Quorum, set},
 };
 
-const DEFAULT: SilenceConfig = SilenceConfig { timeout: Duration::from_millis(1250), fences: true, elects: true };
+pub(super) const DEFAULT: SilenceConfig =
+    SilenceConfig { timeout: Duration::from_millis(1250), fences: true, elects: true };
 const FAILOVER_TIME: Duration = Duration::from_millis(1600);
 
 /// Starts three brokers with a replicated topic. Returns them with the active controller, which gets `leader_config`.
-async fn start(leader_config: Option<SilenceConfig>) -> (Quorum, u64) {
+pub(super) async fn start(leader_config: Option<SilenceConfig>) -> (Quorum, u64) {
     let quorum = Quorum::start().await;
     let leader = quorum.leader().await;
     for node in NODES {
@@ -34,7 +35,7 @@ async fn start(leader_config: Option<SilenceConfig>) -> (Quorum, u64) {
     (quorum, leader)
 }
 
-fn fenced(quorum: &Quorum, observer: u64) -> Vec<u64> {
+pub(super) fn fenced(quorum: &Quorum, observer: u64) -> Vec<u64> {
     NODES.into_iter().filter(|node| is_fenced(&quorum.node(observer), *node)).collect()
 }
 

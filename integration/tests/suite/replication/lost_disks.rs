@@ -66,7 +66,8 @@ fn recover_brings_back_everything_the_survivor_held() {
     all_vote_with_their_disks(&cluster);
 
     replace_disks(&mut cluster.nodes[1..]);
-    cluster.nodes.iter().for_each(|node| health_reports(node, "goatq cluster recover"));
+    health_reports(&cluster.nodes[0], "no metadata quorum: node 1 cannot reach a majority");
+    cluster.nodes[1..].iter().for_each(|node| health_reports(node, "goatq cluster recover"));
     let report = status(cluster.node(1));
     assert!(!report.status.success() && text(&report).contains("no metadata quorum"), "{}", text(&report));
     assert!(!recover(cluster.node(1), &["--execute"]).status.success(), "the node is still running");

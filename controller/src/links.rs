@@ -1,0 +1,292 @@
+//! Finds nodes that run but cannot do their job, from the [`Report`]s that beacons and their responses carry.
+//!
+//! A node *hears* a peer whose beacons arrive, and *reaches* a peer that responds to its own. Both together are a
+//! *link*. A blocked port breaks one direction, and neither end can tell alone which of them is at fault. So:
+//!
+//! 1. The active controller resigns in favor of a voter that has more links, or if its own disk stalls.
+//! 2. Once no voter has more links, a broken link is the other node's fault.
+//! 3. A broker is blamed for failed inter-broker connections only if at least two other brokers are affected.
+//!
+//! As in [`crate::silence`], a node counts its own ticks, so its own pause accuses no peer.
+
+mod brokers;
+mod stall;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use serde::{Deserialize, Serialize};
+
+use stall::StallDetector;
+
+/// A peer counts as reached for this many timeouts after its last response. Voters probe observers once per timeout.
+const REACHED_FOR_TIMEOUTS: u32 = 2;
+/// A difference between two voters' links, or between two directions, counts after this many timeouts. Nodes need
+/// about as long to reconnect to a peer that has restarted.
+const SETTLE_TIMEOUTS: u32 = 3;
+
+/// What a node tells a peer about itself. A field that a release does not know takes its default.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Report {
+    /// Whether writes to the metadata log have stopped completing.
+    pub(crate) is_stalled: bool,
+    /// The epoch of the node's broker.
+    pub(crate) broker_epoch: Option<i64>,
+    /// The brokers that it cannot reach on the inter-broker listener, with their epochs.
+    pub(crate) unreachable_brokers: BTreeMap<i32, i64>,
+    /// From a voter: the number of its links.
+    pub(crate) links: usize,
+    /// From a voter: whether it could take over as the active controller.
+    pub(crate) can_lead: bool,
+    /// From a voter: the running brokers that some broker cannot reach. Every broker probes them.
+    pub(crate) suspects: BTreeSet<i32>,
+    /// From the active controller.
+    pub(crate) verdict: Option<Verdict>,
+}
+
+/// The active controller's findings.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Verdict {
+    pub(crate) leader: i32,
+    pub(crate) term: u64,
+    pub(crate) faults: BTreeSet<(i32, NodeFault)>,
+    /// The controller's applied index, if the receiver's broker is fenced at that index.
+    pub(crate) fenced_at: Option<i64>,
+}
+
+/// Why a running node cannot do its job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum NodeFault {
+    /// The active controller cannot connect to it.
+    Unreachable,
+    /// It cannot connect to the active controller.
+    CannotConnect,
+    /// It is the active controller, and most of its links work in one direction only.
+    CutOffController,
+    /// Writes to its metadata log do not complete.
+    StalledDisk,
+    /// Other brokers cannot connect to its inter-broker listener.
+    UnreachableByBrokers,
+    /// It cannot connect to other brokers.
+    CannotConnectToBrokers,
+}
+
+#[derive(Debug)]
+struct Peer {
+    /// The ticks since its last beacon.
+    unheard: Duration,
+    /// The ticks since its last response.
+    unreached: Duration,
+    /// The ticks since the last beacon to it.
+    unprobed: Duration,
+    /// For how long only one direction has worked.
+    one_way: Duration,
+    /// The longer of both nodes' timeouts.
+    timeout: Duration,
+    /// `None` from a node that sends no reports.
+    report: Option<Report>,
+}
+
+impl Peer {
+    fn new(timeout: Duration) -> Self {
+        let never = Duration::MAX;
+        Self { unheard: never, unreached: never, unprobed: never, one_way: Duration::ZERO, timeout, report: None }
+    }
+
+    fn is_heard(&self) -> bool {
+        self.unheard <= self.timeout
+    }
+
+    fn is_reached(&self) -> bool {
+        self.unreached <= self.timeout * REACHED_FOR_TIMEOUTS
+    }
+
+    fn is_linked(&self) -> bool {
+        self.is_heard() && self.is_reached()
+    }
+
+    fn current_report(&self) -> Option<&Report> {
+        self.report.as_ref().filter(|_| self.is_heard() || self.is_reached())
+    }
+}
+
+/// What a node knows about itself at a tick.
+#[derive(Debug, Default)]
+pub(crate) struct LocalState {
+    pub(crate) voters: BTreeSet<i32>,
+    /// The voters and observers.
+    pub(crate) members: BTreeSet<i32>,
+    pub(crate) is_leader: bool,
+    pub(crate) may_campaign: bool,
+    pub(crate) broker_epoch: Option<i64>,
+    /// The number of the oldest unfinished write to the metadata log.
+    pub(crate) oldest_write: Option<u64>,
+}
+
+/// One node's links. It holds at most one report for each member of the quorum.
+#[derive(Debug, Default)]
+pub(crate) struct Links {
+    local_id: i32,
+    timeout: Duration,
+    local: LocalState,
+    peers: BTreeMap<i32, Peer>,
+    stall: StallDetector,
+    /// See [`Report::unreachable_brokers`].
+    pub(crate) unreachable_brokers: BTreeMap<i32, i64>,
+    /// The brokers that are blamed for failed inter-broker connections, and for how long.
+    blamed: BTreeMap<i32, (NodeFault, Duration)>,
+    suspects: BTreeSet<i32>,
+    /// For how long another voter has been fitter to lead than this leader.
+    outranked: Duration,
+}
+
+impl Links {
+    pub(crate) fn new(local_id: i32, timeout: Duration) -> Self {
+        Self { local_id, timeout, ..Self::default() }
+    }
+
+    /// Counts one beacon interval. Returns the peers that are due a beacon.
+    pub(crate) fn tick(&mut self, interval: Duration, local: LocalState) -> Vec<i32> {
+        self.stall.tick(interval, self.timeout, local.oldest_write);
+        let watched = if local.voters.contains(&self.local_id) { &local.members } else { &local.voters };
+        self.peers.retain(|id, _| watched.contains(id));
+        let mut due = Vec::new();
+        for id in watched.iter().filter(|id| **id != self.local_id) {
+            let peer = self.peers.entry(*id).or_insert_with(|| Peer::new(self.timeout));
+            for age in [&mut peer.unheard, &mut peer.unreached, &mut peer.unprobed, &mut peer.one_way] {
+                *age = age.saturating_add(interval);
+            }
+            if peer.is_heard() == peer.is_reached() || peer.report.is_none() {
+                peer.one_way = Duration::ZERO;
+            }
+            let has_returned = peer.is_heard() && !peer.is_reached();
+            if local.voters.contains(id) || has_returned || peer.unprobed >= self.timeout {
+                peer.unprobed = Duration::ZERO;
+                due.push(*id);
+            }
+        }
+        self.local = local;
+        self.blame_brokers(interval);
+        self.outranked = if self.is_outranked() { self.outranked.saturating_add(interval) } else { Duration::ZERO };
+        due
+    }
+
+    /// Records a peer's beacon, which has that peer's timeout.
+    pub(crate) fn on_beacon(&mut self, id: i32, timeout: Duration, report: Option<Report>) {
+        if let Some(peer) = self.peers.get_mut(&id) {
+            (peer.unheard, peer.timeout, peer.report) = (Duration::ZERO, timeout.max(self.timeout), report);
+        }
+    }
+
+    /// Records a peer's response to a beacon.
+    pub(crate) fn on_response(&mut self, id: i32, report: Option<Report>) {
+        if let Some(peer) = self.peers.get_mut(&id) {
+            (peer.unreached, peer.report) = (Duration::ZERO, report);
+        }
+    }
+
+    /// Returns this node's report, without a verdict.
+    pub(crate) fn report(&self) -> Report {
+        let linked_voters = self.linked().filter(|id| self.local.voters.contains(id)).count();
+        let has_majority = linked_voters + 1 > self.local.voters.len() / 2;
+        Report {
+            is_stalled: self.stall.is_stalled(),
+            broker_epoch: self.local.broker_epoch,
+            unreachable_brokers: self.unreachable_brokers.clone(),
+            links: self.linked().count(),
+            can_lead: has_majority && self.local.may_campaign && !self.stall.is_stalled(),
+            suspects: self.suspects.clone(),
+            verdict: None,
+        }
+    }
+
+    fn linked(&self) -> impl Iterator<Item = i32> + '_ {
+        self.peers.iter().filter(|(_, peer)| peer.is_linked()).map(|(id, _)| *id)
+    }
+
+    fn current_reports(&self) -> impl Iterator<Item = (i32, &Report)> {
+        self.peers.iter().filter_map(|(id, peer)| Some((*id, peer.current_report()?)))
+    }
+
+    /// Returns the voter that should lead instead of this node. It must be reached, to receive the leadership.
+    fn fitter_voter(&self) -> Option<i32> {
+        let own_links = self.linked().count();
+        let voters = self.peers.iter().filter(|(id, peer)| self.local.voters.contains(id) && peer.is_reached());
+        let able = voters.filter_map(|(id, peer)| Some((peer.report.as_ref().filter(|it| it.can_lead)?.links, *id)));
+        able.max().filter(|(links, _)| *links > own_links || self.stall.is_stalled()).map(|(_, id)| id)
+    }
+
+    /// Whether this node leads although another voter is fitter. It then fences no broker on its own evidence.
+    pub(crate) fn is_outranked(&self) -> bool {
+        self.local.is_leader && self.fitter_voter().is_some()
+    }
+
+    /// Returns the voter to transfer the leadership to, once per settling time.
+    pub(crate) fn take_successor(&mut self) -> Option<i32> {
+        let settling = if self.stall.is_stalled() { self.timeout } else { self.timeout * SETTLE_TIMEOUTS };
+        let successor = self.fitter_voter().filter(|_| self.outranked >= settling)?;
+        self.outranked = Duration::ZERO;
+        Some(successor)
+    }
+
+    fn blame_brokers(&mut self, interval: Duration) {
+        let own = self.report();
+        // A paused broker fails every probe too, but is left to the silence and session timeouts.
+        let running = self.peers.iter().filter(|(_, peer)| peer.unheard <= peer.timeout / 2);
+        let reports = running.filter_map(|(id, peer)| Some((*id, peer.report.as_ref()?)));
+        let is_voter = self.local.voters.contains(&self.local_id);
+        let reports = reports.chain([(self.local_id, &own)]).filter(|_| is_voter);
+        let failures = brokers::Failures::among(reports.collect());
+        let before = std::mem::take(&mut self.blamed);
+        for (id, fault) in failures.blame(|id| before.contains_key(&id)) {
+            let duration = before.get(&id).map_or(Duration::ZERO, |(_, duration)| duration.saturating_add(interval));
+            self.blamed.insert(id, (fault, duration));
+        }
+        self.suspects = failures.targets();
+    }
+
+    /// Returns the brokers that a voter has asked every broker to probe.
+    pub(crate) fn suspects(&self) -> BTreeSet<i32> {
+        self.current_reports().flat_map(|(_, report)| &report.suspects).chain(&self.suspects).copied().collect()
+    }
+
+    /// On the active controller, returns the nodes whose brokers must give up their partitions and stay fenced. A node
+    /// that cannot connect is left to its session: its heartbeats stop too.
+    pub(crate) fn unfit(&self) -> Vec<(i32, NodeFault)> {
+        let fences = |fault: &NodeFault| !matches!(fault, NodeFault::CannotConnect | NodeFault::CutOffController);
+        self.faults().into_iter().filter(|(_, fault)| fences(fault)).collect()
+    }
+
+    /// On the active controller, returns the nodes at fault.
+    pub(crate) fn faults(&self) -> BTreeSet<(i32, NodeFault)> {
+        let one_way = self.peers.iter().filter(|(_, peer)| peer.one_way >= self.timeout * SETTLE_TIMEOUTS);
+        let fault = |peer: &Peer| if peer.is_heard() { NodeFault::Unreachable } else { NodeFault::CannotConnect };
+        let mut faults: BTreeSet<_> = one_way.map(|(id, peer)| (*id, fault(peer))).collect();
+        let are_most = faults.len() > self.linked().count() + 1;
+        if !faults.is_empty() && (are_most || self.is_outranked()) {
+            faults = [(self.local_id, NodeFault::CutOffController)].into();
+        }
+        let stalled = self.current_reports().filter(|(_, report)| report.is_stalled).map(|(id, _)| id);
+        let stalled = stalled.chain(self.stall.is_stalled().then_some(self.local_id));
+        faults.extend(stalled.map(|id| (id, NodeFault::StalledDisk)));
+        let blamed = self.blamed.iter().filter(|(_, (_, duration))| *duration >= self.timeout);
+        faults.extend(blamed.map(|(id, (fault, _))| (*id, *fault)));
+        faults
+    }
+
+    /// Returns the newest verdict that a peer has sent recently.
+    pub(crate) fn verdict(&self) -> Option<&Verdict> {
+        self.current_reports().filter_map(|(_, report)| report.verdict.as_ref()).max_by_key(|verdict| verdict.term)
+    }
+
+    /// Whether writes to this node's metadata log have stopped completing.
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.stall.is_stalled()
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,106 @@
+//! Explains to the operator what is wrong with the quorum, and which node is at fault.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use openraft::{Instant as _, async_runtime::watch::WatchReceiver};
+use tokio::time::Instant;
+
+use super::{Controller, formation::JoinState};
+use crate::links::{NodeFault, Verdict};
+
+/// Election timeouts without contact after which a node reports that it has no quorum.
+const QUORUM_LOST_AFTER: u32 = 3;
+
+impl Controller {
+    /// Explains why this node has no working metadata quorum; `None` if it has one. A node that is cut off cannot know
+    /// whether a majority lives, so it does not advise a recovery.
+    pub fn quorum_problem(&self) -> Option<String> {
+        if let JoinState::Blocked(blocker) = self.running.join_state.borrow().clone() {
+            return Some(blocker.to_string());
+        }
+        let leads_majority = self.leads_majority();
+        let mut contact = self.running.quorum_contact.lock();
+        if leads_majority {
+            *contact = Instant::now();
+        }
+        let id = self.running.raft.node_id();
+        (contact.elapsed() > self.running.election_timeout * QUORUM_LOST_AFTER).then(|| {
+            format!(
+                "node {id} cannot reach a majority of the voters. Start the missing voters or repair the network; \
+                 `goatq cluster doctor` asks the other nodes"
+            )
+        })
+    }
+
+    /// Describes each running node that cannot do its job, and a missing quorum. A description changes only when the
+    /// problem does.
+    pub fn problems(&self) -> Vec<String> {
+        let local_id = i32::try_from(*self.running.raft.node_id()).unwrap_or(i32::MAX);
+        let (own, quorum) = (self.own_verdict(local_id), self.quorum_problem());
+        let links = self.running.links.links.lock();
+        let (verdict, is_stalled) = (own.or_else(|| links.verdict().cloned()), links.is_stalled());
+        drop(links);
+        let stall = is_stalled.then_some((local_id, NodeFault::StalledDisk));
+        let Some(Verdict { leader, mut faults, .. }) = verdict else {
+            let quorum = quorum.map(|reason| format!("no metadata quorum: {reason}"));
+            return stall.map(|fault| self.describe_fault(fault, local_id)).into_iter().chain(quorum).collect();
+        };
+        faults.extend(stall);
+        let named: BTreeSet<_> = faults.iter().map(|(id, _)| *id).collect();
+        if named.is_disjoint(&[local_id, leader].into()) && quorum.is_some() {
+            faults.insert((local_id, NodeFault::Unreachable));
+        }
+        faults.into_iter().map(|fault| self.describe_fault(fault, leader)).collect()
+    }
+
+    /// Whether this node leads, and a majority of the voters have recently responded to it.
+    pub(super) fn leads_majority(&self) -> bool {
+        let running = &self.running;
+        if !running.is_leader() {
+            return false;
+        }
+        let metrics = running.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let last_response =
+            |id: &u64| -> Option<Duration> { Some(metrics.heartbeat.as_ref()?.get(id)?.as_ref()?.elapsed()) };
+        let responds =
+            |id: &u64| *id == metrics.id || last_response(id).is_some_and(|ago| ago < running.election_timeout * 2);
+        let voters = || metrics.membership_config.voter_ids();
+        voters().filter(responds).count() * 2 > voters().count()
+    }
+
+    fn describe_fault(&self, (id, fault): (i32, NodeFault), leader: i32) -> String {
+        let address = |id| {
+            let endpoint = self.member(id).and_then(|(node, _)| node.endpoints.into_iter().next());
+            endpoint.map(|endpoint| format!(" at {}:{}", endpoint.host, endpoint.port)).unwrap_or_default()
+        };
+        match fault {
+            NodeFault::Unreachable => format!(
+                "node {id} gets no metadata, because the active controller cannot reach it{}. Check the firewall and \
+                 the network in front of that address",
+                address(id)
+            ),
+            NodeFault::CannotConnect => format!(
+                "node {id} cannot connect to the active controller{}. Check its outgoing connections and its \
+                 credentials",
+                address(leader)
+            ),
+            NodeFault::CutOffController => format!(
+                "node {id} is the active controller, but its connections with other nodes fail in one direction. Check \
+                 the firewall and the network of its listener{}",
+                address(id)
+            ),
+            NodeFault::StalledDisk => {
+                format!("node {id} has a stalled disk: writes to its metadata log do not complete. Check that disk")
+            }
+            NodeFault::UnreachableByBrokers => format!(
+                "node {id} cannot be reached by other brokers. Check the firewall and the advertised address of its \
+                 inter-broker listener"
+            ),
+            NodeFault::CannotConnectToBrokers => format!(
+                "node {id} cannot connect to other brokers. Check its outgoing connections and its credentials for the \
+                 inter-broker listener"
+            ),
+        }
+    }
+}

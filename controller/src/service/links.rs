@@ -1,0 +1,148 @@
+//! Feeds [`crate::links`] and carries out what it decides.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::atomic::{AtomicI64, Ordering},
+    time::Duration,
+};
+
+use openraft::raft::AppendEntriesRequest;
+use parking_lot::Mutex;
+
+use super::{Controller, sessions::Fencing};
+use crate::{
+    image::MetadataImage,
+    links::{Links, LocalState, NodeFault, Report, Verdict},
+    raft::Vote,
+};
+
+#[derive(Default)]
+pub(super) struct LinkState {
+    pub(super) links: Mutex<Links>,
+    /// [`Verdict::fenced_at`] of the last verdict, or 0. No broker is registered at index 0.
+    fenced_at: AtomicI64,
+}
+
+impl Controller {
+    /// Returns a metadata index at which this node's broker is fenced, if the active controller has said that it is.
+    /// The news arrives even when the metadata does not.
+    pub fn fenced_at(&self) -> Option<i64> {
+        Some(self.running.links.fenced_at.load(Ordering::Relaxed)).filter(|index| *index > 0)
+    }
+
+    /// Returns the running brokers that some broker cannot reach. The local broker should probe them.
+    pub fn suspected_brokers(&self) -> BTreeSet<i32> {
+        self.running.links.links.lock().suspects()
+    }
+
+    /// Tells the voters which brokers, by id and epoch, the local broker cannot reach on the inter-broker listener.
+    pub fn report_unreachable_brokers(&self, brokers: BTreeMap<i32, i64>) {
+        self.running.links.links.lock().unreachable_brokers = brokers;
+    }
+
+    pub(super) fn start_links(&self, node_id: i32, timeout: Duration) {
+        *self.running.links.links.lock() = Links::new(node_id, timeout.max(self.running.election_timeout));
+    }
+
+    /// Counts one beacon interval, and resigns if another voter is fitter. Returns the nodes that are due a beacon.
+    pub(super) fn tick_links(&self, interval: Duration, voters: BTreeSet<i32>) -> Vec<i32> {
+        let running = &self.running;
+        let may_campaign = {
+            let gate = running.guard.elections.lock();
+            gate.open && !gate.disk_replaced
+        };
+        let members = running.members.ids().into_iter().filter_map(|id| i32::try_from(id).ok());
+        let local = LocalState {
+            members: members.chain(voters.iter().copied()).collect(),
+            voters,
+            is_leader: running.is_leader(),
+            may_campaign,
+            broker_epoch: *running.beacons.broker_epoch.lock(),
+            oldest_write: running.guard.log.oldest_write(),
+        };
+        let mut links = running.links.links.lock();
+        let due = links.tick(interval, local);
+        if let Some(successor) = links.take_successor().and_then(|id| u64::try_from(id).ok()) {
+            let reason = match links.is_stalled() {
+                true => "writes to its metadata log do not complete",
+                false => "its successor has working connections with more nodes",
+            };
+            tracing::warn!(successor, "this node resigns as the active controller: {reason}");
+            let raft = running.raft.clone();
+            tokio::spawn(async move { raft.trigger().transfer_leader(successor).await });
+        }
+        due
+    }
+
+    /// Returns this node's report to another.
+    pub(super) fn report_for(&self, receiver: i32) -> Report {
+        let report = self.running.links.links.lock().report();
+        Report { verdict: self.own_verdict(receiver), ..report }
+    }
+
+    /// Returns this node's verdict if it leads a majority.
+    pub(super) fn own_verdict(&self, receiver: i32) -> Option<Verdict> {
+        let vote = self.running.server_metrics().vote;
+        let leader = i32::try_from(*self.running.raft.node_id()).ok()?;
+        if !self.leads_majority() || vote.leader_id.voted_for != *self.running.raft.node_id() || !vote.committed {
+            return None;
+        }
+        let image = self.image();
+        let is_fenced = image.brokers.get(receiver).is_some_and(|broker| broker.fenced);
+        let faults = self.running.links.links.lock().faults();
+        Some(Verdict { leader, term: vote.leader_id.term, faults, fenced_at: is_fenced.then_some(image.applied_index) })
+    }
+
+    /// Records a node's beacon, which has a timeout, or its response to one.
+    pub(super) fn on_report(&self, sender: i32, beacon_timeout: Option<Duration>, report: Option<Report>) {
+        if let Some(verdict) = report.as_ref().and_then(|report| report.verdict.as_ref())
+            && verdict.term >= self.running.server_metrics().vote.leader_id.term
+        {
+            self.running.links.fenced_at.store(verdict.fenced_at.unwrap_or(0), Ordering::Relaxed);
+            self.yield_to(verdict);
+        }
+        let mut links = self.running.links.links.lock();
+        match beacon_timeout {
+            Some(timeout) => links.on_beacon(sender, timeout, report),
+            None => links.on_response(sender, report),
+        }
+    }
+
+    /// Ends this node's leadership if it has lost its majority to another leader. A leader that has resigned sends no heartbeats, so
+    /// without incoming connections Raft would never learn that. The verdict stands in for that leader's heartbeat.
+    fn yield_to(&self, verdict: &Verdict) {
+        let Ok(leader) = u64::try_from(verdict.leader) else { return };
+        if self.running.is_leader() && !self.leads_majority() {
+            let (raft, vote) = (self.running.raft.clone(), Vote::new_committed(verdict.term, leader));
+            let heartbeat = AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
+            // A stalled disk keeps Raft from responding.
+            tokio::spawn(tokio::time::timeout(self.running.election_timeout, async move {
+                raft.append_entries(heartbeat).await
+            }));
+        }
+    }
+
+    /// See [`Links::is_outranked`].
+    pub(super) fn is_outranked(&self) -> bool {
+        self.running.links.links.lock().is_outranked()
+    }
+
+    /// See [`Links::unfit`].
+    pub(super) fn unfit_nodes(&self) -> Vec<(i32, NodeFault)> {
+        self.running.links.links.lock().unfit()
+    }
+
+    /// Returns the unfit brokers whose fencing lets another replica serve.
+    pub(super) fn unfit_brokers_to_fence(&self, image: &MetadataImage) -> Vec<Fencing> {
+        let unfit: BTreeMap<_, _> = self.unfit_nodes().into_iter().collect();
+        let brokers = unfit.keys().filter_map(|id| image.brokers.get(*id)).filter(|broker| !broker.fenced);
+        let brokers = brokers.map(|broker| (broker.id, broker.epoch)).collect();
+        let failed = self.running.beacons.detector.lock().failed_brokers(brokers);
+        let reason = |id| match unfit.get(&id) {
+            Some(NodeFault::StalledDisk) => "writes to its metadata log do not complete",
+            Some(NodeFault::Unreachable) => "the active controller cannot reach it, so it gets no metadata",
+            _ => "its connections with other brokers fail",
+        };
+        failed.iter().flat_map(|failed| failed.to_fence(image)).map(|broker| (broker, reason(broker.0))).collect()
+    }
+}

@@ -1,0 +1,145 @@
+//! Decides on the active controller which brokers are fenced, and which may return.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use futures_util::future::join_all;
+use openraft::async_runtime::watch::WatchReceiver;
+use tokio::time::Instant;
+
+use super::{Controller, QuorumStatus, disconnects::PROBE_INTERVAL};
+use crate::{
+    decide::brokers::{BrokerChange, ChangeBroker},
+    image::MetadataImage,
+};
+
+/// Backoff before retrying a failed fencing.
+const RETRY_BACKOFF: Duration = Duration::from_millis(500);
+/// The longest sleep while sessions run. A pause of the controller costs a session at most this much.
+const MAX_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// A fenced broker may return if it has responded to an append within this many election timeouts.
+const RESPONSIVE_TIMEOUTS: u32 = 2;
+
+/// A broker's id and epoch, and the reason to fence it.
+pub(super) type Fencing = ((i32, i64), &'static str);
+
+/// What the sessions and connections say about the brokers.
+struct Review {
+    expired: Vec<Fencing>,
+    /// The brokers whose lease has ended after their connections closed.
+    disconnected: Vec<(i32, i64)>,
+    next_check: Option<Duration>,
+}
+
+/// Returns how long ago a node responded to an append. The leader sends none to itself or to a node outside the quorum.
+fn last_append(status: &QuorumStatus, id: i32) -> Duration {
+    if id == status.node_id || !(status.voters.contains_key(&id) || status.learners.contains_key(&id)) {
+        return Duration::ZERO;
+    }
+    status.heard_ms.get(&id).map_or(Duration::MAX, |ago| Duration::from_millis(*ago))
+}
+
+impl Controller {
+    /// Fences failed brokers whenever this node is the leader. Sleeps until something changes or a session expires.
+    pub(super) async fn monitor_sessions(self) {
+        let mut stop = self.running.stop.subscribe();
+        let (mut images, mut metrics) = (self.watch(), self.running.raft.server_metrics());
+        let mut losses = self.running.losses.subscribe();
+        let mut logged = BTreeSet::new();
+        loop {
+            let wake = self.check_sessions(&mut logged).await;
+            let now = Instant::now();
+            let wake = wake.map(|wake| wake.clamp(now, now + MAX_CHECK_INTERVAL));
+            tokio::select! {
+                _ = stop.wait_for(|stop| *stop) => return,
+                changed = images.changed() => if changed.is_err() { return },
+                changed = metrics.changed() => if changed.is_err() { return },
+                changed = losses.changed() => if changed.is_err() { return },
+                () = sleep_until(wake) => {}
+            }
+            if let Some(pause) = wake.map(|wake| wake.elapsed()).filter(|late| *late > PROBE_INTERVAL) {
+                self.running.sessions.lock().discount_pause(pause, self.running.started.elapsed());
+            }
+        }
+    }
+
+    /// Whether a fenced broker takes metadata again, and no other fault keeps it out.
+    pub(super) fn may_unfence(&self, id: i32) -> bool {
+        last_append(&self.status(), id) < self.running.election_timeout * RESPONSIVE_TIMEOUTS
+            && self.unfit_nodes().iter().all(|(unfit, _)| *unfit != id)
+    }
+
+    /// Checks the sessions once and returns the deadline for the next check. `logged` holds the brokers whose fencing
+    /// has been logged and has not succeeded yet.
+    async fn check_sessions(&self, logged: &mut BTreeSet<(i32, i64)>) -> Option<Instant> {
+        let running = &self.running;
+        if !running.is_leader() {
+            running.sessions.lock().forget();
+            logged.clear();
+            return self.elect_if_leader_dead().await.map(|next| running.started + next);
+        }
+        if let Some(before) = running.last_leader.lock().take() {
+            running.lost.lock().lead_after(Some(before));
+        }
+        let image = self.image();
+        let Review { expired: mut fencings, disconnected, next_check } = self.review(&image);
+        let silent = self.silent_brokers_to_fence(&image).into_iter();
+        fencings.extend(silent.map(|broker| (broker, "it was silent for node.silence.timeout.ms")));
+        fencings.extend(self.unfit_brokers_to_fence(&image));
+        let unconfirmed = disconnected.into_iter().filter(|broker| fencings.iter().all(|(other, _)| other != broker));
+        let confirm = |broker: (i32, i64)| async move { self.confirm_loss(broker.0).await.then_some(broker) };
+        let confirmed = join_all(unconfirmed.map(confirm)).await.into_iter().flatten();
+        fencings.extend(confirmed.map(|broker| (broker, "its connections closed and it sent no heartbeat")));
+        logged.retain(|broker| fencings.iter().any(|(other, _)| other == broker));
+        for &((id, epoch), reason) in &fencings {
+            if logged.insert((id, epoch)) {
+                tracing::warn!(broker = id, epoch, "fencing broker: {reason}");
+            }
+            if let Err(error) = self.submit_here(ChangeBroker { id, epoch, change: BrokerChange::Fence }).await {
+                tracing::debug!(broker = id, %error, "failed to fence broker; retrying");
+            }
+        }
+        // Failed fencings are retried. Successful ones change the image, which wakes this task.
+        if fencings.is_empty() {
+            next_check.map(|next| running.started + next)
+        } else {
+            Some(Instant::now() + RETRY_BACKOFF)
+        }
+    }
+
+    /// Updates the sessions, and probes the brokers that have just disconnected.
+    fn review(&self, image: &MetadataImage) -> Review {
+        let running = &self.running;
+        let (status, now, is_outranked) = (self.status(), running.started.elapsed(), self.is_outranked());
+        let mut sessions = running.sessions.lock();
+        sessions.follow(image.brokers.unfenced().map(|broker| (broker.id, broker.epoch)), now);
+        sessions.record_appends(|id| last_append(&status, id), now);
+
+        let silent = sessions.expired(now).into_iter().map(|broker| (broker, "its heartbeat session expired"));
+        let starved = sessions.without_metadata(now).into_iter().map(|broker| (broker, "it takes no metadata"));
+        let spared = sessions.spared(now);
+        let expired = silent.chain(starved).filter(|((id, _), _)| !is_outranked && !spared.contains(id)).collect();
+
+        let lost = running.lost.lock();
+        let mut suspected: Vec<_> = lost.suspected().filter_map(|id| Some((id, sessions.epoch(id)?))).collect();
+        // A sole voter has no witness for a loss of most brokers.
+        if status.voters.len() == 1 && sessions.are_most(suspected.len()) {
+            suspected.clear();
+        }
+        let (disconnected, to_probe): (Vec<_>, Vec<_>) =
+            suspected.into_iter().partition(|(id, _)| lost.is_gone(*id, Duration::ZERO, now));
+        let probes = to_probe.iter().filter_map(|(id, _)| Some(lost.end(*id)?.min(now.saturating_add(PROBE_INTERVAL))));
+        // The session of a spared broker is over, and must not cause a busy loop.
+        let expiry = sessions.next_expiry().map(|expiry| if expiry > now { expiry } else { now + RETRY_BACKOFF });
+        let next_check = probes.chain(expiry).min();
+        drop((lost, sessions));
+        self.request_heartbeats(to_probe.iter().map(|(id, _)| *id));
+        Review { expired, disconnected, next_check }
+    }
+}
+
+async fn sleep_until(wake: Option<Instant>) {
+    match wake {
+        Some(wake) => tokio::time::sleep_until(wake).await,
+        None => std::future::pending().await,
+    }
+}
