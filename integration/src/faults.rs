@@ -9,12 +9,14 @@
 //! - [`campaign`]: runs one row. [`testbed`]: the cluster that faults act on.
 //! - [`network`]: the network. [`volume`]: disks. [`test_node`]: one node. [`system`]: the program under test, goatq or
 //!   Kafka as a control.
+//! - [`lasting`]: faults during which the cluster must keep working.
 //! - [`gaps`]: failover time as seen by clients.
 //! - [`driver`], [`librdkafka`]: clients. [`replicas`]: reads the nodes' log files.
 
 pub mod campaign;
 pub mod driver;
 pub mod gaps;
+pub mod lasting;
 pub mod librdkafka;
 pub mod network;
 pub mod replicas;

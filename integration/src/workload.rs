@@ -101,10 +101,24 @@ impl Writer {
     /// # Errors
     /// Fails if the client cannot be created.
     pub fn start_with(
+        config: ClientConfig,
+        topic: &str,
+        partitions: i32,
+        client_log: Option<ClientLog>,
+    ) -> anyhow::Result<Self> {
+        Self::start_paced(config, topic, partitions, client_log, Duration::from_millis(1))
+    }
+
+    /// Like `start_with`, with one record per `interval`.
+    ///
+    /// # Errors
+    /// Fails if the client cannot be created.
+    pub fn start_paced(
         mut config: ClientConfig,
         topic: &str,
         partitions: i32,
         client_log: Option<ClientLog>,
+        interval: Duration,
     ) -> anyhow::Result<Self> {
         config.set("enable.idempotence", "true").set("linger.ms", "1").set("message.timeout.ms", "60000");
         let acks = Acknowledgements { client_log, ..Acknowledgements::default() };
@@ -112,7 +126,7 @@ impl Writer {
         let (stop, sent) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
         let thread = std::thread::spawn({
             let (producer, stop, sent, topic) = (producer.clone(), stop.clone(), sent.clone(), topic.to_owned());
-            move || send(&producer, &stop, &sent, &topic, partitions)
+            move || send(&producer, &stop, &sent, &topic, partitions, interval)
         });
         Ok(Self { acks, producer, stop, sent, thread: Some(thread) })
     }
@@ -190,6 +204,7 @@ fn send(
     sent: &AtomicU64,
     topic: &str,
     partitions: i32,
+    interval: Duration,
 ) {
     let padding = "x".repeat(100);
     for (value, partition) in (0_u64..).zip((0..partitions).cycle()) {
@@ -203,7 +218,7 @@ fn send(
         let record = BaseRecord::<(), str>::to(topic).payload(&payload).partition(partition);
         producer.send(record).unwrap_or_else(|(error, _)| panic!("failed to enqueue record: {error}"));
         sent.fetch_add(1, Ordering::Relaxed);
-        std::thread::sleep(Duration::from_millis(1));
+        std::thread::sleep(interval);
     }
 }
 

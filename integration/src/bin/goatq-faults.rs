@@ -5,17 +5,24 @@ use std::fs::OpenOptions;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Output};
-use std::sync::Mutex;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use clap::{Args, Parser, Subcommand};
 use goatq_integration::faults::campaign::{self, Outcome, Plan};
+use goatq_integration::faults::driver::Load;
 use goatq_integration::faults::gaps::{Gaps, StopKind, percentile};
-use goatq_integration::faults::network;
+use goatq_integration::faults::lasting::SETTLE_LIMIT;
+use goatq_integration::faults::lasting::catalog::{self, LastingFault};
+use goatq_integration::faults::lasting::thaw::ThawGuard;
 use goatq_integration::faults::rows::{ROWS, find_row};
 use goatq_integration::faults::test_node::TestNode;
-use goatq_integration::node;
+use goatq_integration::faults::{network, volume};
+use goatq_integration::{client_log, node};
+use parking_lot::Mutex;
+
+/// How much longer than its fault a run may keep a volume frozen.
+const THAW_MARGIN: Duration = Duration::from_secs(300);
 
 /// Inject faults into real broker processes.
 #[derive(Parser)]
@@ -27,15 +34,20 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Task {
-    /// List the rows of the fault matrix.
+    /// List the rows of the fault matrix and the lasting faults.
     List,
     /// Run rows and print a table of results.
     Run(RunArgs),
+    /// Keep one node half broken, and check the cluster meanwhile.
+    Lasting(LastingArgs),
     /// Stop or kill leaders repeatedly and measure the outage seen by librdkafka clients.
     Gaps(GapArgs),
     /// Run one row in this process, which must already be in its own namespaces.
     #[command(hide = true)]
     Inside(RowArgs),
+    /// Run one lasting fault in this process.
+    #[command(hide = true)]
+    LastingInside(LastingArgs),
     /// Run `gaps` in this process.
     #[command(hide = true)]
     GapsInside(GapArgs),
@@ -54,6 +66,27 @@ struct RunArgs {
     jobs: usize,
     #[command(flatten)]
     how: RowOptions,
+}
+
+#[derive(Args)]
+struct LastingArgs {
+    /// Names of faults, or parts of names such as `disk` (default: all).
+    names: Vec<String>,
+    /// How long each fault lasts.
+    #[arg(long, default_value_t = 40, value_parser = clap::value_parser!(u64).range(SETTLE_LIMIT.as_secs() + 5..))]
+    seconds: u64,
+    /// Number of faults to run in parallel.
+    #[arg(long, default_value_t = 3)]
+    jobs: usize,
+    /// `log.durability`.
+    #[arg(long, default_value = "fsync", value_parser = durability)]
+    durability: &'static str,
+    /// Random seed.
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+    /// Directory for node data while a fault runs.
+    #[arg(long)]
+    folder: Option<PathBuf>,
 }
 
 #[derive(Args)]
@@ -117,9 +150,12 @@ fn main() -> anyhow::Result<ExitCode> {
             for row in ROWS {
                 println!("{:>3} {} {}", row.number, row.name, row.expects);
             }
+            catalog::all().iter().for_each(|fault| println!("lasting {}", fault.name));
             true
         }
         Task::Run(args) => run(&args)?,
+        Task::Lasting(args) => run_lasting(&args)?,
+        Task::LastingInside(args) => run_lasting_inside(&args)?,
         Task::Gaps(args) => {
             let status = isolated_command()?.arg("gaps-inside").args(std::env::args_os().skip(2)).status()?;
             status.success() && print_summary(&args.book)?
@@ -138,12 +174,19 @@ fn run_row(args: &RowArgs) -> anyhow::Result<bool> {
         return Ok(true);
     }
     let RowOptions { seconds, seed, kafka, folder, loud } = args.how.clone();
-    let plan = Plan { durability: args.durability, duration: Duration::from_secs(seconds), seed, kafka, loud };
+    let plan = Plan {
+        durability: args.durability,
+        duration: Duration::from_secs(seconds),
+        load: Load::BUSY,
+        seed,
+        kafka,
+        loud,
+    };
     let folder = folder.unwrap_or_else(std::env::temp_dir);
     let folder = tempfile::Builder::new().prefix("goatq-faults-").tempdir_in(folder)?;
     let outcome = campaign::run(row, &plan, folder.path())?;
     outcome.violations.iter().for_each(|violation| println!("VIOLATION {violation}"));
-    let Outcome { injections: strikes, acked, gap, resumed, violations } = &outcome;
+    let Outcome { injections: strikes, acked, gap, resumed, violations, .. } = &outcome;
     let verdict = if violations.is_empty() { "ok" } else { "FAILED" };
     println!(
         "| {} | {} | {} | {strikes} | {} + {} | {:.1} | {:.1} | {verdict} |",
@@ -166,35 +209,14 @@ fn run(args: &RunArgs) -> anyhow::Result<bool> {
     }
     let rows: Vec<_> =
         if args.rows.is_empty() { ROWS.iter().map(|row| row.number).collect() } else { args.rows.clone() };
-    let mut pending: Vec<_> = rows.iter().flat_map(|row| args.durability.iter().map(|kind| (*row, *kind))).collect();
-    pending.reverse();
-    // Build the binary now instead of in the first worker.
-    node::binary()?;
-    let (pending, lines) = (Mutex::new(pending), Mutex::new(Vec::new()));
-    std::thread::scope(|scope| {
-        let worker = || -> anyhow::Result<()> {
-            loop {
-                let next = pending.lock().map_err(|_| anyhow::anyhow!("another worker panicked"))?.pop();
-                let Some((row, durability)) = next else { return Ok(()) };
-                let output = spawn_row(row, durability, &args.how)?;
-                let text = String::from_utf8_lossy(&output.stdout).into_owned();
-                let line = text.lines().rev().find(|line| line.starts_with("| ")).map(str::to_owned);
-                if args.how.loud || !output.status.success() {
-                    println!("row {row}, {durability}:\n{text}{}", String::from_utf8_lossy(&output.stderr));
-                }
-                let line = line.unwrap_or_else(|| format!("| {row} | ended early | {durability} | | | | | FAILED |"));
-                println!("{line}");
-                lines.lock().map_err(|_| anyhow::anyhow!("another worker panicked"))?.push((
-                    row,
-                    line,
-                    output.status.success(),
-                ));
-            }
-        };
-        let workers: Vec<_> = (0..args.jobs).map(|_| scope.spawn(worker)).collect();
-        workers.into_iter().try_for_each(|worker| worker.join().map_err(|_| anyhow::anyhow!("a worker panicked"))?)
+    let pending = rows.iter().flat_map(|row| args.durability.iter().map(|kind| (*row, *kind))).collect();
+    let mut lines = in_parallel(pending, args.jobs, |(row, durability)| {
+        let output = spawn_row(row, durability, &args.how)?;
+        let line = result_line(&format!("row {row}, {durability}"), &output, args.how.loud);
+        let line = line.unwrap_or_else(|| format!("| {row} | ended early | {durability} | | | | | FAILED |"));
+        println!("{line}");
+        Ok((row, line, output.status.success()))
     })?;
-    let mut lines = lines.into_inner()?;
     lines.sort();
     println!(
         "\n| row | fault | durability | injections | acknowledged, ours + librdkafka | longest gap, s | resumed \
@@ -206,10 +228,89 @@ fn run(args: &RunArgs) -> anyhow::Result<bool> {
     Ok(lines.iter().all(|(.., passed)| *passed))
 }
 
+/// Runs `task` for each item on `jobs` threads, and returns the results in any order.
+fn in_parallel<T: Send, R: Send>(
+    items: Vec<T>,
+    jobs: usize,
+    task: impl Fn(T) -> anyhow::Result<R> + Sync,
+) -> anyhow::Result<Vec<R>> {
+    // Build the binary now instead of in the first worker.
+    node::binary()?;
+    let pending = Mutex::new(items.into_iter());
+    let worker = || std::iter::from_fn(|| pending.lock().next()).map(&task).collect::<anyhow::Result<Vec<R>>>();
+    std::thread::scope(|scope| {
+        let workers: Vec<_> = (0..jobs.max(1)).map(|_| scope.spawn(worker)).collect();
+        let mut results = Vec::new();
+        for worker in workers {
+            results.extend(worker.join().map_err(|_| anyhow::anyhow!("a worker panicked"))??);
+        }
+        Ok(results)
+    })
+}
+
+/// Returns a child's line of the table. Prints all its output if it failed or `verbose` is set.
+fn result_line(title: &str, output: &Output, verbose: bool) -> Option<String> {
+    let text = String::from_utf8_lossy(&output.stdout);
+    if verbose || !output.status.success() {
+        println!("{title}:\n{text}{}", String::from_utf8_lossy(&output.stderr));
+    }
+    text.lines().rev().find(|line| line.starts_with("| ")).map(str::to_owned)
+}
+
+/// Runs lasting faults, each in a process of its own.
+fn run_lasting(args: &LastingArgs) -> anyhow::Result<bool> {
+    let faults = catalog::select(&args.names)?;
+    for fault in &faults {
+        fault.check_prerequisites().with_context(|| format!("this machine cannot inject {}", fault.name))?;
+    }
+    let passed = in_parallel(faults, args.jobs, |fault| {
+        let output = spawn_lasting(&fault, args)?;
+        let line = result_line(&fault.name, &output, false);
+        println!("{}", line.unwrap_or_else(|| format!("| {} | ended early | | FAILED |", fault.name)));
+        Ok(output.status.success())
+    })?;
+    println!("{} of {} lasting faults passed", passed.iter().filter(|passed| **passed).count(), passed.len());
+    Ok(passed.iter().all(|passed| *passed))
+}
+
+fn spawn_lasting(fault: &LastingFault, args: &LastingArgs) -> anyhow::Result<Output> {
+    let parent = args.folder.clone().unwrap_or_else(std::env::temp_dir);
+    let folder = tempfile::Builder::new().prefix("goatq-faults-").tempdir_in(parent)?;
+    let (images, deadline) = (volume::folder_of_run(folder.path())?, Duration::from_secs(args.seconds) + THAW_MARGIN);
+    let _guard = fault.freezes().then(|| ThawGuard::start(&images, deadline)).transpose()?;
+    let mut command = isolated_command()?;
+    command.args(["lasting-inside", &fault.name, "--durability", args.durability]);
+    command.args(["--seconds", &args.seconds.to_string(), "--seed", &args.seed.to_string()]);
+    if let Some(logs) = client_log::output_dir() {
+        std::fs::create_dir_all(logs.join(&fault.name))?;
+        command.env("GOATQ_DIARIES", logs.join(&fault.name));
+    }
+    Ok(command.arg("--folder").arg(folder.path()).output()?)
+}
+
+/// Runs one lasting fault, and prints its line of the table.
+fn run_lasting_inside(args: &LastingArgs) -> anyhow::Result<bool> {
+    let [fault] = &catalog::select(&args.names)?[..] else { anyhow::bail!("name one fault") };
+    let (durability, duration, seed) = (args.durability, Duration::from_secs(args.seconds), args.seed);
+    let plan = Plan { durability, duration, load: Load::LIGHT, seed, kafka: None, loud: false };
+    let Outcome { acked, summary, violations, .. } = fault.run(&plan, args.folder.as_deref().context("no folder")?)?;
+    violations.iter().for_each(|violation| println!("VIOLATION {}: {violation}", fault.name));
+    let verdict = if violations.is_empty() { "ok" } else { "FAILED" };
+    println!("| {} | {summary} | {} + {} records | {verdict} |", fault.name, acked.0, acked.1);
+    Ok(violations.is_empty())
+}
+
 /// Stops or kills leaders and appends the outages seen by clients to the results file.
 fn gaps(args: &GapArgs) -> anyhow::Result<bool> {
     let duration = Duration::ZERO;
-    let plan = Plan { durability: args.durability, duration, seed: 1, kafka: args.kafka.clone(), loud: true };
+    let plan = Plan {
+        durability: args.durability,
+        duration,
+        load: Load::BUSY,
+        seed: 1,
+        kafka: args.kafka.clone(),
+        loud: true,
+    };
     let folder = tempfile::Builder::new().prefix("goatq-gaps-").tempdir()?;
     let (_network, mut sites) = campaign::build_cluster(network::Kind::Loopback, false, &plan, folder.path())?;
     sites.iter_mut().try_for_each(TestNode::spawn)?;

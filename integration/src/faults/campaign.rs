@@ -6,10 +6,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 
-use super::driver::TrafficDriver;
+use super::driver::{Load, TrafficDriver};
 use super::librdkafka::{PARTITIONS, RdkafkaClients, TOPIC};
 use super::network::{Kind, TestNetwork};
 use super::replicas;
+use super::row::Fault;
 use super::rows::Row;
 use super::system::System;
 use super::test_node::{CONTROLLER_PORT, PORT, Role, TestNode};
@@ -34,6 +35,8 @@ pub struct Plan {
     pub durability: &'static str,
     /// How long to keep injecting faults.
     pub duration: Duration,
+    /// How fast the clients write.
+    pub load: Load,
     /// The random seed.
     pub seed: u64,
     /// A script that starts Kafka, to test it instead of goatq.
@@ -53,6 +56,8 @@ pub struct Outcome {
     pub gap: Duration,
     /// The longest time from healing to an acknowledgement of every partition.
     pub resumed: Duration,
+    /// What the fault measured.
+    pub summary: String,
     /// Invariant violations.
     pub violations: Vec<String>,
 }
@@ -62,8 +67,18 @@ pub struct Outcome {
 /// # Errors
 /// Fails if setup fails. Later failures are reported in the outcome.
 pub fn run(row: &Row, plan: &Plan, folder: &Path) -> anyhow::Result<Outcome> {
-    let mut fault = (row.fault)();
-    let (network, mut nodes) = build_cluster(row.network, row.split, plan, folder)?;
+    run_fault((row.fault)(), row.network, row.split, plan, folder)
+}
+
+/// Like [`run`], for a fault that is no row.
+pub(super) fn run_fault(
+    mut fault: Box<dyn Fault>,
+    kind: Kind,
+    split: bool,
+    plan: &Plan,
+    folder: &Path,
+) -> anyhow::Result<Outcome> {
+    let (network, mut nodes) = build_cluster(kind, split, plan, folder)?;
     fault.prepare(&mut nodes)?;
     nodes.iter_mut().try_for_each(TestNode::spawn)?;
     nodes.iter_mut().try_for_each(|node| node.wait_listening(RECOVERY_TIMEOUT))?;
@@ -72,14 +87,14 @@ pub fn run(row: &Row, plan: &Plan, folder: &Path) -> anyhow::Result<Outcome> {
     let bootstrap: Vec<_> = addresses.values().map(ToString::to_string).collect();
     let brokers = addresses.keys().copied().collect();
     addresses.insert(GUEST, (network.address(GUEST), PORT).into());
-    let traffic = TrafficDriver::start(brokers, addresses, plan.seed);
+    let traffic = TrafficDriver::start(brokers, addresses, plan.seed, plan.load);
     let testbed = Testbed::new(nodes, network, traffic, plan);
     testbed.wait_acked(Duration::ZERO, RECOVERY_TIMEOUT).context("the cluster failed to start")?;
     wait_until("topic creation", RECOVERY_TIMEOUT, || {
         testbed::create_topic(&testbed.nodes[0], TOPIC, PARTITIONS).ok()
     })?;
     testbed.wait_fully_replicated(RECOVERY_TIMEOUT)?;
-    let rdkafka_clients = RdkafkaClients::start(&bootstrap.join(","))?;
+    let rdkafka_clients = RdkafkaClients::start(&bootstrap.join(","), plan.load.record_interval)?;
     let mut campaign = Campaign { testbed, fault, plan, outcome: Outcome::default() };
     if let Err(error) = campaign.inject_faults() {
         campaign.violation(format!("{error:#}"));
@@ -124,7 +139,7 @@ pub fn build_cluster(
 
 struct Campaign<'a> {
     testbed: Testbed,
-    fault: Box<dyn super::row::Fault>,
+    fault: Box<dyn Fault>,
     plan: &'a Plan,
     outcome: Outcome,
 }
@@ -179,6 +194,7 @@ impl Campaign<'_> {
         if let Err(error) = healed {
             self.violation(format!("failed to heal the fault: {error:#}"));
         }
+        self.outcome.summary = self.fault.summary();
         self.testbed.traffic.drain();
         let drained = wait_until("all clients to finish", RECOVERY_TIMEOUT, || {
             (self.testbed.traffic.progress().working == Some(0)).then_some(())

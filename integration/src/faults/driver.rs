@@ -21,8 +21,22 @@ use crate::traffic::{self, Shared, Stage, TrafficConfig};
 
 /// Interval between progress updates.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(10);
-/// Maximum pause between a producer's batches.
-const MAX_PAUSE_MS: u64 = 30;
+
+/// How fast the clients write.
+#[derive(Debug, Clone, Copy)]
+pub struct Load {
+    /// Maximum pause between the batches of a built-in producer.
+    pub max_pause_ms: u64,
+    /// Pause between the records of librdkafka's producer.
+    pub record_interval: Duration,
+}
+
+impl Load {
+    /// Keeps requests in flight at every moment.
+    pub const BUSY: Self = Self { max_pause_ms: 30, record_interval: Duration::from_millis(1) };
+    /// Lets several clusters share one core.
+    pub const LIGHT: Self = Self { max_pause_ms: 400, record_interval: Duration::from_millis(100) };
+}
 
 /// The clients' progress.
 #[derive(Debug, Clone, Default)]
@@ -50,12 +64,12 @@ pub struct TrafficDriver {
 
 impl TrafficDriver {
     /// Starts the clients. `addresses` may include nodes that join later.
-    pub fn start(nodes: Vec<i32>, addresses: BTreeMap<i32, SocketAddr>, seed: u64) -> Self {
+    pub fn start(nodes: Vec<i32>, addresses: BTreeMap<i32, SocketAddr>, seed: u64, load: Load) -> Self {
         let started = Instant::now();
         let (progress, drain, abort) = (Arc::<Mutex<Progress>>::default(), Arc::default(), Arc::default());
         let thread = std::thread::spawn({
             let (progress, drain, abort) = (progress.clone(), Arc::clone(&drain), Arc::clone(&abort));
-            move || run_clients((nodes, &Tcp { addresses, started }), seed, &progress, &drain, &abort)
+            move || run_clients((nodes, &Tcp { addresses, started }), (seed, load), &progress, &drain, &abort)
         });
         Self { started, progress, drain, abort, thread: Some(thread) }
     }
@@ -102,7 +116,7 @@ impl Drop for TrafficDriver {
 
 fn run_clients(
     (nodes, transport): (Vec<i32>, &Tcp),
-    seed: u64,
+    (seed, load): (u64, Load),
     progress: &Mutex<Progress>,
     drain: &AtomicBool,
     abort: &AtomicBool,
@@ -113,7 +127,7 @@ fn run_clients(
             nodes,
             newcomer: None,
             replication: 3,
-            max_pause_ms: MAX_PAUSE_MS,
+            max_pause_ms: load.max_pause_ms,
             padding: 0,
             extra_clients: false,
             load_configs: Vec::new(),

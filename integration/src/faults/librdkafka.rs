@@ -48,7 +48,7 @@ impl RdkafkaClients {
     ///
     /// # Errors
     /// Fails if a client cannot be created.
-    pub fn start(bootstrap: &str) -> anyhow::Result<Self> {
+    pub fn start(bootstrap: &str, record_interval: Duration) -> anyhow::Result<Self> {
         let (draining, end_offsets) =
             (Arc::<AtomicBool>::default(), Arc::<parking_lot::Mutex<BTreeMap<i32, i64>>>::default());
         let (consumer, client_log) = member(bootstrap)?;
@@ -58,7 +58,7 @@ impl RdkafkaClients {
         });
         let mut config = producer(bootstrap);
         let client_log = ClientLog::of("producer", &mut config, "eos,topic,metadata,broker");
-        let writer = Writer::start_with(config, TOPIC, PARTITIONS, Some(client_log))?;
+        let writer = Writer::start_paced(config, TOPIC, PARTITIONS, Some(client_log), record_interval)?;
         Ok(Self { bootstrap: bootstrap.to_owned(), writer, draining, end_offsets, reader })
     }
 

@@ -27,6 +27,24 @@ pub enum Kind {
     Loopback,
 }
 
+/// The connections that a rule blocks, as seen from its node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Direction {
+    /// Those that other nodes open to it.
+    Inbound,
+    /// Those that it opens to other nodes.
+    Outbound,
+}
+
+/// What a rule does with a packet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Action {
+    /// Discards it silently.
+    Drop,
+    /// Resets its connection.
+    Reject,
+}
+
 /// A network for nodes.
 #[derive(Debug)]
 pub struct TestNetwork {
@@ -152,6 +170,23 @@ impl TestNetwork {
     /// Fails if `iptables` fails.
     pub fn reset(&self, node: i32) -> anyhow::Result<()> {
         self.rule(node, "INPUT ! -i lo -p tcp -j REJECT --reject-with tcp-reset")
+    }
+
+    /// Blocks new and open connections to `port` between a node and the other nodes. Clients can still reach it.
+    ///
+    /// # Errors
+    /// Fails if `iptables` fails.
+    pub fn block_port(&self, node: i32, port: u16, direction: Direction, action: Action) -> anyhow::Result<()> {
+        let peers: Vec<_> = self.others(node).map(|other| self.address(other).to_string()).collect();
+        let chain = match direction {
+            Direction::Inbound => "INPUT -s",
+            Direction::Outbound => "OUTPUT -d",
+        };
+        let target = match action {
+            Action::Drop => "DROP",
+            Action::Reject => "REJECT --reject-with tcp-reset",
+        };
+        self.rule(node, &format!("{chain} {} -p tcp --dport {port} -j {target}", peers.join(",")))
     }
 
     /// Removes all rules.

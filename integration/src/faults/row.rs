@@ -43,4 +43,9 @@ pub trait Fault {
         let _ = testbed;
         Ok(())
     }
+
+    /// Describes what the fault measured.
+    fn summary(&self) -> String {
+        String::new()
+    }
 }

@@ -16,6 +16,7 @@ const VOLUME_BYTES: u64 = 640 << 20;
 /// Allocation size when filling a volume.
 const FILL_CHUNK: u64 = 16 << 20;
 const MIN_FILL_CHUNK: u64 = 64 << 10;
+const BLOCK_BYTES: u64 = 4 << 10;
 /// Free space required to keep volumes in `/dev/shm`.
 const MIN_SHM_FREE: u64 = 4 << 30;
 
@@ -27,7 +28,9 @@ pub struct Volume {
     file: PathBuf,
     mount_point: PathBuf,
     kind: Kind,
+    bytes: u64,
     mounted: Option<Mounted>,
+    is_frozen: bool,
 }
 
 impl Volume {
@@ -36,9 +39,18 @@ impl Volume {
     /// # Errors
     /// Fails if formatting or mounting fails.
     pub fn create(node: &mut TestNode, folder: &Path, kind: Kind) -> anyhow::Result<Self> {
+        Self::with_size(node, folder, kind, VOLUME_BYTES)
+    }
+
+    /// Like [`Volume::create`], with an image of `bytes`.
+    ///
+    /// # Errors
+    /// Fails if formatting or mounting fails.
+    pub fn with_size(node: &mut TestNode, folder: &Path, kind: Kind, bytes: u64) -> anyhow::Result<Self> {
         std::fs::create_dir_all(folder)?;
         let file = folder.join(format!("volume-{}", node.id));
-        let mut volume = Self { node: node.id, file, mount_point: node.folder.join("volume"), kind, mounted: None };
+        let mount_point = node.folder.join("volume");
+        let mut volume = Self { node: node.id, file, mount_point, kind, bytes, mounted: None, is_frozen: false };
         volume.format()?;
         volume.mount()?;
         node.data = volume.mount_point.join("data");
@@ -63,7 +75,7 @@ impl Volume {
         self.unmount();
         // The old image may have been truncated.
         let _ = std::fs::remove_file(&self.file);
-        File::create(&self.file)?.set_len(VOLUME_BYTES)?;
+        File::create(&self.file)?.set_len(self.bytes)?;
         self.kind.mkfs(&self.file)
     }
 
@@ -108,8 +120,7 @@ impl Volume {
         // The node and file system allocate concurrently, so fall back to smaller chunks.
         let mut chunk = FILL_CHUNK;
         while chunk >= MIN_FILL_CHUNK {
-            let space = statvfs(&self.mount_point)?;
-            let left = (space.f_bavail * space.f_frsize).saturating_sub(keep_free);
+            let left = self.free_bytes()?.saturating_sub(keep_free);
             if left < chunk {
                 chunk /= 2;
                 continue;
@@ -123,7 +134,57 @@ impl Volume {
         Ok(())
     }
 
-    /// Frees the space taken by `fill`.
+    /// Takes every free block, including those that ext4 keeps for root.
+    ///
+    /// # Errors
+    /// Fails if allocation fails for another reason than a full disk.
+    pub fn exhaust(&self) -> anyhow::Result<()> {
+        let file = OpenOptions::new().create(true).append(true).open(self.mount_point.join("ballast"))?;
+        let mut chunk = FILL_CHUNK;
+        while chunk >= BLOCK_BYTES {
+            match fallocate(&file, FallocateFlags::empty(), file.metadata()?.len(), chunk) {
+                Ok(()) => {}
+                Err(Errno::NOSPC) => chunk /= 2,
+                Err(error) => return Err(error).context("ballast"),
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the space that is available to users other than root.
+    ///
+    /// # Errors
+    /// Fails on a file system error.
+    pub fn free_bytes(&self) -> anyhow::Result<u64> {
+        let space = statvfs(&self.mount_point)?;
+        Ok(space.f_bavail * space.f_frsize)
+    }
+
+    /// Blocks every write until the volume is thawed or dropped.
+    ///
+    /// # Errors
+    /// Fails if `fsfreeze` fails.
+    pub fn freeze(&mut self) -> anyhow::Result<()> {
+        // Otherwise the mount point belongs to the host's file system.
+        anyhow::ensure!(self.mounted.is_some(), "the volume is not mounted");
+        run(Command::new("fsfreeze").arg("--freeze").arg(&self.mount_point))?;
+        self.is_frozen = true;
+        Ok(())
+    }
+
+    /// Lets writes continue if the volume is frozen.
+    ///
+    /// # Errors
+    /// Fails if `fsfreeze` fails.
+    pub fn thaw(&mut self) -> anyhow::Result<()> {
+        if self.is_frozen {
+            run(Command::new("fsfreeze").arg("--unfreeze").arg(&self.mount_point))?;
+            self.is_frozen = false;
+        }
+        Ok(())
+    }
+
+    /// Frees the space taken by `fill` or `exhaust`.
     ///
     /// # Errors
     /// Fails on a file system error.
@@ -135,9 +196,24 @@ impl Volume {
     }
 }
 
+impl Drop for Volume {
+    fn drop(&mut self) {
+        if let Err(error) = self.thaw() {
+            eprintln!("failed to thaw the volume of node {}: {error:#}", self.node);
+        }
+    }
+}
+
 /// Returns the directory for images, preferring `/dev/shm` if it has space. The physical device is not under test.
 pub fn folder(nodes: &[TestNode]) -> anyhow::Result<PathBuf> {
-    let parent = nodes.first().and_then(|node| node.folder.parent()).context("no nodes")?;
+    folder_of_run(nodes.first().and_then(|node| node.folder.parent()).context("no nodes")?)
+}
+
+/// Like [`folder`], for the nodes whose directories are in `parent`.
+///
+/// # Errors
+/// Fails if `parent` has no name.
+pub fn folder_of_run(parent: &Path) -> anyhow::Result<PathBuf> {
     let memory = PathBuf::from("/dev/shm");
     let free = statvfs(&memory).map_or(0, |space| space.f_bavail * space.f_frsize);
     let name = parent.file_name().context("the directory has no name")?;
