@@ -51,7 +51,7 @@ async fn a_node_with_one_blocked_direction_is_fenced_alone_and_named_until_it_is
             assert!(matches!(&problems[..], [only] if only.starts_with(&format!("node {sick} "))), "{problems:?}");
             assert!(!problems[0].contains("recover"));
         }
-        quorum.node(healthy[0]).submit(set(1)).await.unwrap();
+        quorum.node(quorum.node(healthy[0]).status().leader.unwrap().try_into().unwrap()).submit(set(1)).await.unwrap();
 
         quorum.network.blocked.lock().clear();
         sleep(Duration::from_secs(15)).await;
