@@ -86,7 +86,7 @@ async fn process(cx: &RequestContext, mut request: ShareFetchRequest) -> Result<
         member: &member,
         rules,
         max_wait,
-        min_bytes: usize::try_from(request.min_bytes).unwrap_or(0),
+        min_bytes: usize::try_from(request.min_bytes.min(request.max_bytes)).unwrap_or(0),
         max_bytes: request.max_bytes.min(cx.fetch_allowance()),
         max_records: request.max_records.into(),
         batch_size: request.batch_size.into(),

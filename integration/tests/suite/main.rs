@@ -12,6 +12,7 @@ mod data_safety;
 mod descriptors;
 mod elasticity;
 mod fetch;
+mod fetch_min_bytes;
 mod fetch_sessions;
 mod groups;
 mod mirror;

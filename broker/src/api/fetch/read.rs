@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytestring::ByteString;
 use goatq_controller::image::AclOperation;
 use goatq_protocol::ErrorCode;
+use goatq_storage::log::LogSlice;
 use tokio::time::Instant;
 
 use super::super::RequestContext;
@@ -204,7 +205,7 @@ impl<'a> FetchOperation<'a> {
     /// Rereads every partition that may have changed. Returns the bytes available and whether to respond immediately.
     fn poll_partitions(&mut self) -> (usize, bool) {
         let mut planner = Planner::new(self.params.max_bytes, self.cx.node.fetch.max_bytes);
-        let (mut bytes, mut respond_now, mut reads) = (0, false, 0);
+        let (mut bytes, mut unfilled, mut respond_now, mut reads) = (0, 0, false, 0);
         let pending_follower_fetch = self.pending_follower_fetch.take();
         let follower_fetch =
             pending_follower_fetch.map(|(follower, standing)| (follower, standing, self.cx.node.clock.monotonic()));
@@ -253,10 +254,11 @@ impl<'a> FetchOperation<'a> {
             if let Ok(read) = &target.read {
                 planner.on_read(read.max_len());
                 bytes += read.max_len();
+                unfilled += target.unfillable_bytes(bounds.flatten(), self.params.isolation);
             }
         }
         self.cx.node.fetch.record_polls(reads);
-        (bytes, respond_now)
+        (if bytes == 0 { 0 } else { bytes + unfilled }, respond_now)
     }
 
     /// If the leader replication quota is exceeded, returns a predicate that selects the throttled partitions.
@@ -325,6 +327,14 @@ impl Target {
             && self
                 .readable_end(isolation)
                 .is_some_and(|readable_end| readable_end <= self.requested.position.fetch_offset)
+    }
+
+    /// Returns the part of `bounds` that the last read left unused although more records are readable. As in Kafka,
+    /// it counts toward `min_bytes`: whole batches seldom fill a limit exactly, and waiting would add nothing.
+    fn unfillable_bytes(&self, bounds: Option<ReadBounds>, isolation: Isolation) -> usize {
+        let (Some(bounds), Ok(read)) = (bounds, &self.read) else { return 0 };
+        let is_partial = read.slice.as_ref().map_or_else(|| !self.is_empty(isolation), LogSlice::is_partial);
+        if is_partial { bounds.max_bytes.saturating_sub(read.max_len()) } else { 0 }
     }
 
     /// Returns the readable end offset as of the last read.

@@ -69,6 +69,15 @@ struct Candidate<'a> {
     _fetch_lock: FetchGuard<'a>,
 }
 
+impl Candidate<'_> {
+    /// Returns whether waiting would not add to the read. A remote read returns one chunk at most.
+    fn is_full(&self) -> bool {
+        self.slice.is_partial()
+            || self.slice.max_len() >= MAX_READ_BYTES
+            || self.offset < self.partition.local_start_offset()
+    }
+}
+
 /// A share fetch in progress.
 pub(super) struct Reader<'a> {
     pub(super) cx: &'a RequestContext,
@@ -112,10 +121,8 @@ impl Reader<'_> {
             {
                 return read;
             }
-            // A remote read returns one chunk at most, so waiting would not add to it.
-            let has_remote =
-                candidates.iter().any(|candidate| candidate.offset < candidate.partition.local_start_offset());
-            if bytes >= self.params.min_bytes.max(1) || has_remote || is_last || !found.is_empty() {
+            let is_full = candidates.iter().any(Candidate::is_full);
+            if bytes >= self.params.min_bytes.max(1) || is_full || is_last || !found.is_empty() {
                 let (acquired, charge) = self.acquire(candidates, deadline).await;
                 found.extend(acquired);
                 if !found.is_empty() || is_last {
