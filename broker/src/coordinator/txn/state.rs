@@ -288,6 +288,8 @@ impl Txn {
                 Self { producer, ..self.clone() }.prepare(request, now_ms)
             }
             (CompleteCommit, true) | (CompleteAbort, false) if is_retry || !bumps_epoch => Ok(Transition::Unchanged),
+            // The coordinator aborted it first. An application can recover from being fenced (KAFKA-20785).
+            (CompleteAbort, true) if is_retry => Err(TxnError::Fenced),
             // With transaction version 2, Produce adds the partitions, so a client can abort a transaction the
             // coordinator never saw.
             (Empty | CompleteCommit | CompleteAbort, false) if bumps_epoch && !is_retry => {

@@ -66,7 +66,7 @@ fn epoch_exhaustion_allocates_a_new_producer_id() {
 
     let timed_out = ongoing.fence(2).complete(3);
     let abort = EndRequest { committed: false, ..end };
-    assert_eq!(timed_out.end(end, 4), Err(TxnError::InvalidState));
+    assert_eq!(timed_out.end(end, 4), Err(TxnError::Fenced));
     assert_eq!(timed_out.end(abort, 4), Ok(Transition::NeedsProducerId));
     let aborted = next(timed_out.end(EndRequest { new_producer_id: Some(8), ..abort }, 4));
     assert_eq!((aborted.producer, aborted.state), (ProducerEpoch { id: 8, epoch: 0 }, TxnState::CompleteAbort));

@@ -217,7 +217,8 @@ impl<'s> Producer<'s> {
         for _ in 0..self.s.pick(&[1, 1, 2]) {
             let is_replaced = self.protocol == Protocol::Mixed && producer_epoch == self.epoch - 1;
             let end = self.s.request(client, self.version::<EndTxnRequest>(5), &request);
-            end.case("previous epoch, mixed versions", is_replaced).check()?;
+            let is_late = request.committed && producer_epoch == self.epoch - 1;
+            end.case("previous epoch, mixed versions", is_replaced).case("commit after an abort", is_late).check()?;
             self.refresh()?;
         }
         Ok(())
