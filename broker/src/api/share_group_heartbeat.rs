@@ -13,8 +13,7 @@ use super::RequestContext;
 use super::common::group_error::error_code;
 use super::common::group_membership::{client_host, encode_partitions, group_settings};
 use super::common::share_group::{is_valid_member_id, share_groups_enabled};
-use super::common::share_states::{Initialization, delete_state, initialize_state};
-use crate::coordinator::group::consumer::iter_partitions;
+use super::common::share_states::{delete_state, initialize_subscribed};
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::request::HeartbeatResult;
 use crate::coordinator::group::share::request::{
@@ -115,9 +114,8 @@ async fn initialize_missing(cx: &RequestContext, group: &ByteString, missing: Un
     if !delete_state(cx, group, &stale).await.is_empty() {
         return false;
     }
-    let all = iter_partitions(&missing.partitions).map(|(topic, partition)| (topic, partition, -1));
-    match initialize_state(cx, Initialization { group, epoch: missing.epoch, partitions: all.collect() }).await {
-        Ok(outcomes) => outcomes.iter().any(|(.., outcome)| outcome.is_ok()),
+    match initialize_subscribed(cx, group, &missing).await {
+        Ok(gained) => gained,
         Err(error) => {
             tracing::warn!(%group, %error, "failed to initialize share group partitions; retrying on the next heartbeat");
             false

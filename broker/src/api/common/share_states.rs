@@ -1,6 +1,6 @@
 //! Initializes and deletes a group's share partition state on the share coordinator.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytestring::ByteString;
 use futures_util::StreamExt;
@@ -11,9 +11,9 @@ use crate::api::RequestContext;
 use crate::cluster::auto_create::InternalTopic;
 use crate::coordinator::group::consumer::{Partitions, iter_partitions};
 use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::share::request::ShareGroupRequest;
+use crate::coordinator::group::share::request::{ShareGroupRequest, UninitializedPartitions};
 use crate::coordinator::share::error::ShareStateError;
-use crate::coordinator::share::state::ShareKey;
+use crate::coordinator::share::state::{ADDED_PARTITION_EPOCH, ShareKey, UNINITIALIZED_START_OFFSET};
 
 /// Maximum number of concurrent per-partition requests.
 const MAX_CONCURRENT_REQUESTS: usize = 64;
@@ -41,16 +41,52 @@ pub(in crate::api) async fn initialize_state(
     initialization: Initialization<'_>,
 ) -> Result<Vec<Outcome>, GroupError> {
     let Initialization { group, epoch, partitions } = initialization;
+    let starts = partitions.into_iter().map(|(topic, partition, offset)| (topic, partition, epoch, offset));
+    let outcomes = initialize_partitions(cx, group, starts.collect()).await?;
+    record_initialized(cx, group, &outcomes).await?;
+    Ok(outcomes)
+}
+
+/// Initializes the partitions that a heartbeat found missing, and returns whether the group gained any.
+///
+/// A new topic starts as `share.auto.offset.reset` says. A partition that is added to a known topic starts at offset 0,
+/// because producers may use it before the group notices it (KAFKA-20742).
+pub(in crate::api) async fn initialize_subscribed(
+    cx: &RequestContext,
+    group: &ByteString,
+    missing: &UninitializedPartitions,
+) -> Result<bool, GroupError> {
+    let starts = iter_partitions(&missing.partitions).map(|(topic, partition)| match missing.known.contains(&topic) {
+        true => (topic, partition, ADDED_PARTITION_EPOCH, 0),
+        false => (topic, partition, missing.epoch, UNINITIALIZED_START_OFFSET),
+    });
+    let mut outcomes = initialize_partitions(cx, group, starts.collect()).await?;
+    // A new topic is recorded whole. Otherwise the retry would take its other partitions for added ones.
+    let failed: BTreeSet<Uuid> =
+        outcomes.iter().filter(|(.., outcome)| outcome.is_err()).map(|(topic, ..)| *topic).collect();
+    outcomes.retain(|(topic, ..)| missing.known.contains(topic) || !failed.contains(topic));
+    record_initialized(cx, group, &outcomes).await?;
+    Ok(outcomes.iter().any(|(.., outcome)| outcome.is_ok()))
+}
+
+/// Takes the topic id, partition, state epoch and start offset of each partition.
+async fn initialize_partitions(
+    cx: &RequestContext,
+    group: &ByteString,
+    partitions: Vec<(Uuid, i32, i32, i64)>,
+) -> Result<Vec<Outcome>, GroupError> {
     let topic = InternalTopic::ShareGroupState;
     if !has_state_topic(cx) && cx.node.auto_create.internal(topic).await.is_err() {
         return Err(GroupError::NotAvailable);
     }
-    let initialize_state = async |(topic, partition, offset)| {
+    let initialize_state = async |(topic, partition, epoch, offset)| {
         let key = ShareKey { group: group.clone(), topic, partition };
         (topic, partition, cx.node.share_states.initialize(key, epoch, offset).await)
     };
-    let outcomes: Vec<Outcome> =
-        stream::iter(partitions).map(initialize_state).buffer_unordered(MAX_CONCURRENT_REQUESTS).collect().await;
+    Ok(stream::iter(partitions).map(initialize_state).buffer_unordered(MAX_CONCURRENT_REQUESTS).collect().await)
+}
+
+async fn record_initialized(cx: &RequestContext, group: &ByteString, outcomes: &[Outcome]) -> Result<(), GroupError> {
     let mut initialized = Partitions::new();
     for (topic, partition, _) in outcomes.iter().filter(|(.., outcome)| outcome.is_ok()) {
         initialized.entry(*topic).or_default().insert(*partition);
@@ -60,7 +96,7 @@ pub(in crate::api) async fn initialize_state(
             ShareGroupRequest::Initialized { group: group.clone(), partitions: initialized, image: cx.node.image() };
         cx.node.groups.share(group, request).await?;
     }
-    Ok(outcomes)
+    Ok(())
 }
 
 /// Deletes the partitions' state from the share coordinator. Returns an error for each topic that was not fully

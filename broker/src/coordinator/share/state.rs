@@ -10,6 +10,9 @@ use super::runs::{Run, Runs};
 const MAX_STATE_BATCHES: usize = 20_000;
 /// Start offset that the leader resolves from the group's offset reset config on first use.
 pub(crate) const UNINITIALIZED_START_OFFSET: i64 = -1;
+/// The state epoch with which a heartbeat starts an added partition at offset 0. No group has this epoch, so the
+/// coordinator can tell the request from an offset reset, and keeps any existing state.
+pub(crate) const ADDED_PARTITION_EPOCH: i32 = 0;
 /// Marks a start offset that a request leaves unchanged.
 const UNCHANGED: i64 = -1;
 
@@ -105,6 +108,9 @@ impl ShareState {
         now_ms: i64,
     ) -> Result<Option<Self>, ShareStateError> {
         let known = before.map(|before| &before.progress);
+        if (state_epoch, start_offset) == (ADDED_PARTITION_EPOCH, 0) && known.is_some() {
+            return Ok(None);
+        }
         if state_epoch != -1 && known.is_some_and(|known| known.state_epoch > state_epoch) {
             return Err(ShareStateError::FencedState);
         }

@@ -5,12 +5,13 @@ use goatq_integration::node::Node;
 use goatq_integration::peer::Peer;
 use goatq_protocol::Uuid;
 use goatq_protocol::message::alter_share_group_offsets::{AlterSharePartition, AlterShareTopic};
+use goatq_protocol::message::create_partitions::CreatePartitionsTopic;
 use goatq_protocol::message::describe_share_group_offsets::ShareOffsetsGroup;
 use goatq_protocol::message::produce::{PartitionProduceData, TopicProduceData};
 use goatq_protocol::message::share_fetch::{ShareFetchPartition, ShareFetchTopic};
 use goatq_protocol::message::{
-    AlterShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest, FindCoordinatorRequest, ProduceRequest,
-    ShareFetchRequest,
+    AlterShareGroupOffsetsRequest, CreatePartitionsRequest, DescribeShareGroupOffsetsRequest, FindCoordinatorRequest,
+    ProduceRequest, ShareFetchRequest, ShareGroupHeartbeatRequest,
 };
 use goatq_protocol::record::{BatchBuilder, BatchOptions, NewRecord};
 
@@ -101,4 +102,31 @@ fn a_member_that_replaces_its_session_keeps_its_records() {
     let mut peer = Peer::connect(node.address()).unwrap();
     assert_eq!(wait_until("a delivery", || Ok(acquire(&mut peer, 1, topic_id))).unwrap(), 1);
     assert_eq!(acquire(&mut peer, 1, topic_id), None);
+}
+
+#[test]
+fn only_partitions_that_are_added_to_a_known_topic_start_at_offset_0() {
+    let node = Node::start(&SMALL_INTERNAL_TOPICS).unwrap();
+    assert_eq!(create_topic(&node, "jobs", 2, 1).unwrap().0, 0);
+    let join = ShareGroupHeartbeatRequest {
+        group_id: GROUP.into(),
+        member_id: "a".into(),
+        subscribed_topic_names: Some(vec!["jobs".into()]),
+        ..Default::default()
+    };
+    let describe =
+        DescribeShareGroupOffsetsRequest { groups: vec![ShareOffsetsGroup { group_id: GROUP.into(), topics: None }] };
+    let start_offsets = |count: usize| {
+        let offsets = wait_until("the group has all partitions", || {
+            send_request(&node, &FindCoordinatorRequest { key: GROUP.into(), ..Default::default() }, 0)?;
+            send_request(&node, &join, 1)?;
+            let topic = send_request(&node, &describe, 1)?.groups[0].topics.pop();
+            Ok(topic.filter(|topic| topic.partitions.iter().filter(|it| it.error_code == 0).count() == count))
+        });
+        Vec::from_iter(offsets.unwrap().partitions.iter().map(|partition| partition.start_offset))
+    };
+    assert_eq!(start_offsets(2), [-1, -1]);
+    let topics = vec![CreatePartitionsTopic { name: "jobs".into(), count: 4, assignments: None }];
+    send_request(&node, &CreatePartitionsRequest { topics, timeout_ms: 30_000, validate_only: false }, 3).unwrap();
+    assert_eq!(start_offsets(4), [-1, -1, 0, 0]);
 }

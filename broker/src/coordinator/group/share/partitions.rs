@@ -172,7 +172,8 @@ impl ShareGroup {
 
     pub(super) fn missing(&self, epoch: i32, partitions: Partitions) -> UninitializedPartitions {
         let stale = partitions.keys().filter(|topic| self.states.deleting.contains_key(*topic)).copied().collect();
-        UninitializedPartitions { epoch, partitions, stale }
+        let known = partitions.keys().filter(|topic| self.states.initialized.contains_key(*topic)).copied().collect();
+        UninitializedPartitions { epoch, partitions, stale, known }
     }
 }
 

@@ -46,6 +46,8 @@ pub(crate) struct UninitializedPartitions {
     pub(crate) partitions: Partitions,
     /// Topics whose old state must be deleted first.
     pub(crate) stale: BTreeSet<Uuid>,
+    /// Topics of which the group already has other partitions.
+    pub(crate) known: BTreeSet<Uuid>,
 }
 
 /// A request about one share group.

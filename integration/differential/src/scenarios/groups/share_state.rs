@@ -41,7 +41,8 @@ pub(super) fn reads_and_writes(seq: &Sequence) -> Result<()> {
         partition: Some(0),
         exists: true,
     };
-    let (mut state_epoch, mut leader_epoch, mut start_offset) = (1, 0, 0);
+    // Initializing offset 0 in state epoch 0 keeps existing state in goatQ.
+    let (mut state_epoch, mut leader_epoch, mut start_offset) = (2, 0, 0);
     valid().initialize(state_epoch, -1)?;
     let denied = Target { client: operator, ..valid() };
     denied.initialize(state_epoch, -1)?;
