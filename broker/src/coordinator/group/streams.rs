@@ -119,6 +119,11 @@ impl StreamsGroup {
         self.members.is_empty()
     }
 
+    /// Returns whether no member runs. A static member stays in the group after it has left.
+    fn have_all_left(&self) -> bool {
+        self.members.keys().all(|id| self.assignment(id).epoch == STATIC_LEAVE_EPOCH)
+    }
+
     pub(super) fn member_count(&self) -> usize {
         self.members.len()
     }

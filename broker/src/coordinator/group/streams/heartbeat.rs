@@ -52,6 +52,7 @@ impl GroupShard {
         let (id, member) = (own(&request.group_id), own(&request.member_id));
         let group = self.streams.get(&id).map_or_else(Cow::default, Cow::Borrowed);
         let (was_empty, before) = (group.is_empty(), group.assignment(&member));
+        let had_stopped = request.member_epoch == 0 && group.have_all_left();
         let reported = request.active_tasks.as_ref().zip(request.standby_tasks.as_ref());
         let owned = reported.map(|(active, standby)| Tasks::decode(active, standby));
         let mut update = Update { heartbeat, member: member.clone(), owned, group, changes: Vec::new() };
@@ -65,6 +66,9 @@ impl GroupShard {
         if was_empty {
             let assign_after = cx.now.monotonic.saturating_add(heartbeat.settings.initial_rebalance_delay);
             *volatile = VolatileState { assign_after, ..VolatileState::default() };
+        }
+        if had_stopped {
+            volatile.shutdown_requester = None;
         }
         volatile.resolved = Some((self.metadata.changed_index, resolved.clone()));
         volatile.record(request);

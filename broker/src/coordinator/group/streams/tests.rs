@@ -184,6 +184,28 @@ fn a_static_member_keeps_its_tasks_across_a_restart() {
 }
 
 #[test]
+fn a_shutdown_request_ends_when_all_static_members_have_left() {
+    let mut app = App::new(2, 0);
+    // Returns whether the member must shut down. Its instance id is its first letter.
+    let mut send = |member: &str, epoch: Option<i32>, shutdown_application| {
+        let response = app.send(member, |request| {
+            request.instance_id = Some(member[..1].into());
+            request.member_epoch = epoch.unwrap_or(request.member_epoch);
+            request.shutdown_application = shutdown_application;
+        });
+        has_status(&response.unwrap(), StatusCode::ShutdownApplication)
+    };
+    let leave = Some(STATIC_LEAVE_EPOCH);
+    assert!(!send("a1", None, false) && !send("b1", None, false));
+    send("a1", leave, true);
+    assert!(send("a2", None, false), "b1 has not stopped yet");
+    assert!(send("b1", None, false));
+    send("a2", leave, false);
+    send("b1", leave, false);
+    assert!(!send("a3", None, false) && !send("b2", None, false) && !send("a3", None, false));
+}
+
+#[test]
 fn timeouts_remove_members_and_then_the_group() {
     let mut app = App::new(4, 0);
     ["a", "b", "a"].iter().for_each(|member| drop(app.heartbeat(member)));
