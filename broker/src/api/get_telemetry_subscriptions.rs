@@ -1,7 +1,8 @@
 //! GetTelemetrySubscriptions (71), version 0: which metrics a client should push (KIP-714).
 //!
-//! Kafka advertises this API only with a metrics plugin, and requests deltas. goatQ requests cumulative sums, which are
-//! Prometheus counters as they are. As in Kafka, no ACL applies.
+//! Kafka advertises this API only with a metrics plugin. goatQ always does, because a Java client that once finds it
+//! missing never asks again. Kafka requests deltas; goatQ requests cumulative sums, which are Prometheus counters as
+//! they are. As in Kafka, no ACL applies.
 
 use goatq_protocol::message::{GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse};
 use goatq_protocol::record::Compression;

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use goatq_integration::client::{CLIENT_TIMEOUT, config};
-use goatq_integration::cluster::send_request;
+use goatq_integration::cluster::{send_request, wait_until};
 use goatq_integration::node::Node;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
@@ -66,4 +66,14 @@ fn malformed_and_oversized_pushes_are_rejected() {
         assert_eq!(send_request(&node, &push, 0).unwrap().error_code, expected.code(), "{codec}");
     }
     assert!(node.get("/metrics/clients").unwrap().contains("pushes_total{result=\"too_large\"} 2\n"));
+}
+
+/// librdkafka prints a line when it gets its instance id together with any other subscription id.
+#[test]
+fn the_subscription_id_is_0_until_a_subscription_exists() {
+    let node = Node::start(&[]).unwrap();
+    let id = || send_request(&node, &GetTelemetrySubscriptionsRequest::default(), 0).unwrap().subscription_id;
+    assert_eq!(id(), 0);
+    subscribe(&node, "");
+    wait_until("the id changes", || Ok((id() != 0).then_some(()))).unwrap();
 }

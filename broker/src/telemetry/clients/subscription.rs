@@ -67,7 +67,7 @@ impl Subscription {
 /// What one client should push.
 #[derive(Debug, Clone)]
 pub(crate) struct ClientSubscription {
-    /// A checksum of the instance id and the other fields.
+    /// A checksum of the instance id and the other fields, or 0 in a cluster without subscriptions.
     pub(crate) id: i32,
     pub(crate) prefixes: BTreeSet<String>,
     pub(crate) interval_ms: u32,
@@ -116,6 +116,8 @@ impl Subscriptions {
         }
         let text =
             prefixes.iter().fold(format!("{} {interval_ms}", client.instance_id), |text, prefix| text + "," + prefix);
-        ClientSubscription { id: crc32c::crc32c(text.as_bytes()).cast_signed(), prefixes, interval_ms }
+        // librdkafka prints a line about its new instance id, unless the subscription id is 0.
+        let id = if self.compiled.is_empty() { 0 } else { crc32c::crc32c(text.as_bytes()).cast_signed() };
+        ClientSubscription { id, prefixes, interval_ms }
     }
 }
