@@ -118,7 +118,7 @@ fn start(args: &CompareArgs) -> Result<Comparison> {
         workloads: Vec::new(),
     };
     for path in &args.from {
-        let text = std::fs::read_to_string(path).with_context(|| format!("{}", path.display()))?;
+        let text = crate::text_file::read(path)?;
         let earlier: Comparison = serde_json::from_str(&text).with_context(|| format!("{}", path.display()))?;
         comparison.systems.extend(earlier.systems);
         comparison.finished_ms = earlier.finished_ms;

@@ -26,6 +26,7 @@ mod spread;
 mod start;
 mod stats;
 mod table;
+mod text_file;
 mod topic;
 mod wire;
 mod workload;

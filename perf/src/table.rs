@@ -1,7 +1,5 @@
 //! The `table` command: reports side by side, as Markdown.
 
-use std::fs::read_to_string;
-
 use anyhow::{Context, Result};
 
 use crate::args::TableArgs;
@@ -16,7 +14,7 @@ const HEADER: &str = "\
 pub(crate) fn run(args: &TableArgs) -> Result<()> {
     let mut reports = Vec::new();
     for path in &args.reports {
-        let text = read_to_string(path).with_context(|| format!("{}", path.display()))?;
+        let text = crate::text_file::read(path)?;
         reports.push(serde_json::from_str(&text).with_context(|| format!("{}", path.display()))?);
     }
     print!("{}", table(&reports));

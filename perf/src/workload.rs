@@ -176,7 +176,7 @@ pub(crate) fn named(name: &str) -> Result<Vec<Workload>> {
         return Ok(vec![found]);
     }
     if name.ends_with(".yaml") || name.ends_with(".yml") {
-        let text = std::fs::read_to_string(name).with_context(|| name.to_owned())?;
+        let text = crate::text_file::read(Path::new(name))?;
         let stem = Path::new(name).file_stem().unwrap_or_default().to_string_lossy();
         return Ok(vec![omb::from_yaml(&stem, &text).with_context(|| name.to_owned())?]);
     }

@@ -2,6 +2,7 @@
 
 mod change;
 mod consume;
+mod lines;
 mod produce;
 mod undelete;
 

@@ -74,8 +74,10 @@ fn mechanism(text: &str) -> Result<ScramMechanism, &'static str> {
 #[expect(clippy::disallowed_methods, reason = "the command reads a file that the user names")]
 fn read_password(path: &Path) -> anyhow::Result<String> {
     let source: Box<dyn Read> = if path == "-" { Box::new(io::stdin()) } else { Box::new(File::open(path)?) };
-    let text = io::read_to_string(source.take(MAX_PASSWORD_BYTES as u64 + 1))?;
-    ensure!(text.len() <= MAX_PASSWORD_BYTES, "it is longer than {MAX_PASSWORD_BYTES} bytes");
+    let mut content = Vec::new();
+    source.take(MAX_PASSWORD_BYTES as u64 + 1).read_to_end(&mut content)?;
+    ensure!(content.len() <= MAX_PASSWORD_BYTES, "it is longer than {MAX_PASSWORD_BYTES} bytes");
+    let text = goatq_protocol::text::decode(&content)?;
     Ok(text.trim_end_matches(['\r', '\n']).to_owned())
 }
 

@@ -100,6 +100,7 @@ impl StoreSettings {
         if options.iter().any(|(name, value)| is_endpoint(name) && value.starts_with("http://")) {
             options.entry("allow_http".to_owned()).or_insert_with(|| "true".to_owned());
         }
+        inline_service_account(&mut options);
         let secrets = Secrets::of(&options);
         let failed = |error: object_store::Error| invalid(secrets.describe(&error));
         let retry = RetryConfig { retry_timeout: RETRY_TIMEOUT, ..RetryConfig::default() };
@@ -119,6 +120,19 @@ impl StoreSettings {
             Cloud::Azure => build!(MicrosoftAzureBuilder),
         };
         Ok((store, secrets))
+    }
+}
+
+/// Passes a Google service account file by content if it has a byte order mark or is UTF-16, which the client cannot
+/// read. The client reports all other errors of the file.
+fn inline_service_account(options: &mut BTreeMap<String, String>) {
+    let [path, key] = [GoogleConfigKey::ServiceAccount, GoogleConfigKey::ServiceAccountKey];
+    let content = options.get(path.as_ref()).and_then(|file| goatq_security::providers::read_file(file.as_ref()).ok());
+    let decoded =
+        content.and_then(|bytes| goatq_protocol::text::decode(&bytes).ok().filter(|text| text.as_bytes() != bytes));
+    if let Some(text) = decoded.filter(|_| !options.contains_key(key.as_ref())) {
+        options.remove(path.as_ref());
+        options.insert(key.as_ref().to_owned(), text);
     }
 }
 

@@ -1,6 +1,6 @@
 //! `goatq topic produce`.
 
-use std::io::{self, BufRead, BufReader, IsTerminal, Read};
+use std::io::{self, IsTerminal};
 use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
@@ -8,6 +8,7 @@ use bytes::Bytes;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 
+use super::lines::Lines;
 use crate::admin::Admin;
 use crate::admin::produce::{NewRecord, Producer};
 use crate::cli::connect::ClientArgs;
@@ -15,11 +16,6 @@ use crate::cli::parse;
 use crate::cli::progress::Progress;
 use crate::cli::table::count;
 use crate::runtime::clock::{Clock, SystemClock};
-
-/// The lines of one read of this size go out together.
-const INPUT_BUFFER_BYTES: usize = 512 << 10;
-const MAX_RECORDS_PER_SEND: usize = 10_000;
-const MAX_LINE_BYTES: usize = 64 << 20;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Produce {
@@ -44,30 +40,14 @@ pub(in crate::cli) struct Produce {
     /// Write an empty value as null, which deletes its key from a compacted topic.
     #[arg(long, short = 'Z')]
     tombstone: bool,
+    /// Keep a byte order mark at the start of the input, and do not convert UTF-16.
+    #[arg(long, conflicts_with = "value")]
+    raw: bool,
 }
 
 /// Also accepts `KEY:VALUE`, as other tools do.
 fn header(text: &str) -> Result<(String, String), String> {
     parse::key_value(text).or_else(|_| parse::key_value(&text.replacen(':', "=", 1)))
-}
-
-/// Waits for a line, and also returns the complete lines that have arrived with it. Returns none at the end.
-fn read_lines(input: &mut BufReader<impl Read>) -> anyhow::Result<Vec<Bytes>> {
-    let mut lines = Vec::new();
-    while lines.is_empty() || (lines.len() < MAX_RECORDS_PER_SEND && input.buffer().contains(&b'\n')) {
-        let mut line = Vec::new();
-        if input.take(MAX_LINE_BYTES as u64 + 1).read_until(b'\n', &mut line).context("cannot read standard input")?
-            == 0
-        {
-            break;
-        }
-        ensure!(line.len() <= MAX_LINE_BYTES, "a line is longer than {MAX_LINE_BYTES} bytes");
-        if line.pop_if(|last| *last == b'\n').is_some() {
-            line.pop_if(|last| *last == b'\r');
-        }
-        lines.push(line.into());
-    }
-    Ok(lines)
 }
 
 impl Produce {
@@ -91,9 +71,16 @@ impl Produce {
             eprintln!("Type one record per line, and Ctrl-D to finish.");
         }
         let mut values: Vec<_> = self.value.iter().cloned().map(Bytes::from).collect();
-        let (mut input, mut progress) = (BufReader::with_capacity(INPUT_BUFFER_BYTES, io::stdin()), Progress::new());
+        let (mut input, mut progress) = (Lines::new(io::stdin()), Progress::new());
+        if self.value.is_empty()
+            && !self.raw
+            && !typed
+            && let Some(warning) = input.detect_encoding().context("cannot read standard input")?
+        {
+            eprintln!("warning: {warning}");
+        }
         loop {
-            let lines = if self.value.is_empty() { read_lines(&mut input)? } else { std::mem::take(&mut values) };
+            let lines = if self.value.is_empty() { input.read()? } else { std::mem::take(&mut values) };
             if lines.is_empty() {
                 return Ok(());
             }

@@ -28,7 +28,9 @@ impl Call {
     }
 
     pub(super) fn body<T: DeserializeOwned>(&self) -> Result<T> {
-        serde_json::from_slice(&self.body).map_err(|error| invalid(format!("invalid request body: {error}")))
+        let text = goatq_protocol::text::decode(&self.body)
+            .map_err(|error| invalid(format!("invalid request body: {error}")))?;
+        serde_json::from_str(&text).map_err(|error| invalid(format!("invalid request body: {error}")))
     }
 }
 

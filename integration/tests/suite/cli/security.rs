@@ -170,3 +170,18 @@ fn undelete_and_purge_follow_the_acls_of_both_names() {
     app.ok("topic undelete private --as mine");
     assert_eq!(app.ok("topic consume mine -e"), "v\n");
 }
+
+#[test]
+fn a_password_file_may_have_a_byte_order_mark_or_be_utf16() {
+    let secured = Secured::start();
+    let root = secured.login("root", "secret");
+    let text = "\u{feff}horse-7\r\n";
+    let utf16 = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for (user, content) in [("ada", Vec::from(text)), ("bob", utf16)] {
+        root.pipe(&format!("user create {user} --password-file -"), content);
+        let login = secured.login(user, "horse-7");
+        wait_until("the user logs in", || Ok(login.output("topic list", b"").status.success().then_some(()))).unwrap();
+    }
+    let refused = root.output("user create eve --password-file -", b"caf\xe9");
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("not valid UTF-8"), "{refused:?}");
+}

@@ -124,3 +124,13 @@ fn consume_follows_new_partitions_and_ends_with_its_reader() {
     wait_until("the consumer exits", || Ok(consumer.try_wait()?)).unwrap();
     assert!(consumer.wait().unwrap().success());
 }
+
+#[test]
+fn produce_applies_a_byte_order_mark_unless_the_input_is_raw() {
+    let (_node, cli) = start();
+    let text = "\u{feff}a,é\r\n";
+    cli.pipe("topic produce t -K ,", text);
+    cli.pipe("topic produce t -K ,", Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes)));
+    cli.pipe("topic produce t -K , --raw", text);
+    assert_eq!(cli.ok(r"topic consume t --exit --format %k=%v\n"), "a=é\na=é\n\u{feff}a=é\n");
+}

@@ -1,0 +1,160 @@
+//! Splits the input of `topic produce` into lines.
+//!
+//! Only a byte order mark in front of a line of text changes any byte: the mark is dropped, and UTF-16 or UTF-32 is
+//! converted to UTF-8. All other input may be binary, and passes unchanged.
+
+use std::io::{self, BufRead, BufReader, Cursor, Read};
+
+use anyhow::{Context, ensure};
+use bytes::Bytes;
+use goatq_protocol::text::Encoding;
+
+/// The lines of one read of this size go out together.
+const INPUT_BUFFER_BYTES: usize = 512 << 10;
+const MAX_LINES_PER_READ: usize = 10_000;
+const MAX_LINE_BYTES: usize = 64 << 20;
+
+pub(super) struct Lines<R> {
+    /// The bytes that were read to detect the encoding. They precede `input`.
+    head: Cursor<Vec<u8>>,
+    input: BufReader<R>,
+    /// UTF-8 stands for any bytes.
+    encoding: Encoding,
+    lines_read: usize,
+}
+
+impl<R: Read> Lines<R> {
+    pub(super) fn new(input: R) -> Self {
+        let input = BufReader::with_capacity(INPUT_BUFFER_BYTES, input);
+        Self { head: Cursor::default(), input, encoding: Encoding::Utf8, lines_read: 0 }
+    }
+
+    /// Waits for the first line and applies its byte order mark. Returns a warning if the input may be misread.
+    pub(super) fn detect_encoding(&mut self) -> io::Result<Option<String>> {
+        let mut head = Vec::new();
+        read_line(&mut self.input, Encoding::Utf8, &mut head)?;
+        let (encoding, unmarked) = Encoding::detect(&head);
+        let mark_len = head.len() - unmarked.len();
+        let warning = if mark_len == 0 {
+            let is_wide = encoding != Encoding::Utf8 && is_wide_ascii(&head, encoding);
+            is_wide.then(|| format!("the input looks like {encoding} without a byte order mark"))
+        } else {
+            read_line(&mut self.input, encoding, &mut head)?;
+            let is_text = is_text(&head[mark_len..], encoding);
+            if is_text {
+                head.drain(..mark_len);
+                self.encoding = encoding;
+            }
+            (!is_text).then(|| format!("the input starts with a {encoding} byte order mark, but not with text"))
+        };
+        self.head = Cursor::new(head);
+        Ok(warning.map(|cause| format!("{cause}, so it is written unchanged. Save text as UTF-8, or pass --raw.")))
+    }
+
+    /// Waits for a line, and also returns the complete lines that have arrived with it. Returns none at the end.
+    pub(super) fn read(&mut self) -> anyhow::Result<Vec<Bytes>> {
+        let mut lines = Vec::new();
+        while lines.is_empty() || (lines.len() < MAX_LINES_PER_READ && self.input.buffer().contains(&b'\n')) {
+            let mut line = Vec::new();
+            read_line(&mut (&mut self.head).chain(&mut self.input), self.encoding, &mut line)
+                .context("cannot read standard input")?;
+            if line.is_empty() {
+                break;
+            }
+            self.lines_read += 1;
+            ensure!(line.len() <= MAX_LINE_BYTES, "a line is longer than {MAX_LINE_BYTES} bytes");
+            if self.encoding != Encoding::Utf8 {
+                line = self.encoding.decode(&line).with_context(|| format!("line {}", self.lines_read))?.into_bytes();
+            }
+            if line.pop_if(|last| *last == b'\n').is_some() {
+                line.pop_if(|last| *last == b'\r');
+            }
+            lines.push(line.into());
+        }
+        Ok(lines)
+    }
+}
+
+/// Extends `line` until it ends with a line feed, exceeds the limit, or the input ends.
+fn read_line(input: &mut impl BufRead, encoding: Encoding, line: &mut Vec<u8>) -> io::Result<()> {
+    let line_feed = encoding.line_feed();
+    loop {
+        // The byte of a line feed also occurs inside other characters, so complete the code unit.
+        let missing = line.len().next_multiple_of(line_feed.len()) - line.len();
+        input.take(missing as u64).read_to_end(line)?;
+        let room = (MAX_LINE_BYTES + 1).saturating_sub(line.len());
+        if line.ends_with(line_feed) || input.take(room as u64).read_until(b'\n', line)? == 0 {
+            return Ok(());
+        }
+    }
+}
+
+/// Nearly all bytes are valid UTF-16, so a line in it must also have an ASCII character, such as its line feed.
+fn is_text(line: &[u8], encoding: Encoding) -> bool {
+    encoding.decode(line).is_ok_and(|text| {
+        !text.contains('\0') && (encoding == Encoding::Utf8 || text.is_empty() || text.contains(|c: char| c.is_ascii()))
+    })
+}
+
+/// Returns whether the line starts with four printable ASCII characters in this encoding.
+fn is_wide_ascii(line: &[u8], encoding: Encoding) -> bool {
+    let start = line.get(..4 * encoding.line_feed().len()).and_then(|start| encoding.decode(start).ok());
+    start.is_some_and(|start| start.chars().all(|c| c == ' ' || c.is_ascii_graphic()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the lines and the warning. The input arrives in two reads, split at `at`.
+    fn split(input: &[u8], at: usize) -> (Vec<Bytes>, Option<String>) {
+        let mut lines = Lines::new(input[..at].chain(&input[at..]));
+        let warning = lines.detect_encoding().unwrap();
+        let reads = std::iter::from_fn(|| Some(lines.read().unwrap()).filter(|read| !read.is_empty()));
+        (reads.flatten().collect(), warning)
+    }
+
+    #[test]
+    fn marked_text_gives_the_same_lines_in_every_encoding() {
+        // The code units of the second line contain the byte of a line feed.
+        let text = "\u{feff}sku-1,10\r\n上\u{a05}\u{100}\u{a05}🐐\n\nlast";
+        let inputs: [Vec<u8>; 5] = [
+            text.into(),
+            text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+            text.chars().map(u32::from).flat_map(u32::to_le_bytes).collect(),
+            text.chars().map(u32::from).flat_map(u32::to_be_bytes).collect(),
+        ];
+        let expected = ["sku-1,10", "上\u{a05}\u{100}\u{a05}🐐", "", "last"].map(Bytes::from).to_vec();
+        for input in inputs {
+            for at in 0..input.len() {
+                assert_eq!(split(&input, at), (expected.clone(), None), "{input:x?} at {at}");
+            }
+        }
+    }
+
+    #[test]
+    fn other_input_is_unchanged() {
+        let cases: [(&[u8], _); 7] = [
+            (b"\0\0\0\0\x07avro\n\xff\xfea\0", None),
+            (b"a\0\x01\x02\n\xef\xbb\xbfb", None),
+            (b"caf\xe9\nb", None),
+            (b"\xef\xbb\xbf\xff\nb", Some("UTF-8")),
+            (b"\xff\xfeab\ncde", Some("UTF-16")),
+            (b"\xfe\xff\0\x01\0\0\nb", Some("UTF-16")),
+            (b"t\0e\0x\0t\0\n\0", Some("UTF-16")),
+        ];
+        for (input, named) in cases {
+            let (lines, warning) = split(input, 1);
+            assert_eq!(lines.join(&b'\n'), input);
+            assert_eq!(warning.map(|warning| named.is_some_and(|name| warning.contains(name))), named.map(|_| true));
+        }
+    }
+
+    #[test]
+    fn an_invalid_line_of_utf16_is_refused_by_number() {
+        let mut lines = Lines::new(&b"\xff\xfea\0\n\0\0\xd8\n\0"[..]);
+        lines.detect_encoding().unwrap();
+        assert!(format!("{:#}", lines.read().unwrap_err()).starts_with("line 2: the text is not valid UTF-16"));
+    }
+}

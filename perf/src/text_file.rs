@@ -1,0 +1,12 @@
+//! Reads the files that a user names: workloads and earlier reports.
+
+use std::path::Path;
+
+use anyhow::{Context, Result};
+
+/// Reads a file in UTF-8 or UTF-16, with or without a byte order mark.
+#[expect(clippy::disallowed_methods, reason = "the command reads a file that the user names")]
+pub(crate) fn read(path: &Path) -> Result<String> {
+    let read = || anyhow::Ok(goatq_protocol::text::decode(&std::fs::read(path)?)?);
+    read().with_context(|| path.display().to_string())
+}
