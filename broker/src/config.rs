@@ -11,6 +11,7 @@ pub mod describe;
 pub mod group;
 pub(crate) mod http;
 mod inter_node;
+pub(crate) mod iso_duration;
 pub mod key;
 pub mod layers;
 pub mod listener;

@@ -2,7 +2,10 @@
 //!
 //! KIP-226 (sources and synonyms), KIP-569 (types and documentation), KIP-1142. Covers topics, this broker, the
 //! cluster-wide broker defaults (empty name), groups, client metrics subscriptions and this node's loggers.
-//! Sensitive values are never returned. Unlike Kafka, a broker also reports `ssl.certificate.expiry` on request.
+//! Sensitive values are never returned. Unlike Kafka, a broker also reports `ssl.certificate.expiry` on request,
+//! and reports automatic and capped values as they apply.
+
+mod in_effect;
 
 use std::collections::BTreeMap;
 
@@ -107,7 +110,10 @@ fn broker(cx: &RequestContext, name: &str, options: &DescribeOptions<'_>) -> Res
     let own = cx.node.id();
     match name.parse::<i32>() {
         Ok(id) if id == own => {
-            Ok(cx.node.config.with_layers(|layers| describe::broker(layers, |key| options.includes(key))))
+            let mut entries =
+                cx.node.config.with_layers(|layers| describe::broker(layers, |key| options.includes(key)));
+            in_effect::apply(&mut entries, &cx.node.config, &cx.node.image());
+            Ok(entries)
         }
         Ok(id) => invalid(format!("Unexpected broker id, expected {own} or empty string, but received {id}")),
         Err(_) => invalid(format!("Broker id must be an integer, but it is: {name}")),

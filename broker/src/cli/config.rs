@@ -99,10 +99,14 @@ fn valid_values(key: &Key) -> String {
     }
 }
 
+fn default_text(key: &Key) -> &'static str {
+    table::automatic_default(key.name).or(key.default).unwrap_or("not set")
+}
+
 fn print_key(kind: &str, key: &Key) {
     println!("{} ({kind}, {})", key.name, key.kind.name().to_ascii_lowercase());
     println!("  {}", documentation(key));
-    println!("  default:   {}", key.default.unwrap_or("not set"));
+    println!("  default:   {}", default_text(key));
     println!("  values:    {}", valid_values(key));
 }
 
@@ -115,7 +119,7 @@ fn list() {
     for (title, keys) in tables {
         println!("{title} keys:");
         for key in keys.into_iter().filter(|key| key.status == Status::Honoured) {
-            println!("  {:<48} {}", key.name, key.default.unwrap_or("not set"));
+            println!("  {:<48} {}", key.name, default_text(key));
         }
     }
     println!("Other Kafka keys are recognized but ignored or rejected; run `goatq config explain KEY` to see why.");
@@ -150,10 +154,11 @@ fn print_markdown_section(
             unused.entry(description).or_default().push(key.name);
             continue;
         }
-        let default = match key.default {
-            None => "not set".to_owned(),
-            Some("") => "empty".to_owned(),
-            Some(value) => format!("`{value}`"),
+        let default = match (table::automatic_default(key.name), key.default) {
+            (Some(rule), _) => rule.to_owned(),
+            (_, None) => "not set".to_owned(),
+            (_, Some("")) => "empty".to_owned(),
+            (_, Some(value)) => format!("`{value}`"),
         };
         let (kind, values) = (key.kind.name().to_ascii_lowercase(), escape_markdown(&valid_values(key)));
         println!("| `{}` | {kind} | {default} | {values} | {} | {description} |", key.name, extra_cell(key));

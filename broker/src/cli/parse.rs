@@ -8,6 +8,7 @@ use jiff::{Span, SpanRelativeTo, Timestamp};
 
 use crate::admin::offsets::Position;
 use crate::admin::reset::TopicSelection;
+use crate::config::iso_duration;
 use crate::config::queue::filter::Filter;
 use crate::runtime::clock::{Clock, SystemClock};
 
@@ -19,6 +20,9 @@ const MIN_UNIX_MS: i64 = 100_000_000_000;
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
     if let Ok(seconds) = text.parse::<u32>() {
         return Ok(Duration::from_secs(seconds.into()));
+    }
+    if let Some(duration) = iso_duration::parse(text) {
+        return Ok(duration);
     }
     let signed = text.parse::<Span>().and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()));
     signed.and_then(Duration::try_from).map_err(|_| "expected a duration such as 30s, 5m or 2d".to_owned())
@@ -113,8 +117,9 @@ fn time_ms(text: &str, now_ms: i64) -> Option<i64> {
         return Some(time.as_millisecond());
     }
     // `12:00:00` and `+1h` are valid durations, but nobody means an age by them.
-    let age =
-        duration(text.trim_start_matches('-').trim_end_matches(" ago")).ok().filter(|_| !text.contains([':', '+']))?;
+    let age = iso_duration::parse(text).or_else(|| {
+        duration(text.trim_start_matches('-').trim_end_matches(" ago")).ok().filter(|_| !text.contains([':', '+']))
+    })?;
     now_ms.checked_sub(age.as_millis().try_into().ok()?)
 }
 
@@ -127,7 +132,9 @@ mod tests {
         let new_year = 1_704_067_200_000;
         let parse = |text| position_at(text, new_year + 86_400_000);
         let dates = ["2024-01-01", "2024-01-01 00:00", "2024-01-01T00:00:00.000", "@2024-01-01T02:00:00+02:00"];
-        for text in dates.into_iter().chain(["@1704067200", "@1704067200000", "1d", "@-24h", "1 day ago", "PT24H"]) {
+        for text in
+            dates.into_iter().chain(["@1704067200", "@1704067200000", "1d", "@-24h", "1 day ago", "PT24H", "p2dt-24h"])
+        {
             assert_eq!(parse(text), Some(Position::Timestamp(new_year)), "{text}");
         }
         let expected = [Position::Start, Position::Offset(7), Position::Shift(-7), Position::Shift(7)];

@@ -32,11 +32,11 @@ pub(super) fn run(args: &SettingsArgs) -> anyhow::Result<ExitCode> {
         tracing::warn!(key = warning.key, "{warning}");
     }
     // Resolve the thread count before spawning any threads.
-    let threads = LiveConfig::new(settings.clone(), machine.clone())?.current().network.threads;
+    let config = LiveConfig::new(settings.clone(), machine.clone())?;
     // The spare threads sleep until num.network.threads is raised.
     let (workers, worker_threads) =
-        Workers::start(threads.max(machine.cores)).context("failed to start the network threads")?;
-    workers.set_limit(threads);
+        Workers::start(config.max_network_threads()).context("failed to start the network threads")?;
+    workers.set_limit(config.current().network.threads);
     let options = node_options(settings, machine, workers, loggers)?;
     // The main thread runs metadata, coordinators, background tasks and HTTP.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().thread_name("goatq").build()?;

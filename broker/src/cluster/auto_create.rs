@@ -43,7 +43,7 @@ impl InternalTopic {
     }
 
     /// Builds the creation request. Segments are small because a coordinator reads the whole partition when it loads.
-    fn new_topic(self, config: &BrokerConfig, image: &MetadataImage) -> NewTopic {
+    pub(crate) fn new_topic(self, config: &BrokerConfig, image: &MetadataImage) -> NewTopic {
         match self {
             Self::ConsumerOffsets => {
                 let offsets = &config.offsets;

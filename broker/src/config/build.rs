@@ -94,7 +94,9 @@ impl<'a> ConfigBuilder<'a> {
                 fetch_partition_bytes: self.int("replica.fetch.max.bytes")?,
                 fetch_response_bytes: self.int("replica.fetch.response.max.bytes")?,
                 socket_timeout: self.ms("replica.socket.timeout.ms")?,
-                checkpoint_interval: self.ms("replica.high.watermark.checkpoint.interval.ms")?,
+                checkpoint_interval: self
+                    .ms("replica.high.watermark.checkpoint.interval.ms")?
+                    .max(Duration::from_millis(100)),
                 rack_aware: self.text("replica.selector.class").as_deref() == Some(RACK_AWARE_SELECTOR),
                 leader_throttle: self.replication_throttle("leader.replication.throttled.rate")?,
                 follower_throttle: self.replication_throttle("follower.replication.throttled.rate")?,

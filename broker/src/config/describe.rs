@@ -115,7 +115,8 @@ pub fn group(
             None => Vec::from_iter(key.default.map(|value| Layered { name: key.name, value, source: Source::Default })),
         };
         let values: Vec<_> = own.into_iter().chain(inherited).collect();
-        let value = values.first().map(|layered| layered.value).or(key.default);
+        let bounded = super::group::bounded_override(key.name, overrides, layers).map(|number| number.to_string());
+        let value = bounded.as_deref().or(values.first().map(|layered| layered.value)).or(key.default);
         described(key, value, values, false)
     };
     table::group_keys().filter(|key| include(key.name)).map(describe).collect()

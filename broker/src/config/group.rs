@@ -37,35 +37,22 @@ impl FromStr for ShareStart {
         match text {
             "latest" => Ok(Self::Latest),
             "earliest" => Ok(Self::Earliest),
-            _ => text.strip_prefix("by_duration:").and_then(iso_duration).map(Self::Since).ok_or(()),
+            _ => text.strip_prefix("by_duration:").and_then(super::iso_duration::parse).map(Self::Since).ok_or(()),
         }
     }
 }
 
-/// Parses an ISO 8601 duration, `PnDTnHnMn.nS`. Each component is optional, but at least one is required.
-fn iso_duration(text: &str) -> Option<Duration> {
-    let (days, time) =
-        text.strip_prefix('P')?.split_once('T').map_or((text.get(1..)?, None), |(days, time)| (days, Some(time)));
-    if time == Some("") || (days.is_empty() && time.is_none()) {
-        return None;
-    }
-    let mut seconds = 0.0;
-    let mut part = |rest: &mut &str, unit: char, unit_seconds: f64| {
-        let Some((number, after)) = rest.split_once(unit) else { return Some(()) };
-        let number =
-            number.parse::<f64>().ok().filter(|_| number.bytes().all(|byte| b"0123456789.".contains(&byte)))?;
-        (seconds, *rest) = (seconds + number * unit_seconds, after);
-        Some(())
+/// Parses a stored start. Earlier releases also accepted a fraction in any unit, as in `PT1.5H`.
+fn stored_start(text: &str) -> Option<ShareStart> {
+    let seconds = |part: &str| {
+        let units = [('D', 86_400.0), ('H', 3_600.0), ('M', 60.0), ('S', 1.0)];
+        units.into_iter().find_map(|(unit, seconds)| Some(part.strip_suffix(unit)?.parse::<f64>().ok()? * seconds))
     };
-    let (mut days, mut time) = (days, time.unwrap_or_default());
-    part(&mut days, 'D', 86_400.0)?;
-    part(&mut time, 'H', 3_600.0)?;
-    part(&mut time, 'M', 60.0)?;
-    part(&mut time, 'S', 1.0)?;
-    if !days.is_empty() || !time.is_empty() {
-        return None;
-    }
-    Duration::try_from_secs_f64(seconds).ok()
+    text.parse().ok().or_else(|| {
+        let parts = text.strip_prefix("by_duration:P")?.split_inclusive(char::is_alphabetic);
+        let total = parts.filter(|part| *part != "T").map(seconds).sum::<Option<f64>>()?;
+        Duration::try_from_secs_f64(total).ok().map(ShareStart::Since)
+    })
 }
 
 /// A share group's record delivery settings.
@@ -130,6 +117,13 @@ impl Values<'_> {
     }
 }
 
+/// Returns a group's numeric override as it applies, if the broker's bounds limit it.
+pub(super) fn bounded_override(name: &str, overrides: &BTreeMap<String, String>, layers: &Layers<'_>) -> Option<i64> {
+    let is_numeric = matches!(table::group_key(name)?.kind, super::key::Kind::Int);
+    (is_numeric && table::group_bounds(name).is_some() && overrides.contains_key(name))
+        .then(|| Values { overrides, layers }.number(name))
+}
+
 impl GroupSettings {
     /// Resolves a group's `overrides` against the broker's config layers.
     pub fn build(overrides: &BTreeMap<String, String>, layers: &Layers<'_>) -> Self {
@@ -138,7 +132,10 @@ impl GroupSettings {
             consumers: values.times("consumer.session.timeout.ms", "consumer.heartbeat.interval.ms"),
             sharers: values.times("share.session.timeout.ms", "share.heartbeat.interval.ms"),
             share: ShareRules {
-                start: values.text("share.auto.offset.reset").parse().unwrap_or(ShareStart::Latest),
+                start: overrides
+                    .get("share.auto.offset.reset")
+                    .and_then(|text| stored_start(text.trim()))
+                    .unwrap_or(ShareStart::Latest),
                 read_committed: values.text("share.isolation.level") == "read_committed",
                 lock: Duration::from_millis(values.number("share.record.lock.duration.ms")),
                 max_deliveries: values.number("share.delivery.count.limit"),
@@ -152,15 +149,23 @@ impl GroupSettings {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::layers::Dynamic;
+    use crate::config::{Settings, describe};
 
     #[test]
-    fn parses_durations_like_java() {
-        let start = |text: &str| format!("by_duration:{text}").parse::<ShareStart>();
-        let since = |seconds| Ok(ShareStart::Since(Duration::from_secs_f64(seconds)));
-        assert_eq!(start("P1DT2H3M4.5S"), since(93_784.5));
-        assert_eq!((start("PT15M"), start("P2D")), (since(900.0), since(172_800.0)));
-        for text in ["", "P", "PT", "1D", "P1H", "PT1D", "PT-5S", "PTS", "PT1S2", "P1DT"] {
-            assert_eq!(start(text), Err(()), "{text}");
-        }
+    fn a_stored_fraction_that_java_rejects_still_applies() {
+        let text = "by_duration:P1DT1.5H";
+        assert_eq!(text.parse::<ShareStart>(), Err(()));
+        assert_eq!(stored_start(text), Some(ShareStart::Since(Duration::from_secs(91_800))));
+        assert_eq!(stored_start("by_duration:P1W"), None);
+    }
+
+    #[test]
+    fn an_override_beyond_the_bounds_is_described_as_it_applies() {
+        let overrides = BTreeMap::from([("share.delivery.count.limit".to_owned(), "20".to_owned())]);
+        let layers = Layers { settings: &Settings::default(), dynamic: &Dynamic::default() };
+        let described = describe::group(&overrides, &layers, |name| overrides.contains_key(name));
+        assert_eq!(GroupSettings::build(&overrides, &layers).share.max_deliveries, 10);
+        assert_eq!(described[0].value.as_deref(), Some("10"));
     }
 }

@@ -38,7 +38,8 @@ impl LiveConfig {
         Ok(properties)
     }
 
-    fn peer_login(&self, listener: &str) -> Result<Properties, String> {
+    /// Returns the key that selects the SASL mechanism for another node's listener, and the mechanism.
+    pub(crate) fn peer_mechanism(&self, listener: &str) -> (&'static str, String) {
         let key = match self.is_controller_listener(listener) {
             true => "sasl.mechanism.controller.protocol",
             false => "sasl.mechanism.inter.broker.protocol",
@@ -48,6 +49,11 @@ impl LiveConfig {
             Some(name) => name.trim().to_ascii_uppercase(),
             None => enabled.iter().find(|name| *name == "GSSAPI").or(enabled.first()).cloned().unwrap_or_default(),
         };
+        (key, mechanism)
+    }
+
+    fn peer_login(&self, listener: &str) -> Result<Properties, String> {
+        let ((key, mechanism), enabled) = (self.peer_mechanism(listener), self.sasl_mechanisms(listener));
         if self.internal_listeners().iter().any(|own| own.name == listener) && !enabled.contains(&mechanism) {
             return Err(format!("{key} is {mechanism}, which sasl.enabled.mechanisms does not include"));
         }

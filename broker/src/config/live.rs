@@ -39,17 +39,12 @@ impl Current {
     }
 }
 
-/// Sets the defaults that depend on the machine or on other settings.
+/// Sets the defaults that depend on the machine or on other settings. Each needs a rule in `table/automatic.rs`.
 fn derive_defaults(settings: &mut Settings, machine: &Machine) {
     if let Some(id) = settings.get("broker.id").filter(|id| !id.trim().starts_with('-')) {
         settings.derive("node.id", id.to_owned());
     }
     settings.derive("num.network.threads", machine.cores.to_string());
-    // Kafka's fixed buffer size limits a connection to 100 KiB per round trip, so let the kernel autotune. The larger
-    // backlog absorbs reconnect storms after a restart.
-    settings.derive("socket.send.buffer.bytes", "-1".to_owned());
-    settings.derive("socket.receive.buffer.bytes", "-1".to_owned());
-    settings.derive("socket.listen.backlog.size", "4096".to_owned());
     if settings.get(tiering::URL).is_some() {
         settings.derive(tiering::SYSTEM_ENABLE, "true".to_owned());
     }
@@ -124,6 +119,12 @@ impl LiveConfig {
     /// Returns `deleted.topic.retention.ms`.
     pub(crate) fn deleted_topic_retention_ms(&self) -> i64 {
         self.with_layers(|layers| layers.get("deleted.topic.retention.ms")).unwrap_or(0)
+    }
+
+    /// Returns the number of network threads that the node starts, which limits a dynamic `num.network.threads`.
+    pub(crate) fn max_network_threads(&self) -> usize {
+        let configured = self.settings.get("num.network.threads").and_then(|count| count.trim().parse().ok());
+        self.machine.cores.max(configured.unwrap_or(1))
     }
 
     /// Returns `num.replica.fetchers`.

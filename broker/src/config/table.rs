@@ -1,6 +1,7 @@
 //! The table of all config keys: Kafka 4.4's plus goatQ's own. It is the single source for names, types, defaults,
 //! valid values, documentation and the schema.
 
+mod automatic;
 mod balancer;
 mod cleaner;
 mod group;
@@ -19,6 +20,7 @@ mod topics;
 mod transactions;
 
 use super::key::Key;
+pub(crate) use automatic::automatic_default;
 
 const ALWAYS_VERIFIED: &str = "Transactional writes are always verified with the coordinator, because a hanging transaction would block \
      read_committed consumers indefinitely.";

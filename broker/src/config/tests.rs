@@ -429,6 +429,7 @@ fn group_overrides_respect_broker_bounds() {
         ("share.session.timeout.ms", "44999", "greater than or equal to group.share.min.session.timeout.ms"),
         ("consumer.heartbeat.interval.ms", "15001", "less than or equal to group.consumer.max.heartbeat.interval.ms"),
         ("share.auto.offset.reset", "by_duration:PT1H", ""),
+        ("share.auto.offset.reset", "by_duration:p7d", ""),
         ("share.auto.offset.reset", "by_duration:1h", "share.auto.offset.reset"),
         ("streams.num.standby.replicas", "3", "group.streams.max.standby.replicas"),
         ("retention.ms", "1", "Unknown group config name: retention.ms"),

@@ -145,14 +145,16 @@ const RECOVERY_THREAD_MULTIPLIER: usize = 8;
 /// Maximum recovery threads per directory.
 const MAX_RECOVERY_THREADS: usize = 512;
 
+/// Returns `num.recovery.threads.per.data.dir` within its limit.
+pub(crate) fn recovery_threads_in_use(config: &BrokerConfig) -> usize {
+    config.log.recovery_threads.clamp(1, MAX_RECOVERY_THREADS / RECOVERY_THREAD_MULTIPLIER)
+}
+
 /// Returns the number of threads that open a directory's logs at startup. With inline offload, the caller opens them
 /// sequentially.
 pub(crate) fn recovery_thread_count(config: &BrokerConfig, offload: Offload) -> usize {
     match offload {
-        Offload::Threads => {
-            config.log.recovery_threads.clamp(1, MAX_RECOVERY_THREADS / RECOVERY_THREAD_MULTIPLIER)
-                * RECOVERY_THREAD_MULTIPLIER
-        }
+        Offload::Threads => recovery_threads_in_use(config) * RECOVERY_THREAD_MULTIPLIER,
         Offload::Inline => 1,
     }
 }

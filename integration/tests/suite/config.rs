@@ -3,6 +3,7 @@
 mod dynamic;
 mod files;
 mod images;
+mod in_effect;
 mod parsers;
 
 use std::process::Command;

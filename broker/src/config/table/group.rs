@@ -38,7 +38,7 @@ keys! { pub(super) KEYS:
     "share.assignment.interval.ms" Int Some("1000"), Medium Cluster AtLeast(0), Inert OWN_ASSIGNMENT;
     "share.auto.offset.reset" Text Some("latest"), Medium Cluster ShareStart, Honoured
         "The share group's initial position in a partition: latest, earliest, or by_duration:PnDTnHnMn.nS before \
-         the current time.";
+         the current time. A partition that is added to a topic which the group already reads starts at offset 0.";
     "share.delivery.count.limit" Int Some("5"), Medium Cluster AtLeast(2), Honoured
         "Maximum number of delivery attempts before the share group archives a record.";
     "share.heartbeat.interval.ms" Int Some("5000"), Medium Cluster AtLeast(1), Honoured

@@ -71,13 +71,15 @@ keys! { pub(super) KEYS:
          inter.broker.listener.name.";
     "socket.connection.setup.timeout.max.ms" Long Some("30000"), Medium ReadOnly Any, Inert OWN_SOCKETS;
     "socket.connection.setup.timeout.ms" Long Some("10000"), Medium ReadOnly Any, Inert OWN_SOCKETS;
-    "socket.listen.backlog.size" Int Some("50"), Medium ReadOnly AtLeast(1), Honoured
-        "Maximum number of connections waiting to be accepted, capped by the OS limit. Defaults to 4096.";
-    "socket.receive.buffer.bytes" Int Some("102400"), High ReadOnly Any, Honoured
+    // The backlog absorbs reconnect storms after a restart. Kafka's fixed buffer sizes would limit a connection to
+    // 100 KiB per round trip.
+    "socket.listen.backlog.size" Int Some("4096"), Medium ReadOnly AtLeast(1), Honoured
+        "Maximum number of connections waiting to be accepted, capped by the OS limit.";
+    "socket.receive.buffer.bytes" Int Some("-1"), High ReadOnly Any, Honoured
         "Receive buffer size of client sockets, in bytes. The default, -1, lets the OS size it.";
     "socket.request.max.bytes" Int Some("104857600"), High ReadOnly AtLeast(1), Honoured
         "Maximum request size in bytes. A larger size prefix closes the connection before any memory is \
          allocated.";
-    "socket.send.buffer.bytes" Int Some("102400"), High ReadOnly Any, Honoured
+    "socket.send.buffer.bytes" Int Some("-1"), High ReadOnly Any, Honoured
         "Send buffer size of client sockets, in bytes. The default, -1, lets the OS size it.";
 }

@@ -1,17 +1,12 @@
 //! Checkpoints high watermarks, so that a restarted node knows them before it contacts other replicas.
 
-use std::time::Duration;
-
 use goatq_storage::log_dir::LogDir;
 
 use super::TaskParts;
 use crate::partition::PartitionRegistry;
 
-/// Minimum interval between checks.
-const MIN_INTERVAL: Duration = Duration::from_millis(100);
-
 pub(super) async fn run(parts: TaskParts) {
-    let interval = parts.config.current().replication.checkpoint_interval.max(MIN_INTERVAL);
+    let interval = parts.config.current().replication.checkpoint_interval;
     let mut last = None;
     parts
         .every(interval, interval, || {

@@ -50,7 +50,18 @@ const TOPIC_SETTINGS: Settings = &[
 const GROUP_SETTINGS: Settings = &[
     ("consumer.heartbeat.interval.ms", &["4999", "5000", "15000", "15001"]),
     ("consumer.session.timeout.ms", &["44999", "45000", "60000", "60001"]),
-    ("share.auto.offset.reset", &["earliest", "latest", "by_duration:PT1H", "by_duration:1", "none"]),
+    (
+        "share.auto.offset.reset",
+        &[
+            "earliest",
+            "latest",
+            "by_duration:PT1H",
+            "by_duration:p1dt-1h",
+            "by_duration:PT1.5H",
+            "by_duration:1",
+            "none",
+        ],
+    ),
     ("share.delivery.count.limit", &["1", "2", "10", "11"]),
     ("share.isolation.level", &["read_committed", "read_uncommitted", "READ_COMMITTED"]),
     ("share.record.lock.duration.ms", &["14999", "15000", "60000", "60001"]),
