@@ -154,8 +154,10 @@ impl BrokerSessions {
 
     /// Returns the id and epoch of each broker that still sends heartbeats but has taken no metadata for the timeout.
     pub(crate) fn without_metadata(&self, now: Duration) -> Vec<(i32, i64)> {
-        let is_over = |last: Duration| now.saturating_sub(last) >= self.timeout;
-        let starves = |it: &Session| it.last_append.is_some_and(is_over) && !is_over(it.last_heartbeat);
+        let starves = |it: &Session| {
+            it.last_append.is_some_and(|last| now.saturating_sub(last) >= self.timeout)
+                && now.saturating_sub(it.last_heartbeat) < self.timeout / 2
+        };
         self.sessions.iter().filter(|(_, it)| starves(it)).map(|(id, session)| (*id, session.epoch)).collect()
     }
 

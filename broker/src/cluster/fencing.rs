@@ -16,7 +16,7 @@ const INTERVAL: Duration = Duration::from_millis(500);
 pub(crate) fn is_fenced_unaware(node_id: i32, controller: &Controller, applied: &AppliedMetadata) -> bool {
     controller.fenced_at().is_some_and(|index| {
         let image = applied.image();
-        image.applied_index < index && image.brokers.get(node_id).is_some_and(|broker| !broker.fenced)
+        image.applied_index < index && image.brokers.may_lead(node_id)
     })
 }
 
