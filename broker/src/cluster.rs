@@ -1,6 +1,7 @@
 //! This node as a cluster member: metadata, broker registration and connections to other nodes.
 
 pub(crate) mod auto_create;
+pub(crate) mod clocks;
 pub(crate) mod dialer;
 pub(crate) mod fencing;
 pub(crate) mod inter_broker;

@@ -7,6 +7,7 @@ pub mod broker;
 mod build;
 pub mod check;
 pub(crate) mod client_metrics;
+mod clocks;
 pub mod describe;
 pub mod group;
 pub(crate) mod http;

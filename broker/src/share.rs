@@ -112,7 +112,11 @@ impl Shares {
     }
 
     fn now(&self) -> Now {
-        Now { monotonic: self.clock.monotonic(), wall_ms: self.clock.wall_ms() }
+        Now {
+            monotonic: self.clock.monotonic(),
+            wall_ms: self.clock.wall_ms(),
+            may_expire: self.clock.deletion_ms().is_some(),
+        }
     }
 
     /// Returns a share partition if it is already loaded.

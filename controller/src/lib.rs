@@ -4,7 +4,7 @@
 //!   the image.
 //! - [`decide`]: controller requests, their rules and their responses. Shared rules: [`topic_name`], [`placement`],
 //!   [`election`], [`feature`], [`mod@format`]. [`liveness`]: broker sessions and heartbeats. [`balance`]: replica
-//!   moves that balance the brokers.
+//!   moves that balance the brokers. [`clocks`]: the time that most nodes agree on.
 //! - [`raft`]: openraft on a partition log, the state machine that holds the image, and snapshots.
 //! - [`service`]: the running controller that the broker uses, [`service::Controller`].
 //! - [`planted`]: defects that simulations must find.
@@ -13,6 +13,7 @@
 //! arguments. `docs/controller.md` describes the design.
 
 pub mod balance;
+pub mod clocks;
 pub mod decide;
 pub mod election;
 pub mod entropy;

@@ -48,6 +48,7 @@ mod activity;
 mod balance;
 mod beacons;
 pub mod calls;
+mod clocks;
 mod diagnosis;
 mod disconnects;
 mod format;
@@ -67,6 +68,7 @@ pub use activity::{CommitTotals, QuorumActivity};
 pub use balance::BrokerReport;
 pub use beacons::SilenceConfig;
 use calls::LeaderRequest;
+pub use clocks::CompareClock;
 pub(crate) use start::open_storage;
 use writer::{Job, Submission};
 
@@ -306,6 +308,8 @@ struct Running {
     refused: watch::Sender<Option<Refusal>>,
     /// On the leader: the brokers' disk usage reports.
     reports: Mutex<balance::Reports>,
+    /// On the leader: its term, and the clock readings that nodes sent in it.
+    clocks: Mutex<Option<(u64, crate::clocks::Readings)>>,
     /// Held while the membership changes.
     membership_lock: tokio::sync::Mutex<()>,
     local: LocalNode,

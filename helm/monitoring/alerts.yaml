@@ -145,6 +145,14 @@ groups:
           summary: "{{ $labels.instance }} uses more than 80% of its file descriptors."
           runbook_url: docs/runbook.md#goatqfiledescriptorslow
 
+      - alert: GoatQClockUnconfirmed
+        expr: goatq_clock_unconfirmed{job=~".*goatq.*"} > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} deletes nothing by age, because most nodes have not confirmed its clock."
+          runbook_url: docs/runbook.md#goatqclockunconfirmed
+
       - alert: GoatQCertificateExpiring
         expr: goatq_tls_certificate_expiry_timestamp_seconds{job=~".*goatq.*"} - time() < 14 * 86400
         for: 10m

@@ -3,6 +3,8 @@
 //! Timeouts, leases and rate limits use [`Clock::monotonic`]. [`Clock::wall_ms`] is only for record timestamps,
 //! retention and the due and expiry times of queues. Tests and the simulator inject their own clock.
 
+pub(crate) mod checked;
+
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// A source of time, shared by all parts of a node.
@@ -12,6 +14,12 @@ pub trait Clock: Send + Sync + 'static {
 
     /// Milliseconds since 1970-01-01 UTC; may jump in both directions.
     fn wall_ms(&self) -> i64;
+
+    /// Returns the wall time if it may decide that data is old enough to delete. On a node in a cluster, that requires
+    /// that most other nodes' clocks agree.
+    fn deletion_ms(&self) -> Option<i64> {
+        Some(self.wall_ms())
+    }
 }
 
 /// The machine's clocks.

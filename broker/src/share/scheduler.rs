@@ -48,6 +48,8 @@ use window::Window;
 const MAX_ATTEMPTS: usize = 1_000_000;
 /// The number of unwritten dead letters that stops the intake.
 const MAX_ARCHIVING: usize = 100_000;
+/// How often to check whether the clock may decide on expiry again.
+const DEFERRED_EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// All settings that apply to a queue.
 #[derive(Debug, Clone, PartialEq)]
@@ -218,8 +220,13 @@ impl Scheduler {
                 self.place(entry, now);
             }
         }
+        if now.may_expire {
+            self.window.resume_expiry();
+        }
         while let Some(entry) = self.window.pop_alarm(now.wall_ms) {
-            if entry.expires_ms <= now.wall_ms {
+            if entry.expires_ms <= now.wall_ms && !now.may_expire {
+                self.events.available |= self.window.defer_expiry(&entry, now.wall_ms);
+            } else if entry.expires_ms <= now.wall_ms {
                 self.events.expired += 1;
                 self.archive(entry.offset, self.ledger.deliveries(entry.offset), Cause::Expired, now);
             } else {
@@ -234,7 +241,8 @@ impl Scheduler {
         let wall = indexed.into_iter().chain(self.window.next_alarm_ms());
         let wall = wall.map(|at_ms| Duration::from_millis(at_ms.saturating_sub(now.wall_ms).try_into().unwrap_or(0)));
         let monotonic = self.next_lock_expiry.into_iter().chain(self.active.as_ref().map(|(_, until)| *until));
-        wall.chain(monotonic.map(|until| until.saturating_sub(now.monotonic))).min()
+        let deferred = self.window.has_deferred_expiry().then_some(DEFERRED_EXPIRY_INTERVAL);
+        wall.chain(deferred).chain(monotonic.map(|until| until.saturating_sub(now.monotonic))).min()
     }
 
     /// Returns up to `max` dead letters to write, in offset order.

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::time::Instant;
 
 use super::{
-    BrokerReport, Controller, QuorumStatus, SubmitError,
+    BrokerReport, CompareClock, Controller, QuorumStatus, SubmitError,
     beacons::BeaconCall,
     disconnects::ConfirmLoss,
     format::DescribeFormat,
@@ -179,6 +179,7 @@ calls! {
     ChangeMirror, CreateMirror,
     AllocateProducerIds, AlterConfigs, AlterPartition, AlterPartitionReassignments, AssignDirectories, ChangeBroker, CreateAcls,
     CreatePartitions, CreateTopics, DeleteAcls, DeleteTopics, ElectLeaders, IncrementalAlterConfigs, RegisterBroker, ReportLosses, UnregisterBroker;
+    CompareClock,
     AddVoter, Announce, BrokerHeartbeat, BrokerReport, Describe, DescribeFormat, ForgetNode, LogDiverged, ProbeLog,
     BeaconCall, ConfirmLoss, RemoveVoter, UpdateFeatures, WantHeartbeat
 }

@@ -100,6 +100,7 @@ pub(super) async fn start(
         election_timeout: config.timing.election_timeout,
         refused: watch::Sender::new(None),
         reports: Mutex::default(),
+        clocks: Default::default(),
         membership_lock: tokio::sync::Mutex::default(),
         local,
         directory_id: config.directory_id,

@@ -134,7 +134,8 @@ impl GroupShard {
         for (topic, partitions) in self.offsets.for_group(id).into_iter().flatten() {
             let used = is_used(topic);
             for (partition, offset) in partitions {
-                let expired = expiry_basis.is_expired(&offset.value, now_ms, cx.rules.offsets_retention_ms)
+                let expired = cx.now.may_expire
+                    && expiry_basis.is_expired(&offset.value, now_ms, cx.rules.offsets_retention_ms)
                     && !self.is_recoverable(topic, &offset.value);
                 if expired && !used && !self.offsets.is_pending(id, topic, *partition) {
                     cx.counts.expirations = cx.counts.expirations.saturating_add(1);

@@ -18,6 +18,8 @@ pub(crate) struct Now {
     pub(crate) monotonic: Duration,
     /// Milliseconds since the Unix epoch, for record timestamps and retention.
     pub(crate) wall_ms: i64,
+    /// Whether `wall_ms` may decide that something has expired.
+    pub(crate) may_expire: bool,
 }
 
 /// A replayed record's position in the log.

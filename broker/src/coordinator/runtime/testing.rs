@@ -163,7 +163,7 @@ const LIMITS: ShardLimits =
 impl<M: StateMachine> TestShard<M> {
     /// Creates a shard on an empty log.
     pub(crate) fn new(make: impl Fn() -> M + 'static) -> Self {
-        let now = Now { monotonic: Duration::ZERO, wall_ms: WALL_START_MS };
+        let now = Now { monotonic: Duration::ZERO, wall_ms: WALL_START_MS, may_expire: true };
         let log = MemoryLog::new();
         let mut core = ShardCore::new(make(), log.clone(), LIMITS, 0);
         core.start(now).expect("the test shard keeps its leadership");
@@ -204,7 +204,7 @@ impl<M: StateMachine> TestShard<M> {
 
     fn set_time(&mut self, monotonic: Duration) {
         let ms = i64::try_from(monotonic.as_millis()).expect("tests are short");
-        self.now = Now { monotonic, wall_ms: WALL_START_MS + ms };
+        self.now = Now { monotonic, wall_ms: WALL_START_MS + ms, ..self.now };
     }
 
     /// Replays the whole log, including uncommitted records, into a fresh machine.

@@ -266,7 +266,7 @@ impl TxnShard {
         let mut records = Vec::new();
         for (id, entry) in pass {
             seen = (seen.0 + 1, Some(id));
-            if entry.txn.is_expired(before) {
+            if now.may_expire && entry.txn.is_expired(before) {
                 records.push(TxnRecord { id: id.clone(), txn: None });
             }
         }

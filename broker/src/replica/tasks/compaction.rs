@@ -85,7 +85,8 @@ fn report(log: &str, done: &Compacted) {
 
 /// Picks the next log that is due and not already being compacted, and marks it as busy.
 fn choose(parts: &TaskParts, schedule: &Mutex<Schedule>) -> Option<Arc<Partition>> {
-    let now_ms = parts.clock.wall_ms();
+    // The time decides when a tombstone goes and when a segment is old enough.
+    let now_ms = parts.clock.deletion_ms()?;
     let Schedule { busy, due } = &mut *schedule.lock();
     let dirty_ratio = |partition: &Partition| {
         let Cleanable { dirty_ratio, due } = partition.log().cleanable(now_ms, partition.high_watermark())?;

@@ -8,7 +8,7 @@ pub(super) async fn run(parts: TaskParts) {
 }
 
 async fn run_once(parts: &TaskParts) {
-    let now_ms = parts.clock.wall_ms();
+    let Some(now_ms) = parts.clock.deletion_ms() else { return };
     let expired: usize = parts.partitions.all().iter().map(|partition| partition.log().expire_producers(now_ms)).sum();
     if expired > 0 {
         tracing::debug!(expired, "expired idle producer ids");

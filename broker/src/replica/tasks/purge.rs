@@ -31,13 +31,13 @@ pub(crate) async fn run(parts: TaskParts, applied: AppliedMetadata, directories:
     let mut images = applied.watch();
     while images.wait_for(|image| image.topics.deletions().recoverable().next().is_some()).await.is_ok() {
         sleep(INTERVAL).await;
-        let (image, now_ms) = (applied.image(), parts.clock.wall_ms());
+        let (image, now_ms) = (applied.image(), parts.clock.deletion_ms());
         if parts.controller.status().leader == Some(node_id) {
             let mut deletions = oldest(&image);
             let surplus: Vec<_> =
                 deletions.drain(..deletions.len().saturating_sub(MAX_RECOVERABLE)).map(DeletionId::from).collect();
             let expired: Vec<_> =
-                deletions.into_iter().filter(|it| it.expires_ms <= now_ms).map(DeletionId::from).collect();
+                deletions.into_iter().filter(|it| Some(it.expires_ms) <= now_ms).map(DeletionId::from).collect();
             purge(&parts, &image, &expired, "deleted.topic.retention.ms has passed").await;
             purge(&parts, &image, &surplus, "too many topics are recoverable").await;
         }

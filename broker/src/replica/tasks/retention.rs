@@ -1,6 +1,9 @@
 //! Deletes segments that exceed the time or size retention, every `log.retention.check.interval.ms`.
 
+use goatq_storage::error::LogError;
+
 use super::TaskParts;
+use crate::partition::Partition;
 
 pub(super) async fn run(parts: TaskParts) {
     let config = parts.config.current();
@@ -17,16 +20,20 @@ async fn run_once(parts: &TaskParts) {
 }
 
 fn retain(parts: &TaskParts) -> (usize, u64) {
-    let now_ms = parts.clock.wall_ms();
+    let deletion_ms = parts.clock.deletion_ms();
+    let now_ms = deletion_ms.unwrap_or_else(|| parts.clock.wall_ms());
     let (mut segments, mut bytes) = (0, 0);
     for partition in parts.partitions.all() {
         if parts.stopping() {
             break;
         }
-        partition.expire_message_ids(now_ms);
+        if deletion_ms.is_some() {
+            partition.expire_message_ids(now_ms);
+        }
         // The tiering task moves the start of a tiered log.
         let limit = match partition.is_tiered() {
             true => Ok(partition.local_start_offset()),
+            false if deletion_ms.is_none() => size_limit(&partition, now_ms),
             false => partition.retention_limit(now_ms, || parts.stopping()),
         };
         match limit.and_then(|limit| partition.log().retain(now_ms, limit)) {
@@ -46,4 +53,11 @@ fn retain(parts: &TaskParts) -> (usize, u64) {
         }
     }
     (segments, bytes)
+}
+
+/// Returns the offset below which retention deletes whatever the time is. A queue keeps its delayed records even above
+/// `retention.bytes`, and only the time tells which those are.
+fn size_limit(partition: &Partition, now_ms: i64) -> Result<i64, LogError> {
+    let bytes = if partition.queue_config().is_some() { -1 } else { partition.config().log.retention_bytes };
+    partition.log().expired_end(-1, bytes, now_ms, partition.high_watermark())
 }

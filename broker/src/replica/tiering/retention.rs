@@ -17,6 +17,7 @@ impl Tiering {
         };
         let (partition, config) = (&task.partition, task.partition.config());
         let (ms, bytes) = if config.delete { (config.log.retention_ms, config.log.retention_bytes) } else { (-1, -1) };
+        let Some(ms) = self.applicable_ms(task, ms) else { return Ok(()) };
         let (mut expired, oldest) = self.expired_end(task, &remote, ms, bytes).await?;
         if partition.queue_config().is_some() && expired > partition.local_start_offset() {
             let (by_size, _) = self.expired_end(task, &remote, -1, bytes).await?;
@@ -31,6 +32,15 @@ impl Tiering {
         }
         *task.oldest.lock() = oldest.filter(|oldest| oldest.base_offset <= partition.log_start_offset());
         Ok(())
+    }
+
+    /// Returns `ms`, or no time limit while the clock may not decide on deletions. Then it returns `None` for a queue,
+    /// whose size limit depends on the time as well.
+    fn applicable_ms(&self, task: &ReplicaTask, ms: i64) -> Option<i64> {
+        match self.clock.deletion_ms() {
+            Some(_) => Some(ms),
+            None => task.partition.queue_config().is_none().then_some(-1),
+        }
     }
 
     /// Returns the offset below which segments exceed a limit, and the first remote segment that does not.
@@ -74,11 +84,11 @@ impl Tiering {
         if config.copy_disabled || !config.enabled {
             return Ok(());
         }
+        let Some(ms) = self.applicable_ms(task, config.local_retention_ms) else { return Ok(()) };
         let remote_end = remote.manifest.end_offset();
         let due = self.on_disk(task, move |partition, now_ms| {
             let (log, high_watermark) = (partition.log(), partition.high_watermark());
-            let due =
-                log.expired_end(config.local_retention_ms, config.local_retention_bytes, now_ms, high_watermark)?;
+            let due = log.expired_end(ms, config.local_retention_bytes, now_ms, high_watermark)?;
             // Only a sealed segment is uploaded. While earlier ones wait, it may as well grow.
             if partition.is_leader()
                 && log

@@ -45,7 +45,7 @@ pub(super) async fn start(starting: &StartupContext, node: &Arc<Node>) -> Result
         starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(async move {
             loop {
                 tokio::time::sleep(interval).await;
-                let now_ms = clock.wall_ms();
+                let Some(now_ms) = clock.deletion_ms() else { continue };
                 while controller.image().delegation_tokens().values().any(|token| token.is_expired(now_ms))
                     && let Ok(count @ 1..) = controller.submit(RemoveExpiredTokens { now_ms }).await
                 {

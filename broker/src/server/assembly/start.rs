@@ -30,6 +30,7 @@ use super::sasl;
 use super::storage::{OpenDirs, configured_or_known_cluster, open_dirs};
 use super::{format_marker, preflight, replication};
 use crate::cluster::auto_create::AutoCreate;
+use crate::cluster::clocks::{self, ClockMetrics};
 use crate::cluster::dialer::NodeDialer;
 use crate::cluster::lifecycle::{
     DetectedLoss, Registration, catch_up, clear_loss_markers, drain_losses, report_directories, report_later_losses,
@@ -56,6 +57,7 @@ use crate::replica::tasks;
 use crate::replica::tasks::TaskParts;
 use crate::replication::throttle::Throttles;
 use crate::runtime::clock::Clock;
+use crate::runtime::clock::checked::CheckedClock;
 use crate::runtime::purgatory::Purgatory;
 use crate::runtime::threads::background::Background;
 use crate::runtime::threads::commit::run_commits;
@@ -102,6 +104,8 @@ pub struct NodeOptions {
 pub(super) struct StartupContext {
     pub(super) config: Arc<LiveConfig>,
     pub(super) clock: Arc<dyn Clock>,
+    /// The same clock.
+    checked_clock: Arc<CheckedClock>,
     pub(super) disk: Arc<dyn Disk>,
     pub(super) offload: Offload,
     pub(super) transport: Transport,
@@ -130,8 +134,10 @@ impl StartupContext {
         let (initial_config, live) = (config.current(), config.clone());
         let mut seeds = StdRng::from_seed(options.seed);
         let (metrics, audit) = (Arc::new(Metrics::new()), Arc::new(AuditLog::new(options.clock.clone())));
+        let clock = Arc::new(CheckedClock::new(options.clock.clone(), config.max_clock_skew_ms()));
+        metrics.collect_from(ClockMetrics(clock.clone()));
         let users = sasl::load_users(&config, options.offload, options.seed).await?;
-        let sasl = SaslServer::new(users, options.clock.clone(), metrics.clone(), audit.clone(), options.offload);
+        let sasl = SaslServer::new(users, clock.clone(), metrics.clone(), audit.clone(), options.offload);
         let certificates = options.offload.run(move || Certificates::new(live)).await?;
         let live = config.clone();
         let problems = options.offload.run(move || live.check_peer_credentials()).await;
@@ -151,7 +157,8 @@ impl StartupContext {
             audit,
             quotas: Arc::new(client_quotas(&config)),
             config,
-            clock: options.clock.clone(),
+            clock: clock.clone(),
+            checked_clock: clock,
             disk: options.disk.clone(),
             offload: options.offload,
             transport: options.transport.clone(),
@@ -293,9 +300,12 @@ async fn enter_cluster(
     (applier, applied, local_image): (&Applier, &AppliedMetadata, SharedImage),
     (directories, losses): (&Arc<Directories>, &mut mpsc::UnboundedReceiver<DetectedLoss>),
 ) -> Result<Option<Registration>, StartError> {
+    let compare = clocks::run(starting.checked_clock.clone(), controller.clone(), starting.health.clone());
+    starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(compare));
     let sole_voter = controller.votes_alone();
     if sole_voter {
         starting.enter("partitions");
+        clocks::await_first(&starting.checked_clock).await;
         applier.start(local_image.clone(), controller.image()).await;
     }
     starting.enter("registration");
@@ -314,6 +324,9 @@ async fn enter_cluster(
     }
     if !sole_voter {
         starting.enter("partitions");
+        if config.quorum.is_broker {
+            clocks::await_first(&starting.checked_clock).await;
+        }
         applier.start(local_image, controller.image()).await;
     }
     if let Some(registration) = &registration {

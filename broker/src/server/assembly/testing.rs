@@ -9,13 +9,23 @@ use crate::config::Settings;
 use crate::config::machine::Machine;
 use crate::config::settings::{Entry, Origin};
 use crate::net::Transport;
-use crate::runtime::clock::SystemClock;
+use crate::runtime::clock::{Clock, SystemClock};
 use crate::runtime::threads::offload::Offload;
 use crate::runtime::threads::workers::Workers;
 use crate::telemetry::loggers::Loggers;
 
 /// Starts a node with these settings and HTTP disabled, and waits until it is serving.
 pub(crate) async fn started(settings: &[(&str, &str)], disk: Arc<dyn Disk>) -> RunningNode {
+    started_with(settings, disk, Arc::new(SystemClock::new()), 7).await
+}
+
+/// Like [`started`]. The nodes of a cluster need different seeds.
+pub(crate) async fn started_with(
+    settings: &[(&str, &str)],
+    disk: Arc<dyn Disk>,
+    clock: Arc<dyn Clock>,
+    seed: u8,
+) -> RunningNode {
     let entry = |(name, value): &(&str, &str)| Entry {
         name: (*name).to_owned(),
         value: (*value).to_owned(),
@@ -24,13 +34,13 @@ pub(crate) async fn started(settings: &[(&str, &str)], disk: Arc<dyn Disk>) -> R
     let options = NodeOptions {
         settings: Settings::new(settings.iter().chain([&("http.listener", "")]).map(entry)).expect("legal"),
         machine: Machine::default(),
-        clock: Arc::new(SystemClock::new()),
+        clock,
         disk,
         transport: Transport::System,
         workers: Workers::current(),
         offload: Offload::Threads,
         loggers: Loggers::detached(),
-        seed: [7; 32],
+        seed: [seed; 32],
         planted: None,
     };
     RunningNode::start(options).await.expect("starts")

@@ -313,3 +313,15 @@ fn run_steps(steps: Vec<(i32, i64)>) {
     accepted.extend(queue.scheduler.archiving.iter().copied());
     assert_eq!(accepted, due.into_keys().collect::<BTreeSet<_>>());
 }
+
+#[test]
+fn an_unconfirmed_clock_expires_nothing() {
+    let mut queue = Fixture::new("");
+    queue.produce(&["goatq-ttl-ms=10", "goatq-ttl-ms=10"]);
+    queue.now.may_expire = false;
+    queue.advance(20);
+    assert_eq!(queue.fetch("a", 1), [0]);
+    queue.now.may_expire = true;
+    assert_eq!(queue.fetch("a", 1), NONE);
+    assert_eq!(queue.ack("a", &[0], ACCEPT), Ok(()));
+}

@@ -23,6 +23,8 @@ pub(super) struct Window {
     ready: BTreeSet<Rank>,
     /// The due and expiry times of unlocked records, with their offsets.
     alarms: BTreeSet<(i64, i64)>,
+    /// Unlocked records whose expiry waits until the clock may decide on it.
+    overdue: BTreeSet<i64>,
     /// The tenant that was served last, per priority.
     served: BTreeMap<u8, u64>,
 }
@@ -58,6 +60,22 @@ impl Window {
         entry.key.is_none_or(|key| self.first_of(key) == Some(entry.offset)) && self.ready.insert(rank(entry))
     }
 
+    /// Schedules a record as if it had no expiry time, until [`Self::resume_expiry`].
+    pub(super) fn defer_expiry(&mut self, entry: &Entry, now_ms: i64) -> bool {
+        self.overdue.insert(entry.offset);
+        self.schedule(&Entry { expires_ms: i64::MAX, ..*entry }, now_ms)
+    }
+
+    pub(super) fn has_deferred_expiry(&self) -> bool {
+        !self.overdue.is_empty()
+    }
+
+    pub(super) fn resume_expiry(&mut self) {
+        while let Some(offset) = self.overdue.pop_first() {
+            self.alarms.extend(self.entries.get(&offset).map(|entry| (entry.expires_ms, offset)));
+        }
+    }
+
     /// Returns the next record to deliver: of the highest priority, the next tenant's lowest offset.
     pub(super) fn peek(&self) -> Option<Entry> {
         let first = self.ready.first()?;
@@ -85,6 +103,7 @@ impl Window {
 
     fn unschedule(&mut self, entry: &Entry) {
         self.ready.remove(&rank(entry));
+        self.overdue.remove(&entry.offset);
         self.alarms.remove(&(entry.due_ms, entry.offset));
         self.alarms.remove(&(entry.expires_ms, entry.offset));
     }

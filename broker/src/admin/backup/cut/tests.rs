@@ -7,6 +7,8 @@ use goatq_protocol::record::control::EndTxnMarker;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
+use goatq_protocol::record::NewRecord;
+
 use super::*;
 
 const PARTITIONS: usize = 3;

@@ -124,6 +124,7 @@ impl Script {
     fn step(&mut self, directive: &str, args: &Args) {
         match directive {
             "rules" => self.change_rules(args),
+            "clock" => self.shard.now.may_expire = args.or("confirmed", true),
             "advance" => self.shard.advance(Duration::from_millis(args.or("ms", 0))),
             "reload" => self.shard.reload(),
             "hold" => self.shard.log.stall_commits(true),

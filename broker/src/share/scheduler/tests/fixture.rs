@@ -59,7 +59,8 @@ pub(super) struct Coordinator {
 impl Coordinator {
     /// Handles a request, of whose records only the first `kept` reach the log.
     pub(super) fn call(&mut self, request: ShareRequest, kept: usize) -> ShareStateResult {
-        let mut effects = self.shard.on_request(CallId(0), request, Now { monotonic: Duration::ZERO, wall_ms: 0 });
+        let mut effects =
+            self.shard.on_request(CallId(0), request, Now { monotonic: Duration::ZERO, wall_ms: 0, may_expire: true });
         for record in effects.records.iter().take(kept) {
             let encoded = ShareShard::encode(record).unwrap();
             let decoded = ShareShard::decode(&encoded.key, encoded.value.as_ref()).unwrap().unwrap();
@@ -93,7 +94,8 @@ pub(super) struct Fixture {
 
 impl Fixture {
     pub(super) fn new(configs: &str) -> Self {
-        let (mut coordinator, now) = (Coordinator::default(), Now { monotonic: Duration::ZERO, wall_ms: 1_000_000 });
+        let (mut coordinator, now) =
+            (Coordinator::default(), Now { monotonic: Duration::ZERO, wall_ms: 1_000_000, may_expire: true });
         coordinator.call(ShareRequest::Initialize { key: key(), state_epoch: 1, start_offset: -1 }, 1).unwrap();
         let scheduler = coordinator.load(rules(configs), now);
         Self { scheduler, coordinator, log: BTreeMap::new(), log_end: 0, file: BTreeMap::new(), now }
@@ -133,8 +135,11 @@ impl Fixture {
     }
 
     pub(super) fn advance(&mut self, ms: i64) {
-        self.now =
-            Now { monotonic: self.now.monotonic + Duration::from_millis(ms as u64), wall_ms: self.now.wall_ms + ms };
+        self.now = Now {
+            monotonic: self.now.monotonic + Duration::from_millis(ms as u64),
+            wall_ms: self.now.wall_ms + ms,
+            ..self.now
+        };
     }
 
     /// Acquires records without running the intake first.
