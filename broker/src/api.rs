@@ -66,6 +66,7 @@ pub(crate) mod offset_commit;
 pub(crate) mod offset_delete;
 pub(crate) mod offset_fetch;
 pub(crate) mod offset_for_leader_epoch;
+mod private;
 pub(crate) mod produce;
 pub(crate) mod push_telemetry;
 mod queue_state;
@@ -240,24 +241,8 @@ impl Dispatcher {
         let (node, connection) = (Arc::clone(&self.node), Arc::clone(connection));
         let mut cx = RequestContext { node, connection, api_version, correlation_id, client_id, size };
         if api_key == ApiKey::Envelope && !self.of_controller {
-            return match api_version {
-                crate::fetch::ahead::VERSION => Ok(Started::Running(Box::pin(fetch_ahead::handle(cx, body)))),
-                backup::wire::VERSION => Ok(Started::Running(Box::pin(backup::handle(cx, body)))),
-                crate::mirror::wire::VERSION => Ok(Started::Running(Box::pin(mirror::handle(cx, body)))),
-                undelete::VERSION => Ok(Started::Running(Box::pin(undelete::handle(cx, body)))),
-                crate::share::wire::WRITE_DEAD_LETTERS => {
-                    Ok(Started::Running(Box::pin(write_dead_letters::handle(cx, body))))
-                }
-                queue_state::VERSION => Ok(Started::Running(Box::pin(queue_state::handle(cx, body)))),
-                describe_tiering::VERSION => Ok(Started::Done(cx.reply(&describe_tiering::handle(&cx)))),
-                crate::share::wire::DESCRIBE_QUEUES => Ok(Started::Alone(Box::pin(describe_queues::handle(cx, body)))),
-                list_share_partitions::VERSION => {
-                    Ok(Started::Done(cx.reply(&list_share_partitions::handle(&cx, body))))
-                }
-                forward::VERSION => Ok(Started::Running(Box::pin(forward::handle(cx, body)))),
-                describe_activity::VERSION => Ok(Started::Done(cx.reply(&describe_activity::handle(&cx)))),
-                _ => Err(CloseReason::UnknownApi(api_key.code())),
-            };
+            let handle = private::find(api_version).ok_or(CloseReason::UnknownApi(api_key.code()))?;
+            return Ok(common::request_quota::start_private(handle, cx, body));
         }
         let api = table::find(api_key.code()).filter(|api| !self.of_controller || api.is_on_controllers());
         let api = api.ok_or(CloseReason::UnknownApi(api_key.code()))?;

@@ -219,6 +219,11 @@ impl Node {
         self.status_bytes("RssAnon:")
     }
 
+    /// The most memory that has been resident at once.
+    pub fn peak_resident_bytes(&self) -> anyhow::Result<u64> {
+        self.status_bytes("VmHWM:")
+    }
+
     fn status_bytes(&self, field: &str) -> anyhow::Result<u64> {
         let pid = self.pid().context("the node is not running")?;
         let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;

@@ -12,6 +12,7 @@ use goatq_protocol::message::alter_share_group_offsets::{
 use goatq_protocol::{ErrorCode, Uuid};
 
 use super::RequestContext;
+use super::common::distinct::distinct;
 use super::common::group_error::error_code;
 use super::common::share_group::share_groups_enabled;
 use super::common::share_state_error;
@@ -52,6 +53,9 @@ async fn alter(
         let partitions = topic.partitions.iter().filter(|entry| known.partition(entry.partition_index).is_some());
         start_offsets.extend(partitions.map(|entry| (known.id, entry.partition_index, start_offset(entry))));
     }
+    // Each entry writes a record with the group's id. Of several for one partition, the last counts.
+    start_offsets.reverse();
+    let start_offsets = distinct(start_offsets, |(topic, index, _)| (*topic, *index)).collect();
     let group = &request.group_id;
     let outcomes = reset_offsets(cx, group, start_offsets).await.map_err(error_code)?;
     let responses = request.topics.into_iter().map(|topic| {

@@ -18,6 +18,8 @@ use wire::{BackupCall, BackupRequest, BackupResponse, ClusterDescription, Settle
 
 /// How long one request pauses compaction.
 const COMPACTION_PAUSE: Duration = Duration::from_secs(20);
+/// Enough for about 100,000 topics.
+const MAX_JSON_BYTES: usize = 16 << 20;
 
 pub(super) async fn handle(cx: RequestContext, body: Bytes) -> Outcome {
     let outcome = respond(&cx, body).await.unwrap_or_else(|error| MirrorResponse::new::<()>(&Err(error)));
@@ -30,6 +32,12 @@ async fn respond(cx: &RequestContext, body: Bytes) -> Result<MirrorResponse, Mir
     // The parser's message is dropped because it may quote a credential.
     let invalid = || MirrorError::invalid("Invalid backup request. Use the goatq command of the broker's release.");
     let request = BackupRequest::from_bytes(body, VERSION).map_err(|_| invalid())?;
+    if request.json.len() > MAX_JSON_BYTES {
+        return Err(MirrorError::invalid(format!(
+            "The request has {} bytes of metadata; the limit is {MAX_JSON_BYTES}. Restore fewer topics at a time.",
+            request.json.len()
+        )));
+    }
     let (node, mirrors) = (&*cx.node, &cx.node.mirrors);
     Ok(match serde_json::from_slice(&request.json).map_err(|_| invalid())? {
         BackupCall::PauseCompaction => {

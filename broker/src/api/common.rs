@@ -13,6 +13,7 @@ pub(super) mod distinct;
 pub(super) mod group_description;
 pub(super) mod group_error;
 pub(super) mod group_membership;
+pub(super) mod join;
 pub(super) mod mutation_quota;
 pub(super) mod partition_error;
 pub(super) mod request_quota;

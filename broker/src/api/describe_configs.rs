@@ -32,6 +32,9 @@ const LOGGER_SOURCE: i8 = 6;
 /// Config source of the values set on a subscription (DYNAMIC_CLIENT_METRICS_CONFIG).
 const CLIENT_METRICS_SOURCE: i8 = 7;
 
+/// Groups and subscriptions per request. Any name gets kilobytes of defaults, whether or not it exists.
+const MAX_FREE_NAMES: usize = 5_000;
+
 /// Returns Kafka's code for a config type.
 fn type_id(kind: Kind) -> i8 {
     match kind {
@@ -221,13 +224,20 @@ fn dedup_key(resource: &DescribeConfigsResource) -> (i8, Result<i32, ByteString>
 }
 
 pub(crate) async fn handle(cx: &RequestContext, request: DescribeConfigsRequest) -> DescribeConfigsResponse {
+    let mut free_names = 0;
     let results = distinct(request.resources, dedup_key).map(|resource| {
+        let has_free_name = [ConfigKind::Group.id(), ConfigKind::ClientMetrics.id()].contains(&resource.resource_type);
+        free_names += usize::from(has_free_name);
         let options = DescribeOptions {
             keys: resource.configuration_keys.as_deref(),
             synonyms: request.include_synonyms,
             documentation: request.include_documentation,
         };
-        let (error, configs) = match describe(cx, &resource, &options) {
+        let described = match has_free_name && free_names > MAX_FREE_NAMES {
+            true => invalid(format!("A request may describe {MAX_FREE_NAMES} groups and subscriptions.")),
+            false => describe(cx, &resource, &options),
+        };
+        let (error, configs) = match described {
             Ok(configs) => (None, configs),
             Err(error) => (Some(error), Vec::new()),
         };

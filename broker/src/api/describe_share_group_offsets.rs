@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use bytestring::ByteString;
-use futures_util::future::join_all;
 use goatq_controller::image::AclOperation;
 use goatq_controller::topic_name::is_hidden;
 use goatq_protocol::message::describe_share_group_offsets::{
@@ -16,7 +15,9 @@ use goatq_protocol::message::list_offsets::{
 use goatq_protocol::{ErrorCode, Uuid};
 
 use super::RequestContext;
+use super::common::distinct::few_repeats;
 use super::common::group_error::error_code;
+use super::common::join::join_bounded;
 use super::common::share_group::{describe_share_group, share_groups_enabled};
 use super::common::share_state_error;
 use super::common::share_states::has_state_topic;
@@ -35,7 +36,11 @@ pub(crate) async fn handle(
     request: DescribeShareGroupOffsetsRequest,
 ) -> DescribeShareGroupOffsetsResponse {
     let mut groups = Vec::new();
+    let mut passes = few_repeats();
     for group in request.groups {
+        if group.topics.is_none() && !passes(group.group_id.clone()) {
+            continue;
+        }
         let group_id = group.group_id.clone();
         let found =
             if share_groups_enabled(cx) { describe(cx, group).await } else { Err(ErrorCode::UnsupportedVersion) };
@@ -66,13 +71,14 @@ async fn describe(cx: &RequestContext, group: ShareOffsetsGroup) -> Result<Vec<D
             .collect(),
     };
     let image = cx.node.image();
-    let topics = requested.into_iter().map(async |ShareOffsetsTopic { topic_name, partitions }| {
+    let entries = requested.iter().map(|topic| 1 + topic.partitions.len()).sum();
+    let topics = join_bounded(entries, requested, async |ShareOffsetsTopic { topic_name, partitions }| {
         let topic_id = image.topics.id_of(&topic_name).filter(|_| may_describe(&topic_name)).unwrap_or_default();
-        let found = partitions.iter().map(|partition| describe_partition(cx, &id, (&topic_name, topic_id), *partition));
-        let partitions = join_all(found).await;
+        let found = |partition| describe_partition(cx, &id, (&topic_name, topic_id), partition);
+        let partitions = join_bounded(entries, partitions, found).await;
         DescribedShareTopic { topic_name, topic_id, partitions }
     });
-    Ok(join_all(topics).await)
+    Ok(topics.await)
 }
 
 /// Returns the partitions the group has share state for.

@@ -8,12 +8,17 @@ use goatq_protocol::message::describe_transactions::{
 };
 
 use super::RequestContext;
+use super::common::distinct::few_repeats;
 use super::common::txn_error::code;
 use crate::coordinator::txn::state::{Txn, by_topic};
 
 pub(crate) async fn handle(cx: &RequestContext, request: DescribeTransactionsRequest) -> DescribeTransactionsResponse {
     let mut transaction_states = Vec::new();
+    let mut passes = few_repeats();
     for id in request.transactional_ids {
+        if !passes(id.clone()) {
+            continue;
+        }
         let described = match cx.check_transaction(AclOperation::Describe, &id) {
             Ok(()) => cx.node.txns.describe(&id).await.map_err(code),
             Err(error) => Err(error),

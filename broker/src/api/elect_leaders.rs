@@ -15,6 +15,9 @@ use goatq_protocol::message::elect_leaders::{
 use super::RequestContext;
 use super::common::submit::{WireError, refusal, submit};
 
+/// The controller's response repeats the topic's name for each partition.
+const MAX_NAME_BYTES: usize = 16 << 20;
+
 fn error_code(error: &ElectLeadersError) -> ErrorCode {
     match error {
         ElectLeadersError::Unknown => ErrorCode::UnknownTopicOrPartition,
@@ -34,11 +37,15 @@ pub(crate) async fn handle(cx: &RequestContext, request: ElectLeadersRequest) ->
         // Version 0 has no top-level error code, so each partition repeats it.
         Err((code, message)) => {
             let all = partitions.into_iter().flatten();
-            let named = all.flat_map(|(topic, indexes)| indexes.into_iter().map(move |index| (topic.clone(), index)));
-            let replica_election_results = group_by_topic(named.map(|(topic, index)| {
-                let error_message = Some(message.clone());
-                (topic, PartitionResult { partition_id: index, error_code: code.code(), error_message })
-            }));
+            let failed = |partition_id| PartitionResult {
+                partition_id,
+                error_code: code.code(),
+                error_message: Some(message.clone()),
+            };
+            let results = all.filter(|(_, indexes)| !indexes.is_empty()).map(|(topic, indexes)| {
+                ReplicaElectionResult { topic, partition_result: indexes.into_iter().map(failed).collect() }
+            });
+            let replica_election_results = results.collect();
             ElectLeadersResponse { throttle_time_ms: 0, error_code: code.code(), replica_election_results }
         }
     }
@@ -58,6 +65,11 @@ async fn elect(
         let message = format!("Unknown election type {election_type}; use 0 (preferred) or 1 (unclean).");
         return Err((ErrorCode::InvalidRequest, message.into()));
     };
+    let name_bytes: usize = partitions.iter().flatten().map(|(topic, indexes)| topic.len() * indexes.len()).sum();
+    if name_bytes > MAX_NAME_BYTES {
+        let message = "The request names too many partitions. Split it.";
+        return Err((ErrorCode::PolicyViolation, message.into()));
+    }
     let elected = submit(cx, ElectLeaders { election, partitions }, timeout_ms).await?;
     for (topic, index, outcome) in &elected {
         if let Ok(ElectedLeader { leader, .. }) = outcome {

@@ -4,7 +4,6 @@
 //! (KIP-848). The member id and epoch (version 9) apply to consumer groups and are ignored for classic groups.
 
 use bytestring::ByteString;
-use futures_util::future::join_all;
 use goatq_controller::image::{AclOperation, MetadataImage};
 use goatq_protocol::message::offset_fetch::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics, OffsetFetchResponse,
@@ -14,8 +13,9 @@ use goatq_protocol::message::offset_fetch::{
 use goatq_protocol::{ErrorCode, Uuid};
 
 use super::RequestContext;
-use super::common::distinct::distinct;
+use super::common::distinct::{distinct, few_repeats};
 use super::common::group_error::{code, error_code};
+use super::common::join::join_bounded;
 use super::common::submit::catch_up;
 use crate::coordinator::group::request::{FetchRequest, FetchedOffset, FetchedTopic};
 
@@ -27,9 +27,8 @@ const TOPIC_ID_VERSION: i16 = 10;
 pub(crate) async fn handle(cx: &RequestContext, request: OffsetFetchRequest) -> OffsetFetchResponse {
     let stable = request.require_stable;
     if cx.api_version >= BATCHED_GROUPS_VERSION {
-        let groups =
-            join_all(distinct(request.groups, |group| group.group_id.clone()).map(|group| fetch(cx, group, stable)))
-                .await;
+        let groups: Vec<_> = distinct(request.groups, |group| group.group_id.clone()).collect();
+        let groups = join_bounded(groups.len(), groups, |group| fetch(cx, group, stable)).await;
         return OffsetFetchResponse { groups, ..OffsetFetchResponse::default() };
     }
     let topics = request.topics.map(|topics| {
@@ -75,11 +74,17 @@ async fn fetch(
     let by_id = cx.api_version >= TOPIC_ID_VERSION;
     let mut unknown = Vec::new();
     let topics = requested.topics.map(|topics| {
-        let mut known = Vec::new();
-        for topic in topics {
+        let (mut known, mut passes) = (Vec::new(), few_repeats());
+        for mut topic in topics {
             match name(&image, by_id, &topic) {
                 Some((name, id)) => match may_describe(&name) {
-                    Ok(()) => known.push((name, id, topic.partition_indexes)),
+                    Ok(()) => {
+                        // Each offset may carry kilobytes of metadata. Only a topic that exists has any.
+                        if let Some(existing) = image.topics.id_of(&name) {
+                            topic.partition_indexes.retain(|index| passes((existing, *index)));
+                        }
+                        known.push((name, id, topic.partition_indexes));
+                    }
                     Err(error) => unknown.push(failed(topic, error.code())),
                 },
                 None => unknown.push(failed(topic, ErrorCode::UnknownTopicId.code())),

@@ -6,6 +6,7 @@ use goatq_protocol::message::read_share_group_state::{
 };
 
 use super::RequestContext;
+use super::common::distinct::few_repeats;
 use super::common::share_state_request::{call_local_coordinator, is_ignored, partition_state_result};
 use crate::coordinator::share::error::ShareStateError;
 use crate::coordinator::share::records::to_batch;
@@ -16,10 +17,13 @@ pub(crate) async fn handle(cx: &RequestContext, request: ReadShareGroupStateRequ
     if is_ignored(cx, &request.group_id, request.topics.iter().map(|topic| topic.partitions.len())) {
         return ReadShareGroupStateResponse::default();
     }
-    let mut results = Vec::new();
+    let (mut results, mut passes) = (Vec::new(), few_repeats());
     for topic in request.topics {
         let mut partitions = Vec::new();
         for entry in topic.partitions {
+            if !passes((topic.topic_id, entry.partition)) {
+                continue;
+            }
             let key = ShareKey { group: request.group_id.clone(), topic: topic.topic_id, partition: entry.partition };
             let read = ShareRequest::Read { key: key.clone(), leader_epoch: entry.leader_epoch };
             let state = call_local_coordinator(cx, &key, read).await;

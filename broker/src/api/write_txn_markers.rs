@@ -6,7 +6,6 @@
 //!
 //! Unlike in Kafka, a marker's timestamp is the time of the coordinator's decision, which backups rely on.
 
-use futures_util::future::join_all;
 use goatq_controller::image::AclOperation;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::write_txn_markers::{
@@ -15,6 +14,7 @@ use goatq_protocol::message::write_txn_markers::{
 };
 
 use super::RequestContext;
+use super::common::join::join_bounded;
 use super::common::partition_error::not_hosted_code;
 use crate::coordinator::txn::markers::MarkerError;
 use crate::coordinator::txn::wire::WriteTxnMarkersRequest;
@@ -25,11 +25,18 @@ const EPOCH_BUMP_TXN_VERSION: i8 = 2;
 
 pub(crate) async fn handle(cx: &RequestContext, request: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {
     let time_ms = if request.decided_ms < 0 { cx.node.clock.wall_ms() } else { request.decided_ms };
-    let markers = join_all(request.markers.into_iter().map(|marker| write(cx, marker, time_ms))).await;
+    let topics = request.markers.iter().flat_map(|marker| &marker.topics);
+    let entries = request.markers.len() + topics.map(|topic| 1 + topic.partition_indexes.len()).sum::<usize>();
+    let markers = join_bounded(entries, request.markers, |marker| write(cx, marker, time_ms, entries)).await;
     WriteTxnMarkersResponse { markers }
 }
 
-async fn write(cx: &RequestContext, marker: WritableTxnMarker, time_ms: i64) -> WritableTxnMarkerResult {
+async fn write(
+    cx: &RequestContext,
+    marker: WritableTxnMarker,
+    time_ms: i64,
+    entries: usize,
+) -> WritableTxnMarkerResult {
     let end = TxnEnd {
         producer: ProducerEpoch { id: marker.producer_id, epoch: marker.producer_epoch },
         committed: marker.transaction_result,
@@ -37,13 +44,12 @@ async fn write(cx: &RequestContext, marker: WritableTxnMarker, time_ms: i64) -> 
         has_later_epoch: marker.transaction_version >= EPOCH_BUMP_TXN_VERSION,
     };
     // Write concurrently. With sequential writes, the sender could time out and retry.
-    let topics = marker.topics.into_iter().map(async |topic| {
-        let partitions =
-            topic.partition_indexes.iter().map(|index| write_to_partition(cx, &topic.name, *index, &end, time_ms));
-        let partitions = join_all(partitions).await;
+    let topics = join_bounded(entries, marker.topics, async |topic| {
+        let write = |index| write_to_partition(cx, &topic.name, index, &end, time_ms);
+        let partitions = join_bounded(entries, topic.partition_indexes, write).await;
         WritableTxnMarkerTopicResult { name: topic.name, partitions }
     });
-    WritableTxnMarkerResult { producer_id: marker.producer_id, topics: join_all(topics).await }
+    WritableTxnMarkerResult { producer_id: marker.producer_id, topics: topics.await }
 }
 
 async fn write_to_partition(

@@ -27,6 +27,10 @@ use crate::config::validator::TableValidator;
 /// Stands in for the source's cluster id, because a cluster may restore its own backup.
 const NO_CLUSTER: &str = "(backup)";
 
+/// Every topic gets a copy of the defaults. A valid one is a number or a few words.
+const MAX_DEFAULT_BYTES: usize = 64;
+const MAX_TOPICS: usize = 100_000;
+
 type Configs = BTreeMap<String, String>;
 
 /// A topic's metadata. Manifests store it in this form.
@@ -51,6 +55,24 @@ pub(crate) struct BeginRestore {
     pub(crate) topic_defaults: Configs,
     pub(crate) replication_factor: Option<i16>,
     pub(crate) validate_only: bool,
+}
+
+impl BeginRestore {
+    fn check_size(&self) -> Result<(), MirrorError> {
+        if self.topics.len() > MAX_TOPICS {
+            let count = self.topics.len();
+            return Err(MirrorError::invalid(format!(
+                "the restore has {count} topics; restore {MAX_TOPICS} at a time"
+            )));
+        }
+        let is_valid = |key: &str, value: &str| INHERITED_KEYS.contains(&key) && value.len() <= MAX_DEFAULT_BYTES;
+        match self.topic_defaults.iter().find(|(key, value)| !is_valid(key, value)) {
+            Some((key, _)) => Err(MirrorError::invalid(format!(
+                "the backup has the invalid topic default {key:.100}; restore it with the release that wrote it"
+            ))),
+            None => Ok(()),
+        }
+    }
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -134,6 +156,7 @@ impl Mirrors {
             return Err(MirrorChangeError::FormatLevel.into());
         }
         topic_name::check(&restore.name).map_err(MirrorError::invalid)?;
+        restore.check_size()?;
         let (missing, warnings) = self.plan_restore(restore)?;
         for chunk in creation_chunks(&missing) {
             let topics = chunk.iter().map(|(topic, _)| topic.clone()).collect();

@@ -6,6 +6,7 @@
 //! client metrics. 68 and 70 are covered in `tests/suite/groups`, 59 and 75 in `tests/suite/transactions`, and 78 in
 //! `shares`.
 
+mod amplification;
 mod configs;
 mod fetches;
 mod framing;

@@ -15,6 +15,7 @@ use goatq_protocol::message::fetch::FetchRequest;
 use goatq_protocol::wire::{Response, Versioned};
 
 use crate::api::RequestContext;
+use crate::api::private::{self, Handler};
 use crate::api::table::Api;
 use crate::net::{Outcome, Started};
 use crate::security::quotas::QuotaType::RequestTime;
@@ -29,6 +30,7 @@ impl RequestContext {
         let is_inter_broker = match key {
             ApiKey::SaslHandshake | ApiKey::SaslAuthenticate => return true,
             ApiKey::AddPartitionsToTxn => self.api_version >= 4,
+            ApiKey::Envelope => private::is_inter_broker(self.api_version),
             ApiKey::WriteTxnMarkers
             | ApiKey::InitializeShareGroupState
             | ApiKey::ReadShareGroupState
@@ -79,7 +81,20 @@ pub(in crate::api) fn start(api: &Api, cx: RequestContext, body: Bytes) -> Start
     if !cx.has_request_quota(api.key) || (api.key == ApiKey::Fetch && cx.is_follower_fetch(&body)) {
         return (api.handle)(cx, body);
     }
-    match cx.metered(|| (api.handle)(cx.clone(), body)) {
+    start_metered(api.handle, cx, body)
+}
+
+/// Like [`start`], for a private request. Its response has no throttle time, so the client only sees the pause.
+pub(in crate::api) fn start_private(handle: Handler, cx: RequestContext, body: Bytes) -> Started {
+    if !cx.has_request_quota(ApiKey::Envelope) {
+        return handle(cx, body);
+    }
+    cx.throttle(cx.request_throttle_time());
+    start_metered(handle, cx, body)
+}
+
+fn start_metered(handle: Handler, cx: RequestContext, body: Bytes) -> Started {
+    match cx.metered(|| handle(cx.clone(), body)) {
         Started::Done(outcome) => Started::Done(outcome),
         Started::Running(rest) => Started::Running(cx.metered_future(rest)),
         Started::Alone(rest) => Started::Alone(cx.metered_future(rest)),

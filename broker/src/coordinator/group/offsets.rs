@@ -355,13 +355,16 @@ impl GroupShard {
         topics: &[(ByteString, Vec<i32>)],
     ) {
         let outcomes = self.offsets_in_use(id).map(|in_use| {
+            let (group, mut deleted) = (own(id), BTreeSet::new());
             let delete = |(topic, partitions): &(ByteString, Vec<i32>)| {
                 let used = in_use(topic).then_some(GroupError::SubscribedToTopic);
                 for partition in partitions.iter().filter(|_| used.is_none()) {
                     let known = self.offsets.get(id, topic, *partition).is_some();
-                    if known || self.offsets.is_pending(id, topic, *partition) {
+                    if (known || self.offsets.is_pending(id, topic, *partition))
+                        && deleted.insert((topic.clone(), *partition))
+                    {
                         cx.counts.deletions = cx.counts.deletions.saturating_add(1);
-                        cx.write(GroupRecord::offset_tombstone(&own(id), topic, *partition));
+                        cx.write(GroupRecord::offset_tombstone(&group, topic, *partition));
                     }
                 }
                 (topic.clone(), partitions.iter().map(|partition| (*partition, used)).collect())

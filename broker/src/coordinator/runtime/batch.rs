@@ -1,8 +1,11 @@
 //! Packs coordinator records into record batches.
 
+use std::fmt::Display;
+
 use bytes::Bytes;
 use goatq_protocol::record::{BatchBuilder, BatchOptions, NewRecord};
 
+use super::log::WriteError;
 use super::machine::EncodedRecord;
 use crate::partition::ProducerEpoch;
 
@@ -11,26 +14,29 @@ const RECORD_OVERHEAD: usize = 48;
 /// Size of the batch header.
 const BATCH_OVERHEAD: usize = 61;
 
-/// Groups records into one batch or, if `divisible`, into as many as needed to stay within `max_bytes`. An oversized
-/// record gets its own batch. Empty input yields no batches.
-pub(super) fn split(records: &[EncodedRecord], divisible: bool, max_bytes: usize) -> Vec<&[EncodedRecord]> {
-    if !divisible {
-        return if records.is_empty() { Vec::new() } else { vec![records] };
-    }
-    let mut parts = Vec::new();
-    let (mut start, mut bytes) = (0, BATCH_OVERHEAD);
-    for (index, record) in records.iter().enumerate() {
-        let size = record.key.len() + record.value.as_ref().map_or(0, Bytes::len) + RECORD_OVERHEAD;
-        if index > start && bytes + size > max_bytes {
-            parts.push(&records[start..index]);
-            (start, bytes) = (index, BATCH_OVERHEAD);
+/// Takes the records of the next batch: all of them or, if `divisible`, those that stay within `max_bytes`.
+/// It encodes little more than fits, because every record repeats an id of up to 32 KiB.
+pub(super) fn encode_next<E: Display>(
+    records: impl Iterator<Item = Result<EncodedRecord, E>>,
+    divisible: bool,
+    max_bytes: usize,
+) -> Result<Vec<EncodedRecord>, WriteError> {
+    let (mut part, mut payload) = (Vec::new(), 0);
+    for record in records {
+        let record = record.map_err(|error| {
+            tracing::warn!(%error, "failed to encode coordinator record; rejecting the write");
+            WriteError::TooLarge
+        })?;
+        payload += record.key.len() + record.value.as_ref().map_or(0, Bytes::len);
+        if divisible && !part.is_empty() && BATCH_OVERHEAD + payload + (part.len() + 1) * RECORD_OVERHEAD > max_bytes {
+            break;
         }
-        bytes += size;
+        if payload > max_bytes {
+            return Err(WriteError::TooLarge);
+        }
+        part.push(record);
     }
-    if start < records.len() {
-        parts.push(&records[start..]);
-    }
-    parts
+    Ok(part)
 }
 
 /// Builds one batch, optionally transactional. Returns `None` if the records do not fit.
@@ -53,24 +59,23 @@ pub(super) fn build(records: &[EncodedRecord], transaction: Option<ProducerEpoch
 mod tests {
     use super::*;
 
-    fn record(len: usize) -> EncodedRecord {
-        EncodedRecord { key: Bytes::from(vec![0; len]), value: None }
+    /// Takes the next batch of records with keys of these lengths.
+    fn next(lens: impl IntoIterator<Item = usize>, divisible: bool, max_bytes: usize) -> Option<Vec<EncodedRecord>> {
+        let record = |len| Ok::<_, String>(EncodedRecord { key: Bytes::from(vec![0; len]), value: None });
+        encode_next(lens.into_iter().map(record), divisible, max_bytes).ok()
     }
 
     #[test]
     fn splits_only_divisible_records() {
-        let records: Vec<_> = [100, 100, 5_000, 100].into_iter().map(record).collect();
-        let lens = |divisible| split(&records, divisible, 400).iter().map(|part| part.len()).collect::<Vec<_>>();
-        assert_eq!(lens(true), [2, 1, 1]);
-        assert_eq!(lens(false), [4]);
-        assert!(split(&[], false, 400).is_empty() && split(&[], true, 400).is_empty());
+        let count = |divisible| next([100, 100, 100], divisible, 400).map(|part| part.len());
+        assert_eq!([true, false].map(count), [Some(2), Some(3)]);
+        assert!(next([5_000], true, 400).is_none());
     }
 
     #[test]
-    fn split_batches_fit_the_size_limit() {
-        let records: Vec<_> = (0..200).map(|n| record(n % 37)).collect();
-        for part in split(&records, true, 700) {
-            assert!(build(part, None, 1).is_some_and(|batch| batch.len() <= 700));
-        }
+    fn encoding_stops_at_the_size_limit() {
+        let lens = (0..).map(|n| n % 37);
+        assert!(next(lens.clone(), false, 700).is_none());
+        assert!(build(&next(lens, true, 700).unwrap(), None, 1).is_some_and(|batch| batch.len() <= 700));
     }
 }

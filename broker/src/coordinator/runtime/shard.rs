@@ -291,17 +291,12 @@ impl<M: StateMachine> ShardCore<M> {
         now: Now,
     ) -> Result<(), WriteError> {
         let mut records = records.into_iter();
-        let mut encoded = Vec::with_capacity(records.len());
-        for record in records.as_slice() {
-            encoded.push(M::encode(record).map_err(|error| {
-                tracing::warn!(%error, "failed to encode coordinator record; rejecting the write");
-                WriteError::TooLarge
-            })?);
-        }
         let producer = transaction.map(|transaction| transaction.producer);
         let admission = transaction.and_then(|transaction| transaction.admission);
-        for part in batch::split(&encoded, divisible, self.log.max_batch_bytes()) {
-            let bytes = batch::build(part, producer, now.wall_ms).ok_or(WriteError::TooLarge)?;
+        while !records.as_slice().is_empty() {
+            let part =
+                batch::encode_next(records.as_slice().iter().map(M::encode), divisible, self.log.max_batch_bytes())?;
+            let bytes = batch::build(&part, producer, now.wall_ms).ok_or(WriteError::TooLarge)?;
             let mut offset = self.log.append(bytes, admission, now.wall_ms)?;
             self.machine.on_committed(self.log.high_watermark());
             for record in records.by_ref().take(part.len()) {

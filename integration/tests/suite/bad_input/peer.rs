@@ -107,7 +107,8 @@ impl TestBroker {
         format!("bad-input-{}-{name}", self.run)
     }
 
-    fn create(&self, name: &str, configs: &[(&str, &str)]) {
+    /// Creates a topic with one partition.
+    pub(crate) fn create(&self, name: &str, configs: &[(&str, &str)]) {
         let configs = configs
             .iter()
             .map(|(name, value)| CreatableTopicConfig { name: (*name).into(), value: Some((*value).into()) });

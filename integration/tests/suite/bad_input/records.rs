@@ -137,7 +137,7 @@ fn with_valid_crc(mut batch: Vec<u8>) -> Bytes {
 }
 
 /// Wraps arbitrary bytes in a batch header with a valid length and CRC.
-fn with_body(attributes: i16, count: i32, body: &[u8]) -> Bytes {
+pub(super) fn with_body(attributes: i16, count: i32, body: &[u8]) -> Bytes {
     let mut batch = patch(&batch()[..61], 21, &attributes.to_be_bytes());
     batch.extend_from_slice(body);
     let length = i32::try_from(batch.len() - 12).unwrap();

@@ -142,6 +142,18 @@ fn request_time_throttles_clients_but_not_followers() {
 }
 
 #[test]
+fn private_requests_count_as_request_time() {
+    let node = start("producer_byte_rate");
+    set_quota(&node, "request_percentage", 1e-7);
+    let mut peer = goatq_integration::peer::Peer::connect(node.address()).unwrap();
+    // DescribeActivity, without a client id.
+    let frame = [&[0, 0, 0, 12, 0, 58][..], &10_002_i16.to_be_bytes(), &[0, 0, 0, 7, 0xff, 0xff, 0, 0]].concat();
+    peer.write(&frame).unwrap();
+    peer.receive().unwrap().unwrap();
+    assert_eq!(send_request(&node, &MetadataRequest::default(), 12).unwrap().throttle_time_ms, 1_000_000);
+}
+
+#[test]
 fn mutations_over_the_quota_are_rejected_and_old_clients_are_delayed() {
     const EXCEEDED: i16 = goatq_protocol::ErrorCode::ThrottlingQuotaExceeded.code();
     let (node, timeout_ms) = (Node::start(&[]).unwrap(), 15_000);

@@ -215,3 +215,21 @@ fn an_aborted_transaction_stays_aborted_when_snapshots_are_lost_twice() {
         simulation.step(Step::Reopen { end: End::Crash, lose_snapshots: true });
     }
 }
+
+/// Skipping the batch would keep its value after the cleaner removed the tombstone.
+#[test]
+fn a_batch_that_is_too_large_to_decode_makes_the_log_uncleanable() {
+    let bench = Bench::new(1, LogConfig { max_decompressed_bytes: 1_000, ..config() });
+    let options = BatchOptions { compression: goatq_protocol::record::Compression::Gzip, ..BatchOptions::default() };
+    bench.append(batch(options, 1_000, &[(Some("key"), Some(&"0".repeat(2_000)))])).unwrap();
+    for _ in 0..10 {
+        bench.append(batch(BatchOptions::default(), 1_000, &[(Some("key"), None)])).unwrap();
+    }
+    bench.sync();
+    let before = bench.read_all(1 << 20);
+    let throttle = &mut |_| true;
+    let options = CompactOptions { now_ms: 2_000, high_watermark: 11, map_bytes: 1 << 16, seed: 1, throttle };
+    assert!(bench.log.compact(options).is_err());
+    assert!(bench.log.uncleanable().unwrap().contains("offset 0 decompresses to more than 1000 bytes"));
+    assert_eq!(bench.read_all(1 << 20), before);
+}
