@@ -1,5 +1,5 @@
-//! Tracks whether a log directory accepts writes: whether it is *poisoned* (offline after a failure), and whether it
-//! has free space.
+//! Tracks whether a log directory accepts writes: whether it is *poisoned* (offline after a failure), whether it has
+//! free space, and whether its disk responds.
 
 use std::{
     io,
@@ -10,12 +10,16 @@ use std::{
     },
 };
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::io::{Disk, IoFuture, OpenMode, Space};
 
+mod stall;
 #[cfg(test)]
 mod tests;
+
+pub use stall::{DiskWork, Stall};
 
 /// Name of the marker file that keeps a failed directory from being opened again.
 pub const POISON_MARKER: &str = ".goatq-poisoned";
@@ -72,6 +76,9 @@ pub struct DirHealth {
     reserve: Reserve,
     failure: OnceLock<Failure>,
     had_space: AtomicBool,
+    is_exhausted: AtomicBool,
+    last_space: Mutex<Option<Space>>,
+    stall: Stall,
     appended: AtomicU64,
     check_interval: AtomicU64,
     wake: Notify,
@@ -86,6 +93,9 @@ impl DirHealth {
             reserve,
             failure: OnceLock::new(),
             had_space: AtomicBool::new(true),
+            is_exhausted: AtomicBool::new(false),
+            last_space: Mutex::new(None),
+            stall: Stall::default(),
             appended: AtomicU64::new(0),
             // The first append checks the free space, which also sets the real interval.
             check_interval: AtomicU64::new(0),
@@ -143,6 +153,22 @@ impl DirHealth {
         self.had_space.load(Ordering::Relaxed)
     }
 
+    /// Returns whether the reserve is nearly used up as well. Becomes true when a quarter of it is left, and false
+    /// again above half of it.
+    pub fn is_exhausted(&self) -> bool {
+        self.is_exhausted.load(Ordering::Relaxed)
+    }
+
+    /// Returns the result of the last [`DirHealth::check_space`], without a system call.
+    pub fn last_space(&self) -> Option<Space> {
+        *self.last_space.lock()
+    }
+
+    /// Returns the state that tells whether the disk responds.
+    pub fn stall(&self) -> &Stall {
+        &self.stall
+    }
+
     /// Returns whether `bytes` can be added without using the reserve.
     pub fn has_space_for(&self, bytes: u64) -> bool {
         self.check_space().is_ok_and(|space| space.available.saturating_sub(bytes) > self.reserve.on(space))
@@ -169,6 +195,9 @@ impl DirHealth {
         self.appended.store(0, Ordering::Relaxed);
         let space = self.disk.space(&self.path)?;
         self.check_interval.store(self.reserve.check_interval(space), Ordering::Relaxed);
+        *self.last_space.lock() = Some(space);
+        let divisor = if self.is_exhausted() { 2 } else { 4 };
+        self.is_exhausted.store(space.available <= self.reserve.on(space) / divisor, Ordering::Relaxed);
         let had_space = self.had_space.load(Ordering::Relaxed);
         let has_space = self.reserve.leaves_space(space, had_space);
         // Two checks may race. Only one of them changes the state and logs it.

@@ -25,6 +25,7 @@ use std::{
         Arc,
         atomic::{AtomicI64, AtomicUsize, Ordering},
     },
+    time::Duration,
 };
 
 use goatq_protocol::{Uuid, record::Batch};
@@ -337,7 +338,13 @@ impl Log {
         }
     }
 
-    fn health(&self) -> &Arc<DirHealth> {
+    /// Returns whether another thread holds the log's lock for all of `timeout`, as it does when a write hangs.
+    pub fn is_locked_for(&self, timeout: Duration) -> bool {
+        self.state.try_lock_for(timeout).is_none()
+    }
+
+    /// Returns the health state of the log's directory.
+    pub fn health(&self) -> &Arc<DirHealth> {
         self.mark.health()
     }
 

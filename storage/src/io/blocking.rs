@@ -78,8 +78,12 @@ impl Pool {
             let name = format!("disk-{}", state.threads.len());
             match thread::Builder::new().name(name).stack_size(128 << 10).spawn(move || pool.work()) {
                 Ok(thread) => state.threads.push(thread),
-                // As long as one thread exists, a failed spawn only makes the call slower.
-                Err(error) if state.threads.is_empty() => return Err(error),
+                // A thread limit is no disk failure. It only makes the call slower, or block the caller.
+                Err(_) if state.threads.is_empty() => {
+                    drop(state);
+                    job();
+                    return Ok(());
+                }
                 Err(_) => {}
             }
         }

@@ -8,7 +8,8 @@ use std::{
 
 use super::{IoFuture, syscall::Pages};
 
-/// Required alignment of the file offset, length and memory address in direct I/O. No disk in use has larger sectors.
+/// Required alignment of the file offset, length and memory address in direct I/O. Disks with larger sectors get
+/// buffered writes.
 pub const ALIGNMENT: usize = 4096;
 
 /// The durability of a completed direct write.

@@ -17,7 +17,7 @@ use std::{
 use bytes::Bytes;
 #[cfg(target_os = "linux")]
 use rustix::fs::{Advice, FallocateFlags};
-use rustix::{fs::FlockOperation, io::Errno};
+use rustix::io::Errno;
 
 use super::{
     AlignedBuffer, DirectFile, DirectMode, Disk, DiskFile, Entry, FileLock, IoFuture, OpenMode, Space,
@@ -26,6 +26,7 @@ use super::{
 
 mod closing;
 mod direct;
+mod lock;
 mod spare;
 
 use closing::Closer;
@@ -223,25 +224,10 @@ impl<D: Driver> Disk for OsDisk<D> {
     }
 
     fn lock_file(&self, path: &Path) -> io::Result<Box<dyn FileLock>> {
-        let file = self.fd_reserve.open(|| options(OpenMode::Create).open(path))?;
-        // `flock` also excludes other locks within this process. The `fcntl` lock is the kind that Java programs such
-        // as Kafka take.
-        retry(|| rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive))?;
-        match retry(|| rustix::fs::fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive)) {
-            Err(error) if error.raw_os_error() == Some(Errno::ACCESS.raw_os_error()) => Err(Errno::WOULDBLOCK.into()),
-            result => result,
-        }?;
-        Ok(Box::new(OsLock { _file: file }))
+        let open = || self.fd_reserve.open(|| options(OpenMode::Create).open(path));
+        Ok(Box::new(lock::OsLock::take(path, open)?))
     }
 }
-
-/// Closing the descriptor releases the lock.
-#[derive(Debug)]
-struct OsLock {
-    _file: File,
-}
-
-impl FileLock for OsLock {}
 
 #[derive(Debug)]
 struct OsFile<D> {

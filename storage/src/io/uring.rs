@@ -20,12 +20,15 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use rustix::event::EventfdFlags;
+use rustix::{event::EventfdFlags, io::Errno};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use super::{
     AlignedBuffer, IoFuture,
-    os::{DirectRead, DirectWrite, Driver, MAX_IO_BYTES, OpenFile, OsDisk, PartialRead, SyncKind},
+    os::{
+        DirectRead, DirectWrite, Driver, MAX_IO_BYTES, OpenFile, OsDisk, PartialRead, SyncKind, read_direct,
+        read_fully, sync_file, write_fully,
+    },
 };
 
 mod ring;
@@ -230,6 +233,7 @@ fn finish(mut pending: Pending, result: io::Result<usize>) -> Option<Pending> {
         {
             return Some(pending);
         }
+        (operation, Err(error)) if was_not_attempted(operation, &error) => run_here(operation),
         (_, Err(error)) => Err(error),
         (Operation::Read { read, .. }, Ok(count)) => {
             read.filled += count;
@@ -261,6 +265,31 @@ fn finish(mut pending: Pending, result: io::Result<usize>) -> Option<Pending> {
     None
 }
 
+/// Returns whether the kernel refused an operation before it reached the disk. It cancels one for which it cannot start
+/// a worker thread, as under `RLIMIT_NPROC` or `pids.max`, and rejects a direct write that is smaller than a sector.
+fn was_not_attempted(operation: &Operation, error: &io::Error) -> bool {
+    match Errno::from_io_error(error) {
+        Some(Errno::CANCELED) => true,
+        Some(Errno::AGAIN) => !matches!(operation, Operation::Sync { .. }),
+        Some(Errno::INVAL) => matches!(operation, Operation::Write { .. }),
+        _ => false,
+    }
+}
+
+/// Runs an operation with plain system calls. That delays the others, but needs no further thread.
+fn run_here(operation: &mut Operation) -> io::Result<()> {
+    match operation {
+        Operation::Read { file, read } => {
+            let offset = read.offset + read.filled as u64;
+            read.filled += read_fully(file, &mut read.buffer[read.filled..], offset)?;
+            Ok(())
+        }
+        Operation::ReadDirect { file, read } => read_direct(file, read),
+        Operation::Write { file, write } => write_fully(file, write),
+        Operation::Sync { file, kind } => sync_file(file, *kind),
+    }
+}
+
 /// Handles a failure of the ring itself by failing all queued and in-flight operations.
 fn fail_all(ring: Ring, inbox: &Mutex<Inbox>, error: &io::Error) {
     tracing::error!(%error, "io_uring failed; all further syncs and cold reads on this disk will fail. Restart the node");
@@ -270,4 +299,31 @@ fn fail_all(ring: Ring, inbox: &Mutex<Inbox>, error: &io::Error) {
         std::mem::take(&mut inbox.operations)
     };
     drop((waiting, ring));
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+
+    use super::*;
+
+    fn finished(operation: Operation, errno: Errno) -> io::Result<Operation> {
+        let (reply, mut result) = oneshot::channel();
+        let slot = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
+        assert!(finish(Pending { operation, reply, slot }, Err(errno.into())).is_none());
+        result.try_recv().unwrap()
+    }
+
+    #[test]
+    fn a_cancelled_operation_runs_without_the_ring_and_a_failed_sync_does_not() {
+        let mut file = tempfile::tempfile().unwrap();
+        file.write_all(b"paid").unwrap();
+        let file = OpenFile::for_test(file);
+        let sync = || Operation::Sync { file: file.clone(), kind: SyncKind::Data };
+        assert!(finished(sync(), Errno::CANCELED).is_ok());
+        assert!(finished(sync(), Errno::IO).is_err());
+        let read = PartialRead { offset: 0, buffer: b"p...".to_vec(), filled: 1 };
+        let done = finished(Operation::Read { file, read }, Errno::CANCELED);
+        assert!(matches!(done, Ok(Operation::Read { read, .. }) if read.buffer == b"paid" && read.filled == 4));
+    }
 }

@@ -315,6 +315,7 @@ impl LogDir {
     /// Call it about once a second. Blocks, but returns immediately if another run is in progress.
     pub fn maintain(&self, now_ms: i64) -> Result<(), MaintenanceError> {
         let Some(_running) = self.maintenance.try_lock() else { return Ok(()) };
+        let _work = self.health.stall().begin_work();
         self.resources.ahead.expire(now_ms);
         self.prepare_journal();
         self.commit.maintain();
@@ -328,7 +329,8 @@ impl LogDir {
     }
 
     fn prepare_journal(&self) {
-        let prepared = self.commit.journal().map_or(Ok(()), |journal| journal.prepare());
+        let fits = |bytes| self.health.has_space_for(bytes);
+        let prepared = self.commit.journal().map_or(Ok(()), |journal| journal.prepare_within(fits));
         if let Err(error) = prepared {
             // Nothing depends on the new files yet. The next request for them triggers a retry.
             tracing::warn!(dir = %self.path.display(), %error, "failed to create journal files; continuing without them and retrying when needed");

@@ -87,6 +87,7 @@ impl GroupCommit {
     }
 
     async fn run_file_commit(&self, log: DirtyLog, _guard: FileCommitGuard<'_>) {
+        let _work = self.shared.health.stall().begin_work();
         let committed = self.commit_files(vec![log]).await;
         self.shared.rounds.fetch_add(committed as u64, Ordering::Relaxed);
     }

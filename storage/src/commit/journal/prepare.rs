@@ -23,11 +23,16 @@ impl Journal {
     /// necessary, and doubles the number of slots. A full disk or a lack of direct writes is not an error; it results
     /// in a smaller journal or none. Call it about once a second. Blocks.
     pub fn prepare(&self) -> io::Result<()> {
+        self.prepare_within(|_| true)
+    }
+
+    /// Like [`Journal::prepare`], but creates a slot file only if `fits` accepts its size.
+    pub(crate) fn prepare_within(&self, fits: impl Fn(u64) -> bool) -> io::Result<()> {
         if !self.needs_slots.swap(false, Ordering::Relaxed) || self.state.lock().closed {
             return Ok(());
         }
         let new_slots = self.state.lock().slots.len().max(1);
-        let outcome = self.start_incarnation().and_then(|()| (0..new_slots).try_for_each(|_| self.add_slot()));
+        let outcome = self.start_incarnation().and_then(|()| (0..new_slots).try_for_each(|_| self.add_slot(&fits)));
         match outcome {
             Err(error) if error.kind() == io::ErrorKind::Unsupported => {
                 tracing::info!(dir = %self.dir.display(), %error, "journal disabled because the disk does not support it; every commit will sync segment files");
@@ -58,14 +63,14 @@ impl Journal {
         Ok(())
     }
 
-    fn add_slot(&self) -> io::Result<()> {
+    fn add_slot(&self, fits: &impl Fn(u64) -> bool) -> io::Result<()> {
         let slot = self.state.lock().slots.len();
         if slot >= self.limits.slots {
             return Ok(());
         }
         let path = slot_path(&self.dir, slot);
         let len = u64::from(self.limits.slot_bytes);
-        Self::zero_fill(&*self.disk, &path, len)?;
+        Self::zero_fill(&*self.disk, &path, len, fits)?;
         let file: Arc<dyn DirectFile> = self.disk.open_direct(&path, OpenMode::Create)?;
         self.disk.sync_dir(&self.dir)?;
         if slot == 0 && !file.is_direct() {
@@ -84,13 +89,20 @@ impl Journal {
 
     /// Fills a slot file with zeros, so that later writes change neither its length nor its block allocation. An
     /// existing file of the right size is reused as is, since its frames belong to an earlier incarnation.
-    fn zero_fill(disk: &dyn Disk, path: &Path, len: u64) -> io::Result<()> {
+    fn zero_fill(disk: &dyn Disk, path: &Path, len: u64, fits: &impl Fn(u64) -> bool) -> io::Result<()> {
+        if !disk.exists(path)? && !fits(len) {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
         let file = disk.open(path, OpenMode::Create)?;
         if file.len()? == len {
             return Ok(());
         }
         file.truncate(0)?;
-        file.preallocate(len)?;
+        if let Err(error) = file.preallocate(len) {
+            // A partial allocation would keep the last free bytes.
+            disk.remove_file(path)?;
+            return Err(error);
+        }
         let zeros = vec![0; ZERO_FILL_STEP_BYTES];
         let mut at = 0;
         while at < len {

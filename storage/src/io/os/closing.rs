@@ -68,6 +68,11 @@ pub struct OpenFile {
 }
 
 impl OpenFile {
+    #[cfg(all(test, target_os = "linux"))]
+    pub(in crate::io) fn for_test(file: File) -> Arc<OpenFile> {
+        OpenFile::new(file, &Arc::default())
+    }
+
     pub(super) fn new(file: File, closer: &Arc<Closer>) -> Arc<OpenFile> {
         Arc::new(OpenFile { file: Some(file), closer: closer.clone() })
     }

@@ -1,4 +1,5 @@
-//! Direct I/O with `O_DIRECT`. On file systems without it, writes are buffered and direct reads are rejected.
+//! Direct I/O with `O_DIRECT`. On file systems without it, or with sectors above 4 KiB, writes are buffered and direct
+//! reads are rejected.
 
 use std::{fs::File, io, os::fd::AsFd, os::unix::fs::OpenOptionsExt, path::Path, sync::Arc, time::Duration};
 
@@ -73,6 +74,7 @@ impl<D: Driver> OsDirect<D> {
         };
         let (file, direct) = match open(DIRECT) {
             Err(error) if error.raw_os_error() == Some(Errno::INVAL.raw_os_error()) => (open(OFlags::empty())?, false),
+            Ok(file) if needs_larger_alignment(&file) => (open(OFlags::empty())?, false),
             file => (file?, !DIRECT.is_empty()),
         };
         if !file.metadata()?.is_file() {
@@ -81,6 +83,20 @@ impl<D: Driver> OsDirect<D> {
         let (file, driver) = (OpenFile::new(file, &disk.closer), disk.driver.clone());
         Ok(OsDirect { file, driver, direct, writes: Arc::default() })
     }
+}
+
+/// Returns whether direct I/O on a file needs more than [`ALIGNMENT`](crate::io::direct::ALIGNMENT). Linux tells since
+/// 6.1, and not for every file system; [`write_fully`] handles the rest.
+#[cfg(target_os = "linux")]
+fn needs_larger_alignment(file: &File) -> bool {
+    use rustix::fs::{AtFlags, StatxFlags, statx};
+    statx(file, c"", AtFlags::EMPTY_PATH, StatxFlags::DIOALIGN)
+        .is_ok_and(|stat| stat.stx_dio_offset_align.max(stat.stx_dio_mem_align) as usize > crate::io::direct::ALIGNMENT)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn needs_larger_alignment(_file: &File) -> bool {
+    false
 }
 
 impl<D: Driver> DirectFile for OsDirect<D> {
@@ -127,10 +143,37 @@ pub(in crate::io) fn write_fully(file: &File, write: &mut DirectWrite) -> io::Re
     while write.done < write.buffer.len() {
         let end = write.buffer.len().min(write.done + MAX_IO_BYTES);
         let remaining = &write.buffer[write.done..end];
-        match retry(|| rustix::io::pwrite(file, remaining, write.offset + write.done as u64))? {
+        match write_or_buffer(file, remaining, write.offset + write.done as u64)? {
             0 => return Err(io::ErrorKind::WriteZero.into()),
             count => write.done += count,
         }
     }
     if write.mode == DirectMode::Durable { sync_file(file, SyncKind::Data) } else { Ok(()) }
+}
+
+/// Writes once. If the file system rejects the alignment, switches the descriptor to buffered writes for good.
+fn write_or_buffer(file: &File, bytes: &[u8], offset: u64) -> io::Result<usize> {
+    let write = || retry(|| rustix::io::pwrite(file, bytes, offset));
+    match write() {
+        Err(error) if Errno::from_io_error(&error) == Some(Errno::INVAL) => {
+            rustix::fs::fcntl_setfl(file, rustix::fs::fcntl_getfl(file)?.difference(DIRECT))?;
+            write()
+        }
+        result => result,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_write_that_is_smaller_than_a_sector_is_buffered() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("file");
+        let disk = crate::io::blocking::BlockingDisk::new(1);
+        let direct = OsDirect::open(&path, OpenMode::Create, &disk).unwrap();
+        assert_eq!(write_or_buffer(&direct.file, b"paid", 3).unwrap(), 4);
+        assert_eq!(crate::io::read_small_file(&disk, &path, 100).unwrap(), b"\0\0\0paid");
+    }
 }

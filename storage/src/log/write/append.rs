@@ -44,6 +44,7 @@ impl Log {
         batches: Vec<Batch>,
         options: AppendOptions,
     ) -> Result<Appended, AppendError> {
+        let _work = self.health().stall().begin_work();
         let mut after_unlock = AfterUnlock::default();
         let result = {
             let mut state = self.state.lock();
