@@ -1,5 +1,7 @@
 //! Logging setup. Logs go to standard error, as text on a terminal and as JSON lines otherwise.
 
+mod flood;
+
 use std::io::IsTerminal;
 
 use anyhow::Context;
@@ -8,6 +10,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, Registry, fmt, reload};
 
 use crate::telemetry::loggers::Loggers;
+use flood::Limited;
 
 /// Returns the filter used when `GOATQ_LOG` is unset. openraft is restricted because it logs every heartbeat at info and
 /// every connection attempt at warn.
@@ -27,9 +30,23 @@ pub(super) fn init() -> anyhow::Result<Loggers> {
     let filter = EnvFilter::try_new(&filter_spec).with_context(|| format!("GOATQ_LOG={filter_spec}"))?;
     let (filter, handle) = reload::Layer::new(filter);
     let lines: Box<dyn Layer<Registry> + Send + Sync> = if std::io::stderr().is_terminal() {
-        Box::new(fmt::layer().with_writer(std::io::stderr).with_target(false).compact().with_filter(filter))
+        Box::new(
+            fmt::layer()
+                .with_writer(std::io::stderr)
+                .with_target(false)
+                .compact()
+                .map_event_format(Limited::new)
+                .with_filter(filter),
+        )
     } else {
-        Box::new(fmt::layer().json().flatten_event(true).with_writer(std::io::stderr).with_filter(filter))
+        Box::new(
+            fmt::layer()
+                .json()
+                .flatten_event(true)
+                .with_writer(std::io::stderr)
+                .map_event_format(Limited::new)
+                .with_filter(filter),
+        )
     };
     tracing_subscriber::registry().with(lines).try_init().context("logging")?;
     Ok(Loggers::new(Box::new(move |directives| {
