@@ -34,6 +34,7 @@ use crate::security::audit::AuditLog;
 use crate::security::authorizer::Authorizer;
 use crate::security::quotas::ClientQuotas;
 use crate::share::Shares;
+use crate::telemetry::log_limiter::SharedLogLimiter;
 use crate::telemetry::loggers::Loggers;
 use crate::telemetry::metrics::Metrics;
 
@@ -64,6 +65,8 @@ pub struct Node {
     pub(crate) auto_create: AutoCreate,
     pub(crate) applied: AppliedMetadata,
     pub(crate) loggers: Loggers,
+    /// Limits the lines that every retry of a request would log.
+    pub(crate) log_limiter: SharedLogLimiter,
     pub(crate) offload: Offload,
     /// Bounds the large batches that are decompressed at a time.
     pub(crate) decompression_lock: Arc<DecompressionSlots>,

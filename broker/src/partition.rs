@@ -12,6 +12,7 @@
 
 mod append;
 pub(crate) mod directories;
+mod disk;
 mod error;
 mod handover;
 mod leading;
@@ -27,6 +28,7 @@ mod transactions;
 pub mod validate;
 
 pub use append::{Appended, ClientAppend};
+pub(crate) use disk::{can_store, is_internal};
 pub use error::{AppendError, CommitError, InternalAppendError, LeaderError, PartitionReadError, ReplicaAppendError};
 pub use handover::LastAppend;
 pub use leading::PartitionProposal;
@@ -53,6 +55,7 @@ use crate::config::TopicConfig;
 use crate::replication::follower::Follower;
 use crate::replication::leader::Leader;
 use crate::runtime::purgatory::{OffsetGate, Purgatory};
+use crate::telemetry::log_limiter::SharedLogLimiter;
 use crate::telemetry::metrics::replication::ReplicationCounts;
 use crate::telemetry::metrics::topics::TopicCounts;
 use sequence_gaps::SequenceGaps;
@@ -168,6 +171,8 @@ pub struct Partition {
     last_stable: Arc<OffsetGate>,
     /// Never advanced. Its waiters are woken when a follower's log start offset changes.
     log_starts: Arc<OffsetGate>,
+    /// Limits the lines that every retry of a request or task would log for this partition.
+    pub(crate) log_limiter: SharedLogLimiter,
 }
 
 impl Partition {
@@ -210,6 +215,7 @@ impl Partition {
             high_watermark: OffsetGate::new(start),
             last_stable: OffsetGate::new(start),
             log_starts: OffsetGate::new(0),
+            log_limiter: SharedLogLimiter::default(),
             log: RwLock::new(log),
         });
         listener::listen(&partition);
@@ -409,7 +415,7 @@ impl Partition {
     /// # Errors
     /// See [`LeaderError`].
     pub fn check_replica(&self, client_epoch: i32) -> Result<(), LeaderError> {
-        if self.is_failed() {
+        if self.is_failed() || self.is_blocked() {
             return Err(LeaderError::Storage);
         }
         let epoch = self.leader_epoch();

@@ -73,6 +73,13 @@ groups:
           summary: "{{ $labels.instance }} rejects writes because a disk is full."
           runbook_url: docs/runbook.md#goatqdiskfull
 
+      - alert: GoatQDiskStalled
+        expr: goatq_log_dirs_stalled{job=~".*goatq.*"} > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has a disk that does not complete writes."
+          runbook_url: docs/runbook.md#goatqdiskstalled
+
       - alert: GoatQCorruption
         expr: >-
           increase(goatq_replication_healed_logs_total{job=~".*goatq.*"}[60m]) > 0

@@ -19,6 +19,7 @@ use crate::partition::Partition;
 use crate::replica::in_sync::broker_status;
 use crate::replica::tiering::TierError;
 use crate::runtime::purgatory::Signal;
+use crate::telemetry::log_limiter::log_limited;
 
 /// Offset that stands for the high watermark.
 const HIGH_WATERMARK: i64 = -1;
@@ -87,7 +88,7 @@ fn delete(cx: &RequestContext, topic: &str, requested: &DeleteRecordsPartition) 
     partition.log().advance_start_offset(offset, high_watermark).map_err(|error| match error {
         LogError::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
         error => {
-            tracing::error!(?partition, %error, "DeleteRecords failed to advance the log start offset; returning KAFKA_STORAGE_ERROR");
+            log_limited!(partition.log_limiter, error, ?partition, %error, "DeleteRecords failed to advance the log start offset; returning KAFKA_STORAGE_ERROR");
             ErrorCode::KafkaStorageError
         }
     })?;

@@ -53,6 +53,9 @@ fn topics(cx: &DescribeContext, dir_index: usize, dir: &LogDir) -> Vec<DescribeL
         topics.entry(topic).or_default().push(partition);
     };
     for log in dir.logs() {
+        if dir.health().stall().is_stalled() && log.is_locked_for(std::time::Duration::ZERO) {
+            continue;
+        }
         let Some((topic, index)) = parse_partition_dir(log.name()).filter(|(topic, _)| !is_hidden(topic)) else {
             continue;
         };
@@ -80,7 +83,8 @@ struct DescribeContext {
 
 fn describe(cx: &DescribeContext, dir_index: usize, dir: &LogDir) -> DescribeLogDirsResult {
     let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
-    let space = dir.disk().space(dir.path()).ok();
+    let is_stalled = dir.health().stall().is_stalled();
+    let space = if is_stalled { dir.health().last_space() } else { dir.disk().space(dir.path()).ok() };
     let failed = dir.health().is_poisoned();
     DescribeLogDirsResult {
         error_code: if failed { ErrorCode::KafkaStorageError } else { ErrorCode::None }.code(),

@@ -12,6 +12,7 @@ use goatq_protocol::message::init_producer_id::{InitProducerIdRequest, InitProdu
 use super::RequestContext;
 use super::common::txn_error::code_for;
 use crate::partition::ProducerEpoch;
+use crate::telemetry::log_limiter::log_limited;
 
 /// First version that supports PRODUCER_FENCED.
 const PRODUCER_FENCED_VERSION: i16 = 4;
@@ -53,7 +54,7 @@ async fn init(cx: &RequestContext, request: &InitProducerIdRequest) -> Result<Pr
         };
     }
     let id = cx.node.producer_ids.next().await.map_err(|error| {
-        tracing::warn!(%error, "failed to allocate a producer id; returning COORDINATOR_LOAD_IN_PROGRESS so the client retries");
+        log_limited!(cx.node.log_limiter, warn, %error, "failed to allocate a producer id; returning COORDINATOR_LOAD_IN_PROGRESS so the client retries");
         ErrorCode::CoordinatorLoadInProgress
     })?;
     Ok(ProducerEpoch { id, epoch: 0 })

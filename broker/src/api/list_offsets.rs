@@ -21,6 +21,7 @@ use super::RequestContext;
 use super::common::partition_error::{find_leader_partition, find_replica, read_code};
 use crate::fetch::planner::Isolation;
 use crate::partition::{Partition, PartitionReadError};
+use crate::telemetry::log_limiter::log_limited;
 
 /// Replica id of consumers.
 const CONSUMER: i32 = -1;
@@ -121,7 +122,7 @@ async fn find(
         false => lookup.await,
     };
     found.map_err(|error| {
-        tracing::warn!(?partition, %error, "ListOffsets lookup failed; returning an error for the partition");
+        log_limited!(partition.log_limiter, warn, ?partition, %error, "ListOffsets lookup failed; returning an error for the partition");
         read_code(&error)
     })
 }

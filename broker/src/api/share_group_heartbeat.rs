@@ -19,6 +19,7 @@ use crate::coordinator::group::request::HeartbeatResult;
 use crate::coordinator::group::share::request::{
     ShareGroupRequest, ShareGroupResponse, ShareHeartbeat, ShareHeartbeatResult, UninitializedPartitions,
 };
+use crate::telemetry::log_limiter::log_limited;
 
 /// Member epoch sent to leave the group.
 const LEAVE_GROUP_MEMBER_EPOCH: i32 = -1;
@@ -117,7 +118,7 @@ async fn initialize_missing(cx: &RequestContext, group: &ByteString, missing: Un
     match initialize_subscribed(cx, group, &missing).await {
         Ok(gained) => gained,
         Err(error) => {
-            tracing::warn!(%group, %error, "failed to initialize share group partitions; retrying on the next heartbeat");
+            log_limited!(cx.node.log_limiter, warn, %group, %error, "failed to initialize share group partitions; retrying on the next heartbeat");
             false
         }
     }

@@ -14,6 +14,8 @@ use crate::config::LiveConfig;
 use crate::config::listener::SecurityProtocol;
 use crate::net::dialer::secure;
 use crate::net::transport::{Stream, Transport};
+use crate::telemetry::log_limiter::SharedLogLimiter;
+use crate::telemetry::log_limiter::log_limited;
 
 /// Opens every connection between nodes. Clones share the loaded credentials.
 #[derive(Clone)]
@@ -22,6 +24,7 @@ pub(crate) struct NodeDialer {
     config: Arc<LiveConfig>,
     /// The credentials for each listener in this node's configuration.
     loaded: Arc<Mutex<BTreeMap<String, Loaded>>>,
+    log_limiter: Arc<SharedLogLimiter>,
 }
 
 struct Loaded {
@@ -31,7 +34,7 @@ struct Loaded {
 
 impl NodeDialer {
     pub(crate) fn new(transport: Transport, config: Arc<LiveConfig>) -> Self {
-        Self { transport, config, loaded: Arc::default() }
+        Self { transport, config, loaded: Arc::default(), log_limiter: Arc::default() }
     }
 
     /// Returns the endpoints to try: the one on the first of `controller.listener.names`, or else all.
@@ -95,7 +98,7 @@ impl NodeDialer {
         let mut loaded = self.loaded.lock();
         if let Some(Loaded { security, .. }) = loaded.get(listener).filter(|known| known.properties == properties) {
             if let Err(error) = security.reload() {
-                tracing::warn!(listener, %error, "failed to reload TLS stores; connecting with the previous ones");
+                log_limited!(self.log_limiter, warn, listener, %error, "failed to reload TLS stores; connecting with the previous ones");
             }
             return Ok(Arc::clone(security));
         }

@@ -3,5 +3,6 @@
 
 pub(crate) mod applied;
 pub(crate) mod apply;
+mod opening;
 mod plan;
 mod reconcile;

@@ -132,6 +132,11 @@ impl LiveConfig {
         self.with_layers(|layers| layers.get("num.replica.fetchers")).unwrap_or(1).max(1)
     }
 
+    /// Returns `log.dir.stall.timeout.ms`.
+    pub(crate) fn stall_timeout(&self) -> std::time::Duration {
+        std::time::Duration::from_millis(self.with_layers(|layers| layers.get("log.dir.stall.timeout.ms")).unwrap_or(0))
+    }
+
     /// Returns the dynamic configs.
     pub fn dynamic(&self) -> Arc<Dynamic> {
         self.current.read().dynamic.clone()

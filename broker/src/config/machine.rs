@@ -71,6 +71,10 @@ fn limit_files(groups: &str) -> Vec<PathBuf> {
         let above = group.ancestors().filter(|group| !group.as_os_str().is_empty());
         files.extend(above.map(|group| Path::new(root).join(group).join(name)));
     }
+    // Above `memory.high` the kernel throttles the process and reclaims its memory.
+    let limits = files.iter().filter(|file| file.ends_with("memory.max"));
+    let throttles: Vec<_> = limits.map(|file| file.with_file_name("memory.high")).collect();
+    files.extend(throttles);
     files
 }
 
@@ -97,12 +101,18 @@ mod tests {
             |groups| limit_files(groups).split_off(2).iter().map(|path| path.display().to_string()).collect::<Vec<_>>();
         assert_eq!(
             files_for("0::/system.slice/goatq.service\n"),
-            ["/sys/fs/cgroup/system.slice/goatq.service/memory.max", "/sys/fs/cgroup/system.slice/memory.max"]
+            [
+                "/sys/fs/cgroup/system.slice/goatq.service/memory.max",
+                "/sys/fs/cgroup/system.slice/memory.max",
+                "/sys/fs/cgroup/memory.high",
+                "/sys/fs/cgroup/system.slice/goatq.service/memory.high",
+                "/sys/fs/cgroup/system.slice/memory.high"
+            ]
         );
         assert_eq!(
             files_for("9:name=systemd:/x\n4:cpu,memory:/jobs\n3:cpuset:/\n0::/\n"),
-            ["/sys/fs/cgroup/memory/jobs/memory.limit_in_bytes"]
+            ["/sys/fs/cgroup/memory/jobs/memory.limit_in_bytes", "/sys/fs/cgroup/memory.high"]
         );
-        assert_eq!(files_for("4:memory:/\nnonsense"), Vec::<String>::new());
+        assert_eq!(files_for("4:memory:/\nnonsense"), ["/sys/fs/cgroup/memory.high"]);
     }
 }

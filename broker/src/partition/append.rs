@@ -56,6 +56,7 @@ impl Partition {
         let ClientAppend { version, all_in_sync, admission, pace } = options;
         let config = self.config();
         let batch = single_batch(records, version)?;
+        self.check_not_stalled()?;
         if all_in_sync {
             self.check_in_sync()?;
         }
@@ -92,6 +93,7 @@ impl Partition {
         now_ms: i64,
         permit: impl FnOnce() -> Result<(), AppendError>,
     ) -> Result<Appended, AppendError> {
+        self.check_not_stalled()?;
         let leader = self.leader.lock();
         let Some(state) = leader.as_ref().filter(|_| !self.is_mirrored()) else { return Err(AppendError::NotLeader) };
         let (epoch, alone) = (state.epoch(), state.is_alone());
@@ -140,6 +142,7 @@ impl Partition {
             let message = format!("batch of {} bytes exceeds the limit of {limit}", batch.size());
             return Err(InternalAppendError::Invalid(message));
         }
+        self.check_not_stalled()?;
         // Records that cannot be committed would pile up, both in the log and in the coordinator's state.
         self.check_in_sync()?;
         let header = *batch.header();

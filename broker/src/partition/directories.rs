@@ -129,12 +129,17 @@ impl Directories {
         counts
     }
 
-    /// Selects a healthy directory for a new replica, avoiding cordoned ones unless all are cordoned. The lowest disk
+    /// Selects a healthy directory for a new replica, avoiding stalled and cordoned ones if possible. The lowest disk
     /// usage, in steps of 10%, wins. Ties go to the fewest replicas in `counts`, because new replicas are empty and
     /// would otherwise all land in one directory.
     pub(crate) fn select_for_new_replica(&self, counts: &[usize]) -> usize {
         let rank = |(dir_index, dir): &(usize, &Arc<LogDir>)| {
-            (self.is_cordoned(dir.path()), filled_tenths(dir), counts.get(*dir_index).copied())
+            (
+                dir.health().stall().is_suspended(),
+                self.is_cordoned(dir.path()),
+                filled_tenths(dir),
+                counts.get(*dir_index).copied(),
+            )
         };
         self.healthy().min_by_key(rank).map_or(0, |(dir_index, _)| dir_index)
     }
@@ -166,6 +171,9 @@ pub(crate) fn normalize_path(path: &Path) -> PathBuf {
 
 /// Returns a directory's disk usage in tenths. Unknown usage counts as empty.
 fn filled_tenths(dir: &LogDir) -> u64 {
+    if dir.health().stall().is_stalled() {
+        return 10;
+    }
     let Ok(space) = dir.disk().space(dir.path()) else { return 0 };
     let used = u128::from(space.total.saturating_sub(space.available));
     u64::try_from(used * 10 / u128::from(space.total.max(1))).unwrap_or(10)

@@ -15,6 +15,9 @@ use crate::replication::leader::{
 };
 use crate::runtime::purgatory::{Signal, Watcher};
 
+/// How long the periodic check waits for an append to release the leader lock.
+const TICK_LOCK_TIMEOUT: Duration = Duration::from_millis(50);
+
 /// An ISR change that a leader proposes to the controller.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionProposal {
@@ -170,7 +173,7 @@ impl Partition {
         status: Option<BrokerStatus>,
         now: Duration,
     ) -> Result<(), FollowerRefusal> {
-        self.on_follower_fetch_from((fetch.offset, NONE), fetch, status, now)
+        self.on_follower_fetch_from((fetch.offset, NONE), (fetch, false), status, now)
     }
 
     /// Like [`Self::on_follower_fetch`], for a fetch offset that may be above the acknowledged one. The position was
@@ -178,7 +181,7 @@ impl Partition {
     pub(crate) fn on_follower_fetch_from(
         &self,
         (fetch_offset, leader_epoch): (i64, i32),
-        fetch: FollowerFetch,
+        (fetch, declines_records): (FollowerFetch, bool),
         status: Option<BrokerStatus>,
         now: Duration,
     ) -> Result<(), FollowerRefusal> {
@@ -186,6 +189,7 @@ impl Partition {
         let state = leader.as_mut().filter(|state| leader_epoch < 0 || state.epoch() == leader_epoch);
         let state = state.ok_or(FollowerRefusal::NotAReplica)?;
         let moved = state.log_start_of(fetch.node) != Some(fetch.log_start);
+        state.set_declines(fetch.node, declines_records);
         let effects = state.on_fetch_from(fetch_offset, fetch, self.log().log_end_offset(), status, now)?;
         self.apply_effects(leader, Some(effects));
         if moved {
@@ -208,7 +212,9 @@ impl Partition {
 
     /// Runs the periodic check that removes lagging followers from the ISR.
     pub fn on_tick(&self, status: impl Fn(i32) -> Option<BrokerStatus>, now: Duration) {
-        let mut leader = self.leader.lock();
+        // An append may hang with the lock. The next tick tries again.
+        let timeout = if self.is_stalled() { Duration::ZERO } else { TICK_LOCK_TIMEOUT };
+        let Some(mut leader) = self.leader.try_lock_for(timeout) else { return };
         let log_end = self.log().log_end_offset();
         let effects = leader.as_mut().map(|leader| leader.on_tick(log_end, status, now));
         self.apply_effects(leader, effects);

@@ -53,7 +53,7 @@ impl Partition {
     /// Returns the next fetch position. Returns `None` if this node is not a follower, is backing off after an error,
     /// or has records that are not durable yet.
     pub fn next_fetch(&self, now: Duration) -> Option<FetchPosition> {
-        if self.is_failed() {
+        if self.is_failed() || self.is_blocked() {
             return None;
         }
         self.follower.lock().as_ref()?.next_fetch(&Replica(&self.log()), now)
@@ -61,7 +61,10 @@ impl Partition {
 
     /// Returns the position and the durable end offset for a fetch during a sync. See [`Follower::fetch_ahead`].
     pub(crate) fn fetch_ahead(&self, previous: &FetchPosition, now: Duration) -> Option<(FetchPosition, i64)> {
-        self.follower.lock().as_ref().filter(|_| !self.is_failed())?.fetch_ahead(previous, &Replica(&self.log()), now)
+        if self.is_failed() || !self.can_store() {
+            return None;
+        }
+        self.follower.lock().as_ref()?.fetch_ahead(previous, &Replica(&self.log()), now)
     }
 
     /// Records that a consumer fetches from this follower.
@@ -90,6 +93,9 @@ impl Partition {
 
     /// Returns when this follower's error backoff ends, if it is backing off.
     pub fn fetch_paused_until(&self) -> Option<Duration> {
+        if self.is_blocked() {
+            return None;
+        }
         self.follower.lock().as_ref().and_then(Follower::paused_until)
     }
 
@@ -106,18 +112,20 @@ impl Partition {
         now_ms: i64,
     ) -> Result<(), ReplicaAppendError> {
         self.leaders_high_watermark.store(response.high_watermark, Ordering::Relaxed);
-        let batches = verified_batches(response.records);
+        // The request predates the shortage, or the leader is of a release that always sends one batch.
+        let drops_records = !response.records.is_empty() && !self.can_store();
+        let batches = if drops_records { Ok(Vec::new()) } else { verified_batches(response.records) };
         let mut guard = self.follower.lock();
         let Some(follower) = guard.as_mut() else { return Ok(()) };
         let appended = batches.and_then(|batches| self.append_replicated(follower, requested, batches, now_ms));
-        match appended {
-            Ok(false) => return Ok(()),
-            Ok(true) => {}
-            Err(error) => {
-                follower.on_failure(now);
-                return Err(error);
-            }
+        if matches!(appended, Ok(false)) {
+            return Ok(());
         }
+        if appended.is_err() || drops_records {
+            // The next fetch would bring the same records again.
+            follower.on_failure(now);
+        }
+        appended?;
         let Progress { high_watermark, log_start } =
             follower.on_appended(response.high_watermark, response.log_start, &Replica(&self.log()));
         if let Some(start) = log_start {
@@ -175,6 +183,8 @@ impl Partition {
     ) -> Result<(), LogError> {
         let mut guard = self.follower.lock();
         let Some(follower) = guard.as_mut() else { return Ok(()) };
+        let log = self.log();
+        let _work = log.health().stall().begin_work();
         let step = follower.on_rejection(requested, rejection, &Replica(&self.log()), now);
         if let Step::Truncate(offset) | Step::CutAfterUnclean { offset, .. } | Step::StartOver(offset) = step {
             self.save_before_truncation(offset);

@@ -9,6 +9,8 @@
 //! A request delayed at the leader does not include partitions assigned after it was sent. Producers are waiting on
 //! those partitions, so the fetcher reconnects instead of waiting for the response.
 //!
+//! A partition whose directory cannot store records is fetched with a limit of 0 bytes, which takes it out of the ISR.
+//!
 //! [`crate::replication::follower`] decides what to fetch and how to handle responses; [`crate::cluster::peers`]
 //! connects to leaders.
 
@@ -42,13 +44,15 @@ use crate::runtime::backoff::ExponentialBackoff;
 use crate::runtime::clock::Clock;
 use crate::runtime::threads::offload::Offload;
 use crate::runtime::threads::workers::Workers;
+use crate::telemetry::log_limiter::SharedLogLimiter;
+use crate::telemetry::log_limiter::log_limited;
 use crate::telemetry::metrics::replication::ReplicationCounts;
 use active::ActivePartitions;
 pub(crate) use assignment::ReplicaFetchers;
 use flow::{BUSY_INTERVAL, Flow};
 use session::{FetchSession, PartitionId, SessionDelta};
 
-/// Initial backoff after a connection failure; doubles up to `replica.fetch.backoff.ms`.
+/// Initial backoff after a connection failure or a rejected request; doubles up to `replica.fetch.backoff.ms`.
 const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
 /// Minimum age of a connection before it is dropped to pick up new partitions. Limits reconnects when many partitions
 /// are assigned one by one.
@@ -107,6 +111,8 @@ enum Round {
     Completed,
     /// The request was abandoned because there are new partitions to fetch.
     Abandoned,
+    /// The leader rejected the whole request.
+    Rejected,
 }
 
 type Positions = BTreeMap<PartitionId, FetchPosition>;
@@ -126,6 +132,9 @@ struct LeaderFetcher {
     stalled: BTreeSet<PartitionId>,
     /// Set after a durability wait times out. Until this time, such waits use the short timeout.
     short_wait_until: Option<Instant>,
+    /// Partitions that the session fetches with a limit of 0 bytes.
+    declining: BTreeSet<PartitionId>,
+    log_limiter: SharedLogLimiter,
 }
 
 impl LeaderFetcher {
@@ -140,6 +149,8 @@ impl LeaderFetcher {
             may_fetch_ahead: false,
             stalled: BTreeSet::new(),
             short_wait_until: None,
+            declining: BTreeSet::new(),
+            log_limiter: SharedLogLimiter::default(),
         }
     }
 
@@ -154,13 +165,14 @@ impl LeaderFetcher {
                     let error = loop {
                         match self.round(connection.as_mut(), keep_until).await {
                             Ok(Round::Completed) => backoff.reset(),
+                            Ok(Round::Rejected) => sleep(backoff.next_delay()).await,
                             Ok(Round::Abandoned) => break None,
                             Err(error) => break Some(error),
                         }
                     };
                     match error {
                         Some(error) => {
-                            tracing::info!(leader = self.leader, %error, "replica fetcher lost its connection to the leader; reconnecting");
+                            log_limited!(self.log_limiter, info, leader = self.leader, %error, "replica fetcher lost its connection to the leader; reconnecting");
                         }
                         None => continue,
                     }
@@ -203,6 +215,7 @@ impl LeaderFetcher {
         // A fetch ahead must not wait at the leader, because the acknowledgement has to follow it.
         let max_wait = if syncing.is_empty() { self.cap_wait(max_wait.min(wait_limit)) } else { Duration::ZERO };
         awaited.keys().for_each(|key| self.session.resend(*key));
+        self.update_declining(&followed, &fetch_positions);
         let mut revisit = active.unfinished(&fetch_positions);
         revisit.extend(syncing.iter().map(|it| (it.topic_id, it.partition)));
         let delta = match active.is_all() {
@@ -230,10 +243,21 @@ impl LeaderFetcher {
                     "leader rejected the fetch session; retrying with a new session"
                 );
                 self.session.reset();
-                sleep(INITIAL_BACKOFF).await;
+                return Ok(Round::Rejected);
             }
         }
         Ok(Round::Completed)
+    }
+
+    /// Notes which partitions of a request cannot store records, and has the session send their new limits.
+    fn update_declining(&mut self, followed: &Followed, positions: &Positions) {
+        self.declining.retain(|key| followed.contains_key(key));
+        for (key, partition) in positions.keys().filter_map(|key| followed.get_key_value(key)) {
+            let changed = if partition.can_store() { self.declining.remove(key) } else { self.declining.insert(*key) };
+            if changed {
+                self.session.resend(*key);
+            }
+        }
     }
 
     /// Chooses the partitions of a round. A new session and an exceeded throttle concern all of them.
@@ -341,13 +365,14 @@ impl LeaderFetcher {
             if request.topics.last().is_none_or(|topic| topic.topic_id != topic_id) {
                 request.topics.push(FetchTopic { topic_id, ..FetchTopic::default() });
             }
+            let declines = self.declining.contains(&(topic_id, partition));
             let partition = FetchPartition {
                 partition,
                 current_leader_epoch: position.leader_epoch,
                 fetch_offset: position.offset,
                 last_fetched_epoch: position.last_epoch,
                 log_start_offset: position.log_start,
-                partition_max_bytes: config.partition_bytes,
+                partition_max_bytes: if declines { 0 } else { config.partition_bytes.max(1) },
                 high_watermark: awaited.get(&(topic_id, partition)).copied().unwrap_or(i64::MAX),
                 ..FetchPartition::default()
             };

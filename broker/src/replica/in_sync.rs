@@ -19,6 +19,8 @@ use crate::cluster::metadata::applied::AppliedMetadata;
 use crate::partition::{PartitionProposal, PartitionRegistry};
 use crate::replication::leader::{BrokerStatus, IsrResponse, UNKNOWN_EPOCH};
 use crate::runtime::clock::Clock;
+use crate::telemetry::log_limiter::SharedLogLimiter;
+use crate::telemetry::log_limiter::log_limited;
 
 /// How many times a leader checks its followers per `replica.lag.time.max.ms`.
 pub(crate) const LAG_CHECKS: u32 = 12;
@@ -65,10 +67,11 @@ impl IsrUpdater {
     }
 
     async fn propose(&self, mut proposed: UnboundedReceiver<PartitionProposal>) {
-        let mut batch = Vec::new();
+        let (mut batch, log_limiter) = (Vec::new(), SharedLogLimiter::default());
         while proposed.recv_many(&mut batch, MAX_PROPOSALS).await > 0 {
             keep_newest(&mut batch);
-            let responses = self.send(&batch).await;
+            let responses = self.send(&batch, &log_limiter).await;
+            let is_refused = responses.iter().all(|response| *response == IsrResponse::Ineligible);
             if responses.contains(&IsrResponse::Unanswered) {
                 sleep(RETRY_BACKOFF).await;
             }
@@ -77,11 +80,15 @@ impl IsrUpdater {
                     partition.on_isr_response(&entry.proposal, response);
                 }
             }
+            if is_refused {
+                // The follower's next fetch brings the same proposal again.
+                sleep(RETRY_BACKOFF).await;
+            }
         }
     }
 
     /// Sends the proposals to the controller and returns the results in the same order.
-    async fn send(&self, batch: &[PartitionProposal]) -> Vec<IsrResponse> {
+    async fn send(&self, batch: &[PartitionProposal], log_limiter: &SharedLogLimiter) -> Vec<IsrResponse> {
         let no_responses = || vec![IsrResponse::Unanswered; batch.len()];
         let Some(broker) = self.applied.image().brokers.get(self.node_id).cloned() else { return no_responses() };
         let omit_epochs = self.injected_bug.is_some_and(Planted::leaves_out_broker_epochs);
@@ -102,7 +109,7 @@ impl IsrUpdater {
         match timeout(REQUEST_TIMEOUT, self.controller.submit(command)).await {
             Ok(Ok(Ok(responses))) => responses.into_iter().map(|(_, _, result)| to_isr_response(result)).collect(),
             Ok(Ok(Err(unknown))) => {
-                tracing::warn!(%unknown, "ISR update failed: the controller does not recognize this broker's registration; retrying");
+                log_limited!(log_limiter, warn, %unknown, "ISR update failed: the controller does not recognize this broker's registration; retrying");
                 no_responses()
             }
             Ok(Err(error)) => {

@@ -23,6 +23,7 @@ use crate::cluster::peers::{LeaderConnection, PeerError, Peers};
 use crate::partition::{Corruption, Partition, PartitionRegistry};
 use crate::runtime::clock::Clock;
 use crate::runtime::threads::offload::Offload;
+use crate::telemetry::log_limiter::log_limited;
 use crate::telemetry::metrics::replication::ReplicationCounts;
 
 /// Bytes per fetch.
@@ -92,7 +93,7 @@ impl SegmentRepairer {
                 tracing::warn!(?partition, segment, from, "repaired corrupt segment from another replica");
             }
             Err(error) => {
-                tracing::error!(?partition, segment, %error, "failed to repair corrupt segment; retrying when it is next read");
+                log_limited!(partition.log_limiter, error, ?partition, segment, %error, "failed to repair corrupt segment; retrying when it is next read");
                 sleep(RETRY_BACKOFF).await;
             }
         }

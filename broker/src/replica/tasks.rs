@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::config::LiveConfig;
-use crate::partition::PartitionRegistry;
+use crate::partition::{Partition, PartitionRegistry};
 use crate::runtime::clock::Clock;
 use crate::runtime::threads::offload::Offload;
 use crate::telemetry::health::Health;
@@ -57,11 +57,15 @@ pub(crate) struct TaskParts {
 
 /// Starts all tasks on the current runtime.
 pub(crate) fn start(parts: &TaskParts, tracker: &TaskTracker) {
-    tracker.spawn(maintenance::run(parts.clone()));
+    // One task per directory, so that a hung disk holds up no other.
+    for dir in &parts.dirs {
+        tracker.spawn(maintenance::run(parts.clone(), dir.clone()));
+        tracker.spawn(high_watermarks::run(parts.clone(), dir.clone()));
+    }
+    tracker.spawn(maintenance::watch_failures(parts.clone()));
     tracker.spawn(retention::run(parts.clone()));
     tracker.spawn(compaction::run(parts.clone()));
     tracker.spawn(producers::run(parts.clone()));
-    tracker.spawn(high_watermarks::run(parts.clone()));
 }
 
 impl TaskParts {
@@ -87,6 +91,11 @@ impl TaskParts {
             // Timeout and shutdown are treated alike.
             let _ = runtime.block_on(tokio::time::timeout(time, cancelled));
         }
+    }
+
+    /// Iterates over the partitions, skipping each whose disk hangs when its turn comes.
+    fn responsive_partitions(&self) -> impl Iterator<Item = Arc<Partition>> + use<> {
+        self.partitions.all().into_iter().filter(|partition| !partition.is_stalled())
     }
 
     /// Returns whether the node is shutting down, so that the current run should end early.

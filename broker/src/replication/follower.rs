@@ -217,7 +217,7 @@ impl Follower {
         if !self.is_current(requested, log) {
             return Step::Nothing;
         }
-        (self.phase, self.failures) = (Phase::Fetching, 0);
+        self.phase = Phase::Fetching;
         // Skip leading batches that the log already has, and stop at batches from a newer leader epoch.
         let first = batches.partition_point(|batch| batch.next_offset <= requested.offset);
         let usable = batches[first..].iter().take_while(|batch| batch.epoch <= self.leader_epoch);
@@ -227,6 +227,9 @@ impl Follower {
 
     /// Applies the leader's high watermark and log start offset after the fetched batches have been appended.
     pub fn on_appended(&mut self, high_watermark: i64, log_start: i64, log: &impl ReplicaLog) -> Progress {
+        if self.phase == Phase::Fetching {
+            self.failures = 0;
+        }
         let known = high_watermark.min(log.end());
         let moved = known > self.high_watermark;
         self.high_watermark = self.high_watermark.max(known);
@@ -248,7 +251,7 @@ impl Follower {
         match rejection {
             FetchRejection::Diverging { epoch, end_offset } => self.diverged(epoch, end_offset, log, now),
             FetchRejection::OutOfRange { log_start } if log_start > log.end() => {
-                (self.phase, self.failures) = (Phase::Fetching, 0);
+                self.phase = Phase::Fetching;
                 self.high_watermark = log_start;
                 Step::StartOver(log_start)
             }
@@ -260,7 +263,7 @@ impl Follower {
         }
     }
 
-    /// Backs off after a local append or truncation failed.
+    /// Backs off after a local append or truncation failed. The delay doubles until a response has been stored.
     pub fn on_failure(&mut self, now: Duration) {
         let _ = self.backoff(now);
     }
@@ -283,14 +286,14 @@ impl Follower {
         let is_older = log.last_epoch().is_some_and(|last| last < self.unclean_epoch);
         if is_older {
             self.high_watermark = high_watermark.min(offset);
-            (self.phase, self.failures) = (Phase::Fetching, 0);
+            self.phase = Phase::Fetching;
             return Step::CutAfterUnclean { offset, high_watermark };
         }
         if offset < high_watermark {
             self.phase = Phase::Stopped;
             return Step::Stop(Halt::BelowHighWatermark { offset, high_watermark });
         }
-        (self.phase, self.failures) = (Phase::Fetching, 0);
+        self.phase = Phase::Fetching;
         if offset < log.start() { Step::StartOver(offset) } else { Step::Truncate(offset) }
     }
 

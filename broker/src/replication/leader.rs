@@ -19,6 +19,7 @@
 //!
 //! The state lives for one leader epoch. A deposed leader drops it, which fails all its waiters.
 
+mod declining;
 mod isr;
 
 use std::collections::BTreeMap;
@@ -143,6 +144,8 @@ struct Follower {
     caught_up: Option<Duration>,
     /// Whether the follower is outside the ISR but keeping up, so that the high watermark waits for it.
     joining: bool,
+    /// Whether the follower has said that it cannot store records; see `declining.rs`.
+    declines: bool,
 }
 
 impl Follower {
@@ -155,6 +158,7 @@ impl Follower {
             fetched_log_end: i64::MAX,
             caught_up,
             joining: false,
+            declines: false,
         }
     }
 
@@ -176,7 +180,7 @@ impl Follower {
 
     /// Returns whether the follower has the registered broker epoch and may join the ISR.
     fn is_eligible(&self, status: Option<BrokerStatus>) -> bool {
-        status.is_some_and(|status| status.may_join && status.epoch == self.broker_epoch)
+        !self.declines && status.is_some_and(|status| status.may_join && status.epoch == self.broker_epoch)
     }
 }
 
@@ -380,6 +384,7 @@ impl Leader {
             isr.push(fetch.node);
             self.propose(&isr, Some(fetch.node))
         });
+        let proposal = proposal.or_else(|| self.remove_declining(fetch.node));
         Ok(Effects { high_watermark, proposal })
     }
 

@@ -2,6 +2,7 @@
 //!
 //! [`start`] starts the components, and [`RunningNode::shutdown`] stops them in reverse order.
 
+mod ballast;
 mod cluster;
 mod coordinators;
 mod disks;

@@ -37,10 +37,14 @@ pub(crate) async fn run(node: Arc<Node>, cancel: CancellationToken) {
 }
 
 fn report(node: &Node) -> BrokerReport {
-    let free =
-        |dir: &Arc<goatq_storage::log_dir::LogDir>| dir.disk().space(dir.path()).map_or(0, |space| space.available);
+    let free = |dir: &Arc<goatq_storage::log_dir::LogDir>| {
+        let has_room = dir.health().has_space() && !dir.health().stall().is_suspended();
+        dir.health().last_space().filter(|_| has_room).map_or(0, |space| space.available)
+    };
     let mut partitions: BTreeMap<Uuid, Vec<(i32, u64)>> = BTreeMap::new();
-    for partition in node.partitions.all().into_iter().filter(|partition| partition.is_leader()) {
+    for partition in
+        node.partitions.all().into_iter().filter(|partition| partition.is_leader() && !partition.is_stalled())
+    {
         let bytes = partition.log().size();
         if bytes >= MIN_REPORTED_BYTES {
             partitions.entry(partition.topic_id()).or_default().push((partition.index(), bytes));

@@ -14,6 +14,7 @@ mod waiting;
 
 use std::fmt;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use goatq_controller::image::{MetadataImage, PartitionImage, TopicImage};
 use parking_lot::Mutex;
@@ -28,6 +29,10 @@ use crate::telemetry::metrics::lag::{GroupSnapshot, GroupSource};
 
 /// Maximum number of partitions with their own series; further ones count only toward the totals.
 const MAX_PARTITIONS: usize = 10_000;
+
+/// How long a scrape waits for a partition's locks, and how long once it knows that a disk hangs.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
+const SHORT_LOCK_TIMEOUT: Duration = Duration::from_millis(10);
 
 /// Collects metrics from a node for as long as it exists.
 pub(crate) struct StateCollector {
@@ -219,12 +224,26 @@ fn is_under_replicated(image: &MetadataImage, partition: &Partition) -> bool {
     count(partition.in_sync_replicas()) < replicas(image, partition)
 }
 
+/// Returns the partitions whose locks no hung write holds, and whether there are others. Those count as offline.
+fn unlocked_partitions(node: &Node) -> (Vec<Arc<Partition>>, bool) {
+    let (mut partitions, mut any_blocked) = (node.partitions.all(), false);
+    partitions.retain(|partition| {
+        let timeout = if any_blocked || partition.is_stalled() { SHORT_LOCK_TIMEOUT } else { LOCK_TIMEOUT };
+        let is_blocked = partition.is_locked_for(timeout);
+        any_blocked |= is_blocked;
+        !is_blocked
+    });
+    (partitions, any_blocked)
+}
+
 impl Collector for StateCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let Some(node) = self.node.upgrade() else { return Ok(()) };
-        let mut groups = node.groups.groups(groups::MAX_GROUPS);
+        let (all, any_blocked) = unlocked_partitions(&node);
+        // A coordinator holds its own lock while it appends.
+        let mut groups = if any_blocked { Vec::new() } else { node.groups.groups(groups::MAX_GROUPS) };
         groups.iter_mut().for_each(|group| shorten_label(&mut group.group));
-        let (deleted, partitions): (Vec<_>, _) = node.partitions.all().into_iter().partition(|it| it.is_deleted());
+        let (deleted, partitions): (Vec<_>, _) = all.into_iter().partition(|it| it.is_deleted());
         let view = View { image: node.image(), partitions, groups, node };
         view.replica_gauges(&mut encoder)?;
         view.cluster(&mut encoder)?;
@@ -234,6 +253,9 @@ impl Collector for StateCollector {
         view.deleted_topics(&mut encoder, &deleted)?;
         view.topic_gauges(&mut encoder)?;
         view.in_sync_gauges(&mut encoder)?;
+        if any_blocked {
+            return Ok(());
+        }
         view.tiering(&mut encoder)?;
         view.mirrors(&mut encoder)?;
         view.queues(&mut encoder)?;

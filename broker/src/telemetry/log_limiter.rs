@@ -1,6 +1,9 @@
-//! Rate limiting for log lines that a peer can trigger.
+//! Rate limiting for log lines that a peer or a retry loop can repeat.
 
 use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
 
 /// Allows one log line per label and period, and counts the suppressed ones.
 #[derive(Debug, Default)]
@@ -27,6 +30,37 @@ impl LogLimiter {
         Some(std::mem::take(&mut entry.2))
     }
 }
+
+/// A [`LogLimiter`] for shared use, on the runtime's clock.
+#[derive(Debug)]
+pub(crate) struct SharedLogLimiter {
+    origin: Instant,
+    limiter: Mutex<LogLimiter>,
+}
+
+impl Default for SharedLogLimiter {
+    fn default() -> Self {
+        Self { origin: Instant::now(), limiter: Mutex::default() }
+    }
+}
+
+impl SharedLogLimiter {
+    /// See [`LogLimiter::on_line`].
+    pub(crate) fn on_line(&self, label: &'static str) -> Option<u64> {
+        self.limiter.lock().on_line(label, self.origin.elapsed())
+    }
+}
+
+/// Logs a line at most once per period of a [`SharedLogLimiter`], with the number of lines that it stands for:
+/// `log_limited!(limiter, warn, %error, "text")`.
+macro_rules! log_limited {
+    ($limiter:expr, $level:ident, $($line:tt)+) => {
+        if let Some(suppressed) = $limiter.on_line(concat!(file!(), ":", line!())) {
+            tracing::$level!(suppressed, $($line)+);
+        }
+    };
+}
+pub(crate) use log_limited;
 
 #[cfg(test)]
 mod tests {

@@ -13,12 +13,9 @@ use crate::partition::queue::OpenTransaction;
 use crate::partition::validate::RefusalKind;
 use crate::partition::{AppendError, CommitError, LeaderError, Partition, PartitionReadError};
 
-/// Names of the brokers' internal topics.
-const INTERNAL_TOPICS: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
-
 /// Returns whether the topic is internal. Clients can neither produce to these nor delete records from them.
 pub(in crate::api) fn is_internal(topic: &str) -> bool {
-    INTERNAL_TOPICS.contains(&topic)
+    crate::partition::is_internal(topic)
 }
 
 /// The message of the `POLICY_VIOLATION` that a change to a mirrored topic gets.

@@ -13,6 +13,7 @@ use crate::api::RequestContext;
 use crate::coordinator::txn::error::TxnError;
 use crate::coordinator::txn::request::AddRequest;
 use crate::coordinator::txn::state::{TopicPartition, by_topic};
+use crate::telemetry::log_limiter::log_limited;
 
 /// AddPartitionsToTxn version used between brokers.
 const VERSION: i16 = 5;
@@ -58,7 +59,12 @@ async fn send_to_coordinator(
         TxnError::NotAvailable
     })?;
     if response.error_code == ErrorCode::ClusterAuthorizationFailed.code() {
-        tracing::warn!(coordinator, "cannot verify a transaction: grant this broker's principal ClusterAction");
+        log_limited!(
+            cx.node.log_limiter,
+            warn,
+            coordinator,
+            "cannot verify a transaction: grant this broker's principal ClusterAction"
+        );
         return Err(TxnError::InvalidState);
     }
     if let Some(error) = decode_error(response.error_code) {

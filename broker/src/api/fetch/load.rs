@@ -22,6 +22,7 @@ use crate::node::Node;
 use crate::partition::{Partition, PartitionRead, PartitionReadError};
 use crate::runtime::budget::{Charge, MemoryBudget};
 use crate::runtime::purgatory::Watch;
+use crate::telemetry::log_limiter::log_limited;
 
 /// Minimum time a response waits for memory when the budget is exhausted.
 const MEMORY_WAIT: Duration = Duration::from_millis(500);
@@ -342,7 +343,7 @@ impl LocatedPartition {
         let (partition, offset) = (&self.partition, self.fetch_offset);
         // Retention may have deleted the records since they were located, which is not a fault.
         if !matches!(error, PartitionReadError::OutOfRange { .. }) {
-            tracing::error!(?partition, offset, %error, "failed to load records for Fetch; returning an error for the partition");
+            log_limited!(partition.log_limiter, error, ?partition, offset, %error, "failed to load records for Fetch; returning an error for the partition");
         }
         partition.counts().failed_fetch_requests.add(1);
         report_read_error(partition, error)

@@ -19,6 +19,7 @@ use crate::partition::{Partition, PartitionRead, PartitionReadError, TopicPartit
 use crate::replica::in_sync::broker_status;
 use crate::replication::leader::{BrokerStatus, FollowerFetch, FollowerRefusal, has_diverged};
 use crate::runtime::purgatory::{OffsetGate, Watch, Watched, Watcher};
+use crate::telemetry::log_limiter::log_limited;
 
 /// Request-level fetch parameters.
 #[derive(Debug, Clone, Copy)]
@@ -228,8 +229,9 @@ impl<'a> FetchOperation<'a> {
             if let Some(rack) = &self.rack {
                 target.preferred_replica = preferred_replica(self.cx, partition, position, rack);
             }
-            // Redirected consumers and throttled followers get no records.
+            // Redirected consumers get no records, nor do followers that decline them or are throttled.
             let skip_records = target.preferred_replica.is_some()
+                || (self.params.follower.is_some() && position.max_bytes == 0)
                 || is_throttled.as_ref().is_some_and(|is_throttled| is_throttled(partition));
             let bounds = if skip_records { None } else { Some(planner.next_read(position.max_bytes)) };
             respond_now |= target.preferred_replica.is_some();
@@ -386,7 +388,7 @@ fn read(
             let is_remote = matches!(error, PartitionReadError::Storage(_))
                 && position.fetch_offset < partition.local_start_offset();
             if !is_remote && !matches!(error, PartitionReadError::OutOfRange { .. }) {
-                tracing::error!(?partition, offset = position.fetch_offset, %error, "failed to read the log for Fetch; returning an error for the partition");
+                log_limited!(partition.log_limiter, error, ?partition, offset = position.fetch_offset, %error, "failed to read the log for Fetch; returning an error for the partition");
             }
             Err(report_read_error(partition, &error))
         }
@@ -421,7 +423,12 @@ fn record_follower_fetch(
     let (offset, log_start) = (report.acknowledged(partition, position.fetch_offset), position.log_start_offset);
     let fetch = FollowerFetch { node, broker_epoch, offset, log_start };
     partition
-        .on_follower_fetch_from((position.fetch_offset, position.current_leader_epoch), fetch, status, now)
+        .on_follower_fetch_from(
+            (position.fetch_offset, position.current_leader_epoch),
+            (fetch, position.max_bytes == 0),
+            status,
+            now,
+        )
         .map(|()| offset)
         .map_err(|refusal| match refusal {
             // The follower may have seen a newer assignment than this broker.

@@ -29,6 +29,7 @@ use crate::share::Loaded;
 use crate::share::loaded::{FetchGuard, LoadedSharePartition};
 use crate::share::partition::AcquireRequest;
 use crate::share::readable::readable;
+use crate::telemetry::log_limiter::log_limited;
 
 /// Maximum bytes per partition read, unless the first batch is larger.
 const MAX_READ_BYTES: usize = 1 << 20;
@@ -235,7 +236,7 @@ impl Reader<'_> {
                 // Retention deleted the records first. Poll again from the new log start offset.
                 Err(PartitionReadError::OutOfRange { .. }) => share_partition.notify(),
                 Err(error) => {
-                    tracing::error!(?partition, offset, %error, "failed to read the log for ShareFetch; returning an error for the partition");
+                    log_limited!(partition.log_limiter, error, ?partition, offset, %error, "failed to read the log for ShareFetch; returning an error for the partition");
                     let code = report_read_error(partition, &error);
                     fail((code, code.name().into()));
                 }
@@ -306,7 +307,7 @@ impl Reader<'_> {
 }
 
 fn load_error(partition: &Partition, error: &PartitionReadError) -> WireError {
-    tracing::error!(?partition, %error, "failed to load records for ShareFetch; returning an error for the partition");
+    log_limited!(partition.log_limiter, error, ?partition, %error, "failed to load records for ShareFetch; returning an error for the partition");
     let code = report_read_error(partition, error);
     (code, ByteString::from_static(code.name()))
 }

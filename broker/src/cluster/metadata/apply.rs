@@ -22,6 +22,7 @@ use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use super::opening::Opener;
 use super::plan::{PartitionKey, Plan, plan};
 use super::reconcile::{Reconciler, Restorable, Transition};
 use crate::cluster::lifecycle::DetectedLoss;
@@ -92,7 +93,8 @@ struct Parts {
     reconciler: Reconciler,
     /// A node that is only a controller never registers, so its image may be stale: it touches no partition log.
     is_broker: bool,
-    /// Partitions whose logs failed to open for lack of file descriptors or disk space.
+    opener: Opener,
+    /// Partitions to open or update later, for lack of file descriptors or disk space, or because their disk hangs.
     pending_open: Mutex<BTreeSet<PartitionKey>>,
 }
 
@@ -123,6 +125,7 @@ impl Applier {
             metrics: parts.metrics,
             clock: parts.clock,
             offload: parts.offload,
+            opener: Opener::default(),
             pending_open: Mutex::default(),
         };
         Self { parts: Arc::new(parts), published }
@@ -163,7 +166,11 @@ impl Applier {
         let parts = self.parts.clone();
         let work = move || {
             let keep = parts.still_pending(&image);
-            parts.execute(Plan { keep, ..Plan::default() }, &image, &image);
+            // An open partition is deferred again if it is still blocked.
+            parts.pending_open.lock().retain(|key| parts.partitions.any_by_id(key.id, key.index).is_none());
+            let open = keep.iter().filter(|key| parts.partitions.any_by_id(key.id, key.index).is_some());
+            let reconfigure = open.map(|key| key.topic.to_string()).collect();
+            parts.execute(Plan { keep, reconfigure, ..Plan::default() }, &image, &image);
         };
         self.parts.offload.run(work).await;
     }
@@ -195,12 +202,16 @@ impl Parts {
             authorizer.update(&image.acls);
         }
         let broker_config = steps.broker_config && self.configure_broker(image);
-        let reconfigured = self.reconfigured(broker_config, &steps.reconfigure, image);
+        let mut reconfigured = self.reconfigured(broker_config, &steps.reconfigure, image);
+        reconfigured.retain(|(partition, _)| self.wait_or_defer(partition));
         // Apply an increase of `min.insync.replicas` before the leader and ISR changes of the same image, and a
         // decrease after them. In between, the higher value holds.
         for (partition, config) in &reconfigured {
             partition.set_queue_config(TopicQueue::of(image, partition.topic()));
             partition.raise_min_insync(config.min_insync_replicas);
+        }
+        if !steps.remove.is_empty() || !steps.rename.is_empty() {
+            self.opener.finish_abandoned();
         }
         for key in &steps.remove {
             self.partitions.remove(key.id, key.index);
@@ -225,6 +236,16 @@ impl Parts {
         for partition in steps.manifests.iter().filter_map(|(id, index)| self.partitions.any_by_id(*id, *index)) {
             self.set_remote(&partition, image);
         }
+    }
+
+    /// Waits until a partition can be updated. If its disk hangs, leaves the update to a retry and returns false.
+    fn wait_or_defer(&self, partition: &Partition) -> bool {
+        let is_unlocked = partition.wait_unlocked();
+        if !is_unlocked {
+            let (topic, id, index) = (partition.topic().into(), partition.topic_id(), partition.index());
+            self.pending_open.lock().insert(PartitionKey { topic, id, index });
+        }
+        is_unlocked
     }
 
     fn set_remote(&self, partition: &Partition, image: &MetadataImage) {
@@ -371,6 +392,8 @@ impl Parts {
             let config = configs.entry(&key.topic).or_insert_with(|| self.topic_config(&key.topic, image)).clone();
             match self.choose_directory(key, image, &restorable, &mut counts) {
                 Some(dir_index) => by_dir.entry(dir_index).or_default().push((key, config)),
+                // A retry, which has been reported.
+                None if self.pending_open.lock().contains(key) => {}
                 None => {
                     tracing::warn!(topic = %key.topic, partition = key.index, "partition is offline: its log directory has failed");
                 }
@@ -384,9 +407,12 @@ impl Parts {
                 config: config.log.clone(),
                 listener: Arc::new(NoListener),
             });
-            let opened = self.directories.open()[dir_index].open_logs(requests.collect(), self.clock.wall_ms());
+            let (dir, now_ms) = (&self.directories.open()[dir_index], self.clock.wall_ms());
+            let Some(opened) = self.opener.open_logs((dir_index, dir), requests.collect(), now_ms, self.offload) else {
+                self.pending_open.lock().extend(to_open.into_iter().map(|(key, _)| key.clone()));
+                continue;
+            };
             for ((key, config), log) in to_open.into_iter().zip(opened) {
-                let dir = &self.directories.open()[dir_index];
                 if let Ok(log) = &log {
                     self.report_if_replaced(key, log, dir, image);
                 }
@@ -493,7 +519,7 @@ impl Parts {
     }
 
     fn assign(&self, key: &PartitionKey, image: &MetadataImage) {
-        let partition = self.partitions.any_by_id(key.id, key.index);
+        let partition = self.partitions.any_by_id(key.id, key.index).filter(|partition| self.wait_or_defer(partition));
         let topic = image.topics.any_by_id(&key.id);
         let assigned = topic.and_then(|topic| topic.partition(key.index));
         if let (Some(partition), Some(assigned)) = (partition, assigned) {

@@ -19,6 +19,8 @@ use super::wire::WriteTxnMarkersRequest;
 use crate::coordinator::runtime::shard::CallError;
 use crate::partition::TxnEnd;
 use crate::runtime::backoff::ExponentialBackoff;
+use crate::telemetry::log_limiter::SharedLogLimiter;
+use crate::telemetry::log_limiter::log_limited;
 
 /// WriteTxnMarkers version used between brokers.
 const VERSION: i16 = 2;
@@ -115,7 +117,7 @@ impl MarkerSender {
         PreparedTxn { number, id, end, started_ms, decided_ms, partitions }: PreparedTxn,
     ) -> Result<(), Resigned> {
         let mut backoff = ExponentialBackoff::new(INITIAL_BACKOFF, MAX_BACKOFF);
-        let mut written = BTreeSet::new();
+        let (mut written, log_limiter) = (BTreeSet::new(), SharedLogLimiter::default());
         loop {
             let pending: Vec<_> = self.destinations(&partitions, started_ms).difference(&written).cloned().collect();
             if pending.is_empty() {
@@ -137,7 +139,7 @@ impl MarkerSender {
             }
             let delay = backoff.next_delay();
             if delay >= MAX_BACKOFF {
-                tracing::warn!(
+                log_limited!(log_limiter, warn,
                     transactional_id = &*id,
                     partitions = ?remaining,
                     "failed to write transaction markers to some partitions; retrying"

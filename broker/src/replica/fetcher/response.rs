@@ -9,6 +9,7 @@ use goatq_protocol::message::fetch::PartitionData;
 use crate::partition::{LeaderRecords, Partition};
 use crate::replication::follower::{FetchPosition, FetchRejection};
 use crate::runtime::threads::offload::Offload;
+use crate::telemetry::log_limiter::log_limited;
 
 /// Passes the response to the follower.
 pub(super) async fn apply(
@@ -19,6 +20,9 @@ pub(super) async fn apply(
     offload: Offload,
 ) {
     let (now, now_ms) = clocks;
+    if partition.is_blocked() {
+        return;
+    }
     if data.error_code == ErrorCode::OffsetMovedToTieredStorage.code() {
         partition.on_offset_moved(requested, data.log_start_offset);
     }
@@ -29,14 +33,29 @@ pub(super) async fn apply(
             log_start: data.log_start_offset,
         };
         if let Err(error) = partition.on_leader_records(&requested, fetched, now, now_ms) {
-            tracing::error!(?partition, offset = requested.offset, %error, "failed to append records fetched from the leader");
+            log_limited!(partition.log_limiter, error, ?partition, offset = requested.offset, %error, "failed to append records fetched from the leader");
         }
         return;
     };
+    // A truncation on a hung disk would hold up the fetcher's other partitions.
+    let rejection = if partition.is_stalled() { FetchRejection::Failed } else { rejection };
     let replica = partition.clone();
-    let result = offload.run(move || replica.on_fetch_rejected(&requested, rejection, now)).await;
+    let result = tokio::select! {
+        biased;
+        result = offload.run(move || replica.on_fetch_rejected(&requested, rejection, now)) => result,
+        () = until_blocked(partition) => return,
+    };
     if let Err(error) = result {
-        tracing::error!(?partition, offset = requested.offset, %error, "failed to truncate the follower log to match the leader");
+        log_limited!(partition.log_limiter, error, ?partition, offset = requested.offset, %error, "failed to truncate the follower log to match the leader");
+    }
+}
+
+async fn until_blocked(partition: &Partition) {
+    loop {
+        tokio::time::sleep(super::STALL_CHECK_INTERVAL).await;
+        if partition.is_blocked() {
+            return;
+        }
     }
 }
 

@@ -15,6 +15,7 @@ use goatq_storage::commit::group_commit::NoListener;
 use goatq_storage::commit::journal::JournalLimits;
 use goatq_storage::config::CacheLimits;
 use goatq_storage::health::Reserve;
+use goatq_storage::io::Disk;
 use goatq_storage::log_dir::{LogDir, LogDirConfig, LogRequest};
 use tempfile::TempDir;
 use tokio::sync::mpsc;
@@ -31,6 +32,8 @@ use crate::partition::{Assignment, ClientAppend, LeaderRecords, PartitionContext
 use crate::runtime::purgatory::Purgatory;
 use crate::server::assembly::RunningNode;
 use crate::server::assembly::testing::started;
+
+mod disks;
 
 const LEADER: i32 = 1;
 const FOLLOWER: i32 = 2;
@@ -73,7 +76,12 @@ async fn leader_with_lag(dir: &Path, max_lag_ms: &str) -> RunningNode {
         // The follower sends no heartbeats.
         ("broker.session.timeout.ms", "600000"),
     ];
-    let node = started(&settings, goatq_storage::io::default_disk()).await;
+    leader_on(goatq_storage::io::default_disk(), &settings).await
+}
+
+/// Starts a node that leads the topic `t`, with a registered follower in the ISR.
+async fn leader_on(disk: Arc<dyn Disk>, settings: &[(&str, &str)]) -> RunningNode {
+    let node = started(settings, disk).await;
     let features = SupportedFeatures::current();
     let follower = RegisterBroker {
         id: FOLLOWER,
@@ -138,16 +146,20 @@ fn parts(leader: &RunningNode, partitions: Arc<PartitionRegistry>) -> FetcherPar
 
 impl Follower {
     fn new(leader: &RunningNode, path: &Path) -> Self {
+        Self::on(leader, goatq_storage::io::default_disk(), path, Reserve { bytes: 0, percent: 0 })
+    }
+
+    fn on(leader: &RunningNode, disk: Arc<dyn Disk>, path: &Path, reserve: Reserve) -> Self {
         let dir = LogDirConfig {
             cluster_id: "cluster".to_owned(),
             node_id: FOLLOWER,
             fresh_directory_id: Uuid::from_u128(0x2000),
-            reserve: Reserve { bytes: 0, percent: 0 },
+            reserve,
             caches: CacheLimits::default(),
             recovery_threads: 1,
             journal: JournalLimits::default(),
         };
-        let dir = LogDir::open(goatq_storage::io::default_disk(), path, dir).expect("a fresh directory");
+        let dir = LogDir::open(disk, path, dir).expect("a fresh directory");
         let tasks = TaskTracker::new();
         let partition = Self::partition(leader, &dir, 0);
         let partitions = Arc::new(PartitionRegistry::default());

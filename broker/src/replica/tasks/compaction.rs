@@ -98,7 +98,7 @@ fn choose(parts: &TaskParts, schedule: &Mutex<Schedule>) -> Option<Arc<Partition
         partitions.find(|partition| dirty_ratio(partition).is_some())
     };
     let partition = next(due).or_else(|| {
-        due.extend(parts.partitions.all().iter().filter_map(|partition| {
+        due.extend(parts.responsive_partitions().collect::<Vec<_>>().iter().filter_map(|partition| {
             Some(DueLog {
                 dirty_ratio: dirty_ratio(partition)?,
                 topic_id: partition.topic_id(),

@@ -1,20 +1,26 @@
 //! Checkpoints high watermarks, so that a restarted node knows them before it contacts other replicas.
 
+use std::sync::Arc;
+
 use goatq_storage::log_dir::LogDir;
 
 use super::TaskParts;
 use crate::partition::PartitionRegistry;
 
-pub(super) async fn run(parts: TaskParts) {
+pub(super) async fn run(parts: TaskParts, dir: Arc<LogDir>) {
     let interval = parts.config.current().replication.checkpoint_interval;
     let mut last = None;
     parts
         .every(interval, interval, || {
             let current = Some(fingerprint(&parts.partitions));
-            if std::mem::replace(&mut last, current) != current {
-                checkpoint(&parts.partitions, parts.dirs.iter().map(|dir| &**dir));
+            let has_changed = std::mem::replace(&mut last, current) != current;
+            let (partitions, dir, offload) = (parts.partitions.clone(), dir.clone(), parts.offload);
+            async move {
+                if has_changed {
+                    // The table is locked while its file is written and synced.
+                    offload.run(move || checkpoint(&partitions, std::iter::once(&*dir))).await;
+                }
             }
-            std::future::ready(())
         })
         .await;
 }

@@ -9,20 +9,33 @@ use goatq_storage::log_dir::{LogDir, MaintenanceError};
 
 use super::TaskParts;
 use crate::telemetry::health::Phase;
+use crate::telemetry::log_limiter::{SharedLogLimiter, log_limited};
 
 /// The maximum interval; `log.flush.scheduler.interval.ms` may shorten it.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-pub(super) async fn run(parts: TaskParts) {
-    let interval = parts.config.current().log.flush_scheduler_interval.min(INTERVAL);
-    let reported = AtomicUsize::new(0);
-    parts.every(interval, interval, || run_once(&parts, &reported)).await;
+fn interval(parts: &TaskParts) -> Duration {
+    parts.config.current().log.flush_scheduler_interval.min(INTERVAL)
 }
 
-/// Runs one maintenance pass. `reported` is the number of failed directories already reported.
-async fn run_once(parts: &TaskParts, reported: &AtomicUsize) {
-    let work = parts.clone();
-    parts.offload.run(move || maintain_all(&work)).await;
+/// Maintains one directory and its logs.
+pub(super) async fn run(parts: TaskParts, dir: Arc<LogDir>) {
+    let log_limiter = Arc::new(SharedLogLimiter::default());
+    let run_once = || {
+        let (work, dir, log_limiter) = (parts.clone(), dir.clone(), log_limiter.clone());
+        parts.offload.run(move || maintain(&work, &dir, &log_limiter))
+    };
+    parts.every(interval(&parts), interval(&parts), run_once).await;
+}
+
+/// Reports failed directories, and fails the node if it cannot continue without them.
+pub(super) async fn watch_failures(parts: TaskParts) {
+    let reported = AtomicUsize::new(0);
+    parts.every(interval(&parts), interval(&parts), || async { check_failures(&parts, &reported) }).await;
+}
+
+/// `reported` is the number of failed directories already reported.
+fn check_failures(parts: &TaskParts, reported: &AtomicUsize) {
     let failed: Vec<_> = parts.dirs.iter().filter(|dir| dir.health().is_poisoned()).collect();
     let Some(first) = failed.first() else { return };
     let describe_failure = |dir: &LogDir| {
@@ -45,22 +58,23 @@ async fn run_once(parts: &TaskParts, reported: &AtomicUsize) {
     }
 }
 
-fn maintain_all(parts: &TaskParts) {
-    let now_ms = parts.clock.wall_ms();
-    let journal_files = journal_files(parts);
-    for dir in parts.dirs.iter().filter(|dir| !dir.health().is_poisoned()) {
-        if let Some(journal) = dir.commit().journal() {
-            journal.allow_files(journal_files);
-        }
-        maintain(dir, now_ms);
+fn maintain(parts: &TaskParts, dir: &LogDir, log_limiter: &SharedLogLimiter) {
+    if dir.health().is_poisoned() {
+        return;
     }
-    for partition in parts.partitions.all() {
-        let log = partition.log();
+    let now_ms = parts.clock.wall_ms();
+    if let Some(journal) = dir.commit().journal() {
+        journal.allow_files(journal_files(parts));
+    }
+    if let Some(error) = dir.maintain(now_ms).err().filter(|error| !matches!(error, MaintenanceError::Poisoned)) {
+        log_limited!(log_limiter, warn, dir = %dir.path().display(), %error, "log directory maintenance failed; retrying");
+    }
+    for log in dir.logs() {
         if log.flush_needed(now_ms) {
             log.flush();
         }
         if let Err(error) = log.purge(now_ms) {
-            tracing::warn!(log = log.name(), %error, "failed to remove the files of deleted segments");
+            log_limited!(log_limiter, warn, log = log.name(), %error, "failed to remove the files of deleted segments");
         }
     }
 }
@@ -69,11 +83,4 @@ fn maintain_all(parts: &TaskParts) {
 fn journal_files(parts: &TaskParts) -> usize {
     let unused = parts.config.machine().shared_descriptors().saturating_sub(parts.metrics.network.connections());
     unused / (parts.dirs.len() - usize::from(!parts.metadata_has_partitions)).max(1)
-}
-
-fn maintain(dir: &LogDir, now_ms: i64) {
-    match dir.maintain(now_ms) {
-        Ok(()) | Err(MaintenanceError::Poisoned) => {}
-        Err(error) => tracing::warn!(dir = %dir.path().display(), %error, "log directory maintenance failed; retrying"),
-    }
 }

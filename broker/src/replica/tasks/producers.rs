@@ -9,7 +9,9 @@ pub(super) async fn run(parts: TaskParts) {
 
 async fn run_once(parts: &TaskParts) {
     let Some(now_ms) = parts.clock.deletion_ms() else { return };
-    let expired: usize = parts.partitions.all().iter().map(|partition| partition.log().expire_producers(now_ms)).sum();
+    let partitions = parts.responsive_partitions();
+    let expire = move || partitions.map(|partition| partition.log().expire_producers(now_ms)).sum();
+    let expired: usize = parts.offload.run(expire).await;
     if expired > 0 {
         tracing::debug!(expired, "expired idle producer ids");
     }

@@ -22,6 +22,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const FREEING_TIME: Duration = Duration::from_secs(5);
 /// Beyond this many recoverable topics, the oldest are purged.
 const MAX_RECOVERABLE: usize = 10_000;
+/// The pause after the controller has failed to purge.
+const RETRY_BACKOFF: Duration = Duration::from_secs(5);
 /// Topics in one request to the controller.
 const MAX_PER_REQUEST: usize = 1_000;
 
@@ -41,7 +43,9 @@ pub(crate) async fn run(parts: TaskParts, applied: AppliedMetadata, directories:
             purge(&parts, &image, &expired, "deleted.topic.retention.ms has passed").await;
             purge(&parts, &image, &surplus, "too many topics are recoverable").await;
         }
-        for dir in directories.open().iter().filter(|dir| !dir.health().is_poisoned()) {
+        for dir in
+            directories.open().iter().filter(|dir| !dir.health().is_poisoned() && !dir.health().stall().is_stalled())
+        {
             let (disk, metadata) = (dir.clone(), image.clone());
             let choose = move || {
                 covering(&oldest(&metadata), |it| size_in(&disk, &metadata, it), disk.health().shortfall())
@@ -99,10 +103,14 @@ async fn purge(parts: &TaskParts, image: &MetadataImage, deletions: &[DeletionId
         return 0;
     }
     let deletions = deletions.iter().take(MAX_PER_REQUEST).copied().collect();
-    let purged = parts.controller.submit(PurgeTopics { deletions }).await.unwrap_or_else(|error| {
-        tracing::warn!(%error, reason, "failed to purge deleted topics; retrying");
-        Vec::new()
-    });
+    let purged = match parts.controller.submit(PurgeTopics { deletions }).await {
+        Ok(purged) => purged,
+        Err(error) => {
+            tracing::warn!(%error, reason, "failed to purge deleted topics; retrying");
+            sleep(RETRY_BACKOFF).await;
+            return 0;
+        }
+    };
     for deletion in purged.iter().filter_map(|id| image.topics.deletions().get(*id)) {
         tracing::info!(topic = %deletion.name(), id = %deletion.topic_id, reason, "purged deleted topic");
     }

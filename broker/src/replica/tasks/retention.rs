@@ -23,7 +23,7 @@ fn retain(parts: &TaskParts) -> (usize, u64) {
     let deletion_ms = parts.clock.deletion_ms();
     let now_ms = deletion_ms.unwrap_or_else(|| parts.clock.wall_ms());
     let (mut segments, mut bytes) = (0, 0);
-    for partition in parts.partitions.all() {
+    for partition in parts.responsive_partitions() {
         if parts.stopping() {
             break;
         }

@@ -61,3 +61,21 @@ proptest! {
         prop_assert_eq!(mine.records, theirs.records);
     }
 }
+
+#[test]
+fn backoff_doubles_while_the_leaders_records_cannot_be_stored() {
+    let (log, mut now) = (log(&[1]), Duration::ZERO);
+    let mut follower = Follower::new(1, 0, Duration::from_millis(30));
+    let mut delay_after_fetch = |is_stored| {
+        let request = follower.next_fetch(&log, now).expect("the backoff is over");
+        assert_eq!(follower.on_records(&request, &[], &log), Step::Append(0..0));
+        if !is_stored {
+            follower.on_failure(now);
+        }
+        follower.on_appended(0, 0, &log);
+        let delay = follower.paused_until().map_or(Duration::ZERO, |until| until - now);
+        now += delay;
+        delay.as_millis()
+    };
+    assert_eq!([false, false, false, false, true, false].map(&mut delay_after_fetch), [5, 10, 20, 30, 0, 5]);
+}

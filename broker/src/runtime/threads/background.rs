@@ -2,7 +2,7 @@
 
 use std::io;
 
-use tokio::runtime::{Builder, Handle};
+use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -11,8 +11,14 @@ use tokio_util::task::TaskTracker;
 pub(crate) fn start_thread(name: &str, cancel: CancellationToken) -> io::Result<Handle> {
     let runtime = Builder::new_current_thread().enable_all().thread_name(name).build()?;
     let handle = runtime.handle().clone();
-    std::thread::Builder::new().name(name.to_owned()).spawn(move || runtime.block_on(cancel.cancelled()))?;
-    Ok(handle)
+    // The runtime follows once the thread exists: a failed spawn would drop it, which panics in async code.
+    let (sender, receiver) = oneshot::channel::<Runtime>();
+    let run = move || receiver.blocking_recv().map(|runtime| runtime.block_on(cancel.cancelled()));
+    let spawned = std::thread::Builder::new().name(name.to_owned()).spawn(run);
+    if let Err(runtime) = sender.send(runtime) {
+        runtime.shutdown_background();
+    }
+    spawned.map(|_| handle)
 }
 
 /// Runs tasks until the node stops.

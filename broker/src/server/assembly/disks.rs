@@ -1,29 +1,66 @@
-//! Reports the problems of the log directories, also while the start waits for a quorum.
+//! Watches the log directories: reports their problems, also while the start waits for a quorum, and gives up the
+//! leaderships in those that cannot store records. A thread of its own does both, because a disk can block any other.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use goatq_storage::health::DirHealth;
+use goatq_storage::log_dir::LogDir;
 
+use super::ballast;
 use super::start::StartupContext;
 use super::storage::OpenDirs;
-use crate::telemetry::health::{Health, Problem};
+use crate::node::Node;
+use crate::replica::resign::Resigner;
+use crate::replica::stall::{SAMPLE_INTERVAL, StallWatch};
+use crate::runtime::threads::background::Background;
+use crate::runtime::threads::offload::Offload;
+use crate::runtime::threads::workers::Workers;
+use crate::telemetry::health::Problem;
 
-/// How often the health output is refreshed.
-const INTERVAL: Duration = Duration::from_secs(1);
-
-pub(super) fn start(starting: &StartupContext, dirs: &OpenDirs) {
-    let disks = dirs.all().iter().map(|dir| dir.health().clone()).collect();
-    let report = report_problems(disks, starting.health.clone());
-    starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(report));
+/// Starts watching, and returns the thread that does it.
+pub(super) fn start(starting: &StartupContext, dirs: &OpenDirs, workers: &Arc<Workers>) -> Background {
+    let mut background = Background::current(starting.tracker.clone(), starting.cancel.clone());
+    for dir in dirs.all() {
+        background.spawn(ballast::restore(dir, starting.config.current(), starting.offload));
+    }
+    if starting.offload == Offload::Threads {
+        background = background.on_thread("disk-watch");
+    }
+    let threads = (background.clone(), starting.offload);
+    let mut watch = StallWatch::new(dirs.all(), starting.config.stall_timeout(), workers.clone(), threads);
+    let (node_id, health, dirs) = (starting.config.current().identity.node_id, starting.health.clone(), dirs.clone());
+    background.spawn(async move {
+        loop {
+            tokio::time::sleep(SAMPLE_INTERVAL).await;
+            watch.sample();
+            health.set_problems("disks", problems(node_id, &dirs, &watch));
+        }
+    });
+    background
 }
 
-async fn report_problems(disks: Vec<Arc<DirHealth>>, health: Arc<Health>) {
-    loop {
-        tokio::time::sleep(INTERVAL).await;
-        let full = disks.iter().filter(|disk| !disk.has_space()).map(|disk| {
-            format!("disk full: produce requests to {} fail. Add space or lower retention", disk.path().display())
-        });
-        health.set_problems("disks", full.map(Problem::degraded).collect());
-    }
+pub(super) fn start_resigner(background: &Background, node: &Node) {
+    let (controller, config, directories) = (node.controller.clone(), node.config.clone(), node.directories.clone());
+    background.spawn(Resigner { node_id: node.id, controller, config, directories }.run());
+}
+
+fn problems(node_id: i32, dirs: &OpenDirs, watch: &StallWatch) -> Vec<Problem> {
+    let is_out = |dir: &Arc<LogDir>| dir.health().stall().is_suspended() || dir.health().is_poisoned();
+    let blocks_readiness = dirs.data.iter().all(is_out);
+    let effect = match watch.blocks_network_threads() {
+        true => "It blocks a network thread, so in-sync replicas take over all partitions of the node",
+        false => "In-sync replicas take over its partitions",
+    };
+    let stalled = watch.suspended().map(|dir| {
+        let path = dir.path().display();
+        let text = format!("disk stalled: {path} on node {node_id} does not complete writes. {effect}. Check the disk");
+        Problem { text, blocks_readiness }
+    });
+    let full = dirs.all().into_iter().filter(|dir| !dir.health().has_space() || dir.health().is_exhausted());
+    let full = full.map(|dir| {
+        Problem::degraded(format!(
+            "disk full: {} on node {node_id} takes no records, as leader or as follower. Add space or lower retention",
+            dir.path().display()
+        ))
+    });
+    stalled.chain(full).collect()
 }

@@ -13,6 +13,8 @@ use crate::cluster::inter_broker::InterBrokerClient;
 use crate::cluster::lost::LostBrokers;
 use crate::config::http::{HTTP_LISTENER, HttpConfig};
 use crate::node::Node;
+use crate::runtime::threads::background::Background;
+use crate::runtime::threads::offload::Offload;
 use crate::server::console::Console;
 use crate::server::http::login::Authenticator;
 use crate::server::http::{Access, HttpServer, HttpState, NodeServices};
@@ -33,7 +35,15 @@ pub(super) struct StartedHttp {
 pub(super) async fn start_http(starting: &StartupContext) -> Result<Option<StartedHttp>, StartError> {
     let address = starting.config.current().network.http_listener.clone();
     let Some((address, config)) = address.zip(starting.config.http()) else { return Ok(None) };
-    let server = HttpServer::bind(&address).await.map_err(|source| StartError::Http { address, source })?;
+    // Probes get a thread of their own, because a hung disk can block the main thread.
+    let stopped = CancellationToken::new();
+    let mut thread = Background::current(starting.tracker.clone(), stopped.clone());
+    if starting.offload == Offload::Threads {
+        thread = thread.on_thread("http");
+    }
+    let stop_thread = stopped.drop_guard();
+    let bind = async move { HttpServer::bind(&address).await.map_err(|source| StartError::Http { address, source }) };
+    let server = thread.run(bind).await?;
     let address = server.address();
     let access = Arc::new(Access {
         tls: starting.certificates.of(HTTP_LISTENER),
@@ -50,7 +60,11 @@ pub(super) async fn start_http(starting: &StartupContext) -> Result<Option<Start
     }
     let (health, metrics) = (starting.health.clone(), starting.metrics.clone());
     let state = HttpState::new(health, metrics, starting.clock.clone(), starting.offload, access.clone());
-    starting.tracker.spawn(server.serve(state, starting.cancel.clone()));
+    let serve = server.serve(state, starting.cancel.clone());
+    thread.spawn(async move {
+        serve.await;
+        drop(stop_thread);
+    });
     Ok(Some(StartedHttp { address, config, access }))
 }
 

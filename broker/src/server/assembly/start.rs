@@ -220,6 +220,7 @@ async fn start_all(
     // Taken before other nodes can add to it.
     let local_image = controller.image();
     let workers = Arc::new(options.workers);
+    let disk_watch = super::disks::start(&starting, &dirs, &workers);
     let follow = super::threads::follow_config(starting.config.clone(), workers.clone());
     starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(follow));
     let peers = serve_peers(&starting, &initial_config, &transport, &controller, &mut bound, &workers);
@@ -241,6 +242,7 @@ async fn start_all(
     starting.certificates.reload(starting.offload).await;
     let node = node(&mut starting, directories, controller, partitions, applied, options.loggers);
     start_background_tasks(&starting, &node, &dirs);
+    super::disks::start_resigner(&disk_watch, &node);
     replication::start(&starting, &node, &workers, (receivers.proposals, receivers.corruptions));
     replication::start_moves(&mut starting, &node, receivers.misplaced_tx);
     sasl::start(&starting, &node).await?;
@@ -431,6 +433,7 @@ fn node(
         access: starting.access.clone(),
         sasl: starting.sasl.clone(),
         loggers,
+        log_limiter: Default::default(),
         partitions,
         groups,
         txns,
@@ -474,7 +477,6 @@ async fn open_directories(
     let openers = recovery_thread_count(&config, starting.offload);
     let dirs = starting.offload.run(move || open_dirs(&disk, &config, openers, &mut entropy)).await?;
     run_commits(&dirs.all(), workers, &starting.commits);
-    super::disks::start(starting, &dirs);
     Ok(dirs)
 }
 

@@ -90,6 +90,10 @@ pub(super) fn open_dirs(
     let (mut data, mut failed, mut metadata) = (Vec::with_capacity(paths.len()), Vec::new(), None);
     let mut last_error = None;
     for path in &paths {
+        // Never change a directory that another process or node uses.
+        if LogDir::check(&**disk, path, &cluster_id, config.identity.node_id).is_ok() {
+            super::ballast::release_if_full(&**disk, path, config);
+        }
         let opened = LogDir::open(disk.clone(), path, dir_config(config, &cluster_id, recovery_thread_count, entropy));
         let is_metadata = *path == config.log.metadata_dir;
         let dir = match opened {

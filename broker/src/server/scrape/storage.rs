@@ -35,6 +35,7 @@ impl View {
         let failed =
             dirs.iter().filter(|dir| dir.health().is_poisoned()).count() + self.node.directories.failed().len();
         let full = dirs.iter().filter(|dir| !dir.health().has_space()).count();
+        let stalled = dirs.iter().filter(|dir| dir.health().stall().is_suspended()).count();
         gauges(
             encoder,
             &[
@@ -43,6 +44,11 @@ impl View {
                     "goatq_log_dirs_without_room",
                     "Log directories that reject produce requests because the disk is full up to the reserve.",
                     count(full),
+                ),
+                (
+                    "goatq_log_dirs_stalled",
+                    "Log directories that are out of service because a disk hangs.",
+                    count(stalled),
                 ),
                 ("goatq_format_level", "The cluster's format level.", self.node.image().features.format_level().into()),
                 (
@@ -72,7 +78,7 @@ impl View {
         }
         let spaces: Vec<_> = dirs
             .iter()
-            .filter_map(|dir| Some((dir.path().display().to_string(), dir.health().check_space().ok()?)))
+            .filter_map(|dir| Some((dir.path().display().to_string(), dir.health().last_space()?)))
             .collect();
         let mut metric = Metric::gauge(encoder, "goatq_log_dir_total_bytes", "Size of the directory's disk.")?;
         for (dir, space) in &spaces {

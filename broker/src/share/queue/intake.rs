@@ -7,6 +7,7 @@ use super::Queue;
 use super::index_file::IndexFile;
 use crate::partition::PartitionReadError;
 use crate::runtime::purgatory::{Purgatory, Signal};
+use crate::telemetry::log_limiter::log_limited;
 
 /// The longest sleep. It bounds how late the queue notices a jump of the wall clock or a new log start offset.
 const MAX_SLEEP: Duration = Duration::from_secs(1);
@@ -98,7 +99,7 @@ impl Intake {
     }
 
     fn pause(&mut self, queue: &Queue, action: &str, error: impl Display) {
-        tracing::warn!(group = ?queue.key.group, partition = ?queue.partition, %error, "a queue failed to {action}; it takes in no records until a retry succeeds");
+        log_limited!(queue.partition.log_limiter, warn, group = ?queue.key.group, partition = ?queue.partition, %error, "a queue failed to {action}; it takes in no records until a retry succeeds");
         self.paused_until = queue.shares.clock.monotonic() + ERROR_BACKOFF;
     }
 }

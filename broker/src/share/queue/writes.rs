@@ -8,9 +8,11 @@ use tokio::time::{sleep, timeout};
 
 use super::Queue;
 use crate::coordinator::share::error::ShareStateError;
+use crate::runtime::backoff::ExponentialBackoff;
 
 /// The longest time between writes. They persist the scan's progress, and find out if the group was reset or deleted.
 const WRITE_INTERVAL: Duration = Duration::from_secs(2);
+/// The first delay after a failed write. It doubles up to [`WRITE_INTERVAL`].
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 /// Dead letters per write.
 const MAX_LETTERS: usize = 1_000;
@@ -30,10 +32,12 @@ impl Queue {
 
     /// Writes the ledger's changes to the share coordinator, until that fences the queue.
     pub(super) async fn write_ledger(&self) {
+        let mut backoff = ExponentialBackoff::new(RETRY_BACKOFF, WRITE_INTERVAL);
         loop {
             if self.is_failing.load(Ordering::Acquire) {
-                sleep(RETRY_BACKOFF).await;
+                sleep(backoff.next_delay()).await;
             } else {
+                backoff.reset();
                 let _ = timeout(WRITE_INTERVAL, self.wake_ledger.notified()).await;
             }
             let waiters = std::mem::take(&mut *self.flushing.lock());

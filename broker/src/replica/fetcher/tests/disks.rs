@@ -1,0 +1,101 @@
+//! Leaders and followers whose disks are full or stalled.
+
+use goatq_controller::decide::topics::{CreateTopics, ManualAssignment, NewTopic};
+use goatq_storage::io::sim::SimDisk;
+
+use super::*;
+
+/// No replica leaves the ISR for its lag, and the follower needs no heartbeats.
+const SETTINGS: [(&str, &str); 7] = [
+    ("node.id", "1"),
+    ("log.dirs", "/data"),
+    ("metadata.log.dir", "/metadata"),
+    ("listeners", "PLAINTEXT://127.0.0.1:0"),
+    ("replica.lag.time.max.ms", "6000000"),
+    ("broker.session.timeout.ms", "6000000"),
+    ("log.dir.stall.timeout.ms", "1000"),
+];
+
+async fn until(condition: impl Fn() -> bool) {
+    let met = async {
+        while !condition() {
+            sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(TEST_TIMEOUT, met).await.expect("in time");
+}
+
+async fn commit(leader: &Partition, value: &str) {
+    let appended = produce(leader, value);
+    let committed = leader.wait_committed(appended.last_offset, appended.leader_epoch);
+    tokio::time::timeout(TEST_TIMEOUT, committed).await.expect("in time").expect("still leading");
+}
+
+async fn create_local_topic(node: &RunningNode, name: &str) {
+    let assignments = vec![ManualAssignment { partition: 0, brokers: vec![LEADER] }];
+    let topic = NewTopic { assignments, ..NewTopic::named(name) };
+    node.node().submit(CreateTopics { topics: vec![topic], validate_only: false }).await.unwrap();
+    assert!(node.node().image().topics.by_name(name).is_some());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_follower_leaves_the_isr_gets_no_records_and_returns_when_it_has_room() {
+    let node = leader_on(Arc::new(SimDisk::new(1)), &SETTINGS).await;
+    let (leader, disk) = (node.node().partitions.get("t", 0).unwrap(), SimDisk::new(2));
+    let reserve = Reserve { bytes: 1 << 20, percent: 50 };
+    disk.create_dir_all(Path::new("/f")).unwrap();
+    disk.open(Path::new("/f/other"), goatq_storage::io::OpenMode::Create).unwrap().preallocate(10 << 20).unwrap();
+    let mut follower = Follower::on(&node, Arc::new(disk.clone()), Path::new("/f"), reserve);
+    follower.sync();
+    follower.fetch();
+    commit(&leader, "a").await;
+    let bytes_in = follower.parts.counts.bytes_in.get();
+
+    disk.set_capacity(disk.used() + (900 << 10));
+    follower.dir.health().check_space().unwrap();
+    wait_for_isr(&node, &[LEADER]).await;
+    commit(&leader, "b").await;
+    // The follower still learns what it may delete.
+    leader.log().advance_start_offset(1, 2).unwrap();
+    until(|| follower.partition.log_start_offset() == 1).await;
+    assert_eq!((follower.partition.log_end_offset(), follower.parts.counts.bytes_in.get()), (1, bytes_in));
+
+    disk.set_capacity(1 << 40);
+    follower.dir.health().check_space().unwrap();
+    wait_for_isr(&node, &[LEADER, FOLLOWER]).await;
+    assert_eq!(follower.partition.log_end_offset(), 2);
+    follower.shutdown().await;
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_leader_hands_over_the_partitions_that_another_replica_can_lead() {
+    let disk = SimDisk::new(1);
+    let node = leader_on(Arc::new(disk.clone()), &SETTINGS).await;
+    create_local_topic(&node, "alone").await;
+    disk.set_capacity(disk.used() + (256 << 10));
+    wait_for_isr(&node, &[FOLLOWER]).await;
+    let is_leader = |topic| node.node().partitions.get(topic, 0).unwrap().is_leader();
+    assert_eq!((is_leader("t"), is_leader("alone")), (false, true));
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stalled_leader_hands_over_reports_it_and_goes_on_applying_metadata() {
+    let disk = SimDisk::new(1);
+    let node = leader_on(Arc::new(disk.clone()), &SETTINGS).await;
+    disk.stall("/data");
+    produce(&node.node().partitions.get("t", 0).unwrap(), "a");
+    wait_for_isr(&node, &[FOLLOWER]).await;
+    until(|| node.health().is_blocked()).await;
+    let problems = node.health().problems();
+    assert!(problems.iter().any(|text| text.contains("disk stalled: /data on node 1")), "{problems:?}");
+    create_local_topic(&node, "later").await;
+    assert!(node.node().partitions.get("later", 0).is_none());
+
+    disk.resume();
+    until(|| node.node().partitions.get("later", 0).is_some_and(|partition| partition.is_leader())).await;
+    until(|| !node.health().is_blocked()).await;
+    commit(&node.node().partitions.get("later", 0).unwrap(), "b").await;
+    node.shutdown().await;
+}
