@@ -57,9 +57,11 @@ pub(crate) struct Verdict {
     pub(crate) fenced_at: Option<i64>,
 }
 
-/// Why a running node cannot do its job.
+/// Why a node cannot do its job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) enum NodeFault {
+    /// Nothing passes between it and the active controller. It may not be running.
+    Absent,
     /// The active controller cannot connect to it.
     Unreachable,
     /// It cannot connect to the active controller.
@@ -84,6 +86,8 @@ struct Peer {
     unprobed: Duration,
     /// For how long only one direction has worked.
     one_way: Duration,
+    /// For how long neither has.
+    absent: Duration,
     /// The longer of both nodes' timeouts.
     timeout: Duration,
     /// `None` from a node that sends no reports.
@@ -92,8 +96,8 @@ struct Peer {
 
 impl Peer {
     fn new(timeout: Duration) -> Self {
-        let never = Duration::MAX;
-        Self { unheard: never, unreached: never, unprobed: never, one_way: Duration::ZERO, timeout, report: None }
+        let (never, zero) = (Duration::MAX, Duration::ZERO);
+        Self { unheard: never, unreached: never, unprobed: never, one_way: zero, absent: zero, timeout, report: None }
     }
 
     fn is_heard(&self) -> bool {
@@ -156,11 +160,15 @@ impl Links {
         let mut due = Vec::new();
         for id in watched.iter().filter(|id| **id != self.local_id) {
             let peer = self.peers.entry(*id).or_insert_with(|| Peer::new(self.timeout));
-            for age in [&mut peer.unheard, &mut peer.unreached, &mut peer.unprobed, &mut peer.one_way] {
+            for age in [&mut peer.unheard, &mut peer.unreached, &mut peer.unprobed, &mut peer.one_way, &mut peer.absent]
+            {
                 *age = age.saturating_add(interval);
             }
             if peer.is_heard() == peer.is_reached() || peer.report.is_none() {
                 peer.one_way = Duration::ZERO;
+            }
+            if peer.is_heard() || peer.is_reached() {
+                peer.absent = Duration::ZERO;
             }
             let has_returned = peer.is_heard() && !peer.is_reached();
             if local.voters.contains(id) || has_returned || peer.unprobed >= self.timeout {
@@ -256,7 +264,8 @@ impl Links {
     /// On the active controller, returns the nodes whose brokers must give up their partitions and stay fenced. A node
     /// that cannot connect is left to its session: its heartbeats stop too.
     pub(crate) fn unfit(&self) -> Vec<(i32, NodeFault)> {
-        let fences = |fault: &NodeFault| !matches!(fault, NodeFault::CannotConnect | NodeFault::CutOffController);
+        use NodeFault::{Absent, CannotConnect, CutOffController};
+        let fences = |fault: &NodeFault| !matches!(fault, Absent | CannotConnect | CutOffController);
         self.faults().into_iter().filter(|(_, fault)| fences(fault)).collect()
     }
 
@@ -269,6 +278,8 @@ impl Links {
         if !faults.is_empty() && (are_most || self.is_outranked()) {
             faults = [(self.local_id, NodeFault::CutOffController)].into();
         }
+        let absent = self.peers.iter().filter(|(_, peer)| peer.absent >= self.timeout * SETTLE_TIMEOUTS);
+        faults.extend(absent.filter(|_| !self.is_outranked()).map(|(id, _)| (*id, NodeFault::Absent)));
         let stalled = self.current_reports().filter(|(_, report)| report.is_stalled).map(|(id, _)| id);
         let stalled = stalled.chain(self.stall.is_stalled().then_some(self.local_id));
         faults.extend(stalled.map(|id| (id, NodeFault::StalledDisk)));

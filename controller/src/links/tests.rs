@@ -91,6 +91,15 @@ fn a_voter_without_a_majority_is_no_successor() {
     let mut cluster = Cluster::new(5, 0);
     cluster.blocked.extend([1, 4, 5].into_iter().flat_map(|to| (1..=5).map(move |from| (from, to))));
     assert_eq!(cluster.run(30), None);
+    assert!(!cluster.node(2).report().can_lead);
+}
+
+#[test]
+fn a_node_without_any_contact_is_named_but_left_to_the_other_rules() {
+    let mut cluster = Cluster::new(3, 0);
+    cluster.blocked.extend([(1, 3), (2, 3), (3, 1), (3, 2)]);
+    assert_eq!(cluster.run(7), None);
+    assert_eq!((cluster.faults(), cluster.node(1).unfit()), (vec![(3, NodeFault::Absent)], vec![]));
 }
 
 #[test]

@@ -32,13 +32,15 @@ impl Controller {
         })
     }
 
-    /// Describes each running node that cannot do its job, and a missing quorum. A description changes only when the
+    /// Describes each node that cannot do its job, and a missing quorum. A description changes only when the
     /// problem does.
     pub fn problems(&self) -> Vec<String> {
         let local_id = i32::try_from(*self.running.raft.node_id()).unwrap_or(i32::MAX);
         let (own, quorum) = (self.own_verdict(local_id), self.quorum_problem());
         let links = self.running.links.links.lock();
         let (verdict, is_stalled) = (own.or_else(|| links.verdict().cloned()), links.is_stalled());
+        let unreachable: Vec<i32> =
+            links.suspects().into_iter().filter(|id| links.unreachable_brokers.contains_key(id)).collect();
         drop(links);
         let stall = is_stalled.then_some((local_id, NodeFault::StalledDisk));
         let Some(Verdict { leader, mut faults, .. }) = verdict else {
@@ -50,7 +52,12 @@ impl Controller {
         if named.is_disjoint(&[local_id, leader].into()) && quorum.is_some() {
             faults.insert((local_id, NodeFault::Unreachable));
         }
-        faults.into_iter().map(|fault| self.describe_fault(fault, leader)).collect()
+        let unexplained = unreachable.into_iter().filter(|id| named.is_disjoint(&[local_id, *id].into())).map(|id| {
+            format!(
+                "node {local_id} cannot reach the inter-broker listener of node {id}. Check the network between them"
+            )
+        });
+        faults.into_iter().map(|fault| self.describe_fault(fault, leader)).chain(unexplained).collect()
     }
 
     /// Whether this node leads, and a majority of the voters have recently responded to it.
@@ -75,6 +82,10 @@ impl Controller {
             endpoint.map(|endpoint| format!(" at {}:{}", endpoint.host, endpoint.port)).unwrap_or_default()
         };
         match fault {
+            NodeFault::Absent => format!(
+                "node {id} is down or cut off: it does not respond{}. Start it, or check its network",
+                address(id)
+            ),
             NodeFault::Unreachable => format!(
                 "node {id} gets no metadata, because the active controller cannot reach it{}. Check the firewall and \
                  the network in front of that address",

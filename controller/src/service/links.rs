@@ -89,7 +89,13 @@ impl Controller {
         }
         let image = self.image();
         let is_fenced = image.brokers.get(receiver).is_some_and(|broker| broker.fenced);
-        let faults = self.running.links.links.lock().faults();
+        let mut faults = self.running.links.links.lock().faults();
+        // A broker that was shut down or unregistered is absent on purpose.
+        let is_expected = |id| match image.brokers.get(id) {
+            Some(broker) => !broker.in_controlled_shutdown,
+            None => self.member(id).is_some_and(|(_, is_voter)| is_voter),
+        };
+        faults.retain(|(id, fault)| *fault != NodeFault::Absent || is_expected(*id));
         Some(Verdict { leader, term: vote.leader_id.term, faults, fenced_at: is_fenced.then_some(image.applied_index) })
     }
 
