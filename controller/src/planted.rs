@@ -28,9 +28,31 @@ pub enum Planted {
     /// A leader deletes its local segment before the controller has recorded the upload.
     #[cfg(feature = "planted")]
     DeleteBeforeUploadRecorded,
+    /// An active controller that no node can reach keeps leading, and fences the brokers whose heartbeats it misses.
+    #[cfg(feature = "planted")]
+    UnreachableController,
+    /// A follower that cannot store records gets them anyway, and fetches them again without a pause.
+    #[cfg(feature = "planted")]
+    RetryStorm,
 }
 
 impl Planted {
+    /// Whether the active controller never suspects its own connections.
+    pub fn leads_while_unreachable(self) -> bool {
+        #[cfg(feature = "planted")]
+        return self == Self::UnreachableController;
+        #[cfg(not(feature = "planted"))]
+        match self {}
+    }
+
+    /// Whether a follower refetches at once what it has failed to append.
+    pub fn refetches_without_pause(self) -> bool {
+        #[cfg(feature = "planted")]
+        return self == Self::RetryStorm;
+        #[cfg(not(feature = "planted"))]
+        match self {}
+    }
+
     /// Whether a leader deletes a segment whose upload is not recorded yet.
     pub fn deletes_before_upload_recorded(self) -> bool {
         #[cfg(feature = "planted")]

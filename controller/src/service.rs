@@ -319,6 +319,7 @@ struct Running {
     join_state: watch::Sender<formation::JoinState>,
     /// When this node last heard from the leader or, as leader, from a majority.
     quorum_contact: Mutex<Instant>,
+    planted: Option<Planted>,
 }
 
 /// First placeholder id for bootstrap servers, whose node ids are unknown.

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use goatq_controller::planted::Planted;
 use goatq_storage::error::AppendError as LogAppendError;
 use goatq_storage::health::DirHealth;
 
@@ -29,6 +30,11 @@ impl Partition {
     /// See [`can_store`].
     pub(crate) fn can_store(&self) -> bool {
         can_store(self.log.read().health(), self.topic())
+    }
+
+    /// Returns whether the retry storm is planted.
+    pub(crate) fn refetches_without_pause(&self) -> bool {
+        self.context.planted.is_some_and(Planted::refetches_without_pause)
     }
 
     /// Returns whether the disk of the log hangs.

@@ -121,7 +121,7 @@ impl Partition {
         if matches!(appended, Ok(false)) {
             return Ok(());
         }
-        if appended.is_err() || drops_records {
+        if (appended.is_err() || drops_records) && !self.refetches_without_pause() {
             // The next fetch would bring the same records again.
             follower.on_failure(now);
         }

@@ -13,6 +13,7 @@ use super::{Controller, sessions::Fencing};
 use crate::{
     image::MetadataImage,
     links::{Links, LocalState, NodeFault, Report, Verdict},
+    planted::Planted,
     raft::Vote,
 };
 
@@ -55,7 +56,7 @@ impl Controller {
         let local = LocalState {
             members: members.chain(voters.iter().copied()).collect(),
             voters,
-            is_leader: running.is_leader(),
+            is_leader: running.is_leader() && !running.planted.is_some_and(Planted::leads_while_unreachable),
             may_campaign,
             broker_epoch: *running.beacons.broker_epoch.lock(),
             oldest_write: running.guard.log.oldest_write(),

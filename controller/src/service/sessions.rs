@@ -10,6 +10,7 @@ use super::{Controller, QuorumStatus, disconnects::PROBE_INTERVAL};
 use crate::{
     decide::brokers::{BrokerChange, ChangeBroker},
     image::MetadataImage,
+    planted::Planted,
 };
 
 /// Backoff before retrying a failed fencing.
@@ -116,7 +117,8 @@ impl Controller {
 
         let silent = sessions.expired(now).into_iter().map(|broker| (broker, "its heartbeat session expired"));
         let starved = sessions.without_metadata(now).into_iter().map(|broker| (broker, "it takes no metadata"));
-        let spared = sessions.spared(now);
+        let is_planted = running.planted.is_some_and(Planted::leads_while_unreachable);
+        let spared = if is_planted { Vec::new() } else { sessions.spared(now) };
         let expired = silent.chain(starved).filter(|((id, _), _)| !is_outranked && !spared.contains(id)).collect();
 
         let lost = running.lost.lock();

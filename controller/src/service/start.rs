@@ -108,6 +108,7 @@ pub(super) async fn start(
         guard,
         join_state: watch::Sender::new(JoinState::Waiting),
         quorum_contact: Mutex::new(Instant::now()),
+        planted: config.planted,
     };
     let controller = Controller { running: Arc::new(running) };
     spawn_stale_resubmitter(&controller, stale_receiver);

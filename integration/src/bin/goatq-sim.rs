@@ -67,6 +67,7 @@ impl Mode {
             _ if defect.needs_operator() => Self::Operator,
             Some(planted) if planted.forgets_queue_locks() => Self::Queue,
             _ if defect.needs_tiering() => Self::Tiered,
+            _ if defect.needs_lasting_fault() => Self::Lasting,
             _ => Self::Faults,
         }
     }

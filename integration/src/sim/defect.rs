@@ -31,6 +31,10 @@ impl Defect {
         ("delete-before-upload-recorded", Self::Node(Planted::DeleteBeforeUploadRecorded)),
         #[cfg(feature = "planted")]
         ("forget-queue-locks", Self::Node(Planted::ForgetQueueLocks)),
+        #[cfg(feature = "planted")]
+        ("unreachable-controller", Self::Node(Planted::UnreachableController)),
+        #[cfg(feature = "planted")]
+        ("retry-storm", Self::Node(Planted::RetryStorm)),
     ];
 
     /// Looks up a defect by name.
@@ -56,6 +60,11 @@ impl Defect {
     /// Whether the defect shows only with tiered storage.
     pub fn needs_tiering(self) -> bool {
         self.planted().is_some_and(Planted::deletes_before_upload_recorded)
+    }
+
+    /// Whether the defect shows only while a fault lasts.
+    pub fn needs_lasting_fault(self) -> bool {
+        self.planted().is_some_and(|planted| planted.leads_while_unreachable() || planted.refetches_without_pause())
     }
 
     /// Returns the defect to plant in the nodes, if any.

@@ -48,6 +48,13 @@ fn a_queue_accounts_for_every_record() {
     simulator(&["run", "--queue", "--seeds", "3"]);
 }
 
+/// Seeds 4 and 20 find planted defects, so they must pass without them.
+#[test]
+fn a_half_broken_node_does_not_stop_the_others() {
+    simulator(&["run", "--lasting", "--seeds", "4"]);
+    simulator(&["run", "--lasting", "--first", "17", "--seeds", "4"]);
+}
+
 /// A voter with a new disk restarts, so the leader handles two of its announcements at once.
 #[test]
 fn a_voter_that_announces_twice_regains_its_vote() {
@@ -63,6 +70,7 @@ fn an_empty_replacement_log_does_not_lead() {
 #[test]
 fn simulation_is_deterministic() {
     simulator(&["meta", "--first", "100", "--seeds", "2"]);
+    simulator(&["meta", "--lasting", "--first", "100", "--seeds", "1"]);
 }
 
 #[test]

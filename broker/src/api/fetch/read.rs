@@ -231,7 +231,7 @@ impl<'a> FetchOperation<'a> {
             }
             // Redirected consumers get no records, nor do followers that decline them or are throttled.
             let skip_records = target.preferred_replica.is_some()
-                || (self.params.follower.is_some() && position.max_bytes == 0)
+                || (self.params.follower.is_some() && position.max_bytes == 0 && !partition.refetches_without_pause())
                 || is_throttled.as_ref().is_some_and(|is_throttled| is_throttled(partition));
             let bounds = if skip_records { None } else { Some(planner.next_read(position.max_bytes)) };
             respond_now |= target.preferred_replica.is_some();

@@ -28,7 +28,7 @@ use crate::traffic::lasting::{self, Changes};
 use crate::traffic::{self, LOAD, Shared, Stage, TrafficConfig};
 
 /// The duration of one step, and the time that a segment takes between two close nodes.
-const TICK: Duration = Duration::from_millis(5);
+const TICK: Duration = Duration::from_millis(10);
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a fault may keep the healthy nodes from their work.
 const DEADLINE: Duration = Duration::from_secs(15);
