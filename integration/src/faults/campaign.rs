@@ -89,7 +89,10 @@ pub(super) fn run_fault(
     addresses.insert(GUEST, (network.address(GUEST), PORT).into());
     let traffic = TrafficDriver::start(brokers, addresses, plan.seed, plan.load);
     let testbed = Testbed::new(nodes, network, traffic, plan);
-    testbed.wait_acked(Duration::ZERO, RECOVERY_TIMEOUT).context("the cluster failed to start")?;
+    testbed.wait_acked(Duration::ZERO, RECOVERY_TIMEOUT).with_context(|| {
+        let logs: Vec<_> = testbed.nodes.iter().map(|node| format!("node {}:\n{}", node.id, node.log())).collect();
+        format!("the cluster failed to start\n{}", logs.join("\n"))
+    })?;
     wait_until("topic creation", RECOVERY_TIMEOUT, || {
         testbed::create_topic(&testbed.nodes[0], TOPIC, PARTITIONS).ok()
     })?;

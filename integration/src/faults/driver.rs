@@ -79,6 +79,11 @@ impl TrafficDriver {
         self.progress.lock().clone()
     }
 
+    /// Forgets the gaps that have ended.
+    pub fn reset_gap(&self) {
+        self.progress.lock().gap = Duration::ZERO;
+    }
+
     /// Returns the time since the start.
     pub fn now(&self) -> Duration {
         self.started.elapsed()
@@ -147,9 +152,9 @@ fn run_clients(
             }
             let working = shared.working.get();
             {
-                let (mut published, history) = (progress.lock(), shared.history.borrow());
+                let (mut published, mut history) = (progress.lock(), shared.history.borrow_mut());
                 published.acked_at.clone_from(&history.acked_at);
-                published.gap = history.gap;
+                published.gap = published.gap.max(std::mem::take(&mut history.gap));
                 published.acked = history.acked_count();
                 published.working = Some(working);
                 published.violations.clone_from(&history.violations);

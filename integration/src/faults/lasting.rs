@@ -80,6 +80,7 @@ impl Fault for Lasting {
     }
 
     fn inject(&mut self, testbed: &mut Testbed, _round: usize) -> anyhow::Result<String> {
+        testbed.traffic.reset_gap();
         let sick = self.breakage.apply(testbed)?;
         let mut observed = watch::watch(testbed, sick)?;
         for node in &mut testbed.nodes {

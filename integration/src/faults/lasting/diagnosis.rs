@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, anyhow, ensure};
 use serde_json::Value;
 
 use super::HTTP_PORT;
@@ -32,9 +32,15 @@ struct Advice {
 /// from the sick one, since an operator does not know which is which.
 pub(super) fn check(nodes: &[TestNode], sick: &TestNode, healthy: &TestNode, end: Instant) -> anyhow::Result<()> {
     loop {
-        let all = [doctor(healthy)?, status(healthy)?, doctor(sick)?, status(sick)?, readiness(nodes)?];
+        // Together, because each command may wait for the sick node.
+        let commands = std::thread::scope(|scope| {
+            let running = [healthy, sick].map(|node| [doctor, status].map(|ask| scope.spawn(move || ask(node))));
+            let results = running.into_iter().flatten().map(|command| command.join());
+            Vec::from_iter(results.map(|result| result.unwrap_or_else(|_| Err(anyhow!("a command panicked")))))
+        });
         let mut silent = Vec::new();
-        for Advice { source, text, problems } in all {
+        for advice in commands.into_iter().chain([readiness(nodes)]) {
+            let Advice { source, text, problems } = advice?;
             ensure!(!text.contains(RECOVERY), "{source} suggests recovery while a majority lives: {text}");
             if !problems.iter().any(|problem| names_node(problem, sick.id)) {
                 silent.push(format!("{source} does not name node {}: {problems:?}", sick.id));
