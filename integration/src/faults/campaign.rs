@@ -82,6 +82,7 @@ pub(super) fn run_fault(
     fault.prepare(&mut nodes)?;
     nodes.iter_mut().try_for_each(TestNode::spawn)?;
     nodes.iter_mut().try_for_each(|node| node.wait_listening(RECOVERY_TIMEOUT))?;
+    wait_registered(&nodes)?;
     let mut addresses: BTreeMap<_, _> =
         nodes.iter().filter(|node| node.is_broker()).map(|node| (node.id, node.listener())).collect();
     let bootstrap: Vec<_> = addresses.values().map(ToString::to_string).collect();
@@ -103,6 +104,13 @@ pub(super) fn run_fault(
         campaign.violation(format!("{error:#}"));
     }
     Ok(campaign.verify(rdkafka_clients))
+}
+
+/// Waits until every broker is unfenced, so that each one leads a partition of the first topic.
+fn wait_registered(nodes: &[TestNode]) -> anyhow::Result<()> {
+    let brokers: Vec<_> = nodes.iter().filter(|node| node.is_broker()).collect();
+    let knows_all = |node: &&TestNode| testbed::metadata(node).is_ok_and(|found| found.brokers.len() == brokers.len());
+    wait_until("every broker to register", RECOVERY_TIMEOUT, || brokers.iter().all(knows_all).then_some(()))
 }
 
 /// Creates the network and the nodes, without starting them.

@@ -28,13 +28,15 @@ struct Advice {
     problems: Vec<String>,
 }
 
-/// Asks every source until all name the sick node, or until `end`. The commands bootstrap from the healthy node and
-/// from the sick one, since an operator does not know which is which.
+/// Asks every source until all name the sick node, or until `end`. The commands run once with the healthy node as
+/// their bootstrap server, and once with the sick node listed first, since an operator does not know which is which.
 pub(super) fn check(nodes: &[TestNode], sick: &TestNode, healthy: &TestNode, end: Instant) -> anyhow::Result<()> {
+    let bootstraps = [healthy.listener().to_string(), format!("{},{}", sick.listener(), healthy.listener())];
     loop {
         // Together, because each command may wait for the sick node.
         let commands = std::thread::scope(|scope| {
-            let running = [healthy, sick].map(|node| [doctor, status].map(|ask| scope.spawn(move || ask(node))));
+            let running =
+                bootstraps.each_ref().map(|servers| [doctor, status].map(|ask| scope.spawn(move || ask(servers))));
             let results = running.into_iter().flatten().map(|command| command.join());
             Vec::from_iter(results.map(|result| result.unwrap_or_else(|_| Err(anyhow!("a command panicked")))))
         });
@@ -65,29 +67,25 @@ fn names_node(text: &str, id: i32) -> bool {
     words.windows(2).any(is_phrase) || text.split(". ").any(|sentence| sentence.ends_with(&format!(": {id}")))
 }
 
-fn doctor(bootstrap: &TestNode) -> anyhow::Result<Advice> {
+fn doctor(bootstrap: &str) -> anyhow::Result<Advice> {
     run_command("doctor", bootstrap, |findings| {
         let findings = findings.as_array()?.iter().filter(|finding| finding["severity"] != "skipped");
         findings.map(|finding| finding["summary"].as_str().map(str::to_owned)).collect()
     })
 }
 
-fn status(bootstrap: &TestNode) -> anyhow::Result<Advice> {
+fn status(bootstrap: &str) -> anyhow::Result<Advice> {
     run_command("status", bootstrap, |report| {
         report["problems"].as_array()?.iter().map(|problem| problem.as_str().map(str::to_owned)).collect()
     })
 }
 
-fn run_command(
-    name: &str,
-    bootstrap: &TestNode,
-    problems: fn(&Value) -> Option<Vec<String>>,
-) -> anyhow::Result<Advice> {
+fn run_command(name: &str, bootstrap: &str, problems: fn(&Value) -> Option<Vec<String>>) -> anyhow::Result<Advice> {
     let mut command = Command::new("timeout");
     command.arg(COMMAND_TIMEOUT_SECONDS).arg(node::binary()?).args(["cluster", name, "--json"]);
-    command.arg("--bootstrap-server").arg(bootstrap.listener().to_string()).env_remove("GOATQ_COMMAND_CONFIG");
+    command.arg("--bootstrap-server").arg(bootstrap).env_remove("GOATQ_COMMAND_CONFIG");
     let output = command.stdin(Stdio::null()).output()?;
-    let source = format!("`cluster {name}` through node {}", bootstrap.id);
+    let source = format!("`cluster {name}` through {bootstrap}");
     let text = format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     let problems = serde_json::from_slice(&output.stdout).ok().and_then(|json| problems(&json));
     let problems = problems.with_context(|| format!("{source} printed no report ({}): {text}", output.status))?;
