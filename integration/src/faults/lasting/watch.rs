@@ -5,6 +5,7 @@ use std::fmt;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, ensure};
+use goatq_protocol::message::metadata::MetadataResponse;
 
 use super::{SETTLE_LIMIT, diagnosis, writes};
 use crate::faults::librdkafka;
@@ -50,8 +51,7 @@ pub(super) fn watch(testbed: &Testbed, sick: i32) -> anyhow::Result<Observed> {
             sleep_until(settled);
             diagnosis::check(&testbed.nodes, sick, healthy, end)
         });
-        sleep_until(settled);
-        let stable = check_stable(healthy, start, end);
+        let stable = check_stable(healthy, sick.id, start, end);
         let joined = [probes, diagnosis].map(|check| check.join().unwrap_or_else(|_| Err(anyhow!("a check panicked"))));
         Vec::from_iter(joined.into_iter().chain([stable]))
     });
@@ -97,6 +97,15 @@ fn probe_until(node: &TestNode, end: Instant) -> anyhow::Result<()> {
     Ok(())
 }
 
+fn leaders(response: &MetadataResponse) -> BTreeMap<PartitionKey, i32> {
+    let mut leaders = BTreeMap::new();
+    for topic in &response.topics {
+        let name = topic.name.as_deref().unwrap_or_default();
+        leaders.extend(topic.partitions.iter().map(|one| ((name.to_owned(), one.partition_index), one.leader_id)));
+    }
+    leaders
+}
+
 /// Who does what, according to one node.
 struct Roles {
     /// The active controller and its epoch.
@@ -108,40 +117,39 @@ struct Roles {
 impl Roles {
     fn read(node: &TestNode) -> anyhow::Result<Self> {
         let response = metadata(node).with_context(|| format!("node {} sent no metadata", node.id))?;
-        let mut leaders = BTreeMap::new();
-        for topic in response.topics {
-            let name = topic.name.context("a topic has no name")?.to_string();
-            leaders.extend(topic.partitions.iter().map(|one| ((name.clone(), one.partition_index), one.leader_id)));
-        }
         Ok(Self {
             controller: quorum(node).with_context(|| format!("node {} knows no active controller", node.id))?,
             unfenced: response.brokers.iter().map(|broker| broker.node_id).collect(),
-            leaders,
+            leaders: leaders(&response),
         })
     }
 
-    fn check_same(&self, next: &Self) -> anyhow::Result<()> {
+    /// A partition that is not in `existing` was created during the fault. It may still leave the sick node.
+    fn check_same(&self, next: &Self, sick: i32, existing: &BTreeMap<PartitionKey, i32>) -> anyhow::Result<()> {
         let (old, new) = (self.controller, next.controller);
         ensure!(old == new, "the active controller and its epoch changed from {old:?} to {new:?}");
         let (old, new) = (&self.unfenced, &next.unfenced);
         ensure!(old == new, "the unfenced brokers changed from {old:?} to {new:?}");
         for (partition, old) in &self.leaders {
             let new = next.leaders.get(partition).unwrap_or(old);
-            ensure!(old == new, "the leader of {partition:?} changed from {old} to {new}");
+            let is_first_handover = *old == sick && !existing.contains_key(partition);
+            ensure!(old == new || is_first_handover, "the leader of {partition:?} changed from {old} to {new}");
         }
         Ok(())
     }
 }
 
-/// Checks that no role changes until `end`, and that the load's new topics appear.
-fn check_stable(node: &TestNode, start: Instant, end: Instant) -> anyhow::Result<()> {
+/// Checks that no role changes between the settling time and `end`, and that the load's new topics appear.
+fn check_stable(node: &TestNode, sick: i32, start: Instant, end: Instant) -> anyhow::Result<()> {
+    let existing = leaders(&metadata(node)?);
+    sleep_until(start + SETTLE_LIMIT);
     let when = || format!("{:.1?} after the fault began", start.elapsed());
     let mut roles = Roles::read(node).with_context(when)?;
     let partitions = roles.leaders.len();
     while Instant::now() < end {
         std::thread::sleep(SAMPLE_INTERVAL);
         let next = Roles::read(node).with_context(when)?;
-        roles.check_same(&next).with_context(when)?;
+        roles.check_same(&next, sick, &existing).with_context(when)?;
         roles = next;
     }
     ensure!(roles.leaders.len() > partitions, "no topic was created after the first {SETTLE_LIMIT:?}");
@@ -152,6 +160,6 @@ fn check_stable(node: &TestNode, start: Instant, end: Instant) -> anyhow::Result
 fn write_to_idle_partitions(testbed: &Testbed, healthy: &TestNode) -> anyhow::Result<()> {
     let is_idle =
         |(topic, _): &PartitionKey| !topic.starts_with("__") && ![LOAD, librdkafka::TOPIC].contains(&&**topic);
-    let idle = Roles::read(healthy)?.leaders.into_keys().filter(is_idle).collect();
+    let idle = leaders(&metadata(healthy)?).into_keys().filter(is_idle).collect();
     writes::write_to_each(testbed, healthy, idle, b"idle")
 }
