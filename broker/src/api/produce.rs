@@ -462,8 +462,8 @@ async fn wait_for_acks(
     for PendingAck { topic, partition, log, last_offset, leader_epoch } in pending {
         let committed = async {
             match acks {
-                Acks::AllInSync => log.wait_committed(last_offset, leader_epoch).await,
-                Acks::Leader | Acks::None => log.wait_durable(last_offset, leader_epoch).await,
+                Acks::AllInSync => log.wait_acknowledged(true, last_offset, leader_epoch).await,
+                Acks::Leader | Acks::None => log.wait_acknowledged(false, last_offset, leader_epoch).await,
             }
         };
         let error = match cx.connection.timer.limit(deadline, committed).await {

@@ -155,7 +155,7 @@ impl Partition {
     /// # Errors
     /// See [`CommitError`].
     pub async fn wait_committed(&self, offset: i64, leader_epoch: i32) -> Result<(), CommitError> {
-        self.wait_at_gate(&self.high_watermark, offset, leader_epoch).await
+        self.wait_at_gate(&self.high_watermark, offset, leader_epoch, || false).await
     }
 
     /// Waits until the record at `offset`, which was appended in `leader_epoch`, is on this node's disk. Cancel-safe.
@@ -163,7 +163,26 @@ impl Partition {
     /// # Errors
     /// See [`CommitError`].
     pub async fn wait_durable(&self, offset: i64, leader_epoch: i32) -> Result<(), CommitError> {
-        self.wait_at_gate(&self.durable, offset, leader_epoch).await
+        self.wait_at_gate(&self.durable, offset, leader_epoch, || false).await
+    }
+
+    /// Like [`Self::wait_committed`] with `all_in_sync`, else like [`Self::wait_durable`], but also fails when the disk
+    /// of a replicated partition stalls. The producer must then look for the new leader, of which this node may not
+    /// learn before the disk is back.
+    pub(crate) async fn wait_acknowledged(
+        &self,
+        all_in_sync: bool,
+        offset: i64,
+        leader_epoch: i32,
+    ) -> Result<(), CommitError> {
+        let gate = if all_in_sync { &self.high_watermark } else { &self.durable };
+        self.wait_at_gate(gate, offset, leader_epoch, || self.is_replicated() && self.is_stalled()).await
+    }
+
+    /// Wakes the callers of [`Self::wait_acknowledged`], without taking the partition's locks.
+    pub(crate) fn nudge_producers(&self) {
+        self.high_watermark.nudge();
+        self.durable.nudge();
     }
 
     /// Returns whether the record appended at `offset` in `leader_epoch` is committed.
@@ -182,13 +201,22 @@ impl Partition {
         self.leader.lock().as_ref().is_some_and(Leader::has_too_few)
     }
 
-    async fn wait_at_gate(&self, gate: &Arc<OffsetGate>, offset: i64, leader_epoch: i32) -> Result<(), CommitError> {
+    async fn wait_at_gate(
+        &self,
+        gate: &Arc<OffsetGate>,
+        offset: i64,
+        leader_epoch: i32,
+        gives_up: impl Fn() -> bool,
+    ) -> Result<(), CommitError> {
         let target = offset.saturating_add(1);
         let signal = Signal::default();
         while let Some(_watcher) = gate.wait_for(target, &signal, &self.context.commits) {
             // The waiter is registered, so an epoch change after this check wakes it.
             if !self.leads_in(leader_epoch) {
                 return Err(CommitError::NotLeader);
+            }
+            if gives_up() {
+                return Err(CommitError::Storage);
             }
             signal.woken().await;
         }

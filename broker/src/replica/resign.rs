@@ -15,8 +15,8 @@ use goatq_protocol::Uuid;
 use tokio::time::{sleep, timeout};
 
 use crate::config::LiveConfig;
-use crate::partition::can_store;
 use crate::partition::directories::Directories;
+use crate::partition::{PartitionRegistry, can_store};
 use crate::replication::leader::UNKNOWN_EPOCH;
 use crate::runtime::backoff::ExponentialBackoff;
 use crate::telemetry::log_limiter::{SharedLogLimiter, log_limited};
@@ -33,6 +33,7 @@ pub(crate) struct Resigner {
     pub(crate) controller: Controller,
     pub(crate) config: Arc<LiveConfig>,
     pub(crate) directories: Arc<Directories>,
+    pub(crate) partitions: Arc<PartitionRegistry>,
 }
 
 impl Resigner {
@@ -41,6 +42,7 @@ impl Resigner {
         let (mut backoff, log_limiter) = (ExponentialBackoff::new(INTERVAL, MAX_BACKOFF), SharedLogLimiter::default());
         loop {
             sleep(backoff.next_delay()).await;
+            self.release_producers();
             let image = self.controller.image();
             let proposals = self.proposals(&image);
             let Some(broker) = image.brokers.get(self.node_id).filter(|_| !proposals.is_empty()) else {
@@ -60,6 +62,14 @@ impl Resigner {
             });
             // The next image shows which proposals took effect.
             let _ = timeout(REQUEST_TIMEOUT, join_all(requests)).await;
+        }
+    }
+
+    /// Fails the Produce requests that wait for a stalled disk.
+    fn release_producers(&self) {
+        if self.directories.open().iter().any(|dir| dir.health().stall().is_stalled()) {
+            let partitions = self.partitions.all();
+            partitions.iter().filter(|it| it.is_leader() && it.is_stalled()).for_each(|it| it.nudge_producers());
         }
     }
 

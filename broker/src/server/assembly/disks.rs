@@ -40,7 +40,9 @@ pub(super) fn start(starting: &StartupContext, dirs: &OpenDirs, workers: &Arc<Wo
 
 pub(super) fn start_resigner(background: &Background, node: &Node) {
     let (controller, config, directories) = (node.controller.clone(), node.config.clone(), node.directories.clone());
-    background.spawn(Resigner { node_id: node.id, controller, config, directories }.run());
+    background.spawn(
+        Resigner { node_id: node.id, controller, config, directories, partitions: node.partitions.clone() }.run(),
+    );
 }
 
 fn problems(node_id: i32, dirs: &OpenDirs, watch: &StallWatch) -> Vec<Problem> {

@@ -85,7 +85,10 @@ async fn a_stalled_leader_hands_over_reports_it_and_goes_on_applying_metadata() 
     let disk = SimDisk::new(1);
     let node = leader_on(Arc::new(disk.clone()), &SETTINGS).await;
     disk.stall("/data");
-    produce(&node.node().partitions.get("t", 0).unwrap(), "a");
+    let leader = node.node().partitions.get("t", 0).unwrap();
+    let appended = produce(&leader, "a");
+    let waiting = leader.wait_acknowledged(true, appended.last_offset, appended.leader_epoch);
+    assert!(tokio::time::timeout(TEST_TIMEOUT, waiting).await.expect("in time").is_err());
     wait_for_isr(&node, &[FOLLOWER]).await;
     until(|| node.health().is_blocked()).await;
     let problems = node.health().problems();
