@@ -66,7 +66,7 @@ proptest! {
 fn backoff_doubles_while_the_leaders_records_cannot_be_stored() {
     let (log, mut now) = (log(&[1]), Duration::ZERO);
     let mut follower = Follower::new(1, 0, Duration::from_millis(30));
-    let mut delay_after_fetch = |is_stored| {
+    let mut delay_after_fetch = |is_stored: bool| {
         let request = follower.next_fetch(&log, now).expect("the backoff is over");
         assert_eq!(follower.on_records(&request, &[], &log), Step::Append(0..0));
         if !is_stored {
