@@ -24,6 +24,7 @@ use super::service::Service;
 use super::timer::LazyTimer;
 use super::transport::{Incoming, Listener, SocketConfig, Transport};
 use crate::runtime::budget::MemoryBudget;
+use crate::runtime::threads::sockets::ListedSocket;
 use crate::runtime::threads::workers::Workers;
 use crate::security::login::Login;
 use crate::telemetry::log_limiter::LogLimiter;
@@ -295,7 +296,8 @@ impl Acceptor {
         let worker = state.workers.assign(id);
         let handshakes = self.policy.as_ref().and_then(|policy| policy.handshakes.as_ref());
         let handshake = handshakes.map(|handshakes| handshakes.begin(id));
-        let task = ConnectionTask { slot, worker, kill: self.kill.clone() };
+        let _listed = incoming.descriptor().map(|descriptor| state.workers.sockets(worker).list(descriptor, peer));
+        let task = ConnectionTask { slot, worker, kill: self.kill.clone(), _listed };
         state.workers.spawn_on(worker, self.tracker.track_future(Box::pin(task.run(handshake, incoming, info))));
     }
 
@@ -312,6 +314,7 @@ struct ConnectionTask {
     slot: Slot,
     worker: usize,
     kill: CancellationToken,
+    _listed: Option<ListedSocket>,
 }
 
 impl ConnectionTask {

@@ -8,7 +8,7 @@ mod tls;
 
 use std::io::{self, IoSlice};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::os::fd::BorrowedFd;
+use std::os::fd::{AsRawFd, BorrowedFd, RawFd};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -236,6 +236,12 @@ impl Listener {
 }
 
 impl Incoming {
+    /// Returns the number of the socket's descriptor, unless the network is simulated.
+    pub(crate) fn descriptor(&self) -> Option<RawFd> {
+        let (Detached::Socket(socket) | Detached::Tls(socket, _)) = &self.inner else { return None };
+        Some(socket.as_raw_fd())
+    }
+
     /// Starts the server's side of TLS on an OS socket.
     pub(super) fn with_tls(self, config: Arc<ServerConfig>) -> io::Result<Self> {
         let Detached::Socket(socket) = self.inner else { return Err(io::ErrorKind::Unsupported.into()) };

@@ -5,7 +5,7 @@
 //! timeout. Time is counted in samples, so a pause of the whole process counts as one sample.
 //!
 //! A write to a frozen file system can block a network thread before the stall is known. That thread's connections and
-//! fetchers then fail the partitions in every directory, so all directories are suspended.
+//! fetchers then fail the partitions in every directory, so its connections are ended and all directories suspended.
 
 use std::io::{self, IoSlice};
 use std::sync::Arc;
@@ -74,7 +74,8 @@ impl Probed {
 /// Watches a node's directories and network threads.
 pub(crate) struct StallWatch {
     dirs: Vec<(Arc<LogDir>, Probed)>,
-    threads: Probed,
+    /// By the number of the network thread.
+    threads: Vec<Probed>,
     workers: Arc<Workers>,
     background: Background,
     /// The runtime whose blocking threads write the probes, unless blocking work runs inline.
@@ -91,7 +92,8 @@ impl StallWatch {
     ) -> Self {
         let probed = || Probed { rule: StallRule::new(timeout), running: Arc::default() };
         let dirs = dirs.into_iter().map(|dir| (dir, probed())).collect();
-        Self { dirs, threads: probed(), workers, background, pool: (offload == Offload::Threads).then(Handle::current) }
+        let threads = (0..workers.count()).map(|_| probed()).collect();
+        Self { dirs, threads, workers, background, pool: (offload == Offload::Threads).then(Handle::current) }
     }
 
     /// Updates the state of every directory. Call it every [`SAMPLE_INTERVAL`].
@@ -106,11 +108,12 @@ impl StallWatch {
                 self.background.spawn(async move { drop((probe.await, token)) });
             }
         }
-        if let Some(token) = self.threads.sample(any_old_work && self.workers.are_threads()) {
-            for worker in 0..self.workers.count() {
-                let token = token.clone();
+        let any_stalled = self.dirs.iter().any(|(_, probed)| probed.rule.is_stalled());
+        for (worker, probed) in self.threads.iter_mut().enumerate() {
+            if let Some(token) = probed.sample(any_old_work && self.workers.are_threads()) {
                 self.workers.spawn_on(worker, async move { drop(token) });
             }
+            self.workers.sockets(worker).set_blocked(any_stalled && probed.rule.is_stalled());
         }
         let suspends_all = self.blocks_network_threads();
         for (dir, Probed { rule, .. }) in &self.dirs {
@@ -126,7 +129,7 @@ impl StallWatch {
 
     /// Returns whether a network thread has stalled along with a disk.
     pub(crate) fn blocks_network_threads(&self) -> bool {
-        self.threads.rule.is_suspended() && self.suspended().next().is_some()
+        self.threads.iter().any(|probed| probed.rule.is_suspended()) && self.suspended().next().is_some()
     }
 }
 

@@ -10,6 +10,7 @@ pub(crate) mod activity;
 pub(crate) mod background;
 pub(crate) mod commit;
 pub mod offload;
+pub(crate) mod sockets;
 pub(crate) mod tuning;
 pub mod workers;
 

@@ -318,6 +318,7 @@ fn unsafe_code_is_confined_and_explained() {
             let allowed =
                 ["uring", "syscall"].iter().any(|module| name.starts_with(&format!("storage/src/io/{module}")));
             let allowed = allowed || name == "protocol/security/src/sasl/gssapi/credential.rs";
+            let allowed = allowed || name == "broker/src/runtime/threads/sockets.rs";
             if !allowed || !explained {
                 problems.push(format!("{name}:{}: {}", number + 1, line.trim()));
             }

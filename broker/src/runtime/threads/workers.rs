@@ -11,6 +11,7 @@ use tokio::runtime::{Builder, Handle};
 use tokio_util::sync::CancellationToken;
 
 use super::activity::Activity;
+use super::sockets::ThreadSockets;
 use super::tuning::{Tuning, sleep};
 
 /// The runtimes that serve connections.
@@ -22,6 +23,7 @@ pub struct Workers {
     activities: Vec<Arc<Activity>>,
     /// Whether the runtimes have dedicated threads.
     threaded: bool,
+    sockets: Vec<Arc<ThreadSockets>>,
     /// How many of the runtimes may serve connections.
     limit: Arc<AtomicUsize>,
     tuning: Arc<Tuning>,
@@ -44,6 +46,7 @@ impl Workers {
             handles: vec![Handle::current()],
             activities: vec![Arc::default()],
             threaded: false,
+            sockets: vec![Arc::default()],
             limit: Arc::new(1.into()),
             tuning: Arc::default(),
         }
@@ -68,8 +71,9 @@ impl Workers {
             let thread = std::thread::Builder::new().name(format!("net-{number}"));
             threads.push(thread.spawn(move || runtime.block_on(stop.cancelled()))?);
         }
+        let sockets = handles.iter().map(|_| Arc::default()).collect();
         Ok((
-            Self { handles, activities, threaded: true, limit: Arc::new(count.max(1).into()), tuning },
+            Self { handles, activities, sockets, threaded: true, limit: Arc::new(count.max(1).into()), tuning },
             WorkerThreads { stop, threads },
         ))
     }
@@ -88,7 +92,14 @@ impl Workers {
 
     /// Returns the runtime that serves connection number `connection`. Runtimes take turns.
     pub(crate) fn assign(&self, connection: u64) -> usize {
-        (connection % self.limit.load(Ordering::Relaxed) as u64) as usize
+        let limit = self.limit.load(Ordering::Relaxed);
+        let in_turn = (connection % limit as u64) as usize;
+        (in_turn..limit).chain(0..in_turn).find(|worker| !self.sockets(*worker).is_blocked()).unwrap_or(in_turn)
+    }
+
+    /// Returns the accepted sockets of a thread.
+    pub(crate) fn sockets(&self, worker: usize) -> &Arc<ThreadSockets> {
+        &self.sockets[worker % self.sockets.len()]
     }
 
     /// Returns whether these are dedicated threads rather than a test's runtime.
