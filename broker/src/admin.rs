@@ -23,6 +23,7 @@ pub(crate) mod queues;
 pub(crate) mod quotas;
 pub(crate) mod redrive;
 pub(crate) mod reset;
+pub(crate) mod survey;
 pub(crate) mod topics;
 pub(crate) mod transactions;
 mod undelete;

@@ -34,6 +34,7 @@ use crate::security::audit::AuditLog;
 use crate::security::authorizer::Authorizer;
 use crate::security::quotas::ClientQuotas;
 use crate::share::Shares;
+use crate::telemetry::health::Health;
 use crate::telemetry::log_limiter::SharedLogLimiter;
 use crate::telemetry::loggers::Loggers;
 use crate::telemetry::metrics::Metrics;
@@ -44,6 +45,7 @@ pub struct Node {
     pub(crate) config: Arc<LiveConfig>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) metrics: Arc<Metrics>,
+    pub(crate) health: Arc<Health>,
     pub(crate) controller: Controller,
     pub(crate) directories: Arc<Directories>,
     pub(crate) partitions: Arc<PartitionRegistry>,

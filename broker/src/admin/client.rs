@@ -23,6 +23,8 @@ pub(crate) const TIMEOUT_MS: i32 = 30_000;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(35);
 /// How long one broker may delay a query that goes to all of them.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(15);
+/// The same for a query that a healthy broker answers from memory.
+pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 const MIN_BACKOFF: Duration = Duration::from_millis(25);
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_IDLE_PER_BROKER: usize = 4;
@@ -64,13 +66,16 @@ pub(crate) struct Admin {
     retry_for: Duration,
     /// The addresses from the latest responses.
     brokers: Mutex<BTreeMap<i32, Broker>>,
+    /// The broker that gets the requests for [`Target::Any`], until one of them fails.
+    preferred: Mutex<Option<i32>>,
     idle: Mutex<BTreeMap<Target, Vec<Box<dyn Connection>>>>,
 }
 
 impl Admin {
     /// Creates a client that connects on first use, and retries an operation's transient failures for `retry_for`.
     pub(crate) fn new(connector: Arc<dyn Connector>, client_id: &str, retry_for: Duration) -> Self {
-        Self { connector, client_id: client_id.into(), retry_for, brokers: Mutex::default(), idle: Mutex::default() }
+        let (brokers, preferred, idle) = Default::default();
+        Self { connector, client_id: client_id.into(), retry_for, brokers, preferred, idle }
     }
 
     /// Sends a request once. The caller checks the error codes in the response.
@@ -99,12 +104,32 @@ impl Admin {
         requests: Vec<(i32, R)>,
         version: i16,
     ) -> Vec<(i32, Result<R::Response>)> {
-        let queries = requests.into_iter().map(|(id, request)| async move {
-            let response = timeout(QUERY_TIMEOUT, self.send(Target::Broker(id), &request, version)).await;
-            let silent = |_| AdminError::new(ErrorKind::Unreachable, format!("broker {id} does not respond"));
-            (id, response.map_err(silent).flatten())
-        });
+        self.query_each_within(requests, version, QUERY_TIMEOUT).await
+    }
+
+    /// Like [`Admin::query_each`], with another time limit.
+    pub(super) async fn query_each_within<R: Request>(
+        &self,
+        requests: Vec<(i32, R)>,
+        version: i16,
+        limit: Duration,
+    ) -> Vec<(i32, Result<R::Response>)> {
+        let queries = requests
+            .into_iter()
+            .map(|(id, request)| async move { (id, self.query(id, &request, version, limit).await) });
         join_all(queries).await
+    }
+
+    /// Sends a broker a read-only request once, and waits at most `limit` for the response.
+    pub(super) async fn query<R: Request>(
+        &self,
+        id: i32,
+        request: &R,
+        version: i16,
+        limit: Duration,
+    ) -> Result<R::Response> {
+        let response = timeout(limit, self.send(Target::Broker(id), request, version)).await;
+        response.map_err(|_| AdminError::new(ErrorKind::Unreachable, format!("broker {id} does not respond"))).flatten()
     }
 
     /// Repeats `attempt` while it fails with a transient error and the retry period lasts.
@@ -127,9 +152,21 @@ impl Admin {
         self.brokers.lock().extend(brokers.map(|broker| (broker.id, broker)));
     }
 
+    /// Returns the ids of the brokers that earlier responses listed.
+    pub(super) fn known_brokers(&self) -> Vec<i32> {
+        self.brokers.lock().keys().copied().collect()
+    }
+
+    /// Sends the requests for [`Target::Any`] to this broker instead of a bootstrap broker.
+    pub(super) fn prefer(&self, broker: i32) {
+        *self.preferred.lock() = Some(broker);
+    }
+
     /// The future is boxed because looking up a broker's address sends a request in turn.
     fn exchange(&self, target: Target, request: Vec<Bytes>) -> BoxFuture<'_, Result<Bytes>> {
         Box::pin(async move {
+            let preferred = self.preferred.lock().map(Target::Broker);
+            let target = preferred.filter(|_| target == Target::Any).unwrap_or(target);
             let broker = match target {
                 Target::Any => None,
                 Target::Broker(id) => Some(self.broker(id).await?),
@@ -150,6 +187,7 @@ impl Admin {
             let result = timeout(REQUEST_TIMEOUT, exchange).await;
             result.unwrap_or_else(|_| Err(io::Error::other("the request timed out"))).map_err(|error| {
                 self.idle.lock().remove(&target);
+                self.preferred.lock().take_if(|id| target == Target::Broker(*id));
                 connection_error(target, &error)
             })
         })

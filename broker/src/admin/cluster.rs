@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use goatq_protocol::Uuid;
 use goatq_protocol::message::add_raft_voter::Listener;
 use goatq_protocol::message::alter_partition_reassignments::{ReassignablePartition, ReassignableTopic};
 use goatq_protocol::message::describe_log_dirs::DescribeLogDirsResult;
@@ -10,16 +13,18 @@ use goatq_protocol::message::describe_quorum::{
 };
 use goatq_protocol::message::{
     AddRaftVoterRequest, AlterPartitionReassignmentsRequest, DescribeClusterRequest, DescribeLogDirsRequest,
-    DescribeQuorumRequest, ListPartitionReassignmentsRequest, RemoveRaftVoterRequest, UnregisterBrokerRequest,
+    DescribeQuorumRequest, DescribeQuorumResponse, ListPartitionReassignmentsRequest, RemoveRaftVoterRequest,
+    UnregisterBrokerRequest,
 };
-use goatq_protocol::{ErrorCode, Uuid};
 use serde::{Serialize, Serializer};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::{Admin, AdminError, ErrorKind, Result, TIMEOUT_MS, Target, check, known, single};
 
 /// How long the quorum leader may take to respond; several election timeouts.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(8);
+/// How long the first broker has to confirm a majority before the others are asked too.
+const ASK_OTHERS_AFTER: Duration = Duration::from_millis(500);
 /// A node that the quorum leader has not heard from for this long counts as down.
 const VOTER_SILENCE_MS: i64 = 3_000;
 
@@ -167,20 +172,39 @@ impl Admin {
         Ok(Cluster { id: response.cluster_id.to_string(), brokers })
     }
 
+    /// Describes the quorum. One broker may be cut off from it, so only all of them together can deny a majority.
     pub(crate) async fn quorum(&self) -> Result<Quorum> {
+        let targets = [Target::Any].into_iter().chain(self.known_brokers().into_iter().map(Target::Broker));
+        let mut views: FuturesUnordered<_> = targets
+            .map(|target| async move { (target, timeout(QUORUM_TIMEOUT, self.quorum_at(target)).await) })
+            .collect();
+        let unknown =
+            DescribeQuorumPartition { leader_id: -1, leader_epoch: -1, high_watermark: -1, ..Default::default() };
+        let mut newest = Quorum::new(&unknown);
+        while let Some(view) = views.next().await {
+            match view {
+                (_, Ok(Ok(quorum))) if quorum.has_majority => return Ok(quorum),
+                (_, Ok(Ok(quorum))) if quorum.epoch > newest.epoch => newest = quorum,
+                (Target::Any, Ok(Err(error))) if !error.is_transient() => return Err(error),
+                _ => {}
+            }
+        }
+        Ok(newest)
+    }
+
+    async fn quorum_at(&self, target: Target) -> Result<Quorum> {
         let partitions = vec![DescribeQuorumRequestPartition { partition_index: 0 }];
         let topics = vec![DescribeQuorumRequestTopic { topic_name: "__cluster_metadata".into(), partitions }];
         let request = DescribeQuorumRequest { topics };
-        let described = self.call(Target::Any, &request, 2, |response| {
+        let read = |response: DescribeQuorumResponse| {
             check(response.error_code, response.error_message.as_deref())?;
-            single(single(response.topics)?.partitions)
-        });
-        let quorum = match timeout(QUORUM_TIMEOUT, described).await {
-            Ok(Ok(quorum)) => quorum,
-            Ok(Err(error)) if !error.code.is_some_and(ErrorCode::is_retriable) => return Err(error),
-            _ => DescribeQuorumPartition { leader_id: -1, leader_epoch: -1, high_watermark: -1, ..Default::default() },
+            Ok(Quorum::new(&single(single(response.topics)?.partitions)?))
         };
-        Ok(Quorum::new(&quorum))
+        if target == Target::Any {
+            return self.call(target, &request, 2, read).await;
+        }
+        sleep(ASK_OTHERS_AFTER).await;
+        read(self.send(target, &request, 2).await?)
     }
 
     /// Gives a running controller a vote. `listener` is its controller listener.

@@ -2,16 +2,19 @@
 
 mod nodes;
 mod replication;
+mod reports;
 mod tiering;
 
 use std::fmt::Display;
+use std::time::Duration;
 
 use goatq_controller::format::BASE_FORMAT_LEVEL;
 use goatq_protocol::message::DescribeLogDirsRequest;
 use serde::Serialize;
 
-use super::cluster::Cluster;
+use super::client::PROBE_TIMEOUT;
 use super::configs::{ConfigEntry, Resource, describe_request, entries, value_of};
+use super::survey::Survey;
 use super::topics::Topic;
 use super::{Admin, AdminError, ErrorKind, Result, Target, check, single};
 use crate::api::describe_tiering::{self, DescribeTieringRequest};
@@ -20,19 +23,25 @@ use crate::net::certificates::CERTIFICATE_EXPIRY;
 use crate::runtime::clock::{Clock, SystemClock};
 
 /// The values of [`Finding::check`].
-pub(crate) const CHECKS: [&str; 11] = [
+pub(crate) const CHECKS: [&str; 15] = [
     "quorum",
     "brokers",
+    "addresses",
+    "replication",
     "partitions",
     "replication-factor",
     "racks",
     "topic-configs",
     "disks",
+    "clocks",
+    "descriptors",
     "transactions",
     "certificates",
     "mirrors",
     tiering::CHECK,
 ];
+/// How long a check that sends several requests may take.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 /// The most names that a summary lists.
 const MAX_EXAMPLES: usize = 5;
 
@@ -69,6 +78,14 @@ impl Finding {
     }
 }
 
+/// The findings about nodes.
+pub(crate) struct Faults {
+    /// What is broken now.
+    pub(crate) now: Vec<Finding>,
+    /// Disks that still have room, but are filling up.
+    low_space: Vec<Finding>,
+}
+
 fn or_skipped(check: &'static str, findings: Result<Vec<Finding>>) -> Vec<Finding> {
     findings.unwrap_or_else(|error| {
         let remedy = match error.kind {
@@ -80,36 +97,46 @@ fn or_skipped(check: &'static str, findings: Result<Vec<Finding>>) -> Vec<Findin
     })
 }
 
+/// Runs a check, and reports it as skipped if it fails or takes too long.
+async fn attempt(check: &'static str, findings: impl Future<Output = Result<Vec<Finding>>>) -> Vec<Finding> {
+    let late = |_| AdminError::new(ErrorKind::Unreachable, format!("no result within {CHECK_TIMEOUT:?}"));
+    or_skipped(check, tokio::time::timeout(CHECK_TIMEOUT, findings).await.map_err(late).flatten())
+}
+
 impl Admin {
     /// Runs all checks and returns their findings, the most severe first.
     pub(crate) async fn doctor(&self) -> Result<Vec<Finding>> {
-        let (cluster, topics) = (self.cluster().await?, self.topics(None).await?);
-        let live = cluster.live_brokers();
-        let (quorum, configs, disks, transactions, certificates) = tokio::join!(
-            self.check_quorum(&cluster),
-            self.check_topic_configs(&topics),
-            self.check_disks(&live),
-            self.check_transactions(),
-            self.check_certificates(&live)
+        let (survey, topics) = (self.survey().await?, self.topics(None).await?);
+        let (cluster, serving) = (&survey.cluster, survey.serving());
+        let (faults, configs, transactions, certificates, mirrors, tiering, moves) = tokio::join!(
+            self.faults(&survey),
+            attempt("topic-configs", self.check_topic_configs(&topics)),
+            attempt("transactions", self.check_transactions(&survey)),
+            self.check_certificates(&serving),
+            attempt("mirrors", self.check_mirrors()),
+            attempt(tiering::CHECK, self.check_tiering(&serving)),
+            self.reassignments()
         );
-        let moves = self.reassignments().await.unwrap_or_default();
-        let mut findings = or_skipped("quorum", quorum);
-        findings.extend(nodes::brokers(&cluster));
-        findings.extend(replication::partitions(&topics, &moves));
-        findings.extend(replication::factors(&cluster, &topics));
-        findings.extend(replication::racks(&cluster, &topics));
-        findings.extend(or_skipped("topic-configs", configs));
-        findings.extend(disks);
-        findings.extend(or_skipped("transactions", transactions));
-        findings.extend(certificates);
-        findings.extend(or_skipped("mirrors", self.check_mirrors().await));
-        findings.extend(or_skipped(tiering::CHECK, self.check_tiering(&live).await));
+        let mut findings = faults.now;
+        findings.extend(faults.low_space);
+        findings.extend(survey.quorum.iter().filter_map(|quorum| nodes::few_voters(quorum, cluster)));
+        findings.extend(replication::partitions(&topics, &moves.unwrap_or_default()));
+        findings.extend(replication::factors(cluster, &topics));
+        findings.extend(replication::racks(cluster, &topics));
+        findings.extend([configs, transactions, certificates, mirrors, tiering].into_iter().flatten());
         findings.sort_by_key(|finding| finding.severity);
         Ok(findings)
     }
 
-    async fn check_quorum(&self, cluster: &Cluster) -> Result<Vec<Finding>> {
-        Ok(nodes::quorum(&self.quorum().await?, cluster))
+    /// Finds what is wrong with the nodes themselves.
+    pub(crate) async fn faults(&self, survey: &Survey) -> Faults {
+        let (mut urgent, low_space): (Vec<_>, Vec<_>) =
+            self.check_disks(&survey.serving()).await.into_iter().partition(|it| it.severity != Severity::Warning);
+        let mut now = or_skipped("quorum", survey.quorum.clone().map(|quorum| Vec::from_iter(nodes::quorum(&quorum))));
+        now.extend(reports::problems(survey, &urgent));
+        now.extend(reports::brokers(survey));
+        now.append(&mut urgent);
+        Faults { now, low_space }
     }
 
     async fn check_mirrors(&self) -> Result<Vec<Finding>> {
@@ -130,17 +157,19 @@ impl Admin {
         }
         let requests = brokers.iter().map(|id| (*id, DescribeTieringRequest {})).collect();
         let findings =
-            self.query_each(requests, describe_tiering::VERSION).await.into_iter().flat_map(|(id, response)| {
-                let found = response.and_then(|response| {
-                    check(response.error_code, None)?;
-                    let status = serde_json::from_slice(&response.status);
-                    Ok(tiering::findings(
-                        id,
-                        &status.map_err(|error| AdminError::new(ErrorKind::Failed, error.to_string()))?,
-                    ))
-                });
-                or_skipped(tiering::CHECK, found.map_err(|error| error.about(format_args!("node {id}"))))
-            });
+            self.query_each_within(requests, describe_tiering::VERSION, PROBE_TIMEOUT).await.into_iter().flat_map(
+                |(id, response)| {
+                    let found = response.and_then(|response| {
+                        check(response.error_code, None)?;
+                        let status = serde_json::from_slice(&response.status);
+                        Ok(tiering::findings(
+                            id,
+                            &status.map_err(|error| AdminError::new(ErrorKind::Failed, error.to_string()))?,
+                        ))
+                    });
+                    or_skipped(tiering::CHECK, found.map_err(|error| error.about(format_args!("node {id}"))))
+                },
+            );
         Ok(findings.collect())
     }
 
@@ -160,17 +189,19 @@ impl Admin {
 
     async fn broker_configs(&self, brokers: &[i32], keys: &[&str]) -> Vec<(i32, Result<Vec<ConfigEntry>>)> {
         let requests = brokers.iter().map(|id| (*id, describe_request(&[Resource::Broker(*id)], keys))).collect();
-        let responses = self.query_each(requests, 4).await.into_iter();
+        let responses = self.query_each_within(requests, 4, PROBE_TIMEOUT).await.into_iter();
         responses
             .map(|(id, response)| (id, response.and_then(|response| entries(&single(response.results)?))))
             .collect()
     }
 
     /// Finds log directories that are offline, full or filling up.
-    pub(crate) async fn check_disks(&self, brokers: &[i32]) -> Vec<Finding> {
+    async fn check_disks(&self, brokers: &[i32]) -> Vec<Finding> {
         let requests = brokers.iter().map(|id| (*id, DescribeLogDirsRequest { topics: Some(Vec::new()) })).collect();
-        let (dirs, configs) =
-            tokio::join!(self.query_each(requests, 4), self.broker_configs(brokers, &nodes::RESERVE_KEYS));
+        let (dirs, configs) = tokio::join!(
+            self.query_each_within(requests, 4, PROBE_TIMEOUT),
+            self.broker_configs(brokers, &nodes::RESERVE_KEYS)
+        );
         let findings = dirs.into_iter().zip(configs).flat_map(|((id, dirs), (_, configs))| {
             let findings = dirs.and_then(|dirs| {
                 check(dirs.error_code, None)?;
@@ -196,7 +227,11 @@ impl Admin {
         findings
     }
 
-    async fn check_transactions(&self) -> Result<Vec<Finding>> {
+    async fn check_transactions(&self, survey: &Survey) -> Result<Vec<Finding>> {
+        let serving = survey.serving();
+        if let Some(id) = survey.cluster.live_brokers().into_iter().find(|id| !serving.contains(id)) {
+            return Err(AdminError::new(ErrorKind::Unreachable, format!("broker {id} does not respond")));
+        }
         let hanging = self.hanging_transactions(None).await?;
         let findings = hanging.chunk_by(|a, b| a.topic == b.topic).filter_map(|hanging| {
             let summary = "hanging transactions block read_committed consumers and compaction";

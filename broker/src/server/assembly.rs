@@ -5,6 +5,7 @@
 mod ballast;
 mod cluster;
 mod coordinators;
+mod descriptors;
 mod disks;
 mod dry_run;
 pub mod error;

@@ -5,7 +5,7 @@ mod deleted;
 mod groups;
 pub(crate) mod leaders;
 mod mirrors;
-mod process;
+pub(super) mod process;
 mod queues;
 mod quorum;
 mod storage;

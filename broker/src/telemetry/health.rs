@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 /// The lifecycle phase of a node.
@@ -20,7 +21,7 @@ pub enum Phase {
 }
 
 /// A condition that needs an operator but that a restart does not fix, such as a lost quorum or a full disk.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Problem {
     /// Names the node at fault, the cause and the remedy. Every change is logged, so it holds no running figure.
     pub(crate) text: String,
@@ -84,6 +85,11 @@ impl Health {
     #[doc(hidden)]
     pub fn problems(&self) -> Vec<String> {
         self.problems.lock().values().flatten().map(|problem| problem.text.clone()).collect()
+    }
+
+    /// Returns the current problems by the name of their check.
+    pub(crate) fn problems_by_check(&self) -> BTreeMap<String, Vec<Problem>> {
+        self.problems.lock().iter().map(|(check, problems)| ((*check).to_owned(), problems.clone())).collect()
     }
 
     /// Whether a problem keeps this node from serving clients.

@@ -1,4 +1,4 @@
-//! Rules about the quorum, brokers, disks and certificates.
+//! Rules about the quorum, disks and certificates.
 
 use goatq_protocol::message::describe_log_dirs::DescribeLogDirsResult;
 use goatq_storage::health::Reserve;
@@ -16,28 +16,25 @@ const CERTIFICATE_WARNING_DAYS: i64 = 30;
 const CERTIFICATE_CRITICAL_DAYS: i64 = 7;
 const SECONDS_PER_DAY: i64 = 86_400;
 
-pub(super) fn quorum(quorum: &Quorum, cluster: &Cluster) -> Vec<Finding> {
-    if !quorum.has_majority {
-        let summary = "no metadata quorum: a majority of the voters do not respond";
-        let remedy = "Start them, or run `goatq cluster recover` if their disks are lost.";
-        return vec![Finding::new(Critical, "quorum", summary, remedy)];
-    }
+pub(super) fn quorum(quorum: &Quorum) -> Option<Finding> {
     let silent = quorum.voters.iter().filter(|voter| !voter.responsive).map(|voter| voter.id);
-    let remedy = "Start them, or run `goatq cluster remove-voter ID` for one that will not return.";
-    let mut findings =
-        Vec::from_iter(Finding::new(Warning, "quorum", "voters do not respond", remedy).affecting(silent));
-    if quorum.voters.len() < 3 && cluster.brokers.len() > 1 {
-        let summary = "with fewer than three voters, the quorum survives no failure";
-        let remedy = "Start more controllers and run `goatq cluster add-voter` for each.";
-        findings.push(Finding::new(Warning, "quorum", summary, remedy));
+    if quorum.has_majority {
+        let remedy = "Start them, or check that their controller ports are reachable. Run `goatq cluster remove-voter \
+                      ID` for one that will not return.";
+        return Finding::new(Warning, "quorum", "voters do not respond", remedy).affecting(silent);
     }
-    findings
+    let summary = "no metadata quorum: no broker that responds can reach a majority of the voters";
+    let remedy = "Start the voters that are down, and check the network between them. Run `goatq cluster recover` only \
+                  if most of them have lost their disks.";
+    let named = Finding::new(Critical, "quorum", format!("{summary}; these voters do not respond"), remedy);
+    named.affecting(silent).or_else(|| Some(Finding::new(Critical, "quorum", summary, remedy)))
 }
 
-pub(super) fn brokers(cluster: &Cluster) -> Option<Finding> {
-    let fenced = cluster.brokers.iter().filter(|broker| broker.fenced).map(|broker| broker.id);
-    let remedy = "Start them, or run `goatq cluster drain ID --unregister` for one that will not return.";
-    Finding::new(Warning, "brokers", "brokers are down", remedy).affecting(fenced)
+pub(super) fn few_voters(quorum: &Quorum, cluster: &Cluster) -> Option<Finding> {
+    let summary = "with fewer than three voters, the quorum survives no failure";
+    let remedy = "Start more controllers and run `goatq cluster add-voter` for each.";
+    let is_fragile = quorum.has_majority && quorum.voters.len() < 3 && cluster.brokers.len() > 1;
+    is_fragile.then(|| Finding::new(Warning, "quorum", summary, remedy))
 }
 
 pub(super) fn disks(id: i32, dirs: &[DescribeLogDirsResult], configs: &[ConfigEntry]) -> Vec<Finding> {
@@ -50,7 +47,9 @@ pub(super) fn disks(id: i32, dirs: &[DescribeLogDirsResult], configs: &[ConfigEn
         let path = &dir.log_dir;
         if dir.error_code != 0 {
             let summary = format!("node {id}: log directory {path} is offline");
-            return Some(Finding::new(Critical, "disks", summary, "Replace its disk and restart the node."));
+            let remedy = "Repair or replace its disk and restart the node. Keep the old disk until every partition has \
+                          a leader: it may hold the only copy of some.";
+            return Some(Finding::new(Critical, "disks", summary, remedy));
         }
         let space = Space { total: dir.total_bytes.try_into().ok()?, available: dir.usable_bytes.try_into().ok()? };
         let remedy = "Add space, lower retention, or delete records with `goatq topic trim`.";

@@ -28,7 +28,7 @@ pub(super) struct Report {
     not_preferred: usize,
     /// Partitions that are leaderless, under-replicated or being reassigned.
     troubled: Vec<PartitionRow>,
-    /// A lost quorum, and full or offline disks, each with its remedy.
+    /// What is wrong with the quorum and the nodes, each with its remedy.
     problems: Vec<String>,
 }
 

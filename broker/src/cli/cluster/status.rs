@@ -7,6 +7,7 @@ use serde_json::json;
 use super::report::{Report, StatusResponses};
 use crate::admin::Admin;
 use crate::admin::doctor::{Finding, Severity};
+use crate::admin::survey::Survey;
 use crate::cli::connect::ClientArgs;
 use crate::cli::exit;
 use crate::cli::progress::{Progress, poll};
@@ -17,24 +18,18 @@ const INDENT: usize = 10;
 
 /// Prints the report. Exits with a failure if the cluster has no quorum.
 pub(super) async fn run(admin: &Admin, args: &ClientArgs) -> anyhow::Result<ExitCode> {
-    let (cluster, moving, topics) = (admin.cluster().await?, admin.reassignments().await?, admin.topics(None).await?);
-    let brokers = cluster.live_brokers();
-    let (quorum, mut problems) = tokio::join!(admin.quorum(), disk_problems(admin, &brokers));
-    let quorum = quorum?;
-    if !quorum.has_majority {
-        let problem = "no metadata quorum: a majority of the voters do not respond, so this report may be stale. Start \
-                       them, or run `goatq cluster recover` if their disks are lost";
-        problems.insert(0, problem.to_owned());
-    }
-    let responses = StatusResponses { cluster: &cluster, topics: &topics, quorum: &quorum, reassignments: &moving };
+    let survey = admin.survey().await?;
+    let (problems, moving, topics) = tokio::join!(problems(admin, &survey), admin.reassignments(), admin.topics(None));
+    let (cluster, quorum) = (survey.cluster, survey.quorum?);
+    let responses = StatusResponses { cluster: &cluster, topics: &topics?, quorum: &quorum, reassignments: &moving? };
     let report = Report::from_responses(&responses, problems);
     args.print(&report, || report.to_string())?;
     Ok(exit::success_if(quorum.has_majority))
 }
 
-async fn disk_problems(admin: &Admin, brokers: &[i32]) -> Vec<String> {
-    let urgent = admin.check_disks(brokers).await.into_iter().filter(|finding| finding.severity != Severity::Warning);
-    urgent.map(|finding| format!("{}. {}", escape(&finding.summary), finding.remedy)).collect()
+async fn problems(admin: &Admin, survey: &Survey) -> Vec<String> {
+    let faults = admin.faults(survey).await.now.into_iter();
+    faults.map(|finding| format!("{}. {}", escape(&finding.summary), escape(&finding.remedy))).collect()
 }
 
 pub(super) async fn doctor(admin: &Admin, args: &ClientArgs, ignore: &[String]) -> anyhow::Result<ExitCode> {
@@ -107,7 +102,8 @@ mod tests {
                 }
             };
             timeout(Duration::from_secs(60), noticed).await.unwrap();
-            for problems in [node.health().problems(), disk_problems(&admin, &[1]).await] {
+            let survey = admin.survey().await.unwrap();
+            for problems in [node.health().problems(), problems(&admin, &survey).await] {
                 assert_eq!(problems.len(), expected, "{problems:?}");
                 assert!(
                     problems.iter().all(|text| text.contains("disk full") && text.contains("/data")),

@@ -414,6 +414,7 @@ fn node(
         coordinators::start(starting, &controller, &partitions, (&applied, &lost));
     Arc::new(Node {
         id: initial_config.identity.node_id,
+        health: starting.health.clone(),
         mirrors: super::mirrors::start(starting, (&controller, &applied), (&partitions, &directories), &groups),
         auto_create: AutoCreate::new(controller.clone(), config.clone(), applied.clone()),
         producer_ids,
@@ -514,6 +515,7 @@ fn start_background_tasks(starting: &StartupContext, node: &Arc<Node>, dirs: &Op
         let elections = UncleanElections::new(&node.config).run(node.controller.clone());
         starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(elections));
     }
+    super::descriptors::watch(starting);
     node.metrics.collect_from(StateCollector::new(Arc::downgrade(node)));
     starting.tracker.spawn(watch_controller(node.controller.clone(), starting.health.clone(), starting.cancel.clone()));
 }

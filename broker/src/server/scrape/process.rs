@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::fs::{metadata, read_dir, read_to_string};
+use std::io;
 
 use prometheus_client::encoding::DescriptorEncoder;
 use rustix::process::{Resource, getrlimit};
@@ -16,11 +17,10 @@ const TICKS_PER_SECOND: i64 = 100;
 pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
     let [status, io, stat, system] = ["/proc/self/status", "/proc/self/io", "/proc/self/stat", "/proc/stat"]
         .map(|path| read_to_string(path).unwrap_or_default());
-    let max_files = getrlimit(Resource::Nofile).current.and_then(|limit| i64::try_from(limit).ok());
     let resident = field(&status, "VmRSS:").map(|kibibytes| kibibytes.saturating_mul(1024));
     for (name, help, value) in [
-        ("process_open_fds", "Open file descriptors.", open_files()),
-        ("process_max_fds", "Limit on open file descriptors.", max_files),
+        ("process_open_fds", "Open file descriptors.", open_files().ok()),
+        ("process_max_fds", "Limit on open file descriptors.", max_files()),
         ("process_resident_memory_bytes", "Resident memory.", resident),
         ("process_threads", "Threads of the process.", field(&status, "Threads:")),
         ("process_start_time_seconds", "Start of the process, in Unix time.", start_time(&stat, &system)),
@@ -40,12 +40,18 @@ fn field(text: &str, name: &str) -> Option<i64> {
     text.lines().find_map(|line| line.strip_prefix(name))?.split_whitespace().next()?.parse().ok()
 }
 
-fn open_files() -> Option<i64> {
+/// Counts the open file descriptors. On older kernels this needs one itself.
+pub(in crate::server) fn open_files() -> io::Result<i64> {
     // Linux 6.2 and later report the number as the directory's size.
-    match metadata("/proc/self/fd").ok()?.len() {
-        0 => Some(count(read_dir("/proc/self/fd").ok()?.count())),
-        open => i64::try_from(open).ok(),
+    match metadata("/proc/self/fd")?.len() {
+        0 => Ok(count(read_dir("/proc/self/fd")?.count())),
+        open => Ok(i64::try_from(open).unwrap_or(i64::MAX)),
     }
+}
+
+/// Returns the limit on open file descriptors, if there is one.
+pub(in crate::server) fn max_files() -> Option<i64> {
+    getrlimit(Resource::Nofile).current.and_then(|limit| i64::try_from(limit).ok())
 }
 
 fn start_time(process_stat: &str, system_stat: &str) -> Option<i64> {
