@@ -2,16 +2,19 @@
 //!
 //! Recovery appends two ordinary entries in a new term: the records of a [`RecoveryPlan`], and a membership in which
 //! the survivor is the only voter. The other voters become pending voters and regain their votes when they return. A
-//! node that holds committed entries which the survivor lacks is refused as diverged, and keeps its data.
+//! node that holds committed entries which the survivor lacks would be refused as diverged, so the survivor first copies
+//! the newest metadata of the running brokers.
 
+mod peers;
 mod plan;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
+    time::Duration,
 };
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use futures_util::{StreamExt, stream};
 use goatq_protocol::Uuid;
 use openraft::{
@@ -23,12 +26,13 @@ use tokio::sync::watch;
 use crate::{
     image::{MetadataImage, SharedImage},
     raft::{
-        Entry, EntryData, LogId, Membership, QuorumNode, Vote,
+        Entry, EntryData, LogId, Membership, QuorumNode, SnapshotMeta, Vote,
         admission::is_pending_voter,
         guard::NodeClient,
         log_id,
-        log_store::LogStore,
+        log_store::{self, LogStore},
         network::{Members, QuorumTransport},
+        snapshot::SnapshotStore,
         state_machine::StateMachine,
     },
     service::{ClusterConfig, MetadataStorage, open_storage},
@@ -61,6 +65,9 @@ pub struct Survivor {
     last: LogId,
     membership: Membership,
     image: SharedImage,
+    snapshots: SnapshotStore,
+    /// A peer's snapshot that ends at `last` and is not on this disk yet.
+    copied: Option<(SnapshotMeta, Bytes)>,
 }
 
 impl Survivor {
@@ -89,7 +96,8 @@ impl Survivor {
             // The node stopped between installing a snapshot and purging the entries that it replaces.
             store.purge(last).await?;
         }
-        Ok(Self { config, id: id.into(), store, last, membership, image })
+        let (snapshots, _) = SnapshotStore::open(storage.disk.clone(), &log_store::directory(storage))?;
+        Ok(Self { config, id: id.into(), store, last, membership, image, snapshots, copied: None })
     }
 
     /// The metadata at the end of the log.
@@ -122,11 +130,9 @@ impl Survivor {
     /// Probes every other member of the quorum, brokers included.
     pub async fn probe_peers(&self, transport: &dyn QuorumTransport) -> BTreeMap<i32, PeerState> {
         let others = self.membership.nodes().filter(|(id, _)| **id != self.id);
-        let probes = others.map(|(&target, known)| async move {
+        let probes = others.map(|(&target, _)| async move {
             let id = i32::try_from(target).unwrap_or(i32::MAX);
-            let endpoints = self.config.voters.get(&id).unwrap_or(known).endpoints.clone();
-            let node = &QuorumNode { directory_id: Uuid::ZERO, endpoints };
-            let client = NodeClient { transport, target, node, timeout: self.config.timing.election_timeout * 3 };
+            let client = NodeClient { transport, target, node: &self.address(target), timeout: self.probe_timeout() };
             let state = match client.probe(0).await {
                 Err(_) => PeerState::Unreachable,
                 Ok(Some(summary)) if !summary.has_history() => PeerState::Empty,
@@ -138,11 +144,23 @@ impl Survivor {
         stream::iter(probes).buffered(CONCURRENT_PROBES).collect().await
     }
 
+    fn probe_timeout(&self) -> Duration {
+        self.config.timing.election_timeout * 3
+    }
+
+    /// Returns a member's endpoints, whichever disk it has.
+    fn address(&self, id: u64) -> QuorumNode {
+        let configured = i32::try_from(id).ok().and_then(|id| self.config.voters.get(&id));
+        let node = configured.or(self.membership.get_node(&id)).cloned().unwrap_or_default();
+        QuorumNode { directory_id: Uuid::ZERO, ..node }
+    }
+
     /// Writes the plan and makes this node the only voter, durably. An interrupted recovery can be repeated.
     ///
     /// # Errors
     /// The log cannot be written.
     pub async fn rebuild(mut self, plan: &RecoveryPlan) -> io::Result<()> {
+        self.install_copied().await?;
         let mut records = BytesMut::new();
         for record in &plan.records {
             record.encode(&mut records).map_err(io::Error::other)?;

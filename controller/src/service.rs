@@ -51,6 +51,7 @@ pub mod calls;
 mod clocks;
 mod diagnosis;
 mod disconnects;
+pub(crate) mod export;
 mod format;
 mod formation;
 mod leader;
@@ -65,7 +66,7 @@ pub mod voters;
 mod writer;
 
 pub use activity::{CommitTotals, QuorumActivity};
-pub use balance::BrokerReport;
+pub use balance::{BrokerReport, DescribeUsage, Usage};
 pub use beacons::SilenceConfig;
 use calls::LeaderRequest;
 pub use clocks::CompareClock;

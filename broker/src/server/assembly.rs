@@ -45,6 +45,7 @@ pub(crate) use dry_run::dry_run;
 pub use error::StartError;
 use listeners::Servers;
 pub use recovery::recover_quorum;
+pub(crate) use recovery::recover_without;
 pub use start::NodeOptions;
 
 /// How long shutdown waits for in-flight requests.

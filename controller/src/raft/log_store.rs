@@ -308,8 +308,8 @@ impl Shared {
 fn missing_log_message(dir: &Path, marker: &Path) -> String {
     format!(
         "{} is missing, including this node's votes and acknowledged entries: a voter must not restart with an \
-         empty metadata log. Restore the directory, or remove the node from the voters and format its log \
-         directory. If the node is not a voter, delete {} so that it fetches the metadata again",
+         empty metadata log. Restore the directory, or start the node with a new, empty metadata.log.dir and keep \
+         its partitions. If the node is not a voter, delete {} so that it fetches the metadata again",
         dir.display(),
         marker.display()
     )

@@ -9,7 +9,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::{Controller, SubmitError};
+use super::{Controller, SubmitError, calls::LeaderRequest};
 use crate::{
     balance::{BalanceSchedule, BalanceSettings, DueWork, Goals, Limits, Load, Plan, ReplicaChange, plan},
     decide::{
@@ -31,6 +31,34 @@ pub struct BrokerReport {
     pub free_bytes: u64,
     /// The index and size in bytes of each led partition, by topic. Small ones may be omitted.
     pub partitions: Vec<(Uuid, Vec<(i32, u64)>)>,
+}
+
+/// Asks the active controller for the brokers' free space and for the sizes of partitions, given by topic id and index.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct DescribeUsage(pub Vec<(Uuid, i32)>);
+
+/// What the brokers last reported.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Usage {
+    /// Free bytes by broker. Brokers that have not reported yet are omitted.
+    pub free_bytes: BTreeMap<i32, u64>,
+    /// Bytes of each requested partition, in request order; 0 if unknown.
+    pub sizes: Vec<u64>,
+}
+
+impl LeaderRequest for DescribeUsage {
+    const NAME: &'static str = "DescribeUsage";
+    type Answer = Usage;
+
+    async fn answer(self, controller: &Controller) -> Result<Usage, SubmitError> {
+        if !controller.running.is_leader() {
+            return Err(controller.not_leader());
+        }
+        let reports = controller.running.reports.lock();
+        let size = |key| reports.sizes.values().filter_map(|sizes| sizes.get(key)).copied().max().unwrap_or(0);
+        Ok(Usage { free_bytes: reports.free_bytes.clone(), sizes: self.0.iter().map(size).collect() })
+    }
 }
 
 /// The latest report of each broker.

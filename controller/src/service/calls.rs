@@ -13,8 +13,10 @@ use tokio::time::Instant;
 
 use super::{
     BrokerReport, CompareClock, Controller, QuorumStatus, SubmitError,
+    balance::DescribeUsage,
     beacons::BeaconCall,
     disconnects::ConfirmLoss,
+    export::ReadSnapshot,
     format::DescribeFormat,
     voters::{AddVoter, ForgetNode, RemoveVoter},
 };
@@ -180,6 +182,7 @@ calls! {
     AllocateProducerIds, AlterConfigs, AlterPartition, AlterPartitionReassignments, AssignDirectories, ChangeBroker, CreateAcls,
     CreatePartitions, CreateTopics, DeleteAcls, DeleteTopics, ElectLeaders, IncrementalAlterConfigs, RegisterBroker, ReportLosses, UnregisterBroker;
     CompareClock,
+    DescribeUsage, ReadSnapshot,
     AddVoter, Announce, BrokerHeartbeat, BrokerReport, Describe, DescribeFormat, ForgetNode, LogDiverged, ProbeLog,
     BeaconCall, ConfirmLoss, RemoveVoter, UpdateFeatures, WantHeartbeat
 }

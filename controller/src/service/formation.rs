@@ -61,8 +61,10 @@ impl LeaderRequest for LogDiverged {
         Ok(controller.advance_join_state(JoinState::Diverged(format!(
             "this node's metadata log has diverged from that of the active controller (node {leader}) at or before \
              offset {index}: other voters were wiped, restored from an older copy or recovered without it. The node \
-             stops and keeps its data. To continue from this node's history, stop the other nodes and run `goatq \
-             cluster recover` here; to join theirs, move this node's log directories aside and start it empty"
+             stops and keeps its data. Do not empty its log directories: they may hold the only copy of some records. To \
+             join the running cluster with its partitions, move only __cluster_metadata-0 and .goatq-metadata from its \
+             metadata.log.dir to a safe place, and start it. To continue from this node's history instead, see \
+             \"Diverged histories\" in docs/recovery.md"
         ))))
     }
 }

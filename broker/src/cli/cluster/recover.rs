@@ -9,7 +9,7 @@ use crate::cli::load::load;
 use crate::cli::serve::node_options;
 use crate::config::machine::Machine;
 use crate::runtime::threads::workers::Workers;
-use crate::server::assembly::recover_quorum;
+use crate::server::assembly::recover_without;
 use crate::telemetry::loggers::Loggers;
 
 #[derive(Debug, Args)]
@@ -19,6 +19,9 @@ pub(in crate::cli) struct Recover {
     /// Rebuild the quorum. Without this flag, only print what may be lost.
     #[arg(long)]
     execute: bool,
+    /// Go on although these brokers do not respond. One that has newer metadata cannot rejoin by itself.
+    #[arg(long, value_name = "BROKERS", value_delimiter = ',')]
+    without: Vec<i32>,
 }
 
 pub(super) async fn run(args: &Recover) -> anyhow::Result<ExitCode> {
@@ -28,7 +31,7 @@ pub(super) async fn run(args: &Recover) -> anyhow::Result<ExitCode> {
         println!("{report}");
         args.execute
     };
-    recover_quorum(options, confirm).await?;
+    recover_without(options, &args.without, confirm).await?;
     match args.execute {
         true => {
             println!("This node is now the only voter. Start it; the other voters regain their votes as they rejoin.")

@@ -28,8 +28,18 @@ type LocalReplicas = BTreeMap<(Uuid, i32), LocalReplica>;
 /// quorum if `confirm` returns true.
 ///
 /// # Errors
-/// The node is running or has no metadata log, the quorum is not lost, or a running voter has a newer log.
+/// The node is running or has no metadata log, the quorum is not lost, or another node has or may have newer metadata
+/// that this node cannot copy.
 pub async fn recover_quorum(options: NodeOptions, confirm: impl FnOnce(&str) -> bool) -> anyhow::Result<()> {
+    recover_without(options, &[], confirm).await
+}
+
+/// Like [`recover_quorum`], but goes on although the brokers in `absent` do not respond.
+pub(crate) async fn recover_without(
+    options: NodeOptions,
+    absent: &[i32],
+    confirm: impl FnOnce(&str) -> bool,
+) -> anyhow::Result<()> {
     let live = Arc::new(LiveConfig::new(options.settings.clone(), options.machine.clone())?);
     let config = live.current();
     ensure!(
@@ -51,7 +61,7 @@ pub async fn recover_quorum(options: NodeOptions, confirm: impl FnOnce(&str) -> 
     .context("cannot open the log directories; the node must be stopped")?;
     let commits = TaskTracker::new();
     run_commits(&dirs.all(), &options.workers, &commits);
-    let recovered = recover(&options, &live, &dirs, confirm).await;
+    let recovered = recover(&options, &live, &dirs, absent, confirm).await;
     for dir in dirs.all() {
         // The next start must see the shutdown as it really was.
         let now_ms = options.clock.wall_ms();
@@ -71,30 +81,30 @@ async fn recover(
     options: &NodeOptions,
     live: &Arc<LiveConfig>,
     dirs: &OpenDirs,
+    absent: &[i32],
     confirm: impl FnOnce(&str) -> bool,
 ) -> anyhow::Result<()> {
     let config = live.current();
     let (own, id) = (identity(&config, dirs), config.identity.node_id);
     let cluster = cluster_config(&config, &own, &BTreeMap::new(), (options.seed, None));
-    let survivor = Survivor::open(cluster, &metadata_storage(options.disk.clone(), dirs, options.offload)).await?;
+    let mut survivor = Survivor::open(cluster, &metadata_storage(options.disk.clone(), dirs, options.offload)).await?;
     let dialer = NodeDialer::new(options.transport.clone(), Arc::clone(live));
     let transport = Peers::new(own, dialer, config.quorum.request_timeout, options.seed);
-    let (peers, voters) = (survivor.probe_peers(&transport).await, survivor.voters());
-    ensure!(
-        !survivor.has_quorum(&peers),
-        "the quorum is not lost: a majority of the voters have their metadata logs. Start this node instead, or stop \
-         the other voters first if you mean to abandon their history"
+    let (epoch, offset) = survivor.log_end();
+    let cluster_id = &survivor.image().cluster_id;
+    let mut report = format!(
+        "Survivor: node {id} of cluster {cluster_id}; its metadata log ends at epoch {epoch}, offset {offset}.\n"
     );
-    if let Some(ahead) = voters.iter().find(|voter| peers.get(voter) == Some(&PeerState::Ahead)) {
-        bail!("node {ahead} has a newer metadata log. Stop it and run this command there");
-    }
+    let peers = catch_up(&mut survivor, &transport, &mut report).await?;
+    check_silent_brokers(&survivor, &peers, absent)?;
+    let voters = survivor.voters();
     // A broker that is only stopped keeps its place in the ISR.
     let is_lost = |id: &i32| voters.contains(id) && matches!(peers[id], PeerState::Unreachable | PeerState::Empty);
     let lost: BTreeSet<i32> = peers.keys().copied().filter(is_lost).collect();
     let local = local_replicas(survivor.image(), live, dirs, options.clock.wall_ms())?;
     let plan = RecoveryPlan::new(survivor.image(), id, &lost, &local);
 
-    let mut report = describe_nodes(&survivor, id, &peers, &lost)?;
+    report += &describe_nodes(&peers, &lost)?;
     report += &describe_partitions(survivor.image(), &plan, &local)?;
     let unknown = dirs.data.iter().map(|dir| dir.found().len()).sum::<usize>() - local.len();
     if unknown > 0 {
@@ -103,6 +113,62 @@ async fn recover(
     if confirm(&report) {
         survivor.rebuild(&plan).await.context("cannot write the metadata log")?;
     }
+    Ok(())
+}
+
+/// Probes the other nodes, and copies metadata from the brokers until none has more. Returns the last probes.
+async fn catch_up(
+    survivor: &mut Survivor,
+    transport: &Peers,
+    report: &mut String,
+) -> anyhow::Result<BTreeMap<i32, PeerState>> {
+    let mut sources = BTreeSet::new();
+    loop {
+        let (peers, voters) = (survivor.probe_peers(transport).await, survivor.voters());
+        ensure!(
+            !survivor.has_quorum(&peers),
+            "the quorum is not lost: a majority of the voters have their metadata logs. Start this node instead, or stop \
+             the other voters first if you mean to abandon their history"
+        );
+        if let Some(leader) = survivor.working_leader(transport, &peers).await {
+            bail!(
+                "the quorum is not lost: node {leader} leads it and has a majority. Check the network between this node \
+                 and the other voters, and start this node instead"
+            );
+        }
+        let mut ahead = peers.iter().filter(|(_, state)| **state == PeerState::Ahead).map(|(id, _)| *id);
+        if let Some(voter) = ahead.clone().find(|id| voters.contains(id)) {
+            bail!("node {voter} has a newer metadata log. Stop it and run this command there");
+        }
+        let Some(broker) = ahead.next() else { return Ok(peers) };
+        ensure!(sources.insert(broker), "node {broker} keeps receiving newer metadata, so the quorum is not lost");
+        survivor.catch_up(transport, broker).await.with_context(|| {
+            format!(
+                "node {broker} has newer metadata, which this node cannot copy. Stop node {broker}, give it the controller \
+                 role and a controller listener, and run this command there"
+            )
+        })?;
+        let (epoch, offset) = survivor.log_end();
+        writeln!(
+            report,
+            "Recovery continues from the newer metadata of node {broker}: epoch {epoch}, offset {offset}."
+        )?;
+    }
+}
+
+/// Refuses to go on without a broker whose metadata is unknown, unless the operator has named it.
+fn check_silent_brokers(survivor: &Survivor, peers: &BTreeMap<i32, PeerState>, absent: &[i32]) -> anyhow::Result<()> {
+    let voters = survivor.voters();
+    let brokers = survivor.image().brokers.iter().map(|broker| broker.id);
+    let silent = brokers.filter(|id| peers.get(id) == Some(&PeerState::Unreachable) && !voters.contains(id));
+    let silent = silent.filter(|id| !absent.contains(id)).map(|id| id.to_string()).collect::<Vec<_>>().join(",");
+    ensure!(
+        silent.is_empty(),
+        "broker {silent} does not respond and may have newer metadata than this node, whose log ends at offset {}. The \
+         recovered cluster would refuse such a broker. Start it and repeat this command. If it is lost or cannot be \
+         probed, see docs/recovery.md and add --without {silent}",
+        survivor.log_end().1
+    );
     Ok(())
 }
 
@@ -128,7 +194,10 @@ fn local_replicas(
                 listener: Arc::new(NoListener),
             };
             let log = dir.open_log(request, now_ms).with_context(|| {
-                format!("cannot open {}-{}; move its folder aside to recover without it", found.topic, found.partition)
+                format!(
+                    "cannot open {}-{}; move its folder to a safe place to recover without it",
+                    found.topic, found.partition
+                )
             })?;
             let (end_offset, last_epoch) = (log.log_end_offset(), log.latest_epoch().unwrap_or(-1));
             replicas.insert(
@@ -140,21 +209,14 @@ fn local_replicas(
     Ok(replicas)
 }
 
-fn describe_nodes(
-    survivor: &Survivor,
-    id: i32,
-    peers: &BTreeMap<i32, PeerState>,
-    lost: &BTreeSet<i32>,
-) -> anyhow::Result<String> {
-    let ((epoch, offset), cluster) = (survivor.log_end(), &survivor.image().cluster_id);
-    let mut text =
-        format!("Survivor: node {id} of cluster {cluster}; its metadata log ends at epoch {epoch}, offset {offset}.\n");
+fn describe_nodes(peers: &BTreeMap<i32, PeerState>, lost: &BTreeSet<i32>) -> anyhow::Result<String> {
+    let mut text = String::new();
     for (peer, state) in peers {
         let state = match state {
             PeerState::Unreachable => "does not respond",
             PeerState::Empty => "runs without a metadata log",
             PeerState::Intact => "runs and has its metadata log",
-            PeerState::Ahead => "has newer metadata than the survivor and will be refused",
+            PeerState::Ahead => "has newer metadata than the survivor",
         };
         let consequence = if lost.contains(peer) { "; its replicas count as lost" } else { "" };
         writeln!(text, "Node {peer} {state}{consequence}.")?;

@@ -3,12 +3,15 @@
 use std::process::{Command, Output};
 
 use goatq_integration::client;
-use goatq_integration::cluster::{Cluster, create_topic, quorum, wait_for_brokers, wait_until};
+use goatq_integration::cluster::{CLUSTER_ID, Cluster, create_topic, quorum, wait_for_brokers, wait_until};
 use goatq_integration::ledger::Ledger;
 use goatq_integration::node::{Node, binary};
 use goatq_integration::workload::{Writer, read_all};
 
 use crate::replication::support::{PARTITIONS, TOPIC, assert_replicas_equal, await_isr_size, cluster};
+
+/// Makes every listener of a test node a controller listener.
+const DEDICATED: [&str; 2] = ["process.roles=controller", "controller.listener.names=CONTROLLER,PLAINTEXT"];
 
 fn text(output: &Output) -> String {
     String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned()
@@ -94,4 +97,74 @@ fn a_second_node_with_a_running_voters_id_is_refused() {
     wait_until("it is refused", || Ok(duplicate.log().contains("uses the same node.id").then_some(()))).unwrap();
     all_vote_with_their_disks(&cluster);
     wait_for_brokers(&cluster.nodes[0], 3).unwrap();
+}
+
+/// Three dedicated controllers, of which the first is stopped and has missed a topic, and two brokers that hold it.
+fn brokers_ahead_of_the_survivor() -> (Cluster, [Node; 2]) {
+    let mut cluster = Cluster::start_with(3, &DEDICATED).unwrap();
+    let brokers = [4, 5].map(|id| cluster.start_broker(id, CLUSTER_ID).unwrap());
+    goatq(&brokers[0], "cluster wait --brokers 2 --healthy");
+    cluster.node(1).terminate().unwrap();
+    goatq(&brokers[0], "topic create late -p 1 -r 2");
+    goatq(&brokers[0], "topic produce late --value kept");
+    (cluster, brokers)
+}
+
+#[track_caller]
+fn goatq(node: &Node, line: &str) -> String {
+    let flags = ["-b", &node.bootstrap(), "--wait", "2m"];
+    let output = Command::new(binary().unwrap()).args(line.split(' ')).args(flags).output().unwrap();
+    assert!(output.status.success(), "{line}: {}", text(&output));
+    String::from_utf8(output.stdout).unwrap()
+}
+
+#[test]
+fn recover_continues_from_the_newer_metadata_of_a_broker() {
+    let (mut cluster, mut brokers) = brokers_ahead_of_the_survivor();
+    brokers[1].terminate().unwrap();
+    replace_disks(&mut cluster.nodes[1..]);
+    let refusal = text(&recover(cluster.node(1), &["--execute"]));
+    assert!(refusal.contains("broker 5 does not respond and may have newer metadata"), "{refusal}");
+    brokers[1].restart().unwrap();
+    let recovered = wait_until("broker 5 responds", || {
+        let output = recover(cluster.node(1), &["--execute"]);
+        anyhow::ensure!(output.status.success(), "{}", text(&output));
+        Ok(Some(text(&output)))
+    });
+    assert!(recovered.unwrap().contains("continues from the newer metadata of node 4"));
+    cluster.node(1).restart().unwrap();
+    goatq(&brokers[0], "cluster wait --brokers 2 --healthy");
+    goatq(&brokers[0], "topic produce late --value more");
+    assert_eq!(goatq(&brokers[1], "topic consume late -e"), "kept\nmore\n");
+}
+
+#[test]
+fn a_broker_that_recover_left_behind_rejoins_with_its_partitions() {
+    let mut cluster = Cluster::start_with(3, &DEDICATED).unwrap();
+    let mut broker = cluster.start_broker(4, CLUSTER_ID).unwrap();
+    goatq(&broker, "topic produce early --value kept");
+    goatq(&broker, "cluster wait --healthy");
+    wait_until("every voter has the topic", || {
+        let seen = quorum(&broker)?;
+        Ok(seen.current_voters.iter().all(|voter| voter.log_end_offset >= seen.high_watermark).then_some(()))
+    })
+    .unwrap();
+    cluster.node(1).terminate().unwrap();
+    goatq(&broker, "topic alter early -c retention.ms=-1");
+    broker.terminate().unwrap();
+    replace_disks(&mut cluster.nodes[1..]);
+    let recovered = recover(cluster.node(1), &["--execute", "--without", "4"]);
+    assert!(recovered.status.success(), "{}", text(&recovered));
+    cluster.node(1).restart().unwrap();
+
+    // The broker may stop before it is seen to listen.
+    broker.restart().ok();
+    wait_until("it is refused", || Ok(broker.log().contains("move only __cluster_metadata-0").then_some(()))).unwrap();
+    broker.kill().unwrap();
+    for name in ["__cluster_metadata-0", ".goatq-metadata"] {
+        std::fs::rename(broker.data().join(name), broker.data().with_file_name(name)).unwrap();
+    }
+    broker.restart().unwrap();
+    goatq(&broker, "topic produce early --value more");
+    assert_eq!(goatq(&broker, "topic consume early -e"), "kept\nmore\n");
 }
