@@ -22,6 +22,7 @@ pub(crate) mod overrides;
 pub(crate) mod queue;
 mod quorum;
 mod rules;
+pub(crate) mod safeguards;
 mod sasl;
 pub mod security;
 pub mod settings;

@@ -137,7 +137,7 @@ Works out, once per render, what follows from the values and from the installed 
 {{- range $plan.pools.controller.extraEnvVars }}{{ if hasSuffix "CLUSTER_ID" .name }}{{ $elsewhere = true }}{{ end }}{{ end }}
 {{- if or $given $elsewhere }}
   {{- if and $given $stored (ne $given $stored) }}
-    {{- fail (printf "the cluster id cannot change from %s to %s; for a new cluster, delete the volumes and the Secret %s-kraft" $stored $given $plan.name) }}
+    {{- fail (printf "the cluster id cannot change from %s to %s; the volumes and the Secret %s-kraft belong to the old one, so install a new cluster under another release name" $stored $given $plan.name) }}
   {{- end }}
 {{- else if $stored }}
   {{- $_ = set $plan "generatedId" $stored }}

@@ -25,6 +25,13 @@ pub(crate) async fn handle(cx: &RequestContext, request: AddRaftVoterRequest) ->
         let message = format!("The request does not include the voter's endpoint for listener {name}.");
         return response((ErrorCode::InvalidRequest.code(), Some(message.into())));
     }
+    if is_this_cluster && is_broker_only(cx, request.voter_id) {
+        let message = format!(
+            "Node {} is only a broker. Add controller to its process.roles, give it a controller listener and restart it.",
+            request.voter_id
+        );
+        return response((ErrorCode::InvalidRequest.code(), Some(message.into())));
+    }
     let add =
         AddVoter { cluster_id: request.cluster_id, id: request.voter_id, directory_id: request.voter_directory_id };
     let (error_code, error_message) = change_members(cx, add, request.timeout_ms).await;
@@ -32,4 +39,13 @@ pub(crate) async fn handle(cx: &RequestContext, request: AddRaftVoterRequest) ->
         cx.log_change("added voter", request.voter_id, format_args!("directory_id={}", request.voter_directory_id));
     }
     response((error_code, error_message))
+}
+
+/// An observer without the controller role is known to the quorum by one of its client listeners.
+fn is_broker_only(cx: &RequestContext, id: i32) -> bool {
+    let image = cx.node.image();
+    let (Some((node, false)), Some(broker)) = (cx.node.controller.member(id), image.brokers.get(id)) else {
+        return false;
+    };
+    node.endpoints.iter().all(|endpoint| broker.endpoint(&endpoint.listener).is_some())
 }

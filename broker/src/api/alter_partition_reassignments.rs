@@ -1,4 +1,8 @@
 //! AlterPartitionReassignments (key 45, versions 0-1): starts or cancels partition reassignments (KIP-455).
+//!
+//! Unlike Kafka, it refuses new replicas that cannot catch up; see [`feasible`].
+
+mod feasible;
 
 use goatq_controller::decide::reassign::{AlterPartitionReassignments, ReassignError};
 use goatq_controller::image::AclOperation;
@@ -9,7 +13,7 @@ use goatq_protocol::message::alter_partition_reassignments::{
 };
 
 use super::RequestContext;
-use super::common::submit::submit_authorized;
+use super::common::submit::{WireError, refusal, submit};
 
 fn error_code(error: &ReassignError) -> ErrorCode {
     match error {
@@ -52,22 +56,35 @@ pub(crate) async fn handle(
         allow_replication_factor_change: allow_factor_change,
         ..AlterPartitionReassignmentsResponse::default()
     };
-    match submit_authorized(cx, AclOperation::Alter, command.clone(), request.timeout_ms).await {
-        Ok(topics) => {
-            // The controller returns results in request order.
-            for ((name, targets), (_, results)) in command.topics.iter().zip(&topics) {
-                for ((index, replicas), _) in targets.iter().zip(results).filter(|(_, (_, result))| result.is_ok()) {
-                    log_reassignment(cx, name, *index, replicas.as_deref());
-                }
-            }
-            let responses = topics.into_iter().map(|(name, partitions)| ReassignableTopicResponse {
-                name,
-                partitions: partitions.into_iter().map(result).collect(),
-            });
-            AlterPartitionReassignmentsResponse { responses: responses.collect(), ..response }
-        }
+    match reassign(cx, command, request.timeout_ms).await {
+        Ok(responses) => AlterPartitionReassignmentsResponse { responses, ..response },
         Err((code, message)) => {
             AlterPartitionReassignmentsResponse { error_code: code.code(), error_message: Some(message), ..response }
         }
     }
+}
+
+async fn reassign(
+    cx: &RequestContext,
+    mut command: AlterPartitionReassignments,
+    timeout_ms: i32,
+) -> Result<Vec<ReassignableTopicResponse>, WireError> {
+    cx.check_cluster(AclOperation::Alter).map_err(refusal)?;
+    let refused = feasible::remove_infeasible(cx, &mut command, timeout_ms).await?;
+    // The controller returns results in request order.
+    let decided = submit(cx, command.clone(), timeout_ms).await?;
+    let mut responses = Vec::new();
+    for (((name, results), (_, targets)), refused) in decided.into_iter().zip(&command.topics).zip(refused) {
+        for ((index, replicas), _) in targets.iter().zip(&results).filter(|(_, (_, result))| result.is_ok()) {
+            log_reassignment(cx, &name, *index, replicas.as_deref());
+        }
+        let refused = refused.into_iter().map(|(partition_index, reason)| ReassignablePartitionResponse {
+            partition_index,
+            error_code: ErrorCode::InvalidReplicaAssignment.code(),
+            error_message: Some(reason.into()),
+        });
+        let partitions = results.into_iter().map(result).chain(refused).collect();
+        responses.push(ReassignableTopicResponse { name, partitions });
+    }
+    Ok(responses)
 }

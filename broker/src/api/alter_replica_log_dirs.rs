@@ -2,7 +2,7 @@
 //!
 //! Success means the move has started; DescribeLogDirs shows its progress. If the broker does not host the replica yet,
 //! it records the preferred directory and returns REPLICA_NOT_AVAILABLE, as Kafka does. Kafka's reassignment tool
-//! relies on this to place new replicas.
+//! relies on this to place new replicas. Unlike Kafka, it refuses a directory that has no room for the replica.
 
 use goatq_controller::image::AclOperation;
 use goatq_protocol::ErrorCode;
@@ -14,9 +14,18 @@ use goatq_protocol::message::alter_replica_log_dirs::{
 use super::RequestContext;
 use crate::partition::directories::{MoveRequestError, ReplicaName};
 
-fn request_move(cx: &RequestContext, name: ReplicaName, path: &str) -> ErrorCode {
+async fn lacks_space(cx: &RequestContext, name: &ReplicaName, path: &str) -> bool {
+    let Some(partition) = cx.node.partitions.get(&name.0, name.1) else { return false };
+    let (directories, name, path) = (cx.node.directories.clone(), name.clone(), path.to_owned());
+    cx.node.offload.run(move || directories.lacks_space(&name, &path, partition.log().size())).await
+}
+
+async fn request_move(cx: &RequestContext, name: ReplicaName, path: &str) -> ErrorCode {
     if let Err(error) = cx.check_cluster(AclOperation::Alter) {
         return error;
+    }
+    if lacks_space(cx, &name, path).await {
+        return ErrorCode::KafkaStorageError;
     }
     let (directories, partitions) = (&cx.node.directories, &cx.node.partitions);
     let is_local = partitions.get(&name.0, name.1).is_some_and(|partition| !partition.is_failed());
@@ -40,11 +49,11 @@ pub(crate) async fn handle(cx: &RequestContext, request: AlterReplicaLogDirsRequ
     let mut results = Vec::new();
     for AlterReplicaLogDir { path, topics } in request.dirs {
         for topic in topics {
-            let partition_result = |index: i32| AlterReplicaLogDirPartitionResult {
-                partition_index: index,
-                error_code: request_move(cx, (topic.name.clone(), index), &path).code(),
-            };
-            let partitions = topic.partitions.iter().map(|index| partition_result(*index)).collect();
+            let mut partitions = Vec::new();
+            for partition_index in topic.partitions {
+                let error_code = request_move(cx, (topic.name.clone(), partition_index), &path).await.code();
+                partitions.push(AlterReplicaLogDirPartitionResult { partition_index, error_code });
+            }
             results.push(AlterReplicaLogDirTopicResult { topic_name: topic.name.clone(), partitions });
         }
     }

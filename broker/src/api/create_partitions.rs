@@ -1,12 +1,13 @@
 //! CreatePartitions (key 37, versions 0-3).
 //!
-//! KIP-195. The partition count can only grow, and existing records are not redistributed.
+//! KIP-195. The partition count can only grow, and existing records are not redistributed. Unlike Kafka, it
+//! refuses to grow an internal topic.
 
 use std::collections::BTreeMap;
 
 use bytestring::ByteString;
 use goatq_controller::decide::partitions::{CreatePartitions, CreatePartitionsError, MorePartitions};
-use goatq_controller::image::AclOperation;
+use goatq_controller::image::{AclOperation, MetadataImage};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::create_partitions::{
     CreatePartitionsRequest, CreatePartitionsResponse, CreatePartitionsTopic, CreatePartitionsTopicResult,
@@ -15,8 +16,21 @@ use goatq_protocol::message::create_partitions::{
 use super::RequestContext;
 use super::common::distinct::duplicates;
 use super::common::mutation_quota::MutationQuota;
-use super::common::partition_error::{MIRRORED, is_mirrored};
+use super::common::partition_error::{MIRRORED, is_internal, is_mirrored};
 use super::common::submit::{refusal, submit};
+
+const INTERNAL: &str = "The coordinators find their state in this internal topic by its partition count. With more \
+                        partitions, groups would lose their offsets and producers their transactions.";
+
+/// Returns why a topic may not grow, if so.
+fn forbidden(image: &MetadataImage, topic: &CreatePartitionsTopic) -> Option<&'static str> {
+    let is_unchanged = image.topics.by_name(&topic.name).is_some_and(|known| topic.count <= known.partition_count());
+    match () {
+        () if is_mirrored(image, &topic.name) => Some(MIRRORED),
+        () if is_internal(&topic.name) && !is_unchanged => Some(INTERNAL),
+        () => None,
+    }
+}
 
 fn error_code(error: &CreatePartitionsError) -> ErrorCode {
     match error {
@@ -40,8 +54,8 @@ pub(crate) async fn handle(cx: &RequestContext, request: CreatePartitionsRequest
     let unique = request.topics.into_iter().filter(|topic| !repeated.contains(&topic.name));
     let (allowed, denied): (Vec<_>, Vec<_>) = unique.partition(may_alter);
     let image = cx.node.image();
-    let (mirrored, mut allowed): (Vec<_>, Vec<_>) =
-        allowed.into_iter().partition(|topic| is_mirrored(&image, &topic.name));
+    let (protected, mut allowed): (Vec<_>, Vec<_>) =
+        allowed.into_iter().partition(|topic| forbidden(&image, topic).is_some());
     let (mut quota, mut throttled) = (MutationQuota::new(cx, cx.api_version >= 3), Vec::new());
     allowed.retain(|topic| {
         let existing = cx.node.image().topics.by_name(&topic.name).map_or(usize::MAX, |known| known.partitions.len());
@@ -71,9 +85,9 @@ pub(crate) async fn handle(cx: &RequestContext, request: CreatePartitionsRequest
         }
     }
     results.extend(repeated.into_iter().map(|name| result(name, Some(code(CreatePartitionsError::Duplicate)))));
-    results.extend(
-        mirrored.into_iter().map(|topic| result(topic.name, Some((ErrorCode::PolicyViolation, MIRRORED.into())))),
-    );
+    results.extend(protected.iter().map(|topic| {
+        result(topic.name.clone(), forbidden(&image, topic).map(|reason| (ErrorCode::PolicyViolation, reason.into())))
+    }));
     let refused = Some(refusal(ErrorCode::TopicAuthorizationFailed));
     results.extend(denied.into_iter().map(|topic| result(topic.name, refused.clone())));
     results.extend(throttled);

@@ -1,7 +1,8 @@
 //! DeleteTopics (key 20, versions 1-6).
 //!
 //! From version 6, topics can be given by name or by id (KIP-516). With `delete.topic.enable=false` nothing is deleted
-//! (KIP-322). With `deleted.topic.retention.ms` the topics stay recoverable, which Kafka clients cannot tell.
+//! (KIP-322). With `deleted.topic.retention.ms` the topics stay recoverable, which Kafka clients cannot tell. Unlike
+//! Kafka, it refuses to delete an internal topic.
 
 use std::collections::BTreeSet;
 
@@ -14,10 +15,14 @@ use goatq_protocol::message::delete_topics::{DeletableTopicResult, DeleteTopicsR
 use super::RequestContext;
 use super::common::distinct::duplicates;
 use super::common::mutation_quota::MutationQuota;
+use super::common::partition_error::is_internal;
 use super::common::submit::{WireError, refusal, submit};
 
 const NOT_RECOVERABLE: &str = "deleted.topic.retention.ms is set, but topics are recoverable only from format level 2. \
                                Run `goatq cluster upgrade`, or set it to 0 to delete topics for good.";
+
+const INTERNAL: &str = "This internal topic holds the only copy of the coordinators' state, such as group offsets. Delete \
+                        groups or abort transactions instead.";
 
 fn error_code(error: &DeleteTopicError) -> ErrorCode {
     match error {
@@ -98,7 +103,7 @@ fn admit(cx: &RequestContext, requested: Vec<TopicReference>) -> (Vec<TopicRefer
         match (&topic.name, topic.id.is_zero()) {
             (None, true) => results.push(rejected(topic, DeleteTopicError::Neither)),
             (Some(_), false) => results.push(rejected(topic, DeleteTopicError::Both)),
-            _ => match authorize(cx, topic) {
+            _ => match authorize(cx, topic).and_then(|topic| protect_internal(cx, topic)) {
                 Ok(topic) => admitted.push(topic),
                 Err(result) => results.push(result),
             },
@@ -114,6 +119,15 @@ fn admit(cx: &RequestContext, requested: Vec<TopicReference>) -> (Vec<TopicRefer
     }
     admitted.retain(|topic| !by_name_and_id.contains(topic));
     (admitted, results)
+}
+
+fn protect_internal(cx: &RequestContext, topic: TopicReference) -> Result<TopicReference, DeletableTopicResult> {
+    let image = cx.node.image();
+    let name = topic.name.as_ref().or(image.topics.by_id(&topic.id).map(|known| &known.name));
+    if name.is_some_and(|name| is_internal(name)) {
+        return Err(result(topic, Some((ErrorCode::PolicyViolation, INTERNAL.into()))));
+    }
+    Ok(topic)
 }
 
 /// Requires DELETE on the cluster or the topic. Only DESCRIBE reveals whether a name exists and what an id stands for.

@@ -11,7 +11,7 @@ use goatq_controller::image::{ConfigKind, ConfigResource, MetadataImage};
 use super::group::streams::StreamsSettings;
 use super::key::{Key, Kind, Scope, Status};
 use super::layers::{Dynamic, Layers};
-use super::{GroupSettings, LiveConfig, check, client_metrics, overrides, queue, table, tiering};
+use super::{GroupSettings, LiveConfig, check, client_metrics, overrides, queue, safeguards, table, tiering};
 use crate::security::quotas::entity::Entity;
 
 /// Validates changes against one node's configuration. All nodes in a cluster use the same table.
@@ -180,6 +180,8 @@ impl ConfigValidator for TableValidator {
         changed: &[&str],
     ) -> Checked {
         self.validate(resource, values, changed)?;
+        let inter_broker = &self.config.current().network.inter_broker_listener;
+        safeguards::validate(image, inter_broker, resource, values).map_err(InvalidConfig)?;
         let level = image.features.format_level();
         self.config.with_layers(|layers| queue::validate(resource.kind, values, layers, level)).map_err(InvalidConfig)
     }

@@ -52,7 +52,7 @@ fn report(node: &Node) -> BrokerReport {
     }
     BrokerReport {
         id: node.id,
-        free_bytes: node.directories.open().iter().map(free).sum(),
+        free_bytes: node.directories.open().iter().filter(|dir| dir.health().has_space()).map(free).sum(),
         partitions: partitions.into_iter().collect(),
     }
 }

@@ -60,7 +60,7 @@ pub enum VoterError {
     /// There is no such node.
     #[error("Node {0} is not a member of the quorum.")]
     Unknown(i32),
-    /// The node is still running or is a voter.
+    /// The node is still running or is a voter. For the removal of a voter: the others have no majority without it.
     #[error("Node {0} is a voter or is still running: remove it from the voters and stop it first.")]
     InUse(i32),
 }
@@ -101,6 +101,12 @@ pub fn remove(membership: &Membership, id: i32, directory: Uuid) -> Result<u64, 
         return Err(VoterError::NotFound { id, directory });
     }
     if membership.voter_ids().count() > 1 { Ok(raft_id) } else { Err(VoterError::Last(id)) }
+}
+
+/// Whether the voters other than `removed` have a majority among themselves, given the nodes that respond.
+pub(crate) fn has_majority_without(membership: &Membership, removed: u64, responds: impl Fn(u64) -> bool) -> bool {
+    let others: Vec<_> = membership.voter_ids().filter(|id| *id != removed).collect();
+    others.iter().filter(|id| responds(**id)).count() * 2 > others.len()
 }
 
 /// Checks that observer `id` may be removed. A `recently_active` node still needs the metadata and cannot be.

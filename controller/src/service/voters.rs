@@ -41,7 +41,8 @@ pub struct AddVoter {
     pub directory_id: Uuid,
 }
 
-/// Removes a voter. If it is still running, it becomes an observer.
+/// Removes a voter. If it is still running, it becomes an observer. Fails with [`VoterError::InUse`] unless a majority
+/// of the other voters respond.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RemoveVoter {
     /// The expected cluster id, if given.
@@ -80,6 +81,10 @@ impl LeaderRequest for AddVoter {
                 None => Err(VoterError::Busy),
             };
             match allowed {
+                // In an idle cluster, a node that has died still has every entry.
+                Ok(node) if !controller.roll_call(|responds| responds(node)).await => {
+                    return Ok(Err(VoterError::Lagging { id, directory: directory_id }));
+                }
                 Ok(node) => {
                     tracing::info!(node = id, directory = %directory_id, "adding voter to the quorum");
                     return controller.change_members(ChangeMembers::AddVoterIds(BTreeSet::from([node])), true).await;
@@ -111,6 +116,13 @@ impl LeaderRequest for RemoveVoter {
             Ok(node) => node,
             Err(error) => return Ok(Err(error)),
         };
+        if !controller.roll_call(|responds| voters::has_majority_without(&membership, node, responds)).await {
+            return if controller.running.is_leader() {
+                Ok(Err(VoterError::InUse(id)))
+            } else {
+                Err(controller.not_leader())
+            };
+        }
         if node == *controller.running.raft.node_id() {
             // The caller retries on the new leader, which removes this voter.
             controller.resign(TRANSFER_TIMEOUT).await;
@@ -194,6 +206,25 @@ impl Controller {
             sleep(Duration::from_millis(RECENT_CONTACT_MS)).await;
         }
         self.has_recent_contact(id)
+    }
+
+    /// Sends heartbeats, and waits until the nodes that have responded since then are `enough`. Returns `false` after
+    /// two election timeouts. Earlier contact does not count, because a node may have just died.
+    async fn roll_call(&self, enough: impl Fn(&dyn Fn(u64) -> bool) -> bool) -> bool {
+        let (started, mut metrics) = (Instant::now(), self.running.raft.metrics());
+        let deadline = started + (self.running.election_timeout * 2).min(TRANSFER_TIMEOUT);
+        self.running.raft.trigger().heartbeat().await.ok();
+        loop {
+            let (elapsed, status) = (started.elapsed().as_millis(), self.status());
+            let heard =
+                |id| id == status.node_id || status.heard_ms.get(&id).is_some_and(|ago| u128::from(*ago) <= elapsed);
+            if enough(&|id| i32::try_from(id).is_ok_and(heard)) {
+                return true;
+            }
+            if !matches!(timeout_at(deadline, metrics.changed()).await, Ok(Ok(()))) {
+                return false;
+            }
+        }
     }
 
     pub(super) async fn change_members(&self, change: ChangeMembers<u64, QuorumNode>, retain: bool) -> Changed {

@@ -3,8 +3,10 @@
 mod backup;
 mod cluster;
 mod dev;
+mod diagnosis;
 mod groups;
 mod queues;
+mod safeguards;
 mod security;
 mod terminal;
 mod tiering;

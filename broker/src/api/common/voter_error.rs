@@ -6,7 +6,7 @@ use goatq_controller::raft::voters::VoterError;
 use goatq_controller::service::calls::LeaderRequest;
 use goatq_protocol::ErrorCode;
 
-use super::submit::submit_authorized;
+use super::submit::{WireError, submit_authorized};
 use crate::api::RequestContext;
 
 /// Maps a voter change error to its error code.
@@ -31,7 +31,12 @@ pub(in crate::api) async fn change_members<C>(
 where
     C: LeaderRequest<Answer = Result<(), VoterError>>,
 {
-    match submit_authorized(cx, AclOperation::Alter, change, timeout_ms).await {
+    response_fields(submit_authorized(cx, AclOperation::Alter, change, timeout_ms).await)
+}
+
+/// Converts the result of a membership change to the error code and message for the client.
+pub(in crate::api) fn response_fields(result: Result<Result<(), VoterError>, WireError>) -> (i16, Option<ByteString>) {
+    match result {
         Ok(Ok(())) => (ErrorCode::None.code(), None),
         Ok(Err(error)) => (error_code(&error).code(), Some(error.to_string().into())),
         Err((code, message)) => (code.code(), Some(message)),

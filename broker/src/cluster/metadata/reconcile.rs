@@ -25,8 +25,8 @@ use super::plan::PartitionKey;
 use crate::partition::directories::{Directories, LogLocation, ReplicaName};
 use crate::runtime::clock::Clock;
 
-const REMEDY: &str = "goatQ neither serves nor deletes a quarantined log. Read it with `goatq log dump`, remove the \
-                      folder if it is not needed, or see docs/quarantine.md to put it back into service";
+const REMEDY: &str = "goatQ neither serves nor deletes a quarantined log. It may be the only copy of its records. Read \
+                      it with `goatq log dump`, or see docs/quarantine.md to put it back into service";
 const NO_REMOVAL: &str = "it is not assigned to this broker, and no deletion or reassignment is pending for it";
 const OTHER_TOPIC: &str = "the topic of this name has another topic id";
 const DUPLICATE: &str = "another log directory holds the copy in use";

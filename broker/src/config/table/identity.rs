@@ -67,7 +67,7 @@ keys! { pub(super) KEYS:
         "A node whose clock differs from most nodes' by more than this is reported, deletes nothing by age and takes \
          its timestamps from the others; 0 disables this. A comparison can be off by 3 seconds on a slow network.";
     "node.id" Int Some("1"), High ReadOnly AtLeast(0), Honoured
-        "Unique, non-negative id of this node. Never reuse a lost node's id unless its disk has been wiped.";
+        "Unique, non-negative id of this node. Reuse a lost node's id only if that node never starts again.";
     "node.silence.timeout.ms" Int Some("1250"), Medium ReadOnly AtLeast(0), Honoured
         "A node from which most voters receive nothing for this long is fenced, and replaced as active controller; 0 \
          disables this. While this key is unset, setting broker.session.timeout.ms or broker.heartbeat.interval.ms \

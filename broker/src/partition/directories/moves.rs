@@ -73,6 +73,14 @@ impl Directories {
         self.set_destination(name, to, already_there)
     }
 
+    /// Whether moving a replica of this size to a directory would use up its free space. Blocks.
+    pub(crate) fn lacks_space(&self, name: &ReplicaName, path: &str, bytes: u64) -> bool {
+        let (path, home) =
+            (normalize_path(Path::new(path)), self.locations.lock().get(name).map(|home| home.dir_index));
+        let to = self.open.iter().position(|dir| normalize_path(dir.path()) == path);
+        to.is_some_and(|to| home != Some(to) && !self.open[to].health().has_space_for(bytes))
+    }
+
     fn set_destination(&self, name: ReplicaName, to: usize, already_there: bool) -> Result<(), MoveRequestError> {
         let mut requested = self.requested.replicas.lock();
         if already_there {

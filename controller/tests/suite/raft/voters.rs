@@ -151,3 +151,31 @@ async fn voter_change_completes_after_leader_failure_at_any_point() {
         pending.abort();
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_voter_that_the_majority_needs_is_not_removed() {
+    let mut quorum = Quorum::start().await;
+    quorum.set(1).await;
+    let leader = quorum.leader().await;
+    let others: Vec<u64> = NODES.into_iter().filter(|node| *node != leader).collect();
+    quorum.crash(others[0]).await;
+    for needed in [others[1], leader] {
+        assert_eq!(quorum.node(leader).submit(remove(needed)).await, Ok(Err(VoterError::InUse(number(needed)))));
+    }
+    for removable in others {
+        assert_eq!(quorum.node(leader).submit(remove(removable)).await, Ok(Ok(())));
+    }
+    quorum.set(2).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_observer_that_died_after_catching_up_gets_no_vote() {
+    let mut quorum = Quorum::start().await;
+    quorum.start_node(4).await;
+    quorum.set(1).await;
+    quorum.agree_on(1).await;
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    quorum.crash(4).await;
+    let lagging = VoterError::Lagging { id: 4, directory: directory_id(4) };
+    assert_eq!(quorum.node(quorum.leader().await).submit(add(4)).await, Ok(Err(lagging)));
+}

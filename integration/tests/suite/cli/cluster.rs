@@ -2,8 +2,7 @@
 
 use std::process::Stdio;
 
-use goatq_integration::cluster::{CLUSTER_ID, Cluster, send_request};
-use goatq_protocol::message::DeleteTopicsRequest;
+use goatq_integration::cluster::{CLUSTER_ID, Cluster};
 use serde_json::json;
 
 use super::*;
@@ -110,13 +109,15 @@ fn replicas_move_between_directories() {
 
 #[test]
 fn only_hanging_transactions_are_aborted() {
-    let (node, cli) = start();
+    let (mut node, cli) = start();
     cli.ok("topic create t -c retention.ms=-1");
     let _open = open_transaction(&node, "t", "open");
     cli.ok("topic produce t --value blocked");
     assert_eq!(cli.json("cluster abort-transactions t -y"), json!([]));
-    let lose_state = DeleteTopicsRequest { topic_names: vec!["__transaction_state".into()], ..Default::default() };
-    assert_eq!(send_request(&node, &lose_state, 5).unwrap().responses[0].error_code, 0);
+    node.terminate().unwrap();
+    std::fs::remove_dir_all(node.data().join("__transaction_state-0")).unwrap();
+    node.restart().unwrap();
+    cli.ok("cluster wait");
     cli.shows(DOCTOR, "t-0 at offset 0 Run `goatq cluster abort-transactions t`");
     cli.fails("cluster abort-transactions t", 2, "--yes");
     assert_eq!(cli.ok("topic consume t -e --read-committed"), "");

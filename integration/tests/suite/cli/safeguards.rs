@@ -1,0 +1,52 @@
+//! The server refuses administrative operations that the cluster would not survive.
+
+use goatq_integration::cluster::{CLUSTER_ID, send_request};
+use goatq_protocol::ErrorCode;
+use goatq_protocol::message::{DeleteTopicsRequest, UnregisterBrokerRequest};
+
+use super::cluster::start_cluster;
+use super::*;
+
+#[test]
+fn internal_topics_keep_their_partitions_and_records() {
+    let (node, cli) = start();
+    cli.ok("topic produce t --value one");
+    assert_eq!(cli.ok("topic consume t -e -g g"), "one\n");
+    cli.fails("topic alter __consumer_offsets --partitions 9 -y", 1, "groups would lose their offsets");
+    for change in ["-c cleanup.policy=delete", "-c cleanup.policy=compact,delete"] {
+        cli.fails(&format!("topic alter __consumer_offsets {change} -y"), 1, "needs cleanup.policy=compact");
+    }
+    cli.fails("topic create __transaction_state", 1, "needs cleanup.policy=compact");
+    cli.ok("topic alter __consumer_offsets -c segment.ms=3600000");
+    let delete = DeleteTopicsRequest { topic_names: vec!["__consumer_offsets".into()], ..Default::default() };
+    assert_eq!(send_request(&node, &delete, 5).unwrap().responses[0].error_code, ErrorCode::PolicyViolation.code());
+    assert_eq!(cli.ok("topic consume t -e -g g"), "");
+}
+
+#[test]
+fn configs_that_stop_the_cluster_are_refused() {
+    let (_node, cli) = start();
+    cli.fails("cluster config set max.connections=0", 1, "would lock out");
+    cli.fails("cluster drain --from-id 0", 1, "drains every broker");
+    cli.ok("topic create t");
+}
+
+#[test]
+fn membership_changes_and_moves_need_nodes_that_can_do_the_work() {
+    let (mut cluster, cli) = start_cluster(&["min.insync.replicas=2"]);
+    let _broker = cluster.start_broker(4, CLUSTER_ID).unwrap();
+    cli.ok("cluster wait --brokers 4");
+    cli.fails("cluster add-voter 4 CONTROLLER://127.0.0.1:1", 1, "only a broker");
+
+    cli.ok("topic create t -p 1 -r 1");
+    cli.ok("cluster move t --to 1");
+    let unregistered = send_request(&cluster.nodes[0], &UnregisterBrokerRequest { broker_id: 1 }, 0).unwrap();
+    assert!(unregistered.error_message.unwrap().contains("only in-sync replica of t-0"));
+
+    cluster.node(3).kill().unwrap();
+    cli.shows("cluster status", "brokers are down: 3");
+    cli.fails("cluster move t --to 1,3 --no-wait", 1, "Broker 3 is down");
+    cli.fails("cluster remove-voter 2 -y", 1, "would be no majority");
+    cli.ok("topic produce t --value still");
+    cli.ok("cluster remove-voter 3 -y");
+}
