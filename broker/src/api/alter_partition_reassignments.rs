@@ -70,7 +70,7 @@ async fn reassign(
     timeout_ms: i32,
 ) -> Result<Vec<ReassignableTopicResponse>, WireError> {
     cx.check_cluster(AclOperation::Alter).map_err(refusal)?;
-    let refused = feasible::remove_infeasible(cx, &mut command, timeout_ms).await?;
+    let refused = feasible::remove_infeasible(cx, &mut command).await;
     // The controller returns results in request order.
     let decided = submit(cx, command.clone(), timeout_ms).await?;
     let mut responses = Vec::new();

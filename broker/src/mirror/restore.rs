@@ -204,7 +204,7 @@ impl Mirrors {
                 let reason = match restore_of(&image, id) {
                     Some(owner) if owner.name == *restore.name => continue,
                     Some(other) => unfinished(other),
-                    None => "delete it, or use --exclude-topics or --rename-to".to_owned(),
+                    None => "use --rename-to or --exclude-topics".to_owned(),
                 };
                 return Err(MirrorError::new(ErrorCode::DuplicateResource, format!("topic {name} exists: {reason}")));
             }

@@ -101,7 +101,8 @@ impl Mirrors {
                 Some(known) if known.promoted || ![Uuid::ZERO, topic.topic_id].contains(&known.source_topic_id) => {}
                 None if topic.is_internal || !link.selects(name) => {}
                 None if image.topics.by_name(name).is_some() => plan.problems.push(format!(
-                    "topic {name}: this cluster has a topic of that name; delete it or use --exclude-topics"
+                    "topic {name}: this cluster has a topic of that name; use --exclude-topics, or delete it if nobody needs its \
+                     records"
                 )),
                 _ => resources.push(DescribeConfigsResource {
                     resource_type: ConfigKind::Topic.id(),

@@ -16,14 +16,21 @@ const MIN_INTERVAL: Duration = Duration::from_secs(1);
 /// Smaller partitions are too small to matter and are not reported.
 const MIN_REPORTED_BYTES: u64 = 64 << 10;
 
-/// Reports until cancelled.
+/// Reports until cancelled: once per interval, and as soon as a directory fills up or has room again, because
+/// reassignments to a full broker are refused.
 pub(crate) async fn run(node: Arc<Node>, cancel: CancellationToken) {
+    let (mut reported_at, mut reported_full) = (node.clock.monotonic(), None);
     loop {
-        let interval = (node.config.current().balance.interval / 2).clamp(MIN_INTERVAL, MAX_INTERVAL);
         tokio::select! {
             () = cancel.cancelled() => return,
-            () = tokio::time::sleep(interval) => {}
+            () = tokio::time::sleep(MIN_INTERVAL) => {}
         }
+        let interval = (node.config.current().balance.interval / 2).clamp(MIN_INTERVAL, MAX_INTERVAL);
+        let full = node.directories.open().iter().filter(|dir| !dir.health().has_space()).count();
+        if reported_full == Some(full) && node.clock.monotonic().saturating_sub(reported_at) < interval {
+            continue;
+        }
+        (reported_at, reported_full) = (node.clock.monotonic(), Some(full));
         let source = node.clone();
         let report = node.offload.run(move || report(&source)).await;
         let result = tokio::select! {
@@ -52,7 +59,7 @@ fn report(node: &Node) -> BrokerReport {
     }
     BrokerReport {
         id: node.id,
-        free_bytes: node.directories.open().iter().filter(|dir| dir.health().has_space()).map(free).sum(),
+        free_bytes: node.directories.open().iter().map(free).sum(),
         partitions: partitions.into_iter().collect(),
     }
 }

@@ -246,7 +246,8 @@ fn checked_configs(topic: &NewTopic, cx: &Context<'_>) -> Result<BTreeMap<String
         configs.insert(key.to_string(), value.to_string());
     }
     let changed: Vec<&str> = configs.keys().map(String::as_str).collect();
-    if !changed.is_empty() {
+    // An internal topic may be invalid for a config that it lacks.
+    if !changed.is_empty() || topic.name.starts_with("__") {
         cx.validator.validate_in(cx.image, &ConfigResource::topic(&*topic.name), &configs, &changed)?;
     }
     super::remote::on_config_change(cx.image, &ConfigResource::topic(&*topic.name), &configs)?;

@@ -26,6 +26,8 @@ use crate::{
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(8);
 /// Timeout of the leadership transfer before the leader is removed as a voter.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(4);
+/// How long the nodes that a change depends on may take to respond to a heartbeat.
+const ROLL_CALL_TIMEOUT: Duration = Duration::from_secs(4);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Backoff between auto-join attempts.
 const JOIN_RETRY_BACKOFF: Duration = Duration::from_secs(1);
@@ -209,13 +211,13 @@ impl Controller {
     }
 
     /// Sends heartbeats, and waits until the nodes that have responded since then are `enough`. Returns `false` after
-    /// two election timeouts. Earlier contact does not count, because a node may have just died.
+    /// the timeout. Earlier contact does not count, because a node may have just died.
     async fn roll_call(&self, enough: impl Fn(&dyn Fn(u64) -> bool) -> bool) -> bool {
         let (started, mut metrics) = (Instant::now(), self.running.raft.metrics());
-        let deadline = started + (self.running.election_timeout * 2).min(TRANSFER_TIMEOUT);
+        let deadline = started + ROLL_CALL_TIMEOUT;
         self.running.raft.trigger().heartbeat().await.ok();
         loop {
-            let (elapsed, status) = (started.elapsed().as_millis(), self.status());
+            let (status, elapsed) = (self.status(), started.elapsed().as_millis());
             let heard =
                 |id| id == status.node_id || status.heard_ms.get(&id).is_some_and(|ago| u128::from(*ago) <= elapsed);
             if enough(&|id| i32::try_from(id).is_ok_and(heard)) {

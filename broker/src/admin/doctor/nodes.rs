@@ -52,7 +52,7 @@ pub(super) fn disks(id: i32, dirs: &[DescribeLogDirsResult], configs: &[ConfigEn
             return Some(Finding::new(Critical, "disks", summary, remedy));
         }
         let space = Space { total: dir.total_bytes.try_into().ok()?, available: dir.usable_bytes.try_into().ok()? };
-        let remedy = "Add space, lower retention, or delete records with `goatq topic trim`.";
+        let remedy = "Add space, or move replicas with `goatq cluster move`. Lower retention only for records that nobody needs.";
         if !reserve.leaves_space(space, false) {
             let state = if reserve.leaves_space(space, true) { "disk nearly full" } else { "disk full" };
             let (free, limit) = (space.available, reserve.on(space));

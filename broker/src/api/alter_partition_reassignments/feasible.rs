@@ -8,26 +8,24 @@ use goatq_controller::decide::MAX_PARTITIONS_PER_REQUEST;
 use goatq_controller::decide::reassign::AlterPartitionReassignments;
 use goatq_controller::image::{ConfigResource, PartitionImage};
 use goatq_controller::service::{DescribeUsage, Usage};
-use goatq_protocol::ErrorCode;
 
 use crate::api::RequestContext;
-use crate::api::common::submit::{WireError, submit};
+use crate::api::common::submit::submit;
+
+const USAGE_TIMEOUT_MS: i32 = 3_000;
 
 /// Takes those partitions out of the command. Returns their indexes and the reasons, for each of its topics.
 pub(super) async fn remove_infeasible(
     cx: &RequestContext,
     command: &mut AlterPartitionReassignments,
-    timeout_ms: i32,
-) -> Result<Vec<Vec<(i32, String)>>, WireError> {
+) -> Vec<Vec<(i32, String)>> {
     let image = cx.node.image();
     let known = command.topics.iter().filter_map(|(name, targets)| Some((image.topics.any_by_name(name)?.id, targets)));
     let keys = known.flat_map(|(id, targets)| targets.iter().map(move |(index, _)| (id, *index)));
     let keys: Vec<_> = keys.take(MAX_PARTITIONS_PER_REQUEST).collect();
-    let Usage { mut free_bytes, sizes, .. } = match submit(cx, DescribeUsage(keys.clone()), timeout_ms).await {
-        // A controller of an older release does not know the request.
-        Err((ErrorCode::UnknownServerError, _)) => Usage::default(),
-        usage => usage?,
-    };
+    // The sizes are only estimates, and a controller of an older release does not know the request.
+    let usage = submit(cx, DescribeUsage(keys.clone()), USAGE_TIMEOUT_MS).await;
+    let Usage { mut free_bytes, sizes, .. } = usage.unwrap_or_default();
     let mut size_of = BTreeMap::new();
     size_of.extend(keys.into_iter().zip(sizes));
     let is_fenced = |id| image.brokers.get(id).is_some_and(|broker| broker.fenced);
@@ -47,7 +45,7 @@ pub(super) async fn remove_infeasible(
         });
         refused
     });
-    Ok(refusals.collect())
+    refusals.collect()
 }
 
 /// The controller rejects a target with more than `brokers` replicas.

@@ -1,6 +1,6 @@
 //! The server refuses administrative operations that the cluster would not survive.
 
-use goatq_integration::cluster::{CLUSTER_ID, send_request};
+use goatq_integration::cluster::{CLUSTER_ID, send_request, wait_for_brokers};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::{DeleteTopicsRequest, UnregisterBrokerRequest};
 
@@ -44,7 +44,7 @@ fn membership_changes_and_moves_need_nodes_that_can_do_the_work() {
     assert!(unregistered.error_message.unwrap().contains("only in-sync replica of t-0"));
 
     cluster.node(3).kill().unwrap();
-    cli.shows("cluster status", "brokers are down: 3");
+    wait_for_brokers(&cluster.nodes[0], 3).unwrap();
     cli.fails("cluster move t --to 1,3 --no-wait", 1, "Broker 3 is down");
     cli.fails("cluster remove-voter 2 -y", 1, "would be no majority");
     cli.ok("topic produce t --value still");

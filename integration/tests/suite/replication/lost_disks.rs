@@ -142,6 +142,7 @@ fn recover_continues_from_the_newer_metadata_of_a_broker() {
 fn a_broker_that_recover_left_behind_rejoins_with_its_partitions() {
     let mut cluster = Cluster::start_with(3, &DEDICATED).unwrap();
     let mut broker = cluster.start_broker(4, CLUSTER_ID).unwrap();
+    goatq(&broker, "topic create early -p 1 -r 1");
     goatq(&broker, "topic produce early --value kept");
     goatq(&broker, "cluster wait --healthy");
     wait_until("every voter has the topic", || {

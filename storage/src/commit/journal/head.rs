@@ -79,7 +79,7 @@ impl Head {
         let corrupt = |reason| {
             let text = format!(
                 "{} is corrupt ({reason}). Records acknowledged just before the last crash may exist only in the \
-                 journal. Restore the file, or remove it to start without those records",
+                 journal. Restore the file, or move it to a safe place to start without those records",
                 path.display()
             );
             io::Error::new(io::ErrorKind::InvalidData, text)
