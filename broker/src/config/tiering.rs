@@ -157,7 +157,7 @@ pub(super) fn validate(name: &str, values: &BTreeMap<String, String>, layers: &L
     }
     store(layers)?;
     let topic = TopicConfig::build(values, layers);
-    if topic.compact || ["__consumer_offsets", "__transaction_state", "__share_group_state"].contains(&name) {
+    if topic.compact || super::safeguards::INTERNAL_TOPICS.contains(&name) {
         return Err(
             "Remote log storage does not support compacted or internal topics. Set cleanup.policy=delete.".into()
         );

@@ -10,8 +10,8 @@ use goatq_storage::error::AppendError as LogAppendError;
 use goatq_storage::health::DirHealth;
 
 use super::{AppendError, Partition};
+use crate::config::safeguards::INTERNAL_TOPICS;
 
-const INTERNAL_TOPICS: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
 /// How often a thread that waits for a partition's locks checks whether the directory has stalled.
 const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 

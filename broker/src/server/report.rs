@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use goatq_controller::service::BrokerReport;
 use goatq_protocol::Uuid;
+use goatq_storage::log_dir::LogDir;
 use tokio_util::sync::CancellationToken;
 
 use crate::node::Node;
@@ -26,7 +27,7 @@ pub(crate) async fn run(node: Arc<Node>, cancel: CancellationToken) {
             () = tokio::time::sleep(MIN_INTERVAL) => {}
         }
         let interval = (node.config.current().balance.interval / 2).clamp(MIN_INTERVAL, MAX_INTERVAL);
-        let full = node.directories.open().iter().filter(|dir| !dir.health().has_space()).count();
+        let full = node.directories.open().iter().filter(|dir| free(dir) == 0).count();
         if reported_full == Some(full) && node.clock.monotonic().saturating_sub(reported_at) < interval {
             continue;
         }
@@ -43,11 +44,12 @@ pub(crate) async fn run(node: Arc<Node>, cancel: CancellationToken) {
     }
 }
 
+fn free(dir: &Arc<LogDir>) -> u64 {
+    let has_room = dir.health().has_space() && !dir.health().stall().is_suspended();
+    dir.health().last_space().filter(|_| has_room).map_or(0, |space| space.available)
+}
+
 fn report(node: &Node) -> BrokerReport {
-    let free = |dir: &Arc<goatq_storage::log_dir::LogDir>| {
-        let has_room = dir.health().has_space() && !dir.health().stall().is_suspended();
-        dir.health().last_space().filter(|_| has_room).map_or(0, |space| space.available)
-    };
     let mut partitions: BTreeMap<Uuid, Vec<(i32, u64)>> = BTreeMap::new();
     for partition in
         node.partitions.all().into_iter().filter(|partition| partition.is_leader() && !partition.is_stalled())

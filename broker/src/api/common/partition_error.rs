@@ -9,7 +9,6 @@ use goatq_protocol::message::fetch::{LeaderIdAndEpoch, NodeEndpoint};
 use goatq_storage::error::AppendError as LogAppendError;
 
 use crate::api::RequestContext;
-use crate::config::safeguards::INTERNAL_TOPICS;
 use crate::partition::queue::OpenTransaction;
 use crate::partition::validate::RefusalKind;
 use crate::partition::{AppendError, CommitError, LeaderError, Partition, PartitionReadError};
