@@ -1,6 +1,6 @@
 //! Explains to the operator what is wrong with the quorum, and which node is at fault.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::collections::BTreeSet;
 
 use openraft::{Instant as _, async_runtime::watch::WatchReceiver};
 use tokio::time::Instant;
@@ -66,14 +66,12 @@ impl Controller {
         if !running.is_leader() {
             return false;
         }
-        let metrics = running.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let last_response =
-            |id: &u64| -> Option<Duration> { Some(metrics.heartbeat.as_ref()?.get(id)?.as_ref()?.elapsed()) };
-        let responds =
-            |id: &u64| *id == metrics.id || last_response(id).is_some_and(|ago| ago < running.election_timeout * 2);
-        let voters = || metrics.membership_config.voter_ids();
-        voters().filter(responds).count() * 2 > voters().count()
+        let voters: Vec<u64> = running.server_metrics().membership_config.voter_ids().collect();
+        let responds = |id: &&u64| {
+            let last = running.raft.metrics().borrow_watched().heartbeat.as_ref().and_then(|all| *all.get(id)?);
+            *id == running.raft.node_id() || last.is_some_and(|last| last.elapsed() < running.election_timeout * 2)
+        };
+        voters.iter().filter(responds).count() * 2 > voters.len()
     }
 
     fn describe_fault(&self, (id, fault): (i32, NodeFault), leader: i32) -> String {
