@@ -1,4 +1,4 @@
-//! Small inputs that ask for much memory. Each row would take a gigabyte or more if the broker obliged.
+//! Small inputs that ask for much memory.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -24,7 +24,7 @@ const MAX_PEAK_BYTES: u64 = 400 << 20;
 const COPIES: usize = 100_000;
 
 const ROWS: &[Row] = &[
-    row("compaction of a record with 16 million headers", compact_headers, "compacted"),
+    row("compaction of a record with 2 million headers", compact_headers, "compacted"),
     row("200 MiB in one record of a compacted topic", large_record, "10 MESSAGE_TOO_LARGE"),
     row("a restore that copies many defaults", |b| restore(b, 4_000, 10_000), "invalid topic default"),
     row("a restore with 20 MiB of JSON", |b| restore(b, 1, 1_500_000), "bytes of metadata"),
@@ -83,15 +83,19 @@ fn zigzag(number: usize) -> Vec<u8> {
 
 /// The record is a tombstone, so the cleaner rebuilds its batch to set the delete horizon.
 fn compact_headers(broker: &TestBroker) -> Result<Observed> {
-    const HEADERS: usize = 16_000_000;
+    const HEADERS: usize = 2_000_000;
+    let node = broker.node().context("no node")?;
+    let before = node.peak_resident_bytes()?;
     let record = [&b"\0\0\0\x02k\x01"[..], &zigzag(HEADERS), &[0, 1].repeat(HEADERS)].concat();
     let mut body = Vec::new();
     Compression::Zstd.compress(None, &[zigzag(record.len()), record].concat(), &mut body)?;
     for batch in [with_body(4, 1, &body), keyed(b"rolls the segment", 60_000)?] {
         anyhow::ensure!(produce(broker, batch)? == 0, "a valid batch was refused");
     }
-    let node = broker.node().context("no node")?;
     wait_until("the log is compacted", || Ok(node.log().contains("log compacted").then_some(())))?;
+    // Decoded headers would take 64 bytes each.
+    let growth = node.peak_resident_bytes()? - before;
+    anyhow::ensure!(growth < 48 * HEADERS as u64, "the node grew by {growth} bytes");
     Ok(Observed::Text("compacted".to_owned()))
 }
 
