@@ -461,6 +461,7 @@ fn honoured_keys_are_read() {
         include_str!("../mirror/security.rs"),
         include_str!("inter_node.rs"),
         include_str!("silence.rs"),
+        include_str!("clocks.rs"),
         &sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../protocol/security/src/sasl"), &["tests.rs"]),
         include_str!("live.rs"),
         include_str!("topic.rs"),
