@@ -15,11 +15,13 @@ pub(super) struct Broker {
     pub(super) is_fenced: bool,
 }
 
-/// Holds at most one entry per registered broker.
+/// Holds at most two entries per registered broker.
 #[derive(Debug, Default)]
 pub(super) struct ProbeTargets {
     /// The epoch of each broker whose last probe failed, and the start of the first such probe.
     failing: BTreeMap<i32, (i64, Duration)>,
+    /// The brokers that failed while they ran, and have not responded since. A restart does not repair a firewall.
+    unproven: BTreeSet<i32>,
 }
 
 impl ProbeTargets {
@@ -31,10 +33,14 @@ impl ProbeTargets {
         failures: &BTreeSet<i32>,
         suspects: &BTreeSet<i32>,
     ) -> Vec<(i32, i64)> {
+        self.unproven.extend(self.failing.keys().filter(|id| suspects.contains(id)));
+        self.unproven.retain(|id| brokers.contains_key(id));
         let is_watched = |id: &i32, broker: &Broker| !broker.is_fenced || suspects.contains(id);
         self.failing
             .retain(|id, (epoch, _)| brokers.get(id).is_some_and(|it| it.epoch == *epoch && is_watched(id, it)));
-        let is_doubted = |id: &i32| failures.contains(id) || suspects.contains(id) || self.failing.contains_key(id);
+        let is_doubted = |id: &i32| {
+            [failures, suspects, &self.unproven].iter().any(|ids| ids.contains(id)) || self.failing.contains_key(id)
+        };
         let (doubted, others): (Vec<_>, Vec<_>) =
             brokers.iter().filter(|(id, broker)| is_watched(id, broker)).partition(|(id, _)| is_doubted(id));
         let needs_controls = doubted.iter().any(|(id, broker)| !broker.is_fenced && self.failing.contains_key(id));
@@ -46,6 +52,7 @@ impl ProbeTargets {
     pub(super) fn record(&mut self, (id, epoch): (i32, i64), responded: bool, started: Duration) {
         if responded {
             self.failing.remove(&id);
+            self.unproven.remove(&id);
         } else {
             self.failing.entry(id).or_insert((epoch, started));
         }
@@ -85,5 +92,10 @@ mod tests {
             targets.record((1, 7), false, at(10));
             assert!(due(targets, gone, &[], &[]).is_empty() && targets.unreachable(at(20)).is_empty());
         }
+        // A broker that was unreachable while it ran is probed again after its restart.
+        targets.record((1, 7), false, at(10));
+        assert_eq!(due(targets, fenced, &[], &[1]), [1]);
+        assert!(due(targets, Broker { epoch: 8, ..fenced }, &[], &[]).is_empty());
+        assert_eq!(due(targets, Broker { epoch: 8, ..serving }, &[], &[]), [1]);
     }
 }
