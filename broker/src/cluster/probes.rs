@@ -1,7 +1,7 @@
 //! Finds the brokers that this one cannot reach on the inter-broker listener, and reports them to the voters.
 //!
 //! The controller hears from a broker over other connections, so it cannot see that replication to or from the broker
-//! fails. It compares the reports of all brokers instead. A healthy cluster sends no probes.
+//! fails. It compares the reports of all brokers instead. A healthy broker is probed once after each start.
 
 mod targets;
 
@@ -21,8 +21,8 @@ const INTERVAL: Duration = Duration::from_millis(500);
 /// The pause after a round in which a probe failed.
 const BACKOFF: Duration = Duration::from_secs(1);
 
-/// Probes the brokers whose connections have failed, as `lost` records it, until dropped. `peers` must record its own
-/// failures elsewhere.
+/// Probes the brokers that have started, or whose connections have failed as `lost` records it, until dropped. `peers`
+/// must record its own failures elsewhere.
 pub(crate) async fn run(node_id: i32, controller: Controller, lost: LostBrokers, peers: TcpPeers) {
     let (mut targets, origin) = (ProbeTargets::default(), Instant::now());
     loop {

@@ -20,8 +20,9 @@ pub(super) struct Broker {
 pub(super) struct ProbeTargets {
     /// The epoch of each broker whose last probe failed, and the start of the first such probe.
     failing: BTreeMap<i32, (i64, Duration)>,
-    /// The brokers that failed while they ran, and have not responded since. A restart does not repair a firewall.
-    unproven: BTreeSet<i32>,
+    /// The epoch in which each broker last responded. A new process may have a wrong address or a new firewall, and
+    /// must be found before it leads a partition.
+    responded: BTreeMap<i32, i64>,
 }
 
 impl ProbeTargets {
@@ -33,14 +34,11 @@ impl ProbeTargets {
         failures: &BTreeSet<i32>,
         suspects: &BTreeSet<i32>,
     ) -> Vec<(i32, i64)> {
-        self.unproven.extend(self.failing.keys().filter(|id| suspects.contains(id)));
-        self.unproven.retain(|id| brokers.contains_key(id));
+        self.responded.retain(|id, epoch| brokers.get(id).is_some_and(|broker| broker.epoch == *epoch));
         let is_watched = |id: &i32, broker: &Broker| !broker.is_fenced || suspects.contains(id);
         self.failing
             .retain(|id, (epoch, _)| brokers.get(id).is_some_and(|it| it.epoch == *epoch && is_watched(id, it)));
-        let is_doubted = |id: &i32| {
-            [failures, suspects, &self.unproven].iter().any(|ids| ids.contains(id)) || self.failing.contains_key(id)
-        };
+        let is_doubted = |id: &i32| failures.contains(id) || suspects.contains(id) || !self.responded.contains_key(id);
         let (doubted, others): (Vec<_>, Vec<_>) =
             brokers.iter().filter(|(id, broker)| is_watched(id, broker)).partition(|(id, _)| is_doubted(id));
         let needs_controls = doubted.iter().any(|(id, broker)| !broker.is_fenced && self.failing.contains_key(id));
@@ -52,8 +50,9 @@ impl ProbeTargets {
     pub(super) fn record(&mut self, (id, epoch): (i32, i64), responded: bool, started: Duration) {
         if responded {
             self.failing.remove(&id);
-            self.unproven.remove(&id);
+            self.responded.insert(id, epoch);
         } else {
+            self.responded.remove(&id);
             self.failing.entry(id).or_insert((epoch, started));
         }
     }
@@ -70,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_broker_is_probed_from_a_failure_until_it_responds_stops_or_restarts() {
+    fn a_broker_is_probed_after_a_start_or_a_failure_until_it_responds_or_stops() {
         let due = |targets: &mut ProbeTargets, first: Broker, failures: &[i32], suspects: &[i32]| {
             let others = (2..=4).map(|id| (id, Broker { epoch: 7, is_fenced: false }));
             let brokers = others.chain([(1, first)]).collect();
@@ -79,6 +78,8 @@ mod tests {
         };
         let (serving, fenced) = (Broker { epoch: 7, is_fenced: false }, Broker { epoch: 7, is_fenced: true });
         let (targets, at) = (&mut ProbeTargets::default(), Duration::from_secs);
+        assert_eq!(due(targets, serving, &[], &[]), [1, 2, 3, 4]);
+        (1..=4).for_each(|id| targets.record((id, 7), true, at(0)));
         assert!(due(targets, serving, &[], &[]).is_empty());
         assert_eq!(due(targets, serving, &[1], &[]), [1]);
         targets.record((1, 7), false, at(10));
@@ -88,14 +89,11 @@ mod tests {
         assert_eq!(targets.unreachable(at(12)), [(1, 7)].into());
         targets.record((1, 7), true, at(12));
         assert!(targets.unreachable(at(20)).is_empty());
-        for gone in [fenced, Broker { epoch: 8, ..serving }] {
+        assert_eq!(due(targets, Broker { epoch: 8, ..serving }, &[], &[]), [1], "restarted");
+        for (gone, expected) in [(fenced, &[][..]), (Broker { epoch: 8, ..serving }, &[1])] {
             targets.record((1, 7), false, at(10));
-            assert!(due(targets, gone, &[], &[]).is_empty() && targets.unreachable(at(20)).is_empty());
+            assert_eq!(due(targets, gone, &[], &[]), expected);
+            assert!(targets.unreachable(at(20)).is_empty());
         }
-        // A broker that was unreachable while it ran is probed again after its restart.
-        targets.record((1, 7), false, at(10));
-        assert_eq!(due(targets, fenced, &[], &[1]), [1]);
-        assert!(due(targets, Broker { epoch: 8, ..fenced }, &[], &[]).is_empty());
-        assert_eq!(due(targets, Broker { epoch: 8, ..serving }, &[], &[]), [1]);
     }
 }
