@@ -198,6 +198,17 @@ impl Partition {
         Ok(())
     }
 
+    /// Handles a follower's notice that its disk has stalled, unless it is meant for another leader epoch.
+    pub(crate) fn on_stalled_follower(&self, node: i32, leader_epoch: i32) {
+        if self.is_blocked() {
+            return;
+        }
+        let mut leader = self.leader.lock();
+        let state = leader.as_mut().filter(|state| state.epoch() == leader_epoch);
+        let effects = state.map(|state| state.on_stalled_follower(node));
+        self.apply_effects(leader, effects);
+    }
+
     /// Returns the lowest log start offset among replicas on live brokers (KIP-107), or `None` if this node is not the
     /// leader.
     pub fn low_watermark(&self, is_alive: impl Fn(i32) -> bool) -> Option<i64> {

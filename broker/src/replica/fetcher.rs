@@ -16,6 +16,7 @@
 
 mod active;
 mod assignment;
+mod declining;
 mod flow;
 mod response;
 mod session;
@@ -134,6 +135,7 @@ struct LeaderFetcher {
     short_wait_until: Option<Instant>,
     /// Partitions that the session fetches with a limit of 0 bytes.
     declining: BTreeSet<PartitionId>,
+    next_stall_notice: Duration,
     log_limiter: SharedLogLimiter,
 }
 
@@ -150,6 +152,7 @@ impl LeaderFetcher {
             stalled: BTreeSet::new(),
             short_wait_until: None,
             declining: BTreeSet::new(),
+            next_stall_notice: Duration::ZERO,
             log_limiter: SharedLogLimiter::default(),
         }
     }
@@ -193,7 +196,8 @@ impl LeaderFetcher {
         let visited = active.partitions();
         self.wait_durable(visited).await;
         let now = self.parts.clock.monotonic();
-        let (fetch_positions, syncing) = self.fetch_positions(visited, now);
+        let (mut fetch_positions, syncing) = self.fetch_positions(visited, now);
+        self.add_stall_notices(visited, &mut fetch_positions, now);
         self.may_fetch_ahead = false;
         if fetch_positions.is_empty() && active.is_all() {
             // All partitions are backing off; a new assignment may end that early.
@@ -247,17 +251,6 @@ impl LeaderFetcher {
             }
         }
         Ok(Round::Completed)
-    }
-
-    /// Notes which partitions of a request cannot store records, and has the session send their new limits.
-    fn update_declining(&mut self, followed: &Followed, positions: &Positions) {
-        self.declining.retain(|key| followed.contains_key(key));
-        for (key, partition) in positions.keys().filter_map(|key| followed.get_key_value(key)) {
-            let changed = if partition.can_store() { self.declining.remove(key) } else { self.declining.insert(*key) };
-            if changed {
-                self.session.resend(*key);
-            }
-        }
     }
 
     /// Chooses the partitions of a round. A new session and an exceeded throttle concern all of them.

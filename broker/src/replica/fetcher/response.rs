@@ -20,7 +20,7 @@ pub(super) async fn apply(
     offload: Offload,
 ) {
     let (now, now_ms) = clocks;
-    if partition.is_blocked() {
+    if requested.offset < 0 || partition.is_blocked() {
         return;
     }
     if data.error_code == ErrorCode::OffsetMovedToTieredStorage.code() {

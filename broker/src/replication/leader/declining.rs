@@ -2,8 +2,10 @@
 //!
 //! Such a follower fetches with a limit of 0 bytes. It still learns the high watermark and the log start offset, which
 //! lets it delete records. It cannot join the ISR, and leaves it at once if `min.insync.replicas` others remain.
+//!
+//! A follower that cannot sync its log must acknowledge nothing, so it declines with the offset -1.
 
-use super::{IsrProposal, Leader};
+use super::{Effects, IsrProposal, Leader};
 
 impl Leader {
     /// Records whether the fetch that is handled next declines records.
@@ -11,6 +13,12 @@ impl Leader {
         if let Some(follower) = self.followers.get_mut(&node) {
             follower.declines = declines;
         }
+    }
+
+    /// Handles a fetch that declines records and has no position.
+    pub(crate) fn on_stalled_follower(&mut self, node: i32) -> Effects {
+        self.set_declines(node, true);
+        Effects { high_watermark: None, proposal: self.remove_declining(node) }
     }
 
     /// Proposes an ISR without the declining followers, if `node` is one of them and enough replicas remain.

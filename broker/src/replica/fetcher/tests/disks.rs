@@ -69,6 +69,32 @@ async fn a_full_follower_leaves_the_isr_gets_no_records_and_returns_when_it_has_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_follower_that_cannot_sync_leaves_the_isr_and_acknowledges_nothing() {
+    let node = leader_on(Arc::new(SimDisk::new(1)), &SETTINGS).await;
+    let (leader, disk) = (node.node().partitions.get("t", 0).unwrap(), SimDisk::new(2));
+    let mut follower = Follower::on(&node, Arc::new(disk.clone()), Path::new("/f"), Reserve::default());
+    follower.sync();
+    follower.fetch();
+    disk.stall("/f");
+    produce(&leader, "a");
+    until(|| follower.partition.has_undurable()).await;
+    assert_eq!(leader.high_watermark(), 0);
+    let set_stalled = |is_stalled| {
+        follower.dir.health().stall().set_stalled(is_stalled);
+        follower.dir.health().stall().set_suspended(is_stalled);
+    };
+    set_stalled(true);
+    wait_for_isr(&node, &[LEADER]).await;
+    commit(&leader, "b").await;
+
+    disk.resume();
+    set_stalled(false);
+    wait_for_isr(&node, &[LEADER, FOLLOWER]).await;
+    follower.shutdown().await;
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_full_leader_hands_over_the_partitions_that_another_replica_can_lead() {
     let disk = SimDisk::new(1);
     let node = leader_on(Arc::new(disk.clone()), &SETTINGS).await;
