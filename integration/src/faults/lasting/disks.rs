@@ -23,6 +23,8 @@ const BULK_TOPIC: &str = "bulk";
 const BULK_RECORD_BYTES: usize = 512 << 10;
 /// About a quarter of the default reserve on a volume of the usual size.
 const BELOW_RESERVE_BYTES: u64 = 8 << 20;
+/// The default of `log.segment.delete.delay.ms`, for which a deleted topic keeps its space.
+const DELETE_DELAY: Duration = Duration::from_secs(60);
 /// Timeout for each step that prepares or ends a fault.
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -145,6 +147,11 @@ impl Breakage for SickDisk {
                 let code = send_request(&testbed.nodes[0], &request, 6).ok()?.responses.first()?.error_code;
                 [0, ErrorCode::UnknownTopicOrPartition.code()].contains(&code).then_some(())
             })?;
+            let volume = self.volume(SMALL_NODE)?;
+            wait_until("the deleted topic's space", DELETE_DELAY + STEP_TIMEOUT, || {
+                (volume.free_bytes().ok()? >= SMALL_DISK_BYTES / 4).then_some(())
+            })?;
+            testbed.mark_healed();
         }
         Ok(())
     }

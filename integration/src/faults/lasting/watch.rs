@@ -18,7 +18,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// The most lines that a node may log per second, averaged over the fault. The load creates about one topic per second,
 /// and a fail-over logs a few lines for each partition.
-const MAX_LINES_PER_SECOND: usize = 10;
+const MAX_LINES_PER_SECOND: usize = 5;
 
 /// What happened while the fault lasted.
 #[derive(Debug)]
