@@ -54,6 +54,7 @@ mod disconnects;
 pub(crate) mod export;
 mod format;
 mod formation;
+mod full_brokers;
 mod leader;
 mod links;
 mod rejoin;

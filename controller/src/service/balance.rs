@@ -70,6 +70,10 @@ pub(super) struct Reports {
 }
 
 impl Reports {
+    pub(super) fn full_brokers(&self) -> Vec<i32> {
+        self.free_bytes.iter().filter(|(_, free)| **free == 0).map(|(id, _)| *id).collect()
+    }
+
     fn record(&mut self, report: BrokerReport) {
         self.free_bytes.insert(report.id, report.free_bytes);
         let sizes = report

@@ -151,11 +151,7 @@ macro_rules! calls {
             type Answer = <$command as Command>::Response;
 
             async fn answer(self, controller: &Controller) -> Result<Self::Answer, SubmitError> {
-                // The first leader of a new quorum must set the cluster id before anything else.
-                if controller.image().cluster_id.is_empty() {
-                    return Err(controller.not_leader());
-                }
-                controller.submit_here(self).await
+                controller.submit_once_formed(self).await
             }
         })*
 
@@ -180,9 +176,8 @@ calls! {
     AlterToken, CreateToken, RemoveExpiredTokens,
     ChangeMirror, CreateMirror,
     AllocateProducerIds, AlterConfigs, AlterPartition, AlterPartitionReassignments, AssignDirectories, ChangeBroker, CreateAcls,
-    CreatePartitions, CreateTopics, DeleteAcls, DeleteTopics, ElectLeaders, IncrementalAlterConfigs, RegisterBroker, ReportLosses, UnregisterBroker;
-    CompareClock,
-    DescribeUsage, ReadSnapshot,
+    DeleteAcls, DeleteTopics, ElectLeaders, IncrementalAlterConfigs, RegisterBroker, ReportLosses, UnregisterBroker;
+    CompareClock, CreatePartitions, CreateTopics, DescribeUsage, ReadSnapshot,
     AddVoter, Announce, BrokerHeartbeat, BrokerReport, Describe, DescribeFormat, ForgetNode, LogDiverged, ProbeLog,
     BeaconCall, ConfirmLoss, RemoveVoter, UpdateFeatures, WantHeartbeat
 }
@@ -208,6 +203,14 @@ enum SendOutcome {
 }
 
 impl Controller {
+    /// Like [`Controller::submit_here`], once the first leader of a new quorum has set the cluster id.
+    pub(super) async fn submit_once_formed<C: Command>(&self, command: C) -> Result<C::Response, SubmitError> {
+        if self.image().cluster_id.is_empty() {
+            return Err(self.not_leader());
+        }
+        self.submit_here(command).await
+    }
+
     /// Handles a call locally or forwards it to the leader.
     pub(crate) async fn call<C: LeaderRequest>(&self, call: C) -> Result<C::Answer, SubmitError> {
         let (mut body, mut backoff) = (None, INITIAL_BACKOFF);

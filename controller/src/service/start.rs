@@ -64,12 +64,7 @@ pub(super) async fn start(
         MetadataQuorum::new(u64::from(node_id), raft_config, network, log_store, machine).await.map_err(raft_error)?;
     let (queue, jobs) = mpsc::channel(QUEUE_CAPACITY);
     let (stop, stopped) = watch::channel(false);
-    let rules = Rules {
-        validator,
-        defaults: config.topic_defaults,
-        supported: config.features.clone(),
-        entropy: Entropy::from_seed(config.seed),
-    };
+    let rules = rules(&config, validator);
     let (stale_sender, stale_receiver) = stale_record_channel(&config);
     let commits = Arc::default();
     let writer = Writer { raft: raft.clone(), queue: jobs, images: images.clone(), stop: stopped, rules, stale_sender };
@@ -118,6 +113,11 @@ pub(super) async fn start(
     }
     spawn_quorum_tasks(&controller, &config);
     Ok(controller)
+}
+
+fn rules(config: &ClusterConfig, validator: Arc<dyn ConfigValidator>) -> Rules {
+    let entropy = Entropy::from_seed(config.seed);
+    Rules { validator, defaults: config.topic_defaults, supported: config.features.clone(), entropy }
 }
 
 type StaleRecordChannel = (Option<mpsc::UnboundedSender<Bytes>>, Option<mpsc::UnboundedReceiver<Bytes>>);

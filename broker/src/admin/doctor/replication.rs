@@ -30,7 +30,7 @@ pub(super) fn partitions(topics: &[Topic], moves: &[Reassignment]) -> Vec<Findin
             partition.leader.is_some() && partition.replicas.iter().any(|id| !partition.isr.contains(id) && !is_new(id))
         })
     });
-    let remedy = "Start the brokers that are down, and stop no other until `goatq cluster wait --healthy` succeeds.";
+    let remedy = "Start or repair their brokers, and stop no other until `goatq cluster wait --healthy` succeeds.";
     let behind = Finding::new(Warning, "partitions", "partitions are under-replicated", remedy).affecting(behind);
     offline.into_iter().chain(behind).collect()
 }

@@ -78,9 +78,13 @@ fn claim_space(free_bytes: &mut BTreeMap<i32, u64>, brokers: &[i32], size: u64) 
     if let Some((id, free)) =
         brokers.iter().filter_map(|id| free_bytes.get_key_value(id)).find(|(_, free)| **free <= size)
     {
+        let room = match free {
+            0 => "no free space".to_owned(),
+            _ => format!("room for {free} more bytes, and the partition has {size}"),
+        };
         return Err(format!(
-            "Broker {id} has room for {free} more bytes, and the partition has {size}. Choose another broker, or free \
-             space and allow a minute for the broker to report it."
+            "Broker {id} has {room}. Choose another broker, or free space and allow a minute for the broker to report \
+             it."
         ));
     }
     for id in brokers {

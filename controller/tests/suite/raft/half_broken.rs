@@ -2,6 +2,10 @@
 
 use std::time::Duration;
 
+use goatq_controller::{
+    decide::topics::{CreateTopics, NewTopic},
+    service::BrokerReport,
+};
 use tokio::time::{sleep, timeout};
 
 use crate::raft::{
@@ -112,4 +116,21 @@ async fn voters_that_are_300_ms_apart_keep_their_controller_and_can_replace_it()
     }
     quorum.crash(leader).await;
     timeout(Duration::from_secs(5), quorum.set(2)).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_partitions_avoid_full_brokers_while_another_has_room() {
+    let (quorum, leader) = start(true).await;
+    let controller = quorum.node(leader);
+    for (name, full, expected) in [("one", &[2][..], &[1, 3][..]), ("all", &[1, 3], &[1, 2, 3])] {
+        for id in full {
+            controller.report(BrokerReport { id: *id, free_bytes: 0, partitions: Vec::new() }).await.unwrap();
+        }
+        let topics = vec![NewTopic { partitions: 6, replication_factor: 1, ..NewTopic::named(name) }];
+        controller.submit(CreateTopics { topics, validate_only: false }).await.unwrap();
+        let image = controller.image();
+        let leaders = image.topics.by_name(name).unwrap().partitions.iter().map(|partition| partition.leader);
+        assert_eq!(Vec::from_iter(leaders.collect::<std::collections::BTreeSet<_>>()), expected);
+        assert!(fenced(&quorum, leader).is_empty());
+    }
 }

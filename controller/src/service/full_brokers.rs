@@ -1,0 +1,62 @@
+//! Keeps new partitions off brokers that have reported no free space.
+//!
+//! Free space is not in the metadata. Placement therefore sees a full broker as fenced: it never leads a new partition,
+//! and gets a replica only if its rack has no other broker.
+
+use super::{Controller, SubmitError, calls::LeaderRequest};
+use crate::{
+    decide::{Command, Context, Decision, partitions::CreatePartitions, topics::CreateTopics},
+    record::BrokerChangeRecord,
+    replay::replay,
+};
+
+#[derive(Clone)]
+struct AvoidingFull<C> {
+    command: C,
+    full: Vec<i32>,
+}
+
+impl<C: Command> Command for AvoidingFull<C> {
+    type Response = C::Response;
+
+    fn decide(self, cx: &mut Context<'_>) -> Decision<C::Response> {
+        let mut image = cx.image.clone();
+        let mut full = cx.image.brokers.unfenced().filter(|broker| self.full.contains(&broker.id));
+        let is_hidden = full.all(|broker| {
+            let (broker_id, broker_epoch) = (broker.id, broker.epoch);
+            let fence = BrokerChangeRecord { broker_id, broker_epoch, fenced: 1, ..BrokerChangeRecord::default() };
+            replay(&mut image, &fence.into()).is_ok()
+        });
+        // If every broker is full, the partitions are created all the same, and take records once there is room.
+        let image = if is_hidden && image.brokers.iter().any(|broker| broker.may_lead()) { &image } else { cx.image };
+        self.command.decide(&mut Context { image, entropy: &mut *cx.entropy, ..*cx })
+    }
+}
+
+impl Controller {
+    /// Submits a command that places replicas. An assignment by hand may name a full broker.
+    async fn submit_placing<C: Command>(&self, command: C, is_automatic: bool) -> Result<C::Response, SubmitError> {
+        let full = if is_automatic { self.running.reports.lock().full_brokers() } else { Vec::new() };
+        self.submit_once_formed(AvoidingFull { command, full }).await
+    }
+}
+
+impl LeaderRequest for CreateTopics {
+    const NAME: &'static str = "CreateTopics";
+    type Answer = <Self as Command>::Response;
+
+    async fn answer(self, controller: &Controller) -> Result<Self::Answer, SubmitError> {
+        let is_automatic = self.topics.iter().all(|topic| topic.assignments.is_empty());
+        controller.submit_placing(self, is_automatic).await
+    }
+}
+
+impl LeaderRequest for CreatePartitions {
+    const NAME: &'static str = "CreatePartitions";
+    type Answer = <Self as Command>::Response;
+
+    async fn answer(self, controller: &Controller) -> Result<Self::Answer, SubmitError> {
+        let is_automatic = self.topics.iter().all(|topic| topic.assignments.is_none());
+        controller.submit_placing(self, is_automatic).await
+    }
+}
