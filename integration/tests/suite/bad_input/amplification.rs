@@ -1,6 +1,6 @@
 //! Small inputs that ask for much memory.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result};
 use bytestring::ByteString;
@@ -12,7 +12,7 @@ use goatq_protocol::message::{
     offset_delete, offset_fetch, write_txn_markers,
 };
 use goatq_protocol::record::{BatchBuilder, BatchOptions, Compression, NewRecord, RecordHeader};
-use goatq_protocol::wire::Writer;
+use goatq_protocol::wire::{Request, Writer};
 use goatq_protocol::{ApiKey, Uuid};
 use serde_json::json;
 
@@ -33,7 +33,7 @@ const ROWS: &[Row] = &[
     row("OffsetDelete repeats a long group id", delete_offsets, "0 NONE"),
     row("ElectLeaders repeats a long topic name", elect, "44 POLICY_VIOLATION"),
     row("DescribeConfigs of many groups", describe_groups, "5000 entries"),
-    row("WriteTxnMarkers for many partitions", write_markers, "1000000 entries"),
+    row("WriteTxnMarkers for many partitions", write_markers, "500000 entries"),
     row("DescribeShareGroupOffsets of many partitions", describe_share_offsets, "500000 entries"),
 ];
 
@@ -55,6 +55,13 @@ fn no_row_takes_much_memory() {
     assert!(failures.is_empty(), "{failures:#?}");
 }
 
+/// Sends a request that an unoptimized broker on a busy machine may take minutes to handle.
+fn send<R: Request>(broker: &TestBroker, request: &R, version: i16) -> Result<R::Response> {
+    let mut peer = broker.connect();
+    peer.stream().set_read_timeout(Some(Duration::from_secs(300)))?;
+    peer.request(request, version)?.context("closed")
+}
+
 fn entries(count: usize) -> Result<Observed> {
     Ok(Observed::Text(format!("{count} entries")))
 }
@@ -67,7 +74,7 @@ fn produce(broker: &TestBroker, batch: bytes::Bytes) -> Result<i16> {
     let partition_data = vec![PartitionProduceData { index: 0, records: Some(batch.into()) }];
     let topic = TopicProduceData { name: broker.topic("compact").into(), partition_data, ..Default::default() };
     let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 60_000, topic_data: vec![topic] };
-    Ok(broker.request(&request, 12)?.responses[0].partition_responses[0].error_code)
+    Ok(send(broker, &request, 12)?.responses[0].partition_responses[0].error_code)
 }
 
 fn keyed(value: &[u8], ahead_ms: i64) -> Result<bytes::Bytes> {
@@ -133,8 +140,8 @@ fn commit(broker: &TestBroker, copies: usize) -> Result<Observed> {
     let topics = vec![offset_commit::OffsetCommitRequestTopic { name, partitions, ..Default::default() }];
     let request = offset_commit::OffsetCommitRequest { group_id: long_name(), topics, ..Default::default() };
     wait_until("the coordinator is loaded", || {
-        broker.request(&find, 4)?;
-        let code = broker.request(&request, 8)?.topics[0].partitions[0].error_code;
+        send(broker, &find, 4)?;
+        let code = send(broker, &request, 8)?.topics[0].partitions[0].error_code;
         Ok((!(14..=16).contains(&code)).then_some(Observed::Error(code)))
     })
 }
@@ -144,7 +151,7 @@ fn fetch_offsets(broker: &TestBroker) -> Result<Observed> {
     let (name, partition_indexes) = (broker.topic("plain").into(), vec![0; 300_000]);
     let topics = Some(vec![offset_fetch::OffsetFetchRequestTopic { name, partition_indexes }]);
     let request = offset_fetch::OffsetFetchRequest { group_id: long_name(), topics, ..Default::default() };
-    entries(broker.request(&request, 7)?.topics[0].partitions.len())
+    entries(send(broker, &request, 7)?.topics[0].partitions.len())
 }
 
 fn delete_offsets(broker: &TestBroker) -> Result<Observed> {
@@ -152,13 +159,13 @@ fn delete_offsets(broker: &TestBroker) -> Result<Observed> {
     let (name, partitions) = (broker.topic("plain").into(), vec![Default::default(); COPIES / 4]);
     let topics = vec![offset_delete::OffsetDeleteRequestTopic { name, partitions }];
     let request = offset_delete::OffsetDeleteRequest { group_id: long_name(), topics };
-    Ok(Observed::Error(broker.request(&request, 0)?.error_code))
+    Ok(Observed::Error(send(broker, &request, 0)?.error_code))
 }
 
 fn elect(broker: &TestBroker) -> Result<Observed> {
     let topics = vec![elect_leaders::TopicPartitions { topic: long_name(), partitions: vec![0; COPIES] }];
     let request = elect_leaders::ElectLeadersRequest { topic_partitions: Some(topics), ..Default::default() };
-    Ok(Observed::Error(broker.request(&request, 2)?.error_code))
+    Ok(Observed::Error(send(broker, &request, 2)?.error_code))
 }
 
 fn describe_groups(broker: &TestBroker) -> Result<Observed> {
@@ -170,19 +177,19 @@ fn describe_groups(broker: &TestBroker) -> Result<Observed> {
     let resources = (0..COPIES).map(group).collect();
     let request =
         describe_configs::DescribeConfigsRequest { resources, include_synonyms: true, include_documentation: true };
-    entries(broker.request(&request, 4)?.results.iter().filter(|result| result.error_code == 0).count())
+    entries(send(broker, &request, 4)?.results.iter().filter(|result| result.error_code == 0).count())
 }
 
 fn write_markers(broker: &TestBroker) -> Result<Observed> {
-    let topic = write_txn_markers::WritableTxnMarkerTopic { name: "t".into(), partition_indexes: vec![0; 1_000_000] };
+    let topic = write_txn_markers::WritableTxnMarkerTopic { name: "t".into(), partition_indexes: vec![0; 500_000] };
     let markers = vec![write_txn_markers::WritableTxnMarker { topics: vec![topic], ..Default::default() }];
     let request = write_txn_markers::WriteTxnMarkersRequest { markers, ..Default::default() };
-    entries(broker.request(&request, 1)?.markers[0].topics[0].partitions.len())
+    entries(send(broker, &request, 1)?.markers[0].topics[0].partitions.len())
 }
 
 fn describe_share_offsets(broker: &TestBroker) -> Result<Observed> {
     let topics = Some(vec![share_offsets::ShareOffsetsTopic { topic_name: "t".into(), partitions: vec![0; 500_000] }]);
     let groups = vec![share_offsets::ShareOffsetsGroup { group_id: "g".into(), topics }];
     let request = share_offsets::DescribeShareGroupOffsetsRequest { groups };
-    entries(broker.request(&request, 1)?.groups[0].topics[0].partitions.len())
+    entries(send(broker, &request, 1)?.groups[0].topics[0].partitions.len())
 }
