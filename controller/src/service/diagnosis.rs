@@ -49,7 +49,9 @@ impl Controller {
         };
         faults.extend(stall);
         let named: BTreeSet<_> = faults.iter().map(|(id, _)| *id).collect();
-        if named.is_disjoint(&[local_id, leader].into()) && quorum.is_some() {
+        // A write that hangs keeps the metadata out too, before it counts as a stall.
+        let is_writing = self.running.guard.log.oldest_write().is_some();
+        if named.is_disjoint(&[local_id, leader].into()) && quorum.is_some() && !is_writing {
             faults.insert((local_id, NodeFault::Unreachable));
         }
         let unexplained = unreachable.into_iter().filter(|id| named.is_disjoint(&[local_id, *id].into())).map(|id| {

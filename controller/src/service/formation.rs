@@ -38,6 +38,10 @@ impl LeaderRequest for ProbeLog {
 
     async fn answer(self, controller: &Controller) -> Result<LogSummary, SubmitError> {
         let running = &controller.running;
+        if controller.waits_for_disk() {
+            // Probes would queue up in Raft until the disk returns.
+            return Err(SubmitError::Unknown);
+        }
         // In this order: the term must be no older than the one in which the entry was committed.
         let committed = running.raft.metrics().borrow_watched().last_applied;
         let term = running.raft.with_raft_state(|state| state.vote_ref().leader_id.term).await;

@@ -134,6 +134,11 @@ impl Controller {
         self.running.links.links.lock().is_outranked()
     }
 
+    /// Whether the disk of the metadata log has stalled, and a write still waits for it.
+    pub(super) fn waits_for_disk(&self) -> bool {
+        self.running.links.links.lock().is_stalled() && self.running.guard.log.oldest_write().is_some()
+    }
+
     /// See [`Links::unfit`].
     pub(super) fn unfit_nodes(&self) -> Vec<(i32, NodeFault)> {
         self.running.links.links.lock().unfit()

@@ -78,6 +78,11 @@ impl Controller {
             logged.clear();
             return self.elect_if_leader_dead().await.map(|next| running.started + next);
         }
+        if self.waits_for_disk() {
+            // Raft may be waiting for the disk, and then neither sends appends nor notices that it was replaced.
+            running.sessions.lock().forget();
+            return Some(Instant::now() + RETRY_BACKOFF);
+        }
         if let Some(before) = running.last_leader.lock().take() {
             running.lost.lock().lead_after(Some(before));
         }
