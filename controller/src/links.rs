@@ -271,7 +271,10 @@ impl Links {
 
     /// On the active controller, returns the nodes at fault.
     pub(crate) fn faults(&self) -> BTreeSet<(i32, NodeFault)> {
-        let one_way = self.peers.iter().filter(|(_, peer)| peer.one_way >= self.timeout * SETTLE_TIMEOUTS);
+        // A stalled broker that polls for its requests stops responding to beacons too.
+        let is_stalled = |peer: &Peer| peer.report.as_ref().is_some_and(|report| report.is_stalled);
+        let one_way =
+            self.peers.iter().filter(|(_, peer)| peer.one_way >= self.timeout * SETTLE_TIMEOUTS && !is_stalled(peer));
         let fault = |peer: &Peer| if peer.is_heard() { NodeFault::Unreachable } else { NodeFault::CannotConnect };
         let mut faults: BTreeSet<_> = one_way.map(|(id, peer)| (*id, fault(peer))).collect();
         let are_most = faults.len() > self.linked().count() + 1;

@@ -105,6 +105,13 @@ impl Node {
         self.spawn(self.command(&["serve"])?)
     }
 
+    /// Like [`Node::restart`], with one more `key=value` setting for this run.
+    pub fn restart_with(&mut self, setting: &str) -> anyhow::Result<()> {
+        let mut serve = self.command(&["serve"])?;
+        serve.args(["--set", setting]);
+        self.spawn(serve)
+    }
+
     /// Like [`Node::restart`], with a hard limit on open files.
     pub fn restart_with_open_files(&mut self, limit: usize) -> anyhow::Result<()> {
         let (serve, mut shell) = (self.command(&["serve"])?, Command::new("sh"));

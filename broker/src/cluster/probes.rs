@@ -9,11 +9,12 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use goatq_controller::Controller;
+use goatq_protocol::ErrorCode;
 use goatq_protocol::message::ApiVersionsRequest;
 use tokio::time::{Instant, sleep};
 
 use super::lost::LostBrokers;
-use super::peers::TcpPeers;
+use super::peers::{PeerError, TcpPeers};
 use targets::{Broker, ProbeTargets};
 
 /// The pause between two rounds.
@@ -41,7 +42,21 @@ pub(crate) async fn run(node_id: i32, controller: Controller, lost: LostBrokers,
     }
 }
 
+/// Whether the broker itself responds at its address. A copied configuration can advertise another broker's.
 async fn responds(peers: &TcpPeers, broker: i32) -> bool {
-    let response = async { peers.dial(broker).await?.send(&ApiVersionsRequest::default(), 0).await };
-    response.await.inspect_err(|error| tracing::debug!(broker, %error, "failed to probe a broker")).is_ok()
+    let request = ApiVersionsRequest {
+        client_software_name: "goatq".into(),
+        client_software_version: env!("CARGO_PKG_VERSION").into(),
+        cluster_id: Some(peers.applied.image().cluster_id.clone()),
+        node_id: broker,
+    };
+    match async { peers.dial(broker).await?.send(&request, 5).await }.await {
+        Ok(response) => response.error_code != ErrorCode::RebootstrapRequired.code(),
+        // Release 0.1 responds in an older version.
+        Err(PeerError::Protocol(_)) => true,
+        Err(error) => {
+            tracing::debug!(broker, %error, "failed to probe a broker");
+            false
+        }
+    }
 }

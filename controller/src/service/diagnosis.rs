@@ -83,8 +83,8 @@ impl Controller {
         };
         match fault {
             NodeFault::Absent => format!(
-                "node {id} is down or cut off: it does not respond{}. Start it, or check its network",
-                address(id)
+                "node {id} is down or cut off: the active controller has no contact with it. Start it, or check the \
+                 network between them"
             ),
             NodeFault::Unreachable => format!(
                 "node {id} gets no metadata, because the active controller cannot reach it{}. Check the firewall and \

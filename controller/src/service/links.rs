@@ -31,6 +31,11 @@ impl Controller {
         Some(self.running.links.fenced_at.load(Ordering::Relaxed)).filter(|index| *index > 0)
     }
 
+    /// Records that other brokers, whose metadata must be newer than `index`, find this node's broker fenced.
+    pub fn assume_fenced_after(&self, index: i64) {
+        self.running.links.fenced_at.store(index.saturating_add(1), Ordering::Relaxed);
+    }
+
     /// Returns the running brokers that some broker cannot reach. The local broker should probe them.
     pub fn suspected_brokers(&self) -> BTreeSet<i32> {
         self.running.links.links.lock().suspects()

@@ -1,6 +1,7 @@
 //! Replication on real processes: acknowledged records survive kill -9, restarted replicas catch up, and all replicas
 //! end up byte-identical.
 
+mod addresses;
 mod deleted;
 mod elections;
 mod frozen;

@@ -56,6 +56,10 @@ impl Drain {
             args.note("no broker matches");
             return print_json(args, &Plan::default());
         }
+        let registered = admin.cluster().await?.brokers;
+        for id in ids.iter().filter(|id| registered.iter().all(|broker| broker.id != **id)) {
+            args.note(format!("broker {id} is not registered; check the id with goatq cluster status"));
+        }
         if self.dry_run {
             return print_plan(args, &plan(&admin.load(&ids).await?, Goals::Repair, &Limits::UNBOUNDED));
         }

@@ -82,10 +82,14 @@ pub(super) fn start(
 
 /// Starts the tasks that report unreachable brokers to the voters, and this broker's fencing to the operator.
 pub(super) fn start_fault_reports(starting: &StartupContext, node: &Node) {
-    let routing = (starting.dialer.clone(), node.applied.clone(), LostBrokers::default());
-    let peers = peers(&node.config.current(), routing, ("probe", Duration::ZERO));
-    let probes = probes::run(node.id, node.controller.clone(), node.lost_brokers.clone(), peers);
+    let probe_peers = || {
+        let routing = (starting.dialer.clone(), node.applied.clone(), LostBrokers::default());
+        peers(&node.config.current(), routing, ("probe", Duration::ZERO))
+    };
+    let probes = probes::run(node.id, node.controller.clone(), node.lost_brokers.clone(), probe_peers());
     starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(probes));
+    let asking = fencing::ask_brokers(node.id, node.controller.clone(), probe_peers());
+    starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(asking));
     let report = fencing::report(node.id, node.controller.clone(), node.applied.clone(), starting.health.clone());
     starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(report));
 }

@@ -183,7 +183,7 @@ fn describe_groups(broker: &TestBroker) -> Result<Observed> {
 fn write_markers(broker: &TestBroker) -> Result<Observed> {
     let topic = write_txn_markers::WritableTxnMarkerTopic { name: "t".into(), partition_indexes: vec![0; 500_000] };
     let markers = vec![write_txn_markers::WritableTxnMarker { topics: vec![topic], ..Default::default() }];
-    let request = write_txn_markers::WriteTxnMarkersRequest { markers, ..Default::default() };
+    let request = write_txn_markers::WriteTxnMarkersRequest { markers };
     entries(send(broker, &request, 1)?.markers[0].topics[0].partitions.len())
 }
 
