@@ -148,8 +148,10 @@ impl Breakage for SickDisk {
                 [0, ErrorCode::UnknownTopicOrPartition.code()].contains(&code).then_some(())
             })?;
             let volume = self.volume(SMALL_NODE)?;
+            // The metadata log, the journal and the other topics take much of this disk.
+            let goal = volume.free_bytes()? + 4 * BULK_RECORD_BYTES as u64;
             wait_until("the deleted topic's space", DELETE_DELAY + STEP_TIMEOUT, || {
-                (volume.free_bytes().ok()? >= SMALL_DISK_BYTES / 4).then_some(())
+                (volume.free_bytes().ok()? >= goal).then_some(())
             })?;
             testbed.mark_healed();
         }
