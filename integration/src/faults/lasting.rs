@@ -1,7 +1,7 @@
 //! Lasting faults: one node stays half broken, and the cluster is checked while the fault lasts.
 //!
 //! - [`catalog`]: the faults by name. `ports` and `disks` inject them.
-//! - `watch`: the checks on writes, leaders, probes and logs. `diagnosis`: the checks on what operators are told.
+//! - `watch`: the checks on writes, leaders, probes and logs. `diagnosis`: the checks on doctor and status.
 //! - `writes`: writes to partitions that the load leaves idle. [`thaw`]: thaws disks after a killed run.
 
 pub mod catalog;
