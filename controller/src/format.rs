@@ -4,6 +4,7 @@
 //! |---|---|
 //! | 1 | the formats of release a26beba |
 //! | 2 | the format level record, the removal history in snapshots, `.goatq-format` in log directories, mirrors |
+//! | 3 | annotations |
 //!
 //! Each record type names its level in the table of [`crate::record`]. [`crate::replay::replay`] rejects a record above
 //! the cluster's level, and the leader replays every record before it proposes it, so such a record never reaches the
@@ -16,7 +17,9 @@ pub const FORMAT_FEATURE: &str = "goatq.format.version";
 /// The level of a cluster that has never raised it, and the only level of a node that reports none.
 pub const BASE_FORMAT_LEVEL: i16 = 1;
 /// The newest level that this build supports.
-pub const LATEST_FORMAT_LEVEL: i16 = 2;
+pub const LATEST_FORMAT_LEVEL: i16 = 3;
+/// The level from which the metadata can hold [annotations](crate::image::AnnotationsImage).
+pub const ANNOTATIONS_LEVEL: i16 = 3;
 
 /// The cluster is at a format level that this build does not support.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -40,7 +43,7 @@ mod tests {
 
     use crate::image::{ConfigKind, MetadataImage, RemovalHistory, records};
     use crate::record::{
-        ConfigRecord, FormatLevelRecord, MetadataRecord, RemovalRecord, RemoveTopicRecord, TopicRecord,
+        ConfigRecord, FormatLevelRecord, MetadataRecord, RemovalRecord, RemoveTopicRecord, TopicRecord, annotation,
     };
     use crate::replay::{ReplayError, replay};
 
@@ -94,6 +97,19 @@ mod tests {
         replay(&mut image, &FormatLevelRecord { level: 2 }.into()).unwrap();
         let loaded = replayed(records(&image)).unwrap();
         assert!(has_deletion(&loaded) && loaded.same_content(&image));
+    }
+
+    #[test]
+    fn annotations_need_level_3_and_survive_a_snapshot() {
+        let at_level = |level| {
+            let changes = [("a", Some("1")), ("b", Some("2")), ("a", None)];
+            let changes = changes.map(|(key, value)| annotation("subject", key, value));
+            replayed([FormatLevelRecord { level }.into()].into_iter().chain(changes))
+        };
+        assert!(matches!(at_level(2), Err(ReplayError::AboveFormatLevel { required: 3, .. })));
+        let loaded = replayed(records(&at_level(3).unwrap())).unwrap();
+        assert_eq!(loaded.annotations().iter().collect::<Vec<_>>(), [("subject", "b", "2")]);
+        assert!(loaded.configs.is_empty());
     }
 
     #[test]

@@ -11,6 +11,7 @@ use bytestring::ByteString;
 use crate::record::DelegationTokenRecord;
 
 mod acls;
+mod annotations;
 mod brokers;
 mod configs;
 mod deletions;
@@ -24,6 +25,7 @@ mod removals;
 mod topics;
 
 pub use acls::{Acl, AclOperation, AclsImage, PatternType, ResourceType};
+pub use annotations::AnnotationsImage;
 pub use brokers::{BrokerImage, BrokersImage, Endpoint, SecurityProtocol};
 pub use configs::{ConfigKind, ConfigResource, ConfigsImage};
 pub use deletions::DeletionsImage;
@@ -88,6 +90,11 @@ impl MetadataImage {
     /// Returns the delegation tokens by id, including expired ones that have not been deleted yet.
     pub fn delegation_tokens(&self) -> &ordered::OrderedMap<String, Arc<DelegationTokenRecord>> {
         &self.configs.tokens
+    }
+
+    /// Returns the annotations.
+    pub fn annotations(&self) -> &AnnotationsImage {
+        &self.configs.annotations
     }
 
     /// Whether both images have the same content, ignoring their indexes.

@@ -34,9 +34,31 @@ pub enum Planted {
     /// A follower that cannot store records gets them anyway, and fetches them again without a pause.
     #[cfg(feature = "planted")]
     RetryStorm,
+    /// A backup skips the records that are deleted while it runs, and reports success.
+    #[cfg(feature = "planted")]
+    IncompleteBackup,
+    /// Clean-up deletes every object under the cluster's id that its metadata does not list, whoever wrote it.
+    #[cfg(feature = "planted")]
+    ForeignCleanUp,
 }
 
 impl Planted {
+    /// Whether a backup neither holds nor misses the records that are deleted while it runs.
+    pub fn omits_deleted_records(self) -> bool {
+        #[cfg(feature = "planted")]
+        return self == Self::IncompleteBackup;
+        #[cfg(not(feature = "planted"))]
+        match self {}
+    }
+
+    /// Whether clean-up ignores who wrote an object.
+    pub fn cleans_up_foreign_objects(self) -> bool {
+        #[cfg(feature = "planted")]
+        return self == Self::ForeignCleanUp;
+        #[cfg(not(feature = "planted"))]
+        match self {}
+    }
+
     /// Whether the active controller never suspects its own connections.
     pub fn leads_while_unreachable(self) -> bool {
         #[cfg(feature = "planted")]

@@ -20,7 +20,7 @@ pub mod topic;
 pub use acl::AclRecord;
 pub use broker::{BrokerChangeRecord, EndpointPart, FeaturePart, RegisterBrokerRecord, UnregisterBrokerRecord};
 pub use cluster::{BrokerEpochRecord, ClusterRecord, FeatureLevelRecord, FormatLevelRecord, ProducerIdsRecord};
-pub use config::ConfigRecord;
+pub use config::{ConfigRecord, annotation};
 pub use deletion::{IncompletePartitionRecord, TopicDeletionRecord};
 pub use mirror::{
     MirrorAclRecord, MirrorProducerIdsRecord, MirrorRecord, MirrorTopicRecord, SourceProperty, StoppedPartition,
@@ -73,7 +73,10 @@ macro_rules! metadata_records {
 
             /// The format level that a cluster must have reached before this record is written.
             pub(crate) fn format_level(&self) -> i16 {
-                match self { $(MetadataRecord::$variant(_) => $level),+ }
+                match self {
+                    MetadataRecord::Config(record) if record.is_annotation() => crate::format::ANNOTATIONS_LEVEL,
+                    $(MetadataRecord::$variant(_) => $level),+
+                }
             }
 
             /// Appends the framed record to `out`.

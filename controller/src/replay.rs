@@ -380,6 +380,10 @@ fn set<T: Clone>(field: &mut Vec<T>, value: Option<&Vec<T>>) {
 }
 
 fn change_config(image: &mut MetadataImage, record: &ConfigRecord) -> Result<(), ReplayError> {
+    if record.is_annotation() {
+        image.configs.annotations.set(&record.resource_name, &record.key, record.value.as_deref());
+        return Ok(());
+    }
     let kind = ConfigKind::from_id(record.resource_type)
         .ok_or(ReplayError::Unknown { what: "config resource type", number: i16::from(record.resource_type) })?;
     let resource = ConfigResource { kind, name: record.resource_name.to_string() };

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
-use super::ordered::OrderedMap;
+use super::{AnnotationsImage, ordered::OrderedMap};
 use crate::record::DelegationTokenRecord;
 
 /// Names of deleted SCRAM users that an image keeps.
@@ -120,6 +120,8 @@ pub struct ConfigsImage {
     deleted_users: OrderedMap<ConfigResource, ()>,
     /// Delegation tokens by id, kept with the other credentials.
     pub(crate) tokens: OrderedMap<String, Arc<DelegationTokenRecord>>,
+    /// Stored in config records, like the rest.
+    pub(crate) annotations: AnnotationsImage,
 }
 
 impl ConfigsImage {

@@ -6,7 +6,7 @@ use super::{BrokerImage, ConfigResource, MetadataImage, Removal, TopicImage};
 use crate::decide::{acls::acl_record, features::level_record};
 use crate::record::{
     BrokerEpochRecord, ClusterRecord, ConfigRecord, EndpointPart, FeaturePart, MetadataRecord, PartitionRecord,
-    ProducerIdsRecord, RegisterBrokerRecord, RemovalRecord, TopicRecord,
+    ProducerIdsRecord, RegisterBrokerRecord, RemovalRecord, TopicRecord, annotation,
 };
 
 /// Returns the records that rebuild this image from an empty one, except for its indexes. Omits record types above its
@@ -34,6 +34,8 @@ pub fn records(image: &MetadataImage) -> impl Iterator<Item = MetadataRecord> + 
     let state = state.chain(image.delegation_tokens().values().map(|token| (**token).clone().into()));
     let state = state.chain(image.topics.mirrors().records());
     let state = state.chain(image.topics.remote_logs().iter().map(|manifest| (**manifest).clone().into()));
+    let state =
+        state.chain(image.annotations().iter().map(|(subject, key, value)| annotation(subject, key, Some(value))));
     let level = image.features.format_level();
     state.chain(deleted_users).chain(removals).filter(move |record| record.format_level() <= level)
 }

@@ -3,6 +3,11 @@
 use bytestring::ByteString;
 use goatq_protocol::wire::Message;
 
+use super::MetadataRecord;
+
+/// The resource type of the config records that hold annotations.
+const ANNOTATION_TYPE: i8 = 125;
+
 /// Sets or removes one configuration value.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(versions = "0", flexible = "0+")]
@@ -15,4 +20,17 @@ pub struct ConfigRecord {
     pub key: ByteString,
     /// Its value; null removes it.
     pub value: Option<ByteString>,
+}
+
+impl ConfigRecord {
+    pub(crate) fn is_annotation(&self) -> bool {
+        self.resource_type == ANNOTATION_TYPE
+    }
+}
+
+/// Returns the record that sets an annotation, or removes it if `value` is `None`. It needs
+/// [`ANNOTATIONS_LEVEL`](crate::format::ANNOTATIONS_LEVEL).
+pub fn annotation(subject: &str, key: &str, value: Option<&str>) -> MetadataRecord {
+    let (resource_name, value) = (subject.into(), value.map(ByteString::from));
+    ConfigRecord { resource_type: ANNOTATION_TYPE, resource_name, key: key.into(), value }.into()
 }
