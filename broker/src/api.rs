@@ -197,9 +197,10 @@ impl RequestContext {
 
 /// Whether a broker that is fenced but gets no metadata still handles a request. Clients need these to find the other
 /// brokers, and operators to find the fault.
-fn is_served_while_fenced(api_key: ApiKey) -> bool {
+fn is_served_while_fenced(api_key: ApiKey, version: i16) -> bool {
     use ApiKey::{ApiVersions, DescribeCluster, DescribeConfigs, DescribeLogDirs, DescribeQuorum, Envelope, Metadata};
-    matches!(api_key, ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate | Metadata | Envelope)
+    matches!(api_key, ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate | Metadata)
+        || (api_key == Envelope && !private::acts_on_partitions(version))
         || matches!(api_key, DescribeCluster | DescribeConfigs | DescribeLogDirs | DescribeQuorum)
 }
 
@@ -234,7 +235,7 @@ impl Dispatcher {
         })?;
         let RequestHeader { api_key, api_version, correlation_id, client_id } = header;
         self.node.sasl.admit(connection, api_key)?;
-        if !self.of_controller && self.node.is_fenced_unaware() && !is_served_while_fenced(api_key) {
+        if !self.of_controller && self.node.is_fenced_unaware() && !is_served_while_fenced(api_key, api_version) {
             // Clients react to a closed connection by asking for metadata, whatever the request.
             return Err(CloseReason::Shutdown);
         }

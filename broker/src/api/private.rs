@@ -41,3 +41,8 @@ pub(super) fn is_inter_broker(version: i16) -> bool {
     ];
     versions.contains(&version)
 }
+
+/// Returns whether the request reads or writes the partitions that the broker believes it leads.
+pub(super) fn acts_on_partitions(version: i16) -> bool {
+    [crate::fetch::ahead::VERSION, backup::wire::VERSION, WRITE_DEAD_LETTERS, queue_state::VERSION].contains(&version)
+}

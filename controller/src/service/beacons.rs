@@ -54,7 +54,7 @@ impl LeaderRequest for BeaconCall {
         if may_confirm {
             controller.wake_if_any_failed();
         }
-        Ok(wants_report.then(|| controller.report_for(sender)))
+        Ok(wants_report.then(|| controller.report_for(sender)).flatten())
     }
 }
 
@@ -93,7 +93,7 @@ impl Controller {
                 report: None,
             };
             for target in due {
-                let beacon = Beacon { report: Some(self.report_for(target)), ..beacon.clone() };
+                let beacon = Beacon { report: self.report_for(target), ..beacon.clone() };
                 tokio::spawn(self.clone().send_beacon(target, beacon));
             }
             self.wake_if_any_failed();
@@ -121,7 +121,7 @@ impl Controller {
         client.call::<()>(BeaconCall::NAME, &BeaconCall::None).await.is_ok()
     }
 
-    pub(super) fn is_member(&self, id: i32) -> bool {
+    fn is_member(&self, id: i32) -> bool {
         u64::try_from(id).is_ok_and(|id| self.running.members.get(id).is_some())
     }
 

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use openraft::{Instant as _, async_runtime::watch::WatchReceiver};
-use tokio::time::Instant;
 
 use super::{Controller, formation::JoinState};
 use crate::links::{NodeFault, Verdict};
@@ -18,13 +17,9 @@ impl Controller {
         if let JoinState::Blocked(blocker) = self.running.join_state.borrow().clone() {
             return Some(blocker.to_string());
         }
-        let leads_majority = self.leads_majority();
-        let mut contact = self.running.quorum_contact.lock();
-        if leads_majority {
-            *contact = Instant::now();
-        }
+        let silence = self.running.quorum_contact.lock().elapsed();
         let id = self.running.raft.node_id();
-        (contact.elapsed() > self.running.election_timeout * QUORUM_LOST_AFTER).then(|| {
+        (silence > self.running.election_timeout * QUORUM_LOST_AFTER && !self.leads_majority()).then(|| {
             format!(
                 "node {id} cannot reach a majority of the voters. Start the missing voters or repair the network; \
                  `goatq cluster doctor` asks the other nodes"
@@ -36,7 +31,7 @@ impl Controller {
     /// problem does.
     pub fn problems(&self) -> Vec<String> {
         let local_id = i32::try_from(*self.running.raft.node_id()).unwrap_or(i32::MAX);
-        let (own, quorum) = (self.own_verdict(local_id), self.quorum_problem());
+        let (own, quorum) = (self.own_verdict(), self.quorum_problem());
         let links = self.running.links.links.lock();
         let (verdict, is_stalled) = (own.or_else(|| links.verdict().cloned()), links.is_stalled());
         let unreachable: Vec<i32> =

@@ -8,6 +8,7 @@ use std::{
 
 use openraft::raft::AppendEntriesRequest;
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use super::{Controller, sessions::Fencing};
 use crate::{
@@ -20,6 +21,8 @@ use crate::{
 #[derive(Default)]
 pub(super) struct LinkState {
     pub(super) links: Mutex<Links>,
+    /// This node's report as of the last tick.
+    report: Mutex<Option<Report>>,
     /// [`Verdict::fenced_at`] of the last verdict, or 0. No broker is registered at index 0.
     fenced_at: AtomicI64,
 }
@@ -77,24 +80,35 @@ impl Controller {
             let raft = running.raft.clone();
             tokio::spawn(async move { raft.trigger().transfer_leader(successor).await });
         }
+        let report = links.report();
+        drop(links);
+        let verdict = self.own_verdict();
+        if verdict.is_some() {
+            *running.quorum_contact.lock() = Instant::now();
+        }
+        *running.links.report.lock() = Some(Report { verdict, ..report });
         due
     }
 
-    /// Returns this node's report to another.
-    pub(super) fn report_for(&self, receiver: i32) -> Report {
-        let report = self.running.links.links.lock().report();
-        Report { verdict: self.own_verdict(receiver), ..report }
+    /// Returns this node's report to another, or `None` before the first tick.
+    pub(super) fn report_for(&self, receiver: i32) -> Option<Report> {
+        let mut report = self.running.links.report.lock().clone()?;
+        report.verdict = report.verdict.filter(|_| self.running.is_leader()).map(|verdict| {
+            let image = self.image();
+            let is_fenced = image.brokers.get(receiver).is_some_and(|broker| broker.fenced);
+            Verdict { fenced_at: is_fenced.then_some(image.applied_index), ..verdict }
+        });
+        Some(report)
     }
 
     /// Returns this node's verdict if it leads a majority.
-    pub(super) fn own_verdict(&self, receiver: i32) -> Option<Verdict> {
+    pub(super) fn own_verdict(&self) -> Option<Verdict> {
         let vote = self.running.server_metrics().vote;
         let leader = i32::try_from(*self.running.raft.node_id()).ok()?;
         if !self.leads_majority() || vote.leader_id.voted_for != *self.running.raft.node_id() || !vote.committed {
             return None;
         }
         let image = self.image();
-        let is_fenced = image.brokers.get(receiver).is_some_and(|broker| broker.fenced);
         let mut faults = self.running.links.links.lock().faults();
         // A broker that was shut down or unregistered is absent on purpose.
         let is_expected = |id| match image.brokers.get(id) {
@@ -102,7 +116,7 @@ impl Controller {
             None => self.member(id).is_some_and(|(_, is_voter)| is_voter),
         };
         faults.retain(|(id, fault)| *fault != NodeFault::Absent || is_expected(*id));
-        Some(Verdict { leader, term: vote.leader_id.term, faults, fenced_at: is_fenced.then_some(image.applied_index) })
+        Some(Verdict { leader, term: vote.leader_id.term, faults, fenced_at: None })
     }
 
     /// Records a node's beacon, which has a timeout, or its response to one.
@@ -120,8 +134,9 @@ impl Controller {
         }
     }
 
-    /// Ends this node's leadership if it has lost its majority to another leader. A leader that has resigned sends no heartbeats, so
-    /// without incoming connections Raft would never learn that. The verdict stands in for that leader's heartbeat.
+    /// Ends this node's leadership if it has lost its majority to another leader. A leader that has resigned sends no
+    /// heartbeats, so without incoming connections Raft would never learn that. The verdict stands in for that leader's
+    /// heartbeat.
     fn yield_to(&self, verdict: &Verdict) {
         let Ok(leader) = u64::try_from(verdict.leader) else { return };
         if self.running.is_leader() && !self.leads_majority() {
