@@ -20,6 +20,7 @@ use crate::{
 
 pub mod acls;
 pub mod alter_partition;
+pub mod backups;
 pub mod brokers;
 pub mod cluster;
 pub mod configs;

@@ -243,7 +243,15 @@ impl Log {
         upper_bound: i64,
         min_one_batch: bool,
     ) -> Result<LogSlice, ReadError> {
-        self.plan_read(offset, max_bytes, upper_bound, min_one_batch)
+        self.plan_read(offset, max_bytes, upper_bound, min_one_batch, |state| state.start)
+    }
+
+    /// Like [`Self::read`] with `min_one_batch`, but also reads below the log start offset, until [`Self::retain`] has
+    /// deleted the segment.
+    pub fn read_deleted(self: &Arc<Self>, offset: i64, max_bytes: usize, upper: i64) -> Result<LogSlice, ReadError> {
+        self.plan_read(offset, max_bytes, upper, true, |state| {
+            state.segments().next().map_or(state.start, |first| first.base_offset.min(state.start))
+        })
     }
 
     /// Returns the leader epoch of the last record.

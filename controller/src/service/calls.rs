@@ -25,6 +25,7 @@ use crate::{
         Command,
         acls::{CreateAcls, DeleteAcls},
         alter_partition::AlterPartition,
+        backups::RecordBackup,
         brokers::{ChangeBroker, RegisterBroker, UnknownBroker, UnregisterBroker},
         configs::{AlterConfigs, IncrementalAlterConfigs},
         directories::AssignDirectories,
@@ -173,7 +174,7 @@ macro_rules! calls {
 calls! {
     HideTopics, PurgeTopics, UndeleteTopic,
     ChangeRemoteLog, RemoveRemoteLogs,
-    AlterToken, CreateToken, RemoveExpiredTokens,
+    AlterToken, CreateToken, RemoveExpiredTokens, RecordBackup,
     ChangeMirror, CreateMirror,
     AllocateProducerIds, AlterConfigs, AlterPartition, AlterPartitionReassignments, AssignDirectories, ChangeBroker, CreateAcls,
     DeleteAcls, DeleteTopics, ElectLeaders, IncrementalAlterConfigs, RegisterBroker, ReportLosses, UnregisterBroker;

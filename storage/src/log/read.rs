@@ -26,9 +26,10 @@ impl Log {
         max_bytes: usize,
         upper_bound: i64,
         min_one_batch: bool,
+        first_offset: impl FnOnce(&State) -> i64,
     ) -> Result<LogSlice, ReadError> {
         let mut state = self.state.lock();
-        check_range(&state, offset)?;
+        check_range(&state, first_offset(&state), offset)?;
         state.tail.record_read();
         let upper_bound = upper_bound.min(state.end);
         if offset >= upper_bound {
@@ -51,7 +52,7 @@ impl Log {
     /// Replans a disk read against the current segments.
     pub(super) fn plan_disk_read(self: Arc<Self>, range: Range) -> Result<PendingRead, ReadError> {
         let state = self.state.lock();
-        check_range(&state, range.offset)?;
+        check_range(&state, state.start, range.offset)?;
         Ok(self.pending(&state, range))
     }
 
@@ -78,8 +79,8 @@ impl Log {
     }
 }
 
-fn check_range(state: &State, offset: i64) -> Result<(), ReadError> {
-    if offset < state.start || offset > state.end {
+fn check_range(state: &State, first_offset: i64, offset: i64) -> Result<(), ReadError> {
+    if offset < first_offset || offset > state.end {
         return Err(ReadError::OutOfRange { offset, start: state.start, end: state.end });
     }
     Ok(())
