@@ -5,9 +5,11 @@
 //! 3. A reader returns only checked bytes. The manifest's [`Seal`] covers the footer, which covers each block.
 
 mod bucket;
+mod directory;
 mod document;
 mod footer;
 mod layout;
+mod options;
 mod reader;
 mod settings;
 #[cfg(test)]
@@ -39,6 +41,10 @@ pub(crate) enum ObjectError {
 }
 
 impl ObjectError {
+    fn settings(reason: impl ToString) -> Self {
+        Self::Settings(reason.to_string())
+    }
+
     pub(crate) fn corrupt(key: &Key, reason: impl ToString) -> Self {
         Self::Corrupt { key: key.to_string(), reason: reason.to_string() }
     }

@@ -149,17 +149,19 @@ fn not_found(message: String) -> anyhow::Error {
 }
 
 impl StoreArgs {
-    fn settings(&self) -> anyhow::Result<StoreSettings> {
+    fn settings(&self, client: &ClientArgs) -> anyhow::Result<StoreSettings> {
         // Parsed here because clap's error would repeat the value, which may be a secret.
         let options: Result<Vec<_>, _> = self.store_option.iter().map(|pair| parse::key_value(pair)).collect();
         let options = options.map_err(|_| usage("--store-option takes KEY=VALUE"))?;
-        StoreSettings::new(&self.location, options).map_err(|error| usage(error.to_string()))
+        Ok(StoreSettings::new(&self.location, options)
+            .map_err(|error| usage(error.to_string()))?
+            .with_retry(client.retry()))
     }
 }
 
 impl SourceArgs {
-    async fn repositories(&self) -> anyhow::Result<Vec<Repository>> {
-        let settings = self.store.settings()?;
+    async fn repositories(&self, client: &ClientArgs) -> anyhow::Result<Vec<Repository>> {
+        let settings = self.store.settings(client)?;
         if settings.directory().is_some_and(|path| !path.is_dir()) {
             return Err(not_found(format!("{settings} is not a directory")));
         }
@@ -167,8 +169,8 @@ impl SourceArgs {
     }
 
     /// Returns the only repository, or the one that has `backup`.
-    async fn repository(&self, backup: Option<&str>) -> anyhow::Result<Repository> {
-        let (mut found, location) = (self.repositories().await?, &self.store.location);
+    async fn repository(&self, client: &ClientArgs, backup: Option<&str>) -> anyhow::Result<Repository> {
+        let (mut found, location) = (self.repositories(client).await?, &self.store.location);
         found.retain(|repository| backup.is_none_or(|id| repository.backups.contains_key(id)));
         if found.len() > 1 {
             let ids = found.iter().map(|repository| repository.cluster_id.as_str()).collect::<Vec<_>>().join(", ");
@@ -218,7 +220,7 @@ fn with_lines(first: String, label: &str, lines: &[String]) -> String {
 async fn create(admin: &Admin, client: &ClientArgs, arguments: &CreateArgs) -> anyhow::Result<ExitCode> {
     let CreateArgs { store, selection, full } = arguments;
     let options = CreateOptions { selection: selection.compile()?, full: *full, parallel: store.parallel };
-    let bucket = Bucket::open(&store.settings()?)?;
+    let bucket = Bucket::open(&store.settings(client)?)?;
     let created =
         with_progress("backing up", async |meter| admin.create_backup(&bucket, &options, meter).await).await?;
     client.finish(&created, || {
@@ -241,7 +243,7 @@ async fn restore(admin: &Admin, client: &ClientArgs, arguments: &RestoreArgs) ->
         parallel: arguments.source.store.parallel,
         now_ms: SystemClock::new().wall_ms(),
     };
-    let source = arguments.source.repository(options.backup.as_deref()).await?;
+    let source = arguments.source.repository(client, options.backup.as_deref()).await?;
     let restored =
         with_progress("restoring", async |meter| admin.restore_backup(&source, &options, meter).await).await?;
     client.finish(&restored, || {
@@ -257,7 +259,7 @@ async fn restore(admin: &Admin, client: &ClientArgs, arguments: &RestoreArgs) ->
 
 async fn list(client: &ClientArgs, source: &SourceArgs, topic: Option<&String>) -> anyhow::Result<ExitCode> {
     let (mut backups, mut is_complete) = (Vec::new(), true);
-    for repository in source.repositories().await? {
+    for repository in source.repositories(client).await? {
         for id in repository.backups.keys() {
             match repository.manifest(id).await {
                 Ok(manifest) => backups.push(manifest.overview()),
@@ -279,7 +281,7 @@ async fn list(client: &ClientArgs, source: &SourceArgs, topic: Option<&String>) 
 }
 
 async fn verify(client: &ClientArgs, source: &SourceArgs, backup: Option<&str>, all: bool) -> anyhow::Result<ExitCode> {
-    let (repository, parallel) = (source.repository(backup).await?, source.store.parallel);
+    let (repository, parallel) = (source.repository(client, backup).await?, source.store.parallel);
     let chosen = backup.unwrap_or(repository.newest()?);
     let ids = repository.backups.keys().filter(|id| all || *id == chosen).cloned().collect();
     let verified = with_progress("verifying", async |meter| repository.verify(ids, parallel, meter).await).await;
@@ -295,7 +297,7 @@ async fn verify(client: &ClientArgs, source: &SourceArgs, backup: Option<&str>, 
 async fn prune(client: &ClientArgs, arguments: &PruneArgs) -> anyhow::Result<ExitCode> {
     let period_ms = arguments.keep_within.map(|period| i64::try_from(period.as_millis()).unwrap_or(i64::MAX));
     let since_ms = period_ms.map(|period_ms| SystemClock::new().wall_ms().saturating_sub(period_ms));
-    let repository = arguments.source.repository(None).await?;
+    let repository = arguments.source.repository(client, None).await?;
     let plan =
         Progress::during("reading manifests", repository.plan_prune(arguments.keep.unwrap_or(1), since_ms)).await?;
     let subject = format!("{} and {} of segments", count(plan.backups.len(), "backup"), size(plan.bytes));

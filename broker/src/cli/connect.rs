@@ -135,6 +135,11 @@ impl ClientArgs {
         block_on(async { command(&args.connect().await?).await })
     }
 
+    /// Returns how long an operation retries.
+    pub(super) fn retry(&self) -> Duration {
+        self.wait.unwrap_or(DEFAULT_RETRY)
+    }
+
     fn properties(&self) -> anyhow::Result<Properties> {
         let mut all = Properties::new();
         if let Some(path) = &self.command_config {
@@ -156,8 +161,7 @@ impl ClientArgs {
         let client_id = properties.get("client.id").map_or(CLIENT_ID, String::as_str);
         let servers = self.bootstrap_server.as_ref().or(properties.get("bootstrap.servers"));
         let servers = parse::addresses(servers.map_or(DEFAULT_SERVER, String::as_str)).map_err(exit::Usage)?;
-        let admin =
-            Admin::new(Arc::new(TcpConnector { servers, security }), client_id, self.wait.unwrap_or(DEFAULT_RETRY));
+        let admin = Admin::new(Arc::new(TcpConnector { servers, security }), client_id, self.retry());
         let (deadline, mut progress) = (Instant::now() + self.wait.unwrap_or_default(), Progress::new());
         loop {
             let Err(error) = admin.try_cluster().await else { return Ok(admin) };

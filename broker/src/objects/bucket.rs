@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::ops::Range;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use futures_util::stream::{BoxStream, try_unfold};
 use object_store::{ObjectStore, ObjectStoreExt};
 
 use super::settings::Secrets;
-use super::{Key, ObjectError, Result, StoreSettings};
+use super::{Key, ObjectError, Result, StoreSettings, directory};
 
 /// The default deadline of a request, retries included.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -29,6 +30,8 @@ pub(crate) struct Listed {
 #[derive(Clone)]
 pub(crate) struct Bucket {
     pub(super) store: Arc<dyn ObjectStore>,
+    /// The root of a local store.
+    directory: Option<Arc<Path>>,
     secrets: Arc<Secrets>,
     timeout: Duration,
 }
@@ -36,12 +39,19 @@ pub(crate) struct Bucket {
 impl Bucket {
     /// Creates the client, and a local store's directory. Sends no request.
     pub(crate) fn open(settings: &StoreSettings) -> Result<Self> {
-        let (store, secrets) = settings.build()?;
-        Ok(Self { secrets: Arc::new(secrets), ..Self::new(store) })
+        settings.build()
     }
 
     pub(crate) fn new(store: Arc<dyn ObjectStore>) -> Self {
-        Self { store, secrets: Arc::default(), timeout: TIMEOUT }
+        Self { store, directory: None, secrets: Arc::default(), timeout: TIMEOUT }
+    }
+
+    pub(super) fn local(store: Arc<dyn ObjectStore>, root: PathBuf) -> Self {
+        Self { directory: Some(root.into()), ..Self::new(store) }
+    }
+
+    pub(super) fn cloud(store: Arc<dyn ObjectStore>, secrets: Secrets) -> Self {
+        Self { secrets: Arc::new(secrets), ..Self::new(store) }
     }
 
     pub(crate) fn with_timeout(self, timeout: Duration) -> Self {
@@ -58,7 +68,8 @@ impl Bucket {
             Ok(Ok(value)) => return Ok(value),
             Ok(Err(error)) => {
                 let reason = self.secrets.describe(&error);
-                if matches!(error, object_store::Error::NotFound { .. }) && !reason.contains("NoSuchBucket") {
+                let lacks_bucket = ["NoSuchBucket", "ContainerNotFound"].iter().any(|code| reason.contains(code));
+                if matches!(error, object_store::Error::NotFound { .. }) && !lacks_bucket {
                     return Err(ObjectError::NotFound { key: key.to_string() });
                 }
                 reason
@@ -85,11 +96,18 @@ impl Bucket {
 
     /// Reads exactly `range`.
     pub(crate) async fn get_range(&self, key: &Key, range: Range<u64>) -> Result<Bytes> {
-        let bytes = self.request(key, self.store.get_range(key, range.clone())).await?;
-        if range.start + bytes.len() as u64 != range.end {
-            return Err(ObjectError::corrupt(key, format!("it ends before byte {}", range.end)));
+        let truncated = || ObjectError::corrupt(key, format!("it ends before byte {}", range.end));
+        match self.request(key, self.store.get_range(key, range.clone())).await {
+            Ok(bytes) if range.start + bytes.len() as u64 != range.end => Err(truncated()),
+            // The client has no error of its own for a range that starts after the object's end.
+            Err(ObjectError::Unavailable { reason, .. })
+                if reason.to_ascii_lowercase().contains("range")
+                    && self.request(key, self.store.head(key)).await.is_ok_and(|found| found.size < range.end) =>
+            {
+                Err(truncated())
+            }
+            result => result,
         }
-        Ok(bytes)
     }
 
     /// Deletes an object, if it exists.
@@ -102,7 +120,11 @@ impl Bucket {
 
     /// Lists all objects below `prefix`, in any order. The stream ends after an error.
     pub(crate) fn list(&self, prefix: &Key) -> BoxStream<'static, Result<Listed>> {
-        let start = (self.clone(), prefix.clone(), self.store.list(Some(prefix)));
+        let objects = match &self.directory {
+            Some(root) => directory::list(root.clone(), prefix.clone()),
+            None => self.store.list(Some(prefix)),
+        };
+        let start = (self.clone(), prefix.clone(), objects);
         try_unfold(start, |(bucket, prefix, mut objects)| async move {
             let next = bucket.request(&prefix, async { objects.next().await.transpose() }).await?;
             Ok(next.map(|object| {

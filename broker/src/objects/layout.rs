@@ -1,6 +1,7 @@
 //! Object keys: `<cluster id>/<tiered or backup>/segments/<topic id>/<partition>/<base offset>-<segment id>.segment`.
 
 use goatq_protocol::Uuid;
+use percent_encoding::percent_decode_str;
 
 use super::Key;
 
@@ -27,6 +28,12 @@ impl Layout {
 
     pub(crate) fn backup(cluster_id: &str) -> Self {
         Self { root: Key::from_iter([cluster_id, "backup"]) }
+    }
+
+    /// Returns the id of the cluster that a top-level folder belongs to. Keys escape characters such as `/` and `%`.
+    pub(crate) fn cluster_id(folder: &str) -> Option<String> {
+        let id = percent_decode_str(folder).decode_utf8().ok()?;
+        (Key::from_iter([&*id]).as_ref() == folder).then(|| id.into_owned())
     }
 
     /// Returns the prefix of one kind of object.

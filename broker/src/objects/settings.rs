@@ -1,59 +1,35 @@
 //! The location and options of an object store, and the client that they describe.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::http::Uri;
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
-use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
+use object_store::aws::AmazonS3Builder;
+use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
-use object_store::local::LocalFileSystem;
 use object_store::prefix::PrefixStore;
-use object_store::{ObjectStore, RetryConfig};
+use object_store::{BackoffConfig, ObjectStore, RetryConfig};
 
-use super::{Key, ObjectError, Result};
+use super::options::{self, Cloud, Options, is_endpoint, is_name};
+use super::{Bucket, Key, ObjectError, Result, directory};
 
-/// How long the client repeats a failed request.
-const RETRY_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long a node's client repeats a failed request. It ends before the probe's deadline, so that the probe can name
+/// the cause. The node's tasks then retry on their own.
+const NODE_RETRY: Duration = Duration::from_secs(7);
+/// The client signs a request once for all its attempts, and S3 and Azure accept a signature for 15 minutes.
+const MAX_RETRY: Duration = Duration::from_secs(14 * 60);
+const MAX_BACKOFF: Duration = Duration::from_secs(2);
+/// The client's limit for one attempt, unless the option `timeout` sets another.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(30);
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Cloud {
-    S3,
-    Gcs,
-    Azure,
-}
-
-impl Cloud {
-    /// Returns the client's own name for an option, if it has that option.
-    fn option(self, name: &str) -> Option<String> {
-        let name = name.trim().to_ascii_lowercase().replace(['.', '-'], "_");
-        Some(match self {
-            Self::S3 => name.parse::<AmazonS3ConfigKey>().ok()?.as_ref().to_owned(),
-            Self::Gcs => name.parse::<GoogleConfigKey>().ok()?.as_ref().to_owned(),
-            Self::Azure => name.parse::<AzureConfigKey>().ok()?.as_ref().to_owned(),
-        })
-    }
-
-    /// Returns the options in this cloud's environment variables.
-    fn environment(self) -> impl Iterator<Item = (String, String)> {
-        let prefix = match self {
-            Self::S3 => "AWS_",
-            Self::Gcs => "GOOGLE_",
-            Self::Azure => "AZURE_",
-        };
-        std::env::vars_os().filter_map(move |(name, value)| {
-            let name = name.to_str().filter(|name| name.starts_with(prefix) || *name == "IDENTITY_ENDPOINT")?;
-            Some((self.option(name)?, value.to_str()?.trim().to_owned())).filter(|(_, value)| !value.is_empty())
-        })
-    }
-}
+/// The URL schemes of goatQ and of other tools. A relative path that starts like such a URL is a typing mistake.
+const SCHEMES: [&str; 14] =
+    ["s3", "s3a", "s3n", "arn", "gs", "gcs", "az", "azure", "abfs", "abfss", "wasb", "wasbs", "http", "https"];
 
 #[derive(Clone, PartialEq, Eq)]
 enum Location {
     Directory(String),
-    Cloud { cloud: Cloud, prefix: Key },
+    Cloud { cloud: Cloud, bucket: String, prefix: Key },
 }
 
 /// Where objects are stored. Formatting shows no option's value.
@@ -61,24 +37,29 @@ enum Location {
 pub(crate) struct StoreSettings {
     url: String,
     location: Location,
-    options: BTreeMap<String, String>,
+    options: Options,
+    retry: Duration,
 }
 
 impl StoreSettings {
     /// Checks a directory or URL and the client's options, without I/O. An empty option counts as unset.
     pub(crate) fn new(url: &str, options: impl IntoIterator<Item = (String, String)>) -> Result<Self> {
         let url = url.trim();
-        let mut settings = Self { url: url.to_owned(), location: parse_location(url)?, options: BTreeMap::new() };
+        let location = parse_location(url)?;
+        let mut explicit = Options::new();
         for (name, value) in options.into_iter().filter(|(_, value)| !value.trim().is_empty()) {
-            let known = match settings.location {
-                Location::Directory(_) => None,
-                Location::Cloud { cloud, .. } => cloud.option(&name),
-            };
-            let name = known.ok_or_else(|| invalid(format!("{url} has no option \"{name:.100}\"")))?;
-            check_option(&name, value.trim())?;
-            settings.options.insert(name, value.trim().to_owned());
+            let unknown = || ObjectError::settings(format!("{url} has no option \"{name:.100}\""));
+            let Location::Cloud { cloud, bucket, .. } = &location else { return Err(unknown()) };
+            let name = cloud.option(&name).ok_or_else(unknown)?;
+            options::check_explicit(&name, value.trim(), bucket)?;
+            explicit.insert(name, value.trim().to_owned());
         }
-        Ok(settings)
+        Ok(Self { url: url.to_owned(), location, options: explicit, retry: NODE_RETRY })
+    }
+
+    /// Sets how long the client repeats a request while a server is busy or unreachable.
+    pub(crate) fn with_retry(self, retry: Duration) -> Self {
+        Self { retry: retry.min(MAX_RETRY), ..self }
     }
 
     /// Returns the path, if the store is a local directory.
@@ -89,21 +70,26 @@ impl StoreSettings {
         }
     }
 
-    /// Builds the client. Also returns the secrets that it holds, which errors must not show.
-    pub(super) fn build(&self) -> Result<(Arc<dyn ObjectStore>, Secrets)> {
+    /// Builds the client.
+    pub(super) fn build(&self) -> Result<Bucket> {
         let (cloud, prefix) = match &self.location {
-            Location::Directory(path) => return Ok((open_directory(path)?, Secrets::default())),
-            Location::Cloud { cloud, prefix } => (*cloud, prefix.clone()),
+            Location::Directory(path) => {
+                let (store, root) = directory::open(path)?;
+                return Ok(Bucket::local(store, root).with_timeout(self.deadline(&self.options)));
+            }
+            Location::Cloud { cloud, prefix, .. } => (*cloud, prefix.clone()),
         };
-        let mut options: BTreeMap<_, _> = cloud.environment().chain(self.options.clone()).collect();
-        options.iter().try_for_each(|(name, value)| check_option(name, value))?;
+        let mut options = options::merge(&self.options, cloud.environment());
+        options.iter().try_for_each(|(name, value)| options::check(name, value))?;
         if options.iter().any(|(name, value)| is_endpoint(name) && value.starts_with("http://")) {
             options.entry("allow_http".to_owned()).or_insert_with(|| "true".to_owned());
         }
         inline_service_account(&mut options);
-        let secrets = Secrets::of(&options);
-        let failed = |error: object_store::Error| invalid(secrets.describe(&error));
-        let retry = RetryConfig { retry_timeout: RETRY_TIMEOUT, ..RetryConfig::default() };
+        let (secrets, deadline) = (Secrets::of(&options), self.deadline(&options));
+        let failed = |error: object_store::Error| ObjectError::settings(secrets.describe(&error));
+        let backoff = BackoffConfig { max_backoff: MAX_BACKOFF, ..BackoffConfig::default() };
+        // The default of 10 retries would end after about 3 seconds.
+        let retry = RetryConfig { backoff, max_retries: usize::MAX, retry_timeout: self.retry };
         // The builders have the same methods but share no trait.
         macro_rules! build {
             ($builder:ty) => {{
@@ -119,13 +105,20 @@ impl StoreSettings {
             Cloud::Gcs => build!(GoogleCloudStorageBuilder),
             Cloud::Azure => build!(MicrosoftAzureBuilder),
         };
-        Ok((store, secrets))
+        Ok(Bucket::cloud(store, secrets).with_timeout(deadline))
+    }
+
+    /// Returns the limit for all attempts of a request. It leaves time to fetch credentials and for a last attempt.
+    fn deadline(&self, options: &Options) -> Duration {
+        let attempt = options.get("timeout").and_then(|text| text.parse::<jiff::SignedDuration>().ok());
+        let attempt = attempt.map_or(ATTEMPT_TIMEOUT, |attempt| attempt.unsigned_abs().max(ATTEMPT_TIMEOUT));
+        attempt.saturating_mul(2).saturating_add(self.retry)
     }
 }
 
 /// Passes a Google service account file by content if it has a byte order mark or is UTF-16, which the client cannot
 /// read. The client reports all other errors of the file.
-fn inline_service_account(options: &mut BTreeMap<String, String>) {
+fn inline_service_account(options: &mut Options) {
     let [path, key] = [GoogleConfigKey::ServiceAccount, GoogleConfigKey::ServiceAccountKey];
     let content = options.get(path.as_ref()).and_then(|file| goatq_security::providers::read_file(file.as_ref()).ok());
     let decoded =
@@ -148,63 +141,46 @@ impl fmt::Debug for StoreSettings {
     }
 }
 
-fn invalid(reason: impl ToString) -> ObjectError {
-    ObjectError::Settings(reason.to_string())
-}
-
 /// No error repeats the URL, in which a user may have put credentials.
 fn parse_location(url: &str) -> Result<Location> {
     const FORMS: &str = "give a directory, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX";
+    if is_mistyped(url) {
+        return Err(ObjectError::settings(format!(
+            "the location looks like a mistyped URL; {FORMS}. Start the path of a directory with / or ./"
+        )));
+    }
     let (scheme, rest) = url.split_once("://").unwrap_or(("file", url.strip_prefix("file:").unwrap_or(url)));
     let cloud = match scheme.to_ascii_lowercase().as_str() {
-        _ if rest.is_empty() => return Err(invalid(format!("the location is empty; {FORMS}"))),
+        _ if rest.is_empty() => return Err(ObjectError::settings(format!("the location is empty; {FORMS}"))),
         "file" => return Ok(Location::Directory(rest.to_owned())),
         "s3" | "s3a" => Cloud::S3,
         "gs" => Cloud::Gcs,
         "az" | "azure" => Cloud::Azure,
-        _ => return Err(invalid(format!("unknown URL scheme; {FORMS}, and a server's address as the endpoint"))),
+        _ => {
+            return Err(ObjectError::settings(format!(
+                "unknown URL scheme; {FORMS}, and a server's address as the endpoint"
+            )));
+        }
     };
     let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
     if !is_name(bucket) || prefix.contains(['?', '#']) {
-        return Err(invalid("the URL may hold only a bucket and a prefix; give the rest as options"));
+        return Err(ObjectError::settings("the URL may hold only a bucket and a prefix; give the rest as options"));
     }
-    Ok(Location::Cloud { cloud, prefix: Key::parse(prefix).map_err(invalid)? })
+    Ok(Location::Cloud { cloud, bucket: bucket.to_owned(), prefix: Key::parse(prefix).map_err(ObjectError::settings)? })
 }
 
-fn is_name(text: &str) -> bool {
-    !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c))
-}
-
-fn is_endpoint(option: &str) -> bool {
-    matches!(option, "aws_endpoint" | "aws_endpoint_url_s3" | "azure_storage_endpoint" | "google_base_url")
-}
-
-/// Rejects the values on which the client would panic when it builds a request.
-fn check_option(name: &str, value: &str) -> Result<()> {
-    let is_server = |uri: Uri| {
-        let host = uri.host().unwrap_or_default();
-        let has_valid_port = uri.port_u16().is_some() || uri.authority().is_some_and(|authority| authority == host);
-        matches!(uri.scheme_str(), Some("http" | "https")) && !host.is_empty() && has_valid_port
-    };
-    if is_endpoint(name) && (value.contains('@') || !value.parse().is_ok_and(is_server)) {
-        return Err(invalid("the endpoint must look like https://HOST or http://HOST:PORT"));
+/// Recognizes what would otherwise be a relative path, such as `s3:/bucket`, `s3//bucket` or `host:/path`.
+fn is_mistyped(url: &str) -> bool {
+    let url = url.trim_start_matches(['"', '\'']).to_ascii_lowercase();
+    let (word, rest) = url.split_at(url.find([':', ';', '/', '\\']).unwrap_or(url.len()));
+    match (word, rest.strip_prefix("://")) {
+        // In a file URL, a host follows the two slashes.
+        ("file", Some(path)) => !path.is_empty() && !path.starts_with(['/', '.']),
+        ("file", None) => rest.starts_with("//"),
+        (_, Some(_)) => false,
+        (_, None) if SCHEMES.contains(&word) => rest.starts_with([':', ';', '\\']) || rest.starts_with("//"),
+        (_, None) => rest.starts_with(":/"),
     }
-    if (name.ends_with("region") && !is_name(value)) || (!value.starts_with('{') && value.contains(char::is_control)) {
-        return Err(invalid(format!("option {name} contains an invalid character")));
-    }
-    Ok(())
-}
-
-#[expect(clippy::disallowed_methods, reason = "the simulator passes in its own store")]
-fn open_directory(path: &str) -> Result<Arc<dyn ObjectStore>> {
-    let create = || {
-        let path = std::path::absolute(path)?;
-        let missing = path.ancestors().take_while(|folder| !folder.exists()).count();
-        std::fs::create_dir_all(&path)?;
-        path.ancestors().skip(1).take(missing).try_for_each(|parent| std::fs::File::open(parent)?.sync_all())
-    };
-    create().map_err(|error| invalid(format!("cannot create {path}: {error}")))?;
-    Ok(Arc::new(LocalFileSystem::new_with_prefix(path).map_err(invalid)?.with_fsync(true)))
 }
 
 /// The values that error messages must not show. Servers repeat tokens in their responses.
@@ -212,7 +188,7 @@ fn open_directory(path: &str) -> Result<Arc<dyn ObjectStore>> {
 pub(super) struct Secrets(Vec<String>);
 
 impl Secrets {
-    pub(super) fn of(options: &BTreeMap<String, String>) -> Self {
+    pub(super) fn of(options: &Options) -> Self {
         const ENDINGS: [&str; 5] = ["key", "secret", "token", "base64", "proxy_url"];
         let secret = options.iter().filter(|(name, _)| ENDINGS.iter().any(|ending| name.ends_with(ending)));
         Self(secret.map(|(_, value)| value.clone()).collect())

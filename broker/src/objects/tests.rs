@@ -7,6 +7,7 @@ use goatq_protocol::record::{BatchBuilder, BatchOptions, NewRecord};
 use goatq_storage::log::AbortedTxn;
 use object_store::memory::InMemory;
 
+use super::options::{Cloud, Options, merge};
 use super::settings::Secrets;
 use super::*;
 
@@ -77,7 +78,7 @@ async fn any_change_to_a_segment_is_an_error() {
     verify(&bucket, &key, seal).await.unwrap();
     for corrupt in corruptions(&bucket.get(&key, 1000).await.unwrap()) {
         bucket.put(&key, corrupt).await.unwrap();
-        verify(&bucket, &key, seal).await.unwrap_err();
+        assert!(matches!(verify(&bucket, &key, seal).await, Err(ObjectError::Corrupt { .. })));
     }
     let other = upload(&bucket, &key, &[batch(1, 5), batch(3, 5)]).await.unwrap().seal;
     assert_eq!(other.size, seal.size);
@@ -130,6 +131,9 @@ fn settings_and_errors_show_no_secret() {
         ("s3://b", ("endpoint", "hunter2:9000")),
         ("s3://b", ("endpoint", "http://host:hunter2")),
         ("s3://b", ("token", "hunter2\nx")),
+        ("s3://b", ("metadata.endpoint", "hunter2")),
+        ("s3://b", ("bucket", "hunter2")),
+        ("s3:/id:hunter2@b", ("region", "")),
         ("/dir", ("token", "hunter2")),
     ] {
         assert!(!settings(url, &[option]).unwrap_err().to_string().contains("hunter2"), "{url}");
@@ -137,4 +141,67 @@ fn settings_and_errors_show_no_secret() {
     let secrets = Secrets::of(&[("aws_session_token".to_owned(), "hunter2".to_owned())].into());
     let error = std::io::Error::other("GET https://host/key?sig=abc:\nbad hunter2</Message><Token>t</Token>");
     assert_eq!(secrets.describe(&error), "GET https://host/key bad [hidden]</Message>");
+}
+
+#[test]
+fn a_mistyped_url_is_no_directory() {
+    let mistyped = r#"s3:/b s3:b S3//b s3;//b s3:\\b s3:///b "s3:/b" gs:/b az:c gcs://b https:/host nas:/backups
+        arn:aws:s3:::b file://mnt/backups file//mnt"#;
+    for url in mistyped.split_whitespace() {
+        assert!(settings(url, &[]).is_err(), "{url}");
+    }
+    for path in "s3 s3/b ./s3:/b /s3:/b a//b at-12:00:00/x file:///mnt file:/mnt file:mnt file://./mnt".split(' ') {
+        assert!(settings(path, &[]).unwrap().directory().is_some(), "{path}");
+    }
+}
+
+#[test]
+fn the_environment_never_overrides_an_option() {
+    // The options, the environment, and what counts of the environment.
+    for (cloud, explicit, environment, kept) in [
+        (Cloud::S3, "endpoint", "aws_endpoint_url_s3 aws_endpoint_url aws_region", "region"),
+        (Cloud::S3, "default_region", "aws_region aws_access_key_id", "access_key_id"),
+        (Cloud::S3, "access_key_id secret_access_key", "aws_session_token aws_skip_signature aws_role_arn", ""),
+        (Cloud::S3, "access_key_id", "aws_secret_access_key aws_session_token", "secret_access_key token"),
+        (Cloud::S3, "role_arn", "aws_web_identity_token_file aws_access_key_id", "web_identity_token_file"),
+        (Cloud::S3, "role_arn", "aws_access_key_id aws_secret_access_key", "access_key_id secret_access_key"),
+        (Cloud::Gcs, "service_account_key", "google_service_account google_bearer_token", ""),
+        (Cloud::Gcs, "application_credentials", "google_service_account google_base_url", "base_url"),
+        (Cloud::Azure, "sas_key", "azure_storage_account_key azure_credential_type account_name", "account_name"),
+        (Cloud::Azure, "client_secret", "azure_federated_token_file azure_client_id", "client_id"),
+        (Cloud::Azure, "endpoint", "azure_storage_use_emulator azure_storage_token", "token"),
+    ] {
+        let options = |names: &str, value: &str| -> Options {
+            names.split_whitespace().map(|name| (cloud.option(name).unwrap(), value.to_owned())).collect()
+        };
+        let expected: Options = options(kept, "variable").into_iter().chain(options(explicit, "option")).collect();
+        assert_eq!(merge(&options(explicit, "option"), options(environment, "variable")), expected);
+    }
+}
+
+#[test]
+fn a_folder_names_its_cluster() {
+    for id in ["plain-id_1", "q3Zx/8kTQ0+uWb1mJc5dHg==", "/", "..", "50%2F", "a b#1?", "süd\n"] {
+        let key = Layout::backup(id).segments();
+        assert_eq!(Layout::cluster_id(key.parts().next().unwrap().as_ref()).as_deref(), Some(id));
+    }
+    assert_eq!(Layout::backup("a/b").segments().as_ref(), "a%2Fb/backup/segments");
+    assert_eq!(["100%", "%61", "%FF"].map(Layout::cluster_id), [None, None, None]);
+}
+
+#[tokio::test]
+async fn a_directory_lists_every_object_or_fails() {
+    let dir = tempfile::tempdir().unwrap();
+    let bucket = Bucket::open(&settings(&dir.path().to_string_lossy(), &[]).unwrap()).unwrap();
+    let (prefix, folder) = (Key::from_iter(["a/b"]), dir.path().join("a%2Fb"));
+    let list = || bucket.list(&prefix).map_ok(|found| found.key).try_collect::<Vec<_>>();
+    assert_eq!(list().await, Ok(vec![]));
+    let key = prefix.clone().join("c d").join("object");
+    bucket.put(&key, Bytes::new()).await.unwrap();
+    for name in ["upload#1", "no\nkey"] {
+        std::fs::hard_link(folder.join("c d/object"), folder.join(name)).unwrap();
+    }
+    assert_eq!(list().await, Ok(vec![key]));
+    std::os::unix::fs::symlink("unmounted/manifest", folder.join("manifest")).unwrap();
+    assert!(list().await.unwrap_err().to_string().contains("a%2Fb/manifest"));
 }

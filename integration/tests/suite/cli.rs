@@ -5,6 +5,7 @@ mod cluster;
 mod dev;
 mod diagnosis;
 mod groups;
+mod locations;
 mod queues;
 mod safeguards;
 mod security;

@@ -33,7 +33,7 @@ impl Repository {
         let mut found = Vec::new();
         let cluster_ids = match cluster_id {
             Some(id) => vec![id.to_owned()],
-            None => bucket.folders(&Key::default()).await?,
+            None => bucket.folders(&Key::default()).await?.iter().filter_map(|name| Layout::cluster_id(name)).collect(),
         };
         // Only root can read that folder of a volume.
         for id in cluster_ids.iter().filter(|id| *id != "lost+found") {
