@@ -24,6 +24,7 @@ pub(crate) mod quotas;
 pub(crate) mod redrive;
 pub(crate) mod reset;
 pub(crate) mod survey;
+mod tiering;
 pub(crate) mod topics;
 pub(crate) mod transactions;
 mod undelete;

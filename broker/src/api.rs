@@ -85,6 +85,7 @@ pub(crate) mod streams_group_heartbeat;
 pub(crate) mod streams_group_topology_description_update;
 pub(crate) mod sync_group;
 pub(crate) mod table;
+pub(crate) mod tiered_store;
 pub(crate) mod txn_offset_commit;
 pub(crate) mod undelete;
 pub(crate) mod unregister_broker;

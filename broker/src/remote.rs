@@ -9,19 +9,22 @@
 //! 1. The manifest in the metadata decides which objects exist. Only the current leader changes it.
 //! 2. Remote records are committed and their transactions are decided. No election truncates them.
 //! 3. A replica deletes its copy only after the manifest lists the object and the replica itself has opened it.
-//! 4. An object is deleted only when the manifest does not list it and never can.
+//! 4. An object is deleted only when the manifest does not list it and never can, and no other cluster may need it.
 //! 5. No fetch waits for the store while it has other records to return.
+//! 6. A node uploads, deletes objects and deletes its copies only after it has checked the store's identity.
 //!
 //! [`crate::replica::tiering`] uploads and deletes.
 
 mod cache;
 mod manifest;
 mod read;
+mod replacement;
 mod store;
 mod times;
 
 pub(crate) use manifest::{ObjectId, RemoteLog};
 pub(crate) use read::RemoteRead;
+pub(crate) use replacement::is_damage;
 pub(crate) use store::RemoteStore;
 
 type Result<T> = std::result::Result<T, crate::objects::ObjectError>;

@@ -65,6 +65,8 @@ pub(crate) struct PartitionDetail {
     pub(crate) start_offset: Option<i64>,
     pub(crate) end_offset: Option<i64>,
     pub(crate) bytes: Option<u64>,
+    /// The size of the records in the object store. Unknown unless the topic is tiered.
+    pub(crate) remote_bytes: Option<u64>,
 }
 
 /// A topic to create. The broker's defaults apply to what is left out.
@@ -219,10 +221,11 @@ impl Admin {
         let topic = self.topic(name).await?;
         let resource = Resource::Topic(name.to_owned());
         let topics = Some(vec![DescribableLogDirTopic { topic: name.into(), partitions: topic.indexes() }]);
-        let ((starts, ends), dirs, configs) = tokio::join!(
+        let ((starts, ends), dirs, configs, remote_sizes) = tokio::join!(
             self.log_bounds(slice::from_ref(&topic), false),
             self.query_log_dirs(DescribeLogDirsRequest { topics }),
-            self.configs(&resource)
+            self.configs(&resource),
+            self.remote_sizes(&topic)
         );
         let configs = match configs {
             Err(error) if error.kind == ErrorKind::Denied => None,
@@ -234,6 +237,7 @@ impl Admin {
             start_offset: starts.get(name, state.partition),
             end_offset: ends.get(name, state.partition),
             bytes: sizes.get(&(name, state.partition)).copied(),
+            remote_bytes: remote_sizes.get(&state.partition).copied(),
             state,
         });
         let partitions = partitions.collect();

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::{
     RequestContext, backup, describe_activity, describe_queues, describe_tiering, fetch_ahead, forward,
-    list_share_partitions, mirror, queue_state, undelete, write_dead_letters,
+    list_share_partitions, mirror, queue_state, tiered_store, undelete, write_dead_letters,
 };
 use crate::net::Started;
 use crate::share::wire::{DESCRIBE_QUEUES, WRITE_DEAD_LETTERS};
@@ -21,6 +21,7 @@ pub(super) fn find(version: i16) -> Option<Handler> {
         WRITE_DEAD_LETTERS => |cx, body| Started::Running(Box::pin(write_dead_letters::handle(cx, body))),
         queue_state::VERSION => |cx, body| Started::Running(Box::pin(queue_state::handle(cx, body))),
         describe_tiering::VERSION => |cx, _| Started::Done(cx.reply(&describe_tiering::handle(&cx))),
+        tiered_store::VERSION => |cx, body| Started::Running(Box::pin(tiered_store::handle(cx, body))),
         DESCRIBE_QUEUES => |cx, body| Started::Alone(Box::pin(describe_queues::handle(cx, body))),
         list_share_partitions::VERSION => |cx, body| Started::Done(cx.reply(&list_share_partitions::handle(&cx, body))),
         forward::VERSION => |cx, body| Started::Running(Box::pin(forward::handle(cx, body))),

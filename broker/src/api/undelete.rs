@@ -7,7 +7,10 @@
 use bytes::Bytes;
 use bytestring::ByteString;
 use goatq_controller::decide::topics::CreateTopicError;
-use goatq_controller::decide::undelete::{FORMAT_LEVEL, PurgeTopics, UndeleteError, UndeleteTopic, offline_partitions};
+use goatq_controller::decide::undelete::{
+    FORMAT_LEVEL, PurgeTopics, UndeleteError, UndeleteTopic, UndeleteWithGrace, offline_partitions,
+};
+use goatq_controller::format::ANNOTATIONS_LEVEL;
 use goatq_controller::image::AclOperation;
 use goatq_controller::record::TopicDeletionRecord;
 use goatq_protocol::wire::{Message, Versioned};
@@ -138,7 +141,13 @@ async fn undelete(cx: &RequestContext, request: UndeleteRequest) -> Result<(), W
         cx.check_topic(AclOperation::Read, deletion.name()).map_err(refusal)?;
     }
     let command = UndeleteTopic { deletion: (&deletion).into(), name: name.clone(), force };
-    submit(cx, command, 0).await?.map_err(|error| wire_error(&error))?;
+    let result = if cx.node.image().features.format_level() >= ANNOTATIONS_LEVEL {
+        let (now_ms, grace_ms) = (cx.node.clock.wall_ms(), cx.node.config.undelete_grace_ms());
+        submit(cx, UndeleteWithGrace { undelete: command, now_ms, grace_ms }, 0).await?
+    } else {
+        submit(cx, command, 0).await?
+    };
+    result.map_err(|error| wire_error(&error))?;
     cx.log_change("undeleted topic", name, format_args!("id={topic_id} deleted_as={} force={force}", deletion.name()));
     Ok(())
 }

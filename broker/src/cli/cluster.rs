@@ -8,6 +8,7 @@ mod rebalance;
 mod recover;
 mod report;
 mod status;
+mod store;
 mod unclean;
 mod upgrade;
 
@@ -111,6 +112,8 @@ pub(super) enum ClusterCommand {
     },
     /// Rebuild a lost metadata quorum from this stopped node. Takes the node's own configuration.
     Recover(recover::Recover),
+    /// Make the object store of tiered storage this cluster's own, after a copy, a rollback, a recovery or a move.
+    ClaimStore(store::ClaimStore),
     /// Raise the format level after all nodes were upgraded. Older releases cannot run in the cluster afterwards.
     Upgrade(upgrade::Upgrade),
 }
@@ -149,6 +152,7 @@ pub(super) fn run(command: &ClusterCommand) -> anyhow::Result<ExitCode> {
         Command::Recover(arguments) => {
             tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(recover::run(arguments))
         }
+        Command::ClaimStore(command) => command.args.run(async |admin| command.run(admin).await),
         Command::Upgrade(command) => command.args.run(async |admin| command.run(admin).await),
     }
 }

@@ -6,6 +6,7 @@ mod lines;
 mod produce;
 mod undelete;
 
+use std::fmt::Display;
 use std::process::ExitCode;
 
 use clap::Subcommand;
@@ -95,10 +96,13 @@ fn summaries(topics: &[TopicSummary]) -> String {
 fn description(topic: &TopicDetail, all: bool) -> String {
     let configs = topic.configs.as_ref().map(|configs| table::configs(configs, all));
     let configs = configs.as_deref().unwrap_or("This user may not describe the topic's configs.\n");
-    let mut table = Table::new(&["PARTITION", "LEADER", "REPLICAS", "IN-SYNC", "START", "END", "SIZE"]);
+    let header = ["PARTITION", "LEADER", "REPLICAS", "IN-SYNC", "START", "END", "SIZE", "REMOTE"];
+    let is_tiered = topic.partitions.iter().any(|partition| partition.remote_bytes.is_some());
+    let columns = header.len() - usize::from(!is_tiered);
+    let mut table = Table::new(&header[..columns]);
     for partition in &topic.partitions {
         let state = &partition.state;
-        table.row(&[
+        let cells: [&dyn Display; 8] = [
             &state.partition,
             &optional(state.leader),
             &list(&state.replicas),
@@ -106,7 +110,9 @@ fn description(topic: &TopicDetail, all: bool) -> String {
             &optional(partition.start_offset),
             &optional(partition.end_offset),
             &optional(partition.bytes.map(size)),
-        ]);
+            &optional(partition.remote_bytes.map(size)),
+        ];
+        table.row(&cells[..columns]);
     }
     format!("Topic {} (id {})\n\n{configs}\n{table}", topic.name, topic.id)
 }

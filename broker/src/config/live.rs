@@ -121,6 +121,11 @@ impl LiveConfig {
         self.with_layers(|layers| layers.get("deleted.topic.retention.ms")).unwrap_or(0)
     }
 
+    /// Returns how long an undeleted topic ignores `retention.ms`.
+    pub(crate) fn undelete_grace_ms(&self) -> i64 {
+        self.with_layers(|layers| layers.get("undeleted.topic.grace.ms")).unwrap_or(0)
+    }
+
     /// Returns the number of network threads that the node starts, which limits a dynamic `num.network.threads`.
     pub(crate) fn max_network_threads(&self) -> usize {
         let configured = self.settings.get("num.network.threads").and_then(|count| count.trim().parse().ok());

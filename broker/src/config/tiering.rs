@@ -29,6 +29,8 @@ pub(crate) struct TieringConfig {
     pub(crate) retry_backoff: Duration,
     pub(crate) max_retry_backoff: Duration,
     pub(crate) max_uploads: usize,
+    /// Bytes per second for checks of stored objects, or 0 for none.
+    pub(crate) check_rate: u64,
     pub(crate) copy_throttle: ThrottleConfig,
     pub(crate) fetch_throttle: ThrottleConfig,
 }
@@ -86,6 +88,7 @@ impl LiveConfig {
                 retry_backoff: Duration::from_millis(number("remote.log.manager.task.retry.backoff.ms")),
                 max_retry_backoff: Duration::from_millis(number("remote.log.manager.task.retry.backoff.max.ms")),
                 max_uploads: number("remote.log.manager.copier.thread.pool.size") as usize,
+                check_rate: number("remote.log.check.bytes.per.second"),
                 copy_throttle: throttle(
                     "remote.log.manager.copy.max.bytes.per.second",
                     "remote.log.manager.copy.quota.window.num",

@@ -110,6 +110,14 @@ impl Bucket {
         }
     }
 
+    /// Returns the size of an object, if it exists.
+    pub(crate) async fn size(&self, key: &Key) -> Result<Option<u64>> {
+        match self.request(key, self.store.head(key)).await {
+            Err(ObjectError::NotFound { .. }) => Ok(None),
+            result => result.map(|object| Some(object.size)),
+        }
+    }
+
     /// Deletes an object, if it exists.
     pub(crate) async fn delete(&self, key: &Key) -> Result<()> {
         match self.request(key, self.store.delete(key)).await {

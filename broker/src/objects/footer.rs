@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 const VERSION: u16 = 1;
 const MAGIC: &[u8; 4] = b"GQSO";
 /// The footer's length, its checksum and the magic.
-const TRAILER_BYTES: usize = 12;
+pub(super) const TRAILER_BYTES: usize = 12;
 pub(super) const MAX_FOOTER_BYTES: u32 = 256 << 20;
 
 /// Identifies the content of a segment object. A manifest stores it, so that no other object can pass for this one.
@@ -18,6 +18,13 @@ pub(crate) struct Seal {
     /// Size of all that follows the batches.
     pub(crate) footer_bytes: u32,
     pub(crate) checksum: u32,
+}
+
+impl Seal {
+    /// Returns the seal that the last bytes of an object of `size` bytes state.
+    pub(super) fn from_trailer(mut trailer: &[u8], size: u64) -> Option<Self> {
+        Some(Self { size, footer_bytes: trailer.try_get_u32().ok()?, checksum: trailer.try_get_u32().ok()? })
+    }
 }
 
 /// Consecutive whole batches with one checksum: an entry of the offset and time index.

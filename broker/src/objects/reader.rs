@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use super::footer::{Footer, MAX_FOOTER_BYTES};
+use super::footer::{Footer, MAX_FOOTER_BYTES, TRAILER_BYTES};
 use super::{Block, Bucket, Key, ObjectError, PART_BYTES, Result, Seal, SegmentState};
 
 /// A segment object whose footer is in memory.
@@ -18,11 +18,22 @@ pub(crate) struct SegmentReader {
 impl SegmentReader {
     /// Reads the footer and checks it against `seal`.
     pub(crate) async fn open(bucket: &Bucket, key: Key, seal: Seal) -> Result<Self> {
-        let start = seal.size.checked_sub(seal.footer_bytes.into()).filter(|_| seal.footer_bytes <= MAX_FOOTER_BYTES);
+        let start = seal
+            .size
+            .checked_sub(seal.footer_bytes.into())
+            .filter(|_| (1..=MAX_FOOTER_BYTES).contains(&seal.footer_bytes));
         let start = start.ok_or_else(|| ObjectError::corrupt(&key, "its recorded footer size is invalid"))?;
         let bytes = bucket.get_range(&key, start..seal.size).await?;
         let footer = Footer::decode(&bytes, seal).map_err(|reason| ObjectError::corrupt(&key, reason))?;
         Ok(Self { bucket: bucket.clone(), key, footer })
+    }
+
+    /// Opens an object of `size` bytes that no manifest seals, by the seal in its last bytes.
+    pub(crate) async fn open_unsealed(bucket: &Bucket, key: Key, size: u64) -> Result<(Self, Seal)> {
+        let too_short = || ObjectError::corrupt(&key, "it is shorter than a footer");
+        let start = size.checked_sub(TRAILER_BYTES as u64).ok_or_else(too_short)?;
+        let seal = Seal::from_trailer(&bucket.get_range(&key, start..size).await?, size).ok_or_else(too_short)?;
+        Ok((Self::open(bucket, key, seal).await?, seal))
     }
 
     pub(crate) fn state(&self) -> &SegmentState {

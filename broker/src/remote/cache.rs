@@ -122,6 +122,13 @@ impl<V: Send + Sync + 'static> Cache<V> {
         }
     }
 
+    pub(super) fn forget(&self, id: PartId) {
+        let mut slots = self.slots.lock();
+        if slots.get(&id).is_some_and(|slot| !slot.is_loading()) {
+            slots.remove(&id);
+        }
+    }
+
     pub(super) fn drop_idle(&self) {
         self.slots.lock().retain(|_, slot| slot.is_loading() || slot.held_until.elapsed() < MAX_IDLE);
     }

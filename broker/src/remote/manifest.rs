@@ -10,24 +10,29 @@ use goatq_controller::image::{ConfigResource, MetadataImage};
 use goatq_controller::record::{RemoteEntry, RemoteLogRecord};
 use goatq_protocol::Uuid;
 
-use super::{RemoteStore, Result};
+use super::{RemoteStore, Result, is_damage, replacement};
 use crate::config::tiering::is_enabled;
 use crate::objects::{Key, Layout, ObjectError, Seal, SegmentName, SegmentReader};
 
 /// Entries in a page.
-const PAGE_ENTRIES: usize = 16;
+pub(super) const PAGE_ENTRIES: usize = 16;
 const SEGMENT_SUFFIX: &str = ".segment";
 const PAGE_SUFFIX: &str = ".manifest";
+pub(super) const REPLACEMENTS_SUFFIX: &str = ".replacements";
 /// The random bits of an object's id. The others hold the revision.
 const RANDOM_BITS: u32 = 88;
 
 /// Identifies one of a partition's objects.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct ObjectId(SegmentName);
+pub(crate) struct ObjectId(pub(super) SegmentName);
 
 impl ObjectId {
-    /// Returns `None` for a key that this cluster's tiered storage cannot have written.
+    /// Returns `None` for a key that this cluster's tiered storage cannot have written. A replacement has the id of its
+    /// segment.
     pub(crate) fn parse(layout: &Layout, key: &Key) -> Option<Self> {
+        if let Some(segment) = key.as_ref().rsplit_once('/')?.0.strip_suffix(REPLACEMENTS_SUFFIX) {
+            return layout.parse(&Key::parse(segment).ok()?).map(Self);
+        }
         let page = key.as_ref().strip_suffix(PAGE_SUFFIX).map(|stem| Key::from(format!("{stem}{SEGMENT_SUFFIX}")));
         layout.parse(page.as_ref().unwrap_or(key)).map(Self)
     }
@@ -82,13 +87,8 @@ impl RemoteLog {
 
     /// Reads a segment's footer from the store. See [`RemoteStore::bucket`] for where it may run.
     pub(crate) fn open(&self, segment: &RemoteEntry) -> impl Future<Output = Result<SegmentReader>> + Send + use<> {
-        let (store, key) = (self.store.clone(), self.key(segment));
-        let seal = Seal {
-            size: segment.object_bytes.cast_unsigned(),
-            footer_bytes: segment.footer_bytes.cast_unsigned(),
-            checksum: segment.checksum.cast_unsigned(),
-        };
-        async move { SegmentReader::open(store.bucket()?, key, seal).await }
+        let (store, key, segment) = (self.store.clone(), self.key(segment), *segment);
+        async move { replacement::open(store.bucket()?, key, &segment).await }
     }
 
     /// Like [`Self::open`], through the cache.
@@ -97,20 +97,21 @@ impl RemoteLog {
         self.store.footers.get((segment.id, 0), bytes, || self.open(segment).boxed()).await
     }
 
-    /// Returns the entries of a page.
-    pub(super) async fn page(&self, page: RemoteEntry) -> Result<Arc<Vec<RemoteEntry>>> {
-        let load = || {
-            let (store, key) = (self.store.clone(), self.key(&page));
-            async move {
-                let entries: Vec<RemoteEntry> = store.bucket()?.get_document(&key).await?;
-                match summarize(&entries, page.id) == Some(page) {
-                    true => Ok(entries),
-                    false => Err(ObjectError::corrupt(&key, "it is not the page that the manifest lists")),
-                }
+    /// Reads the entries of a page from the store.
+    pub(crate) fn read_page(&self, page: RemoteEntry) -> impl Future<Output = Result<Vec<RemoteEntry>>> + Send + use<> {
+        let (store, key) = (self.store.clone(), self.key(&page));
+        async move {
+            let entries: Vec<RemoteEntry> = store.bucket()?.get_document(&key).await?;
+            match summarize(&entries, page.id) == Some(page) {
+                true => Ok(entries),
+                false => Err(ObjectError::corrupt(&key, "it is not the page that the manifest lists")),
             }
-            .boxed()
-        };
-        self.store.pages.get((page.id, 0), 0, load).await
+        }
+    }
+
+    /// Like [`Self::read_page`], through the cache.
+    pub(crate) async fn page(&self, page: RemoteEntry) -> Result<Arc<Vec<RemoteEntry>>> {
+        self.store.pages.get((page.id, 0), 0, || self.read_page(page).boxed()).await
     }
 
     /// If a level of the root is full, writes its oldest entries to a page, reads that back and returns its entry.
@@ -156,10 +157,27 @@ impl RemoteLog {
         self.find(name.base_offset, visit).await?;
         Ok(is_listed)
     }
+
+    /// Returns whether the manifest needs an entry of an earlier revision, or a damaged page hides the answer.
+    pub(crate) async fn may_list(&self, &RemoteEntry { id, base_offset, .. }: &RemoteEntry) -> Result<bool> {
+        let RemoteLogRecord { topic_id, partition_id: partition, .. } = *self.manifest;
+        match self.lists(ObjectId(SegmentName { topic_id, partition, base_offset, id })).await {
+            Err(error) if is_damage(&error) => Ok(true),
+            result => result,
+        }
+    }
+}
+
+pub(super) fn seal(segment: &RemoteEntry) -> Seal {
+    Seal {
+        size: segment.object_bytes.cast_unsigned(),
+        footer_bytes: segment.footer_bytes.cast_unsigned(),
+        checksum: segment.checksum.cast_unsigned(),
+    }
 }
 
 /// Returns the entry of a page that lists `entries`.
-fn summarize(entries: &[RemoteEntry], id: Uuid) -> Option<RemoteEntry> {
+pub(super) fn summarize(entries: &[RemoteEntry], id: Uuid) -> Option<RemoteEntry> {
     let (first, last) = (entries.first()?, entries.last()?);
     Some(RemoteEntry {
         id,

@@ -8,13 +8,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
+use goatq_controller::record::RemoteEntry;
 use goatq_protocol::Uuid;
 use goatq_protocol::record::split;
 use goatq_storage::log::AbortedTxn;
 use tokio::time::{Instant, sleep};
 
 use super::cache::{Load, PartId};
-use super::{RemoteLog, RemoteStore, Result};
+use super::{RemoteLog, RemoteStore, Result, is_damage};
 use crate::fetch::planner::ReadBounds;
 use crate::objects::{ObjectError, SegmentReader};
 
@@ -61,7 +62,7 @@ impl PendingReads {
             }
             return;
         };
-        if matches!(error, ObjectError::Corrupt { .. } | ObjectError::NotFound { .. }) {
+        if is_damage(&error) {
             self.damage.insert(partition, (offset, (Instant::now(), error.clone())));
         }
         self.reads.insert((partition, offset), Some((Instant::now(), error)));
@@ -113,9 +114,11 @@ impl Location {
 
     fn load(&self, store: &Arc<RemoteStore>) -> Load<Chunk> {
         let (store, footer, blocks, bytes) = (store.clone(), self.footer.clone(), self.blocks.clone(), self.bytes);
+        let footer_id = (self.id.0, 0);
         Box::pin(async move {
             store.fetches.throttle(bytes).await;
-            let batches = footer.read(blocks).await?;
+            // The object may have been replaced.
+            let batches = footer.read(blocks).await.inspect_err(|_| store.footers.forget(footer_id))?;
             store.fetches.bytes.add(bytes);
             Ok(Chunk { batches, has_read_ahead: AtomicBool::new(false) })
         })
@@ -211,8 +214,8 @@ impl RemoteLog {
         if let Some(first) = &error {
             self.store.count_error(first);
             sleep(FAILURE_DELAY).await;
-            // Damage in transit must not stop a consumer.
-            if matches!(first, ObjectError::Corrupt { .. }) {
+            // Damage in transit must not stop a consumer, and neither must a replacement.
+            if is_damage(first) {
                 error = self.chunk_at(offset).await.err();
             }
         }
@@ -226,6 +229,14 @@ impl RemoteLog {
     pub(crate) fn damage(&self) -> Option<(i64, ObjectError)> {
         let (offset, (_, error)) = self.store.pending.lock().damage.get(&self.partition_id())?.clone();
         (self.manifest.start_offset..self.manifest.end_offset()).contains(&offset).then_some((offset, error))
+    }
+
+    /// Forgets what fetches have found in a segment that is whole again.
+    pub(crate) fn clear_damage(&self, entry: &RemoteEntry) {
+        let (damage, offsets) = (&mut self.store.pending.lock().damage, entry.base_offset..entry.end_offset);
+        if entry.level == 0 && damage.get(&self.partition_id()).is_some_and(|(offset, _)| offsets.contains(offset)) {
+            damage.remove(&self.partition_id());
+        }
     }
 
     /// Returns the aborted transactions with remote records in `from..to`. One that spans segments is repeated.

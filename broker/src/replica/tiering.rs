@@ -2,8 +2,14 @@
 //!
 //! Each tiered replica has a task for the length of a leader epoch.
 
+mod adopt;
+mod check;
 mod clean;
+mod disk;
+mod ledger;
+mod owner;
 mod probe;
+mod repair;
 mod retention;
 mod status;
 mod upload;
@@ -35,10 +41,14 @@ use crate::remote::{RemoteLog, RemoteStore};
 use crate::runtime::backoff::ExponentialBackoff;
 use crate::runtime::clock::Clock;
 use crate::runtime::threads::offload::Offload;
+use crate::telemetry::health::Health;
+pub(crate) use disk::DiskIdentity;
 pub(crate) use status::TieringStatus;
 
 /// Most partitions that do blocking disk work at a time, and most that list their objects.
 const MAX_CONCURRENT: usize = 4;
+/// Most objects that are read at a time before their local copy is deleted. Each holds about 4 MiB.
+const MAX_READBACKS: usize = 10;
 /// How often the node looks for new replicas and leader epochs, unless the task interval is shorter.
 const SUPERVISE_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -57,6 +67,22 @@ pub(crate) enum TierError {
     Rejected(#[from] RemoteLogError),
     #[error("node {0} has not written to this object store; all nodes must share one remote.log.storage.url")]
     NotShared(i32),
+    /// The node's problems give the reason, if it lasts.
+    #[error("the object store is not this cluster's alone")]
+    NotOwner,
+    #[error("another broker changed the claim to the object store meanwhile")]
+    Raced,
+    #[error("the claim to the object store in the metadata has an unknown format")]
+    InvalidLedger,
+    #[error("the store's claims folder has more than {0} objects; delete all but the last two")]
+    TooManyClaims(usize),
+    #[error(
+        "it lacks at least {count} objects, such as {example}. Mount the store or finish copying it, or accept the loss \
+         with --force"
+    )]
+    Incomplete { count: usize, example: String },
+    #[error("the object with offset {0} is lost or damaged, so the replica keeps its copy")]
+    Unrepaired(i64),
 }
 
 type Result<T> = std::result::Result<T, TierError>;
@@ -83,6 +109,8 @@ pub(crate) struct Tiering {
     pub(crate) offload: Offload,
     pub(crate) entropy: Mutex<Entropy>,
     pub(crate) planted: Option<Planted>,
+    pub(crate) health: Arc<Health>,
+    pub(crate) disk: Option<DiskIdentity>,
     pub(crate) state: TieringState,
 }
 
@@ -91,15 +119,30 @@ pub(crate) struct TieringState {
     task_interval: Duration,
     tasks: Mutex<BTreeMap<(Uuid, i32), Arc<ReplicaTask>>>,
     probe: Mutex<probe::Probe>,
+    ownership: Mutex<owner::Ownership>,
+    /// Lock order: before `tasks`.
+    damaged: Mutex<check::Damaged>,
     uploads: Semaphore,
     listings: Semaphore,
+    readbacks: Semaphore,
     disk_work: Semaphore,
 }
 
 impl TieringState {
     pub(crate) fn new(task_interval: Duration) -> Self {
-        let [uploads, listings, disk_work] = [0, MAX_CONCURRENT, MAX_CONCURRENT].map(Semaphore::new);
-        Self { task_interval, tasks: Mutex::default(), probe: Mutex::default(), uploads, listings, disk_work }
+        let [uploads, listings, readbacks, disk_work] =
+            [0, MAX_CONCURRENT, MAX_READBACKS, MAX_CONCURRENT].map(Semaphore::new);
+        Self {
+            task_interval,
+            tasks: Mutex::default(),
+            probe: Mutex::default(),
+            ownership: Mutex::default(),
+            damaged: Mutex::default(),
+            uploads,
+            listings,
+            readbacks,
+            disk_work,
+        }
     }
 }
 
@@ -113,6 +156,7 @@ struct ReplicaTask {
     failures: Mutex<BTreeMap<Job, String>>,
     /// The oldest segment that retention has kept.
     oldest: Mutex<Option<RemoteEntry>>,
+    covered: Mutex<owner::Covered>,
 }
 
 impl ReplicaTask {
@@ -129,6 +173,10 @@ impl Tiering {
         if self.store.is_configured() {
             self.store.background.spawn(self.clone().probe_store());
             self.store.background.spawn(self.clone().clean_removed_topics());
+            self.store.background.spawn(self.clone().watch_store());
+            for check in [check::Check::Size, check::Check::Content] {
+                self.store.background.spawn(self.clone().check_objects(check));
+            }
         }
     }
 
@@ -141,6 +189,7 @@ impl Tiering {
             permits = permits.max(config.max_uploads);
             permits -= self.state.uploads.forget_permits(permits - config.max_uploads);
             self.update_tasks(&config);
+            self.report_problems();
             sleep(config.task_interval.min(SUPERVISE_INTERVAL)).await;
             let is_unused = !self.store.is_configured() && self.state.tasks.lock().is_empty();
             if is_unused && images.changed().await.is_err() {
@@ -171,6 +220,7 @@ impl Tiering {
                 stop,
                 failures: Mutex::default(),
                 oldest: Mutex::default(),
+                covered: Mutex::default(),
             });
             tasks.insert(key, task.clone());
             let jobs = if leads { &[Job::Upload, Job::Retention, Job::CleanUp][..] } else { &[Job::Restart] };
@@ -214,10 +264,11 @@ impl Tiering {
             Ok(()) if failures.remove(&job).is_some() => {
                 tracing::info!(?partition, ?job, "tiered storage has recovered")
             }
-            // The leader, the config or the log start offset changed meanwhile.
+            // The leader, the config or the log start offset changed meanwhile, or the node reports the store.
             Ok(())
             | Err(
                 TierError::Rejected(_)
+                | TierError::NotOwner
                 | TierError::Log(LogError::Closed)
                 | TierError::Read(ReadError::OutOfRange { .. }),
             ) => {}

@@ -8,8 +8,13 @@ use goatq_protocol::Uuid;
 use serde::{Deserialize, Serialize};
 
 use super::{Command, Context, Decision, InvalidConfig};
+use crate::format::ANNOTATIONS_LEVEL;
 use crate::image::{ConfigKind, ConfigResource, MetadataImage};
-use crate::record::{MetadataRecord, RemoteEntry, RemoteEpoch, RemoteLogRecord, RemoveRemoteLogsRecord};
+use crate::record::{MetadataRecord, RemoteEntry, RemoteEpoch, RemoteLogRecord, RemoveRemoteLogsRecord, annotation};
+
+/// The subject of the annotations that identify the object store and its writer.
+pub const STORE_SUBJECT: &str = "tiered-store";
+const DISK_PREFIX: &str = "disk.";
 
 const ENABLE: &str = "remote.storage.enable";
 const DELETE_ON_DISABLE: &str = "remote.log.delete.on.disable";
@@ -140,6 +145,54 @@ impl Command for RemoveRemoteLogs {
         let is_removed = cx.image.topics.remote_logs().of_topic(self.topic_id).iter().any(|log| log.topic_removed);
         let record = is_removed.then(|| RemoveRemoteLogsRecord { topic_id: self.topic_id }.into());
         Decision { records: record.into_iter().collect(), response: () }
+    }
+}
+
+/// Replaces an annotation of [`STORE_SUBJECT`] if it has the expected value.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct SwapStoreAnnotation {
+    /// The key.
+    pub key: String,
+    /// The value that the sender has seen.
+    pub expected: Option<String>,
+    /// The new value.
+    pub value: Option<String>,
+}
+
+impl SwapStoreAnnotation {
+    /// Returns the key for a broker's disk. It is removed some time after the broker is unregistered.
+    pub fn disk_key(broker: i32) -> String {
+        format!("{DISK_PREFIX}{broker}")
+    }
+}
+
+/// The result of [`SwapStoreAnnotation`].
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Swapped {
+    /// The value after the command.
+    pub value: Option<String>,
+    /// The index of the metadata on which the controller decided.
+    pub based_on: i64,
+}
+
+impl Command for SwapStoreAnnotation {
+    type Response = Swapped;
+
+    fn decide(self, cx: &mut Context<'_>) -> Decision<Swapped> {
+        let (image, based_on) = (cx.image, cx.image.applied_index);
+        let current = image.annotations().get(STORE_SUBJECT, &self.key).map(str::to_owned);
+        if current != self.expected || current == self.value || image.features.format_level() < ANNOTATIONS_LEVEL {
+            return Decision::unchanged(Swapped { value: current, based_on });
+        }
+        let is_obsolete = |key: &str| {
+            let broker = key.strip_prefix(DISK_PREFIX).and_then(|id| id.parse().ok());
+            broker.is_some_and(|id| image.brokers.get(id).is_none())
+        };
+        let obsolete = image.annotations().of(STORE_SUBJECT).filter(|(key, _)| is_obsolete(key));
+        let mut records: Vec<_> = obsolete.map(|(key, _)| annotation(STORE_SUBJECT, key, None)).collect();
+        records.push(annotation(STORE_SUBJECT, &self.key, self.value.as_deref()));
+        Decision { records, response: Swapped { value: self.value, based_on } }
     }
 }
 

@@ -12,12 +12,15 @@ use serde::{Deserialize, Serialize};
 
 use super::topics::{CreateTopicError, DeleteTopics, DeleteTopicsResponse, NewTopic, check_name};
 use super::{Command, Context, Decision};
+use crate::format::ANNOTATIONS_LEVEL;
 use crate::image::{MetadataImage, TopicImage};
-use crate::record::{MetadataRecord, RemoveTopicRecord, TopicDeletionRecord};
+use crate::record::{MetadataRecord, RemoveTopicRecord, TopicDeletionRecord, annotation};
 use crate::topic_name;
 
 /// The format level from which on topics can be recoverable.
 pub const FORMAT_LEVEL: i16 = 2;
+/// The subject of the annotations that say until when an undeleted topic ignores `retention.ms`.
+const GRACE_SUBJECT: &str = "undelete-grace";
 /// Former names that a topic keeps.
 const MAX_FORMER_NAMES: usize = 8;
 /// The coordinators' topics, which brokers recreate at once.
@@ -147,6 +150,49 @@ impl UndeleteTopic {
             Ok(())
         }
     }
+}
+
+/// Undeletes a topic and suspends its `retention.ms`, so that the operator has time to raise it. Needs
+/// [`ANNOTATIONS_LEVEL`].
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct UndeleteWithGrace {
+    /// The undelete.
+    pub undelete: UndeleteTopic,
+    /// The wall time.
+    pub now_ms: i64,
+    /// How long `retention.ms` stays suspended.
+    pub grace_ms: i64,
+}
+
+impl Command for UndeleteWithGrace {
+    type Response = Result<(), UndeleteError>;
+
+    fn decide(self, cx: &mut Context<'_>) -> Decision<Self::Response> {
+        let (image, key) = (cx.image, self.undelete.deletion.topic_id.to_string());
+        let mut decision = self.undelete.decide(cx);
+        if !decision.records.is_empty() && image.features.format_level() >= ANNOTATIONS_LEVEL {
+            let is_over = |id: &str, until: &str| {
+                until.parse::<i64>().is_ok_and(|until_ms| until_ms <= self.now_ms)
+                    || id.parse().is_ok_and(|id| image.topics.any_by_id(&id).is_none())
+            };
+            let over = image.annotations().of(GRACE_SUBJECT).filter(|(id, until)| is_over(id, until));
+            decision.records.extend(over.map(|(id, _)| annotation(GRACE_SUBJECT, id, None)));
+            let until_ms = self.now_ms.saturating_add(self.grace_ms).to_string();
+            decision.records.push(annotation(GRACE_SUBJECT, &key, Some(&until_ms)));
+        }
+        decision
+    }
+}
+
+/// Returns whether an undeleted topic still ignores `retention.ms`. Below [`ANNOTATIONS_LEVEL`] the metadata lacks the
+/// time of the undelete, so that lasts until the topic would have been purged.
+pub fn is_in_grace(image: &MetadataImage, topic_id: Uuid, now_ms: i64) -> bool {
+    let Some(deletion) = image.topics.deletions().get(topic_id) else { return false };
+    if image.features.format_level() < ANNOTATIONS_LEVEL {
+        return now_ms < deletion.expires_ms;
+    }
+    let until = image.annotations().get(GRACE_SUBJECT, &topic_id.to_string());
+    until.and_then(|until| until.parse::<i64>().ok()).is_some_and(|until_ms| now_ms < until_ms)
 }
 
 /// Removes recoverable topics for good. Skips topics that have been undeleted or purged meanwhile.

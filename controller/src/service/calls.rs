@@ -36,10 +36,10 @@ use crate::{
         partitions::CreatePartitions,
         producer_ids::AllocateProducerIds,
         reassign::AlterPartitionReassignments,
-        remote::{ChangeRemoteLog, RemoveRemoteLogs},
+        remote::{ChangeRemoteLog, RemoveRemoteLogs, SwapStoreAnnotation},
         tokens::{AlterToken, CreateToken, RemoveExpiredTokens},
         topics::{CreateTopics, DeleteTopics},
-        undelete::{HideTopics, PurgeTopics, UndeleteTopic},
+        undelete::{HideTopics, PurgeTopics, UndeleteTopic, UndeleteWithGrace},
     },
     liveness::{BrokerHeartbeat, HeartbeatOutcome},
     raft::{
@@ -172,8 +172,8 @@ macro_rules! calls {
 }
 
 calls! {
-    HideTopics, PurgeTopics, UndeleteTopic,
-    ChangeRemoteLog, RemoveRemoteLogs,
+    HideTopics, PurgeTopics, UndeleteTopic, UndeleteWithGrace,
+    ChangeRemoteLog, RemoveRemoteLogs, SwapStoreAnnotation,
     AlterToken, CreateToken, RemoveExpiredTokens, RecordBackup,
     ChangeMirror, CreateMirror,
     AllocateProducerIds, AlterConfigs, AlterPartition, AlterPartitionReassignments, AssignDirectories, ChangeBroker, CreateAcls,

@@ -87,6 +87,9 @@ impl Undelete {
         if self.force {
             args.note(format!("State of the records: {}.", state(&topic)));
         }
+        args.note(
+            "Retention by time resumes after undeleted.topic.grace.ms. Raise retention.ms to keep older records.",
+        );
         args.finish(&json!({ "name": name, "id": topic.id, "status": "undeleted" }), || {
             format!("Undeleted topic {name}.")
         })

@@ -24,6 +24,8 @@ keys! { pub(super) KEYS:
         "Timeout of ListOffsets on tiered partitions, unless the request has its own.";
     "remote.log.cache.bytes" Long Some("67108864"), Medium ReadOnly AtLeast(1_048_576), Honoured
         "Memory for records and indexes that were read from the object store.";
+    "remote.log.check.bytes.per.second" Long Some("4194304"), Medium Cluster AtLeast(0), Honoured
+        "Rate at which a broker checks stored objects in the background; 0 for no checks.";
     "remote.log.index.file.cache.total.size.bytes" Long Some("1073741824"), Low Cluster AtLeast(1), Inert OWN_CACHE;
     "remote.log.index.file.cache.ttl.ms" Long Some("900000"), Low ReadOnly AtLeast(-1), Inert OWN_CACHE;
     "remote.log.manager.copier.thread.pool.size" Int Some("10"), Medium Cluster AtLeast(1), Honoured

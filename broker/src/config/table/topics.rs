@@ -25,4 +25,6 @@ keys! { pub(super) KEYS:
     "num.partitions" Int Some("1"), Medium ReadOnly AtLeast(1), Honoured
         "Default number of partitions for new topics.";
     "unclean.leader.election.enable" Boolean Some("false"), High Cluster Any, Honoured UNCLEAN_ELECTION;
+    "undeleted.topic.grace.ms" Long Some("3600000"), Low Cluster AtLeast(0), Honoured
+        "How long a topic ignores retention.ms after `goatq topic undelete`, so that there is time to raise it.";
 }

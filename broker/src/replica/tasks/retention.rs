@@ -1,5 +1,6 @@
 //! Deletes segments that exceed the time or size retention, every `log.retention.check.interval.ms`.
 
+use goatq_controller::decide::undelete::is_in_grace;
 use goatq_storage::error::LogError;
 
 use super::TaskParts;
@@ -30,10 +31,12 @@ fn retain(parts: &TaskParts) -> (usize, u64) {
         if deletion_ms.is_some() {
             partition.expire_message_ids(now_ms);
         }
+        let ignores_time =
+            deletion_ms.is_none() || is_in_grace(&parts.controller.image(), partition.topic_id(), now_ms);
         // The tiering task moves the start of a tiered log.
         let limit = match partition.is_tiered() {
             true => Ok(partition.local_start_offset()),
-            false if deletion_ms.is_none() => size_limit(&partition, now_ms),
+            false if ignores_time => size_limit(&partition, now_ms),
             false => partition.retention_limit(now_ms, || parts.stopping()),
         };
         match limit.and_then(|limit| partition.log().retain(now_ms, limit)) {

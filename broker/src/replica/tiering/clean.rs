@@ -1,16 +1,18 @@
 //! Deletes expired objects, the leftovers of failed uploads, and the objects of removed topics.
 //!
-//! No rule depends on a clock. Objects of a topic that the metadata does not know are left alone.
+//! No rule depends on a clock. Objects of a topic that the metadata does not know are left alone. Each batch of
+//! deletions follows a check that the store is this cluster's alone.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::TryStreamExt;
+use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 use goatq_controller::decide::remote::{RemoteLogError, RemoveRemoteLogs};
 use goatq_protocol::Uuid;
 use tokio::time::{Instant, sleep};
 
+use super::ledger::Verdict;
 use super::{ReplicaTask, Result, TierError, Tiering};
 use crate::objects::{Key, Layout};
 use crate::remote::ObjectId;
@@ -19,8 +21,12 @@ use crate::remote::ObjectId;
 const IDLE_INTERVALS: u32 = 120;
 /// A partition waits one more task interval between listings for this many objects, which bounds their cost.
 const OBJECTS_PER_INTERVAL: u32 = 500;
-/// Deletions in flight for a removed topic.
+/// Deletions in flight for a partition or a removed topic.
 const MAX_DELETES: usize = 8;
+/// Most deletions after one check of the store.
+const BATCH: usize = 256;
+/// Most deletions after one listing of a partition. The next listing finds the rest.
+const MAX_GARBAGE: usize = 16_384;
 
 /// A partition's last complete clean-up.
 #[derive(Debug, Clone, Copy)]
@@ -53,6 +59,7 @@ impl Tiering {
         if !is_due || revision == 0 || !self.store.is_configured() {
             return Ok(());
         }
+        self.check_worth_listing()?;
         let Some(_permit) = task.stop.run_until_cancelled(self.state.listings.acquire()).await else { return Ok(()) };
         // A node that `cluster recover` has left behind has a manifest of another history.
         match self.change(&task.partition, task.leader_epoch, 0, None).await {
@@ -60,18 +67,56 @@ impl Tiering {
             confirmed => confirmed?,
         }
         let mut objects = self.store.bucket()?.list(&remote.layout.partition(manifest.topic_id, manifest.partition_id));
+        let (mut garbage, mut newest) = (Vec::new(), 0);
         while let Some(object) = objects.try_next().await? {
             let Some(id) = ObjectId::parse(&remote.layout, &object.key) else { continue };
+            newest = newest.max(id.revision());
             if id.revision() >= revision {
                 cleaned.undecided = true;
             } else if remote.lists(id).await? {
                 cleaned.objects = cleaned.objects.saturating_add(1);
-            } else {
-                self.delete_object(&object.key).await?;
+            } else if garbage.len() < MAX_GARBAGE {
+                garbage.push(object.key);
             }
         }
-        *last = Some(cleaned);
+        if newest > revision {
+            self.check_revision(task, newest).await?;
+        }
+        for batch in garbage.chunks(BATCH) {
+            self.delete_batch(batch.to_vec()).await?;
+        }
+        if garbage.len() < MAX_GARBAGE {
+            *last = Some(cleaned);
+        }
         Ok(())
+    }
+
+    /// Fails if the node already knows that it may delete nothing.
+    fn check_worth_listing(&self) -> Result<()> {
+        let is_owned = self.state.ownership.lock().verdict == Some(Verdict::Owned);
+        if is_owned && !self.is_quiet(&self.local_ledger()?) { Ok(()) } else { Err(TierError::NotOwner) }
+    }
+
+    /// Fails if an object is for a revision that the manifest has not reached. Only another history can have written it.
+    /// This finds copies that were made before the store had claims.
+    async fn check_revision(&self, task: &ReplicaTask, revision: i64) -> Result<()> {
+        let ledger = self.catch_up().await?;
+        let image = self.applied.image();
+        let manifest = image.topics.remote_logs().get(task.partition.topic_id(), task.partition.index());
+        if ledger.settled > 0 || manifest.is_none_or(|manifest| manifest.topic_removed || manifest.revision >= revision)
+        {
+            return Ok(());
+        }
+        self.suspect(
+            &ledger,
+            &format!("the store has uploads of {:?} that are newer than the metadata", task.partition),
+        )
+    }
+
+    async fn delete_batch(&self, keys: Vec<Key>) -> Result<()> {
+        self.check_sole_owner().await?;
+        let delete = |key: Key| async move { self.delete_object(&key).await };
+        stream::iter(keys).map(Ok).try_for_each_concurrent(MAX_DELETES, delete).boxed().await
     }
 
     async fn delete_object(&self, key: &Key) -> Result<()> {
@@ -94,6 +139,7 @@ impl Tiering {
             for topic_id in topics {
                 match self.clean_topic(&layout, topic_id).await {
                     Ok(()) => tracing::info!(%topic_id, "deleted the remote objects of a deleted topic"),
+                    Err(TierError::NotOwner) => break,
                     Err(error) => {
                         self.store.errors.add(1);
                         tracing::warn!(%topic_id, %error, "failed to delete the remote objects of a deleted topic; retrying");
@@ -104,11 +150,17 @@ impl Tiering {
     }
 
     async fn clean_topic(&self, layout: &Layout, topic_id: Uuid) -> Result<()> {
-        let objects = self.store.bucket()?.list(&layout.topic(topic_id)).err_into::<TierError>();
-        let deletions = objects.try_for_each_concurrent(MAX_DELETES, |object| async move {
-            if ObjectId::parse(layout, &object.key).is_some() { self.delete_object(&object.key).await } else { Ok(()) }
-        });
-        futures_util::FutureExt::boxed(deletions).await?;
+        self.check_worth_listing()?;
+        // The empty listing of another store must not pass for the end of the work.
+        self.check_sole_owner().await?;
+        let (mut objects, mut batch) = (self.store.bucket()?.list(&layout.topic(topic_id)), Vec::new());
+        while let Some(object) = objects.try_next().await? {
+            batch.extend(ObjectId::parse(layout, &object.key).map(|_| object.key));
+            if batch.len() == BATCH {
+                self.delete_batch(std::mem::take(&mut batch)).await?;
+            }
+        }
+        self.delete_batch(batch).await?;
         Ok(self.controller.submit(RemoveRemoteLogs { topic_id }).await?)
     }
 }

@@ -3,9 +3,11 @@
 
 use std::sync::atomic::Ordering;
 
+use goatq_controller::decide::undelete::is_in_grace;
 use goatq_controller::record::RemoteEntry;
 
-use super::{ReplicaTask, Result, Tiering};
+use super::check::Check;
+use super::{ReplicaTask, Result, TierError, Tiering};
 use crate::remote::RemoteLog;
 
 impl Tiering {
@@ -17,7 +19,8 @@ impl Tiering {
         };
         let (partition, config) = (&task.partition, task.partition.config());
         let (ms, bytes) = if config.delete { (config.log.retention_ms, config.log.retention_bytes) } else { (-1, -1) };
-        let Some(ms) = self.applicable_ms(task, ms) else { return Ok(()) };
+        let is_spared = is_in_grace(&self.controller.image(), partition.topic_id(), self.clock.wall_ms());
+        let Some(ms) = self.applicable_ms(task, if is_spared { -1 } else { ms }) else { return Ok(()) };
         let (mut expired, oldest) = self.expired_end(task, &remote, ms, bytes).await?;
         if partition.queue_config().is_some() && expired > partition.local_start_offset() {
             let (by_size, _) = self.expired_end(task, &remote, -1, bytes).await?;
@@ -100,7 +103,8 @@ impl Tiering {
             }
             Ok(due)
         });
-        let mut due = due.await?.min(remote_end);
+        let covered_end = self.covered_end(&mut task.covered.lock(), remote_end)?;
+        let mut due = due.await?.min(covered_end);
         if task.partition.queue_config().is_some() {
             // Without `retention.ms`, a delayed record would stay on disk for ever.
             let by_size = if task.partition.config().log.retention_ms < 0 { due } else { 0 };
@@ -111,10 +115,24 @@ impl Tiering {
             && let Some(segment) = remote.segment_at(task.partition.local_start_offset()).await?
             && segment.end_offset <= due
         {
-            remote.open(&segment).await?;
+            self.check_before_deletion(task, &remote, &segment).await?;
             self.delete_below(task, segment.end_offset).await?;
         }
         Ok(())
+    }
+
+    /// Checks that the store has a segment whose local copy is about to go. The leader reads all of it, so its copy is
+    /// there for a repair. A follower reads the footer, unless it knows of damage.
+    async fn check_before_deletion(&self, task: &ReplicaTask, remote: &RemoteLog, segment: &RemoteEntry) -> Result<()> {
+        let key = (task.partition.topic_id(), task.partition.index(), segment.id);
+        let needs_all = task.leads || self.state.damaged.lock().contains_key(&key);
+        if needs_all || remote.open_one(segment, None).await.is_err() {
+            let _permit = self.state.readbacks.acquire().await;
+            if !Box::pin(self.check_and_repair(task, remote, segment, Check::Urgent)).await? {
+                return Err(TierError::Unrepaired(segment.base_offset));
+            }
+        }
+        self.check_store().await
     }
 
     /// Lowers `end` to the first record that a queue still needs. Such records stay on the replicas.

@@ -26,6 +26,7 @@ impl Tiering {
         while self.next_upload(task).is_some() {
             let _permit = task.stop.run_until_cancelled(self.state.uploads.acquire()).await;
             let Some((remote, offsets)) = self.next_upload(task) else { break };
+            self.check_store().await?;
             self.check_shared(&remote).await?;
             if remote.manifest.revision == 0 {
                 // Objects are cleaned up only for a topic that has a manifest.
@@ -51,18 +52,29 @@ impl Tiering {
         (end <= partition.last_stable_offset()).then_some((remote, from..end))
     }
 
-    /// Writes the objects and reads them back.
-    async fn upload(&self, task: &ReplicaTask, remote: &RemoteLog, offsets: Range<i64>) -> Result<RemoteAppend> {
-        let Range { start: base_offset, end: end_offset } = offsets;
+    /// Returns the log, and the state that is stored with its records at `offsets`.
+    pub(super) async fn segment_state(
+        &self,
+        task: &ReplicaTask,
+        offsets: &Range<i64>,
+    ) -> Result<(Arc<Log>, SegmentState)> {
+        let Range { start: base_offset, end: end_offset } = *offsets;
         let log = task.partition.log();
         let snapshot = self.on_disk(task, move |partition, _| partition.log().producer_snapshot_at(end_offset)).await?;
         let mut leader_epochs = log.epochs();
         leader_epochs.retain(|(_, start)| *start < end_offset);
         leader_epochs.drain(..leader_epochs.partition_point(|(_, start)| *start <= base_offset).saturating_sub(1));
-        let epochs = leader_epochs.iter().map(|&(epoch, start_offset)| RemoteEpoch { epoch, start_offset }).collect();
         // The list includes markers in later segments, so a reader needs no other object.
         let aborted = log.aborted_transactions(base_offset, end_offset).await?;
+        Ok((log, SegmentState { aborted, producer_snapshot: snapshot.into(), leader_epochs }))
+    }
 
+    /// Writes the objects and reads them back.
+    async fn upload(&self, task: &ReplicaTask, remote: &RemoteLog, offsets: Range<i64>) -> Result<RemoteAppend> {
+        let Range { start: base_offset, end: end_offset } = offsets;
+        let (log, state) = self.segment_state(task, &offsets).await?;
+        let epochs =
+            state.leader_epochs.iter().map(|&(epoch, start_offset)| RemoteEpoch { epoch, start_offset }).collect();
         let [id, page_id] = [(); 2].map(|()| remote.new_id(self.entropy.lock().uuid()));
         let base_position = remote.manifest.entries.last().map_or(0, |last| last.end_position);
         let segment = RemoteEntry { id, base_offset, end_offset, base_position, ..RemoteEntry::default() };
@@ -73,8 +85,7 @@ impl Tiering {
         }
         let end_position = base_position.saturating_add_unsigned(writer.data_bytes());
         let written = async {
-            let summary =
-                writer.finish(SegmentState { aborted, producer_snapshot: snapshot.into(), leader_epochs }).await?;
+            let summary = writer.finish(state).await?;
             let segment = RemoteEntry {
                 end_position,
                 max_timestamp: summary.max_timestamp,
@@ -88,9 +99,11 @@ impl Tiering {
                 checksum: summary.seal.checksum.cast_signed(),
                 ..segment
             };
-            remote.open(&segment).await?.verify().await?;
+            remote.open_one(&segment, None).await?.verify().await?;
             task.check_leader()?;
             let page = remote.write_page(page_id).await?;
+            // The store may have been swapped during the upload.
+            self.check_store().await?;
             Ok(RemoteAppend { revision: remote.manifest.revision, segment, epochs, page })
         };
         let written: Result<RemoteAppend> = written.await;
@@ -101,7 +114,7 @@ impl Tiering {
         written
     }
 
-    async fn copy(
+    pub(super) async fn copy(
         &self,
         task: &ReplicaTask,
         log: &Arc<Log>,
@@ -109,7 +122,9 @@ impl Tiering {
         writer: &mut SegmentWriter,
     ) -> Result<()> {
         while !offsets.is_empty() {
-            task.check_leader()?;
+            if task.leads || task.stop.is_cancelled() {
+                task.check_leader()?;
+            }
             let chunks = log.read(offsets.start, READ_BYTES, offsets.end, true)?.load().await?;
             let batches = <[Bytes; 1]>::try_from(chunks).map_or_else(|chunks| chunks.concat().into(), |[only]| only);
             // Compaction may have removed the last records before the topic was tiered.

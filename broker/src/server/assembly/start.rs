@@ -419,7 +419,7 @@ fn node(
         auto_create: AutoCreate::new(controller.clone(), config.clone(), applied.clone()),
         producer_ids,
         fetch: FetchState::new(fetch_limits(&initial_config), starting.seed()),
-        tiering: super::tiering::start(starting, (&controller, &applied), &partitions),
+        tiering: super::tiering::start(starting, (&controller, &applied), (&partitions, &directories)),
         commit_purgatory: starting.commit_purgatory.clone(),
         clock: starting.clock.clone(),
         metrics: starting.metrics.clone(),

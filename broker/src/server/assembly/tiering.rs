@@ -10,8 +10,9 @@ use crate::cluster::metadata::applied::AppliedMetadata;
 use crate::config::LiveConfig;
 use crate::objects::Bucket;
 use crate::partition::PartitionRegistry;
+use crate::partition::directories::Directories;
 use crate::remote::RemoteStore;
-use crate::replica::tiering::{Tiering, TieringState};
+use crate::replica::tiering::{DiskIdentity, Tiering, TieringState};
 use crate::runtime::threads::background::Background;
 use crate::runtime::threads::offload::Offload;
 
@@ -31,7 +32,7 @@ pub(super) fn store(
 pub(super) fn start(
     starting: &mut StartupContext,
     (controller, applied): (&Controller, &AppliedMetadata),
-    partitions: &Arc<PartitionRegistry>,
+    (partitions, directories): (&Arc<PartitionRegistry>, &Directories),
 ) -> Arc<Tiering> {
     let config = starting.config.current();
     let tiering = Arc::new(Tiering {
@@ -41,6 +42,13 @@ pub(super) fn start(
         config: starting.config.clone(),
         clock: starting.clock.clone(),
         offload: starting.offload,
+        health: starting.health.clone(),
+        // A simulated disk has no creation times.
+        disk: directories
+            .open()
+            .first()
+            .filter(|_| starting.offload == Offload::Threads)
+            .and_then(|dir| DiskIdentity::of(dir)),
         planted: starting.injected_bug,
         entropy: Entropy::from_seed(starting.seed()).into(),
         controller: controller.clone(),

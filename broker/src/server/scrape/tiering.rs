@@ -10,7 +10,7 @@ use crate::telemetry::metrics::encode::Metric;
 impl View {
     pub(super) fn tiering(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
         let (store, status) = (&self.node.tiering.store, self.node.tiering.status());
-        if !store.is_configured() && status.failing_partitions == 0 {
+        if !store.is_configured() && status.failing_partitions == 0 && !status.is_store_in_doubt {
             return Ok(());
         }
         for (name, help, count) in [
@@ -25,6 +25,12 @@ impl View {
                 &store.fetches.bytes,
             ),
             ("goatq_remote_deleted_objects", "Expired and orphaned objects deleted.", &store.deleted_objects),
+            (
+                "goatq_remote_checked_bytes",
+                "Bytes of stored records that this node has verified.",
+                &store.checked_bytes,
+            ),
+            ("goatq_remote_repaired_objects", "Lost or damaged objects written again.", &store.repaired_objects),
             ("goatq_remote_errors", "Operations on the object store that failed.", &store.errors),
             ("goatq_remote_corrupt_objects", "Reads of an object that failed verification.", &store.corrupt_objects),
         ] {
@@ -33,6 +39,12 @@ impl View {
         let is_up = store.is_configured() && status.store_error.is_none();
         for (name, help, value) in [
             ("goatq_remote_store_up", "0 if the last probe of the object store failed, otherwise 1.", is_up.into()),
+            (
+                "goatq_remote_store_in_doubt",
+                "1 if the store is missing, wrong or shared with a copy of the cluster.",
+                status.is_store_in_doubt.into(),
+            ),
+            ("goatq_remote_damaged_objects", "Lost or damaged objects that are not repaired.", status.damaged_objects),
             ("goatq_remote_log_bytes", "Remote bytes of the partitions led by this node.", status.remote_bytes),
             (
                 "goatq_remote_copy_lag_bytes",

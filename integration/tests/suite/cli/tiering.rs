@@ -1,5 +1,7 @@
 //! Tiered storage on a directory store, with one node. `integration/tiering` uses S3.
 
+mod damage;
+mod identity;
 mod replicas;
 
 use std::ops::Range;
@@ -136,6 +138,8 @@ fn remote_records_are_found_by_offset_and_time_until_they_are_deleted() {
     cli.ok("topic alter t -c retention.bytes=800");
     wait_for((10, 810), || (files(&store, "segment").len(), metric(&node, "goatq_remote_log_bytes")));
     assert_eq!(cli.ok(CONSUME), numbers(60..80));
+    assert!(cli.ok("topic describe t --json").contains(r#""remote_bytes": 810"#));
+    assert!(cli.ok("topic describe t").contains("REMOTE"));
     cli.ok("topic alter t -c retention.ms=1000");
     wait_for(0, || files(&store, "segment").len() + files(&store, "manifest").len());
     assert_eq!(list_offset(&node, EARLIEST_TIMESTAMP).0, 80);
@@ -270,4 +274,40 @@ fn a_recoverable_topic_keeps_its_objects_until_the_purge() {
     cli.ok("topic delete u -y");
     cli.ok("topic purge u -y");
     wait_for(0, || files(&store, "segment").len());
+}
+
+#[test]
+fn an_undeleted_topic_outlives_its_retention_until_the_grace_ends() {
+    let checks =
+        ["log.retention.check.interval.ms=50", "log.initial.task.delay.ms=0", "deleted.topic.retention.ms=3600000"];
+    let mut node = Node::start(&[&QUICK[..], &SMALL, &checks].concat()).unwrap();
+    let cli = Cli::of(&node);
+    cli.ok("cluster wait");
+    cli.ok(CREATE);
+    write(&node, 0..4);
+    wait_for_local_start(&node, 4);
+    for create in ["local", "other", "other-tiered -c remote.storage.enable=true"] {
+        cli.ok(&format!("topic create {create} -p 1"));
+    }
+    let produce = |topic: &str| assert!(cli.output(&format!("topic produce {topic}"), b"0\n").status.success());
+    let expire = |topic: &str| cli.ok(&format!("topic alter {topic} -c retention.ms=1"));
+    produce("local");
+    for topic in ["t", "local"] {
+        cli.ok(&format!("topic delete {topic} -y"));
+        cli.ok(&format!("topic undelete {topic}"));
+        expire(topic);
+    }
+    while_stopped(&mut node, || ());
+    // Retention has run once these are empty.
+    for topic in ["other", "other-tiered"] {
+        produce(topic);
+        expire(topic);
+        wait_for(String::new(), || cli.ok(&format!("topic consume {topic} -e")));
+    }
+    assert_eq!([CONSUME, "topic consume local -e"].map(|consume| cli.ok(consume)), [numbers(0..4), numbers(0..1)]);
+
+    cli.ok("cluster config set undeleted.topic.grace.ms=0");
+    cli.ok("topic delete t -y");
+    cli.ok("topic undelete t");
+    wait_for(4, || list_offset(&node, EARLIEST_TIMESTAMP).0);
 }

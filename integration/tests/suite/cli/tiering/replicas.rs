@@ -88,16 +88,26 @@ fn nodes_that_do_not_share_their_directory_keep_their_records() {
     cli.shows("cluster doctor", "all nodes must share one remote.log.storage.url");
     assert!(files(store.path(), "segment").is_empty());
     cluster.nodes.iter().for_each(|node| assert_eq!(list_offset(node, EARLIEST_LOCAL_TIMESTAMP).0, 0));
+}
 
-    // Copies of a directory that was once shared pass the leader's check, but not the followers'.
-    let probe = |of: i32, at: i32| {
-        store.path().join(format!("{at}/{}/tiered/nodes/{of}", goatq_integration::cluster::CLUSTER_ID))
-    };
-    for (of, at) in [(1, 2), (1, 3), (2, 1), (2, 3), (3, 1), (3, 2)] {
-        std::fs::copy(probe(of, of), probe(of, at)).unwrap();
-    }
-    wait_for_local_start(leader(&mut cluster), 6);
-    cli.shows("cluster doctor", "t-0 (local retention: object");
-    leader(&mut cluster).terminate().unwrap();
+#[test]
+fn a_follower_uploads_a_lost_object_that_only_it_has() {
+    let store = tempfile::tempdir().unwrap();
+    let (mut cluster, cli, replicas) = start(store.path(), "shared", 2);
+    write(leader(&mut cluster), 0..2);
+    wait_for_local_start(cluster.node(replicas[1]), 2);
+    cli.ok("topic alter t -c local.retention.bytes=-2");
+    write(leader(&mut cluster), 2..6);
+    wait_for(3, || list_offset(&cluster.nodes[replicas[0] as usize - 1], LATEST_TIERED_TIMESTAMP).0);
+    // The leader deletes its copy while the follower is down.
+    cluster.node(replicas[1]).terminate().unwrap();
+    cli.ok("topic alter t -c local.retention.bytes=0");
+    wait_for_local_start(cluster.node(replicas[0]), 6);
+    std::fs::remove_file(&files(store.path(), "segment")[1]).unwrap();
+    cli.shows("cluster doctor", "t-0 at offset 2 to 3");
+
+    cluster.node(replicas[1]).restart().unwrap();
+    wait_for_local_start(cluster.node(replicas[1]), 6);
+    wait_for(0, || metric(&cluster.nodes[replicas[0] as usize - 1], "goatq_remote_damaged_objects"));
     assert_eq!(cli.ok(CONSUME), numbers(0..6));
 }
