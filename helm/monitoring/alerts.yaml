@@ -193,3 +193,19 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot write or read some of its tiered data."
           runbook_url: docs/runbook.md#goatqtieredstoragefailing
+
+      - alert: GoatQTieredStoreInDoubt
+        expr: goatq_remote_store_in_doubt{job=~".*goatq.*"} == 1
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "The object store of {{ $labels.instance }} is missing, wrong or shared with a copy of the cluster."
+          runbook_url: docs/runbook.md#goatqtieredstoreindoubt
+
+      - alert: GoatQTieredObjectsDamaged
+        expr: goatq_remote_damaged_objects{job=~".*goatq.*"} > 0
+        for: 30m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has found lost or damaged objects that no replica has repaired."
+          runbook_url: docs/runbook.md#goatqtieredobjectsdamaged

@@ -96,6 +96,7 @@ export interface Partition {
   start_offset: number | null;
   end_offset: number | null;
   bytes: number | null;
+  remote_bytes: number | null;
 }
 
 export interface Topic {

@@ -61,6 +61,7 @@ function state({ leader, isr, replicas }: Partition) {
 }
 
 function Partitions({ topic }: { topic: Topic }) {
+  const isTiered = topic.partitions.some((partition) => partition.remote_bytes !== null);
   return (
     <Card>
       <Table<Partition>
@@ -75,6 +76,7 @@ function Partitions({ topic }: { topic: Topic }) {
           number("Start offset", (row) => row.start_offset),
           number("End offset", (row) => row.end_offset),
           number("Size", (row) => row.bytes, bytes),
+          ...(isTiered ? [number<Partition>("Remote size", (row) => row.remote_bytes, bytes)] : []),
           actions((row) => <Reassign topic={topic.name} partition={row} />),
         ]}
       />
@@ -84,10 +86,12 @@ function Partitions({ topic }: { topic: Topic }) {
 
 function summary({ partitions }: Topic) {
   const size = sum(partitions.map((partition) => partition.bytes));
+  const remote = sum(partitions.map((partition) => partition.remote_bytes));
   return [
     plural(partitions.length, "partition"),
     `replication factor ${partitions[0]?.replicas.length}`,
     size !== null && bytes(size),
+    remote !== null && `${bytes(remote)} remote`,
   ]
     .filter(Boolean)
     .join(" · ");

@@ -75,7 +75,7 @@ fn a_copy_and_its_original_delete_nothing_until_one_claims_the_store() {
     let ((mut original, cli), (mut copy, copy_cli)) = (offloaded(store.path()), launch(store.path()));
     original.terminate().unwrap();
     // The original is stopped, so only the files show the copy.
-    let disk = copy.data().to_path_buf();
+    let disk = copy.data();
     while_stopped(&mut copy, || copy_folder(&original.data(), &disk));
     let objects = files(store.path(), "segment");
     copy_cli.shows("cluster doctor", DISPLACED);
@@ -108,7 +108,7 @@ fn a_disk_that_is_rolled_back_leaves_later_uploads_until_the_claim() {
     let folder = tempfile::tempdir().unwrap();
     let (store, snapshot) = (folder.path().join("store"), folder.path().join("snapshot"));
     let (mut node, cli) = offloaded(&store);
-    let disk = node.data().to_path_buf();
+    let disk = node.data();
     while_stopped(&mut node, || copy_folder(&disk, &snapshot));
     write(&node, 4..8);
     wait_for_local_start(&node, 8);
@@ -132,9 +132,7 @@ fn a_disk_that_is_rolled_back_leaves_later_uploads_until_the_claim() {
 fn a_node_that_has_lost_its_store_setting_says_so() {
     let (mut node, _, _) = start();
     node.terminate().unwrap();
-    let mut bare = Node::start(&SMALL).unwrap();
-    let disk = bare.data().to_path_buf();
-    while_stopped(&mut bare, || copy_folder(&node.data(), &disk));
+    let bare = Node::start_on(&node.data(), &SMALL).unwrap();
     Cli::of(&bare).shows("cluster doctor", "has tiered partitions but no object store");
     assert_eq!(metric(&bare, "goatq_remote_store_in_doubt"), 1);
 }
