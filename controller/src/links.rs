@@ -33,6 +33,8 @@ const SETTLE_TIMEOUTS: u32 = 3;
 pub(crate) struct Report {
     /// Whether writes to the metadata log have stopped completing.
     pub(crate) is_stalled: bool,
+    /// From a node without a broker, which no client can ask: whether the disk of the metadata log is full.
+    pub(crate) is_disk_full: bool,
     /// The epoch of the node's broker.
     pub(crate) broker_epoch: Option<i64>,
     /// The brokers that it cannot reach on the inter-broker listener, with their epochs.
@@ -74,6 +76,8 @@ pub(crate) enum NodeFault {
     UnreachableByBrokers,
     /// It cannot connect to other brokers.
     CannotConnectToBrokers,
+    /// It has no broker, and the disk of its metadata log is full.
+    FullDisk,
 }
 
 #[derive(Debug)]
@@ -140,6 +144,8 @@ pub(crate) struct Links {
     stall: StallDetector,
     /// See [`Report::unreachable_brokers`].
     pub(crate) unreachable_brokers: BTreeMap<i32, i64>,
+    /// Whether the disk of the metadata log is full.
+    pub(crate) is_disk_full: bool,
     /// The brokers that are blamed for failed inter-broker connections, and for how long.
     blamed: BTreeMap<i32, (NodeFault, Duration)>,
     suspects: BTreeSet<i32>,
@@ -202,6 +208,7 @@ impl Links {
         let has_majority = linked_voters + 1 > self.local.voters.len() / 2;
         Report {
             is_stalled: self.stall.is_stalled(),
+            is_disk_full: self.reports_full_disk(),
             broker_epoch: self.local.broker_epoch,
             unreachable_brokers: self.unreachable_brokers.clone(),
             links: self.linked().count(),
@@ -209,6 +216,10 @@ impl Links {
             suspects: self.suspects.clone(),
             verdict: None,
         }
+    }
+
+    fn reports_full_disk(&self) -> bool {
+        self.is_disk_full && self.local.broker_epoch.is_none()
     }
 
     fn linked(&self) -> impl Iterator<Item = i32> + '_ {
@@ -264,8 +275,8 @@ impl Links {
     /// On the active controller, returns the nodes whose brokers must give up their partitions and stay fenced. A node
     /// that cannot connect is left to its session: its heartbeats stop too.
     pub(crate) fn unfit(&self) -> Vec<(i32, NodeFault)> {
-        use NodeFault::{Absent, CannotConnect, CutOffController};
-        let fences = |fault: &NodeFault| !matches!(fault, Absent | CannotConnect | CutOffController);
+        use NodeFault::{Absent, CannotConnect, CutOffController, FullDisk};
+        let fences = |fault: &NodeFault| !matches!(fault, Absent | CannotConnect | CutOffController | FullDisk);
         self.faults().into_iter().filter(|(_, fault)| fences(fault)).collect()
     }
 
@@ -286,6 +297,9 @@ impl Links {
         let stalled = self.current_reports().filter(|(_, report)| report.is_stalled).map(|(id, _)| id);
         let stalled = stalled.chain(self.stall.is_stalled().then_some(self.local_id));
         faults.extend(stalled.map(|id| (id, NodeFault::StalledDisk)));
+        let full = self.current_reports().filter(|(_, report)| report.is_disk_full).map(|(id, _)| id);
+        faults
+            .extend(full.chain(self.reports_full_disk().then_some(self.local_id)).map(|id| (id, NodeFault::FullDisk)));
         let blamed = self.blamed.iter().filter(|(_, (_, duration))| *duration >= self.timeout);
         faults.extend(blamed.map(|(id, (fault, _))| (*id, *fault)));
         faults

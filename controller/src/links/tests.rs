@@ -11,12 +11,14 @@ struct Cluster {
     blocked: BTreeSet<(i32, i32)>,
     /// The oldest unfinished write of each node.
     writes: BTreeMap<i32, u64>,
+    without_broker: BTreeSet<i32>,
 }
 
 impl Cluster {
     fn new(voters: i32, observers: i32) -> Self {
         let nodes = (1..=voters + observers).map(|id| (id, Links::new(id, TIMEOUT))).collect();
-        let mut cluster = Self { nodes, voters, blocked: BTreeSet::new(), writes: BTreeMap::new() };
+        let mut cluster =
+            Self { nodes, voters, blocked: BTreeSet::new(), writes: BTreeMap::new(), without_broker: BTreeSet::new() };
         assert_eq!(cluster.run(5), None);
         cluster
     }
@@ -34,7 +36,7 @@ impl Cluster {
                 members: members.clone(),
                 is_leader: from == 1,
                 may_campaign: true,
-                broker_epoch: Some(7),
+                broker_epoch: (!self.without_broker.contains(&from)).then_some(7),
                 oldest_write: self.writes.get(&from).copied(),
             };
             for to in self.node(from).tick(INTERVAL, local) {
@@ -150,4 +152,14 @@ fn a_broker_is_blamed_only_by_two_others_and_never_with_half_the_cluster() {
         assert_eq!(cluster.faults(), expected, "{failures:?}");
         assert_eq!(cluster.node(brokers).suspects().contains(&failures[0].1), epoch == 7);
     }
+}
+
+#[test]
+fn the_full_disk_of_a_dedicated_controller_is_named_and_fences_nobody() {
+    let mut cluster = Cluster::new(3, 0);
+    cluster.without_broker = [1, 2].into();
+    (1..=3).for_each(|id| cluster.node(id).is_disk_full = true);
+    assert_eq!(cluster.run(1), None);
+    assert_eq!(cluster.faults(), [(1, NodeFault::FullDisk), (2, NodeFault::FullDisk)]);
+    assert_eq!(cluster.node(1).unfit(), []);
 }

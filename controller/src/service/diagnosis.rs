@@ -43,7 +43,8 @@ impl Controller {
             return stall.map(|fault| self.describe_fault(fault, local_id)).into_iter().chain(quorum).collect();
         };
         faults.extend(stall);
-        let named: BTreeSet<_> = faults.iter().map(|(id, _)| *id).collect();
+        let named: BTreeSet<_> =
+            faults.iter().filter(|(_, fault)| *fault != NodeFault::FullDisk).map(|(id, _)| *id).collect();
         // A write that hangs keeps the metadata out too, before it counts as a stall.
         let is_writing = self.running.guard.log.oldest_write().is_some();
         if named.is_disjoint(&[local_id, leader].into()) && quorum.is_some() && !is_writing {
@@ -99,6 +100,7 @@ impl Controller {
             NodeFault::StalledDisk => {
                 format!("node {id} has a stalled disk: writes to its metadata log do not complete. Check that disk")
             }
+            NodeFault::FullDisk => format!("node {id} has almost no space left for its metadata log. Add space"),
             NodeFault::UnreachableByBrokers => format!(
                 "node {id} cannot be reached by other brokers. Check the firewall and the advertised address of its \
                  inter-broker listener"

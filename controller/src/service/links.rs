@@ -49,6 +49,11 @@ impl Controller {
         self.running.links.links.lock().unreachable_brokers = brokers;
     }
 
+    /// Records whether the disk of the metadata log is full. A node without a broker tells the active controller.
+    pub fn report_full_disk(&self, is_full: bool) {
+        self.running.links.links.lock().is_disk_full = is_full;
+    }
+
     pub(super) fn start_links(&self, node_id: i32, timeout: Duration) {
         *self.running.links.links.lock() = Links::new(node_id, timeout.max(self.running.election_timeout));
     }

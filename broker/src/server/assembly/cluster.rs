@@ -16,6 +16,7 @@ use goatq_controller::service::{ClusterConfig, LocalNode, MetadataStorage, Quoru
 use goatq_protocol::Uuid;
 use goatq_storage::config::Durability;
 use goatq_storage::io::Disk;
+use goatq_storage::log_dir::LogDir;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
@@ -185,7 +186,7 @@ pub(super) async fn start_controller(
         let polling = poller::run(peers.clone(), controller.clone(), configured_controllers(config));
         starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(polling));
     }
-    let report = report_problems(controller.clone(), starting.health.clone());
+    let report = report_problems(controller.clone(), dirs.metadata.clone(), starting.health.clone());
     starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(report));
     Ok((controller, peers))
 }
@@ -218,9 +219,10 @@ pub(super) fn metadata_storage(disk: Arc<dyn Disk>, dirs: &OpenDirs, offload: Of
 }
 
 /// Keeps the health output current, also while the start waits for a quorum.
-async fn report_problems(controller: Controller, health: Arc<Health>) {
+async fn report_problems(controller: Controller, metadata: Arc<LogDir>, health: Arc<Health>) {
     loop {
         tokio::time::sleep(HEALTH_INTERVAL).await;
+        controller.report_full_disk(!metadata.health().has_space() || metadata.health().is_exhausted());
         health.set_problems("quorum", controller.problems().into_iter().map(Problem::degraded).collect());
     }
 }
