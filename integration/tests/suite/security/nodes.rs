@@ -1,6 +1,7 @@
 //! Authentication and authorization between nodes. `integration/upgrade/secure.py` covers mutual TLS.
 
-use std::net::SocketAddr;
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::sync::Arc;
 
 use goatq_integration::client;
 use goatq_integration::cluster::{CLUSTER_ID, Cluster, create_topic, quorum, wait_for_brokers, wait_until};
@@ -9,6 +10,7 @@ use goatq_integration::node::{Node, free_ports};
 use goatq_integration::peer::Peer;
 use goatq_integration::workload::{Writer, read_all};
 use goatq_protocol::ErrorCode;
+use parking_lot::Mutex;
 
 use super::logged_in;
 
@@ -171,4 +173,54 @@ fn a_secured_broker_finds_the_leader_through_any_controller() {
     wait_for_brokers(&broker, 3).unwrap();
     broker.kill().unwrap();
     wait_for_brokers(cluster.any().unwrap(), 2).unwrap();
+}
+
+/// Forwards connections to an address until it is cut.
+struct Relay {
+    address: SocketAddr,
+    connections: Arc<Mutex<Option<Vec<TcpStream>>>>,
+}
+
+impl Relay {
+    fn to(target: SocketAddr) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let relay = Self { address: listener.local_addr().unwrap(), connections: Arc::new(Some(Vec::new()).into()) };
+        let connections = relay.connections.clone();
+        std::thread::spawn(move || {
+            for client in listener.incoming().flatten() {
+                let Some(open) = &mut *connections.lock() else { return };
+                let Ok(server) = TcpStream::connect(target) else { continue };
+                for (from, to) in [(&client, &server), (&server, &client)] {
+                    let (mut from, mut to) = (from.try_clone().unwrap(), to.try_clone().unwrap());
+                    std::thread::spawn(move || (std::io::copy(&mut from, &mut to), to.shutdown(Shutdown::Both)));
+                }
+                open.push(client);
+            }
+        });
+        relay
+    }
+
+    fn cut(&self) {
+        self.connections.lock().take().into_iter().flatten().for_each(|client| drop(client.shutdown(Shutdown::Both)));
+    }
+}
+
+/// No controller connects to a secured broker, so only other brokers can tell it.
+#[test]
+fn a_secured_broker_that_cannot_reach_the_controller_learns_that_it_is_fenced() {
+    let topology = Topology::new("SASL_PLAINTEXT");
+    let relay = Relay::to(topology.address(0));
+    let settings = [
+        "sasl.enabled.mechanisms=PLAIN",
+        "sasl.jaas.config=PlainLoginModule required username=\"node\" password=\"secret\";",
+        "sasl.mechanism.controller.protocol=PLAIN",
+        "sasl.mechanism.inter.broker.protocol=PLAIN",
+        &format!("controller.quorum.voters=1@{}", relay.address),
+    ];
+    let nodes = [1, 2].map(|id| topology.start(id, &settings));
+    wait_for_brokers(&nodes[1], 2).unwrap();
+    relay.cut();
+    let is_fenced =
+        || nodes[1].get("/readyz").map(|text| text.starts_with("HTTP/1.1 503") && text.contains("node 2 is fenced"));
+    wait_until("a broker that knows it is fenced", || Ok(is_fenced()?.then_some(()))).unwrap();
 }
