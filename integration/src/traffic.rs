@@ -12,6 +12,7 @@ mod best_effort;
 pub mod checks;
 pub mod client;
 pub mod client_env;
+pub(crate) mod combined;
 mod committer;
 mod consumer;
 mod creator;

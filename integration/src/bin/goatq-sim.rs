@@ -9,7 +9,7 @@ use clap::{Args, Parser, Subcommand};
 use goatq_integration::sim::defect::Defect;
 use goatq_integration::sim::lasting::log_lines;
 use goatq_integration::sim::simulation::{
-    Options, Report, run, run_backup, run_lasting, run_mirror, run_queue, run_tiered,
+    Options, Report, run, run_backup, run_combined, run_lasting, run_mirror, run_queue, run_tiered,
 };
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -46,6 +46,9 @@ struct Cli {
     /// Keep a fault in place, at default timeouts, and check the cluster while it lasts.
     #[arg(long, global = true, conflicts_with_all = ["operator", "mirror", "tiered", "queue", "backup"])]
     lasting: bool,
+    /// Draw any combination of tiering, backups, a mirror, undelete, queues and operator mistakes.
+    #[arg(long, global = true, conflicts_with_all = ["operator", "mirror", "tiered", "queue", "backup", "lasting"])]
+    combined: bool,
 }
 
 /// The kind of simulation.
@@ -58,6 +61,7 @@ enum Mode {
     Queue,
     Backup,
     Lasting,
+    Combined,
 }
 
 impl Mode {
@@ -66,6 +70,7 @@ impl Mode {
         match defect.planted() {
             _ if defect.needs_operator() => Self::Operator,
             Some(planted) if planted.forgets_queue_locks() => Self::Queue,
+            Some(planted) if planted.omits_deleted_records() || planted.cleans_up_foreign_objects() => Self::Combined,
             _ if defect.needs_tiering() => Self::Tiered,
             _ if defect.needs_lasting_fault() => Self::Lasting,
             _ => Self::Faults,
@@ -81,6 +86,7 @@ impl Mode {
             Self::Queue => Some("--queue"),
             Self::Backup => Some("--backup"),
             Self::Lasting => Some("--lasting"),
+            Self::Combined => Some("--combined"),
         }
     }
 }
@@ -139,7 +145,7 @@ struct SeedArgs {
 }
 
 fn main() -> anyhow::Result<ExitCode> {
-    let Cli { command, operator, mirror, tiered, queue, backup, lasting } = Cli::parse();
+    let Cli { command, operator, mirror, tiered, queue, backup, lasting, combined } = Cli::parse();
     let modes = [
         (operator, Mode::Operator),
         (mirror, Mode::Mirror),
@@ -147,6 +153,7 @@ fn main() -> anyhow::Result<ExitCode> {
         (queue, Mode::Queue),
         (backup, Mode::Backup),
         (lasting, Mode::Lasting),
+        (combined, Mode::Combined),
     ];
     let mode = modes.into_iter().find_map(|(is_set, mode)| is_set.then_some(mode)).unwrap_or(Mode::Faults);
     let (run_once, run_twice) = (|seed| run_once(seed, mode), |seed| run_twice(seed, mode));
@@ -176,8 +183,9 @@ fn replay(seed: u64, mode: Mode, options: Options) -> ExitCode {
         Mode::Tiered => run_tiered(seed, options),
         Mode::Queue => run_queue(seed, options),
         Mode::Backup => run_backup(seed, options),
-        Mode::Lasting => {
-            let (report, line) = run_lasting(seed, options);
+        Mode::Lasting | Mode::Combined => {
+            let run = if matches!(mode, Mode::Lasting) { run_lasting } else { run_combined };
+            let (report, line) = run(seed, options);
             scenario = Some(line);
             report
         }

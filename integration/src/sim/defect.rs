@@ -35,6 +35,10 @@ impl Defect {
         ("unreachable-controller", Self::Node(Planted::UnreachableController)),
         #[cfg(feature = "planted")]
         ("retry-storm", Self::Node(Planted::RetryStorm)),
+        #[cfg(feature = "planted")]
+        ("incomplete-backup", Self::Node(Planted::IncompleteBackup)),
+        #[cfg(feature = "planted")]
+        ("foreign-clean-up", Self::Node(Planted::ForeignCleanUp)),
     ];
 
     /// Looks up a defect by name.

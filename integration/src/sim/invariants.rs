@@ -1,6 +1,7 @@
 //! Invariants, one per file. Some are checked continuously and others at the end, along with
 //! [`crate::traffic::checks`].
 
+pub(super) mod accounted;
 pub(crate) mod backup;
 pub mod coordinators;
 pub mod high_watermark;

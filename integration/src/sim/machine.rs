@@ -25,7 +25,7 @@ use super::defect::Defect;
 use super::disk_faults::DiskStatus;
 use super::invariants::tokens::SASL_PORT;
 use super::nemesis::RESERVE;
-use super::net::SimNetwork;
+use super::net::{CopyNetwork, SimNetwork, copy_host};
 use super::store::FaultyStore;
 
 /// The client port.
@@ -61,6 +61,21 @@ pub(super) struct State {
     running: Option<Running>,
     pub(super) operator: OperatorState,
     pub(super) store: Option<FaultyStore>,
+}
+
+impl State {
+    fn new(disk: SimDisk, seeds: StdRng) -> Self {
+        Self {
+            disk,
+            disk_status: DiskStatus::Healthy,
+            has_been_full: false,
+            seeds,
+            incarnation: 0,
+            running: None,
+            operator: OperatorState::default(),
+            store: None,
+        }
+    }
 }
 
 /// What the operator has done to a machine, and what came of it.
@@ -151,16 +166,26 @@ impl Machine {
             planted: spec.defect.and_then(Defect::planted),
             skew: Arc::default(),
             stop: Notify::new(),
+            state: Mutex::new(State::new(disk, seeds)),
+        })
+    }
+
+    /// Returns a machine with this one's settings, its store and a snapshot of its disk, on the network of the copies.
+    pub(super) fn copy(&self, seed: u64) -> Arc<Self> {
+        let state = self.state.lock();
+        let settings = state.operator.settings.clone();
+        Arc::new(Self {
+            host: copy_host(&self.host),
+            settings: self.settings.clone(),
+            network: Arc::new(CopyNetwork),
+            skew: Arc::default(),
+            stop: Notify::new(),
             state: Mutex::new(State {
-                disk,
-                disk_status: DiskStatus::Healthy,
-                has_been_full: false,
-                seeds,
-                incarnation: 0,
-                running: None,
-                operator: OperatorState::default(),
-                store: None,
+                operator: OperatorState { settings, may_refuse: true, ..OperatorState::default() },
+                store: state.store.as_ref().map(FaultyStore::mount),
+                ..State::new(state.disk.crash_image(), StdRng::seed_from_u64(seed))
             }),
+            ..*self
         })
     }
 

@@ -64,7 +64,7 @@ pub struct SimClientEnv;
 
 impl ClientEnv for SimClientEnv {
     fn connect(&self, node: i32) -> LocalBoxFuture<'_, io::Result<Box<dyn Socket>>> {
-        async move { Ok(Box::new(TcpStream::connect((host(node), PORT)).await?) as Box<dyn Socket>) }.boxed_local()
+        connect_client(host(node))
     }
 
     fn now(&self) -> Duration {
@@ -74,4 +74,44 @@ impl ClientEnv for SimClientEnv {
     fn wall_ms(&self) -> i64 {
         wall_ms_at(self.now())
     }
+}
+
+/// Returns the host of a machine's copy. The copies use the originals' names among themselves.
+pub(super) fn copy_host(host: &str) -> String {
+    format!("copy-of-{host}")
+}
+
+/// The network of a cluster that runs on copied disks.
+#[derive(Debug)]
+pub(super) struct CopyNetwork;
+
+impl Network for CopyNetwork {
+    fn bind(&self, address: SocketAddr) -> io::Result<Box<dyn NetworkListener>> {
+        SimNetwork.bind(address)
+    }
+
+    fn connect<'a>(&'a self, host: &'a str, port: u16) -> BoxFuture<'a, io::Result<Pipe>> {
+        async move { SimNetwork.connect(&copy_host(host), port).await }.boxed()
+    }
+}
+
+/// The network and clock of that cluster's clients.
+pub(super) struct CopyClientEnv;
+
+impl ClientEnv for CopyClientEnv {
+    fn connect(&self, node: i32) -> LocalBoxFuture<'_, io::Result<Box<dyn Socket>>> {
+        connect_client(copy_host(&host(node)))
+    }
+
+    fn now(&self) -> Duration {
+        SimClientEnv.now()
+    }
+
+    fn wall_ms(&self) -> i64 {
+        SimClientEnv.wall_ms()
+    }
+}
+
+fn connect_client(host: String) -> LocalBoxFuture<'static, io::Result<Box<dyn Socket>>> {
+    async move { Ok(Box::new(TcpStream::connect((host, PORT)).await?) as Box<dyn Socket>) }.boxed_local()
 }

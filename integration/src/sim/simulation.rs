@@ -7,6 +7,7 @@
 //! 4. The history is checked against the nodes' state.
 
 mod backup;
+mod combined;
 mod disks;
 mod lasting;
 mod mirror;
@@ -16,6 +17,7 @@ mod scenarios;
 mod tiered;
 
 pub use backup::run_backup;
+pub use combined::run_combined;
 pub use lasting::run_lasting;
 pub use mirror::run_mirror;
 pub use queue::run_queue;
@@ -145,7 +147,11 @@ struct Simulation {
     destination: Option<mirror::Destination>,
     /// In a tiered run, the object store.
     store: Option<FaultyStore>,
+    /// In a combined run, the operator's mistakes.
+    mistakes: Option<combined::Mistakes>,
     is_queue: bool,
+    /// How much longer than usual the faults last.
+    extra_load: Duration,
     /// Limits a clock jump, in milliseconds, to what the run's workload tolerates.
     clock_jump: fn(i64) -> i64,
     last_check: Duration,
@@ -234,7 +240,9 @@ impl Simulation {
             injections: 0,
             destination: None,
             store: None,
+            mistakes: None,
             is_queue: false,
+            extra_load: Duration::ZERO,
             clock_jump: |by_ms| by_ms,
             last_check: Duration::ZERO,
             last_trace: Duration::ZERO,
@@ -246,8 +254,7 @@ impl Simulation {
         self.run_until("the cluster has started", |simulation| {
             simulation.shared.ready.get() && simulation.all_serving()
         })?;
-        let end = self.sim.elapsed() + Duration::from_millis(self.rng.random_range(4_000..12_000));
-        let end = if self.destination.is_some() { end + mirror::EXTRA_LOAD } else { end };
+        let end = self.sim.elapsed() + Duration::from_millis(self.rng.random_range(4_000..12_000)) + self.extra_load;
         while self.sim.elapsed() < end {
             let next = self.sim.elapsed() + self.nemesis.pause();
             while self.sim.elapsed() < next {
@@ -296,6 +303,7 @@ impl Simulation {
             }
             self.drive_isr_race(&nodes, now);
             self.step_destination(now)?;
+            self.step_mistakes(now);
             self.check_invariants(&nodes)?;
             self.check_silence(&nodes, now)?;
             if !self.disks.is_any_slow() && self.store.is_none() {

@@ -90,13 +90,29 @@ impl Faults {
 #[derive(Debug, Clone)]
 pub(super) struct FaultyStore {
     objects: Arc<InMemory>,
+    /// What this handle and its clones reach in place of the store.
+    swapped: Arc<Mutex<Option<Arc<InMemory>>>>,
     faults: Arc<Mutex<Faults>>,
 }
 
 impl FaultyStore {
     pub(super) fn new(seed: u64, rate: f64) -> Self {
         let faults = Faults { rate, rng: StdRng::seed_from_u64(seed), down_until: Duration::ZERO, injected: 0 };
-        Self { objects: Arc::default(), faults: Arc::new(Mutex::new(faults)) }
+        Self { objects: Arc::default(), swapped: Arc::default(), faults: Arc::new(Mutex::new(faults)) }
+    }
+
+    /// Returns a handle that can be swapped on its own.
+    pub(super) fn mount(&self) -> Self {
+        Self { swapped: Arc::default(), ..self.clone() }
+    }
+
+    /// Directs the handle to other objects, or back to the store.
+    pub(super) fn swap(&self, other: Option<Arc<InMemory>>) {
+        *self.swapped.lock() = other;
+    }
+
+    fn mounted(&self) -> Arc<InMemory> {
+        self.swapped.lock().clone().unwrap_or_else(|| self.objects.clone())
     }
 
     /// Ends the faults and returns how many there were.
@@ -114,7 +130,7 @@ impl FaultyStore {
 
     async fn remove(self, key: Path) -> Result<Path> {
         let outcome = self.request().await?;
-        self.objects.delete(&key).await?;
+        self.mounted().delete(&key).await?;
         outcome.respond(key)
     }
 }
@@ -129,17 +145,17 @@ impl fmt::Display for FaultyStore {
 impl ObjectStore for FaultyStore {
     async fn put_opts(&self, key: &Path, payload: PutPayload, options: PutOptions) -> Result<PutResult> {
         let outcome = self.request().await?;
-        let objects = if outcome == Outcome::LostWrite { Arc::default() } else { self.objects.clone() };
+        let objects = if outcome == Outcome::LostWrite { Arc::default() } else { self.mounted() };
         outcome.respond(objects.put_opts(key, outcome.transfer(payload.into()).into(), options).await?)
     }
 
     async fn put_multipart_opts(&self, key: &Path, options: PutMultipartOptions) -> Result<Box<dyn MultipartUpload>> {
-        self.request().await?.respond(self.objects.put_multipart_opts(key, options).await?)
+        self.request().await?.respond(self.mounted().put_multipart_opts(key, options).await?)
     }
 
     async fn get_opts(&self, key: &Path, options: GetOptions) -> Result<GetResult> {
         let outcome = self.request().await?;
-        let mut found = self.objects.get_opts(key, options).await?;
+        let mut found = self.mounted().get_opts(key, options).await?;
         if let GetResultPayload::Stream(body) = found.payload {
             found.payload = GetResultPayload::Stream(body.map_ok(move |bytes| outcome.transfer(bytes)).boxed());
         }
@@ -153,17 +169,17 @@ impl ObjectStore for FaultyStore {
 
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
         let (store, prefix) = (self.clone(), prefix.cloned());
-        let listing = async move { store.request().await?.respond(store.objects.list(prefix.as_ref())) };
+        let listing = async move { store.request().await?.respond(store.mounted().list(prefix.as_ref())) };
         stream::once(listing.boxed()).try_flatten().boxed()
     }
 
     async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
-        self.request().await?.respond(self.objects.list_with_delimiter(prefix).await?)
+        self.request().await?.respond(self.mounted().list_with_delimiter(prefix).await?)
     }
 
     async fn copy_opts(&self, from: &Path, to: &Path, options: CopyOptions) -> Result<()> {
         let outcome = self.request().await?;
-        self.objects.copy_opts(from, to, options).await?;
+        self.mounted().copy_opts(from, to, options).await?;
         outcome.respond(())
     }
 }

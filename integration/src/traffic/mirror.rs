@@ -38,6 +38,9 @@ struct MirrorResponse {
 /// Creates a mirror and promotes it on request.
 #[derive(Default)]
 pub(crate) struct MirrorOperator {
+    /// The nodes of the cluster that holds the mirror.
+    nodes: Vec<i32>,
+    pub(crate) is_promoted: Cell<bool>,
     /// Set by the simulation to promote the mirror: `true` for a forced promotion.
     pub(crate) promote: Cell<Option<bool>>,
     /// After the promotion, the offset of the committer's group in the copy and, unless forced, in the source.
@@ -45,11 +48,19 @@ pub(crate) struct MirrorOperator {
 }
 
 impl MirrorOperator {
-    /// Mirrors the cluster at `source` into `nodes`.
-    pub(crate) async fn run(&self, shared: &Shared, source: String, nodes: Vec<i32>) {
-        let mut client = Client::once_ready(shared, StdRng::seed_from_u64(shared.seed)).await.with_nodes(nodes);
+    pub(crate) fn new(nodes: Vec<i32>) -> Self {
+        Self { nodes, ..Self::default() }
+    }
+
+    async fn client(&self, shared: &Shared) -> Client {
+        Client::once_ready(shared, StdRng::seed_from_u64(shared.seed)).await.with_nodes(self.nodes.clone())
+    }
+
+    /// Mirrors the topics that match a pattern from the cluster at `source`.
+    pub(crate) async fn run(&self, shared: &Shared, source: String, topics: String) {
+        let mut client = self.client(shared).await;
         random_sleep(&mut client.rng, 3_000).await;
-        let (source, topics) = (source.into(), TOPICS.join("|").into());
+        let (source, topics) = (source.into(), topics.into());
         let mirror = MirrorRecord { name: "m".into(), source, topics, groups: ".*".into(), ..MirrorRecord::default() };
         let create = json!({ "create": CreateMirror { mirror, replace: true, validate_only: false } });
         while call(shared, &mut client, &create).await.is_null() {}
@@ -59,6 +70,16 @@ impl MirrorOperator {
         let force = self.promote.get() == Some(true);
         let promote = json!({ "promote": { "name": "m", "force": force, "dry_run": false } });
         while call(shared, &mut client, &promote).await["promoted"] != true {}
+        self.is_promoted.set(true);
+    }
+
+    /// Waits for the promotion and sets [`Self::offsets`].
+    pub(crate) async fn read_offsets(&self, shared: &Shared) {
+        let mut client = self.client(shared).await;
+        while !self.is_promoted.get() {
+            random_sleep(&mut client.rng, 100).await;
+        }
+        let force = self.promote.get() == Some(true);
         let copied = group_offset(&mut client).await;
         let original = if force { None } else { Some(group_offset(&mut Client::new(shared, client.rng)).await) };
         self.offsets.set(Some((copied, original)));

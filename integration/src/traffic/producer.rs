@@ -38,7 +38,7 @@ pub(super) async fn run(shared: Rc<Shared>, task: Task) {
     shared.producing.set(shared.producing.get() - 1);
 }
 
-async fn new_id(client: &mut Client) -> (i64, i16) {
+pub(super) async fn new_id(client: &mut Client) -> (i64, i16) {
     let request = InitProducerIdRequest { transaction_timeout_ms: 60_000, ..InitProducerIdRequest::default() };
     loop {
         let node = client.random_node();

@@ -1,4 +1,4 @@
-//! A work queue on partition 0 of the load topic: its settings, its jobs and the clients' history.
+//! A work queue on a topic with one partition: its settings, its jobs and the clients' history.
 
 mod producers;
 mod worker;
@@ -17,7 +17,7 @@ use rand::{RngExt, SeedableRng};
 use super::client::Client;
 use super::history::Value;
 use super::share_consumer::{GROUP, reset_offsets};
-use super::{LOAD, Shared, creator, group, random_sleep};
+use super::{Shared, creator, group, random_sleep};
 
 pub(crate) const DEAD_LETTERS: &str = "dlq.load";
 pub(crate) const LOCK_MS: i64 = 2_500;
@@ -70,6 +70,7 @@ pub(crate) struct QueueHistory {
 /// The queue's clients.
 pub(crate) struct QueueLoad {
     shared: Rc<Shared>,
+    pub(crate) topic: &'static str,
     key_order: bool,
     single_consumer: bool,
     backoff_ms: i64,
@@ -79,9 +80,10 @@ pub(crate) struct QueueLoad {
 }
 
 impl QueueLoad {
-    pub(crate) fn new(shared: Rc<Shared>, rng: &mut StdRng) -> Self {
+    pub(crate) fn new(shared: Rc<Shared>, topic: &'static str, rng: &mut StdRng) -> Self {
         Self {
             shared,
+            topic,
             key_order: rng.random_bool(0.6),
             single_consumer: rng.random_bool(0.2),
             backoff_ms: if rng.random_bool(0.7) { rng.random_range(20..300) } else { 0 },
@@ -96,21 +98,25 @@ impl QueueLoad {
         let client = |number: u32| Client::new(shared, StdRng::seed_from_u64(shared.seed.wrapping_add(number.into())));
         let mut admin = client(0);
         self.configure(&mut admin).await;
-        let topic_id = reset_offsets(&mut admin, 1).await;
-        shared.working.set(1);
+        let topic_id = reset_offsets(&mut admin, self.topic, 1).await;
+        shared.working.update(|working| working + 1);
         shared.ready.set(true);
         let producing = async {
             tokio::join!(self.produce(client(1)), self.produce_in_transactions(client(2)));
-            shared.working.set(0);
+            shared.working.update(|working| working - 1);
             self.poll_lag(admin).await;
         };
         tokio::join!(producing, join_all((1..=WORKERS).map(|number| self.work(number, topic_id, client(2 + number)))));
     }
 
     async fn configure(&self, client: &mut Client) {
-        for (topic, key) in [(LOAD, "queue.enable"), (DEAD_LETTERS, "errors.deadletterqueue.group.enable")] {
-            creator::create(&self.shared, client, (topic, &[(key, "true".to_owned())]), 1).await;
-        }
+        let mut configs = self.shared.config.load_configs.clone();
+        // Delays count from the producers' timestamps.
+        configs.retain(|(name, _)| *name != "message.timestamp.type");
+        configs.push(("queue.enable", "true".to_owned()));
+        creator::create(&self.shared, client, (self.topic, &configs), 1).await;
+        let configs = [("errors.deadletterqueue.group.enable", "true".to_owned())];
+        creator::create(&self.shared, client, (DEAD_LETTERS, &configs), 1).await;
         let settings = [
             ("errors.deadletterqueue.topic.name", DEAD_LETTERS),
             ("errors.deadletterqueue.copy.record.enable", "true"),

@@ -39,7 +39,7 @@ type AcquiredRanges = BTreeMap<i32, Vec<(i64, i64)>>;
 pub(super) async fn run(shared: Rc<Shared>, task: Task) {
     let mut client = Client::once_ready(&shared, task.rng).await;
     if task.number == 0 {
-        reset_offsets(&mut client, PARTITIONS).await;
+        reset_offsets(&mut client, LOAD, PARTITIONS).await;
         shared.history.borrow_mut().share.initialized = true;
     }
     while !shared.history.borrow().share.initialized {
@@ -58,9 +58,9 @@ pub(super) async fn run(shared: Rc<Shared>, task: Task) {
 }
 
 /// Sets the group's start offsets to 0 before any member joins. Returns the topic's id.
-pub(super) async fn reset_offsets(client: &mut Client, partitions: i32) -> Uuid {
+pub(super) async fn reset_offsets(client: &mut Client, topic: &str, partitions: i32) -> Uuid {
     let partition = |partition_index| AlterSharePartition { partition_index, start_offset: 0 };
-    let topic = AlterShareTopic { topic_name: LOAD.into(), partitions: (0..partitions).map(partition).collect() };
+    let topic = AlterShareTopic { topic_name: topic.into(), partitions: (0..partitions).map(partition).collect() };
     let request = AlterShareGroupOffsetsRequest { group_id: GROUP.into(), topics: vec![topic] };
     loop {
         let node = coordinator(client, GROUP).await;

@@ -19,16 +19,22 @@ pub(crate) fn tiered_partitions() -> Vec<PartitionKey> {
 
 /// What one node has returned of a partition.
 #[derive(Default)]
-struct Scan {
-    next: i64,
-    replica: Replica,
+pub(super) struct Scan {
+    pub(super) next: i64,
+    pub(super) replica: Replica,
     /// The offsets that a consumer drops, going by the aborted transactions in each response.
     dropped: BTreeSet<i64>,
 }
 
 impl Scan {
     /// Fetches once, and records any violation. Returns whether the node responded without an error.
-    async fn advance(&mut self, shared: &Shared, client: &mut Client, node: i32, key: &PartitionKey) -> bool {
+    pub(super) async fn advance(
+        &mut self,
+        shared: &Shared,
+        client: &mut Client,
+        node: i32,
+        key: &PartitionKey,
+    ) -> bool {
         self.next = self.next.max(shared.history.borrow().deleted_to(key));
         let partition_max_bytes = client.rng.random_range(1..8_000);
         let partition =
@@ -103,9 +109,9 @@ pub(crate) async fn reread(shared: &Shared) {
 /// Reads a node's replica up to `end`.
 pub(crate) async fn read_replica(shared: &Shared, node: i32, key: &PartitionKey, end: i64) -> Replica {
     let (mut client, mut scan) = (Client::new(shared, StdRng::seed_from_u64(shared.seed)), Scan::default());
-    while scan.next < end {
+    while scan.next.max(shared.history.borrow().deleted_to(key)) < end {
         scan.advance(shared, &mut client, node, key).await;
     }
     scan.check_aborted(shared, node, key);
-    scan.replica
+    Replica { high_watermark: scan.replica.high_watermark.max(end), ..scan.replica }
 }

@@ -27,17 +27,17 @@ const FINAL_RETRIES: u32 = 50;
 
 #[derive(Debug, Clone, Message)]
 #[message(key = Envelope, versions = "10003", flexible = "10003+")]
-struct UndeleteRequest {
-    operation: i8,
-    topic_id: Uuid,
-    name: ByteString,
-    force: bool,
+pub(super) struct UndeleteRequest {
+    pub(super) operation: i8,
+    pub(super) topic_id: Uuid,
+    pub(super) name: ByteString,
+    pub(super) force: bool,
 }
 
 #[derive(Debug, Clone, Message)]
 #[message(key = Envelope, versions = "10003", flexible = "10003+")]
-struct UndeleteResponse {
-    error_code: i16,
+pub(super) struct UndeleteResponse {
+    pub(super) error_code: i16,
     error_message: Option<ByteString>,
     /// Empty for an undelete.
     topics: Vec<i8>,

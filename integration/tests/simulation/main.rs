@@ -48,6 +48,11 @@ fn a_queue_accounts_for_every_record() {
     simulator(&["run", "--queue", "--seeds", "3"]);
 }
 
+#[test]
+fn combined_features_lose_and_revive_nothing() {
+    simulator(&["run", "--combined", "--seeds", "4"]);
+}
+
 /// Seeds 4 and 20 find planted defects, so they must pass without them.
 #[test]
 fn a_half_broken_node_does_not_stop_the_others() {

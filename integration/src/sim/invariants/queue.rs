@@ -7,19 +7,20 @@ use bytes::Bytes;
 use goatq_protocol::record::{Limits, Record, split};
 
 use super::NodeView;
-use crate::traffic::LOAD;
+use crate::traffic::checks::Replica;
 use crate::traffic::checks::transactions::read_committed;
 use crate::traffic::history::Value;
 use crate::traffic::queue::{DEAD_LETTERS, DELIVERY_LIMIT, QueueHistory, QueueLoad};
 
-/// Checks a queue whose producers have finished. It fails until the consumers have caught up.
-pub(in crate::sim) async fn check(load: &QueueLoad, nodes: &[NodeView]) -> Result<(), String> {
+/// Checks a queue whose producers have finished. It fails until the consumers have caught up. `log` is the
+/// queue's whole log, if the leader does not have all of it on disk.
+pub(in crate::sim) async fn check(load: &QueueLoad, nodes: &[NodeView], log: Option<&Replica>) -> Result<(), String> {
     let leader = |topic| {
         let mut replicas = nodes.iter().filter_map(|view| view.node.partitions().get(topic, 0));
         replicas.find(|replica| replica.is_leader()).ok_or(format!("{topic} has no leader"))
     };
-    let (queue, dead) = (leader(LOAD)?, leader(DEAD_LETTERS)?);
-    let log = BTreeMap::from_iter(read_committed(&super::read(&queue).await?).0);
+    let (queue, dead) = (leader(load.topic)?, leader(DEAD_LETTERS)?);
+    let log = BTreeMap::from_iter(read_committed(log.unwrap_or(&super::read(&queue).await?)).0);
     let mut letters = Vec::new();
     while (letters.len() as i64) < dead.high_watermark() {
         let chunks =

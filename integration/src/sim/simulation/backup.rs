@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use goatq_broker::BackupCommand;
-use goatq_broker::net::transport::Transport;
+use goatq_broker::net::transport::{Network, Transport};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio::time::{sleep, timeout};
@@ -33,8 +33,7 @@ pub fn run_backup(seed: u64, options: Options) -> Report {
     // A backup waits for the slowest clock, and requires that none steps back.
     simulation.clock_jump = |by_ms| by_ms.abs() % 10;
     let (shared, restores) = (simulation.shared.clone(), Rc::new(RefCell::new(Vec::new())));
-    let mut rng = StdRng::seed_from_u64(simulation.rng.random());
-    let operator = Operator { store: FaultyStore::new(rng.random(), FAULT_RATE), shared: shared.clone(), rng };
+    let operator = Operator::new(shared.clone(), simulation.rng.random());
     let output = restores.clone();
     shared.working.update(|working| working + 1);
     simulation.sim.client("backup", async move {
@@ -54,13 +53,24 @@ impl Simulation {
     }
 }
 
-struct Operator {
+/// Runs the backup commands.
+pub(super) struct Operator {
     shared: Rc<Shared>,
     store: FaultyStore,
-    rng: StdRng,
+    pub(super) rng: StdRng,
 }
 
 impl Operator {
+    pub(super) fn new(shared: Rc<Shared>, seed: u64) -> Self {
+        let mut rng = StdRng::seed_from_u64(seed);
+        Self { store: FaultyStore::new(rng.random(), FAULT_RATE), shared, rng }
+    }
+
+    pub(super) fn command(&mut self, network: Arc<dyn Network>) -> BackupCommand {
+        let bootstrap = (host(self.rng.random_range(1..=MACHINES)), PORT);
+        BackupCommand::new(Transport::StandIn(network), bootstrap, Arc::new(self.store.clone()))
+    }
+
     /// Makes backups until the faults have ended, and restores the transactions of each and the load of some.
     async fn run(mut self) -> Vec<Restore> {
         while !self.shared.ready.get() {
@@ -102,7 +112,7 @@ impl Operator {
     }
 
     /// Runs a command until it succeeds. While the faults last, some runs are killed.
-    async fn retry<T>(
+    pub(super) async fn retry<T>(
         &mut self,
         name: &str,
         mut run: impl AsyncFnMut(BackupCommand) -> Result<T, Box<dyn Error>>,
@@ -113,9 +123,7 @@ impl Operator {
                 self.store.heal();
             }
             let limit_ms = if has_faults { self.rng.random_range(1..4_000) } else { 5_000 };
-            let bootstrap = (host(self.rng.random_range(1..=MACHINES)), PORT);
-            let transport = Transport::StandIn(Arc::new(SimNetwork));
-            let command = BackupCommand::new(transport, bootstrap, Arc::new(self.store.clone()));
+            let command = self.command(Arc::new(SimNetwork));
             let result = timeout(Duration::from_millis(limit_ms), run(command)).await;
             let result = result.unwrap_or_else(|_| Err("killed".into()));
             let outcome = result.as_ref().map_or_else(ToString::to_string, |_| "done".to_owned());

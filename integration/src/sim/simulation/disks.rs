@@ -28,11 +28,13 @@ pub(super) struct DiskFaultState {
     steps: u32,
     /// Whether bit rot was injected.
     has_corruption: bool,
+    /// Whether a disk may run out of space.
+    pub(super) may_fill: bool,
 }
 
 impl DiskFaultState {
     pub(super) fn of(kind: DiskMode) -> Self {
-        Self { kind, active: None, lost: None, survivor: None, steps: 0, has_corruption: false }
+        Self { kind, active: None, lost: None, survivor: None, steps: 0, has_corruption: false, may_fill: true }
     }
 
     /// Returns the node whose disk may hold corrupt data.
@@ -46,6 +48,11 @@ impl DiskFaultState {
     /// Whether a disk read may block.
     pub(super) fn is_any_slow(&self) -> bool {
         matches!(self.active, Some((_, DiskFault::Slow(_), _)))
+    }
+
+    /// Whether no disk has a fault or lacks data.
+    pub(super) fn is_sound(&self) -> bool {
+        self.active.is_none() && self.lost.is_none()
     }
 
     pub(super) fn has_lost(&self) -> bool {
@@ -62,7 +69,8 @@ impl Simulation {
     /// Injects a disk fault if allowed, and returns whether it did.
     pub(super) fn inject_disk_fault(&mut self, id: i32, fault: DiskFault, until: Duration) -> bool {
         let fails = matches!(fault, DiskFault::FailSync | DiskFault::FailWrite);
-        if self.disks.active.is_some() || (fails && !self.may_lose(id)) {
+        let is_excluded = matches!(fault, DiskFault::Full(_)) && !self.disks.may_fill;
+        if self.disks.active.is_some() || is_excluded || (fails && !self.may_lose(id)) {
             return false;
         }
         if self.is_down(id) || !self.machine(id).inject_disk_fault(fault, &mut self.rng) {

@@ -12,10 +12,11 @@ use super::{Options, Report, Simulation, add_host, is_fully_replicated, poll_to_
 use crate::sim::invariants::{self, Invariant};
 use crate::sim::machine::{ClusterSpec, CrashKind, DiskMode, Machine, PORT, host};
 use crate::traffic::LOAD;
+use crate::traffic::checks::Replicas;
 use crate::traffic::mirror::{MirrorOperator, TOPICS, produce_compacted};
 
 /// How much longer the load runs, so that leaders change several times while they copy.
-pub(super) const EXTRA_LOAD: Duration = Duration::from_secs(10);
+const EXTRA_LOAD: Duration = Duration::from_secs(10);
 const NODES: [i32; 3] = [11, 12, 13];
 
 /// The cluster that holds the mirror.
@@ -35,7 +36,14 @@ pub(super) struct Destination {
 /// Runs the mirror simulation for a seed.
 pub fn run_mirror(seed: u64, options: Options) -> Report {
     let mut simulation = Simulation::new(seed, options);
-    simulation.add_destination();
+    let (is_forced, faults_end) = (simulation.rng.random(), Duration::from_secs(simulation.rng.random_range(18..32)));
+    let operator = simulation.add_destination(&NODES, TOPICS.join("|"), is_forced, faults_end);
+    let shared = simulation.shared.clone();
+    simulation.sim.client("mirror-clients", async move {
+        tokio::join!(operator.read_offsets(&shared), produce_compacted(shared.clone()));
+        Ok(())
+    });
+    simulation.extra_load = EXTRA_LOAD;
     let outcome = simulation.run_faults().and_then(|()| simulation.promote_and_verify());
     Report::new(seed, &simulation.shared, simulation.sim.elapsed(), simulation.injections, outcome)
 }
@@ -59,41 +67,50 @@ impl Destination {
 }
 
 impl Simulation {
-    fn add_destination(&mut self) {
+    /// Adds a cluster of these nodes that mirrors the topics which match a pattern.
+    pub(super) fn add_destination(
+        &mut self,
+        nodes: &[i32],
+        topics: String,
+        is_forced: bool,
+        faults_end: Duration,
+    ) -> Rc<MirrorOperator> {
+        let replication = nodes.len() as i16;
         let (disks, rolls) = (DiskMode::Reliable, self.rng.random_bool(0.5));
         let spec = ClusterSpec {
             machines: NODES[2],
-            replication: 3,
-            min_insync: 2,
+            replication,
+            min_insync: replication.min(2),
             page_cache: false,
             disks,
             rolls,
             defect: None,
         };
-        let machines = NODES.map(|id| Machine::new(id, &spec, self.rng.random())).to_vec();
+        let machines: Vec<_> = nodes.iter().map(|id| Machine::new(*id, &spec, self.rng.random())).collect();
         for machine in &machines {
-            let voters = NODES.map(|id| format!("{id}@{}:9093", host(id))).join(",");
+            let voters = Vec::from_iter(nodes.iter().map(|id| format!("{id}@{}:9093", host(*id)))).join(",");
             machine.state.lock().operator.settings =
                 vec![("cluster.id", "sheep-sheep-sheep-shew".to_owned()), ("controller.quorum.voters", voters)];
             add_host(&mut self.sim, machine);
         }
-        let operator = Rc::new(MirrorOperator::default());
+        let operator = Rc::new(MirrorOperator::new(nodes.to_vec()));
         let source: Vec<_> = self.machines.iter().map(|machine| format!("{}:{PORT}", machine.host)).collect();
         let (client, shared) = (operator.clone(), self.shared.clone());
         self.sim.client("mirror-operator", async move {
-            tokio::join!(client.run(&shared, source.join(","), NODES.to_vec()), produce_compacted(shared.clone()));
+            client.run(&shared, source.join(","), topics).await;
             Ok(())
         });
         self.destination = Some(Destination {
             machines,
             invariants: invariants::all(),
-            operator,
-            is_forced: self.rng.random_bool(0.5),
+            operator: operator.clone(),
+            is_forced,
             held: Vec::new(),
             is_faulty: false,
             next_change: Duration::from_secs(4),
-            faults_end: Duration::from_secs(self.rng.random_range(18..32)),
+            faults_end,
         });
+        operator
     }
 
     /// Checks the destination's invariants, and starts or ends a fault if that is due.
@@ -122,7 +139,7 @@ impl Simulation {
         if !destination.is_faulty {
             return Ok(());
         }
-        let victim = destination.machines[self.rng.random_range(0..NODES.len())].clone();
+        let victim = destination.machines[self.rng.random_range(0..destination.machines.len())].clone();
         let kind = self.rng.random_range(0..4);
         if kind < 2 {
             victim.crash([CrashKind::Kill, CrashKind::PowerCut][kind]);
@@ -147,20 +164,25 @@ impl Simulation {
         self.destination.as_ref().expect("a mirror run has a destination")
     }
 
-    fn promote_and_verify(&mut self) -> Result<(), String> {
+    /// Promotes the mirror, unless that was forced before, and returns its records.
+    pub(super) fn promote(&mut self) -> Result<Replicas, String> {
         let operator = self.destination().operator.clone();
-        let is_forced = operator.promote.get().is_some();
-        operator.promote.set(Some(is_forced));
+        operator.promote.set(Some(operator.promote.get().is_some()));
         if let Some(destination) = &mut self.destination {
             destination.is_forced = false;
         }
-        self.run_until("the mirror is promoted", |_| operator.offsets.get().is_some())?;
+        self.run_until("the mirror is promoted", |_| operator.is_promoted.get())?;
         self.run_until("the copy is replicated and stable", |simulation| simulation.destination().is_settled())?;
-        let read = |nodes: &[_], corrupt| {
-            poll_to_completion(invariants::read_all(nodes, corrupt)).ok_or("the final checks blocked on a disk")?
-        };
-        let mut source = read(&self.nodes(), self.disks.corrupt_node())?;
-        let copies = read(&running_nodes(&self.destination().machines), None)?;
+        super::combined::read_from_start(&running_nodes(&self.destination().machines))
+    }
+
+    fn promote_and_verify(&mut self) -> Result<(), String> {
+        let operator = self.destination().operator.clone();
+        let is_forced = operator.promote.get().is_some();
+        let copies = self.promote()?;
+        self.run_until("the group's offsets are read", |_| operator.offsets.get().is_some())?;
+        let source = poll_to_completion(invariants::read_all(&self.nodes(), self.disks.corrupt_node()));
+        let mut source = source.ok_or("the final checks blocked on a disk")??;
         source.retain(|key, _| TOPICS.contains(&key.0.as_str()) && (!is_forced || copies.contains_key(key)));
         invariants::mirror::check(&source, &copies, &self.shared.history.borrow().deleted, !is_forced)?;
         let end = copies[&(LOAD.to_owned(), 0)].values().map(|replica| replica.high_watermark).max().unwrap_or(0);

@@ -4,6 +4,8 @@ use std::rc::Rc;
 
 use super::{LIVENESS_TIMEOUT, Options, Report, Simulation, TRACE_INTERVAL, poll_to_completion};
 use crate::sim::invariants;
+use crate::traffic::LOAD;
+use crate::traffic::checks::Replica;
 use crate::traffic::queue::{LOCK_MS, QueueLoad};
 
 /// Runs the queue simulation for a seed.
@@ -14,23 +16,23 @@ pub fn run_queue(seed: u64, options: Options) -> Report {
     for machine in &simulation.machines {
         machine.state.lock().operator.settings = vec![("group.share.min.record.lock.duration.ms", LOCK_MS.to_string())];
     }
-    let load = Rc::new(QueueLoad::new(simulation.shared.clone(), &mut simulation.rng));
+    let load = Rc::new(QueueLoad::new(simulation.shared.clone(), LOAD, &mut simulation.rng));
     let clients = load.clone();
     simulation.sim.client("queue", async move {
         clients.run().await;
         Ok(())
     });
-    let outcome = simulation.run_faults().and_then(|()| simulation.drain_queue(&load));
+    let outcome = simulation.run_faults().and_then(|()| simulation.drain_queue(&load, None));
     let report = Report::new(seed, &simulation.shared, simulation.sim.elapsed(), simulation.injections, outcome);
     Report { acked: load.history.borrow().produced.len(), ..report }
 }
 
 impl Simulation {
     /// Runs until the final checks of the queue hold.
-    fn drain_queue(&mut self, load: &QueueLoad) -> Result<(), String> {
+    pub(super) fn drain_queue(&mut self, load: &QueueLoad, log: Option<&Replica>) -> Result<(), String> {
         let deadline = self.sim.elapsed() + LIVENESS_TIMEOUT;
         loop {
-            let checked = poll_to_completion(invariants::queue::check(load, &self.nodes()));
+            let checked = poll_to_completion(invariants::queue::check(load, &self.nodes(), log));
             let checked = checked.ok_or("the final checks blocked on a disk")?;
             if checked.is_ok() || self.sim.elapsed() > deadline {
                 return checked;

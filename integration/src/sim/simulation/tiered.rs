@@ -17,10 +17,11 @@ use crate::sim::machine::{ClusterSpec, DiskMode, Machine};
 use crate::sim::net::SimClientEnv;
 use crate::sim::store::FaultyStore;
 use crate::traffic::checks::{self, Replicas};
+use crate::traffic::history::PartitionKey;
 use crate::traffic::tiered::{read_replica, reread, tiered_partitions};
 use crate::traffic::{self, LOAD, Shared, TrafficConfig};
 
-const SETTINGS: [(&str, &str); 6] = [
+pub(super) const SETTINGS: [(&str, &str); 6] = [
     ("remote.log.storage.system.enable", "true"),
     ("remote.log.manager.task.interval.ms", "200"),
     ("remote.log.manager.task.retry.backoff.ms", "20"),
@@ -101,9 +102,16 @@ impl Simulation {
     /// Checks the tiered partitions and returns their records.
     pub(super) fn verify_tiered(&mut self) -> Result<Replicas, String> {
         self.run_until("old records are remote and all are stable", Self::is_tiered_and_settled)?;
+        let replicas = self.read_as_client(&tiered_partitions())?;
+        let violations = checks::check(&self.shared.history.borrow(), &replicas);
+        violations.into_iter().next().map_or(Ok(replicas), Err)
+    }
+
+    /// Fetches every replica of the partitions from its start.
+    pub(super) fn read_as_client(&mut self, partitions: &[PartitionKey]) -> Result<Replicas, String> {
         let mut ends = Vec::new();
         for view in self.nodes() {
-            for key in tiered_partitions() {
+            for key in partitions.iter().cloned() {
                 ends.extend(
                     view.node.partitions().get(&key.0, key.1).map(|replica| (view.id, key, replica.high_watermark())),
                 );
@@ -121,8 +129,6 @@ impl Simulation {
             Ok(())
         });
         self.run_until("every replica has been read from its start", |_| result.borrow().is_some())?;
-        let replicas = result.take().unwrap_or_default();
-        let violations = checks::check(&self.shared.history.borrow(), &replicas);
-        violations.into_iter().next().map_or(Ok(replicas), Err)
+        Ok(result.take().unwrap_or_default())
     }
 }

@@ -8,15 +8,15 @@ use rand::rngs::StdRng;
 use super::{Job, LONG_DELAY_MS, QueueLoad};
 use crate::traffic::client::Client;
 use crate::traffic::history::{TxnOutcome, Value};
+use crate::traffic::random_sleep;
 use crate::traffic::txn_producer::{TxnProducer, produce_batch};
-use crate::traffic::{LOAD, random_sleep};
 
 impl QueueLoad {
     /// Produces without idempotence, so that every retry is a copy.
     pub(super) async fn produce(&self, mut client: Client) {
         while !self.shared.draining() {
             let (values, batch) = self.next_batch(&mut client.rng, BatchOptions::default());
-            match produce_batch(&mut client, None, &(LOAD.to_owned(), 0), batch, 12).await {
+            match produce_batch(&mut client, None, &(self.topic.to_owned(), 0), batch, 12).await {
                 Ok(()) => self.history.borrow_mut().produced.extend(values),
                 Err(error) => self.violation(format!("Produce failed with {error}")),
             }
@@ -31,7 +31,8 @@ impl QueueLoad {
         while !self.shared.draining() {
             let (values, batch) = self.next_batch(&mut client.rng, producer.batch_options(0));
             let commits = client.rng.random_bool(0.6);
-            let outcome = producer.write_one(&self.shared, &mut client, (&(LOAD.to_owned(), 0), batch), commits).await;
+            let outcome =
+                producer.write_one(&self.shared, &mut client, (&(self.topic.to_owned(), 0), batch), commits).await;
             if outcome == TxnOutcome::Committed {
                 self.history.borrow_mut().produced.extend(values);
             }

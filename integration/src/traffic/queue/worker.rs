@@ -16,8 +16,8 @@ use super::{DELIVERY_LIMIT, LOCK_MS, QueueLoad};
 use crate::traffic::checks::Replica;
 use crate::traffic::client::Client;
 use crate::traffic::history::Value;
+use crate::traffic::random_sleep;
 use crate::traffic::share_consumer::{ACCEPT, GROUP, RELEASE};
-use crate::traffic::{LOAD, random_sleep};
 
 const REJECT: i8 = 3;
 /// The clocks of two simulated hosts differ by up to a step.
@@ -43,7 +43,7 @@ struct Session<'a> {
 
 impl QueueLoad {
     pub(super) async fn work(&self, worker: u32, topic_id: Uuid, mut client: Client) {
-        let partition = (LOAD.to_owned(), 0);
+        let partition = (self.topic.to_owned(), 0);
         for incarnation in 0_u32.. {
             if let Some(leader) = client.leader(&partition).await {
                 let member = format!("worker-{worker}-{incarnation}").into();

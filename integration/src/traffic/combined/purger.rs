@@ -1,0 +1,43 @@
+//! Reads a partition and deletes what it has read, as Kafka Streams does with a repartition topic.
+
+use goatq_protocol::ErrorCode;
+use goatq_protocol::message::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
+use rand::RngExt;
+
+use super::Ledger;
+use crate::traffic::client::Client;
+use crate::traffic::history::PartitionKey;
+use crate::traffic::random_sleep;
+use crate::traffic::tiered::Scan;
+
+pub(crate) async fn run(ledger: &Ledger, key: PartitionKey) {
+    let (shared, mut client, mut scan) = (&ledger.shared, ledger.client(key.0.len() as u64).await, Scan::default());
+    let max_pause_ms = if client.rng.random() { 200 } else { 1_500 };
+    while !shared.draining() {
+        random_sleep(&mut client.rng, max_pause_ms).await;
+        let Some(leader) = client.leader(&key).await else { continue };
+        if !scan.advance(shared, &mut client, leader.node, &key).await {
+            client.invalidate_leader(&key);
+            continue;
+        }
+        ledger.purged.borrow_mut().entry(key.clone()).or_default().append(&mut scan.replica.records);
+        let offset = if client.rng.random() { scan.next } else { client.rng.random_range(0..=scan.next) };
+        ledger.allow_removal(&key, offset);
+        let code = delete_records(&mut client, &key, offset).await;
+        ledger.note(format_args!("delete {key:?} below {offset}: {code:?}"));
+        if code == Some(ErrorCode::None) {
+            let mut accounts = ledger.accounts.borrow_mut();
+            let account = accounts.entry(key.clone()).or_default();
+            account.removed = account.removed.max(offset);
+        }
+    }
+}
+
+/// Sends one DeleteRecords request. The offset -1 stands for the high watermark.
+pub(crate) async fn delete_records(client: &mut Client, key: &PartitionKey, offset: i64) -> Option<ErrorCode> {
+    let partitions = vec![DeleteRecordsPartition { partition_index: key.1, offset }];
+    let topics = vec![DeleteRecordsTopic { name: key.0.as_str().into(), partitions }];
+    let leader = client.leader(key).await?;
+    let response = client.request(leader.node, &DeleteRecordsRequest { topics, timeout_ms: 1_000 }, 2).await.ok()?;
+    ErrorCode::from_code(response.topics.first()?.partitions.first()?.error_code)
+}
