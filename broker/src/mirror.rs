@@ -9,17 +9,25 @@
 //! 4. No local producer has the id of a mirrored one ([`goatq_controller::image::ProducerIdRanges`]).
 //! 5. A copied group offset is not above the partition's high watermark.
 //! 6. Every leader of a promoted partition aborts the source's open transactions.
+//! 7. A leader records the offsets that the source deleted too early before its log passes them.
+//! 8. A mirror does not change who has access to a promoted topic, and audits every change of access.
 
+mod access;
 mod acls;
+mod boundary;
 mod create;
 mod cursor;
 mod fetcher;
+mod gaps;
 mod link;
 mod offsets;
 mod promote;
+mod readers;
 pub(crate) mod restore;
-mod security;
+mod safety;
+pub(crate) mod security;
 mod source;
+pub(crate) mod standby;
 mod status;
 mod topics;
 pub(crate) mod wire;
@@ -50,6 +58,7 @@ use crate::partition::PartitionRegistry;
 use crate::partition::directories::Directories;
 use crate::runtime::clock::Clock;
 use crate::runtime::threads::offload::Offload;
+use crate::security::audit::AuditLog;
 use link::Link;
 use wire::{MirrorCall, MirrorError};
 
@@ -84,6 +93,7 @@ pub(crate) struct Mirrors {
     pub(crate) peers: InterBrokerClient,
     pub(crate) transport: Transport,
     pub(crate) offload: Offload,
+    pub(crate) audit: Arc<AuditLog>,
     pub(crate) links: Links,
 }
 
@@ -166,11 +176,6 @@ impl Mirrors {
     fn directory_of(&self, topic: &ByteString, partition: i32) -> Option<&Arc<LogDir>> {
         let location = self.directories.locations().get(&(topic.clone(), partition)).copied()?;
         self.directories.open().get(location.dir_index)
-    }
-
-    /// Deletes a mirror and, with `topics`, its read-only topics.
-    pub(crate) async fn delete(&self, name: &str, topics: bool) -> Result<(), MirrorError> {
-        self.change(self.find(name)?.id, MirrorChange::Delete { topics }).await.map(drop)
     }
 
     /// Submits a change and waits until this node has applied it. Returns a message for each topic that failed.

@@ -26,6 +26,8 @@ import org.apache.kafka.common.acl.AclBindingFilter;
 import org.apache.kafka.common.acl.AclOperation;
 import org.apache.kafka.common.acl.AclPermissionType;
 import org.apache.kafka.common.config.ConfigResource;
+import org.apache.kafka.common.quota.ClientQuotaAlteration;
+import org.apache.kafka.common.quota.ClientQuotaEntity;
 import org.apache.kafka.common.resource.PatternType;
 import org.apache.kafka.common.resource.ResourcePattern;
 import org.apache.kafka.common.resource.ResourceType;
@@ -93,6 +95,7 @@ final class Switch {
         test.compareRecords();
         test.resume();
         connect.finish();
+        test.mirrorUnderQuota();
         System.exit(0);
     }
 
@@ -235,6 +238,26 @@ final class Switch {
             var output = status + Files.readString(bed.work.resolve("goatq-" + id + ".log"));
             Testbed.check(!output.contains(PASSWORD), "the source's password was revealed");
         }
+    }
+
+    /** Kafka never sends a batch above ten seconds of the quota. That must show, and must not hold up other topics. */
+    private void mirrorUnderQuota() throws Exception {
+        var client = new ClientQuotaEntity(Map.of(ClientQuotaEntity.CLIENT_ID, "goatq-mirror-q"));
+        var rate = List.of(new ClientQuotaAlteration.Op("consumer_byte_rate", 10_000.0));
+        kafka.alterClientQuotas(List.of(new ClientQuotaAlteration(client, rate))).all().get();
+        Testbed.createTopic(kafka, "large", 1, Map.of());
+        Testbed.createTopic(kafka, "small", 1, Map.of());
+        try (var writer = Testbed.producer(bed.kafka, Map.of())) {
+            writer.send(new ProducerRecord<>("large", new byte[900_000])).get();
+            var survey = bed.mirror("create", "q", "--source", bed.kafka, "--topics", "large,small", "--no-acls");
+            Testbed.check(survey.path("differences").toString().contains("log.retention.ms"), survey);
+            Testbed.until("the status names the quota",
+                () -> bed.mirror("status", "q").toString().contains("quota withholds"));
+            writer.send(new ProducerRecord<>("small", new byte[1])).get();
+        }
+        Testbed.until("the other topic is copied", () -> Testbed.total(goatq, "small") == 1);
+        var status = bed.mirror("status", "q").path(0);
+        Testbed.check(status.path("partitions").path(0).path("lag").asInt() == 1, status);
     }
 
     private void compareMetadata() throws Exception {

@@ -123,6 +123,13 @@ fn broker(cx: &RequestContext, name: &str, options: &DescribeOptions<'_>) -> Res
     }
 }
 
+/// Returns this broker's settings as DescribeConfigs shows them, without the secrets.
+pub(super) fn own_values(cx: &RequestContext) -> BTreeMap<String, String> {
+    let mut entries = cx.node.config.with_layers(|layers| describe::broker(layers, |_| true));
+    in_effect::apply(&mut entries, &cx.node.config, &cx.node.image());
+    entries.into_iter().filter_map(|entry| Some((entry.name.to_owned(), entry.value?))).collect()
+}
+
 fn listener_overrides(
     cx: &RequestContext,
     only_cluster_wide: bool,

@@ -1,7 +1,7 @@
 //! `goatq mirror`: copies another cluster with the same offsets, and promotes the copy.
 
 use std::fmt::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -9,14 +9,19 @@ use anyhow::Context;
 use clap::{Args, Subcommand};
 use goatq_controller::decide::mirrors::CreateMirror;
 use goatq_controller::record::{MirrorRecord, SourceProperty};
-use goatq_security::client::read_properties;
+use goatq_security::providers::{Providers, read_file};
+use goatq_security::{Properties, properties};
 use tokio::time::{Instant, sleep};
 
 use super::connect::ClientArgs;
 use super::progress::Progress;
 use super::table::{Table, escape};
 use crate::admin::Admin;
-use crate::mirror::wire::{MirrorCall, MirrorState, MirrorStatus, PartitionStatus, Promote, Promotion, Survey};
+use crate::mirror::security::is_secret;
+use crate::mirror::wire::{
+    COPY_PROPERTY, Difference, MirrorCall, MirrorState, MirrorStatus, PartitionStatus, Promote, Promotion, Removal,
+    Remove, Survey, UNKNOWN_CALL,
+};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -35,14 +40,31 @@ pub(super) enum MirrorCommand {
     },
     /// Check that nothing is behind, stop copying and make the topics writable. Stop the source's clients first.
     Promote(PromoteArgs),
-    /// Delete a mirror. Promoted topics and copied ACLs stay.
-    Delete {
+    /// Accept that the source deleted records before the mirror copied them, so that they no longer count as a problem.
+    AcceptGaps {
         /// The mirror.
         name: String,
-        /// Also delete this cluster's copies of the topics that are not promoted.
-        #[arg(long)]
-        delete_topics: bool,
+        /// Accept only the gaps of these topics.
+        #[arg(long, value_name = "PATTERNS")]
+        topics: Vec<String>,
     },
+    /// Delete a mirror. Promoted topics stay, with their ACLs and users; the other copied ACLs and users go.
+    Delete(DeleteArgs),
+}
+
+#[derive(Debug, Args)]
+pub(super) struct DeleteArgs {
+    /// The mirror.
+    name: String,
+    /// Also delete this cluster's copies of the topics that are not promoted.
+    #[arg(long)]
+    delete_topics: bool,
+    /// Keep all the ACLs, users, quotas and group configs that the mirror copied.
+    #[arg(long)]
+    keep_access: bool,
+    /// List what would be deleted and what would stay, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
 }
 
 #[derive(Debug, Args)]
@@ -67,10 +89,13 @@ pub(super) struct CreateArgs {
     /// Do not copy ACLs.
     #[arg(long)]
     no_acls: bool,
+    /// Also copy these from a goatQ source, separated by commas.
+    #[arg(long, value_name = "KINDS", value_delimiter = ',', value_parser = ["users", "quotas", "group-configs"])]
+    copy: Vec<String>,
     /// If the mirror exists, replace all its settings, for example to change a password.
     #[arg(long)]
     replace: bool,
-    /// List what would be copied and what cannot be, and change nothing.
+    /// List what would be copied and what cannot be, compare the clusters' safety settings, and change nothing.
     #[arg(long)]
     dry_run: bool,
 }
@@ -85,6 +110,9 @@ pub(super) struct PromoteArgs {
     /// Promote without contacting the source. Records and offsets that are not copied yet are lost.
     #[arg(long)]
     force: bool,
+    /// Promote even if the source deleted records that the mirror never copied and that a group may not have consumed.
+    #[arg(long)]
+    accept_gaps: bool,
     /// Run the checks once without promoting.
     #[arg(long)]
     dry_run: bool,
@@ -105,15 +133,59 @@ pub(super) async fn run(admin: &Admin, client: &ClientArgs, command: &MirrorComm
             })?;
             Ok(ExitCode::from(u8::from(mirrors.iter().any(|mirror| !mirror.all_problems().is_empty()))))
         }
-        MirrorCommand::Delete { name, delete_topics } => {
-            if *delete_topics {
-                client.confirm(format!("Delete mirror {name} and its read-only topics in this cluster?"))?;
-            }
-            admin.mirror::<()>(&MirrorCall::Delete { name: name.clone(), topics: *delete_topics }).await?;
-            client.print(&serde_json::json!({ "deleted": name }), || format!("Deleted mirror {name}."))?;
+        MirrorCommand::AcceptGaps { name, topics } => {
+            let topics = (!topics.is_empty()).then(|| any_of(topics));
+            let accepted: Vec<String> = admin.mirror(&MirrorCall::AcceptGaps { name: name.clone(), topics }).await?;
+            client.print(&serde_json::json!({ "accepted": accepted }), || {
+                if accepted.is_empty() { "There are no gaps.".to_owned() } else { section("Accepted", &accepted) }
+            })?;
             Ok(ExitCode::SUCCESS)
         }
+        MirrorCommand::Delete(arguments) => delete(client, admin, arguments).await,
     }
+}
+
+async fn delete(client: &ClientArgs, admin: &Admin, arguments: &DeleteArgs) -> anyhow::Result<ExitCode> {
+    let &DeleteArgs { ref name, delete_topics: topics, keep_access, dry_run } = arguments;
+    if topics && !dry_run {
+        client.confirm(format!("Delete mirror {name} and its read-only topics in this cluster?"))?;
+    }
+    let removal =
+        match admin.mirror(&MirrorCall::Remove(Remove { name: name.clone(), topics, keep_access, dry_run })).await {
+            Err(error) if !dry_run && UNKNOWN_CALL.starts_with(&error.message) => {
+                admin.mirror::<()>(&MirrorCall::Delete { name: name.clone(), topics }).await?;
+                Removal {
+                    kept: vec!["all ACLs, because the broker runs an earlier release".to_owned()],
+                    ..Removal::default()
+                }
+            }
+            removal => removal?,
+        };
+    let Removal { topics, changes, kept } = &removal;
+    let json =
+        serde_json::json!({ "deleted": name, "dry_run": dry_run, "topics": topics, "changes": changes, "kept": kept });
+    client.print(&json, || {
+        let topics: Vec<_> = topics.iter().filter(|_| dry_run).map(ToString::to_string).collect();
+        let sections = [section("Topics", &topics), section("Access changes", changes), section("Kept", kept)];
+        format!("{} mirror {name}.\n{}", if dry_run { "Would delete" } else { "Deleted" }, sections.concat())
+    })?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Reads client properties. A secret keeps its references, for the brokers to resolve.
+fn read_source_config(path: &Path) -> anyhow::Result<Properties> {
+    let mut settings = properties::parse(&read_file(path)?)?;
+    let providers = Providers::new(&settings)?;
+    for (key, value) in settings.iter_mut().filter(|(key, _)| !is_secret(key)) {
+        *value = providers.substitute(key, value)?;
+    }
+    Ok(settings)
+}
+
+fn difference_text(Difference { name, source, here, risk }: &Difference) -> String {
+    let [source, here] = [source, here].map(|value| if value.is_empty() { "not set" } else { value });
+    let risk = risk.as_ref().map_or(String::new(), |risk| format!(". RISK: {risk}"));
+    format!("{name}: {source} on the source, {here} here{risk}")
 }
 
 /// Joins comma-separated patterns into one.
@@ -131,9 +203,11 @@ fn section(heading: &str, lines: &[String]) -> String {
 }
 
 async fn create(client: &ClientArgs, admin: &Admin, arguments: &CreateArgs) -> anyhow::Result<ExitCode> {
-    let properties = arguments.source_config.as_deref().map(read_properties).transpose().context("--source-config")?;
-    let properties =
-        properties.into_iter().flatten().map(|(key, value)| SourceProperty { key: key.into(), value: value.into() });
+    let read = |path: &Path| read_source_config(path).with_context(|| format!("--source-config: {}", path.display()));
+    let mut properties = arguments.source_config.as_deref().map(read).transpose()?.unwrap_or_default();
+    properties.remove(COPY_PROPERTY);
+    properties.extend((!arguments.copy.is_empty()).then(|| (COPY_PROPERTY.to_owned(), arguments.copy.join(","))));
+    let properties = properties.into_iter().map(|(key, value)| SourceProperty { key: key.into(), value: value.into() });
     let mirror = MirrorRecord {
         name: arguments.name.clone().into(),
         source: arguments.source.clone().into(),
@@ -146,11 +220,16 @@ async fn create(client: &ClientArgs, admin: &Admin, arguments: &CreateArgs) -> a
     };
     let command = CreateMirror { mirror, replace: arguments.replace, validate_only: arguments.dry_run };
     let survey: Survey = admin.mirror(&MirrorCall::Create(command)).await?;
+    anyhow::ensure!(
+        arguments.copy.iter().all(|kind| survey.copies.contains(kind)),
+        "the broker runs an earlier release and ignored --copy; upgrade the cluster, and repeat with --replace"
+    );
     client.print(&survey, || {
+        let differences: Vec<_> = survey.differences.iter().map(difference_text).collect();
         let topics = survey.topics.iter().filter(|_| arguments.dry_run);
         let topics: Vec<_> = topics.map(|(name, partitions)| format!("{name}: {partitions} partition(s)")).collect();
         format!(
-            "Mirror {} {} {} new topic(s), {} group(s) and {} ACL(s) from cluster {}.\n{}{}",
+            "Mirror {} {} {} new topic(s), {} group(s) and {} ACL(s) from cluster {}.\n{}{}{}{}{}",
             arguments.name,
             if arguments.dry_run { "would copy" } else { "is copying" },
             survey.topics.len(),
@@ -158,7 +237,10 @@ async fn create(client: &ClientArgs, admin: &Admin, arguments: &CreateArgs) -> a
             survey.acls,
             survey.source_cluster_id.escape_debug(),
             section("Topics", &topics),
+            section("Access changes", if arguments.dry_run { &survey.access_changes } else { &[] }),
             section("Not copied", &survey.not_copied),
+            section("Safety settings that differ", &differences),
+            section("Warnings", &survey.warnings),
         )
     })?;
     Ok(ExitCode::SUCCESS)
@@ -180,7 +262,8 @@ fn status_text(mirror: &MirrorStatus, by_partition: bool) -> String {
         let end = sum(|row| (row.end_offset >= 0).then_some(row.end_offset));
         table.row(&[&rows[0].topic, &partitions, &state.name(), &end, &sum(|row| row.lag)]);
     }
-    let problems = section("Problems (see docs/migration.md)", &mirror.all_problems());
+    let problems =
+        section("Problems (see docs/migration.md)", &mirror.all_problems()) + &section("Notes", &mirror.notes);
     format!(
         "Mirror {} of {}: {}\n{}\n{problems}",
         mirror.name,
@@ -191,17 +274,29 @@ fn status_text(mirror: &MirrorStatus, by_partition: bool) -> String {
 }
 
 async fn promote(client: &ClientArgs, admin: &Admin, arguments: &PromoteArgs) -> anyhow::Result<ExitCode> {
-    let PromoteArgs { name, topics, force, dry_run, timeout } = arguments;
+    let PromoteArgs { name, topics, force, accept_gaps, dry_run, timeout } = arguments;
     if !dry_run {
         let loss = if *force { " Records that are not copied yet will be missing." } else { "" };
         client.confirm(format!("Promoted topics cannot follow the source again.{loss} Promote mirror {name}?"))?;
     }
     let topics = (!topics.is_empty()).then(|| any_of(topics));
-    let call = MirrorCall::Promote(Promote { name: name.clone(), topics, force: *force, dry_run: *dry_run });
+    let call = MirrorCall::Promote(Promote {
+        name: name.clone(),
+        topics,
+        force: *force,
+        dry_run: *dry_run,
+        accept_gaps: *accept_gaps,
+    });
+    // Gaps are checked last, when the groups have stopped, so waiting does not help.
+    let is_blocked_by_gaps = |promotion: &Promotion| !accept_gaps && !promotion.gaps.is_empty();
     let (started, mut progress) = (Instant::now(), Progress::new());
     let promotion = loop {
         let promotion: Promotion = admin.mirror(&call).await?;
-        match promotion.blockers.first().filter(|_| !dry_run && started.elapsed() < *timeout) {
+        match promotion
+            .blockers
+            .first()
+            .filter(|_| !dry_run && !is_blocked_by_gaps(&promotion) && started.elapsed() < *timeout)
+        {
             Some(blocker) => progress.update(format!("waiting: {blocker}")),
             None => break promotion,
         }
@@ -211,7 +306,8 @@ async fn promote(client: &ClientArgs, admin: &Admin, arguments: &PromoteArgs) ->
     client.print(&promotion, || {
         let Promotion { topics, partitions, aborted_transactions, blockers, warnings, .. } = &promotion;
         if !blockers.is_empty() {
-            return section("Not promoted", blockers) + "Stop the source's clients and try again. If the source is lost, use --force.";
+            let advice = "Stop the source's clients and try again. If the source is lost, use --force.";
+            return section("Not promoted", blockers) + if is_blocked_by_gaps(&promotion) { "" } else { advice };
         }
         let (promoted, aborted) = if *dry_run { ("Would promote", "abort") } else { ("Promoted", "aborted") };
         format!(

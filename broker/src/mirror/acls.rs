@@ -2,12 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use goatq_controller::decide::mirrors::MirrorChange;
-use goatq_controller::image::{Acl, AclOperation, PatternType, ResourceType};
-use goatq_protocol::ErrorCode;
+use goatq_controller::decide::acls::CreateAcls;
+use goatq_controller::decide::mirrors::{MirrorChange, copied_acls, is_shared_acl};
+use goatq_controller::format::ANNOTATIONS_LEVEL;
+use goatq_controller::image::{Acl, AclOperation, MetadataImage, PatternType, ResourceType};
 use goatq_protocol::message::describe_acls::{AclDescription, DescribeAclsRequest, DescribeAclsResource};
+use goatq_protocol::{ErrorCode, Uuid};
 
 use super::Mirrors;
+use super::access::{AccessChange, Copied};
+use super::boundary::Boundary;
 use super::link::Link;
 use super::source::{SourceMetadata, check};
 use super::wire::MirrorError;
@@ -28,7 +32,7 @@ pub(super) struct SourceAcls {
 
 /// Reads all ACLs but those that name a topic or group outside the mirror. Returns `None` if the mirror copies no ACLs
 /// or the source has no authorizer.
-pub(super) async fn read(link: &Link, source: &SourceMetadata) -> Result<Option<SourceAcls>, MirrorError> {
+async fn read(link: &Link, source: &SourceMetadata) -> Result<Option<SourceAcls>, MirrorError> {
     if !link.mirror.acls {
         return Ok(None);
     }
@@ -79,28 +83,89 @@ fn is_selected(link: &Link, acl: &Acl) -> bool {
     }
 }
 
+/// Describes the ACLs that cease to exist when a mirror gives these up.
+pub(super) fn deletions<'a>(
+    image: &'a MetadataImage,
+    mirror_id: Uuid,
+    acls: &'a [Acl],
+) -> impl Iterator<Item = AccessChange> + 'a {
+    acls.iter().filter(move |acl| !is_shared_acl(image, mirror_id, acl)).map(|acl| AccessChange::acl(acl, false))
+}
+
+/// The steps that make this cluster's ACLs follow the source's.
+#[derive(Default)]
+pub(super) struct AclSteps {
+    /// Created first, for the operator.
+    pinned: Vec<Acl>,
+    /// The ACLs to create or claim (`true`) and to give up (`false`).
+    changes: Vec<(Acl, bool)>,
+    /// The steps that alter the ACLs, rather than their owners.
+    pub(super) effects: Vec<(Acl, bool)>,
+    pub(super) notes: Vec<String>,
+}
+
+fn steps(image: &MetadataImage, mirror_id: Uuid, source: &BTreeSet<Acl>, boundary: &Boundary) -> AclSteps {
+    let (copied, exists) = (copied_acls(image, mirror_id), |acl: &Acl| image.acls.contains(acl));
+    let plan = boundary.plan(source, &copied, exists);
+    let can_claim = image.features.format_level() >= ANNOTATIONS_LEVEL;
+    let is_unclaimed = |acl: &Acl| can_claim && image.topics.mirrors().owner_of(acl).is_some() && !copied.contains(acl);
+    let added = plan.wanted.into_iter().filter(|acl| !exists(acl) || is_unclaimed(acl)).map(|acl| (acl, true));
+    let changes: Vec<_> = added.chain(plan.removed.into_iter().map(|acl| (acl, false))).collect();
+    let pinned: Vec<_> = plan.pinned.into_iter().filter(|acl| !exists(acl)).collect();
+    let effects =
+        changes.iter().filter(|(acl, add)| if *add { !exists(acl) } else { !is_shared_acl(image, mirror_id, acl) });
+    let effects = pinned.iter().map(|acl| (acl.clone(), true)).chain(effects.cloned()).collect();
+    let not_added =
+        plan.not_added.iter().map(|acl| format!("the source's ACL does not apply to what is promoted: {acl}"));
+    let kept =
+        plan.not_removed.iter().map(|acl| format!("an ACL that the source lacks stays for what is promoted: {acl}"));
+    AclSteps { pinned, changes, effects, notes: not_added.chain(kept).collect() }
+}
+
 impl Mirrors {
-    /// Creates the source's ACLs, and deletes the copies of those that it no longer has. Returns the problems.
-    pub(super) async fn copy_acls(&self, link: &Link, source: &SourceMetadata) -> Result<Vec<String>, MirrorError> {
+    /// Compares the ACLs with the source's, which it also returns.
+    pub(super) async fn survey_acls(
+        &self,
+        link: &Link,
+        source: &SourceMetadata,
+    ) -> Result<(SourceAcls, AclSteps), MirrorError> {
         // Taken first, so that an ACL which another broker copies meanwhile does not count as deleted.
-        let image = self.applied.image();
-        let Some(SourceAcls { acls, .. }) = read(link, source).await? else { return Ok(Vec::new()) };
-        let mut changes: Vec<_> =
-            acls.iter().filter(|acl| !image.acls.contains(acl)).map(|acl| (acl.clone(), true)).collect();
-        changes.extend(
-            image
-                .topics
-                .mirrors()
-                .acls_of(link.mirror.id)
-                .filter(|acl| !acls.contains(acl))
-                .map(|acl| (acl.clone(), false)),
-        );
+        let (image, id) = (self.applied.image(), link.mirror.id);
+        let Some(found) = read(link, source).await? else {
+            let left = copied_acls(&image, id).len();
+            let note = (left > 0).then(|| format!("{left} ACL(s) were copied earlier and no longer follow the source"));
+            return Ok((SourceAcls::default(), AclSteps { notes: Vec::from_iter(note), ..AclSteps::default() }));
+        };
+        let mut planned = steps(&image, id, &found.acls, &Boundary::default());
+        if !planned.changes.is_empty() {
+            planned = steps(&image, id, &found.acls, &self.boundary(link, source, &image).await?);
+        }
+        Ok((found, planned))
+    }
+
+    /// Creates the source's ACLs, and deletes the copies of those that it no longer has.
+    pub(super) async fn copy_acls(&self, link: &Link, source: &SourceMetadata) -> Result<Copied, MirrorError> {
+        let (_, AclSteps { pinned, changes, effects, notes }) = self.survey_acls(link, source).await?;
+        let applied = async {
+            for acls in pinned.chunks(ACLS_PER_REQUEST) {
+                self.controller.submit(CreateAcls { acls: acls.to_vec() }).await?.map_err(MirrorError::invalid)?;
+            }
+            self.change_acls(link.mirror.id, changes).await
+        };
+        let applied = applied.await;
+        let image = self.controller.image();
+        for (acl, add) in effects.iter().filter(|(acl, add)| image.acls.contains(acl) == *add) {
+            self.audit(link, &AccessChange::acl(acl, *add));
+        }
+        applied.map(|()| Copied { problems: Vec::new(), notes })
+    }
+
+    pub(super) async fn change_acls(&self, mirror_id: Uuid, mut changes: Vec<(Acl, bool)>) -> Result<(), MirrorError> {
         // Changes that restrict access go first.
         changes.sort_by_key(|(acl, add)| acl.allows == *add);
-        let mut problems = Vec::new();
         for changes in changes.chunks(ACLS_PER_REQUEST) {
-            problems.extend(self.change(link.mirror.id, MirrorChange::Acls(changes.to_vec())).await?);
+            self.change(mirror_id, MirrorChange::Acls(changes.to_vec())).await?;
         }
-        Ok(problems)
+        Ok(())
     }
 }

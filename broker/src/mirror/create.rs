@@ -3,17 +3,23 @@
 use std::fmt::Display;
 use std::sync::Arc;
 
-use goatq_controller::decide::mirrors::{CreateMirror, MirrorChangeError};
+use goatq_controller::decide::mirrors::{CreateMirror, MirrorChangeError, literal_acls};
+use goatq_controller::format::ANNOTATIONS_LEVEL;
+use goatq_controller::image::{Acl, ConfigKind, PatternType, ResourceType};
 use goatq_controller::record::MirrorRecord;
 use goatq_controller::topic_name;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::{DescribeClientQuotasRequest, DescribeUserScramCredentialsRequest};
+use goatq_security::providers::PROVIDERS_KEY;
 
+use super::access::AccessChange;
 use super::link::{Link, shortened};
 use super::offsets::{is_share_group, list_groups};
 use super::source::{SourceMetadata, check};
-use super::wire::{MirrorError, Survey};
-use super::{Mirrors, acls};
+use super::wire::{COPY_PROPERTY, MirrorError, Survey};
+use super::{Mirrors, safety, security, standby};
+use crate::cluster::auto_create::InternalTopic;
+use crate::config::LiveConfig;
 
 const MAX_PROPERTIES: usize = 100;
 const MAX_VALUE_BYTES: usize = i16::MAX as usize;
@@ -21,7 +27,7 @@ const MAX_VALUE_BYTES: usize = i16::MAX as usize;
 const MAX_NAMES: usize = 50;
 
 /// Checks the settings, and drops the client properties that do not concern security.
-fn validate(mirror: &mut MirrorRecord) -> Result<(), MirrorError> {
+fn validate(mirror: &mut MirrorRecord, config: &LiveConfig) -> Result<(), MirrorError> {
     if topic_name::check(&mirror.name).is_err() {
         return Err(MirrorError::invalid(
             "A mirror's name has 1 to 249 letters, digits, dots, underscores and hyphens.",
@@ -29,14 +35,17 @@ fn validate(mirror: &mut MirrorRecord) -> Result<(), MirrorError> {
     }
     mirror.properties.retain(|entry| {
         ["security.", "ssl.", "sasl.", "enable.ssl."].iter().any(|prefix| entry.key.starts_with(prefix))
+            || [COPY_PROPERTY, PROVIDERS_KEY].contains(&&*entry.key)
     });
     let texts = [&mirror.source, &mirror.topics, &mirror.excluded_topics, &mirror.groups];
-    let mut texts = texts.into_iter().chain(mirror.properties.iter().flat_map(|entry| [&entry.key, &entry.value]));
-    if mirror.properties.len() > MAX_PROPERTIES || texts.any(|text| text.len() > MAX_VALUE_BYTES) {
+    let texts = texts.into_iter().chain(mirror.properties.iter().flat_map(|entry| [&entry.key, &entry.value]));
+    if mirror.properties.len() > MAX_PROPERTIES || texts.map(|text| text.len()).max() > Some(MAX_VALUE_BYTES) {
         return Err(MirrorError::invalid(format!(
             "A mirror can have {MAX_PROPERTIES} security settings, each of {MAX_VALUE_BYTES} bytes."
         )));
     }
+    security::check_references(mirror, config)?;
+    mirror.properties.retain(|entry| entry.key != PROVIDERS_KEY);
     Ok(())
 }
 
@@ -51,7 +60,7 @@ async fn scram_users(link: &Link, source: &SourceMetadata) -> Result<Option<Stri
     let response = link.source.send(&source.origin, &DescribeUserScramCredentialsRequest { users: None }, 0).await?;
     check(response.error_code, "its users")?;
     let users: Vec<_> = response.results.into_iter().map(|result| result.user).collect();
-    Ok(note("SCRAM passwords", &users, "Kafka never reveals them, so set them with `goatq user create`"))
+    Ok(note("SCRAM passwords", &users, "set them with `goatq user create`, or use --copy users with a goatQ source"))
 }
 
 async fn quotas(link: &Link, source: &SourceMetadata) -> Result<Option<String>, MirrorError> {
@@ -70,16 +79,21 @@ async fn quotas(link: &Link, source: &SourceMetadata) -> Result<Option<String>, 
 impl Mirrors {
     /// Surveys the source and, unless the command only validates, creates the mirror.
     pub(crate) async fn create(&self, mut command: CreateMirror) -> Result<Survey, MirrorError> {
-        validate(&mut command.mirror)?;
+        validate(&mut command.mirror, &self.config)?;
         if self.applied.image().features.format_level() < 2 {
             // The active controller may be too old to know the command.
             return Err(MirrorChangeError::FormatLevel.into());
+        }
+        if !standby::selected(&command.mirror).is_empty()
+            && self.applied.image().features.format_level() < ANNOTATIONS_LEVEL
+        {
+            return Err(MirrorChangeError::NeedsAnnotations.into());
         }
         command.mirror.id = self.find(&command.mirror.name).map(|old| old.id).unwrap_or_default();
         let link = Link::new(self, Arc::new(command.mirror.clone()))?;
         let source = link.refresh().await?;
         command.mirror.source_cluster_id = source.cluster_id.clone();
-        let survey = self.survey(&link, &source).await?;
+        let survey = Box::pin(self.survey(&link, &source)).await?;
         self.controller.submit(command).await??;
         self.applied.wait_for(self.controller.image().applied_index).await;
         Ok(survey)
@@ -95,34 +109,82 @@ impl Mirrors {
         let (shares, groups): (Vec<_>, Vec<_>) = groups.into_iter().map(|(_, group)| group).partition(is_share_group);
         let shares: Vec<_> = shares.into_iter().map(|group| group.group_id).collect();
         notes.extend(note("share groups", &shares, "set their start offsets with `goatq group reset-offsets`"));
-        let acls = acls::read(link, source).await.unwrap_or_else(|error| {
-            notes.push(format!("ACLs: {error}"));
-            None
-        });
-        let acls = acls.unwrap_or_default();
-        if acls.unknown > 0 {
-            notes.push(format!("{} ACL(s) whose resource type or operation Apache Kafka does not have", acls.unknown));
-        }
-        if !acls.acls.is_empty() && self.config.current().security.access.is_none() {
-            notes.push(
-                "authorization: the ACLs have no effect until this cluster sets authorizer.class.name".to_owned(),
-            );
-        }
-        for (what, found) in
-            [("SCRAM passwords", scram_users(link, source).await), ("client quotas", quotas(link, source).await)]
-        {
-            notes.extend(found.unwrap_or_else(|error| match error.code == ErrorCode::UnsupportedVersion.code() {
-                true => Some(format!("{what}, if any")),
-                false => Some(format!("{what}, if any: {error}")),
-            }));
-        }
-        notes.push("broker and group configs, users in JAAS files and delegation tokens, if any".to_owned());
-        Ok(Survey {
+        let new_topics = plan.create.iter().map(|(topic, _)| (&*topic.name, topic.replication_factor));
+        let mut survey = Survey {
             source_cluster_id: source.cluster_id.clone(),
+            differences: safety::replicas(source, new_topics),
             topics: plan.create.into_iter().map(|(topic, _)| (topic.name, topic.partitions)).collect(),
             groups: groups.into_iter().map(|group| group.group_id).collect(),
-            acls: acls.acls.len(),
             not_copied: notes,
-        })
+            ..Survey::default()
+        };
+        match safety::read(link, source).await {
+            Ok(values) => survey.source_values = Some(values),
+            Err(error) => survey.warnings.push(format!("the safety settings are not compared: {error}")),
+        }
+        self.add_acls(&mut survey, link, source).await;
+        self.add_settings(&mut survey, link, source).await?;
+        survey.warnings = shortened(survey.warnings);
+        Ok(survey)
+    }
+
+    async fn add_acls(&self, survey: &mut Survey, link: &Link, source: &SourceMetadata) {
+        let (found, steps) = match self.survey_acls(link, source).await {
+            Ok(surveyed) => surveyed,
+            Err(error) => return survey.not_copied.push(format!("ACLs: {error}")),
+        };
+        survey.acls = found.acls.len();
+        if found.unknown > 0 {
+            let count = found.unknown;
+            survey
+                .not_copied
+                .push(format!("{count} ACL(s) whose resource type or operation Apache Kafka does not have"));
+        }
+        if !found.acls.is_empty() && self.config.current().security.access.is_none() {
+            let note = "authorization: the ACLs have no effect until this cluster sets authorizer.class.name";
+            survey.not_copied.push(note.to_owned());
+        }
+        survey.access_changes.extend(steps.effects.iter().map(|(acl, add)| AccessChange::acl(acl, *add).to_string()));
+        survey.warnings.extend(steps.notes);
+        let image = self.applied.image();
+        let others = image.topics.iter().filter(|topic| {
+            InternalTopic::from_name(&topic.name).is_none()
+                && image.topics.mirrors().topic(topic.id).is_none_or(|copy| copy.mirror_id != link.mirror.id)
+        });
+        let others = others.map(|topic| topic.name.clone()).collect();
+        let is_wide = |acl: &Acl| acl.pattern_type != PatternType::Literal || acl.resource_name == "*" || !acl.allows;
+        for (acl, _) in steps.effects.iter().filter(|(acl, _)| acl.resource_type == ResourceType::Topic && is_wide(acl))
+        {
+            let names: Vec<_> = literal_acls(acl, &others).map(|literal| literal.resource_name).collect();
+            let what = format!("the ACL \"{acl}\" also applies to topics outside the mirror");
+            survey.warnings.extend(note(&what, &names, "use --no-acls to set the ACLs yourself"));
+        }
+    }
+
+    async fn add_settings(&self, survey: &mut Survey, link: &Link, source: &SourceMetadata) -> Result<(), MirrorError> {
+        let plan = self.survey_settings(link, source).await?;
+        survey
+            .access_changes
+            .extend(plan.changes.iter().filter_map(standby::describe).map(|change| change.to_string()));
+        survey.warnings.extend(plan.notes);
+        let selected = standby::selected(&link.mirror);
+        survey.copies = selected.iter().map(|(word, _)| (*word).to_owned()).collect();
+        let lacks = |kind| selected.iter().all(|(_, copied)| *copied != kind);
+        let mut found = Vec::new();
+        if lacks(ConfigKind::ScramUser) {
+            found.push(("SCRAM passwords", scram_users(link, source).await));
+        }
+        if lacks(ConfigKind::ClientQuota) {
+            found.push(("client quotas", quotas(link, source).await));
+        }
+        for (what, found) in found {
+            survey.not_copied.extend(found.unwrap_or_else(|error| {
+                let is_unsupported = error.code == ErrorCode::UnsupportedVersion.code();
+                Some(if is_unsupported { format!("{what}, if any") } else { format!("{what}, if any: {error}") })
+            }));
+        }
+        let configs = if lacks(ConfigKind::Group) { "broker and group configs" } else { "broker configs" };
+        survey.not_copied.push(format!("{configs}, users in JAAS files and delegation tokens, if any"));
+        Ok(())
     }
 }

@@ -4,7 +4,7 @@
 //! grow under it. It first fetches the last local batch again and compares the two, which detects a truncation that
 //! happened before, whichever replica led at the time.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use goatq_controller::image::ProducerIdRanges;
@@ -85,12 +85,39 @@ pub(super) struct Cursor {
     last_stable: i64,
     /// Where the last compaction gap began.
     last_gap: i64,
+    /// The source's log start offset in the last response.
+    log_start: i64,
+    /// The producers with an open transaction that have a batch beyond the offsets that the source deleted.
+    continued: BTreeSet<i64>,
+    scan: Option<Scan>,
+}
+
+/// Reads ahead without appending, when deleted offsets have too little room for a marker per open transaction.
+///
+/// A producer with a later batch needs no marker there: its next marker also ends the deleted part. Each of the others
+/// had its marker among the deleted offsets, so there is room for it, or its marker is still to come.
+#[derive(Debug, Clone, Copy)]
+struct Scan {
+    /// The number of deleted offsets.
+    room: i64,
+    next: i64,
 }
 
 impl Cursor {
     pub(super) fn new(mut log: LocalLog, ids: ProducerIdRanges) -> Self {
         log.last_batch = log.last_batch.filter(|last| last.next_offset() == log.end && !is_filler(last));
-        Self { log, ids, source_start: 0, probing: false, last_stable: -1, last_gap: -1 }
+        let continued = BTreeSet::new();
+        Self {
+            log,
+            ids,
+            source_start: 0,
+            probing: false,
+            last_stable: -1,
+            last_gap: -1,
+            log_start: 0,
+            continued,
+            scan: None,
+        }
     }
 
     /// Returns the local log end offset, once the batches returned so far are appended.
@@ -104,7 +131,11 @@ impl Cursor {
     }
 
     pub(super) fn fetch_offset(&self) -> i64 {
-        if self.is_verified() || self.probing { self.log.end.max(self.source_start) } else { self.log.end - 1 }
+        match self.scan {
+            Some(scan) => scan.next,
+            None if self.is_verified() || self.probing => self.log.end.max(self.source_start),
+            None => self.log.end - 1,
+        }
     }
 
     /// Handles OFFSET_OUT_OF_RANGE, given the source's log start offset.
@@ -113,6 +144,8 @@ impl Cursor {
             return Err(if self.is_verified() { Fault::Truncated(self.log.end) } else { Fault::Shorter(self.log.end) });
         }
         (self.source_start, self.log.last_batch, self.probing) = (source_start, None, false);
+        self.scan = None;
+        self.continued.clear();
         Ok(())
     }
 
@@ -122,18 +155,14 @@ impl Cursor {
         if std::mem::take(&mut self.probing) {
             return Ok(appended);
         }
-        let requested = self.fetch_offset();
-        for batch in split(&fetched.records) {
-            let batch = match batch {
-                // Kafka cuts a response at the size limit.
-                Err(BatchError::Truncated { .. }) => break,
-                Err(BatchError::UnsupportedMagic { magic: 0 | 1 }) => return Err(Fault::OldFormat(requested)),
-                batch => self.localize(batch.map_err(Fault::invalid)?)?,
-            };
+        self.log_start = fetched.log_start;
+        let batches = self.parse(&fetched.records)?;
+        let stable = std::mem::replace(&mut self.last_stable, fetched.last_stable);
+        if self.scans(&batches, fetched, stable)? {
+            return Ok(appended);
+        }
+        for batch in batches {
             let header = *batch.header();
-            if header.next_offset() <= requested {
-                continue;
-            }
             let last = self.log.last_batch.take();
             if header.base_offset >= self.log.end {
                 self.cross_gap(header.base_offset, &mut appended)?;
@@ -150,11 +179,48 @@ impl Cursor {
         if fetched.high_watermark == self.source_start {
             self.cross_gap(self.source_start, &mut appended)?;
         }
-        let stable = std::mem::replace(&mut self.last_stable, fetched.last_stable);
-        match self.log.open.values().find(|txn| txn.first_offset.max(fetched.log_start) < stable) {
+        // A transaction from below the log start offset may stand for a later one of its producer; see `Scan`.
+        match self.log.open.values().find(|txn| (fetched.log_start..stable).contains(&txn.first_offset)) {
             Some(txn) if self.log.end >= fetched.high_watermark => Err(Fault::LostOutcome(txn.first_offset)),
             _ => Ok(appended),
         }
+    }
+
+    /// Returns the whole batches of a response that end after the fetch offset.
+    fn parse(&self, records: &Bytes) -> Result<Vec<Batch>, Fault> {
+        let (requested, mut batches) = (self.fetch_offset(), Vec::new());
+        for batch in split(records) {
+            match batch {
+                // Kafka cuts a response at the size limit.
+                Err(BatchError::Truncated { .. }) => break,
+                Err(BatchError::UnsupportedMagic { magic: 0 | 1 }) => return Err(Fault::OldFormat(requested)),
+                batch => batches.push(self.localize(batch.map_err(Fault::invalid)?)?),
+            }
+        }
+        batches.retain(|batch| batch.header().next_offset() > requested);
+        Ok(batches)
+    }
+
+    /// Returns whether the response only serves a [`Scan`]. `stable` is the previous response's last stable offset.
+    fn scans(&mut self, batches: &[Batch], fetched: &Fetched, stable: i64) -> Result<bool, Fault> {
+        let first = batches.first().map(|batch| batch.header().base_offset);
+        let gap_end = first.or((fetched.high_watermark == self.source_start).then_some(self.source_start));
+        let room = self.scan.map(|scan| scan.room).or(gap_end.map(|end| end.saturating_sub(self.log.end)));
+        let Some(room) = room.filter(|room| *room > 0 && self.source_start > self.log.end) else { return Ok(false) };
+        let producers = batches.iter().map(Batch::header).filter(|h| h.is_transactional()).map(|h| h.producer_id);
+        self.continued.extend(producers.filter(|id| self.log.open.contains_key(id)));
+        let mut ended = self.log.open.iter().filter(|(id, _)| !self.continued.contains(id));
+        let excess = ended.nth(usize::try_from(room).unwrap_or(usize::MAX));
+        // If the source has deleted more, the next fetch finds more room.
+        let Some((_, txn)) = excess.filter(|_| self.scan.is_none() || fetched.log_start <= self.source_start) else {
+            return Ok(self.scan.take().is_some());
+        };
+        let next = batches.last().map_or(self.fetch_offset(), |batch| batch.header().next_offset());
+        if next >= fetched.high_watermark && stable > fetched.log_start {
+            return Err(Fault::LostOutcome(txn.first_offset));
+        }
+        self.scan = Some(Scan { room, next });
+        Ok(true)
     }
 
     /// Returns what to append for batches from a backup whose log starts at `log_start`. Skips those that the log has.
@@ -196,7 +262,11 @@ impl Cursor {
         let is_deleted = self.source_start > self.log.end;
         if is_deleted {
             // The gap may have held their markers. Their records are deleted as well, so the outcome does not matter.
-            for (id, txn) in self.log.open.clone() {
+            let mut ended = self.log.open.clone();
+            if usize::try_from(to - self.log.end).is_ok_and(|room| room < ended.len()) {
+                ended.retain(|id, _| !self.continued.contains(id));
+            }
+            for (id, txn) in ended {
                 if self.log.end == to {
                     return Err(Fault::LostOutcome(txn.first_offset));
                 }
@@ -228,7 +298,7 @@ impl Cursor {
         } else if header.is_transactional() {
             let new = OpenTxn { producer_epoch: header.producer_epoch, first_offset: header.base_offset };
             let txn = self.log.open.entry(header.producer_id).or_insert(new);
-            if txn.producer_epoch != header.producer_epoch && txn.first_offset < self.last_gap {
+            if txn.producer_epoch != header.producer_epoch && txn.first_offset.max(self.log_start) < self.last_gap {
                 return Err(Fault::LostOutcome(txn.first_offset));
             }
             txn.producer_epoch = header.producer_epoch;

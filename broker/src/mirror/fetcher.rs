@@ -3,7 +3,10 @@
 //! The next fetch overlaps with writing and replicating the last. Memory does not depend on the backlog: a response is
 //! appended only when the one before is durable, and a partition has at most two appends above its high watermark.
 
-use std::collections::BTreeMap;
+mod stalls;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -19,7 +22,7 @@ use tokio::time::{Instant, sleep};
 
 use super::cursor::{Cursor, Fault, Fetched, LocalLog, OpenTxn};
 use super::link::{Link, Progress};
-use super::source::{Address, Connection, check};
+use super::source::{Address, Connection, READ_TIMEOUT, check};
 use super::wire::{MirrorError, MirrorState};
 use super::{Mirrors, PartitionId, RETRY_BACKOFF, SYNC_INTERVAL};
 use crate::partition::Partition;
@@ -42,6 +45,24 @@ pub(super) struct Assigned {
     pub(super) source_epoch: i32,
 }
 
+impl Assigned {
+    fn id(&self) -> PartitionId {
+        (self.topic.topic_id, self.partition.index())
+    }
+
+    /// Returns the topic, index and leader epoch by which the source knows the partition.
+    fn in_source(&self) -> (ByteString, i32, i32) {
+        (self.topic.name.clone(), self.partition.index(), self.source_epoch)
+    }
+}
+
+/// One of a fetcher's two connections; see [`stalls`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Lane {
+    Main,
+    Aside,
+}
+
 pub(super) type Assignment = BTreeMap<PartitionId, Assigned>;
 
 /// The state of a partition on one connection.
@@ -52,6 +73,8 @@ struct Followed {
     previous_end: i64,
     /// The last round that brought records. Partitions that have waited longest come first in a request.
     served_in: u64,
+    /// Since when the source's quota has withheld its next records.
+    withheld_since: Option<Instant>,
     failures: u32,
     /// `None` once the partition has stopped for good.
     retry_at: Option<Instant>,
@@ -59,11 +82,12 @@ struct Followed {
 
 impl Followed {
     fn new(assigned: Assigned) -> Self {
-        Self { assigned, cursor: None, previous_end: 0, served_in: 0, failures: 0, retry_at: Some(Instant::now()) }
+        let retry_at = Some(Instant::now());
+        Self { assigned, cursor: None, previous_end: 0, served_in: 0, withheld_since: None, failures: 0, retry_at }
     }
 
     fn id(&self) -> PartitionId {
-        (self.assigned.topic.topic_id, self.assigned.partition.index())
+        self.assigned.id()
     }
 
     fn awaits_followers(&self) -> bool {
@@ -79,40 +103,68 @@ pub(super) struct Fetcher {
     pub(super) link: Arc<Link>,
     pub(super) ids: ProducerIdRanges,
     pub(super) address: Address,
+    /// The partitions of [`Lane::Aside`].
+    pub(super) aside: watch::Sender<BTreeSet<PartitionId>>,
 }
 
 impl Fetcher {
     /// Copies the assigned partitions until the task is aborted.
-    pub(super) async fn run(self: Arc<Self>, mut assignments: watch::Receiver<Assignment>) {
+    pub(super) async fn run(self: Arc<Self>, assignments: watch::Receiver<Assignment>) {
+        tokio::join!(
+            Box::pin(self.run_lane(Lane::Main, assignments.clone())),
+            Box::pin(self.run_lane(Lane::Aside, assignments.clone())),
+            Box::pin(self.watch_ends(assignments)),
+        );
+    }
+
+    async fn run_lane(self: &Arc<Self>, lane: Lane, mut assignments: watch::Receiver<Assignment>) {
         let mut backoff = ExponentialBackoff::new(RETRY_BACKOFF, SYNC_INTERVAL);
-        while let Err(error) = self.follow(&mut assignments, &mut backoff).await {
-            let assignment = assignments.borrow().clone();
-            for (id, assigned) in assignment {
-                self.link.set_fault(id, assigned.leader_epoch, MirrorState::Retrying, error.to_string());
+        while assignments.has_changed().is_ok() {
+            if lane == Lane::Aside {
+                let _ = self.aside.subscribe().wait_for(|aside| !aside.is_empty()).await;
             }
-            self.link.stale.notify_one();
+            if let Err(error) = self.follow(lane, &mut assignments, &mut backoff).await {
+                let assignment = assignments.borrow().clone();
+                for (id, assigned) in self.share_of(lane, assignment) {
+                    self.link.set_fault(id, assigned.leader_epoch, MirrorState::Retrying, error.to_string());
+                }
+                self.link.stale.notify_one();
+            }
             sleep(backoff.next_delay()).await;
         }
     }
 
-    /// Copies over one connection, until it fails.
+    /// Returns the partitions that a lane copies.
+    fn share_of(&self, lane: Lane, mut assignment: Assignment) -> Assignment {
+        assignment.retain(|id, _| !self.link.stops.lock().contains_key(id));
+        self.aside.send_if_modified(|aside| aside.extract_if(.., |id| !assignment.contains_key(id)).count() > 0);
+        assignment.retain(|id, _| self.aside.borrow().contains(id) == (lane == Lane::Aside));
+        assignment
+    }
+
+    /// Copies over one connection, until it fails or is of no more use.
     async fn follow(
         self: &Arc<Self>,
+        lane: Lane,
         assignments: &mut watch::Receiver<Assignment>,
         backoff: &mut ExponentialBackoff,
     ) -> Result<(), MirrorError> {
         let mut connection = self.link.source.connect(&self.address).await?;
-        let (mut partitions, mut round) = (Partitions::new(), 0);
+        let (mut partitions, mut round, mut aside) = (Partitions::new(), 0, self.aside.subscribe());
         assignments.mark_changed();
         while let Ok(changed) = assignments.has_changed() {
-            if changed {
+            if changed || aside.has_changed().unwrap_or(false) {
+                aside.mark_unchanged();
                 let assignment = assignments.borrow_and_update().clone();
-                self.reassign(&mut partitions, assignment);
+                reassign(&mut partitions, self.share_of(lane, assignment));
+            }
+            if lane == Lane::Aside && partitions.is_empty() {
+                break;
             }
             for followed in partitions.values_mut() {
                 self.open_cursor(followed).await;
             }
-            let request = self.request(&partitions);
+            let (request, order) = self.request(&partitions);
             if request.topics.is_empty() {
                 sleep(Duration::from_millis(request.max_wait_ms.unsigned_abs().into())).await;
                 continue;
@@ -122,8 +174,16 @@ impl Fetcher {
                 connection.send(&request, if has_ids { TOPIC_ID_VERSION } else { TOPIC_ID_VERSION - 1 }).await?;
             check(response.error_code, "a fetch")?;
             backoff.reset();
-            let throttled_until =
-                Instant::now() + Duration::from_millis(response.throttle_time_ms.try_into().unwrap_or(0));
+            round += 1;
+            let throttle = Duration::from_millis(response.throttle_time_ms.try_into().unwrap_or(0));
+            let throttled_until = Instant::now() + throttle;
+            if response.responses.is_empty() && !throttle.is_zero() {
+                self.on_withheld(lane, &mut partitions, &order, (round, throttle)).await?;
+                if lane == Lane::Main && throttle > READ_TIMEOUT && aside.has_changed().unwrap_or(false) {
+                    // The others need not wait for the partition that has just left.
+                    break;
+                }
+            }
             let mut results = by_partition(&partitions, response);
             let is_out_of_range =
                 |(_, data): &mut (_, PartitionData)| data.error_code == ErrorCode::OffsetOutOfRange.code();
@@ -134,7 +194,6 @@ impl Fetcher {
                 // If the wait fails, so does the append.
                 let _ = partition.wait_durable(partition.log_end_offset() - 1, *leader_epoch).await;
             }
-            round += 1;
             let fetcher = self.clone();
             partitions = self.mirrors.offload.run(move || fetcher.append_all(partitions, results, round)).await;
             if throttled_until > Instant::now() {
@@ -142,15 +201,6 @@ impl Fetcher {
             }
         }
         Ok(())
-    }
-
-    fn reassign(&self, partitions: &mut Partitions, mut assignment: Assignment) {
-        assignment.retain(|id, _| !self.link.stops.lock().contains_key(id));
-        let epochs = |assigned: &Assigned| (assigned.leader_epoch, assigned.source_epoch);
-        partitions.retain(|id, followed| assignment.get(id).map(epochs) == Some(epochs(&followed.assigned)));
-        for (id, assigned) in assignment {
-            partitions.entry(id).or_insert_with(|| Followed::new(assigned));
-        }
     }
 
     async fn open_cursor(&self, followed: &mut Followed) {
@@ -173,12 +223,14 @@ impl Fetcher {
         followed.cursor = Some(Cursor::new(log, self.ids));
     }
 
-    fn request(&self, partitions: &Partitions) -> FetchRequest {
+    /// Returns the next request, and its partitions in order.
+    fn request(&self, partitions: &Partitions) -> (FetchRequest, Vec<PartitionId>) {
         let config = self.mirrors.config.current();
         let max_bytes = config.replication.fetch_response_bytes;
         let (waiting, mut ready): (Vec<_>, Vec<_>) =
             partitions.values().partition(|followed| followed.awaits_followers());
         ready.sort_by_key(|followed| followed.served_in);
+        let order = ready.iter().map(|followed| followed.id()).collect();
         let share = max_bytes / i32::try_from(partitions.len().max(1)).unwrap_or(i32::MAX);
         let mut topics: Vec<FetchTopic> = Vec::new();
         for Followed { assigned, cursor, .. } in ready {
@@ -197,7 +249,7 @@ impl Fetcher {
             }
         }
         let max_wait_ms = if waiting.is_empty() { MAX_WAIT_MS } else { SHORT_WAIT_MS.into() };
-        FetchRequest { max_wait_ms, min_bytes: MIN_BYTES, max_bytes, topics, ..FetchRequest::default() }
+        (FetchRequest { max_wait_ms, min_bytes: MIN_BYTES, max_bytes, topics, ..FetchRequest::default() }, order)
     }
 
     /// Finds out on which side of the source's log the fetch offsets of `ids` lie.
@@ -211,18 +263,59 @@ impl Fetcher {
             return Ok(());
         }
         let assigned = ids.iter().filter_map(|id| partitions.get(id)).map(|followed| &followed.assigned);
-        let wanted: Vec<_> = assigned.map(|a| (a.topic.name.clone(), a.partition.index(), a.source_epoch)).collect();
+        let wanted: Vec<_> = assigned.map(Assigned::in_source).collect();
         let starts = connection.list_offsets(&wanted, EARLIEST_TIMESTAMP).await?;
+        let mut with_gaps = BTreeSet::new();
         for id in ids {
             let Some(followed) = partitions.get_mut(&id) else { continue };
             let start = starts.get(&followed.assigned.topic.name).and_then(|topic| topic.get(&id.1));
-            match followed.cursor.as_mut().zip(start).map(|(cursor, start)| cursor.on_out_of_range(*start)) {
-                Some(Ok(())) => {}
+            let found = followed.cursor.as_mut().zip(start);
+            match found.map(|(cursor, start)| cursor.on_out_of_range(*start).map(|()| cursor.end()..*start)) {
+                Some(Ok(gap)) => with_gaps.extend(self.note_gap(&followed.assigned, gap).then_some(id)),
                 Some(Err(fault)) => self.on_fault(followed, &fault),
                 None => {
                     self.retry(followed, MirrorState::Retrying, "the source did not return its log start offset".into())
                 }
             }
+        }
+        if !with_gaps.is_empty()
+            && let Err(error) = Box::pin(self.mirrors.record_gaps(&self.link)).await
+        {
+            for (_, followed) in partitions.iter_mut().filter(|(id, _)| with_gaps.contains(*id)) {
+                self.retry(followed, MirrorState::Retrying, format!("cannot record a gap: {error}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Notes offsets that the source has deleted, unless that was before the copy began. Returns whether it did.
+    fn note_gap(&self, assigned: &Assigned, gap: Range<i64>) -> bool {
+        let has_begun = gap.start > 0 || self.link.gaps(&self.mirrors.applied.image(), assigned.id()).is_some();
+        // A deposed leader's log ends early.
+        if gap.is_empty() || !has_begun || assigned.partition.check_leader(assigned.leader_epoch).is_err() {
+            return false;
+        }
+        tracing::warn!(
+            mirror = &*self.link.mirror.name,
+            topic = &*assigned.topic.name,
+            partition = assigned.partition.index(),
+            first_offset = gap.start,
+            last_offset = gap.end - 1,
+            "the source deleted offsets before the mirror copied them; see `goatq mirror status`"
+        );
+        self.link.unrecorded_gaps.lock().entry(assigned.id()).or_default().add(gap);
+        true
+    }
+
+    /// Advances the log start offset to the source's, durably: nothing repeats that once the source is lost. Blocks.
+    fn follow_log_start(&self, assigned: &Assigned, source_start: i64) -> Result<(), MirrorError> {
+        let Assigned { partition, topic, leader_epoch, .. } = assigned;
+        let before = partition.log_start_offset();
+        partition.follow_log_start(*leader_epoch, source_start).map_err(MirrorError::unavailable)?;
+        if partition.log_start_offset() > before
+            && let Some(dir) = self.mirrors.directory_of(&topic.name, partition.index())
+        {
+            dir.save_start_offset(partition.log().name()).map_err(MirrorError::unavailable)?;
         }
         Ok(())
     }
@@ -268,7 +361,12 @@ impl Fetcher {
         }
         let bytes = batches.iter().map(|batch| batch.size() as u64).sum();
         // The log start offset moves even if the disk is full, because that is what frees space.
-        partition.follow_log_start(leader_epoch, fetched.log_start).map_err(MirrorError::unavailable)?;
+        let (id, new_end) = ((partition.topic_id(), partition.index()), cursor.end());
+        self.follow_log_start(&followed.assigned, fetched.log_start)?;
+        if new_end == 0 && fetched.log_start == 0 && self.link.gaps(&self.mirrors.applied.image(), id).is_none() {
+            self.link.unrecorded_gaps.lock().entry(id).or_default();
+            self.link.began.notify_one();
+        }
         if bytes > 0 {
             if !self.mirrors.has_space(&followed.assigned.topic.name, partition.index()) {
                 return Err(MirrorError::unavailable("the log directory is full"));
@@ -279,11 +377,12 @@ impl Fetcher {
             self.link.bytes.fetch_add(bytes, Ordering::Relaxed);
         }
         followed.failures = 0;
-        let (state, source_end) = (MirrorState::Mirroring, Some(fetched.high_watermark));
-        self.link
-            .progress
-            .lock()
-            .insert(followed.id(), Progress { leader_epoch, state, message: None, source_epoch, source_end });
+        if bytes > 0 || new_end >= fetched.high_watermark {
+            self.on_served(followed);
+        }
+        let (state, source_end, seen_at) = (MirrorState::Mirroring, Some(fetched.high_watermark), Some(Instant::now()));
+        let progress = Progress { leader_epoch, state, message: None, source_epoch, source_end, seen_at };
+        self.link.progress.lock().insert(id, progress);
         Ok(())
     }
 
@@ -306,6 +405,14 @@ impl Fetcher {
         followed.failures = followed.failures.saturating_add(1);
         self.link.set_fault(followed.id(), followed.assigned.leader_epoch, state, message);
         self.link.stale.notify_one();
+    }
+}
+
+fn reassign(partitions: &mut Partitions, assignment: Assignment) {
+    let epochs = |assigned: &Assigned| (assigned.leader_epoch, assigned.source_epoch);
+    partitions.retain(|id, followed| assignment.get(id).map(epochs) == Some(epochs(&followed.assigned)));
+    for (id, assigned) in assignment {
+        partitions.entry(id).or_insert_with(|| Followed::new(assigned));
     }
 }
 

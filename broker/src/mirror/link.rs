@@ -4,19 +4,20 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use goatq_controller::decide::mirrors::MirrorChange;
+use goatq_controller::decide::mirrors::{Gaps, MirrorChange};
 use goatq_controller::image::MetadataImage;
 use goatq_controller::record::{MirrorRecord, MirrorTopicRecord, StoppedPartition};
 use goatq_protocol::Uuid;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
+use super::access::Copied;
 use super::fetcher::{Assigned, Assignment, Fetcher};
 use super::source::{Address, Source, SourceMetadata};
-use super::wire::{MirrorError, MirrorState};
-use super::{Mirrors, PartitionId, RETRY_BACKOFF, SYNC_INTERVAL};
+use super::wire::{Exported, MirrorError, MirrorState};
+use super::{Mirrors, PartitionId, RETRY_BACKOFF, SYNC_INTERVAL, gaps};
 use crate::cluster::auto_create::InternalTopic;
 use crate::runtime::backoff::ExponentialBackoff;
 use crate::runtime::re2::{Alphabet, Pattern};
@@ -48,6 +49,8 @@ pub(super) struct Progress {
     pub(super) message: Option<String>,
     pub(super) source_epoch: i32,
     pub(super) source_end: Option<i64>,
+    /// When the source reported `source_end`.
+    pub(super) seen_at: Option<Instant>,
 }
 
 /// The state of one mirror on this broker.
@@ -64,8 +67,16 @@ pub(super) struct Link {
     pub(super) progress: Mutex<BTreeMap<PartitionId, Progress>>,
     /// Stopped partitions that the metadata does not record yet, with the reasons.
     pub(super) stops: Mutex<BTreeMap<PartitionId, String>>,
+    /// Gaps that the metadata does not record yet. An entry without ranges says that the copy began at offset 0.
+    pub(super) unrecorded_gaps: Mutex<BTreeMap<PartitionId, Gaps>>,
+    /// Notified after such an entry is added.
+    pub(super) began: Notify,
     /// The failures in the last round of each activity.
     pub(super) problems: Mutex<BTreeMap<&'static str, Vec<String>>>,
+    /// Where this cluster's ACLs and settings differ from the source's on purpose.
+    pub(super) notes: Mutex<Vec<String>>,
+    /// The users, quotas and group configs that the source sent last.
+    pub(super) exported: Mutex<Option<Arc<Exported>>>,
     /// Held while a group's offsets are read and written, so that older ones cannot overwrite newer ones.
     pub(super) copying_offsets: tokio::sync::Mutex<()>,
     pub(super) bytes: AtomicU64,
@@ -83,7 +94,11 @@ impl Link {
             stale: Notify::new(),
             progress: Mutex::default(),
             stops: Mutex::default(),
+            unrecorded_gaps: Mutex::default(),
+            began: Notify::new(),
             problems: Mutex::default(),
+            notes: Mutex::default(),
+            exported: Mutex::default(),
             copying_offsets: tokio::sync::Mutex::default(),
             bytes: AtomicU64::new(0),
         })
@@ -112,8 +127,19 @@ impl Link {
         (progress.leader_epoch, progress.state, progress.message) = (leader_epoch, state, Some(message));
     }
 
+    /// Records an end offset that the source reported outside a fetch.
+    pub(super) fn set_source_end(&self, id: PartitionId, leader_epoch: i32, end: i64) {
+        let mut all = self.progress.lock();
+        let progress = all.entry(id).or_default();
+        if progress.leader_epoch < leader_epoch {
+            *progress = Progress { leader_epoch, ..Progress::default() };
+        }
+        // A fetch response may have overtaken this one.
+        (progress.source_end, progress.seen_at) = (progress.source_end.max(Some(end)), Some(Instant::now()));
+    }
+
     /// Records the problems of one round of an activity, and logs the new ones.
-    fn set_problems(&self, activity: &'static str, result: Result<Vec<String>, MirrorError>) {
+    pub(super) fn set_problems(&self, activity: &'static str, result: Result<Vec<String>, MirrorError>) {
         let problems = shortened(result.unwrap_or_else(|error| vec![format!("cannot {activity}: {error}")]));
         let before = self.problems.lock().insert(activity, problems.clone()).unwrap_or_default();
         for problem in problems.iter().filter(|problem| !before.contains(problem)) {
@@ -133,6 +159,7 @@ pub(super) async fn run(mirrors: Arc<Mirrors>, link: Arc<Link>) {
         Box::pin(run_fetchers(&mirrors, &link)),
         Box::pin(copy_topics_and_acls(&mirrors, &link)),
         Box::pin(copy_offsets(&mirrors, &link)),
+        Box::pin(gaps::run(&mirrors, &link)),
     );
 }
 
@@ -169,13 +196,14 @@ async fn record_stops(mirrors: &Mirrors, link: &Link) -> Result<(), MirrorError>
 /// Copies topics and ACLs while this broker has the lowest id.
 async fn copy_topics_and_acls(mirrors: &Mirrors, link: &Link) {
     while let Some(metadata) = link.latest_metadata().await {
-        let (mut topics, mut acls) = (Ok(Vec::new()), Ok(Vec::new()));
+        let (mut topics, mut access) = (Ok(Vec::new()), Copied::default());
         if mirrors.applied.image().brokers.unfenced().map(|broker| broker.id).min() == Some(mirrors.node_id) {
-            acls = mirrors.copy_acls(link, &metadata).await;
+            access = mirrors.copy_access(link, &metadata).await;
             topics = mirrors.copy_topics(link, &metadata, None).await;
         }
         link.set_problems("copy topics", topics);
-        link.set_problems("copy ACLs", acls);
+        link.set_problems("copy ACLs", Ok(access.problems));
+        *link.notes.lock() = shortened(access.notes);
         sleep(SYNC_INTERVAL).await;
     }
 }
@@ -200,7 +228,13 @@ async fn run_fetchers(mirrors: &Arc<Mirrors>, link: &Arc<Link>) {
             for (address, assignment) in assignments {
                 let (sender, _) = fetchers.entry(address.clone()).or_insert_with(|| {
                     let (sender, assignments) = watch::channel(Assignment::new());
-                    let fetcher = Fetcher { mirrors: mirrors.clone(), link: link.clone(), ids, address };
+                    let fetcher = Fetcher {
+                        mirrors: mirrors.clone(),
+                        link: link.clone(),
+                        ids,
+                        address,
+                        aside: watch::Sender::default(),
+                    };
                     (sender, AbortOnDropHandle::new(tokio::spawn(Arc::new(fetcher).run(assignments))))
                 });
                 sender.send_replace(assignment);

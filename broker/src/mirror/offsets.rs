@@ -93,13 +93,7 @@ impl Mirrors {
         if !groups.is_empty() {
             self.auto_create.internal(topic).await.map_err(MirrorError::unavailable)?;
         }
-        if let Some(topic) = self.applied.image().topics.by_name(topic.name()) {
-            copied.shards = (0..)
-                .zip(&topic.partitions)
-                .filter(|(_, shard)| shard.leader == self.node_id)
-                .map(|(index, _)| index)
-                .collect();
-        }
+        copied.shards = self.group_shards();
         groups.retain(|(_, group)| {
             !is_share_group(group) && copied.shards.contains(&self.groups.partition_of(&group.group_id))
         });

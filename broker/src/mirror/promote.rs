@@ -16,12 +16,12 @@ use goatq_protocol::{ErrorCode, Uuid};
 use tokio::time::{sleep, timeout};
 
 use super::link::{Link, locate, pattern, shortened};
+use super::offsets::{is_share_group, list_groups};
 use super::restore::{is_restore, unfinished};
 use super::source::{SourceMetadata, check};
 use super::status::end_offsets;
 use super::wire::{CopiedOffsets, MirrorCall, MirrorError, MirrorState, PartitionReport, Promote, Promotion};
-use super::{Mirrors, PEER_WAIT, RETRY_BACKOFF};
-use crate::cluster::auto_create::InternalTopic;
+use super::{Mirrors, PEER_WAIT, RETRY_BACKOFF, gaps};
 use crate::runtime::re2::Pattern;
 
 const QUIET_PERIOD: Duration = Duration::from_secs(1);
@@ -63,6 +63,8 @@ struct Attempt<'a> {
     /// The partitions to promote.
     partitions: Vec<PartitionReport>,
     warnings: Vec<String>,
+    /// The gaps that are not consumed.
+    gaps: Vec<String>,
 }
 
 impl Mirrors {
@@ -85,15 +87,21 @@ impl Mirrors {
             return Ok(Promotion { promoted: true, ..Promotion::default() });
         }
         let link = self.link(mirror.id)?;
-        let mut attempt =
-            Attempt { mirrors: self, link: &link, only: only.as_ref(), partitions: Vec::new(), warnings: Vec::new() };
+        let mut attempt = Attempt {
+            mirrors: self,
+            link: &link,
+            only: only.as_ref(),
+            partitions: Vec::new(),
+            warnings: Vec::new(),
+            gaps: Vec::new(),
+        };
         if options.force {
             attempt.accept_as_is().await;
         } else {
-            let checked = timeout(PEER_WAIT, Box::pin(attempt.check())).await;
+            let checked = timeout(PEER_WAIT, Box::pin(attempt.check(options.accept_gaps))).await;
             let timed_out = || vec!["the checks timed out: the source or a broker responds too slowly".to_owned()];
             if let Err(Blockers(blockers)) = checked.unwrap_or_else(|_| Err(Blockers(timed_out()))) {
-                return Ok(Promotion { blockers: shortened(blockers), ..Promotion::default() });
+                return Ok(Promotion { blockers: shortened(blockers), gaps: attempt.gaps, ..Promotion::default() });
             }
         }
         let topics = attempt.source_epochs();
@@ -112,7 +120,8 @@ impl Mirrors {
             partitions: attempt.partitions.len(),
             aborted_transactions: attempt.open_producers().len(),
             blockers: Vec::new(),
-            warnings: shortened(attempt.warnings),
+            warnings: shortened([&attempt.gaps[..], &attempt.warnings].concat()),
+            gaps: attempt.gaps,
         })
     }
 }
@@ -152,15 +161,17 @@ impl Attempt<'_> {
             Some(lag) => Some(about(report, &format!("{lag} offset(s) behind when the source last responded"))),
             None => Some(about(report, "its lag is unknown")),
         }));
+        self.gaps = self.partitions.iter().filter(|report| !report.status.gaps.is_empty()).map(gaps::missing).collect();
     }
 
-    async fn check(&mut self) -> Result<(), Blockers> {
-        let source = self.copy_metadata().await?;
+    async fn check(&mut self, accept_gaps: bool) -> Result<(), Blockers> {
+        let (source, _) = self.copy_metadata().await?;
         self.select().await;
         self.compare_logs(&source).await?;
         self.copy_offsets().await?;
         sleep(QUIET_PERIOD).await;
-        let source = self.copy_metadata().await?;
+        let (source, notes) = self.copy_metadata().await?;
+        self.warnings.extend(notes);
         // Before the last comparison, which then finds the markers of any transaction that ended in between.
         self.check_transactions(&source).await?;
         let CopiedOffsets { changed, active, .. } = self.copy_offsets().await?;
@@ -175,14 +186,36 @@ impl Attempt<'_> {
                 .iter()
                 .map(|group| format!("group {group} has members on the source; their later commits are not copied")),
         );
+        let groups = list_groups(self.link, &source, &mut self.warnings).await;
+        self.warnings.extend(groups.iter().filter(|(_, group)| is_share_group(group)).map(|(_, group)| {
+            format!(
+                "share group {}: its position is not copied; set it with `goatq group reset-offsets`",
+                group.group_id
+            )
+        }));
+        self.check_gaps(accept_gaps).await?;
         self.compare_logs(&source).await
     }
 
-    async fn copy_metadata(&self) -> Result<Arc<SourceMetadata>, Blockers> {
+    /// Requires that every gap is consumed or accepted.
+    async fn check_gaps(&mut self, accept: bool) -> Result<(), Blockers> {
+        let unconsumed = match self.mirrors.split_by_consumed(&self.partitions).await {
+            Ok([_, unconsumed]) => unconsumed,
+            Err(_) if accept => self.partitions.iter().filter(|report| !report.status.gaps.is_empty()).collect(),
+            Err(error) => return Err(error.into()),
+        };
+        self.gaps = unconsumed.into_iter().map(gaps::missing).collect();
+        let remedy = "the groups' offsets do not show that they were consumed there; use --accept-gaps to go on";
+        require_none(self.gaps.iter().filter(|_| !accept).map(|gap| format!("{gap}, and {remedy}")).collect())
+    }
+
+    /// Also returns where the ACLs and settings differ from the source's on purpose.
+    async fn copy_metadata(&self) -> Result<(Arc<SourceMetadata>, Vec<String>), Blockers> {
         let source = self.link.refresh().await?;
-        require_none(self.mirrors.copy_acls(self.link, &source).await?)?;
+        let access = self.mirrors.copy_access(self.link, &source).await;
+        require_none(access.problems)?;
         require_none(self.mirrors.copy_topics(self.link, &source, self.only).await?)?;
-        Ok(source)
+        Ok((source, access.notes))
     }
 
     /// Requires that each leader has compared its log with the source's current leader, and has committed all of it.
@@ -275,14 +308,7 @@ impl Attempt<'_> {
             all.active.extend(copied.active);
             all.problems.extend(copied.problems);
         }
-        let image = mirrors.applied.image();
-        if image
-            .topics
-            .by_name(InternalTopic::ConsumerOffsets.name())
-            .is_some_and(|topic| all.shards.len() < topic.partitions.len())
-        {
-            all.problems.push("a group coordinator of this cluster is unavailable".to_owned());
-        }
+        all.problems.extend(mirrors.require_all_shards(&all.shards).err().map(|error| error.message));
         require_none(std::mem::take(&mut all.problems)).map(|()| all)
     }
 

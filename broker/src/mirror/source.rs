@@ -11,13 +11,16 @@ use goatq_protocol::client::ClientCodec;
 use goatq_protocol::message::api_versions::ApiVersion;
 use goatq_protocol::message::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use goatq_protocol::message::metadata::{MetadataResponsePartition, MetadataResponseTopic};
-use goatq_protocol::message::{ApiVersionsRequest, ListOffsetsRequest, MetadataRequest, MetadataResponse};
+use goatq_protocol::message::{
+    ApiVersionsRequest, ListOffsetsRequest, ListOffsetsResponse, MetadataRequest, MetadataResponse,
+};
 use goatq_protocol::wire::Request;
 use goatq_protocol::{ApiKey, ErrorCode};
 use parking_lot::Mutex;
+use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
-use super::wire::{EndOffsets, MirrorError};
+use super::wire::{EndOffsets, MirrorCall, MirrorError, VERSION};
 use super::{Mirrors, security};
 use crate::config::LiveConfig;
 use crate::net::client::{Client, ClientError};
@@ -26,12 +29,14 @@ use crate::runtime::threads::offload::Offload;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a source broker may send nothing while a response is due.
-const READ_TIMEOUT: Duration = Duration::from_secs(15);
+pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(15);
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
 /// Idle connections kept per source broker.
 const MAX_IDLE_CONNECTIONS: usize = 3;
 /// The first Metadata version with leader epochs, from Kafka 2.1.
 const MIN_METADATA_VERSION: i16 = 7;
+const LIST_OFFSETS_VERSION: i16 = 7;
+const GOATQ_HINT: &str = "--copy needs a goatQ source of a release that has this option";
 const SECURITY_HINT: &str = "check the address, and security.protocol in --source-config";
 
 /// The address of a source broker.
@@ -125,29 +130,36 @@ impl Connection {
         })
     }
 
-    /// Lists the earliest or latest offsets of partitions, given by topic, index and leader epoch.
+    /// As [`Source::list_offsets`], on this connection.
     pub(super) async fn list_offsets(
         &mut self,
         partitions: &[(ByteString, i32, i32)],
         timestamp: i64,
     ) -> Result<EndOffsets, MirrorError> {
-        let mut topics: BTreeMap<ByteString, Vec<_>> = BTreeMap::new();
-        for (topic, partition_index, current_leader_epoch) in partitions.iter().cloned() {
-            topics.entry(topic).or_default().push(ListOffsetsPartition {
-                partition_index,
-                current_leader_epoch,
-                timestamp,
-            });
-        }
-        let topics = topics.into_iter().map(|(name, partitions)| ListOffsetsTopic { name, partitions }).collect();
-        let response = self.send(&ListOffsetsRequest { replica_id: -1, topics, ..Default::default() }, 7).await?;
-        let mut offsets = EndOffsets::new();
-        for topic in response.topics {
-            let found = topic.partitions.iter().filter(|partition| partition.error_code == 0 && partition.offset >= 0);
-            offsets.entry(topic.name).or_default().extend(found.map(|found| (found.partition_index, found.offset)));
-        }
-        Ok(offsets)
+        Ok(found_offsets(self.send(&offsets_request(partitions, timestamp), LIST_OFFSETS_VERSION).await?))
     }
+}
+
+fn offsets_request(partitions: &[(ByteString, i32, i32)], timestamp: i64) -> ListOffsetsRequest {
+    let mut topics: BTreeMap<ByteString, Vec<_>> = BTreeMap::new();
+    for (topic, partition_index, current_leader_epoch) in partitions.iter().cloned() {
+        topics.entry(topic).or_default().push(ListOffsetsPartition {
+            partition_index,
+            current_leader_epoch,
+            timestamp,
+        });
+    }
+    let topics = topics.into_iter().map(|(name, partitions)| ListOffsetsTopic { name, partitions }).collect();
+    ListOffsetsRequest { replica_id: -1, topics, ..Default::default() }
+}
+
+fn found_offsets(response: ListOffsetsResponse) -> EndOffsets {
+    let mut offsets = EndOffsets::new();
+    for topic in response.topics {
+        let found = topic.partitions.iter().filter(|partition| partition.error_code == 0 && partition.offset >= 0);
+        offsets.entry(topic.name).or_default().extend(found.map(|found| (found.partition_index, found.offset)));
+    }
+    offsets
 }
 
 /// Connects to the brokers of one source.
@@ -174,8 +186,8 @@ impl Source {
 
     /// Opens a connection. It reads the key and trust stores anew, so renewed certificates take effect.
     pub(super) async fn connect(&self, address: &Address) -> Result<Connection, MirrorError> {
-        let (mirror, config) = (self.mirror.clone(), self.config.clone());
-        let security = self.offload.run(move || security::load(&mirror, &config)).await?;
+        let (mirror, config, host) = (self.mirror.clone(), self.config.clone(), address.host.clone());
+        let security = self.offload.run(move || security::load(&mirror, &config, &host)).await?;
         let stream = timeout(CONNECT_TIMEOUT, self.transport.connect(&address.host, address.port)).await;
         let stream =
             stream.map_err(|_| address.failure("timed out connecting"))?.map_err(|error| address.failure(error))?;
@@ -207,6 +219,36 @@ impl Source {
         let response = connection.send(request, max_version).await?;
         self.keep(connection);
         Ok(response)
+    }
+
+    /// Lists the earliest or latest offsets of partitions, given by topic, index and leader epoch.
+    pub(super) async fn list_offsets(
+        &self,
+        address: &Address,
+        partitions: &[(ByteString, i32, i32)],
+        timestamp: i64,
+    ) -> Result<EndOffsets, MirrorError> {
+        Ok(found_offsets(self.send(address, &offsets_request(partitions, timestamp), LIST_OFFSETS_VERSION).await?))
+    }
+
+    /// Makes one of goatQ's own calls. Kafka closes the connection on it.
+    pub(super) async fn call<T: DeserializeOwned>(
+        &self,
+        address: &Address,
+        call: &MirrorCall,
+    ) -> Result<T, MirrorError> {
+        let (request, idle) = (call.request(), self.idle.lock().get_mut(address).and_then(Vec::pop));
+        let mut connection = match idle {
+            Some(connection) => connection,
+            None => Box::pin(self.connect(address)).await?,
+        };
+        let response = connection.client.call(&request, VERSION).await;
+        let response = response.map_err(|error| address.failure(format!("{error}; {GOATQ_HINT}")))?;
+        self.keep(connection);
+        response.result().map_err(|error: MirrorError| {
+            let reason = if error.is_unknown_call() { GOATQ_HINT } else { &error.message };
+            MirrorError { code: error.code, message: format!("the source refused: {reason}") }
+        })
     }
 
     fn keep(&self, connection: Connection) {

@@ -10,15 +10,17 @@ use goatq_controller::record::{MirrorRecord, MirrorTopicRecord};
 use goatq_protocol::Uuid;
 use tokio::time::timeout;
 
-use super::Mirrors;
 use super::link::{Link, shortened};
 use super::restore::{is_restore, unfinished};
+use super::source::READ_TIMEOUT;
 use super::wire::{
     BrokerReport, EndOffsets, MirrorCall, MirrorError, MirrorState, MirrorStatus, PartitionReport, PartitionStatus,
 };
+use super::{Mirrors, gaps};
 use crate::partition::Partition;
 
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
+const STALE: &str = "the source has not reported its end offset for 15 seconds";
 
 /// Returns the high watermarks of the partitions that follow the source.
 pub(super) fn end_offsets(partitions: &[PartitionReport]) -> EndOffsets {
@@ -53,6 +55,8 @@ fn describe(
     (report.log_start, report.log_end) = (partition.log_start_offset(), partition.log_end_offset());
     let (status, end) = (&mut report.status, partition.high_watermark());
     status.end_offset = end;
+    let gaps = link.filter(|_| !topic.promoted).and_then(|link| link.gaps(image, (topic.topic_id, partition.index())));
+    status.gaps = gaps.unwrap_or_default();
     if let Some(ids) = image.topics.mirrors().producer_ids().filter(|_| partition.last_stable_offset() < end) {
         report.open_producers = partition.mirrored_transactions(ids).iter().map(|open| open.producer_id).collect();
     }
@@ -67,14 +71,20 @@ fn describe(
             status.state = MirrorState::Retrying;
             status.message = Some("fewer replicas are in sync than min.insync.replicas requires".to_owned());
         }
+        if status.message.is_none() && progress.seen_at.is_some_and(|at| at.elapsed() > READ_TIMEOUT) {
+            (status.state, status.message) = (MirrorState::Retrying, Some(STALE.to_owned()));
+        }
+        // Only a partition that follows the source can know that it lacks nothing.
+        status.lag.take_if(|lag| *lag == 0 && status.state != MirrorState::Mirroring);
     }
     report
 }
 
 impl BrokerReport {
-    /// Returns the sum of the known lags.
+    /// Returns the sum of the lags. An unknown one counts as 1, so that 0 means that nothing is behind.
     pub(crate) fn lag(&self) -> i64 {
-        self.partitions.iter().filter_map(|report| report.status.lag).fold(0, i64::saturating_add)
+        let following = self.partitions.iter().filter(|report| report.status.state != MirrorState::Promoted);
+        following.map(|report| report.status.lag.unwrap_or(1)).fold(0, i64::saturating_add)
     }
 }
 
@@ -96,10 +106,30 @@ impl Mirrors {
             source: mirror.source.to_string(),
             source_cluster_id: mirror.source_cluster_id.to_string(),
             state: if mirror.promoted { MirrorState::Promoted } else { MirrorState::Mirroring },
-            lag: report.lag(),
+            lag: report.lag().saturating_add(self.absent_partitions(mirror)),
             problems: report.problems,
+            notes: report.notes,
             partitions: report.partitions.into_iter().map(|report| report.status).collect(),
         }
+    }
+
+    /// Counts the source's partitions that the mirror has yet to create, as far as this broker knows.
+    fn absent_partitions(&self, mirror: &MirrorRecord) -> i64 {
+        let Ok(link) = self.link(mirror.id) else { return i64::from(!mirror.promoted) };
+        let Some(source) = link.metadata.borrow().clone() else { return 1 };
+        let image = self.applied.image();
+        let known: BTreeMap<_, _> =
+            image.topics.mirrors().topics_of(mirror.id).map(|topic| (&topic.name, topic)).collect();
+        let absent = source.topics.iter().map(|(name, topic)| match known.get(name) {
+            Some(known) if known.promoted => 0,
+            Some(known) => {
+                let local = image.topics.by_id(&known.topic_id).map_or(0, |local| local.partitions.len());
+                topic.partitions.len().saturating_sub(local)
+            }
+            None if link.selects(name) && !topic.is_internal => topic.partitions.len(),
+            None => 0,
+        });
+        i64::try_from(absent.sum::<usize>()).unwrap_or(i64::MAX)
     }
 
     /// Describes the partitions that this broker leads.
@@ -114,6 +144,12 @@ impl Mirrors {
         }
         if let Some(link) = link {
             report.problems = link.problems.lock().values().flatten().cloned().collect();
+            let remedy = format!("check its consumers, then run `goatq mirror accept-gaps {}`", link.mirror.name);
+            let with_gaps = report.partitions.iter().filter(|report| !report.status.gaps.is_empty());
+            report
+                .problems
+                .extend(shortened(with_gaps.map(|report| format!("{}; {remedy}", gaps::missing(report))).collect()));
+            report.notes = link.notes.lock().clone();
             report.bytes = link.bytes.load(Ordering::Relaxed);
         }
         report
@@ -140,9 +176,10 @@ impl Mirrors {
             report.unwrap_or_else(|error| BrokerReport { problems: vec![error.message], ..BrokerReport::default() })
         }))
         .await;
-        let (mut reported, mut problems) = (BTreeMap::new(), BTreeSet::new());
+        let (mut reported, mut problems, mut notes) = (BTreeMap::new(), BTreeSet::new(), Vec::new());
         for report in reports.into_iter().chain([self.report(mirror_id)]) {
             problems.extend(report.problems);
+            notes.extend(report.notes);
             reported
                 .extend(report.partitions.into_iter().map(|p| ((p.topic_id, p.status.partition, p.leader_epoch), p)));
         }
@@ -156,6 +193,6 @@ impl Mirrors {
                 reported.remove(&(local.id, index, partition.leader_epoch)).unwrap_or_else(|| unreported(topic, index))
             }));
         }
-        BrokerReport { partitions, problems: shortened(problems.into_iter().collect()), bytes: 0 }
+        BrokerReport { partitions, problems: shortened(problems.into_iter().collect()), notes, bytes: 0 }
     }
 }

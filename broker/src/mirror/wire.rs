@@ -6,7 +6,8 @@ use std::fmt::Display;
 
 use bytes::Bytes;
 use bytestring::ByteString;
-use goatq_controller::decide::mirrors::{CreateMirror, MirrorChangeError};
+use goatq_controller::decide::mirrors::{CreateMirror, Gaps, MirrorChangeError};
+use goatq_controller::image::{ConfigKind, ConfigResource};
 use goatq_controller::service::SubmitError;
 use goatq_protocol::wire::Message;
 use goatq_protocol::{ErrorCode, Uuid};
@@ -15,6 +16,10 @@ use serde::{Deserialize, Serialize};
 
 /// The private version of Envelope.
 pub(crate) const VERSION: i16 = 10_000;
+/// The property of a mirror that lists which of `users`, `quotas` and `group-configs` it copies.
+pub(crate) const COPY_PROPERTY: &str = "goatq.copy";
+/// The message for a call that a broker cannot parse, as when it is of an earlier release.
+pub(crate) const UNKNOWN_CALL: &str = "Invalid mirror request. Use the goatq command of the broker's release.";
 
 /// A [`MirrorCall`] as JSON. It may hold credentials, so it has no `Debug`.
 #[derive(Clone, Message)]
@@ -52,8 +57,16 @@ pub(crate) enum MirrorCall {
     Status { name: Option<String> },
     /// Makes one attempt and returns a [`Promotion`].
     Promote(Promote),
-    /// Returns nothing.
+    /// As `Remove`, from the commands of earlier releases. Returns nothing.
     Delete { name: String, topics: bool },
+    /// Returns a [`Removal`].
+    Remove(Remove),
+    /// From a standby cluster: returns [`Exported`], without the settings if their digest is `known`.
+    Export { kinds: Vec<ConfigKind>, known: String },
+    /// Accepts the gaps of all topics, or of those that match a pattern. Returns a line for each partition.
+    AcceptGaps { name: String, topics: Option<String> },
+    /// Between brokers: returns the [`Readers`] of these topics that the broker coordinates.
+    Readers { topics: BTreeSet<ByteString> },
     /// Between brokers: returns a [`BrokerReport`], once the metadata is applied up to the index.
     Report { mirror_id: Uuid, applied_index: i64 },
     /// Between brokers: copies the final group offsets of these topics and returns [`CopiedOffsets`].
@@ -81,6 +94,10 @@ impl MirrorError {
 
     pub(crate) fn invalid(message: impl Display) -> Self {
         Self::new(ErrorCode::InvalidRequest, message)
+    }
+
+    pub(crate) fn is_unknown_call(&self) -> bool {
+        self.message == UNKNOWN_CALL
     }
 
     pub(crate) fn unavailable(message: impl Display) -> Self {
@@ -114,6 +131,59 @@ pub(crate) struct Survey {
     pub(crate) acls: usize,
     /// What the mirror cannot carry over.
     pub(crate) not_copied: Vec<String>,
+    /// The words of [`COPY_PROPERTY`] that the broker knows.
+    #[serde(default)]
+    pub(crate) copies: Vec<String>,
+    /// Each change to this cluster's ACLs, users, quotas and group configs.
+    #[serde(default)]
+    pub(crate) access_changes: Vec<String>,
+    /// The safety settings in which the clusters differ.
+    #[serde(default)]
+    pub(crate) differences: Vec<Difference>,
+    /// The settings of a source broker, for [`Self::compare_with`].
+    #[serde(skip)]
+    pub(super) source_values: Option<BTreeMap<String, String>>,
+    #[serde(default)]
+    pub(crate) warnings: Vec<String>,
+}
+
+/// A safety setting with different values in the two clusters.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Difference {
+    pub(crate) name: String,
+    pub(crate) source: String,
+    pub(crate) here: String,
+    /// What can go wrong in this cluster, if its value may be the less safe one.
+    pub(crate) risk: Option<String>,
+}
+
+/// The options for deleting a mirror.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Remove {
+    pub(crate) name: String,
+    /// Delete its read-only topics.
+    pub(crate) topics: bool,
+    /// Keep the ACLs, users, quotas and group configs that it copied.
+    pub(crate) keep_access: bool,
+    pub(crate) dry_run: bool,
+}
+
+/// What goes with a mirror, and what stays.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Removal {
+    pub(crate) topics: Vec<ByteString>,
+    /// Each change to this cluster's ACLs, users, quotas and group configs.
+    pub(crate) changes: Vec<String>,
+    /// The copies that become the operator's.
+    pub(crate) kept: Vec<String>,
+}
+
+/// A source's users, quotas and group configs. It holds credentials, so it has no `Debug`.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Exported {
+    pub(super) applied_index: i64,
+    pub(super) digest: String,
+    pub(crate) configs: Option<Vec<(ConfigResource, BTreeMap<String, String>)>>,
 }
 
 /// The state of a mirror or of one of its partitions.
@@ -150,10 +220,13 @@ pub(crate) struct MirrorStatus {
     pub(crate) source: String,
     pub(crate) source_cluster_id: String,
     pub(crate) state: MirrorState,
-    /// The sum of the known lags, in offsets.
+    /// The sum of the lags, in offsets. A partition whose lag is unknown counts as 1.
     pub(crate) lag: i64,
-    /// Failures other than those of single partitions.
+    /// Gaps, and failures other than those of single partitions.
     pub(crate) problems: Vec<String>,
+    /// Where this cluster's ACLs and settings differ from the source's on purpose.
+    #[serde(default)]
+    pub(crate) notes: Vec<String>,
     pub(crate) partitions: Vec<PartitionStatus>,
 }
 
@@ -182,10 +255,13 @@ pub(crate) struct PartitionStatus {
     pub(crate) state: MirrorState,
     /// The local high watermark, or -1 if the leader did not report.
     pub(crate) end_offset: i64,
-    /// The source's high watermark in the last fetch response.
+    /// The source's high watermark in its last response.
     pub(crate) source_end_offset: Option<i64>,
     pub(crate) lag: Option<i64>,
     pub(crate) message: Option<String>,
+    /// The offsets that the source deleted before they were copied, unless they are consumed or accepted.
+    #[serde(default)]
+    pub(crate) gaps: Gaps,
 }
 
 /// The options of a promotion.
@@ -197,6 +273,9 @@ pub(crate) struct Promote {
     /// Promote what has been copied, without contacting the source.
     pub(crate) force: bool,
     pub(crate) dry_run: bool,
+    /// Promote despite gaps that are not consumed.
+    #[serde(default)]
+    pub(crate) accept_gaps: bool,
 }
 
 /// The result of an attempt to promote.
@@ -209,6 +288,9 @@ pub(crate) struct Promotion {
     /// What prevents the promotion.
     pub(crate) blockers: Vec<String>,
     pub(crate) warnings: Vec<String>,
+    /// The gaps that are not consumed, a line for each partition.
+    #[serde(default)]
+    pub(crate) gaps: Vec<String>,
 }
 
 /// One broker's view of a mirror.
@@ -217,6 +299,8 @@ pub(crate) struct BrokerReport {
     /// The partitions that the broker leads.
     pub(crate) partitions: Vec<PartitionReport>,
     pub(crate) problems: Vec<String>,
+    #[serde(default)]
+    pub(crate) notes: Vec<String>,
     /// Bytes that the broker has copied.
     pub(crate) bytes: u64,
 }
@@ -248,4 +332,13 @@ pub(crate) struct CopiedOffsets {
     /// The groups that have offsets for the topics and members on the source.
     pub(super) active: Vec<ByteString>,
     pub(super) problems: Vec<String>,
+}
+
+/// The groups that have committed offsets for some topics.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Readers {
+    /// The partitions of `__consumer_offsets` that it covers.
+    pub(super) shards: BTreeSet<i32>,
+    /// Each group's copied offsets. One that a consumer committed in this cluster is -1.
+    pub(super) groups: BTreeMap<ByteString, EndOffsets>,
 }

@@ -142,6 +142,13 @@ impl AuditLog {
             "{action}"
         );
     }
+
+    /// Records a change that a mirror copied from its source. No client caused it, and the source bounds the rate.
+    pub(crate) fn mirror_change(&self, mirror: &str, action: &'static str, resource: &str, details: &str) {
+        self.change.lock().events += 1;
+        let (principal, resource, details) = (format!("Mirror:{mirror}"), bounded(resource), optional(details));
+        tracing::info!(target: "audit", event = "change", principal, resource, details, "{action}");
+    }
 }
 
 fn bounded(value: impl Display) -> String {

@@ -14,7 +14,7 @@ use crate::{
 /// Most matches in one DeleteAcls response. An ACL counts once for each filter that matches it.
 const MAX_MATCHES: usize = 10 * MAX_CONFIGS_PER_REQUEST;
 
-/// Creates ACLs. Existing ones are left unchanged.
+/// Creates ACLs. Existing ones are left unchanged, but no longer belong to the mirror that copied them.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct CreateAcls {
     /// The ACLs to create.
@@ -95,7 +95,8 @@ impl Command for CreateAcls {
     type Response = Result<(), TooManyAcls>;
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<Self::Response> {
-        let new: BTreeSet<Acl> = self.acls.into_iter().filter(|acl| !cx.image.acls.contains(acl)).collect();
+        let is_new = |acl: &Acl| !cx.image.acls.contains(acl) || cx.image.topics.mirrors().owner_of(acl).is_some();
+        let new: BTreeSet<Acl> = self.acls.into_iter().filter(is_new).collect();
         if new.len() > MAX_CONFIGS_PER_REQUEST {
             return Decision::unchanged(Err(TooManyAcls));
         }

@@ -3,22 +3,29 @@
 //! Brokers read the source and submit what they found. Each change applies only to what is still mirrored, so a broker
 //! with stale metadata cannot alter a promoted topic.
 
+mod acls;
+mod gaps;
+mod settings;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytestring::ByteString;
 use goatq_protocol::Uuid;
 use serde::{Deserialize, Serialize};
 
-use super::acls::acl_body;
 use super::configs::{ConfigChange, IncrementalAlterConfigs};
 use super::partitions::{CreatePartitions, MorePartitions};
 use super::topics::{CreateTopics, NewTopic};
 use super::{Command, Context, Decision};
+use crate::format::ANNOTATIONS_LEVEL;
 use crate::image::{Acl, ConfigResource, MetadataImage, ProducerIdRanges};
 use crate::record::{
-    MetadataRecord, MirrorAclRecord, MirrorProducerIdsRecord, MirrorRecord, MirrorTopicRecord, ProducerIdsRecord,
-    RemoveTopicRecord, StoppedPartition,
+    MetadataRecord, MirrorProducerIdsRecord, MirrorRecord, MirrorTopicRecord, ProducerIdsRecord, RemoveTopicRecord,
+    StoppedPartition,
 };
+pub use acls::{copied_acls, is_shared_acl, literal_acls, promoted_topics};
+pub use gaps::{GapChange, Gaps};
+pub use settings::{SettingChange, copied_settings};
 
 /// Most mirrors in a cluster.
 const MAX_MIRRORS: usize = 64;
@@ -56,6 +63,9 @@ pub enum MirrorChangeError {
     /// The promotion was checked against other topics or partitions than the mirror has now.
     #[error("The mirror's topics changed during the promotion. Try again.")]
     TopicsChanged,
+    /// The change is stored in annotations, which the cluster's format level lacks.
+    #[error("This needs format level {ANNOTATIONS_LEVEL}. Run `goatq cluster upgrade`.")]
+    NeedsAnnotations,
 }
 
 /// Creates a mirror or replaces its settings.
@@ -139,10 +149,23 @@ pub enum MirrorChange {
         /// Whether this ends the mirror, in which case `topics` must be all its read-only topics.
         whole: bool,
     },
-    /// Deletes the mirror.
+    /// Deletes the mirror. What it copied stays and becomes the operator's.
     Delete {
         /// Whether to delete its read-only topics. Otherwise it must have none.
         topics: bool,
+    },
+    /// Changes the gaps of partitions, given by topic id and index. Needs format level 3.
+    Gaps(Vec<(Uuid, i32, GapChange)>),
+    /// Changes users, quotas and group configs. Needs format level 3.
+    Settings(Vec<SettingChange>),
+    /// Deletes the mirror and, in the same step, what it copied.
+    Discard {
+        /// As for [`MirrorChange::Delete`].
+        topics: bool,
+        /// The ACLs that stay.
+        kept: Vec<Acl>,
+        /// The deletions of users, quotas and group configs.
+        settings: Vec<SettingChange>,
     },
 }
 
@@ -165,7 +188,19 @@ fn change(mirror_id: Uuid, change: MirrorChange, cx: &mut Context<'_>) -> Change
     let mirror = mirrors.mirrors.get(&mirror_id).ok_or(MirrorChangeError::Unknown)?;
     let follows = |name: &str| image.topics.id_of(name).and_then(|id| read_only(image, mirror_id, id)).is_some();
     let records = match change {
-        MirrorChange::Delete { topics } => delete(image, mirror, topics)?,
+        MirrorChange::Delete { topics } => delete(image, mirror, topics, |_| true)?,
+        MirrorChange::Settings(_) | MirrorChange::Discard { .. } | MirrorChange::Gaps(_) if !has_annotations(image) => {
+            return Err(MirrorChangeError::NeedsAnnotations);
+        }
+        MirrorChange::Discard { topics, kept, settings } => {
+            let kept = BTreeSet::from_iter(kept);
+            let deleted = delete(image, mirror, topics, |acl| kept.contains(acl))?;
+            let Decision { records, response } = settings::change(mirror_id, settings, cx);
+            if !response.is_empty() {
+                return Ok(Decision::unchanged(response));
+            }
+            [records, deleted].concat()
+        }
         _ if mirror.promoted => return Err(MirrorChangeError::Promoted),
         MirrorChange::AddTopics(topics) => return Ok(add_topics(mirror_id, topics, cx)),
         MirrorChange::AddPartitions(mut topics) => {
@@ -180,12 +215,7 @@ fn change(mirror_id: Uuid, change: MirrorChange, cx: &mut Context<'_>) -> Change
             let results = response.resources.into_iter().map(|(resource, result)| (resource.name.into(), result));
             return Ok(Decision { records, response: failures(results) });
         }
-        MirrorChange::Acls(mut acls) => {
-            acls.retain(
-                |(acl, add)| if *add { !image.acls.contains(acl) } else { mirrors.acls.get(acl) == Some(&mirror_id) },
-            );
-            acls.iter().map(|(acl, add)| MirrorAclRecord { mirror_id, acl: acl_body(acl, !add) }.into()).collect()
-        }
+        MirrorChange::Acls(changes) => acls::change(image, mirror, &changes),
         MirrorChange::Stop(topic_id, partitions) => {
             let mut topic = read_only(image, mirror_id, topic_id).ok_or(MirrorChangeError::TopicsChanged)?.clone();
             topic.stopped.extend(partitions);
@@ -193,9 +223,15 @@ fn change(mirror_id: Uuid, change: MirrorChange, cx: &mut Context<'_>) -> Change
             topic.stopped.dedup_by_key(|stopped| stopped.partition);
             vec![topic.into()]
         }
+        MirrorChange::Settings(changes) => return Ok(settings::change(mirror_id, changes, cx)),
+        MirrorChange::Gaps(changes) => gaps::change(image, mirror_id, &changes),
         MirrorChange::Promote { topics, whole } => promote(image, mirror, &topics.into_iter().collect(), whole)?,
     };
     Ok(Decision { records, response: Vec::new() })
+}
+
+fn has_annotations(image: &MetadataImage) -> bool {
+    image.features.format_level() >= ANNOTATIONS_LEVEL
 }
 
 fn read_only(image: &MetadataImage, mirror_id: Uuid, topic_id: Uuid) -> Option<&MirrorTopicRecord> {
@@ -212,6 +248,7 @@ fn add_topics(mirror_id: Uuid, topics: Vec<(NewTopic, Uuid)>, cx: &mut Context<'
     let source_ids: BTreeMap<_, _> = topics.iter().map(|(topic, id)| (topic.name.clone(), *id)).collect();
     let topics = topics.into_iter().map(|(topic, _)| topic).filter(|topic| !known.contains(&topic.name)).collect();
     let Decision { mut records, response } = CreateTopics { topics, validate_only: false }.decide(cx);
+    records.extend(gaps::remove(cx.image, mirror_id, |_| false));
     for (name, created) in &response.topics {
         if let (Ok(created), Some(&source_topic_id)) = (created, source_ids.get(name)) {
             let (topic_id, name) = (created.id, name.clone());
@@ -227,7 +264,7 @@ fn promote(
     topics: &BTreeMap<Uuid, Vec<i32>>,
     whole: bool,
 ) -> Result<Vec<MetadataRecord>, MirrorChangeError> {
-    let mut records = Vec::new();
+    let mut records = gaps::remove(image, mirror.id, |topic_id| topics.contains_key(&topic_id));
     for (topic_id, source_epochs) in topics {
         let local = image.topics.by_id(topic_id).filter(|topic| topic.partitions.len() == source_epochs.len());
         let (local, topic) =
@@ -251,12 +288,16 @@ fn delete(
     image: &MetadataImage,
     mirror: &MirrorRecord,
     topics: bool,
+    keeps: impl Fn(&Acl) -> bool,
 ) -> Result<Vec<MetadataRecord>, MirrorChangeError> {
     let read_only = image.topics.mirrors().read_only_topics_of(mirror.id);
     let mut records: Vec<_> = read_only.map(|topic| RemoveTopicRecord { topic_id: topic.topic_id }.into()).collect();
     if !topics && !records.is_empty() {
         return Err(MirrorChangeError::HasTopics(records.len()));
     }
+    records.extend(gaps::remove(image, mirror.id, |_| true));
+    records.extend(acls::release(image, mirror.id, keeps));
+    records.extend(settings::release(image, mirror.id));
     records.push(MirrorRecord { id: mirror.id, removed: true, ..MirrorRecord::default() }.into());
     Ok(records)
 }

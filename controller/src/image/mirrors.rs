@@ -89,6 +89,11 @@ impl MirrorsImage {
         self.acls.iter().filter(move |(_, owner)| **owner == mirror_id).map(|(acl, _)| acl)
     }
 
+    /// Returns the mirror that may delete an ACL, or `None` if the ACL is absent or the operator's.
+    pub fn owner_of(&self, acl: &Acl) -> Option<Uuid> {
+        self.acls.get(acl).copied()
+    }
+
     /// Returns the division of producer ids, if the cluster has ever had a mirror.
     pub fn producer_ids(&self) -> Option<ProducerIdRanges> {
         self.producer_ids

@@ -68,7 +68,7 @@ impl MirrorOperator {
             random_sleep(&mut client.rng, 100).await;
         }
         let force = self.promote.get() == Some(true);
-        let promote = json!({ "promote": { "name": "m", "force": force, "dry_run": false } });
+        let promote = json!({ "promote": { "name": "m", "force": force, "dry_run": false, "accept_gaps": true } });
         while call(shared, &mut client, &promote).await["promoted"] != true {}
         self.is_promoted.set(true);
     }

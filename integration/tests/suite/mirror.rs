@@ -1,5 +1,8 @@
 //! Mirrors between two goatQ nodes, through the `goatq mirror` command. `integration/migration` mirrors Kafka.
 
+mod access;
+mod gaps;
+
 use std::process::Command;
 
 use goatq_integration::cluster::{create_topic, send_request, wait_until};
@@ -88,6 +91,7 @@ fn leader_epoch(node: &Node, topic: &str) -> i32 {
 }
 
 const KEEP: &str = "log.retention.ms=-1";
+const ONE_SHARD: &str = "offsets.topic.num.partitions=1";
 
 #[test]
 fn topics_are_read_only_until_promoted_and_then_clear_of_the_source() {

@@ -64,6 +64,7 @@ const PURE: &[&str] = &[
     "broker/src/replica/fetcher/session.rs",
     "broker/src/replication",
     "broker/src/share/scheduler",
+    "broker/src/mirror/boundary.rs",
     "broker/src/mirror/cursor.rs",
     "broker/src/admin/backup/cut.rs",
     "broker/src/partition/validate.rs",

@@ -67,6 +67,16 @@ impl References {
         Ok(())
     }
 
+    /// Returns whether the node has a provider of this name.
+    pub(crate) fn declares(&self, provider: &str) -> bool {
+        self.providers.get(PROVIDERS_KEY).is_some_and(|names| names.split(',').any(|name| name.trim() == provider))
+    }
+
+    /// Resolves the references in `text`, which belongs to the setting `key`. Blocks.
+    pub(crate) fn substitute(&self, key: &str, text: &str) -> Result<String, ProviderError> {
+        Providers::new(&self.providers)?.substitute(key, text)
+    }
+
     /// Returns whether a provider supplied the static value of this key.
     pub(crate) fn is_resolved(&self, name: &str) -> bool {
         self.resolved.contains(name)

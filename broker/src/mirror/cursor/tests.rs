@@ -91,6 +91,49 @@ fn deleted_offsets_are_skipped_and_end_open_transactions() {
     assert_eq!(feed(&mut inside_a_batch, &[plain(10..15)], 15), Ok(vec![(0, 0), (9, 0), (10, 5)]));
 }
 
+fn commit(offset: i64, producer_id: i64) -> Batch {
+    let mut marker = EndTxnMarker { committed: true, coordinator_epoch: 0 }.to_batch(producer_id, 1, 5).unwrap();
+    marker.assign(offset, 70).unwrap();
+    marker
+}
+
+/// Returns a cursor that ends at offset 2 with two open transactions, and whose source starts at offset 3.
+fn purged() -> Cursor {
+    let mut cursor = after(None);
+    feed(&mut cursor, &[in_txn(0, 2_000, 0), in_txn(1, 2_001, 0)], 2).unwrap();
+    cursor.on_out_of_range(3).unwrap();
+    cursor
+}
+
+/// Returns the offset and producer of each batch to append.
+fn feed_purged(cursor: &mut Cursor, batches: &[Batch], stable: i64, end: i64) -> Result<Vec<(i64, i64)>, Fault> {
+    let appended = cursor.on_fetched(&Fetched { log_start: 3, last_stable: stable, ..fetched(batches, end) })?;
+    Ok(appended.iter().map(|batch| (batch.header().base_offset, batch.header().producer_id)).collect())
+}
+
+#[test]
+fn a_narrow_gap_gets_markers_only_for_producers_without_a_later_batch() {
+    let mut cursor = purged();
+    let rest = [plain(3..4), in_txn(4, 2_000, 1)];
+    assert_eq!(feed_purged(&mut cursor, &rest, 4, 5), Ok(vec![(2, 2_001), (3, -1), (4, 2_000)]));
+    assert_eq!(feed_purged(&mut cursor, &[], 4, 5), Ok(vec![]), "the open transaction began at offset 4");
+    assert_eq!(feed_purged(&mut cursor, &[commit(5, 2_000)], 6, 6), Ok(vec![(5, 2_000)]));
+    assert!(cursor.log.open.is_empty());
+}
+
+#[test]
+fn the_cursor_reads_ahead_until_it_knows_which_marker_was_deleted() {
+    let mut cursor = purged();
+    assert_eq!((feed_purged(&mut cursor, &[], 3, 3), cursor.fetch_offset()), (Ok(vec![]), 3));
+    assert_eq!((feed_purged(&mut cursor, &[plain(3..9)], 3, 9), cursor.fetch_offset()), (Ok(vec![]), 9));
+    assert_eq!((feed_purged(&mut cursor, &[commit(9, 2_001)], 10, 10), cursor.fetch_offset()), (Ok(vec![]), 3));
+    assert_eq!(feed_purged(&mut cursor, &[plain(3..9)], 10, 10), Ok(vec![(2, 2_000), (3, -1)]));
+
+    let mut compacted = purged();
+    assert_eq!(feed_purged(&mut compacted, &[plain(3..9)], 9, 9), Ok(vec![]));
+    assert_eq!(feed_purged(&mut compacted, &[], 9, 9), Err(Fault::LostOutcome(1)));
+}
+
 #[test]
 fn a_marker_that_compaction_removed_stops_the_partition() {
     let start = || {

@@ -37,6 +37,7 @@ pub(super) fn start(
         peers: InterBrokerClient::new(replication::peers(&config, routing, ("mirror", PEER_WAIT))),
         transport: starting.transport.clone(),
         offload: starting.offload,
+        audit: starting.audit.clone(),
         links: Links::default(),
     });
     starting.tracker.spawn(mirrors.clone().run(starting.cancel.clone()));

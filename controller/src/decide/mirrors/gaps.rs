@@ -1,0 +1,117 @@
+//! The offsets that a source deleted before its mirror copied them, kept as annotations of the mirror.
+
+use std::fmt;
+use std::ops::Range;
+
+use goatq_protocol::Uuid;
+use serde::{Deserialize, Serialize};
+
+use super::read_only;
+use crate::image::MetadataImage;
+use crate::record::{MetadataRecord, annotation};
+
+/// Most ranges of one partition. Beyond that, the oldest two become one.
+const MAX_RANGES: usize = 8;
+
+/// The gaps of one partition: ranges of offsets in ascending order, each without its end.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Gaps(Vec<Range<i64>>);
+
+impl Gaps {
+    /// Returns what the metadata holds for a partition. An entry without ranges says that the copy began at offset 0.
+    pub fn recorded(image: &MetadataImage, mirror_id: Uuid, topic_id: Uuid, partition: i32) -> Option<Self> {
+        serde_json::from_str(image.annotations().get(&subject(mirror_id), &key(topic_id, partition))?).ok()
+    }
+
+    /// Returns the offset that follows the last gap, if there is a gap.
+    pub fn end(&self) -> Option<i64> {
+        self.0.last().map(|range| range.end)
+    }
+
+    /// Whether there is no gap.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Adds a range, unless it is empty.
+    pub fn add(&mut self, range: Range<i64>) {
+        self.0.extend((!range.is_empty()).then_some(range));
+        self.0.sort_by_key(|range| range.start);
+        self.0.dedup_by(|next, kept| {
+            let touches = next.start <= kept.end;
+            kept.end = if touches { kept.end.max(next.end) } else { kept.end };
+            touches
+        });
+        if self.0.len() > MAX_RANGES {
+            self.0[0].end = self.0.remove(1).end;
+        }
+    }
+
+    /// Adds the ranges of `other`.
+    pub fn merge(&mut self, other: &Self) {
+        other.0.iter().for_each(|range| self.add(range.clone()));
+    }
+
+    /// Removes the ranges that end at or before `offset`.
+    pub fn remove_up_to(&mut self, offset: i64) {
+        self.0.retain(|range| range.end > offset);
+    }
+}
+
+impl fmt::Display for Gaps {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let ranges = self.0.iter().map(|range| match range.end.saturating_sub(1) {
+            last if last == range.start => last.to_string(),
+            last => format!("{} to {last}", range.start),
+        });
+        f.write_str(&ranges.collect::<Vec<_>>().join(", "))
+    }
+}
+
+/// A change to the gaps of one partition.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum GapChange {
+    /// Adds these gaps, and creates the partition's entry even if there are none.
+    Add(Gaps),
+    /// Removes the gaps that end at or before this offset.
+    RemoveUpTo(i64),
+}
+
+fn subject(mirror_id: Uuid) -> String {
+    format!("mirror-gaps/{mirror_id}")
+}
+
+fn key(topic_id: Uuid, partition: i32) -> String {
+    format!("{topic_id}/{partition}")
+}
+
+/// Returns the records for at most one change per partition.
+pub(super) fn change(
+    image: &MetadataImage,
+    mirror_id: Uuid,
+    changes: &[(Uuid, i32, GapChange)],
+) -> Vec<MetadataRecord> {
+    let records = changes.iter().filter_map(|(topic_id, partition, change)| {
+        read_only(image, mirror_id, *topic_id).and(image.topics.by_id(topic_id)?.partition(*partition))?;
+        let before = Gaps::recorded(image, mirror_id, *topic_id, *partition);
+        let mut gaps = before.clone().unwrap_or_default();
+        match change {
+            GapChange::Add(more) => gaps.merge(more),
+            GapChange::RemoveUpTo(offset) => gaps.remove_up_to(*offset),
+        }
+        let value = serde_json::to_string(&gaps).ok().filter(|_| before != Some(gaps))?;
+        Some(annotation(&subject(mirror_id), &key(*topic_id, *partition), Some(&value)))
+    });
+    records.collect()
+}
+
+/// Removes the entries of the topics that have been deleted or for which `ends` is true.
+pub(super) fn remove(image: &MetadataImage, mirror_id: Uuid, ends: impl Fn(Uuid) -> bool) -> Vec<MetadataRecord> {
+    let subject = subject(mirror_id);
+    let obsolete = image.annotations().of(&subject).filter(|(key, _)| {
+        let topic_id = key.rsplit_once('/').and_then(|(id, _)| id.parse().ok());
+        topic_id.is_none_or(|id| ends(id) || read_only(image, mirror_id, id).is_none())
+    });
+    obsolete.map(|(key, _)| annotation(&subject, key, None)).collect()
+}

@@ -1,0 +1,90 @@
+//! Records that the source deletes before they are copied, and lags that are unknown.
+
+use goatq_integration::cluster::{send_request, wait_until};
+use goatq_integration::node::Node;
+use goatq_protocol::message::FindCoordinatorRequest;
+use serde_json::Value;
+
+use super::{KEEP, ONE_SHARD, create, fails, goatq, start, succeeds, wait_for, write};
+use crate::data_safety::support::{metric, while_stopped};
+use crate::transactions::producer::{Producer, TOPIC};
+
+fn status(node: &Node) -> Value {
+    serde_json::from_str::<Value>(&goatq(node, "mirror status m --json").1).unwrap()[0].clone()
+}
+
+#[test]
+fn a_gap_is_named_until_it_is_consumed_or_accepted() {
+    let topics = ["consumed", "unread", "behind", "was-empty", "older"];
+    let (mut source, mut node) = (start(&[KEEP, ONE_SHARD], &topics), start(&[ONE_SHARD], &[]));
+    for topic in ["consumed", "unread", "behind", "older"] {
+        write(&source, topic, "v").unwrap();
+    }
+    succeeds(&source, "topic trim older --before 1");
+    succeeds(&node, &create(&source));
+    topics.iter().for_each(|topic| drop(wait_for(&node, topic, "mirroring", (*topic != "was-empty").into())));
+    assert!(succeeds(&node, "mirror promote m --dry-run").contains("Would promote"), "older has no gap");
+    while_stopped(&mut node, || {
+        for topic in &topics[..4] {
+            while write(&source, topic, "v").unwrap() < 4 {}
+        }
+        succeeds(&source, "group reset-offsets g --to 4 --topic consumed");
+        succeeds(&source, "group reset-offsets g --to 5 --topic behind");
+        succeeds(&source, "group reset-offsets slow --to 2 --topic behind");
+        topics[..4].iter().for_each(|topic| drop(succeeds(&source, &format!("topic trim {topic} --before 4"))));
+    });
+    topics[..4].iter().for_each(|topic| drop(wait_for(&node, topic, "mirroring", 5)));
+    assert!(node.log().contains("the source deleted offsets before the mirror copied them"));
+    while_stopped(&mut node, || ());
+
+    let (promoted, output) = goatq(&node, "mirror promote m");
+    assert!(!promoted && !output.contains("consumed-0") && !output.contains("older-0"), "{output}");
+    for gap in [
+        "unread-0: the source deleted offset(s) 1 to 3",
+        "behind-0",
+        "was-empty-0: the source deleted offset(s) 0 to 3",
+    ] {
+        assert!(output.contains(gap), "{gap}: {output}");
+        fails(&node, "mirror status", gap);
+    }
+    fails(&node, "cluster doctor", "offset(s) 1 to 3");
+    assert!(metric(&node, "goatq_mirror_problems") >= 3);
+    assert!(succeeds(&node, "mirror accept-gaps m --topics unread,was-empty").contains("unread-0"));
+    assert!(succeeds(&node, "mirror promote m --topics behind --accept-gaps").contains("offset(s) 1 to 3"));
+    assert_eq!(node.log().matches("accepted gap").count(), 3);
+    wait_until("the consumed gap is forgotten", || Ok(goatq(&node, "mirror status").0.then_some(()))).unwrap();
+
+    assert_eq!(status(&node)["lag"], 0);
+    source.kill().unwrap();
+    wait_for(&node, "unread", "retrying", 5);
+    let status = status(&node);
+    assert!(status["lag"].as_i64() > Some(0), "{status}");
+    assert!(status["partitions"].as_array().unwrap().iter().all(|partition| partition["lag"] != 0), "{status}");
+}
+
+#[test]
+fn a_purge_that_passes_the_mirror_by_one_marker_stops_nothing() {
+    let source = start(&[KEEP, "transaction.state.log.num.partitions=1"], &[TOPIC]);
+    let mut node = start(&[], &[]);
+    let find = FindCoordinatorRequest { key: "one".into(), key_type: 1, ..Default::default() };
+    send_request(&source, &find, 1).unwrap();
+    let [mut one, mut two] = ["one", "two"].map(|id| Producer::new(source.address(), id));
+    let write = |producer: &Producer, sequence| {
+        assert_eq!([producer.add(3, &[0]), producer.produce(9, 0, sequence, true)], ["NONE", "NONE"]);
+    };
+    for producer in [&mut one, &mut two] {
+        producer.init(false);
+        write(producer, 0);
+    }
+    succeeds(&node, &create(&source));
+    wait_for(&node, TOPIC, "mirroring", 2);
+    while_stopped(&mut node, || {
+        assert_eq!(one.end(3, true), "NONE");
+        write(&one, 1);
+        succeeds(&source, &format!("topic trim {TOPIC} --before 3"));
+        assert_eq!([two.end(3, false), one.end(3, true)], ["NONE", "NONE"]);
+    });
+    wait_for(&node, TOPIC, "mirroring", 6);
+    assert!(succeeds(&node, "mirror promote m --accept-gaps").contains("aborted 0 open"));
+    assert_eq!(succeeds(&node, &format!("topic consume {TOPIC} -o start -e")), "v\n");
+}
