@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::atomic::{AtomicI64, Ordering},
+    sync::atomic::{AtomicI64, AtomicU64, Ordering},
     time::Duration,
 };
 
@@ -25,6 +25,8 @@ pub(super) struct LinkState {
     report: Mutex<Option<Report>>,
     /// [`Verdict::fenced_at`] of the last verdict, or 0. No broker is registered at index 0.
     fenced_at: AtomicI64,
+    /// The last term in which this node has resigned. With a stalled disk, it goes on believing that it leads.
+    resigned_term: AtomicU64,
 }
 
 impl Controller {
@@ -81,7 +83,10 @@ impl Controller {
                 true => "writes to its metadata log do not complete",
                 false => "its successor has working connections with more nodes",
             };
-            tracing::warn!(successor, "this node resigns as the active controller: {reason}");
+            let term = running.server_metrics().vote.leader_id.term;
+            if running.links.resigned_term.swap(term, Ordering::Relaxed) != term {
+                tracing::warn!(successor, "this node resigns as the active controller: {reason}");
+            }
             let raft = running.raft.clone();
             tokio::spawn(async move { raft.trigger().transfer_leader(successor).await });
         }
@@ -169,17 +174,25 @@ impl Controller {
         self.running.links.links.lock().unfit()
     }
 
-    /// Returns the unfit brokers whose fencing lets another replica serve.
+    /// Returns the unfit brokers whose fencing lets another replica serve, and the stalled ones that serve nothing.
     pub(super) fn unfit_brokers_to_fence(&self, image: &MetadataImage) -> Vec<Fencing> {
         let unfit: BTreeMap<_, _> = self.unfit_nodes().into_iter().collect();
         let brokers = unfit.keys().filter_map(|id| image.brokers.get(*id)).filter(|broker| !broker.fenced);
-        let brokers = brokers.map(|broker| (broker.id, broker.epoch)).collect();
+        let brokers: Vec<_> = brokers.map(|broker| (broker.id, broker.epoch)).collect();
+        let is_in_sync = |id| image.topics.all().flat_map(|topic| &topic.partitions).any(|one| one.isr.contains(id));
+        let is_idle = |id| unfit.get(id) == Some(&NodeFault::StalledDisk) && !is_in_sync(id);
+        let idle: Vec<_> = brokers.iter().filter(|(id, _)| is_idle(id)).copied().collect();
         let failed = self.running.beacons.detector.lock().failed_brokers(brokers);
         let reason = |id| match unfit.get(&id) {
             Some(NodeFault::StalledDisk) => "writes to its metadata log do not complete",
             Some(NodeFault::Unreachable) => "the active controller cannot reach it, so it gets no metadata",
             _ => "its connections with other brokers fail",
         };
-        failed.iter().flat_map(|failed| failed.to_fence(image)).map(|broker| (broker, reason(broker.0))).collect()
+        failed
+            .iter()
+            .flat_map(|failed| failed.to_fence(image))
+            .chain(idle)
+            .map(|broker| (broker, reason(broker.0)))
+            .collect()
     }
 }
