@@ -23,6 +23,7 @@ pub use mirror::run_mirror;
 pub use queue::run_queue;
 pub use tiered::run_tiered;
 
+use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -154,6 +155,8 @@ struct Simulation {
     extra_load: Duration,
     /// Limits a clock jump, in milliseconds, to what the run's workload tolerates.
     clock_jump: fn(i64) -> i64,
+    /// The time after the last step. Checks run outside any host, so they have no clock.
+    now: Rc<Cell<Duration>>,
     last_check: Duration,
     last_trace: Duration,
 }
@@ -244,6 +247,7 @@ impl Simulation {
             is_queue: false,
             extra_load: Duration::ZERO,
             clock_jump: |by_ms| by_ms,
+            now: Rc::default(),
             last_check: Duration::ZERO,
             last_trace: Duration::ZERO,
         }
@@ -293,6 +297,7 @@ impl Simulation {
     fn step(&mut self) -> Result<(), String> {
         self.sim.step().map_err(|error| format!("a node or client failed: {error:#}"))?;
         let now = self.sim.elapsed();
+        self.now.set(now);
         self.expire_faults(now);
         if now >= self.last_check + CHECK_INTERVAL {
             self.last_check = now;

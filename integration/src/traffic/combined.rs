@@ -64,12 +64,11 @@ impl Ledger {
         self.partitions().into_iter().filter(|key| key.1 == 0).map(|key| key.0).collect()
     }
 
-    /// Records that the records below an offset may be removed from now on.
-    pub(crate) fn allow_removal(&self, key: &PartitionKey, offset: i64) {
+    /// Records that the records below an offset may be removed from a time on.
+    pub(crate) fn allow_removal(&self, key: &PartitionKey, offset: i64, now_ms: i64) {
         let mut history = self.shared.history.borrow_mut();
         if offset > history.deleted_to(key) {
             history.deleted.insert(key.clone(), offset);
-            let now_ms = self.shared.env.wall_ms();
             self.accounts.borrow_mut().entry(key.clone()).or_default().removable.push((now_ms, offset));
         }
     }

@@ -55,10 +55,11 @@ impl Scan {
 
     fn add(&mut self, shared: &Shared, key: &PartitionKey, data: PartitionData) -> Result<(), String> {
         let mut fetched = Replica::default();
-        fetched.add_batches(&data.records.unwrap_or_default().into_bytes())?;
+        let end = fetched.add_batches(&data.records.unwrap_or_default().into_bytes())?;
         let (mut listed, mut aborting) = (data.aborted_transactions.unwrap_or_default(), BTreeSet::new());
         for (offset, stored) in fetched.records.split_off(&self.next) {
-            if offset != self.next {
+            // Deduplication leaves gaps in a queue.
+            if offset != self.next && [LOAD, TXN_TOPIC].contains(&key.0.as_str()) {
                 return Err(format!("record lost: offset {offset} came in place of {}", self.next));
             }
             aborting.extend(listed.extract_if(.., |txn| txn.first_offset <= offset).map(|txn| txn.producer_id));
@@ -69,8 +70,9 @@ impl Scan {
                 _ => {}
             }
             self.replica.records.insert(offset, stored);
-            self.next += 1;
+            self.next = offset + 1;
         }
+        self.next = self.next.max(end.unwrap_or(0));
         self.replica.high_watermark = self.next;
         Ok(())
     }

@@ -1,13 +1,16 @@
 //! Every acknowledged record is readable, or was removed by a rule that the user set, or is named in a reported
 //! failure. Nothing removed comes back unasked. This holds in the cluster, in restored topics and in a promoted mirror.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::rc::Rc;
+use std::time::Duration;
 
 use goatq_controller::image::ConfigResource;
 
 use super::{Invariant, NodeView};
+use crate::sim::clock::wall_ms_at;
 use crate::traffic::checks::transactions::read_committed;
 use crate::traffic::checks::{Replica, Replicas};
 use crate::traffic::combined::configs::RETENTION;
@@ -22,13 +25,14 @@ pub(in crate::sim) const SAMPLING_MS: i64 = 30;
 /// Keeps the ledger's accounts, and checks that no replica starts later than they allow.
 pub(in crate::sim) struct RemovedByRule {
     ledger: Rc<Ledger>,
+    now: Rc<Cell<Duration>>,
     /// The times at which each partition's log end offset grew, as far as retention has not passed them.
     ends: BTreeMap<PartitionKey, VecDeque<(i64, i64)>>,
 }
 
 impl RemovedByRule {
-    pub(in crate::sim) fn new(ledger: Rc<Ledger>) -> Self {
-        Self { ledger, ends: BTreeMap::new() }
+    pub(in crate::sim) fn new(ledger: Rc<Ledger>, now: Rc<Cell<Duration>>) -> Self {
+        Self { ledger, now, ends: BTreeMap::new() }
     }
 
     /// Allows what the shortest retention that any node knows of removes. Timestamps are append times.
@@ -44,14 +48,14 @@ impl RemovedByRule {
         };
         let Some(retention_ms) = nodes.iter().filter_map(retention).min() else { return };
         while let Some((_, end)) = ends.pop_front_if(|(time_ms, _)| *time_ms <= now_ms - retention_ms + SAMPLING_MS) {
-            self.ledger.allow_removal(key, end);
+            self.ledger.allow_removal(key, end, now_ms);
         }
     }
 }
 
 impl Invariant for RemovedByRule {
     fn check(&mut self, nodes: &[NodeView]) -> Result<(), String> {
-        let now_ms = self.ledger.shared.env.wall_ms();
+        let now_ms = wall_ms_at(self.now.get());
         for key in self.ledger.partitions() {
             if key.0 == LOAD {
                 self.apply_retention(nodes, &key, now_ms);

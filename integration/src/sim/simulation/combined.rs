@@ -17,6 +17,7 @@ use rand::{RngExt, SeedableRng};
 use self::backups::{Backups, Restore};
 pub(super) use self::mistakes::Mistakes;
 use super::{MACHINES, MAX_PAUSE_MS, Options, Report, Simulation, add_host, new_network, tiered};
+use crate::sim::clock::wall_ms_at;
 use crate::sim::invariants::NodeView;
 use crate::sim::invariants::accounted::{Expected, Originals, RemovedByRule};
 use crate::sim::invariants::tiering::RecordedBeforeDeleted;
@@ -126,7 +127,7 @@ impl CombinedRun {
         }
         // A full disk purges deleted topics.
         simulation.disks.may_fill = !has(Feature::Undelete);
-        simulation.invariants.push(Box::new(RemovedByRule::new(ledger.clone())));
+        simulation.invariants.push(Box::new(RemovedByRule::new(ledger.clone(), simulation.now.clone())));
         simulation.invariants.push(Box::new(RecordedBeforeDeleted(shared)));
         if has(Feature::Mirror) {
             simulation.add_destination(&STANDBY, ledger.topics().join("|"), false, Duration::from_secs(14));
@@ -200,7 +201,7 @@ impl CombinedRun {
         self.simulation
             .run_until("all topics exist and are stable", |simulation| is_stable(simulation, &partitions))?;
         let standby = self.has(Feature::Mirror).then(|| self.simulation.promote()).transpose()?;
-        let promoted_ms = self.ledger.shared.env.wall_ms();
+        let promoted_ms = wall_ms_at(self.simulation.sim.elapsed());
         partitions.retain(|key| key.0 != TABLE);
         let mut logs = self.simulation.read_as_client(&partitions)?;
         for (key, purged) in self.ledger.purged.borrow().iter().filter(|(key, _)| key.0 == TXN_TOPIC) {

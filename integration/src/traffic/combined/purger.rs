@@ -22,7 +22,7 @@ pub(crate) async fn run(ledger: &Ledger, key: PartitionKey) {
         }
         ledger.purged.borrow_mut().entry(key.clone()).or_default().append(&mut scan.replica.records);
         let offset = if client.rng.random() { scan.next } else { client.rng.random_range(0..=scan.next) };
-        ledger.allow_removal(&key, offset);
+        ledger.allow_removal(&key, offset, shared.env.wall_ms());
         let code = delete_records(&mut client, &key, offset).await;
         ledger.note(format_args!("delete {key:?} below {offset}: {code:?}"));
         if code == Some(ErrorCode::None) {
