@@ -36,6 +36,12 @@ impl Layout {
         (Key::from_iter([&*id]).as_ref() == folder).then(|| id.into_owned())
     }
 
+    /// Returns the layout of a tiered manifest's pages. It differs from this one only for an unusual cluster id: release
+    /// 65933ad escaped a page's key twice, and stores and mixed clusters depend on that.
+    pub(crate) fn pages(&self) -> Self {
+        Self { root: self.root.as_ref().replace(".segment", ".manifest").into() }
+    }
+
     /// Returns the prefix of one kind of object.
     pub(crate) fn folder(&self, name: &str) -> Key {
         self.root.clone().join(name)

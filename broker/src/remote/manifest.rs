@@ -33,8 +33,10 @@ impl ObjectId {
         if let Some(segment) = key.as_ref().rsplit_once('/')?.0.strip_suffix(REPLACEMENTS_SUFFIX) {
             return layout.parse(&Key::parse(segment).ok()?).map(Self);
         }
-        let page = key.as_ref().strip_suffix(PAGE_SUFFIX).map(|stem| Key::from(format!("{stem}{SEGMENT_SUFFIX}")));
-        layout.parse(page.as_ref().unwrap_or(key)).map(Self)
+        match key.as_ref().strip_suffix(PAGE_SUFFIX) {
+            Some(stem) => layout.pages().parse(&Key::parse(format!("{stem}{SEGMENT_SUFFIX}")).ok()?).map(Self),
+            None => layout.parse(key).map(Self),
+        }
     }
 
     /// Returns the only revision of the manifest at which the controller accepts the object.
@@ -77,6 +79,7 @@ impl RemoteLog {
         let RemoteLogRecord { topic_id, partition_id: partition, .. } = *self.manifest;
         let key =
             self.layout.segment(&SegmentName { topic_id, partition, base_offset: entry.base_offset, id: entry.id });
+        // See `Layout::pages`.
         if entry.level == 0 { key } else { key.as_ref().replace(SEGMENT_SUFFIX, PAGE_SUFFIX).into() }
     }
 

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::stream::BoxStream;
 use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 use goatq_controller::decide::remote::{RemoteLogError, RemoveRemoteLogs};
 use goatq_protocol::Uuid;
@@ -14,7 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use super::ledger::Verdict;
 use super::{ReplicaTask, Result, TierError, Tiering};
-use crate::objects::{Key, Layout};
+use crate::objects::{Key, Layout, Listed, ObjectError};
 use crate::remote::ObjectId;
 
 /// Task intervals between listings of a partition whose log start offset does not move.
@@ -66,7 +67,8 @@ impl Tiering {
             Err(TierError::Rejected(RemoteLogError::Disabled)) => {}
             confirmed => confirmed?,
         }
-        let mut objects = self.store.bucket()?.list(&remote.layout.partition(manifest.topic_id, manifest.partition_id));
+        let mut objects =
+            self.list(&remote.layout, |layout| layout.partition(manifest.topic_id, manifest.partition_id))?;
         let (mut garbage, mut newest) = (Vec::new(), 0);
         while let Some(object) = objects.try_next().await? {
             let Some(id) = ObjectId::parse(&remote.layout, &object.key) else { continue };
@@ -89,6 +91,17 @@ impl Tiering {
             *last = Some(cleaned);
         }
         Ok(())
+    }
+
+    /// Lists the segments and the pages below a prefix.
+    fn list(
+        &self,
+        layout: &Layout,
+        prefix: impl Fn(&Layout) -> Key,
+    ) -> Result<BoxStream<'static, std::result::Result<Listed, ObjectError>>> {
+        let (bucket, segments, pages) = (self.store.bucket()?, prefix(layout), prefix(&layout.pages()));
+        let objects = bucket.list(&segments);
+        Ok(if pages == segments { objects } else { objects.chain(bucket.list(&pages)).boxed() })
     }
 
     /// Fails if the node already knows that it may delete nothing.
@@ -153,7 +166,7 @@ impl Tiering {
         self.check_worth_listing()?;
         // The empty listing of another store must not pass for the end of the work.
         self.check_sole_owner().await?;
-        let (mut objects, mut batch) = (self.store.bucket()?.list(&layout.topic(topic_id)), Vec::new());
+        let (mut objects, mut batch) = (self.list(layout, |layout| layout.topic(topic_id))?, Vec::new());
         while let Some(object) = objects.try_next().await? {
             batch.extend(ObjectId::parse(layout, &object.key).map(|_| object.key));
             if batch.len() == BATCH {
