@@ -1,5 +1,6 @@
 """Upgrades three nodes under load, rolls back, upgrades again and raises the format level: rolling.py OLD NEW."""
 
+import re
 import shutil
 import subprocess
 import sys
@@ -29,6 +30,12 @@ SNAPSHOT_INTERVAL = 5_000
 
 def snapshots(node: Node) -> set[Path]:
     return set(node.data.glob("__cluster_metadata-0/*.checkpoint"))
+
+
+def gauge(node: Node, name: str) -> int:
+    """Returns a format level. Release a26beba has no such gauges, and supports level 1."""
+    found = re.search(rf"^{name} (\d+)", node.get("/metrics"), re.MULTILINE)
+    return int(found[1]) if found else 1
 
 
 class Cluster:
@@ -153,13 +160,15 @@ def upgrade_and_raise(cluster: Cluster, load: Load) -> None:
     observer.start(cluster.new)
     observer.wait_ready()
     load.wait_for_progress()
-    cluster.raise_level(True, "from 1 to 2")
+    level, newest = gauge(observer, "goatq_format_level"), gauge(observer, "goatq_format_level_supported")
+    cluster.raise_level(True, f"from {level} to {newest}")
     everyone = [*cluster.nodes, observer]
-    until("all nodes are at level 2", lambda: all("goatq_format_level 2" in node.get("/metrics") for node in everyone))
+    until("all nodes have the level", lambda: all(gauge(node, "goatq_format_level") == newest for node in everyone))
     for node in observer, cluster.nodes[2]:
         node.stop()
-        check(node.start(cluster.old).wait(TIMEOUT_S) != 0, "the old release ran at level 2")
-        check("written by a newer release" in node.log.read_text(), "the old release named no cause")
+        check(node.start(cluster.old).wait(TIMEOUT_S) != 0, f"the old release ran at level {newest}")
+        cause = f"written by a newer release|a release that supports level {newest}"
+        check(re.search(cause, node.log.read_text()), "the old release named no cause")
         node.start(cluster.new)
         node.wait_ready()
     until("all replicas are in sync", cluster.is_in_sync)

@@ -7,6 +7,7 @@ mod diagnosis;
 mod groups;
 mod locations;
 mod queues;
+mod released;
 mod safeguards;
 mod security;
 mod terminal;
