@@ -4,6 +4,7 @@ import java.util.HashMap;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.function.Consumer;
 import java.util.zip.CRC32C;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
@@ -39,11 +40,15 @@ final class Records {
 
     /** Reads the consumer's partitions to their current ends. */
     static void drain(KafkaConsumer<String, byte[]> consumer, List<Digest> into) {
+        drain(consumer, record -> into.add(Digest.of(record)));
+    }
+
+    static void drain(KafkaConsumer<String, byte[]> consumer, Consumer<ConsumerRecord<String, byte[]>> action) {
         double deadline = Testbed.now() + 600;
         consumer.endOffsets(consumer.assignment()).forEach((partition, end) -> {
             while (consumer.position(partition) < end) {
                 Testbed.check(Testbed.now() < deadline, "cannot read " + partition + " up to " + end);
-                poll(consumer, into);
+                consumer.poll(Duration.ofMillis(100)).forEach(action);
             }
         });
     }

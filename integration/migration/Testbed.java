@@ -54,6 +54,12 @@ final class Testbed {
         });
     }
 
+    /** Returns a testbed for a further cluster, with its files in a subdirectory. */
+    Testbed another(String name) throws Exception {
+        var directory = Files.createDirectory(work.resolve(name));
+        return new Testbed(new String[] {binary, kafkaScript, directory.toString(), "0"});
+    }
+
     /** Picks a port below the ephemeral range, where no other socket takes it while its node is down. */
     static String freeAddress() throws Exception {
         int port = new Random().nextInt(10_000, 19_000);
@@ -165,14 +171,23 @@ final class Testbed {
         nodes[id] = spawn(name, binary, "serve", "--config", work.resolve(name + ".properties").toString());
     }
 
-    /** Runs {@code goatq mirror} and returns its JSON output. */
+    /** Runs {@code goatq mirror} and returns its JSON output, which may report problems. */
     JsonNode mirror(String... arguments) throws Exception {
-        var words = new ArrayList<>(List.of(binary, "mirror"));
+        return run(List.of(binary, "mirror"), arguments, 1);
+    }
+
+    /** Runs a {@code goatq} command that must succeed, and returns its JSON output. */
+    JsonNode run(String... arguments) throws Exception {
+        return run(List.of(binary), arguments, 0);
+    }
+
+    private JsonNode run(List<String> program, String[] arguments, int maxStatus) throws Exception {
+        var words = new ArrayList<>(program);
         words.addAll(List.of(arguments));
         words.addAll(List.of("--bootstrap-server", goatq, "--json", "--yes"));
         var process = command(words).redirectError(Redirect.INHERIT).start();
         var output = new ObjectMapper().readTree(process.getInputStream());
-        check(process.waitFor() <= 1 && !output.isMissingNode(), "failed: " + words);
+        check(process.waitFor() <= maxStatus && !output.isMissingNode(), "failed: " + words + " " + output);
         return output;
     }
 
