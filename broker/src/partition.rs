@@ -15,6 +15,7 @@ pub(crate) mod directories;
 mod disk;
 mod error;
 mod handover;
+mod holds;
 mod leading;
 mod listener;
 mod mirrored;
@@ -150,6 +151,7 @@ pub struct Partition {
     /// Whether only a mirror may append.
     mirrored: AtomicBool,
     pub(crate) tier: tiered::Tier,
+    holds: Mutex<holds::Holds>,
     failed: AtomicBool,
     closed: AtomicBool,
     /// Whether other nodes have replicas.
@@ -202,6 +204,7 @@ impl Partition {
             handing_over: AtomicI32::new(NONE),
             mirrored: AtomicBool::new(false),
             tier: tiered::Tier::default(),
+            holds: Mutex::default(),
             failed: AtomicBool::new(false),
             closed: AtomicBool::new(false),
             replicated: AtomicBool::new(false),

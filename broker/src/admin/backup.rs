@@ -5,12 +5,14 @@
 //! 3. A backup holds every marker whose time is not after the backup's.
 //! 4. A restore keeps a transaction in a partition if the marker's time is not after the chosen one. By 2 and 3, all
 //!    partitions decide alike, including those of `__consumer_offsets`.
+//! 5. A backup holds every record from the log start offsets before its time on, or it fails.
 
 mod calls;
 mod copy;
 pub(crate) mod create;
 mod cut;
 mod group_offsets;
+mod hold;
 pub(crate) mod maintenance;
 pub(crate) mod manifest;
 mod replay;
@@ -22,6 +24,9 @@ use std::cell::Cell;
 use std::fmt::Display;
 
 use goatq_controller::image::ConfigKind;
+use goatq_protocol::Uuid;
+use rand::TryRng;
+use rand::rngs::SysRng;
 
 use super::{AdminError, ErrorKind};
 use crate::api::backup::wire::Settings;
@@ -93,6 +98,12 @@ impl From<ObjectError> for AdminError {
     fn from(error: ObjectError) -> Self {
         failed(error)
     }
+}
+
+fn new_id() -> Result<Uuid, AdminError> {
+    let mut id = Uuid::ZERO;
+    SysRng.try_fill_bytes(&mut id.0).map_err(failed)?;
+    Ok(id)
 }
 
 fn failed(message: impl Display) -> AdminError {

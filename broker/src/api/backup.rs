@@ -1,5 +1,6 @@
 //! goatQ's own requests for backups; see [`wire`]. They read and write credentials, so all need ALTER on the cluster.
 
+mod holds;
 mod settings;
 pub(crate) mod wire;
 
@@ -22,11 +23,12 @@ const COMPACTION_PAUSE: Duration = Duration::from_secs(20);
 const MAX_JSON_BYTES: usize = 16 << 20;
 
 pub(super) async fn handle(cx: RequestContext, body: Bytes) -> Outcome {
-    let outcome = respond(&cx, body).await.unwrap_or_else(|error| MirrorResponse::new::<()>(&Err(error)));
-    cx.reply(&BackupResponse { outcome })
+    let mut records = Bytes::new();
+    let outcome = respond(&cx, body, &mut records).await.unwrap_or_else(|error| MirrorResponse::new::<()>(&Err(error)));
+    cx.reply(&BackupResponse { outcome, records })
 }
 
-async fn respond(cx: &RequestContext, body: Bytes) -> Result<MirrorResponse, MirrorError> {
+async fn respond(cx: &RequestContext, body: Bytes, records: &mut Bytes) -> Result<MirrorResponse, MirrorError> {
     cx.check_cluster(AclOperation::Alter)
         .map_err(|code| MirrorError::new(code, "Backups and restores need the Alter permission on the cluster."))?;
     // The parser's message is dropped because it may quote a credential.
@@ -43,6 +45,17 @@ async fn respond(cx: &RequestContext, body: Bytes) -> Result<MirrorResponse, Mir
         BackupCall::PauseCompaction => {
             node.partitions.pause_compaction(node.clock.monotonic() + COMPACTION_PAUSE);
             MirrorResponse::new(&Ok(node.clock.wall_ms()))
+        }
+        BackupCall::Hold { backup, partitions } => {
+            holds::hold(node, backup, partitions.as_ref());
+            MirrorResponse::new(&Ok(node.clock.wall_ms()))
+        }
+        BackupCall::ReadHeld(read) => {
+            let held = Box::pin(holds::read(cx, read)).await?;
+            MirrorResponse::new(&Ok(held.map(|held| *records = held).is_some()))
+        }
+        BackupCall::LastCompaction { topic_id, partition } => {
+            MirrorResponse::new(&Ok(holds::replica(cx, topic_id, partition)?.last_compaction_ms()))
         }
         BackupCall::Settle { time_ms } => MirrorResponse::new(&settle(node, time_ms).await),
         BackupCall::Describe { applied_index } => {

@@ -219,7 +219,8 @@ fn with_lines(first: String, label: &str, lines: &[String]) -> String {
 
 async fn create(admin: &Admin, client: &ClientArgs, arguments: &CreateArgs) -> anyhow::Result<ExitCode> {
     let CreateArgs { store, selection, full } = arguments;
-    let options = CreateOptions { selection: selection.compile()?, full: *full, parallel: store.parallel };
+    let options =
+        CreateOptions { selection: selection.compile()?, full: *full, parallel: store.parallel, planted: None };
     let bucket = Bucket::open(&store.settings(client)?)?;
     let created =
         with_progress("backing up", async |meter| admin.create_backup(&bucket, &options, meter).await).await?;

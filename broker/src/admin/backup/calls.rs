@@ -30,10 +30,23 @@ impl Admin {
         call: &BackupCall,
         records: Bytes,
     ) -> Result<T> {
+        Ok(self.backup_exchange(target, call, records).await?.0)
+    }
+
+    /// Like [`Self::backup_call`], and also returns the response's batches.
+    pub(super) async fn backup_exchange<T: DeserializeOwned>(
+        &self,
+        target: Target,
+        call: &BackupCall,
+        records: Bytes,
+    ) -> Result<(T, Bytes)> {
         let request = BackupRequest { json: serde_json::to_vec(call).map_err(failed)?.into(), records };
-        self.send(target, &request, VERSION).await?.outcome.result().map_err(|error| {
-            if error.code == ErrorCode::BrokerNotAvailable.code() { transient(error.message) } else { error.into() }
-        })
+        let response = self.send(target, &request, VERSION).await?;
+        match response.outcome.result() {
+            Ok(result) => Ok((result, response.records)),
+            Err(error) if error.code == ErrorCode::BrokerNotAvailable.code() => Err(transient(error.message)),
+            Err(error) => Err(error.into()),
+        }
     }
 
     /// Makes a call that any broker can serve, with retries.

@@ -7,14 +7,13 @@ use bytes::Bytes;
 use goatq_protocol::message::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use goatq_protocol::record::{BatchError, NO_LEADER_EPOCH, split};
 use goatq_protocol::{ErrorCode, Uuid};
-use rand::TryRng;
-use rand::rngs::SysRng;
 
 use super::calls::Leaders;
 use super::cut::Transactions;
+use super::hold::Hold;
 use super::manifest::{Manifest, PartitionCopy, SEGMENT_BYTES, Segment, bytes};
 use super::repository::Repository;
-use super::{Meter, failed, transient};
+use super::{Meter, failed, new_id, transient};
 use crate::admin::error::check_partition;
 use crate::admin::offsets::Position;
 use crate::admin::{Admin, Result, check, single};
@@ -34,6 +33,7 @@ pub(super) struct Job {
     pub(super) topic_id: Uuid,
     pub(super) partition: i32,
     pub(super) leader_epoch: i32,
+    pub(super) start: i64,
     pub(super) end: i64,
     pub(super) is_compacted: bool,
     pub(super) delete_retention_ms: i64,
@@ -92,9 +92,19 @@ impl Tail {
     }
 }
 
+/// Returns whether compaction has removed records from the batches that cover `offset..end`.
+fn has_gap(records: &Bytes, mut offset: i64, end: i64) -> bool {
+    split(records).map_while(Result::ok).any(|batch| {
+        let (header, expected) = (batch.header(), offset);
+        offset = header.next_offset();
+        expected < end && (header.base_offset > expected || header.record_count <= header.last_offset_delta)
+    })
+}
+
 pub(super) struct Copier<'a> {
     pub(super) admin: &'a Admin,
     pub(super) leaders: Leaders<'a>,
+    pub(super) hold: &'a Hold<'a>,
     pub(super) repository: &'a Repository,
     /// Gains each segment when it is uploaded.
     pub(super) manifest: &'a RefCell<Manifest>,
@@ -108,12 +118,21 @@ impl Copier<'_> {
 
     pub(super) async fn copy(&self, job: &Job) -> Result<()> {
         let time_ms = self.manifest.borrow().time_ms;
-        while !self.extend(job, time_ms).await? {
-            let selection = BTreeMap::from([(job.name.clone(), vec![job.partition])]);
-            let start = single(self.admin.locate(&selection, Position::Start, false).await?)?.start;
+        while let Some(stopped_at) = self.extend(job, time_ms).await? {
+            let (name, index) = (&job.name, job.partition);
+            let selection = BTreeMap::from([(name.clone(), vec![index])]);
+            let log_start = single(self.admin.locate(&selection, Position::Start, false).await?)?.start;
+            if stopped_at < log_start.min(job.end) && !self.hold.omits_deleted {
+                return Err(failed(format!(
+                    "partition {name}-{index}: offsets {stopped_at} to {} were deleted before the backup had copied \
+                     them, and the leader did not hold them: it has restarted, was out of reach, has a full disk or \
+                     runs an older release. No backup was created; run the command again",
+                    log_start.min(job.end) - 1
+                )));
+            }
+            let start = if self.hold.omits_deleted { log_start } else { job.start };
             let old = self.with_copy(job, |copy| std::mem::replace(copy, PartitionCopy::empty(start, time_ms)));
             if old.updated_ms == time_ms && start <= old.start_offset {
-                let (name, index) = (&job.name, job.partition);
                 return Err(failed(format!("partition {name}-{index} was truncated; run the backup again")));
             }
             self.meter.total.update(|total| total.saturating_add_signed(old.end_offset() - start));
@@ -125,23 +144,25 @@ impl Copier<'_> {
         Ok(())
     }
 
-    /// Extends the copy to the job's end. Returns false if the log does not continue it.
-    async fn extend(&self, job: &Job, time_ms: i64) -> Result<bool> {
+    /// Extends the copy to the job's end. Returns the offset at which the log does not continue it, if any.
+    async fn extend(&self, job: &Job, time_ms: i64) -> Result<Option<i64>> {
         let (mut tail, updated_ms) = self.with_copy(job, |copy| (Tail::of(copy), copy.updated_ms));
         if tail.offset >= job.end && ![NO_LEADER_EPOCH, job.leader_epoch].contains(&tail.epoch) {
-            return Ok(self.fetch(job, &tail).await?.is_some());
+            return Ok(self.fetch(job, &tail).await?.is_none().then_some(tail.offset));
         }
         // After this long, compaction may have removed a tombstone or marker for a record in the copy.
         let may_miss_deletions = updated_ms != time_ms && time_ms - updated_ms >= job.delete_retention_ms;
         while tail.offset < job.end {
-            let (mut id, mut writer) = (Uuid::ZERO, None);
-            SysRng.try_fill_bytes(&mut id.0).map_err(failed)?;
+            let (id, mut writer) = (new_id()?, None);
             let continues = self.fill(job, &mut tail, id, &mut writer).await;
-            let continues = continues.map(|continues| continues && !(tail.is_compacted && may_miss_deletions));
-            let Some(writer) = writer else { return continues };
-            if continues != Ok(true) {
+            let stopped_at = continues.map(|continues| match continues {
+                true => (tail.is_compacted && may_miss_deletions).then_some(job.end),
+                false => Some(tail.offset),
+            });
+            let Some(writer) = writer else { return stopped_at };
+            if stopped_at != Ok(None) {
                 writer.abort().await;
-                return continues;
+                return stopped_at;
             }
             // A restore rebuilds the log's state from the batches.
             let summary = writer.finish(SegmentState::default()).await?;
@@ -153,7 +174,7 @@ impl Copier<'_> {
                 Tail::of(copy)
             });
         }
-        Ok(true)
+        Ok(None)
     }
 
     /// Uploads the batches of one segment. Returns false if the log does not continue the copy.
@@ -196,14 +217,27 @@ impl Copier<'_> {
                 return Ok(Some(Bytes::new()));
             }
             let data = single(single(response.responses)?.partitions)?;
-            if data.error_code == ErrorCode::OffsetOutOfRange.code() || data.diverging_epoch.end_offset >= 0 {
-                return Ok(None);
-            }
-            check_partition(name, partition, data.error_code, None)?;
-            let records = data.records.unwrap_or_default().into_bytes();
+            let records = match data.error_code {
+                _ if data.diverging_epoch.end_offset >= 0 => None,
+                code if code == ErrorCode::OffsetOutOfRange.code() => self.hold.read(leader, job, fetch_offset).await?,
+                code => {
+                    check_partition(name, partition, code, None)?;
+                    Some(data.records.unwrap_or_default().into_bytes())
+                }
+            };
+            let Some(records) = records else { return Ok(None) };
             if records.is_empty() && expects_records && response.throttle_time_ms == 0 {
                 return Err(transient(format!(
                     "partition {name}-{partition} returns nothing at offset {fetch_offset}"
+                )));
+            }
+            let time_ms = self.manifest.borrow().time_ms;
+            let may_lack_keys = job.is_compacted && expects_records && has_gap(&records, fetch_offset, job.end);
+            if may_lack_keys && self.hold.has_compacted(leader, job, time_ms).await? {
+                return Err(failed(format!(
+                    "partition {name}-{partition}: the leader compacted offsets from {fetch_offset} on before the \
+                     backup had copied them, so keys may be missing. It has restarted, was out of reach or has a full \
+                     disk. No backup was created; run the command again"
                 )));
             }
             Ok(Some(records))

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use goatq_controller::planted::Planted;
 use goatq_protocol::client::ClientCodec;
 use object_store::ObjectStore;
 
@@ -49,13 +50,20 @@ impl Connector for PlaintextConnector {
 pub struct BackupCommand {
     admin: Admin,
     bucket: Bucket,
+    planted: Option<Planted>,
 }
 
 impl BackupCommand {
     /// Sends no request yet.
     pub fn new(transport: Transport, bootstrap: (String, u16), store: Arc<dyn ObjectStore>) -> Self {
         let admin = Admin::new(Arc::new(PlaintextConnector { transport, bootstrap }), CLIENT_ID, TIMEOUT);
-        Self { admin, bucket: Bucket::new(store) }
+        Self { admin, bucket: Bucket::new(store), planted: None }
+    }
+
+    /// Plants a defect in the command.
+    #[must_use]
+    pub fn with_planted(self, planted: Option<Planted>) -> Self {
+        Self { planted, ..self }
     }
 
     /// Backs up the topics that match a pattern, and returns the backup if it passes verification.
@@ -63,8 +71,10 @@ impl BackupCommand {
     /// # Errors
     /// Fails if the cluster or the store is unavailable.
     pub async fn create(&self, topics: &str, full: bool) -> Outcome<Option<i64>> {
-        let (options, meter) =
-            (CreateOptions { selection: select(topics)?, full, parallel: PARALLEL }, Meter::default());
+        let (options, meter) = (
+            CreateOptions { selection: select(topics)?, full, parallel: PARALLEL, planted: self.planted },
+            Meter::default(),
+        );
         let id = self.admin.create_backup(&self.bucket, &options, &meter).await?.backup.id;
         let time_ms = id.parse::<jiff::Timestamp>()?.as_millisecond();
         let verified = self.repository().await?.verify(vec![id], PARALLEL, &meter).await;
@@ -91,6 +101,15 @@ impl BackupCommand {
             Err(error) if error.kind != ErrorKind::AlreadyExists => Err(error.into()),
             _ => Ok(()),
         }
+    }
+
+    /// Deletes all but the newest `keep` backups, and the objects that only those need.
+    ///
+    /// # Errors
+    /// Fails if the cluster or the store is unavailable.
+    pub async fn prune(&self, keep: usize) -> Outcome<()> {
+        let repository = self.repository().await?;
+        Ok(repository.prune(&repository.plan_prune(keep, None).await?, PARALLEL).await?)
     }
 
     async fn repository(&self) -> Outcome<Repository> {

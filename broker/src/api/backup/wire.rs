@@ -1,6 +1,6 @@
 //! The requests of `goatq backup`, as JSON in a private version of Envelope. Those that hold credentials have no `Debug`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use goatq_controller::image::{Acl, ConfigResource};
@@ -27,7 +27,13 @@ pub(crate) struct BackupRequest {
 #[message(key = Envelope, versions = "10008", flexible = "10008+")]
 pub(crate) struct BackupResponse {
     pub(crate) outcome: MirrorResponse,
+    /// The batches of [`BackupCall::ReadHeld`].
+    #[field(tag = 0)]
+    pub(crate) records: Bytes,
 }
+
+/// Partition indexes by topic id.
+pub(crate) type HeldPartitions = BTreeMap<Uuid, BTreeSet<i32>>;
 
 /// An operation. Repeating one is harmless.
 #[derive(Serialize, Deserialize)]
@@ -35,6 +41,12 @@ pub(crate) struct BackupResponse {
 pub(crate) enum BackupCall {
     /// Keeps this broker from starting a compaction for a few seconds. Returns its wall-clock time.
     PauseCompaction,
+    /// Holds this broker's replicas of these partitions, or of all, and releases the rest. Returns its wall-clock time.
+    Hold { backup: Uuid, partitions: Option<HeldPartitions> },
+    /// Returns whether the leader holds the offset, and the batches from it on.
+    ReadHeld(ReadHeld),
+    /// Returns when this broker last began to compact the partition, if it has since it started.
+    LastCompaction { topic_id: Uuid, partition: i32 },
     /// Fails until this broker has completed every transaction that it decides by that time. Returns [`Settled`].
     Settle { time_ms: i64 },
     /// Returns a [`ClusterDescription`], once the metadata is applied up to the index.
@@ -45,6 +57,14 @@ pub(crate) enum BackupCall {
     Append(Append),
     /// Adds the settings and makes the topics writable, in leader epochs above the given ones. Returns warnings.
     Finish { name: String, topics: Vec<(Uuid, Vec<i32>)>, settings: Settings },
+}
+
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct ReadHeld {
+    pub(crate) backup: Uuid,
+    pub(crate) topic_id: Uuid,
+    pub(crate) partition: i32,
+    pub(crate) offset: i64,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -90,7 +90,8 @@ fn choose(parts: &TaskParts, schedule: &Mutex<Schedule>) -> Option<Arc<Partition
     let Schedule { busy, due } = &mut *schedule.lock();
     let dirty_ratio = |partition: &Partition| {
         let Cleanable { dirty_ratio, due } = partition.log().cleanable(now_ms, partition.high_watermark())?;
-        (due && !partition.is_deleted() && !busy.contains(partition.log().name())).then_some(dirty_ratio)
+        let must_wait = partition.is_deleted() || partition.defers_compaction(parts.clock.monotonic());
+        (due && !must_wait && !busy.contains(partition.log().name())).then_some(dirty_ratio)
     };
     let next = |due: &mut Vec<DueLog>| {
         let logs = std::iter::from_fn(|| due.pop());
@@ -135,6 +136,7 @@ fn compact(
         seed,
         throttle: &mut throttle,
     };
+    partition.record_compaction_start(parts.clock.wall_ms());
     let compacted = partition.log().compact_within(options, partition.config().max_message_bytes);
     if let Err(LogError::Damaged(ReadError::Corrupt { segment, .. })) = &compacted {
         // Repair promptly: the longer other replicas keep compacting, the less of this segment they retain.

@@ -57,7 +57,7 @@ impl Tiering {
         let (start, revision) = ((manifest.start_offset, manifest.entries.is_empty()), manifest.revision);
         let mut cleaned = Cleaned { at: Instant::now(), start, revision, objects: 0, undecided: false };
         let is_due = last.is_none_or(|last| last.is_outdated(&cleaned, self.state.task_interval));
-        if !is_due || revision == 0 || !self.store.is_configured() {
+        if !is_due || task.partition.is_held(self.clock.monotonic()) || revision == 0 || !self.store.is_configured() {
             return Ok(());
         }
         self.check_worth_listing()?;

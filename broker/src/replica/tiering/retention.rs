@@ -146,10 +146,11 @@ impl Tiering {
 
     /// Moves the local start offset, and deletes the segments below it.
     pub(super) async fn delete_below(&self, task: &ReplicaTask, offset: i64) -> Result<()> {
+        let now = self.clock.monotonic();
         self.on_disk(task, move |partition, now_ms| {
             let log = partition.log();
             let start = log.advance_start_offset(offset, partition.high_watermark())?;
-            log.retain(now_ms, start).map(drop)
+            log.retain(now_ms, start.min(partition.held_from(now))).map(drop)
         })
         .await
     }
