@@ -4,10 +4,12 @@
 //! settings or the files change. The content of a store determines its format.
 
 mod client;
+mod client_chain;
 mod distinguished_name;
 mod encrypted_key;
 mod inputs;
 mod java_store;
+mod name_constraints;
 mod pem;
 pub(crate) mod principal_rules;
 mod protocols;

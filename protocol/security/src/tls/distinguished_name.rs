@@ -41,7 +41,7 @@ fn attribute(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
     Some(format!("{}=#{hex}", keyword.unwrap_or(&oid)))
 }
 
-fn text(value: &Any<'_>) -> Option<String> {
+pub(super) fn text(value: &Any<'_>) -> Option<String> {
     let utf8 = || String::from_utf8(value.data.to_vec()).ok();
     match (value.tag(), value.data.as_chunks()) {
         (Tag::Utf8String | Tag::PrintableString | Tag::Ia5String | Tag::GeneralString, _) => utf8(),

@@ -10,15 +10,15 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::SingleCertAndKey;
 use rustls::{
-    CertificateError, ClientConnection, Connection, DigitallySignedStruct, DistinguishedName, Error, ServerConfig,
-    ServerConnection, SignatureScheme,
+    ClientConnection, Connection, DigitallySignedStruct, DistinguishedName, Error, ServerConfig, ServerConnection,
+    SignatureScheme,
 };
 
 use super::inputs::{Inputs, Reloadable};
 use super::principal_rules::RULES;
 use super::store::Certificates;
 use super::trust::Trust;
-use super::{ClientTls, Expiry, PrincipalRules, TlsError, distinguished_name, protocols, store};
+use super::{ClientTls, Expiry, PrincipalRules, TlsError, client_chain, distinguished_name, protocols, store};
 use crate::Properties;
 
 /// Above this size the server names no issuers to clients. Java rejects handshake messages over 32 KiB.
@@ -183,16 +183,13 @@ fn verifier(
     if issuers.iter().map(|name| name.as_ref().len() + 2).sum::<usize>() > MAX_ISSUER_BYTES {
         issuers.clear();
     }
-    let paths = WebPkiClientVerifier::builder_with_provider(trust.roots.clone(), provider.clone()).build().ok();
-    Ok(Arc::new(Verifier { trust, issuers, paths, is_required }))
+    Ok(Arc::new(Verifier { trust, issuers, is_required }))
 }
 
 #[derive(Debug)]
 struct Verifier {
     trust: Trust,
     issuers: Vec<DistinguishedName>,
-    /// Validates certification paths. `None` if the trust store has no CA.
-    paths: Option<Arc<dyn ClientCertVerifier>>,
     is_required: bool,
 }
 
@@ -211,9 +208,7 @@ impl ClientCertVerifier for Verifier {
         issuers: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.trust.verify(der, now, || {
-            self.paths.as_ref().ok_or(CertificateError::UnknownIssuer)?.verify_client_cert(der, issuers, now).map(drop)
-        })?;
+        self.trust.verify(der, now, || client_chain::verify(&self.trust, der, issuers, now))?;
         Ok(ClientCertVerified::assertion())
     }
 

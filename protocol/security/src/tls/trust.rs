@@ -12,7 +12,9 @@ use std::time::Duration;
 
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
-use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer, UnixTime};
+use rustls::pki_types::{
+    CertificateDer, SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer, TrustAnchor, UnixTime,
+};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore};
 use webpki::RawPublicKeyEntity;
 use x509_parser::certificate::X509Certificate;
@@ -35,7 +37,12 @@ pub(super) fn parse(der: &[u8]) -> Result<X509Certificate<'_>, Error> {
 }
 
 fn is_authority(certificate: &X509Certificate<'_>) -> bool {
-    certificate.is_ca() || (certificate.version() == X509Version::V1 && certificate.subject() == certificate.issuer())
+    let is_old_root = certificate.version() == X509Version::V1 && certificate.subject() == certificate.issuer();
+    is_old_root || certificate.is_ca() && may_sign_certificates(certificate)
+}
+
+pub(super) fn may_sign_certificates(certificate: &X509Certificate<'_>) -> bool {
+    certificate.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()))
 }
 
 pub(super) fn is_unconstrained(certificate: &X509Certificate<'_>) -> bool {
@@ -76,6 +83,15 @@ impl Trust {
 
     fn parsed(&self) -> impl Iterator<Item = X509Certificate<'_>> {
         self.certificates.iter().filter_map(|der| store::parse(der))
+    }
+
+    /// Returns the trusted CA certificates with the subject and key of an anchor.
+    pub(super) fn certificates_of(&self, anchor: &TrustAnchor<'_>) -> impl Iterator<Item = X509Certificate<'_>> {
+        let is_same = |other: TrustAnchor<'_>| {
+            other.subject == anchor.subject && other.subject_public_key_info == anchor.subject_public_key_info
+        };
+        let same = self.certificates.iter().filter(move |der| webpki::anchor_from_trusted_cert(der).is_ok_and(is_same));
+        same.filter_map(|der| store::parse(der)).filter(is_authority)
     }
 
     /// Returns the issuers of acceptable certificates. A Java client offers only a certificate from one of them.
