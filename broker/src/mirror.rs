@@ -59,7 +59,9 @@ use crate::partition::directories::Directories;
 use crate::runtime::clock::Clock;
 use crate::runtime::threads::offload::Offload;
 use crate::security::audit::AuditLog;
+use crate::security::owners::Owners;
 use link::Link;
+pub(crate) use link::pattern;
 use wire::{MirrorCall, MirrorError};
 
 /// How often topics, configs, ACLs and group offsets are copied.
@@ -94,6 +96,7 @@ pub(crate) struct Mirrors {
     pub(crate) transport: Transport,
     pub(crate) offload: Offload,
     pub(crate) audit: Arc<AuditLog>,
+    pub(crate) owners: Owners,
     pub(crate) links: Links,
 }
 

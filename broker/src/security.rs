@@ -8,6 +8,7 @@ pub(crate) mod authorizer;
 mod config;
 pub mod login;
 pub(crate) mod mechanisms;
+pub(crate) mod owners;
 pub(crate) mod quotas;
 pub(crate) mod scram;
 pub(crate) mod tls;

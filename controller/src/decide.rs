@@ -29,6 +29,7 @@ pub mod elect_leaders;
 pub mod features;
 pub mod losses;
 pub mod mirrors;
+pub mod owners;
 pub mod partitions;
 pub mod producer_ids;
 pub mod reassign;

@@ -23,7 +23,7 @@ use crate::net::certificates::CERTIFICATE_EXPIRY;
 use crate::runtime::clock::{Clock, SystemClock};
 
 /// The values of [`Finding::check`].
-pub(crate) const CHECKS: [&str; 15] = [
+pub(crate) const CHECKS: [&str; 16] = [
     "quorum",
     "brokers",
     "addresses",
@@ -32,6 +32,7 @@ pub(crate) const CHECKS: [&str; 15] = [
     "replication-factor",
     "racks",
     "topic-configs",
+    "queues",
     "disks",
     "clocks",
     "descriptors",

@@ -118,6 +118,10 @@ pub(crate) fn check(code: i16, message: Option<&str>) -> Result<()> {
     if let Some(message) = message.filter(|message| !has_remedy && !message.is_empty() && *message != code.name()) {
         message.trim_end_matches('.').clone_into(&mut error.message);
     }
+    // Kafka's denials name no right. goatQ's do where the request alone does not show it.
+    if let Some(message) = message.filter(|message| error.kind == ErrorKind::Denied && message.contains(" needs ")) {
+        error.message = format!("permission denied. {}", message.trim_end_matches('.'));
+    }
     Err(error)
 }
 

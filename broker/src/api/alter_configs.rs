@@ -3,6 +3,7 @@
 //! KIP-133. Clients since 2.3 use IncrementalAlterConfigs instead. Broker loggers cannot be changed with this API.
 
 use goatq_controller::decide::configs::{AlterConfigs, ConfigChange, ConfigOperation};
+use goatq_controller::decide::owners::ConfigUpdate;
 use goatq_controller::image::{AclOperation, ConfigResource};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::alter_configs::{
@@ -12,7 +13,8 @@ use goatq_protocol::message::alter_configs::{
 use super::RequestContext;
 use super::common::config_resource::{BROKER_LOGGER, Resource, check_form, outcome, resolve};
 use super::common::distinct::duplicates;
-use super::common::submit::{WireError, submit};
+use super::common::owners::Claims;
+use super::common::submit::WireError;
 use super::common::tls_update;
 
 fn resource_response(resource: &AlterConfigsResource, error: Option<WireError>) -> AlterConfigsResourceResponse {
@@ -45,11 +47,12 @@ pub(crate) async fn handle(cx: &RequestContext, request: AlterConfigsRequest) ->
     let (mut responses, mut changes, mut submitted) = (Vec::new(), Vec::new(), Vec::new());
     let identity = |resource: &AlterConfigsResource| (resource.resource_type, resource.resource_name.clone());
     let repeated = duplicates(request.resources.iter().map(identity));
-    let mut affects_tls = false;
+    let (mut affects_tls, mut claims) = (false, Claims::default());
     for resource in request.resources {
         let configs = resource.configs.iter().map(|config| (&config.name, config.value.is_none()));
         match check_form(repeated.contains(&identity(&resource)), configs)
             .and_then(|()| authorized_resource(cx, &resource))
+            .and_then(|target| claims.add(cx, &target, &as_changes(&resource)).map(|()| target))
         {
             Ok(target) => {
                 match tls_update::check(cx, &target, &as_changes(&resource), true).await {
@@ -68,7 +71,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: AlterConfigsRequest) ->
     }
     if !changes.is_empty() {
         let command = AlterConfigs { resources: changes, validate_only: request.validate_only };
-        let result = submit(cx, command, 0).await;
+        let result = claims.submit(cx, ConfigUpdate::Replace(command)).await;
         if affects_tls {
             cx.node.certificates.reload(cx.node.offload).await;
         }

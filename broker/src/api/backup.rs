@@ -1,6 +1,7 @@
 //! goatQ's own requests for backups; see [`wire`]. They read and write credentials, so all need ALTER on the cluster.
 
 mod holds;
+mod rights;
 mod settings;
 pub(crate) mod wire;
 
@@ -41,7 +42,9 @@ async fn respond(cx: &RequestContext, body: Bytes, records: &mut Bytes) -> Resul
         )));
     }
     let (node, mirrors) = (&*cx.node, &cx.node.mirrors);
-    Ok(match serde_json::from_slice(&request.json).map_err(|_| invalid())? {
+    let call = serde_json::from_slice(&request.json).map_err(|_| invalid())?;
+    rights::check(cx, &call)?;
+    Ok(match call {
         BackupCall::PauseCompaction => {
             node.partitions.pause_compaction(node.clock.monotonic() + COMPACTION_PAUSE);
             MirrorResponse::new(&Ok(node.clock.wall_ms()))

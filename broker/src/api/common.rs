@@ -15,6 +15,7 @@ pub(super) mod group_error;
 pub(super) mod group_membership;
 pub(super) mod join;
 pub(super) mod mutation_quota;
+pub(super) mod owners;
 pub(super) mod partition_error;
 pub(super) mod request_quota;
 pub(super) mod share_group;

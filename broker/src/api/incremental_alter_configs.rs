@@ -4,6 +4,7 @@
 
 use bytestring::ByteString;
 use goatq_controller::decide::configs::{ConfigChange, ConfigOperation, IncrementalAlterConfigs};
+use goatq_controller::decide::owners::ConfigUpdate;
 use goatq_controller::image::AclOperation;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::incremental_alter_configs::{
@@ -14,7 +15,8 @@ use goatq_protocol::message::incremental_alter_configs::{
 use super::RequestContext;
 use super::common::config_resource::{Resource, check_form, outcome, resolve};
 use super::common::distinct::duplicates;
-use super::common::submit::{WireError, submit};
+use super::common::owners::Claims;
+use super::common::submit::WireError;
 use super::common::tls_update;
 use crate::telemetry::loggers::{LoggerError, Loggers};
 
@@ -78,7 +80,7 @@ pub(crate) async fn handle(
     let (mut responses, mut updates, mut submitted) = (Vec::new(), Vec::new(), Vec::new());
     let identity = |resource: &AlterConfigsResource| (resource.resource_type, resource.resource_name.clone());
     let repeated = duplicates(request.resources.iter().map(identity));
-    let mut affects_tls = false;
+    let (mut affects_tls, mut claims) = (false, Claims::default());
     for resource in request.resources {
         let configs = resource.configs.iter().map(|config| {
             let deletes = ConfigOperation::from_id(config.config_operation) == Some(ConfigOperation::Delete);
@@ -86,7 +88,13 @@ pub(crate) async fn handle(
         });
         let parsed = check_form(repeated.contains(&identity(&resource)), configs)
             .and_then(|()| resolve(cx, AclOperation::AlterConfigs, resource.resource_type, &resource.resource_name))
-            .and_then(|target| Ok((target, changes(&resource)?)));
+            .and_then(|target| Ok((target, changes(&resource)?)))
+            .and_then(|(target, changes)| {
+                if let Resource::Stored(target) = &target {
+                    claims.add(cx, target, &changes)?;
+                }
+                Ok((target, changes))
+            });
         match parsed {
             Ok((Resource::Stored(target), changes)) => match tls_update::check(cx, &target, &changes, false).await {
                 Ok(is_tls) => {
@@ -105,7 +113,7 @@ pub(crate) async fn handle(
     }
     if !updates.is_empty() {
         let command = IncrementalAlterConfigs { resources: updates, validate_only: request.validate_only };
-        let result = submit(cx, command, 0).await;
+        let result = claims.submit(cx, ConfigUpdate::Change(command)).await;
         if affects_tls {
             cx.node.certificates.reload(cx.node.offload).await;
         }

@@ -3,6 +3,8 @@
 //! Status needs DESCRIBE on the cluster, changes need ALTER, and calls between brokers need CLUSTER_ACTION. A
 //! standby needs the rights of reading what it copies: ALTER for credentials, and otherwise DESCRIBE_CONFIGS.
 
+mod rights;
+
 use bytes::Bytes;
 use goatq_controller::image::{AclOperation, ConfigKind};
 use goatq_protocol::wire::Versioned;
@@ -40,6 +42,7 @@ async fn respond(cx: &RequestContext, body: Bytes) -> Result<MirrorResponse, Mir
     };
     cx.check_cluster(operation)
         .map_err(|code| MirrorError::new(code, format!("This needs the {operation:?} permission on the cluster.")))?;
+    rights::check(cx, &call).await?;
     let mirrors = &cx.node.mirrors;
     Ok(match call {
         MirrorCall::Create(command) => {
@@ -47,6 +50,7 @@ async fn respond(cx: &RequestContext, body: Bytes) -> Result<MirrorResponse, Mir
             survey.compare_with(&super::describe_configs::own_values(cx));
             if !command.validate_only {
                 cx.log_change("created mirror", &command.mirror.name, format_args!("source={}", command.mirror.source));
+                rights::set_owner(cx, &command.mirror.name).await?;
             }
             MirrorResponse::new(&Ok(survey))
         }
@@ -94,6 +98,7 @@ async fn remove(cx: &RequestContext, options: &Remove) -> Result<Removal, Mirror
     if !options.dry_run {
         cx.log_change("deleted mirror", &options.name, format_args!("delete_topics={}", options.topics));
         changes.iter().for_each(|change| cx.log_change(change.action, &change.resource, &change.details));
+        rights::forget_owner(cx).await;
     }
     Ok(removal)
 }

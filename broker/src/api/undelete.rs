@@ -1,8 +1,8 @@
 //! Undelete (key 58, private version 10003, not advertised): lists, undeletes and purges recoverable topics.
 //!
 //! The ACLs of the name under which a topic was deleted apply. Listing needs DESCRIBE, and a change needs DELETE. An
-//! undelete also needs CREATE on the name that the topic gets. Under another name, it needs READ on the old one, because
-//! the ACLs of the new name will expose the records.
+//! undelete also needs CREATE and WRITE on the name that the topic gets. Under another name, it needs READ on the old
+//! one, because the ACLs of the new name will expose the records.
 
 use bytes::Bytes;
 use bytestring::ByteString;
@@ -136,9 +136,10 @@ fn authorize(cx: &RequestContext, id: Uuid) -> Result<TopicDeletionRecord, WireE
 async fn undelete(cx: &RequestContext, request: UndeleteRequest) -> Result<(), WireError> {
     let UndeleteRequest { topic_id, name, force, .. } = request;
     let deletion = authorize(cx, topic_id)?;
-    cx.check_topic_creation(&name).map_err(refusal)?;
+    cx.require_on_topic(AclOperation::Create, &name, "An undelete")?;
+    cx.require_on_topic(AclOperation::Write, &name, "An undelete")?;
     if name != *deletion.name() {
-        cx.check_topic(AclOperation::Read, deletion.name()).map_err(refusal)?;
+        cx.require_on_topic(AclOperation::Read, deletion.name(), "An undelete under another name")?;
     }
     let command = UndeleteTopic { deletion: (&deletion).into(), name: name.clone(), force };
     let result = if cx.node.image().features.format_level() >= ANNOTATIONS_LEVEL {

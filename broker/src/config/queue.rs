@@ -8,6 +8,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
+pub(crate) use goatq_controller::decide::owners::DEAD_LETTER_TOPIC;
 use goatq_controller::format::BASE_FORMAT_LEVEL;
 use goatq_controller::image::{ConfigKind, ConfigResource, MetadataImage};
 use goatq_controller::topic_name;
@@ -21,7 +22,7 @@ use filter::Filter;
 pub(crate) const MAX_DELAY_MS: i64 = 366 * 86_400_000;
 /// The topic config that allows share groups to write dead letters to a topic.
 pub(crate) const DEAD_LETTERS_ENABLE: &str = "errors.deadletterqueue.group.enable";
-pub(crate) const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+pub(crate) const COPY_RECORD: &str = "errors.deadletterqueue.copy.record.enable";
 
 type Overrides = BTreeMap<String, String>;
 
@@ -151,7 +152,7 @@ impl GroupQueue {
 
     pub(crate) fn build(overrides: &Overrides) -> Self {
         let values = Values(overrides, table::group_key);
-        let copy_record = values.flag("errors.deadletterqueue.copy.record.enable");
+        let copy_record = values.flag(COPY_RECORD);
         let initial_ms = values.parse("queue.retry.backoff.ms");
         Self {
             dead_letters: values.name(DEAD_LETTER_TOPIC).map(|topic| DeadLetterConfig { topic, copy_record }),

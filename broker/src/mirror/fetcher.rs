@@ -339,6 +339,8 @@ impl Fetcher {
 
     fn append(&self, followed: &mut Followed, data: PartitionData, round: u64) -> Result<(), MirrorError> {
         check(data.error_code, "a fetch")?;
+        let (image, topic) = (self.mirrors.applied.image(), &followed.assigned.topic.name);
+        self.mirrors.owners.check_mirror(&image, &self.link.mirror, topic).map_err(MirrorError::unavailable)?;
         let Assigned { partition, leader_epoch, source_epoch, .. } = followed.assigned.clone();
         let Some(cursor) = &mut followed.cursor else { return Ok(()) };
         let fetched = Fetched {

@@ -26,7 +26,7 @@ use crate::runtime::re2::{Alphabet, Pattern};
 const MAX_MESSAGES: usize = 100;
 
 /// Compiles a pattern that must match a whole name.
-pub(super) fn pattern(text: &str) -> Result<Pattern, MirrorError> {
+pub(crate) fn pattern(text: &str) -> Result<Pattern, MirrorError> {
     Pattern::new(text, Alphabet::Unicode)
         .map_err(|error| MirrorError::invalid(format!("Invalid pattern {text:.200}: {error}.")))
 }

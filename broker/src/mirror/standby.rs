@@ -34,7 +34,7 @@ pub(crate) fn selected(mirror: &MirrorRecord) -> Vec<(&'static str, ConfigKind)>
     KINDS.into_iter().filter(|(word, _)| words.split(',').any(|given| given == *word)).collect()
 }
 
-fn kinds(mirror: &MirrorRecord) -> Vec<ConfigKind> {
+pub(crate) fn kinds(mirror: &MirrorRecord) -> Vec<ConfigKind> {
     selected(mirror).into_iter().map(|(_, kind)| kind).collect()
 }
 

@@ -75,7 +75,12 @@ impl Mirrors {
         source: &SourceMetadata,
         only: Option<&Pattern>,
     ) -> Result<Vec<String>, MirrorError> {
-        let TopicPlan { create, grow, configure, mut problems, .. } = self.plan_topics(link, source, only).await?;
+        let TopicPlan { mut create, grow, configure, mut problems, .. } = self.plan_topics(link, source, only).await?;
+        let image = self.applied.image();
+        create.retain(|(topic, _)| {
+            let allowed = self.owners.check_mirror(&image, &link.mirror, &topic.name);
+            allowed.map_err(|denial| problems.push(format!("topic {}: {denial}", topic.name))).is_ok()
+        });
         let mut changes: Vec<_> =
             creation_chunks(&create).map(|topics| MirrorChange::AddTopics(topics.to_vec())).collect();
         changes.extend(grow.chunks(TOPICS_PER_REQUEST).map(|topics| MirrorChange::AddPartitions(topics.to_vec())));

@@ -4,7 +4,7 @@
 //! Alter imply Describe, and AlterConfigs implies DescribeConfigs; these implications apply only to allow rules.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -19,6 +19,10 @@ const WILDCARD_PRINCIPAL: &str = "User:*";
 const WILDCARD: &str = "*";
 /// A name that no resource has.
 const UNUSED_NAME: &str = "\u{10ffff}";
+/// An address that no client has.
+const UNUSED_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::BROADCAST);
+/// The cluster's ACL resource name.
+pub(crate) const CLUSTER: &str = "kafka-cluster";
 
 /// Authorizer settings, present if `authorizer.class.name` is set.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -211,6 +215,35 @@ impl Authorizer {
         let prefixed = rules.prefixed.get(&kind).into_iter().flatten().map(|(name, _)| format!("{name}{UNUSED_NAME}"));
         let mut names = literal.chain(prefixed).chain([UNUSED_NAME.to_owned()]);
         names.any(|name| self.allows(client, operation, kind, &name))
+    }
+
+    /// Names a user who passes a test of its rights on these resources.
+    ///
+    /// It tries the principals in their ACLs, and `User:*` for all others. It tries each from an address that no ACL
+    /// names, and from both ends of each network that the ACLs name for it.
+    pub(crate) fn find_user(
+        &self,
+        resources: &[(ResourceType, &str)],
+        test: impl Fn(PrincipalContext<'_>) -> bool,
+    ) -> Option<String> {
+        let rules = Arc::clone(&self.rules.read());
+        let mut named = BTreeMap::<ByteString, BTreeSet<IpAddr>>::new();
+        for (kind, name) in resources {
+            rules.visit_matching(*kind, name, |rule| {
+                let addresses = named.entry(rule.principal.clone()).or_default();
+                if let Some(Hosts::Network(network)) = rule.hosts {
+                    addresses.extend([network.network(), network.broadcast()]);
+                }
+                false
+            });
+        }
+        let (shared, none) = (named.remove(WILDCARD_PRINCIPAL).unwrap_or_default(), BTreeSet::new());
+        let users = named.iter().map(|(principal, own)| (&**principal, own));
+        std::iter::once((WILDCARD_PRINCIPAL, &none)).chain(users).find_map(|(principal, own)| {
+            let mut addresses = std::iter::once(&UNUSED_ADDRESS).chain(own).chain(&shared).copied();
+            let address = addresses.find(|&address| test(PrincipalContext { principal, address }))?;
+            Some(if address == UNUSED_ADDRESS { principal.to_owned() } else { format!("{principal} at {address}") })
+        })
     }
 }
 

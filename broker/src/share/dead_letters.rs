@@ -26,6 +26,7 @@ use crate::partition::{AppendError, ClientAppend, CommitError, Partition, Partit
 use crate::runtime::backoff::exponential_delay;
 use crate::runtime::clock::Clock;
 use crate::runtime::threads::offload::Offload;
+use crate::security::owners::{DeadLetterRoute, Denial, Owners};
 use crate::telemetry::metrics::queues::{Outcome, QueueOutcomes};
 use batch::LetterBatch;
 
@@ -66,6 +67,8 @@ pub(crate) enum DeadLetterError {
     NotEnabled,
     #[error("the dead-letter topic's name must start with {0:?} (errors.deadletterqueue.topic.name.prefix)")]
     Prefix(String),
+    #[error(transparent)]
+    Denied(#[from] Denial),
     #[error("cannot create the dead-letter topic: {0}")]
     Create(#[from] AutoCreateError),
     #[error("cannot read the records: {0}")]
@@ -104,6 +107,7 @@ pub(crate) struct DeadLetterParts {
     pub(crate) auto_create: AutoCreate,
     pub(crate) peers: InterBrokerClient,
     pub(crate) offload: Offload,
+    pub(crate) owners: Owners,
 }
 
 /// The dead-letter writer of a node.
@@ -123,10 +127,17 @@ impl DeadLetters {
     /// Writes one batch of `letters`, whose offsets ascend. Returns how many leading letters the group may archive: all
     /// if it has no dead-letter topic, and 0, after a backoff, if the write failed. Cancel-safe.
     pub(crate) async fn write(&self, group: &str, source: &Arc<Partition>, letters: &[DeadLetter]) -> usize {
-        let config = GroupQueue::of(&self.parts.applied.image(), group).dead_letters;
+        let image = self.parts.applied.image();
+        let config = GroupQueue::of(&image, group).dead_letters;
         let Some(config) = config.filter(|_| !letters.is_empty()) else { return letters.len() };
         let key = (group.to_owned(), source.topic_id(), source.index());
-        let error = match Box::pin(self.try_write(group, &config, source, letters)).await {
+        let allowed = self.authorize(&image, group, source.topic());
+        drop(image);
+        let written = match allowed {
+            Ok(()) => Box::pin(self.try_write(group, &config, source, letters)).await,
+            Err(denial) => Err(denial.into()),
+        };
+        let error = match written {
             Ok(written) => {
                 self.failures.lock().remove(&key);
                 self.outcomes.count(group, source.topic(), Outcome::DeadLettered, written as u64);
@@ -149,13 +160,25 @@ impl DeadLetters {
         0
     }
 
-    /// Returns why a share partition cannot write to `topic`: a wrong config, or the failure of its last write.
+    /// Returns why a share partition cannot write to `topic`: a wrong config, a missing right, or its last failure.
     pub(super) fn problem(&self, group: &str, source: &Partition, topic: &str) -> Option<String> {
-        self.check_topic(&self.parts.applied.image(), topic).err().map(|error| error.to_string()).or_else(|| {
+        let image = self.parts.applied.image();
+        let checked =
+            self.check_topic(&image, topic).and_then(|()| Ok(self.authorize(&image, group, source.topic())?));
+        checked.err().map(|error| error.to_string()).or_else(|| {
             let failures = self.failures.lock();
             let failure = failures.get(&(group.to_owned(), source.topic_id(), source.index()))?;
             (self.parts.clock.monotonic() < failure.at + FAILURE_TTL).then(|| failure.message.clone())
         })
+    }
+
+    /// Checks that the ACLs let the group's dead letters go from `source` to its dead-letter topic, if it has one.
+    pub(super) fn authorize(&self, image: &MetadataImage, group: &str, source: &str) -> Result<(), Denial> {
+        let Some(config) = GroupQueue::of(image, group).dead_letters else { return Ok(()) };
+        let creates = image.topics.by_name(&config.topic).is_none()
+            && self.parts.config.with_layers(DeadLetterPolicy::build).auto_create;
+        let route = DeadLetterRoute { group, source, target: &config.topic, copies: config.copy_record, creates };
+        self.parts.owners.check_dead_letters(image, route)
     }
 
     fn check_topic(&self, image: &MetadataImage, topic: &str) -> Result<(), DeadLetterError> {

@@ -1,5 +1,6 @@
 //! Loads and describes the share partitions that this node leads, whether or not they have consumers.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,24 +13,41 @@ use super::{Loaded, Shares};
 use crate::config::queue::{GroupQueue, has_queues};
 use crate::coordinator::share::listing::ListedSharePartition;
 use crate::partition::{Partition, PartitionRegistry};
+use crate::telemetry::health::{Health, Problem};
 
 /// How often the node looks for queues that it has not loaded.
 const LOAD_INTERVAL: Duration = Duration::from_secs(3);
 const CONCURRENT_LOADS: usize = 16;
+/// The most queues that a node reports for a missing right.
+const MAX_PROBLEMS: usize = 20;
 
 impl Shares {
     /// Keeps this node's queues loaded, so that they expire records, write dead letters and have metrics.
-    pub(crate) async fn keep_queues_loaded(self: Arc<Self>, partitions: Arc<PartitionRegistry>) {
+    pub(crate) async fn keep_queues_loaded(self: Arc<Self>, partitions: Arc<PartitionRegistry>, health: Arc<Health>) {
         let rounds = async {
             loop {
                 tokio::time::sleep(LOAD_INTERVAL).await;
                 let image = self.images.borrow().clone();
-                if has_queues(&image) && self.config.current().quorum.is_broker {
-                    self.load_led(&partitions, |_, _| true).await;
-                }
+                let led = match has_queues(&image) && self.config.current().quorum.is_broker {
+                    true => self.load_led(&partitions, |_, _| true).await,
+                    false => Vec::new(),
+                };
+                health.set_problems("queues", self.denials(&led));
             }
         };
         self.cancel.run_until_cancelled(rounds).await;
+    }
+
+    /// Returns a problem for each queue whose dead letters the ACLs forbid.
+    fn denials(&self, led: &[(ListedSharePartition, Arc<Partition>)]) -> Vec<Problem> {
+        let (image, mut queues) = (self.images.borrow().clone(), BTreeSet::new());
+        let started = led.iter().filter(|(listed, _)| has_started(listed));
+        queues.extend(started.map(|(listed, partition)| (&*listed.group, partition.topic())));
+        let problems = queues.into_iter().filter_map(|(group, topic)| {
+            let denial = self.dead_letters.authorize(&image, group, topic).err()?;
+            Some(Problem::degraded(format!("queue {group:.249} keeps its dead letters back, because {denial}")))
+        });
+        problems.take(MAX_PROBLEMS).collect()
     }
 
     /// Describes the share partitions, plain ones too, whose group and topic are wanted.
@@ -46,7 +64,7 @@ impl Shares {
                     in_flight: plain.in_flight(self.clock.monotonic()),
                     ..stored_stats(&listed, &partition).await
                 },
-                None if self.has_queue_settings(&listed.group, &partition) => continue,
+                None if has_started(&listed) && self.has_queue_settings(&listed.group, &partition) => continue,
                 None => stored_stats(&listed, &partition).await,
             };
             described.push(self.report(&listed.group, &partition, stats));
@@ -87,7 +105,8 @@ impl Shares {
     }
 
     async fn load_if_queue(self: &Arc<Self>, (listed, partition): &(ListedSharePartition, Arc<Partition>)) {
-        if self.has_queue_settings(&listed.group, partition)
+        if has_started(listed)
+            && self.has_queue_settings(&listed.group, partition)
             && let Err(error) =
                 self.get_or_load(listed.key(), partition, &self.queue_rules(&listed.group, partition).share).await
         {
@@ -113,6 +132,12 @@ impl Shares {
             dead_letter_topic,
         }
     }
+}
+
+/// Whether a user with Read on the topic has fetched from the partition or set its offset. A subscription needs only
+/// Describe, so it must not make the broker read, filter or dead-letter records.
+fn has_started(listed: &ListedSharePartition) -> bool {
+    listed.start_offset >= 0
 }
 
 /// Returns the figures of a plain share partition. Its oldest record has the age of its batch.

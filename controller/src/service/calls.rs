@@ -33,6 +33,7 @@ use crate::{
         features::UpdateFeatures,
         losses::ReportLosses,
         mirrors::{ChangeMirror, CreateMirror},
+        owners::{ConfigureWithOwner, SetMirrorOwner},
         partitions::CreatePartitions,
         producer_ids::AllocateProducerIds,
         reassign::AlterPartitionReassignments,
@@ -175,6 +176,7 @@ calls! {
     HideTopics, PurgeTopics, UndeleteTopic, UndeleteWithGrace,
     ChangeRemoteLog, RemoveRemoteLogs, SwapStoreAnnotation,
     AlterToken, CreateToken, RemoveExpiredTokens, RecordBackup,
+    ConfigureWithOwner, SetMirrorOwner,
     ChangeMirror, CreateMirror,
     AllocateProducerIds, AlterConfigs, AlterPartition, AlterPartitionReassignments, AssignDirectories, ChangeBroker, CreateAcls,
     DeleteAcls, DeleteTopics, ElectLeaders, IncrementalAlterConfigs, RegisterBroker, ReportLosses, UnregisterBroker;

@@ -32,7 +32,7 @@ pub(crate) fn succeeds(node: &Node, words: &str) -> String {
 }
 
 #[track_caller]
-fn fails(node: &Node, words: &str, message: &str) {
+pub(crate) fn fails(node: &Node, words: &str, message: &str) {
     let (succeeded, output) = goatq(node, words);
     assert!(!succeeded && output.contains(message), "{words}: {output}");
 }

@@ -8,6 +8,7 @@ mod admin_log;
 mod audit;
 mod forwarding;
 pub(crate) mod nodes;
+mod on_behalf;
 mod quotas;
 mod sasl;
 mod sessions;

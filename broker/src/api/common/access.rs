@@ -8,11 +8,10 @@ use std::sync::Arc;
 use goatq_controller::image::{AclOperation, ResourceType};
 use goatq_protocol::ErrorCode;
 
+use super::submit::WireError;
 use crate::api::RequestContext;
+pub(in crate::api) use crate::security::authorizer::CLUSTER;
 use crate::security::authorizer::{Authorizer, PrincipalContext};
-
-/// The cluster's ACL resource name.
-pub(in crate::api) const CLUSTER: &str = "kafka-cluster";
 
 impl RequestContext {
     /// Returns the authorizer, or `None` if the client may do everything.
@@ -74,6 +73,37 @@ impl RequestContext {
     pub(in crate::api) fn check_topic(&self, operation: AclOperation, name: &str) -> Result<(), ErrorCode> {
         let is_authorized = self.authorize(operation, ResourceType::Topic, name);
         is_authorized.then_some(()).ok_or(ErrorCode::TopicAuthorizationFailed)
+    }
+
+    /// Authorizes `operation` on a topic for an `action` that implies it. Create and Delete on the cluster count too.
+    ///
+    /// # Errors
+    /// Returns `TOPIC_AUTHORIZATION_FAILED` with a message that names the right.
+    pub(in crate::api) fn require_on_topic(
+        &self,
+        operation: AclOperation,
+        name: &str,
+        action: &str,
+    ) -> Result<(), WireError> {
+        if matches!(operation, AclOperation::Create | AclOperation::Delete) && self.may_on_cluster(operation) {
+            return Ok(());
+        }
+        let message = || format!("{action} needs {operation:?} on topic {name:.249}.").into();
+        self.check_topic(operation, name).map_err(|code| (code, message()))
+    }
+
+    /// Like [`Self::require_on_topic`], for a group.
+    ///
+    /// # Errors
+    /// Returns `GROUP_AUTHORIZATION_FAILED` with a message that names the right.
+    pub(in crate::api) fn require_on_group(
+        &self,
+        operation: AclOperation,
+        id: &str,
+        action: &str,
+    ) -> Result<(), WireError> {
+        let message = || format!("{action} needs {operation:?} on group {id:.249}.").into();
+        self.check_group(operation, id).map_err(|code| (code, message()))
     }
 
     /// Authorizes `operation` on a group.

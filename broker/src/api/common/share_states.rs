@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytestring::ByteString;
 use futures_util::StreamExt;
 use futures_util::stream;
+use goatq_controller::image::{AclOperation, ResourceType};
 use goatq_protocol::Uuid;
 
 use crate::api::RequestContext;
@@ -50,13 +51,19 @@ pub(in crate::api) async fn initialize_state(
 /// Initializes the partitions that a heartbeat found missing, and returns whether the group gained any.
 ///
 /// A new topic starts as `share.auto.offset.reset` says. A partition that is added to a known topic starts at offset 0,
-/// because producers may use it before the group notices it (KAFKA-20742).
+/// because producers may use it before the group notices it (KAFKA-20742). A start offset makes a queue read
+/// the partition, so only a member with Read on the topic sets one.
 pub(in crate::api) async fn initialize_subscribed(
     cx: &RequestContext,
     group: &ByteString,
     missing: &UninitializedPartitions,
 ) -> Result<bool, GroupError> {
-    let starts = iter_partitions(&missing.partitions).map(|(topic, partition)| match missing.known.contains(&topic) {
+    let image = cx.node.image();
+    let may_read = |id: &Uuid| {
+        image.topics.by_id(id).is_some_and(|it| cx.is_authorized(AclOperation::Read, ResourceType::Topic, &it.name))
+    };
+    let allowed = iter_partitions(&missing.partitions).filter(|(id, _)| !missing.known.contains(id) || may_read(id));
+    let starts = allowed.map(|(topic, partition)| match missing.known.contains(&topic) {
         true => (topic, partition, ADDED_PARTITION_EPOCH, 0),
         false => (topic, partition, missing.epoch, UNINITIALIZED_START_OFFSET),
     });

@@ -17,11 +17,10 @@ use crate::admin::{Admin, AdminError, ErrorKind};
 use crate::cli::connect::ClientArgs;
 use crate::cli::table::{escape, optional};
 use crate::cli::{exit, parse};
-use crate::config::queue::{DEAD_LETTER_TOPIC, DEAD_LETTERS_ENABLE};
+use crate::config::queue::{COPY_RECORD, DEAD_LETTER_TOPIC, DEAD_LETTERS_ENABLE};
 use crate::config::table::group_key;
 
 const QUEUE_ENABLE: &str = "queue.enable";
-const COPY_RECORD: &str = "errors.deadletterqueue.copy.record.enable";
 const DEFAULT_PREFIX: &str = "dlq.";
 /// Fits a record from the largest decompressed batch of a queue, with a dead letter's headers.
 const MAX_DEAD_LETTER_BYTES: usize = 17 << 20;

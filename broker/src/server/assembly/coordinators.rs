@@ -92,7 +92,7 @@ pub(super) fn start(
     tracker.spawn(placement::follow(groups.clone(), partitions.clone(), applied.watch(), cancel.clone()));
     tracker.spawn(placement::follow(txns.clone(), partitions.clone(), applied.watch(), cancel.clone()));
     tracker.spawn(placement::follow(share_states.clone(), partitions.clone(), applied.watch(), cancel.clone()));
-    tracker.spawn(shares.clone().keep_queues_loaded(partitions.clone()));
+    tracker.spawn(shares.clone().keep_queues_loaded(partitions.clone(), starting.health.clone()));
     Coordinators { groups, txns, share_states, shares, markers, inter_broker, producer_ids }
 }
 

@@ -14,6 +14,7 @@ use crate::coordinator::group::GroupCoordinator;
 use crate::mirror::{Links, Mirrors, PEER_WAIT};
 use crate::partition::PartitionRegistry;
 use crate::partition::directories::Directories;
+use crate::security::owners::Owners;
 
 pub(super) fn start(
     starting: &StartupContext,
@@ -38,6 +39,7 @@ pub(super) fn start(
         transport: starting.transport.clone(),
         offload: starting.offload,
         audit: starting.audit.clone(),
+        owners: Owners::new(starting.access.clone(), starting.audit.clone()),
         links: Links::default(),
     });
     starting.tracker.spawn(mirrors.clone().run(starting.cancel.clone()));

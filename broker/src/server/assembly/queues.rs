@@ -11,6 +11,7 @@ use crate::cluster::inter_broker::InterBrokerClient;
 use crate::cluster::lost::LostBrokers;
 use crate::cluster::metadata::applied::AppliedMetadata;
 use crate::partition::PartitionRegistry;
+use crate::security::owners::Owners;
 use crate::share::dead_letters::{COMMIT_TIMEOUT, DeadLetterParts, DeadLetters};
 
 pub(super) fn dead_letters(
@@ -30,5 +31,6 @@ pub(super) fn dead_letters(
         auto_create: AutoCreate::new(controller.clone(), starting.config.clone(), applied.clone()),
         peers: InterBrokerClient::new(replication::peers(&config, routing, ("dead-letters", COMMIT_TIMEOUT))),
         offload: starting.offload,
+        owners: Owners::new(starting.access.clone(), starting.audit.clone()),
     })
 }

@@ -9,11 +9,11 @@ use goatq_protocol::frame::{PREFIX_LEN, decode_response, encode_request};
 use goatq_protocol::message::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse};
 use goatq_protocol::wire::{Message, Request};
 
-const VERSION: i16 = 10_001;
+pub(super) const VERSION: i16 = 10_001;
 
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = Envelope, versions = "10001", flexible = "10001+")]
-struct ForwardRequest {
+pub(super) struct ForwardRequest {
     principal: ByteString,
     peer: ByteString,
     listener: ByteString,
@@ -22,13 +22,13 @@ struct ForwardRequest {
 
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = Envelope, versions = "10001", flexible = "10001+")]
-struct ForwardResponse {
+pub(super) struct ForwardResponse {
     error_code: i16,
     user_throttle_ms: i64,
-    frame: Bytes,
+    pub(super) frame: Bytes,
 }
 
-fn wrap(principal: &str, request: &impl Request, version: i16) -> ForwardRequest {
+pub(super) fn wrap(principal: &str, request: &impl Request, version: i16) -> ForwardRequest {
     let frame = Bytes::from(encode_request(1, None, request, version).unwrap().concat()).slice(PREFIX_LEN..);
     ForwardRequest { principal: principal.into(), peer: "192.0.2.1:1".into(), listener: "PLAINTEXT".into(), frame }
 }

@@ -1,0 +1,103 @@
+//! Owners: the users for whom brokers copy records after a request has ended.
+//!
+//! An owner is an annotation whose value only brokers interpret. Below [`ANNOTATIONS_LEVEL`] none is stored.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::configs::{AlterConfigs, AlterConfigsResponse, IncrementalAlterConfigs};
+use super::{Command, Context, Decision};
+use crate::format::ANNOTATIONS_LEVEL;
+use crate::image::ConfigKind;
+use crate::record::{MetadataRecord, annotation};
+
+/// The subject of the owners of dead letters, by group. Only a group with a dead-letter topic has one.
+pub const DEAD_LETTER_OWNERS: &str = "dead-letter-owner";
+/// The subject of the owners of mirrors, by mirror id.
+pub const MIRROR_OWNERS: &str = "mirror-owner";
+/// The group config that names the dead-letter topic.
+pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+
+/// Either kind of config change.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum ConfigUpdate {
+    /// Replaces whole configs.
+    Replace(AlterConfigs),
+    /// Changes single values.
+    Change(IncrementalAlterConfigs),
+}
+
+/// Changes configs and, in the same entry, the owners of the groups' dead letters.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct ConfigureWithOwner {
+    /// The change.
+    pub update: ConfigUpdate,
+    /// The groups whose dead letters the change turns on or directs.
+    pub claimed: BTreeSet<String>,
+    /// Their new owner. `None` leaves them without one.
+    pub owner: Option<String>,
+}
+
+impl Command for ConfigureWithOwner {
+    type Response = AlterConfigsResponse;
+
+    fn decide(self, cx: &mut Context<'_>) -> Decision<AlterConfigsResponse> {
+        let (validate_only, mut decision) = match self.update {
+            ConfigUpdate::Replace(command) => (command.validate_only, command.decide(cx)),
+            ConfigUpdate::Change(command) => (command.validate_only, command.decide(cx)),
+        };
+        if validate_only || cx.image.features.format_level() < ANNOTATIONS_LEVEL {
+            return decision;
+        }
+        let mut new_topics = BTreeMap::new();
+        for record in &decision.records {
+            if let MetadataRecord::Config(config) = record
+                && config.resource_type == ConfigKind::Group.id()
+                && config.key == DEAD_LETTER_TOPIC
+            {
+                new_topics.insert(config.resource_name.to_string(), config.value.clone());
+            }
+        }
+        let changed = decision.response.resources.iter().filter(|(it, ok)| it.kind == ConfigKind::Group && ok.is_ok());
+        for (group, _) in changed {
+            let old_topic = cx.image.configs.value(group, DEAD_LETTER_TOPIC);
+            let topic = new_topics.get(&group.name).map_or(old_topic, Option::as_deref);
+            let old = cx.image.annotations().get(DEAD_LETTER_OWNERS, &group.name);
+            let new = if self.claimed.contains(&group.name) { self.owner.as_deref() } else { old };
+            let new = new.filter(|_| topic.is_some_and(|topic| !topic.trim().is_empty()));
+            if new != old {
+                decision.records.push(annotation(DEAD_LETTER_OWNERS, &group.name, new));
+            }
+        }
+        decision
+    }
+}
+
+/// Sets the owner of a mirror, and removes the owners of deleted mirrors.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct SetMirrorOwner {
+    /// The mirror's name.
+    pub name: String,
+    /// `None` leaves it without one.
+    pub owner: Option<String>,
+}
+
+impl Command for SetMirrorOwner {
+    type Response = ();
+
+    fn decide(self, cx: &mut Context<'_>) -> Decision<()> {
+        if cx.image.features.format_level() < ANNOTATIONS_LEVEL {
+            return Decision::unchanged(());
+        }
+        let (mirrors, owners) = (cx.image.topics.mirrors(), cx.image.annotations());
+        let obsolete = owners.of(MIRROR_OWNERS).filter(|(id, _)| mirrors.iter().all(|it| it.id.to_string() != *id));
+        let mut records: Vec<_> = obsolete.map(|(id, _)| annotation(MIRROR_OWNERS, id, None)).collect();
+        let id = mirrors.by_name(&self.name).map(|mirror| mirror.id.to_string());
+        if let Some(id) = id.filter(|id| owners.get(MIRROR_OWNERS, id) != self.owner.as_deref()) {
+            records.push(annotation(MIRROR_OWNERS, &id, self.owner.as_deref()));
+        }
+        Decision { records, response: () }
+    }
+}
