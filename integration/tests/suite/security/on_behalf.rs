@@ -234,7 +234,7 @@ const PATHS: &[Path] = &[
 
 /// The private requests and configs that neither send records to another place nor show their content.
 const NO_RECORDS: &str = "
-    describe_activity describe_tiering list_share_partitions queue_state
+    describe_activity describe_tiering list_share_partitions queue_state tiered_store
 
     cleanup.policy compression.gzip.level compression.lz4.level compression.type compression.zstd.level
     delete.retention.ms durability file.delete.delay.ms flush.messages flush.ms follower.replication.throttled.replicas
