@@ -100,7 +100,8 @@ impl RemoteLog {
     /// Writes a page again from the objects that it listed. Returns `false` if one of them is gone.
     pub(crate) async fn rebuild_page(&self, page: RemoteEntry) -> Result<bool> {
         let bucket = self.store.bucket()?;
-        let mut objects = bucket.list(&self.layout.partition(self.manifest.topic_id, self.manifest.partition_id));
+        let layout = if page.level > 1 { self.layout.pages() } else { self.layout.clone() };
+        let mut objects = bucket.list(&layout.partition(self.manifest.topic_id, self.manifest.partition_id));
         let mut candidates: Vec<RemoteEntry> = Vec::new();
         while let Some(object) = objects.try_next().await? {
             let Some(ObjectId(name)) = ObjectId::parse(&self.layout, &object.key) else { continue };

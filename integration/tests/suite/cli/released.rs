@@ -85,7 +85,7 @@ impl Upgraded {
 #[track_caller]
 fn assert_records(cli: &Cli, topic: &str, offsets: impl IntoIterator<Item = i32>) {
     let expected: String = offsets.into_iter().map(|offset| format!("{offset}:{offset},")).collect();
-    assert_eq!(cli.ok(&format!("topic consume {topic} --exit --format %o:%v,")), expected);
+    assert_eq!(cli.ok(&format!("topic consume {topic} --exit --read-committed --format %o:%v,")), expected);
 }
 
 fn segments(store: &Path) -> Vec<PathBuf> {
