@@ -307,7 +307,7 @@ async fn promote(client: &ClientArgs, admin: &Admin, arguments: &PromoteArgs) ->
         let Promotion { topics, partitions, aborted_transactions, blockers, warnings, .. } = &promotion;
         if !blockers.is_empty() {
             let advice = "Stop the source's clients and try again. If the source is lost, use --force.";
-            return section("Not promoted", blockers) + if is_blocked_by_gaps(&promotion) { "" } else { advice };
+            return section("Not promoted", blockers) + if is_blocked_by_gaps(&promotion) { "To promote despite the gaps, use --accept-gaps." } else { advice };
         }
         let (promoted, aborted) = if *dry_run { ("Would promote", "abort") } else { ("Promoted", "aborted") };
         format!(

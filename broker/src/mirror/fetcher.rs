@@ -3,10 +3,10 @@
 //! The next fetch overlaps with writing and replicating the last. Memory does not depend on the backlog: a response is
 //! appended only when the one before is durable, and a partition has at most two appends above its high watermark.
 
+mod deletions;
 mod stalls;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -75,6 +75,8 @@ struct Followed {
     served_in: u64,
     /// Since when the source's quota has withheld its next records.
     withheld_since: Option<Instant>,
+    /// The newest timestamp in the local log's last batch when the cursor was opened.
+    last_timestamp: Option<i64>,
     failures: u32,
     /// `None` once the partition has stopped for good.
     retry_at: Option<Instant>,
@@ -83,7 +85,16 @@ struct Followed {
 impl Followed {
     fn new(assigned: Assigned) -> Self {
         let retry_at = Some(Instant::now());
-        Self { assigned, cursor: None, previous_end: 0, served_in: 0, withheld_since: None, failures: 0, retry_at }
+        Self {
+            assigned,
+            cursor: None,
+            previous_end: 0,
+            served_in: 0,
+            withheld_since: None,
+            last_timestamp: None,
+            failures: 0,
+            retry_at,
+        }
     }
 
     fn id(&self) -> PartitionId {
@@ -218,6 +229,7 @@ impl Fetcher {
             let (producer_epoch, first_offset) = (producer.producer_epoch, producer.current_txn_start_offset);
             (producer.producer_id, OpenTxn { producer_epoch, first_offset })
         });
+        followed.last_timestamp = last_batch.map(|last| last.max_timestamp);
         let epoch_has_started = partition.log().latest_epoch() == Some(leader_epoch);
         let log = LocalLog { end, last_batch, open: open.collect(), leader_epoch, epoch_has_started };
         followed.cursor = Some(Cursor::new(log, self.ids));
@@ -288,38 +300,6 @@ impl Fetcher {
         Ok(())
     }
 
-    /// Notes offsets that the source has deleted, unless that was before the copy began. Returns whether it did.
-    fn note_gap(&self, assigned: &Assigned, gap: Range<i64>) -> bool {
-        let has_begun = gap.start > 0 || self.link.gaps(&self.mirrors.applied.image(), assigned.id()).is_some();
-        // A deposed leader's log ends early.
-        if gap.is_empty() || !has_begun || assigned.partition.check_leader(assigned.leader_epoch).is_err() {
-            return false;
-        }
-        tracing::warn!(
-            mirror = &*self.link.mirror.name,
-            topic = &*assigned.topic.name,
-            partition = assigned.partition.index(),
-            first_offset = gap.start,
-            last_offset = gap.end - 1,
-            "the source deleted offsets before the mirror copied them; see `goatq mirror status`"
-        );
-        self.link.unrecorded_gaps.lock().entry(assigned.id()).or_default().add(gap);
-        true
-    }
-
-    /// Advances the log start offset to the source's, durably: nothing repeats that once the source is lost. Blocks.
-    fn follow_log_start(&self, assigned: &Assigned, source_start: i64) -> Result<(), MirrorError> {
-        let Assigned { partition, topic, leader_epoch, .. } = assigned;
-        let before = partition.log_start_offset();
-        partition.follow_log_start(*leader_epoch, source_start).map_err(MirrorError::unavailable)?;
-        if partition.log_start_offset() > before
-            && let Some(dir) = self.mirrors.directory_of(&topic.name, partition.index())
-        {
-            dir.save_start_offset(partition.log().name()).map_err(MirrorError::unavailable)?;
-        }
-        Ok(())
-    }
-
     /// Appends a response. Blocks.
     fn append_all(
         &self,
@@ -365,10 +345,8 @@ impl Fetcher {
         // The log start offset moves even if the disk is full, because that is what frees space.
         let (id, new_end) = ((partition.topic_id(), partition.index()), cursor.end());
         self.follow_log_start(&followed.assigned, fetched.log_start)?;
-        if new_end == 0 && fetched.log_start == 0 && self.link.gaps(&self.mirrors.applied.image(), id).is_none() {
-            self.link.unrecorded_gaps.lock().entry(id).or_default();
-            self.link.began.notify_one();
-        }
+        self.note_beginning(&followed.assigned, end..new_end, fetched.log_start);
+        self.note_compaction(followed, &batches, end, fetched.log_start);
         if bytes > 0 {
             if !self.mirrors.has_space(&followed.assigned.topic.name, partition.index()) {
                 return Err(MirrorError::unavailable("the log directory is full"));
@@ -383,8 +361,11 @@ impl Fetcher {
             self.on_served(followed);
         }
         let (state, source_end, seen_at) = (MirrorState::Mirroring, Some(fetched.high_watermark), Some(Instant::now()));
-        let progress = Progress { leader_epoch, state, message: None, source_epoch, source_end, seen_at };
-        self.link.progress.lock().insert(id, progress);
+        let mut all = self.link.progress.lock();
+        let progress = all.entry(id).or_default();
+        let caught_up_ms =
+            (new_end >= fetched.high_watermark).then(|| self.mirrors.clock.wall_ms()).or(progress.caught_up_ms);
+        *progress = Progress { leader_epoch, state, message: None, source_epoch, source_end, seen_at, caught_up_ms };
         Ok(())
     }
 

@@ -3,13 +3,18 @@
 //! A leader records a gap before its log passes it: in the metadata or, at format level 2, in its memory. The gap is a
 //! problem until it is *consumed* or an operator accepts it. It is consumed once the partition has a group, every group
 //! has committed an offset beyond the gap on the source, and no group reads the copy.
+//!
+//! Compaction removes a tombstone `delete.retention.ms` after it has removed the key's values, at the earliest. A
+//! mirror that stays behind for longer may have copied a value and never see its tombstone. Such a gap is never consumed.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use goatq_controller::decide::mirrors::{GapChange, Gaps, MirrorChange};
 use goatq_controller::format::ANNOTATIONS_LEVEL;
 use goatq_controller::image::MetadataImage;
 use goatq_protocol::Uuid;
+use goatq_protocol::record::Batch;
 use tokio::time::{sleep, timeout};
 
 use super::link::{Link, pattern};
@@ -21,10 +26,30 @@ const PARTITIONS_PER_REQUEST: usize = 1_000;
 /// Says what a partition lacks.
 pub(super) fn missing(report: &PartitionReport) -> String {
     let status = &report.status;
-    format!(
-        "{}-{}: the source deleted offset(s) {} before the mirror copied them",
-        status.topic, status.partition, status.gaps
-    )
+    format!("{}-{}: the source {} before the mirror copied them", status.topic, status.partition, status.gaps)
+}
+
+/// Says what a partition lacks, and what to do.
+pub(super) fn problem(mirror: &str, report: &PartitionReport) -> String {
+    let remedy = match report.status.gaps.may_lack_tombstones() {
+        true => "the copy may have keys that the source deleted, so delete the topic here to copy it anew, or",
+        false => "check its consumers, then",
+    };
+    format!("{}; {remedy} run `goatq mirror accept-gaps {mirror}`", missing(report))
+}
+
+/// Returns the first and last offsets from `from` on at which compaction has removed records, as one range.
+pub(super) fn compacted(batches: &[Batch], from: i64) -> Option<Range<i64>> {
+    let (mut next, mut found) = (from, None::<Range<i64>>);
+    for header in batches.iter().map(Batch::header).filter(|header| header.next_offset() > from) {
+        let end =
+            if header.record_count <= header.last_offset_delta { header.next_offset() } else { header.base_offset };
+        if next < end {
+            found.get_or_insert(next..end).end = end;
+        }
+        next = header.next_offset();
+    }
+    found
 }
 
 fn id(report: &PartitionReport) -> PartitionId {
@@ -36,7 +61,7 @@ fn can_record(image: &MetadataImage) -> bool {
 }
 
 impl Link {
-    /// Returns a partition's gaps, or `None` if the mirror has neither seen a gap nor seen the partition begin empty.
+    /// Returns a partition's gaps, or `None` if the mirror has neither seen a gap nor noted the copy's beginning.
     pub(super) fn gaps(&self, image: &MetadataImage, id: PartitionId) -> Option<Gaps> {
         let mut gaps = Gaps::recorded(image, self.mirror.id, id.0, id.1);
         if let Some(unrecorded) = self.unrecorded_gaps.lock().get(&id) {
@@ -56,7 +81,7 @@ pub(super) async fn run(mirrors: &Mirrors, link: &Link) {
         let result = result.await;
         if result.is_ok() {
             link.set_problems("track gaps", Ok(Vec::new()));
-            let _ = timeout(SYNC_INTERVAL, link.began.notified()).await;
+            let _ = timeout(SYNC_INTERVAL, link.gap_noted.notified()).await;
         } else {
             link.set_problems("track gaps", result.map(|()| Vec::new()));
             sleep(SYNC_INTERVAL).await;
@@ -109,7 +134,9 @@ impl Mirrors {
             }
         }
         let (consumed, others) = with_gaps.into_iter().partition(|report| {
-            lowest.get(&(&report.status.topic, report.status.partition)).copied() >= report.status.gaps.end()
+            let status = &report.status;
+            !status.gaps.may_lack_tombstones()
+                && lowest.get(&(&status.topic, status.partition)).copied() >= status.gaps.end()
         });
         Ok([consumed, others])
     }

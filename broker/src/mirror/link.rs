@@ -51,6 +51,8 @@ pub(super) struct Progress {
     pub(super) source_end: Option<i64>,
     /// When the source reported `source_end`.
     pub(super) seen_at: Option<Instant>,
+    /// The wall-clock time at which the copy last had all of the source's records.
+    pub(super) caught_up_ms: Option<i64>,
 }
 
 /// The state of one mirror on this broker.
@@ -67,10 +69,10 @@ pub(super) struct Link {
     pub(super) progress: Mutex<BTreeMap<PartitionId, Progress>>,
     /// Stopped partitions that the metadata does not record yet, with the reasons.
     pub(super) stops: Mutex<BTreeMap<PartitionId, String>>,
-    /// Gaps that the metadata does not record yet. An entry without ranges says that the copy began at offset 0.
+    /// Gaps that the metadata does not record yet. An entry without ranges says that the copy has begun.
     pub(super) unrecorded_gaps: Mutex<BTreeMap<PartitionId, Gaps>>,
-    /// Notified after such an entry is added.
-    pub(super) began: Notify,
+    /// Notified after an entry is added to them.
+    pub(super) gap_noted: Notify,
     /// The failures in the last round of each activity.
     pub(super) problems: Mutex<BTreeMap<&'static str, Vec<String>>>,
     /// Where this cluster's ACLs and settings differ from the source's on purpose.
@@ -95,7 +97,7 @@ impl Link {
             progress: Mutex::default(),
             stops: Mutex::default(),
             unrecorded_gaps: Mutex::default(),
-            began: Notify::new(),
+            gap_noted: Notify::new(),
             problems: Mutex::default(),
             notes: Mutex::default(),
             exported: Mutex::default(),

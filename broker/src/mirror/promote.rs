@@ -204,9 +204,9 @@ impl Attempt<'_> {
             Err(_) if accept => self.partitions.iter().filter(|report| !report.status.gaps.is_empty()).collect(),
             Err(error) => return Err(error.into()),
         };
+        let problems = unconsumed.iter().map(|report| gaps::problem(&self.link.mirror.name, report)).collect();
         self.gaps = unconsumed.into_iter().map(gaps::missing).collect();
-        let remedy = "the groups' offsets do not show that they were consumed there; use --accept-gaps to go on";
-        require_none(self.gaps.iter().filter(|_| !accept).map(|gap| format!("{gap}, and {remedy}")).collect())
+        require_none(if accept { Vec::new() } else { problems })
     }
 
     /// Also returns where the ACLs and settings differ from the source's on purpose.

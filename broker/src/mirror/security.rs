@@ -21,7 +21,7 @@ const MAX_RESOLVED_BYTES: usize = 4 << 20;
 
 /// Returns whether a setting holds a secret. Only these may refer to a provider, because errors quote the others.
 pub(crate) fn is_secret(key: &str) -> bool {
-    [".password", ".secret", ".jaas.config", ".keystore.key"].iter().any(|end| key.ends_with(end))
+    [".password", ".secret", ".jaas.config", ".keystore.key", ".key.pem"].iter().any(|end| key.ends_with(end))
 }
 
 fn invalid(message: impl std::fmt::Display) -> MirrorError {

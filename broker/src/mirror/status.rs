@@ -144,11 +144,8 @@ impl Mirrors {
         }
         if let Some(link) = link {
             report.problems = link.problems.lock().values().flatten().cloned().collect();
-            let remedy = format!("check its consumers, then run `goatq mirror accept-gaps {}`", link.mirror.name);
             let with_gaps = report.partitions.iter().filter(|report| !report.status.gaps.is_empty());
-            report
-                .problems
-                .extend(shortened(with_gaps.map(|report| format!("{}; {remedy}", gaps::missing(report))).collect()));
+            report.problems.extend(shortened(with_gaps.map(|it| gaps::problem(&link.mirror.name, it)).collect()));
             report.notes = link.notes.lock().clone();
             report.bytes = link.bytes.load(Ordering::Relaxed);
         }

@@ -16,7 +16,7 @@ impl View {
         let mut metric = Metric::gauge(
             encoder,
             "goatq_mirror_lag_offsets",
-            "Offsets by which the mirrored partitions led by this node trail the source.",
+            "Offsets by which the mirrored partitions led by this node trail the source. An unknown lag counts as 1.",
         )?;
         reports.iter().try_for_each(|(label, report)| metric.integer(&[*label], report.lag()))?;
         let mut metric =
@@ -30,7 +30,7 @@ impl View {
         let mut metric = Metric::gauge(
             encoder,
             "goatq_mirror_problems",
-            "Current failures of this node to copy topics, configs, ACLs or group offsets.",
+            "Current gaps, and failures of this node to copy topics, configs, ACLs or group offsets.",
         )?;
         reports.iter().try_for_each(|(label, report)| metric.integer(&[*label], count(report.problems.len())))?;
         let mut metric =

@@ -13,58 +13,95 @@ use crate::record::{MetadataRecord, annotation};
 /// Most ranges of one partition. Beyond that, the oldest two become one.
 const MAX_RANGES: usize = 8;
 
-/// The gaps of one partition: ranges of offsets in ascending order, each without its end.
+/// The gaps of one partition. A range does not include its end.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Gaps(Vec<Range<i64>>);
+#[serde(default)]
+pub struct Gaps {
+    /// The offsets that fell below the source's log start offset, in ascending order.
+    deleted: Vec<Range<i64>>,
+    /// Offsets among which the source's compaction may have removed tombstones.
+    compacted: Option<Range<i64>>,
+    /// When the copy of a compacted partition began.
+    began_ms: Option<i64>,
+}
 
 impl Gaps {
-    /// Returns what the metadata holds for a partition. An entry without ranges says that the copy began at offset 0.
+    /// Returns what the metadata holds for a partition. An entry without ranges says that the copy has begun.
     pub fn recorded(image: &MetadataImage, mirror_id: Uuid, topic_id: Uuid, partition: i32) -> Option<Self> {
         serde_json::from_str(image.annotations().get(&subject(mirror_id), &key(topic_id, partition))?).ok()
     }
 
     /// Returns the offset that follows the last gap, if there is a gap.
     pub fn end(&self) -> Option<i64> {
-        self.0.last().map(|range| range.end)
+        self.deleted.iter().chain(&self.compacted).map(|range| range.end).max()
+    }
+
+    /// Whether tombstones may be missing, so that the copy has keys which the source has deleted.
+    pub fn may_lack_tombstones(&self) -> bool {
+        self.compacted.is_some()
+    }
+
+    /// Returns when the copy of a compacted partition began.
+    pub fn began_ms(&self) -> Option<i64> {
+        self.began_ms
+    }
+
+    /// Sets that time. The earliest one stays.
+    pub fn begin(&mut self, time_ms: i64) {
+        self.began_ms = Some(self.began_ms.map_or(time_ms, |earlier| earlier.min(time_ms)));
+    }
+
+    /// Adds offsets among which tombstones may be missing.
+    pub fn add_compacted(&mut self, range: Range<i64>) {
+        let known = self.compacted.get_or_insert(range.clone());
+        *known = known.start.min(range.start)..known.end.max(range.end);
     }
 
     /// Whether there is no gap.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.end().is_none()
     }
 
-    /// Adds a range, unless it is empty.
+    /// Adds deleted offsets, unless there are none.
     pub fn add(&mut self, range: Range<i64>) {
-        self.0.extend((!range.is_empty()).then_some(range));
-        self.0.sort_by_key(|range| range.start);
-        self.0.dedup_by(|next, kept| {
+        self.deleted.extend((!range.is_empty()).then_some(range));
+        self.deleted.sort_by_key(|range| range.start);
+        self.deleted.dedup_by(|next, kept| {
             let touches = next.start <= kept.end;
             kept.end = if touches { kept.end.max(next.end) } else { kept.end };
             touches
         });
-        if self.0.len() > MAX_RANGES {
-            self.0[0].end = self.0.remove(1).end;
+        if self.deleted.len() > MAX_RANGES {
+            self.deleted[0].end = self.deleted.remove(1).end;
         }
     }
 
     /// Adds the ranges of `other`.
     pub fn merge(&mut self, other: &Self) {
-        other.0.iter().for_each(|range| self.add(range.clone()));
+        other.deleted.iter().for_each(|range| self.add(range.clone()));
+        other.compacted.iter().for_each(|range| self.add_compacted(range.clone()));
+        other.began_ms.into_iter().for_each(|time_ms| self.begin(time_ms));
     }
 
     /// Removes the ranges that end at or before `offset`.
     pub fn remove_up_to(&mut self, offset: i64) {
-        self.0.retain(|range| range.end > offset);
+        self.deleted.retain(|range| range.end > offset);
+        self.compacted.take_if(|range| range.end <= offset);
     }
 }
 
+/// Says what the source did, as in `deleted offset(s) 2 to 5`.
 impl fmt::Display for Gaps {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let ranges = self.0.iter().map(|range| match range.end.saturating_sub(1) {
+        let text = |range: &Range<i64>| match range.end.saturating_sub(1) {
             last if last == range.start => last.to_string(),
             last => format!("{} to {last}", range.start),
-        });
-        f.write_str(&ranges.collect::<Vec<_>>().join(", "))
+        };
+        let deleted = self.deleted.iter().map(text).collect::<Vec<_>>().join(", ");
+        let deleted = (!deleted.is_empty()).then(|| format!("deleted offset(s) {deleted}"));
+        let compacted =
+            self.compacted.as_ref().map(|range| format!("may have removed tombstones at offset(s) {}", text(range)));
+        f.write_str(&deleted.into_iter().chain(compacted).collect::<Vec<_>>().join(" and "))
     }
 }
 

@@ -99,9 +99,8 @@ fn a_promoted_topic_is_out_of_the_mirrors_reach() {
     assert_eq!(cluster.image.topics.id_of("b"), Some(b));
 }
 
-#[test]
-fn a_mirror_deletes_only_its_own_acls() {
-    let acl = |name: &str| Acl {
+fn acl(name: &str) -> Acl {
+    Acl {
         resource_type: ResourceType::Topic,
         resource_name: name.into(),
         pattern_type: PatternType::Literal,
@@ -109,11 +108,55 @@ fn a_mirror_deletes_only_its_own_acls() {
         host: "*".into(),
         operation: AclOperation::Read,
         allows: true,
-    };
+    }
+}
+
+#[test]
+fn a_mirror_deletes_only_its_own_acls() {
     let mut cluster = Cluster::with_mirror();
     cluster.run(CreateAcls { acls: vec![acl("local")] }).unwrap();
     for add in [true, false] {
         cluster.change(MirrorChange::Acls(vec![(acl("local"), add), (acl("copied"), add)])).unwrap();
         assert_eq!(["local", "copied"].map(|name| cluster.image.acls.contains(&acl(name))), [true, add]);
     }
+}
+
+#[test]
+fn a_stale_broker_cannot_change_the_access_to_a_promoted_topic() {
+    let mut cluster = Cluster::with_mirror();
+    let id = cluster.add("a").unwrap();
+    cluster.change(MirrorChange::Acls(vec![(acl("*"), true)])).unwrap();
+    cluster.change(MirrorChange::Promote { topics: vec![(id, vec![0])], whole: false }).unwrap();
+    let before = cluster.image.clone();
+    let prefixed = Acl { pattern_type: PatternType::Prefixed, ..acl("a") };
+    cluster.change(MirrorChange::Acls(vec![(acl("*"), false), (acl("a"), true), (prefixed, true)])).unwrap();
+    assert_eq!(cluster.image, before);
+    cluster.run(CreateAcls { acls: vec![acl("a")] }).unwrap();
+    cluster.change(MirrorChange::Acls(vec![(acl("*"), false)])).unwrap();
+    assert_eq!(Vec::from_iter(cluster.image.acls.iter()), [&acl("a")]);
+}
+
+#[test]
+fn gaps_need_level_3_stay_bounded_and_go_with_their_topics() {
+    let mut cluster = Cluster::with_mirror();
+    let (a, b) = (cluster.add("a").unwrap(), cluster.add("b").unwrap());
+    let add = |topic_id, range| {
+        let mut gaps = Gaps::default();
+        gaps.add(range);
+        MirrorChange::Gaps(vec![(topic_id, 0, GapChange::Add(gaps))])
+    };
+    assert_eq!(cluster.change(add(a, 0..1)), Err(MirrorChangeError::NeedsAnnotations));
+    replay(&mut cluster.image, &FormatLevelRecord { level: 3 }.into()).unwrap();
+    for range in (0..9).map(|index| 10 * index..10 * index + 1).chain([80..82, 82..85]) {
+        cluster.change(add(a, range)).unwrap();
+    }
+    let mirror_id = cluster.image.topics.mirrors().by_name("m").unwrap().id;
+    let shown = |cluster: &Cluster| Gaps::recorded(&cluster.image, mirror_id, a, 0).unwrap().to_string();
+    assert_eq!(shown(&cluster), "deleted offset(s) 0 to 10, 20, 30, 40, 50, 60, 70, 80 to 84");
+    cluster.change(MirrorChange::Gaps(vec![(a, 0, GapChange::RemoveUpTo(84))])).unwrap();
+    assert_eq!(shown(&cluster), "deleted offset(s) 80 to 84");
+    cluster.change(add(b, 0..1)).unwrap();
+    cluster.run(DeleteTopics { topics: vec![TopicReference::name("b")] });
+    cluster.change(MirrorChange::Promote { topics: vec![(a, vec![0])], whole: false }).unwrap();
+    assert_eq!(cluster.image.annotations().iter().count(), 0);
 }

@@ -63,6 +63,7 @@ fn promoted_topics_keep_their_access_while_the_others_follow() {
     let planned = succeeds(&node, &format!("{} --dry-run", create(&source)));
     assert_eq!((planned.matches("created ACL").count(), acls(&node)), (8, String::new()), "{planned}");
     succeeds(&node, &create(&source));
+    wait_for(&node, "app.orders", "mirroring", 0);
     succeeds(&node, "mirror promote m --topics app.orders");
     assert!(node.log().lines().filter(|line| line.contains("created ACL") && line.contains("Mirror:m")).count() >= 8);
 

@@ -88,3 +88,29 @@ fn a_purge_that_passes_the_mirror_by_one_marker_stops_nothing() {
     assert!(succeeds(&node, "mirror promote m --accept-gaps").contains("aborted 0 open"));
     assert_eq!(succeeds(&node, &format!("topic consume {TOPIC} -o start -e")), "v\n");
 }
+
+#[test]
+fn a_tombstone_that_compaction_removed_during_an_outage_is_reported() {
+    let (source, mut node) = (start(&["log.cleaner.backoff.ms=50"], &[]), start(&[], &[]));
+    let compact = "-c cleanup.policy=compact -c min.cleanable.dirty.ratio=0 -c segment.ms=1";
+    let topics = [("short", 0), ("long", 86_400_000)];
+    let put = |topic: &str, key: &str| succeeds(&source, &format!("topic produce {topic} --key {key} --value {key}"));
+    for (topic, retention_ms) in topics {
+        succeeds(&source, &format!("topic create {topic} {compact} -c delete.retention.ms={retention_ms}"));
+        put(topic, "copied");
+    }
+    succeeds(&node, &create(&source));
+    topics.iter().for_each(|(topic, _)| drop(wait_for(&node, topic, "mirroring", 1)));
+    while_stopped(&mut node, || {
+        for (topic, _) in topics {
+            ["twice", "twice", "last"].iter().for_each(|key| drop(put(topic, key)));
+            let records = || succeeds(&source, &format!("topic consume {topic} -o start -e")).lines().count();
+            wait_until("the source compacts", || Ok((records() == 3).then_some(()))).unwrap();
+        }
+    });
+    topics.iter().for_each(|(topic, _)| drop(wait_for(&node, topic, "mirroring", 4)));
+    fails(&node, "mirror promote m", "short-0: the source may have removed tombstones at offset(s) 1 before");
+    assert!(!goatq(&node, "mirror status").1.contains("long-0"));
+    succeeds(&node, "topic delete short");
+    succeeds(&node, "mirror promote m");
+}
