@@ -38,7 +38,14 @@ pub(super) async fn check(cx: &RequestContext, call: &MirrorCall) -> Result<(), 
         MirrorCall::Delete { name, topics: true } | MirrorCall::Remove(Remove { name, topics: true, .. }) => {
             check_topics(cx, name, None, (Delete, "--delete-topics"))
         }
-        _ => Ok(()),
+        MirrorCall::Delete { .. }
+        | MirrorCall::Remove(_)
+        | MirrorCall::Status { .. }
+        | MirrorCall::Export { .. }
+        | MirrorCall::AcceptGaps { .. }
+        | MirrorCall::Readers { .. }
+        | MirrorCall::Report { .. }
+        | MirrorCall::CopyOffsets { .. } => Ok(()),
     }
 }
 

@@ -307,7 +307,7 @@ fn without_an_owner_everyone_who_may_configure_the_group_needs_the_rights() {
     node.restart_with(bed::AUTHORIZER).unwrap();
     let cluster = Cluster::of(node);
     let bed = Bed::new(&cluster, "jobs");
-    for right in ["AlterConfigs --group @ --allow-host 10.0.0.0/8", "Read --topic @"] {
+    for right in ["AlterConfigs --group @ --host 10.0.0.0/8", "Read --topic @"] {
         bed.grant(right);
     }
     let cause = "User:jobs at 10.0.0.0 may alter the group's configs, but lacks Write on topic dlq.jobs";
@@ -315,4 +315,10 @@ fn without_an_owner_everyone_who_may_configure_the_group_needs_the_rights() {
     bed.await_finding(cause);
     bed.prepare("queue alter @ --dead-letter-topic dlq.@");
     assert_eq!(dead_letter(&bed, &[]), Ok(()));
+
+    bed.prepare("acl create --allow-principal * --operation Read --group @ --topic dlq.@");
+    assert!(dead_letter(&bed, &[]).unwrap_err().contains("User:* may join or configure the queue"));
+    bed.prepare("acl create --allow-principal * --operation Read --topic @");
+    bed.prepare("acl create --deny-principal eve --operation Read --topic @");
+    assert!(dead_letter(&bed, &[]).unwrap_err().contains("User:eve may join or configure the queue"));
 }

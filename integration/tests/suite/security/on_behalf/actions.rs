@@ -11,6 +11,7 @@ use goatq_protocol::message::*;
 use goatq_protocol::record::{BatchBuilder, BatchOptions, NewRecord};
 use goatq_protocol::wire::{Message, Request, Versioned};
 use goatq_protocol::{ApiKey, ErrorCode, Uuid};
+use serde_json::Value;
 
 use super::bed::{Attempt, Bed};
 use crate::groups::shares::fetch_request;
@@ -62,9 +63,8 @@ pub(super) fn dead_letter(bed: &Bed, acknowledgements: &[i8]) -> Attempt {
         let queue = bed.json("queue describe @")?;
         let problems = queue["problems"].to_string();
         let is_reported = |line: &str| {
-            let error = line.split_once("error=").map(|(_, error)| error.trim_start_matches('"'));
-            let cause = error.and_then(|error| error.split_once(". ")).map(|(cause, _)| cause);
-            line.contains("failed to write dead letters") && cause.is_some_and(|cause| problems.contains(cause))
+            let event: Value = serde_json::from_str(line).unwrap_or_default();
+            event["group"] == bed.name && event["error"].as_str().is_some_and(|error| problems.contains(error))
         };
         if problems.contains("lacks") && bed.node.log().lines().any(is_reported) {
             assert_ne!(queue["depth"], 0, "{queue}");
