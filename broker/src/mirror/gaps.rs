@@ -5,7 +5,8 @@
 //! has committed an offset beyond the gap on the source, and no group reads the copy.
 //!
 //! Compaction removes a tombstone `delete.retention.ms` after it has removed the key's values, at the earliest. A
-//! mirror that stays behind for longer may have copied a value and never see its tombstone. Such a gap is never consumed.
+//! mirror that stays behind for longer may have copied a value and never see its tombstone. Such a gap is never
+//! consumed.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

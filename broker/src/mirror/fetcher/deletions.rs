@@ -55,8 +55,8 @@ impl Fetcher {
         }
     }
 
-    /// Notes the offsets after the copy's `end` that compaction has removed, if the copy has been behind for so long that
-    /// they may have held the tombstones of its keys.
+    /// Notes the offsets after the copy's `end` that compaction has removed, if the copy has been behind for so long
+    /// that they may have held the tombstones of its keys.
     pub(super) fn note_compaction(&self, followed: &Followed, batches: &[Batch], end: i64, source_start: i64) {
         let (Assigned { partition, topic, .. }, id) = (&followed.assigned, followed.id());
         let config = partition.config();
@@ -77,7 +77,8 @@ impl Fetcher {
                 topic = &*topic.name,
                 partition = id.1,
                 first_offset = range.start,
-                "the mirror was behind for longer than delete.retention.ms and may lack tombstones; see `goatq mirror status`"
+                "the mirror was behind for longer than delete.retention.ms and may lack tombstones; see \
+                 `goatq mirror status`"
             );
         }
     }

@@ -20,8 +20,8 @@ use crate::runtime::backoff::ExponentialBackoff;
 const END_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a quota may withhold a partition's records before that is a problem. Kafka's window is 11 seconds.
 const MAX_WITHHELD: Duration = Duration::from_secs(30);
-const WITHHELD: &str = "the source's quota withholds the next batch; raise the mirror's consumer_byte_rate there above a \
-                        tenth of the largest batch";
+const WITHHELD: &str = "the source's quota withholds the next batch; raise the mirror's consumer_byte_rate there \
+                        above a tenth of the largest batch";
 
 impl Fetcher {
     /// Keeps the lag current while fetches are delayed, until the task is aborted.

@@ -67,7 +67,7 @@ fn promoted_topics_keep_their_access_while_the_others_follow() {
     succeeds(&node, "mirror promote m --topics app.orders");
     assert!(node.log().lines().filter(|line| line.contains("created ACL") && line.contains("Mirror:m")).count() >= 8);
 
-    succeeds(&source, "acl delete");
+    succeeds(&source, "acl delete --operation Describe");
     grant(&source, "new", "--topic * --group *");
     grant(&source, "eve", "--topic app.orders --group app");
     let warnings = sync(&node, "m");
