@@ -18,12 +18,14 @@
 mod cache;
 mod manifest;
 mod read;
+mod rebuild;
 mod replacement;
 mod store;
 mod times;
 
 pub(crate) use manifest::{ObjectId, RemoteLog};
 pub(crate) use read::RemoteRead;
+pub(crate) use rebuild::is_gap;
 pub(crate) use replacement::is_damage;
 pub(crate) use store::RemoteStore;
 

@@ -10,7 +10,8 @@ use goatq_controller::image::{ConfigResource, MetadataImage};
 use goatq_controller::record::{RemoteEntry, RemoteLogRecord};
 use goatq_protocol::Uuid;
 
-use super::{RemoteStore, Result, is_damage, replacement};
+use super::rebuild::Page;
+use super::{RemoteStore, Result, is_damage, is_gap, replacement};
 use crate::config::tiering::is_enabled;
 use crate::objects::{Key, Layout, ObjectError, Seal, SegmentName, SegmentReader};
 
@@ -24,24 +25,28 @@ const RANDOM_BITS: u32 = 88;
 
 /// Identifies one of a partition's objects.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct ObjectId(pub(super) SegmentName);
+pub(crate) struct ObjectId {
+    pub(super) name: SegmentName,
+    is_replacement: bool,
+}
 
 impl ObjectId {
     /// Returns `None` for a key that this cluster's tiered storage cannot have written. A replacement has the id of its
     /// segment.
     pub(crate) fn parse(layout: &Layout, key: &Key) -> Option<Self> {
         if let Some(segment) = key.as_ref().rsplit_once('/')?.0.strip_suffix(REPLACEMENTS_SUFFIX) {
-            return layout.parse(&Key::parse(segment).ok()?).map(Self);
+            return layout.parse(&Key::parse(segment).ok()?).map(|name| Self { name, is_replacement: true });
         }
         match key.as_ref().strip_suffix(PAGE_SUFFIX) {
-            Some(stem) => layout.pages().parse(&Key::parse(format!("{stem}{SEGMENT_SUFFIX}")).ok()?).map(Self),
-            None => layout.parse(key).map(Self),
+            Some(stem) => layout.pages().parse(&Key::parse(format!("{stem}{SEGMENT_SUFFIX}")).ok()?),
+            None => layout.parse(key),
         }
+        .map(|name| Self { name, is_replacement: false })
     }
 
     /// Returns the only revision of the manifest at which the controller accepts the object.
     pub(crate) fn revision(self) -> i64 {
-        (self.0.id.to_u128() >> RANDOM_BITS) as i64
+        (self.name.id.to_u128() >> RANDOM_BITS) as i64
     }
 }
 
@@ -104,8 +109,8 @@ impl RemoteLog {
     pub(crate) fn read_page(&self, page: RemoteEntry) -> impl Future<Output = Result<Vec<RemoteEntry>>> + Send + use<> {
         let (store, key) = (self.store.clone(), self.key(&page));
         async move {
-            let entries: Vec<RemoteEntry> = store.bucket()?.get_document(&key).await?;
-            match summarize(&entries, page.id) == Some(page) {
+            let (own, entries) = store.bucket()?.get_document::<Page>(&key).await?.into_parts(page.id);
+            match own == Some(page) {
                 true => Ok(entries),
                 false => Err(ObjectError::corrupt(&key, "it is not the page that the manifest lists")),
             }
@@ -115,6 +120,11 @@ impl RemoteLog {
     /// Like [`Self::read_page`], through the cache.
     pub(crate) async fn page(&self, page: RemoteEntry) -> Result<Arc<Vec<RemoteEntry>>> {
         self.store.pages.get((page.id, 0), 0, || self.read_page(page).boxed()).await
+    }
+
+    /// Drops a page from the cache, because it may have been rebuilt.
+    pub(crate) fn forget_page(&self, page: &RemoteEntry) {
+        self.store.pages.forget((page.id, 0));
     }
 
     /// If a level of the root is full, writes its oldest entries to a page, reads that back and returns its entry.
@@ -151,10 +161,13 @@ impl RemoteLog {
     }
 
     /// Returns whether the manifest still needs an object.
-    pub(crate) async fn lists(&self, ObjectId(name): ObjectId) -> Result<bool> {
-        let mut is_listed = false;
+    pub(crate) async fn lists(&self, ObjectId { name, is_replacement }: ObjectId) -> Result<bool> {
+        // A replacement may fill a gap that the cached page does not show, and a gap may hide a damaged segment.
+        let manifest = &self.manifest;
+        let mut is_listed =
+            is_replacement && (manifest.start_offset..manifest.end_offset()).contains(&name.base_offset);
         let visit = |entry: &RemoteEntry| {
-            is_listed |= entry.id == name.id;
+            is_listed |= entry.id == name.id || is_gap(entry);
             true
         };
         self.find(name.base_offset, visit).await?;
@@ -164,7 +177,10 @@ impl RemoteLog {
     /// Returns whether the manifest needs an entry of an earlier revision, or a damaged page hides the answer.
     pub(crate) async fn may_list(&self, &RemoteEntry { id, base_offset, .. }: &RemoteEntry) -> Result<bool> {
         let RemoteLogRecord { topic_id, partition_id: partition, .. } = *self.manifest;
-        match self.lists(ObjectId(SegmentName { topic_id, partition, base_offset, id })).await {
+        match self
+            .lists(ObjectId { name: SegmentName { topic_id, partition, base_offset, id }, is_replacement: false })
+            .await
+        {
             Err(error) if is_damage(&error) => Ok(true),
             result => result,
         }

@@ -1,4 +1,4 @@
-//! What stands in for a lost or damaged object.
+//! What stands in for a lost or damaged segment.
 //!
 //! A replica's second upload of a segment has the same batches, but its footer may differ from the one that the manifest
 //! seals. It goes to the folder `<segment's key>.replacements`, where readers look if the segment does not open.
@@ -6,14 +6,12 @@
 use futures_util::TryStreamExt;
 use goatq_controller::record::RemoteEntry;
 
-use super::manifest::{ObjectId, PAGE_ENTRIES, REPLACEMENTS_SUFFIX, seal, summarize};
+use super::manifest::{REPLACEMENTS_SUFFIX, seal};
 use super::{RemoteLog, Result};
 use crate::objects::{Bucket, Key, ObjectError, SegmentReader};
 
 /// Most replacements of a segment that are tried. More than one exist only during a repair.
 const MAX_REPLACEMENTS: usize = 64;
-/// Most objects that are read to rebuild a page, and most combinations of them that are tried.
-const MAX_CANDIDATES: usize = 1024;
 
 /// Returns whether an error is about the object, not about the store.
 pub(crate) fn is_damage(error: &ObjectError) -> bool {
@@ -96,72 +94,4 @@ impl RemoteLog {
             (size, seal) => Err(ObjectError::corrupt(&key, format!("it has {size} bytes instead of {}", seal.size))),
         }
     }
-
-    /// Writes a page again from the objects that it listed. Returns `false` if one of them is gone.
-    pub(crate) async fn rebuild_page(&self, page: RemoteEntry) -> Result<bool> {
-        let bucket = self.store.bucket()?;
-        let layout = if page.level > 1 { self.layout.pages() } else { self.layout.clone() };
-        let mut objects = bucket.list(&layout.partition(self.manifest.topic_id, self.manifest.partition_id));
-        let mut candidates: Vec<RemoteEntry> = Vec::new();
-        while let Some(object) = objects.try_next().await? {
-            let Some(ObjectId(name)) = ObjectId::parse(&self.layout, &object.key) else { continue };
-            let level = page.level - 1;
-            let child = RemoteEntry { id: name.id, base_offset: name.base_offset, level, ..RemoteEntry::default() };
-            if (page.base_offset..page.end_offset).contains(&name.base_offset)
-                && object.key.as_ref().starts_with(self.key(&child).as_ref())
-                && candidates.len() < MAX_CANDIDATES
-            {
-                match self.describe(child, &object.key, object.size, page).await {
-                    Err(error) if is_damage(&error) => {}
-                    described => candidates.extend(described?.filter(|child| child.level == level)),
-                }
-            }
-        }
-        let Some(entries) = choose(candidates, page) else { return Ok(false) };
-        bucket.put_document(&self.key(&page), &entries).await?;
-        self.read_page(page).await.map(|_| true)
-    }
-
-    /// Completes the entry of an object from its content. The positions of a segment start at 0.
-    async fn describe(
-        &self,
-        child: RemoteEntry,
-        key: &Key,
-        size: u64,
-        page: RemoteEntry,
-    ) -> Result<Option<RemoteEntry>> {
-        let bucket = self.store.bucket()?;
-        if child.level > 0 {
-            return Ok(summarize(&bucket.get_document::<Vec<RemoteEntry>>(key).await?, child.id));
-        }
-        let (reader, seal) = SegmentReader::open_unsealed(bucket, key.clone(), size).await?;
-        let max_timestamp = reader.blocks().iter().map(|block| block.max_timestamp).max().unwrap_or(-1);
-        Ok(Some(RemoteEntry {
-            end_position: (seal.size - u64::from(seal.footer_bytes)).cast_signed(),
-            end_offset: reader.blocks().last().map_or(child.base_offset, |block| block.next_offset),
-            max_timestamp,
-            retention_timestamp: if max_timestamp < 0 { page.retention_timestamp } else { max_timestamp },
-            object_bytes: seal.size.cast_signed(),
-            footer_bytes: seal.footer_bytes.cast_signed(),
-            checksum: seal.checksum.cast_signed(),
-            ..child
-        }))
-    }
-}
-
-/// Picks the entries that the page's own entry vouches for. Failed uploads may have left others at the same offsets.
-fn choose(mut candidates: Vec<RemoteEntry>, page: RemoteEntry) -> Option<Vec<RemoteEntry>> {
-    candidates.sort_by_key(|entry| entry.base_offset);
-    let mut choices: Vec<Vec<RemoteEntry>> = vec![Vec::new()];
-    for same_offset in candidates.chunk_by(|a, b| a.base_offset == b.base_offset) {
-        let extended = choices.iter().flat_map(|choice| {
-            same_offset.iter().map(move |entry| {
-                let base_position = choice.last().map_or(page.base_position, |last| last.end_position);
-                let end_position = base_position.saturating_add(entry.end_position.saturating_sub(entry.base_position));
-                [&choice[..], &[RemoteEntry { base_position, end_position, ..*entry }]].concat()
-            })
-        });
-        choices = extended.take(MAX_CANDIDATES).collect();
-    }
-    choices.into_iter().find(|entries| entries.len() == PAGE_ENTRIES && summarize(entries, page.id) == Some(page))
 }

@@ -157,6 +157,8 @@ struct ReplicaTask {
     /// The oldest segment that retention has kept.
     oldest: Mutex<Option<RemoteEntry>>,
     covered: Mutex<owner::Covered>,
+    /// Held while damage is confirmed and repaired, so that two checks do not both repair it.
+    repairing: tokio::sync::Mutex<()>,
 }
 
 impl ReplicaTask {
@@ -221,6 +223,7 @@ impl Tiering {
                 failures: Mutex::default(),
                 oldest: Mutex::default(),
                 covered: Mutex::default(),
+                repairing: tokio::sync::Mutex::default(),
             });
             tasks.insert(key, task.clone());
             let jobs = if leads { &[Job::Upload, Job::Retention, Job::CleanUp][..] } else { &[Job::Restart] };

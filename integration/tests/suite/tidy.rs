@@ -62,6 +62,7 @@ const PURE: &[&str] = &[
     "broker/src/fetch/session.rs",
     "broker/src/fetch/planner.rs",
     "broker/src/replica/fetcher/session.rs",
+    "broker/src/replica/tiering/ledger.rs",
     "broker/src/replication",
     "broker/src/share/scheduler",
     "broker/src/mirror/boundary.rs",

@@ -69,7 +69,7 @@ impl Tiering {
             let keys = (topic_id, index, Uuid::ZERO)..(topic_id, index + 1, Uuid::ZERO);
             let known: Vec<_> = self.state.damaged.lock().range(keys).map(|(_, (entry, _))| *entry).collect();
             for entry in known {
-                self.check_and_repair(task, &remote, &entry, Check::Content).await?;
+                self.check_and_repair(task, &remote, &entry, check).await?;
             }
         }
         // A recoverable topic has a leader too.
@@ -100,17 +100,24 @@ impl Tiering {
             if is_after || task.stop.is_cancelled() {
                 break;
             }
-            if entry.end_offset > from.max(task.partition.log_start_offset())
-                && self.check_and_repair(task, remote, &entry, check).await?
-                && entry.level > 0
-            {
+            if entry.end_offset <= from.max(task.partition.log_start_offset()) {
+                continue;
+            }
+            if check == Check::Size && entry.level == 0 {
+                self.pace(check, 0).await;
+                if self.store.bucket()?.size(&remote.key(&entry)).await? == Some(entry.object_bytes.cast_unsigned()) {
+                    continue;
+                }
+            }
+            if self.check_and_repair(task, remote, &entry, check).await? && entry.level > 0 {
+                remote.forget_page(&entry);
                 stack.extend(remote.page(entry).await?.iter().rev());
             }
         }
         Ok(())
     }
 
-    /// Checks an object, and repairs or reports it. Returns whether the store has it whole.
+    /// Reads an object at the check's rate, and repairs or reports it. Returns whether the store has it whole.
     pub(super) async fn check_and_repair(
         &self,
         task: &ReplicaTask,
@@ -118,16 +125,10 @@ impl Tiering {
         entry: &RemoteEntry,
         check: Check,
     ) -> Result<bool> {
-        if check == Check::Size && entry.level == 0 {
-            self.pace(check, 0).await;
-            if self.store.bucket()?.size(&remote.key(entry)).await? == Some(entry.object_bytes.cast_unsigned()) {
-                return Ok(true);
-            }
-        }
         let key = (task.partition.topic_id(), task.partition.index(), entry.id);
-        let mut damage = self.find_damage(remote, entry, check).await?;
-        if damage.is_some() {
-            // The object may have expired, or this may be another store.
+        if self.find_damage(remote, entry, check).await?.is_some() {
+            let _repairing = task.repairing.lock().await;
+            // This may be another store, or the object may have expired or been repaired.
             self.check_store().await?;
             self.catch_up().await?;
             let Some(current) = task.remote() else { return Ok(false) };
@@ -135,29 +136,38 @@ impl Tiering {
                 self.state.damaged.lock().remove(&key);
                 return Ok(false);
             }
-            damage = self.find_damage(remote, entry, check).await?;
-        }
-        if let Some(error) = damage {
-            let repaired = Box::pin(self.repair(task, remote, entry)).await;
-            let (partition, base_offset, end_offset) = (&task.partition, entry.base_offset, entry.end_offset);
-            if !matches!(repaired, Ok(true)) {
-                let mut damaged = self.state.damaged.lock();
-                if damaged.len() < MAX_DAMAGED && damaged.insert(key, (*entry, error.clone())).is_none() {
-                    self.store.count_error(&error);
-                    tracing::error!(?partition, base_offset, end_offset, %error, "a remote object is lost or damaged, and this node has not repaired it; restore it from a copy of the bucket unless another replica uploads it again");
-                }
-                return repaired;
-            }
-            self.store.repaired_objects.add(1);
-            tracing::warn!(?partition, base_offset, end_offset, %error, "uploaded a lost or damaged remote object again");
-            // This deletes the damaged object, which readers would try first.
-            if self.find_damage(remote, entry, check).await?.is_some() {
-                return Err(error.into());
+            if let Some(error) = self.find_damage(remote, entry, Check::Urgent).await?
+                && !Box::pin(self.repair_or_report(task, remote, entry, error)).await?
+            {
+                return Ok(false);
             }
         }
         self.state.damaged.lock().remove(&key);
         remote.clear_damage(entry);
         Ok(true)
+    }
+
+    async fn repair_or_report(
+        &self,
+        task: &ReplicaTask,
+        remote: &RemoteLog,
+        entry: &RemoteEntry,
+        error: ObjectError,
+    ) -> Result<bool> {
+        let repaired = self.repair(task, remote, entry).await;
+        let (partition, base_offset, end_offset) = (&task.partition, entry.base_offset, entry.end_offset);
+        if !matches!(repaired, Ok(true)) {
+            let (mut damaged, key) = (self.state.damaged.lock(), (partition.topic_id(), partition.index(), entry.id));
+            if damaged.len() < MAX_DAMAGED && damaged.insert(key, (*entry, error.clone())).is_none() {
+                self.store.count_error(&error);
+                tracing::error!(?partition, base_offset, end_offset, %error, "a remote object is lost or damaged, and this node has not repaired it; restore it from a copy of the bucket unless another replica uploads it again");
+            }
+            return repaired;
+        }
+        self.store.repaired_objects.add(1);
+        tracing::warn!(?partition, base_offset, end_offset, %error, "uploaded a lost or damaged remote object again");
+        // This deletes the damaged object, which readers would try first.
+        self.find_damage(remote, entry, Check::Urgent).await?.map_or(Ok(true), |error| Err(error.into()))
     }
 
     /// Returns what is wrong with a page, or with a segment and all its replacements. If a replacement is whole, deletes

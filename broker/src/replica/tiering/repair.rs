@@ -4,13 +4,13 @@ use goatq_controller::record::RemoteEntry;
 
 use super::{ReplicaTask, Result, Tiering};
 use crate::objects::SegmentWriter;
-use crate::remote::RemoteLog;
+use crate::remote::{RemoteLog, is_gap};
 
 impl Tiering {
     /// Returns whether this node had what the repair needs.
     pub(super) async fn repair(&self, task: &ReplicaTask, remote: &RemoteLog, entry: &RemoteEntry) -> Result<bool> {
         if entry.level > 0 {
-            return Ok(remote.rebuild_page(*entry).await?);
+            return Ok(remote.rebuild_page(*entry, self.has_claims()).await?);
         }
         let partition = &task.partition;
         let offsets = entry.base_offset.max(partition.log_start_offset())..entry.end_offset;
@@ -28,7 +28,8 @@ impl Tiering {
         let (bucket, key) = (self.store.bucket()?, remote.next_replacement(entry, self.random()).await?);
         let mut writer = SegmentWriter::new(bucket, key.clone());
         let copied = self.copy(task, &log, offsets.clone(), &mut writer).await;
-        let is_same = offsets.start > entry.base_offset
+        let is_same = is_gap(entry)
+            || offsets.start > entry.base_offset
             || writer.data_bytes() == entry.end_position.abs_diff(entry.base_position);
         if copied.is_err() || !is_same {
             writer.abort().await;

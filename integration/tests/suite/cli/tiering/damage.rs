@@ -20,10 +20,12 @@ fn damage_is_repaired_from_the_local_log_or_else_reported() {
     std::fs::remove_file(&page).unwrap();
     wait_for(Some(entries), || std::fs::read(&page).ok());
 
-    std::fs::remove_file(&segments[1]).unwrap();
     flip_first_batch(&segments[2]);
     std::fs::File::options().write(true).open(&segments[17]).unwrap().set_len(9).unwrap();
-    wait_for((4, 16), || (metric(&node, "goatq_remote_repaired_objects_total"), files(&store, "segment").len()));
+    wait_for(17, || files(&store, "segment").len());
+    assert_eq!(metric(&node, "goatq_remote_repaired_objects_total"), 3);
+    while_stopped(&mut node, || [&page, &segments[1]].into_iter().try_for_each(std::fs::remove_file).unwrap());
+    wait_for(2, || metric(&node, "goatq_remote_repaired_objects_total"));
 
     // Without the background check, the leader still reads an object before it deletes its copy.
     cli.ok("cluster config set remote.log.check.bytes.per.second=0");
