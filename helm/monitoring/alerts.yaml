@@ -176,6 +176,14 @@ groups:
           summary: "{{ $labels.instance }} cannot load the new TLS files of listener {{ $labels.listener }}."
           runbook_url: docs/runbook.md#goatqcertificatereloadfailed
 
+      - alert: GoatQBackupOld
+        expr: min by (namespace, job) (goatq_backup_age_seconds{job=~".*goatq.*"}) > 26 * 3600
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The cluster's newest complete backup is more than 26 hours old."
+          runbook_url: docs/runbook.md#goatqbackupold
+
       - alert: GoatQMirrorStalled
         expr: >-
           sum by (namespace, job, mirror) (goatq_mirror_partitions{job=~".*goatq.*", state=~"stopped|retrying"}) > 0

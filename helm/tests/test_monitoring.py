@@ -207,8 +207,8 @@ def test_alerts_use_existing_metrics(cluster):
     assert "SUCCESS" in run("promtool", "check", "rules", ALERTS)
     sources = "".join(path.read_text() for path in (CHART / "../broker/src").rglob("*.rs"))
     for name in re.findall(r"(\w+)\{job", ALERTS.read_text()):
-        # This cluster has neither TLS nor a mirror.
-        if name.startswith(("goatq_tls_", "goatq_mirror_")):
+        # This cluster has no TLS, no mirror and no backup.
+        if name.startswith(("goatq_tls_", "goatq_mirror_", "goatq_backup_")):
             assert sources.count(f'"{name}"'), name
         else:
             cluster.expect(name)

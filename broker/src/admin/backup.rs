@@ -11,14 +11,23 @@ mod calls;
 mod copy;
 pub(crate) mod create;
 mod cut;
+mod draft;
 mod group_offsets;
+mod history;
 mod hold;
+mod index;
+mod inherit;
 pub(crate) mod maintenance;
 pub(crate) mod manifest;
+mod pages;
+pub(crate) mod prune;
+mod references;
 mod replay;
 pub(crate) mod repository;
 pub(crate) mod restore;
 pub(crate) mod simulated;
+#[cfg(test)]
+mod tests;
 
 use std::cell::Cell;
 use std::fmt::Display;

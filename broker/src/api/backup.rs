@@ -5,10 +5,14 @@ mod rights;
 mod settings;
 pub(crate) mod wire;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use goatq_controller::decide::backups::backup_series;
+use goatq_controller::format::ANNOTATIONS_LEVEL;
 use goatq_controller::image::AclOperation;
+use goatq_protocol::Uuid;
 use goatq_protocol::wire::Versioned;
 
 use super::RequestContext;
@@ -67,6 +71,13 @@ async fn respond(cx: &RequestContext, body: Bytes, records: &mut Bytes) -> Resul
             let (topics, topic_defaults) = (mirrors.describe_topics(), mirrors.topic_defaults());
             MirrorResponse::new(&Ok(ClusterDescription { topics, topic_defaults, settings: settings::export(node) }))
         }
+        BackupCall::Series { applied_index } => {
+            MirrorResponse::new(&mirrors.wait_applied(applied_index).await.map(|()| series(node)))
+        }
+        BackupCall::Record(record) => MirrorResponse::new(&Ok(node.submit(record).await?)),
+        BackupCall::PreviewAccess(settings) => {
+            MirrorResponse::new(&Ok(settings::missing(node, settings, 0).0.access_changes()))
+        }
         BackupCall::Begin(restore) => {
             let begun = Box::pin(mirrors.begin_restore(&restore)).await?;
             if !restore.validate_only {
@@ -77,12 +88,18 @@ async fn respond(cx: &RequestContext, body: Bytes, records: &mut Bytes) -> Resul
         BackupCall::Append(append) => MirrorResponse::new(&mirrors.append_restored(append, &request.records).await),
         BackupCall::Finish { name, topics, settings } => {
             let details = format!("configs={} acls={}", settings.configs.len(), settings.acls.len());
-            let warnings = Box::pin(settings::import(node, settings, topics.len())).await?;
+            let warnings = Box::pin(settings::import(cx, settings, topics.len())).await?;
             cx.log_change("restored settings", &name, details);
             Box::pin(mirrors.finish_restore(&name, topics)).await?;
             MirrorResponse::new(&Ok(warnings))
         }
     })
+}
+
+fn series(node: &Node) -> Option<BTreeMap<Uuid, i64>> {
+    let image = node.image();
+    let announced = backup_series(&image).map(|(id, series)| (id, series.announced_ms));
+    (image.features.format_level() >= ANNOTATIONS_LEVEL).then(|| announced.collect())
 }
 
 async fn settle(node: &Node, time_ms: i64) -> Result<Settled, MirrorError> {

@@ -12,6 +12,7 @@ use super::parse;
 use super::progress::Progress;
 use super::table::{Table, count, escape, size};
 use crate::admin::backup::create::CreateOptions;
+use crate::admin::backup::prune::{PruneOptions, SWEEP_LIMIT};
 use crate::admin::backup::repository::Repository;
 use crate::admin::backup::restore::RestoreOptions;
 use crate::admin::backup::{Meter, Part, Selection};
@@ -123,7 +124,19 @@ struct RestoreArgs {
     /// Override a config of every restored topic.
     #[arg(long, short, value_name = "KEY=VALUE", value_parser = parse::config)]
     config: Vec<(String, String)>,
-    /// Check that the topics can be created, show the warnings, and change nothing.
+    /// Also restore these with only some topics, or into a cluster that is in use: users, acls, quotas or configs.
+    #[arg(long, value_name = "PARTS", value_delimiter = ',')]
+    include: Vec<Part>,
+    /// With --at, take from the backup before that time the records that were deleted before the next one.
+    #[arg(long, requires = "at")]
+    include_deleted: bool,
+    /// With --at, restore even if the backups lack some of what the cluster had at that time.
+    #[arg(long, requires = "at")]
+    allow_gaps: bool,
+    /// Keep each topic's retention, even if it deletes restored records at once.
+    #[arg(long)]
+    apply_retention: bool,
+    /// Check that the topics can be created, show the changes of access and the warnings, and change nothing.
     #[arg(long)]
     dry_run: bool,
 }
@@ -139,6 +152,12 @@ struct PruneArgs {
     /// Keep the backups of this period, such as 30d.
     #[arg(long, value_name = "DURATION", group = "rule", value_parser = parse::duration)]
     keep_within: Option<Duration>,
+    /// Stop protecting this backup of data that the cluster has lost, and those before it.
+    #[arg(long, value_name = "ID")]
+    release: Vec<String>,
+    /// Even in a large location, look for objects that interrupted commands have left.
+    #[arg(long)]
+    sweep: bool,
     /// Show what would be deleted.
     #[arg(long)]
     dry_run: bool,
@@ -219,9 +238,10 @@ fn with_lines(first: String, label: &str, lines: &[String]) -> String {
 
 async fn create(admin: &Admin, client: &ClientArgs, arguments: &CreateArgs) -> anyhow::Result<ExitCode> {
     let CreateArgs { store, selection, full } = arguments;
-    let options =
-        CreateOptions { selection: selection.compile()?, full: *full, parallel: store.parallel, planted: None };
-    let bucket = Bucket::open(&store.settings(client)?)?;
+    let (selection, settings) = (selection.compile()?, store.settings(client)?);
+    let location = settings.to_string();
+    let options = CreateOptions { selection, full: *full, parallel: store.parallel, location, planted: None };
+    let bucket = Bucket::open(&settings)?;
     let created =
         with_progress("backing up", async |meter| admin.create_backup(&bucket, &options, meter).await).await?;
     client.finish(&created, || {
@@ -235,11 +255,15 @@ async fn create(admin: &Admin, client: &ClientArgs, arguments: &CreateArgs) -> a
 async fn restore(admin: &Admin, client: &ClientArgs, arguments: &RestoreArgs) -> anyhow::Result<ExitCode> {
     let options = RestoreOptions {
         selection: arguments.selection.compile()?,
+        included: arguments.include.clone(),
         backup: arguments.backup.clone(),
         at_ms: arguments.at,
         rename_to: arguments.rename_to.clone(),
         replication_factor: arguments.replication_factor,
         configs: arguments.config.iter().cloned().collect(),
+        include_deleted: arguments.include_deleted,
+        allow_gaps: arguments.allow_gaps,
+        apply_retention: arguments.apply_retention,
         dry_run: arguments.dry_run,
         parallel: arguments.source.store.parallel,
         now_ms: SystemClock::new().wall_ms(),
@@ -254,16 +278,16 @@ async fn restore(admin: &Admin, client: &ClientArgs, arguments: &RestoreArgs) ->
             true => with_lines(format!("Would restore {topics} {from}."), "Topic", &restored.topics),
             false => format!("Restored {topics} and {groups} {from}; copied {}.", size(restored.copied_bytes)),
         };
-        with_lines(text, "Warning", &restored.warnings)
+        with_lines(with_lines(text, "Access", &restored.access), "Warning", &restored.warnings)
     })
 }
 
 async fn list(client: &ClientArgs, source: &SourceArgs, topic: Option<&String>) -> anyhow::Result<ExitCode> {
     let (mut backups, mut is_complete) = (Vec::new(), true);
     for repository in source.repositories(client).await? {
-        for id in repository.backups.keys() {
-            match repository.manifest(id).await {
-                Ok(manifest) => backups.push(manifest.overview()),
+        for overview in repository.overviews().await {
+            match overview {
+                Ok(overview) => backups.push(overview),
                 Err(error) => {
                     eprintln!("goatq: {}", escape(&error.to_string()));
                     is_complete = false;
@@ -296,18 +320,24 @@ async fn verify(client: &ClientArgs, source: &SourceArgs, backup: Option<&str>, 
 }
 
 async fn prune(client: &ClientArgs, arguments: &PruneArgs) -> anyhow::Result<ExitCode> {
-    let period_ms = arguments.keep_within.map(|period| i64::try_from(period.as_millis()).unwrap_or(i64::MAX));
-    let since_ms = period_ms.map(|period_ms| SystemClock::new().wall_ms().saturating_sub(period_ms));
+    let options = PruneOptions {
+        keep: arguments.keep.unwrap_or(1),
+        keep_within_ms: arguments.keep_within.map(|period| i64::try_from(period.as_millis()).unwrap_or(i64::MAX)),
+        now_ms: SystemClock::new().wall_ms(),
+        released: arguments.release.clone(),
+        sweep_limit: if arguments.sweep { u64::MAX } else { SWEEP_LIMIT },
+        parallel: arguments.source.store.parallel,
+    };
     let repository = arguments.source.repository(client, None).await?;
-    let plan =
-        Progress::during("reading manifests", repository.plan_prune(arguments.keep.unwrap_or(1), since_ms)).await?;
+    let plan = Progress::during("reading manifests", repository.plan_prune(&options)).await?;
     let subject = format!("{} and {} of segments", count(plan.backups.len(), "backup"), size(plan.bytes));
     if arguments.dry_run {
-        return client.finish(&plan, || with_lines(format!("Would delete {subject}."), "Backup", &plan.backups));
+        let text = with_lines(format!("Would delete {subject}."), "Backup", &plan.backups);
+        return client.finish(&plan, || with_lines(text, "Warning", &plan.warnings));
     }
     if !plan.backups.is_empty() {
         client.confirm(format!("Delete {subject}?"))?;
     }
     Progress::during("deleting", repository.prune(&plan, arguments.source.store.parallel)).await?;
-    client.finish(&plan, || format!("Deleted {subject}."))
+    client.finish(&plan, || with_lines(format!("Deleted {subject}."), "Warning", &plan.warnings))
 }

@@ -7,7 +7,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use goatq_controller::decide::ConfigValidator;
+use goatq_controller::decide::configs::{ConfigChange, ConfigOperation};
 use goatq_controller::decide::mirrors::{CreateMirror, MirrorChange, MirrorChangeError};
+use goatq_controller::decide::remote::ChangeRemoteLog;
 use goatq_controller::decide::topics::{CreateTopics, NewTopic};
 use goatq_controller::image::{ConfigResource, MetadataImage};
 use goatq_controller::record::MirrorRecord;
@@ -30,6 +32,7 @@ const NO_CLUSTER: &str = "(backup)";
 /// Every topic gets a copy of the defaults. A valid one is a number or a few words.
 const MAX_DEFAULT_BYTES: usize = 64;
 const MAX_TOPICS: usize = 100_000;
+const CONFIGS_PER_REQUEST: usize = 200;
 
 type Configs = BTreeMap<String, String>;
 
@@ -183,10 +186,37 @@ impl Mirrors {
                 return Err(MirrorError::invalid(failure));
             }
         }
+        if !mirror.promoted {
+            self.update_retention(mirror.id, &restore.topics).await?;
+        }
         let image = self.applied.image();
         let topic_ids: Option<_> = restore.topics.iter().map(|topic| image.topics.id_of(&topic.name)).collect();
         let topic_ids = topic_ids.ok_or_else(|| MirrorError::unavailable("the topics are not created yet"))?;
         Ok(Begun { topic_ids, is_promoted: mirror.promoted, warnings })
+    }
+
+    /// Applies the limits of a later run to the topics that an earlier one created. Their records have aged since.
+    async fn update_retention(&self, mirror_id: Uuid, topics: &[TopicDescription]) -> Result<(), MirrorError> {
+        let (image, mut resources) = (self.applied.image(), Vec::new());
+        for topic in topics {
+            let resource = ConfigResource::topic(topic.name.as_str());
+            let is_set = |key: &str, value| image.config(&resource).and_then(|set| set.get(key)) == Some(value);
+            let limits =
+                topic.configs.iter().filter(|(key, value)| key.starts_with("retention.") && !is_set(key, *value));
+            let changes = limits.map(|(key, value)| ConfigChange {
+                key: key.as_str().into(),
+                operation: ConfigOperation::Set,
+                value: Some(value.as_str().into()),
+            });
+            let changes: Vec<_> = changes.collect();
+            resources.extend((!changes.is_empty()).then_some((resource, changes)));
+        }
+        for chunk in resources.chunks(CONFIGS_PER_REQUEST) {
+            if let Some(failure) = self.change(mirror_id, MirrorChange::Configure(chunk.to_vec())).await?.pop() {
+                return Err(MirrorError::invalid(failure));
+            }
+        }
+        Ok(())
     }
 
     #[expect(clippy::type_complexity, reason = "the topics to create, and warnings")]
@@ -269,6 +299,14 @@ impl Mirrors {
         committed.map_err(MirrorError::unavailable)?;
         let old_start = partition.log_start_offset();
         partition.follow_log_start(leader_epoch, append.log_start).map_err(MirrorError::unavailable)?;
+        let start_offset = append.log_start.min(partition.high_watermark());
+        if partition.is_tiered() && start_offset > old_start {
+            // The tiering task would move the start too, but only if it ran before the restore ends.
+            let (topic_id, partition) = (topic.id, append.partition);
+            let change = ChangeRemoteLog { topic_id, partition, leader_epoch, start_offset, append: None };
+            self.controller.submit(change).await?.map_err(MirrorError::unavailable)?;
+            self.wait_applied(self.controller.image().applied_index).await?;
+        }
         if partition.log_start_offset() > old_start
             && let Some(dir) = self.directory_of(&topic.name, append.partition).cloned()
         {

@@ -1,5 +1,6 @@
 //! Metrics read from node state at scrape time: partitions, logs, groups, consumer lag, brokers and directories.
 
+mod backups;
 mod cluster;
 mod deleted;
 mod groups;
@@ -258,6 +259,7 @@ impl Collector for StateCollector {
         }
         view.tiering(&mut encoder)?;
         view.mirrors(&mut encoder)?;
+        view.backups(&mut encoder)?;
         view.queues(&mut encoder)?;
         view.waiting(&mut encoder)?;
         view.groups(&mut encoder, &mut self.lag.lock())

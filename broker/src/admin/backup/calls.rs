@@ -49,10 +49,23 @@ impl Admin {
         }
     }
 
+    /// Returns the time that the cluster has recorded for each series of backups, or `None` below format level 3.
+    pub(super) async fn backup_series(&self, applied_index: i64) -> Result<Option<BTreeMap<Uuid, i64>>> {
+        match self.backup_call_any(&BackupCall::Series { applied_index }).await {
+            Err(error) if is_unknown_call(&error) => Ok(None),
+            series => series,
+        }
+    }
+
     /// Makes a call that any broker can serve, with retries.
     pub(super) async fn backup_call_any<T: DeserializeOwned>(&self, call: &BackupCall) -> Result<T> {
         self.retrying(|| self.backup_call(Target::Any, call, Bytes::new())).await
     }
+}
+
+/// Returns whether the broker runs release 65933ad, which lacks the call.
+pub(super) fn is_unknown_call(error: &AdminError) -> bool {
+    error.code == Some(ErrorCode::InvalidRequest)
 }
 
 /// Caches each topic's metadata until a request fails.

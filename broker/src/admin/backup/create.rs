@@ -3,23 +3,28 @@
 mod plan;
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use goatq_controller::decide::backups::RecordBackup;
 use goatq_controller::planted::Planted;
 use serde::Serialize;
 use tokio::time::sleep;
 
 use super::calls::Leaders;
 use super::copy::{Copier, Job};
+use super::draft::Draft;
 use super::hold::Hold;
-use super::manifest::{Manifest, Overview, Segment};
-use super::repository::{Repository, if_intact};
-use super::{Meter, Selection, failed};
+use super::index::shard_of;
+use super::manifest::{Manifest, Overview};
+use super::repository::Repository;
+use super::{Meter, Selection};
 use crate::admin::{Admin, Result};
-use crate::objects::{Bucket, Listed, SegmentName};
+use crate::api::backup::wire::BackupCall;
+use crate::objects::Bucket;
+use plan::Plan;
 
 /// How often a running backup records its progress.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
@@ -29,6 +34,8 @@ pub(crate) struct CreateOptions {
     /// Reuse no segment of an earlier backup.
     pub(crate) full: bool,
     pub(crate) parallel: usize,
+    /// The name under which the cluster reports the age of the backup.
+    pub(crate) location: String,
     pub(crate) planted: Option<Planted>,
 }
 
@@ -47,10 +54,6 @@ async fn alongside<T>(work: impl Future<Output = T>, background: impl Future<Out
         result = work => result,
         never = background => match never {},
     }
-}
-
-fn is_stored(stored: &BTreeMap<SegmentName, Listed>, name: SegmentName, segment: &Segment) -> bool {
-    stored.get(&name).is_some_and(|object| object.size == segment.summary.seal.size)
 }
 
 impl Admin {
@@ -75,88 +78,80 @@ impl Admin {
         hold: &Hold<'_>,
         meter: &Meter,
     ) -> Result<Created> {
-        let (mut manifest, jobs) = self.retrying(|| self.plan_backup(&repository.cluster_id, options, hold)).await?;
+        let plan = self.retrying(|| self.plan_backup(&repository.cluster_id, options, hold)).await?;
+        let Plan { manifest, mut jobs, topic_ids, series } = plan;
         hold.limit_to(&jobs);
-        repository.reuse(&mut manifest, &jobs).await?;
-        meter.total.set(jobs.iter().map(|job| job.end.abs_diff(job.copy(&manifest).end_offset())).sum());
-        let manifest = RefCell::new(manifest);
-        let copier = Copier { admin: self, leaders: Leaders::new(self), hold, repository, manifest: &manifest, meter };
-        let deleted = RefCell::new(BTreeSet::new());
-        let copy = async |job: &Job| {
-            if deleted.borrow().contains(&job.name) {
-                return Ok(());
-            }
-            let result = copier.copy(job).await;
-            hold.finish(job);
-            if result.is_err() && copier.leaders.is_deleted(&job.name, job.topic_id).await {
-                deleted.borrow_mut().insert(job.name.clone());
-                return Ok(());
-            }
-            result
-        };
-        let copy_all = |compacted: bool| {
-            let jobs = jobs.iter().filter(move |job| job.is_compacted == compacted);
-            stream::iter(jobs).map(Ok).try_for_each_concurrent(options.parallel, &copy)
-        };
+        // Partitions that are copied together then change the same shard of the checkpoint.
+        jobs.sort_by_key(|job| shard_of(job.id()));
+        let draft = &Draft::begin(repository, (manifest, &mut jobs), series.is_some(), options.parallel).await?;
+        let is_remembered = draft.previous().and_then(|previous| previous.is_remembered(series.as_ref()));
+        if let Some(reason) = draft.previous().and_then(|previous| previous.discontinuity(is_remembered, &topic_ids)) {
+            draft.report_loss(reason).await?;
+        }
+        meter.total.set(jobs.iter().map(|job| job.end.abs_diff(job.copy(&draft.manifest.borrow()).end_offset())).sum());
+        let is_own = draft.is_own(series.as_ref());
+        let copier = Copier { admin: self, leaders: Leaders::new(self), hold, draft, is_own, meter };
         // A checkpoint only saves work, so its failure is no error.
-        let checkpoint = async || drop(repository.bucket.put_document(&repository.checkpoint_key(), &manifest).await);
-        let copying = async {
-            copy_all(true).await?;
-            hold.pauses_compaction.set(false);
-            copy_all(false).await
-        };
         let checkpoints = async {
             loop {
                 sleep(CHECKPOINT_INTERVAL).await;
-                checkpoint().await;
+                let _ = draft.checkpoint().await;
             }
         };
-        if let Err(error) = alongside(copying, checkpoints).await {
-            checkpoint().await;
-            return Err(error);
-        }
-        let (mut manifest, deleted) = (manifest.into_inner(), deleted.into_inner());
+        let deleted = match alongside(copy_all(&copier, &jobs, options.parallel), checkpoints).await {
+            Ok(deleted) => deleted,
+            Err(error) => {
+                let _ = draft.checkpoint().await;
+                return Err(error);
+            }
+        };
+        draft.confirm(jobs.iter().filter(|job| !deleted.contains(&job.name)).collect()).await?;
+        let mut manifest = draft.manifest.borrow().clone();
         manifest.topics.retain(|topic| !deleted.contains(&topic.description.name));
-        repository.publish(&manifest).await?;
-        let warnings = deleted.iter().map(|name| format!("topic {name} was deleted during the backup and is left out"));
-        Ok(Created { backup: manifest.overview(), copied_bytes: meter.bytes.get(), warnings: warnings.collect() })
+        let unrecorded = self.publish(draft, &manifest, &options.location).await?;
+        let mut warnings = draft.warnings.take();
+        warnings
+            .extend(deleted.iter().map(|name| format!("topic {name} was deleted during the backup and is left out")));
+        warnings.extend(unrecorded);
+        Ok(Created { backup: manifest.overview(), copied_bytes: meter.bytes.get(), warnings })
+    }
+
+    /// Writes the manifest, and records the backup in the cluster. Returns a warning if the controller is unavailable.
+    async fn publish(&self, draft: &Draft<'_>, manifest: &Manifest, location: &str) -> Result<Option<String>> {
+        let ((series, announced_ms), time_ms) = (draft.series()?, manifest.time_ms);
+        let record = async |is_complete| {
+            let call = BackupCall::Record(RecordBackup { series, location: location.to_owned(), time_ms, is_complete });
+            if draft.is_indexed { self.backup_call_any(&call).await } else { Ok(()) }
+        };
+        // In this order, a cluster that continues its history knows every backup that says it was announced.
+        let mut recorded = record(false).await;
+        draft.publish(manifest, (series, if recorded.is_ok() { Some(time_ms) } else { announced_ms })).await?;
+        if recorded.is_ok() {
+            recorded = record(true).await;
+        }
+        Ok(recorded.err().map(|error| format!("the backup is whole, but goatq_backup_age_seconds ignores it: {error}")))
     }
 }
 
-impl Repository {
-    /// Fills a new manifest with the segments of the interrupted or else the newest backup that still exist.
-    async fn reuse(&self, manifest: &mut Manifest, jobs: &[Job]) -> Result<()> {
-        let newest = self.newest().ok();
-        let checkpoint = self.checkpoint().await?;
-        let checkpoint = checkpoint.filter(|old| (old.full || !manifest.full) && Some(old.id().as_str()) > newest);
-        let complete = match newest {
-            Some(id) if !manifest.full => if_intact(self.manifest(id).await)?,
-            _ => None,
-        };
-        let earlier = complete.into_iter().chain(checkpoint).flat_map(|old| old.topics);
-        let earlier: BTreeMap<_, _> = earlier.map(|topic| (topic.description.id, topic.partitions)).collect();
-        let stored = self.segments().await?;
-        for job in jobs {
-            let new = job.copy_mut(manifest);
-            let old = earlier.get(&job.topic_id).and_then(|partitions| partitions.get(job.partition as usize));
-            if let Some(old) = old.and_then(|old| old.clone().reused(new.start_offset, job.end, job.is_compacted))
-                && old.segments.iter().all(|old| is_stored(&stored, old.name(job.topic_id, job.partition), old))
-            {
-                *new = old;
-            }
+/// Copies the compacted partitions and then the others. Returns the topics that were deleted meanwhile.
+async fn copy_all(copier: &Copier<'_>, jobs: &[Job], parallel: usize) -> Result<BTreeSet<String>> {
+    let deleted = RefCell::new(BTreeSet::new());
+    let copy = async |job: &Job| {
+        if deleted.borrow().contains(&job.name) {
+            return Ok(());
         }
-        Ok(())
-    }
-
-    async fn publish(&self, manifest: &Manifest) -> Result<()> {
-        let stored = self.segments().await?;
-        if let Some((name, _)) = manifest.segments().find(|(name, segment)| !is_stored(&stored, *name, segment)) {
-            let key = self.layout.segment(&name);
-            return Err(failed(format!("object {key} was deleted during the backup; run the backup again")));
+        let result = copier.copy(job).await;
+        copier.hold.finish(job);
+        if result.is_err() && copier.leaders.is_deleted(&job.name, job.topic_id).await {
+            deleted.borrow_mut().insert(job.name.clone());
+            return Ok(());
         }
-        self.bucket.put_document(&self.manifest_key(&manifest.id()), manifest).await?;
-        // The credentials may not allow deletion. The next backup ignores an older checkpoint.
-        let _ = self.bucket.delete(&self.checkpoint_key()).await;
-        Ok(())
+        result
+    };
+    for compacted in [true, false] {
+        copier.hold.pauses_compaction.set(compacted);
+        let jobs = jobs.iter().filter(|job| job.is_compacted == compacted);
+        stream::iter(jobs).map(Ok).try_for_each_concurrent(parallel, &copy).await?;
     }
+    Ok(deleted.take())
 }

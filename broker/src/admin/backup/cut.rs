@@ -10,7 +10,7 @@ use crate::admin::Result;
 use crate::objects::max_timestamp;
 
 /// What a manifest records about a segment's transactions, so that a restore scans few segments twice.
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Transactions {
     /// The first offset of each producer's transaction that is open at the end of the segment.
     open: BTreeMap<i64, i64>,
@@ -21,6 +21,10 @@ impl Transactions {
     /// Returns the state at the start of the next segment.
     pub(super) fn next(&self) -> Self {
         Self { open: self.open.clone(), latest_marker_ms: None }
+    }
+
+    pub(super) fn has_open(&self) -> bool {
+        !self.open.is_empty()
     }
 
     /// Tracks a batch. For a marker, returns the first offset of its transaction.

@@ -7,12 +7,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::{join_all, try_join_all};
 use goatq_controller::planted::Planted;
-use goatq_protocol::{ErrorCode, Uuid};
+use goatq_protocol::Uuid;
 use tokio::time::{sleep, timeout};
 
+use super::calls::is_unknown_call;
 use super::copy::Job;
 use super::{failed, new_id};
-use crate::admin::{Admin, AdminError, Result, Target};
+use crate::admin::{Admin, Result, Target};
 use crate::api::backup::wire::{BackupCall, HeldPartitions, ReadHeld};
 
 /// How often a backup renews its hold, and how long it waits for a broker then.
@@ -27,11 +28,6 @@ pub(super) struct Hold<'a> {
     pub(super) pauses_compaction: Cell<bool>,
     /// Whether the defect is planted that holds nothing, and omits what is deleted.
     pub(super) omits_deleted: bool,
-}
-
-/// Release 65933ad knows no holds.
-fn is_unknown_call(error: &AdminError) -> bool {
-    error.code == Some(ErrorCode::InvalidRequest)
 }
 
 impl<'a> Hold<'a> {

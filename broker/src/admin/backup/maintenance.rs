@@ -1,15 +1,16 @@
-//! Verifies and prunes backups, without a cluster.
+//! Lists and verifies backups, without a cluster.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{StreamExt, stream};
+use goatq_protocol::Uuid;
 use serde::Serialize;
 
 use super::Meter;
-use super::manifest::id_at;
-use super::repository::{Repository, if_intact};
-use crate::admin::Result;
-use crate::objects::{Key, SegmentReader};
+use super::manifest::{Manifest, Overview, PartitionId};
+use super::references::{Listing, References};
+use super::repository::Repository;
+use crate::objects::{ObjectError, SegmentReader};
 
 #[derive(Debug, Serialize)]
 pub(crate) struct Verified {
@@ -19,71 +20,81 @@ pub(crate) struct Verified {
     pub(crate) problems: Vec<String>,
 }
 
-/// What pruning deletes.
-#[derive(Debug, Serialize)]
-pub(crate) struct PrunePlan {
-    pub(crate) backups: Vec<String>,
-    pub(crate) bytes: u64,
-    #[serde(skip)]
-    segments: Vec<Key>,
+impl Repository {
+    /// Describes every backup, oldest first. It reads no shard, and backups with the same topics share their names.
+    pub(crate) async fn overviews(&self) -> Vec<Result<Overview, ObjectError>> {
+        let (mut overviews, mut last) = (Vec::new(), None);
+        for id in self.backups.keys() {
+            overviews.push(self.overview(id, &mut last).await);
+        }
+        overviews
+    }
+
+    /// `last` is the previous overview, with the id of its catalog.
+    async fn overview(&self, id: &str, last: &mut Option<(Option<Uuid>, Overview)>) -> Result<Overview, ObjectError> {
+        let head = self.head(id).await?;
+        let (catalog, time_ms, bytes) = (head.root.as_ref().map(|root| root.catalog), head.time_ms, head.bytes());
+        let mut overview = match last {
+            Some((known, overview)) if catalog.is_some() && *known == catalog => overview.of_backup(time_ms, bytes),
+            _ => self.with_catalog(head).await?.overview(),
+        };
+        if let Some((_, last)) = last.as_ref().filter(|(_, last)| last.topics == overview.topics) {
+            overview.topics = last.topics.clone();
+        }
+        *last = Some((catalog, overview.clone()));
+        Ok(overview)
+    }
+
+    /// Reads every byte of the backups, and a shared object once.
+    pub(crate) async fn verify(&self, backups: Vec<String>, parallel: usize, meter: &Meter) -> Verified {
+        let (mut references, mut names, mut problems) = (References::default(), BTreeMap::new(), Vec::new());
+        let mut last_catalog = None;
+        for (number, id) in backups.iter().enumerate() {
+            let read = async {
+                let head: Manifest = self.head(id).await?;
+                let catalog = head.root.as_ref().map(|root| root.catalog);
+                if catalog.is_none() || catalog != last_catalog {
+                    names.extend(self.topics_of(&head).await?.into_iter().map(|topic| (topic.id, topic.name)));
+                    last_catalog = catalog;
+                }
+                meter.total.update(|total| total.max(head.bytes()));
+                references.add(number, head);
+                Ok::<_, ObjectError>(())
+            };
+            problems.extend(read.await.err().map(|error| format!("backup {id}: {error}")));
+        }
+        let (mut segments, mut bytes) = (0, 0);
+        for shard in 0..=u8::MAX {
+            let (listings, failures) = references.take(self, shard, parallel).await;
+            problems.extend(failures.iter().map(|(number, error)| format!("backup {}: {error}", backups[*number])));
+            let expanded = stream::iter(listings).map(async |(id, mut listing): (_, Listing)| {
+                let failures = listing.expand(self, id).await;
+                (id, listing, failures)
+            });
+            let (mut checks, mut failed) = (Vec::new(), Vec::new());
+            for (id, listing, failures) in expanded.buffered(parallel).collect::<Vec<_>>().await {
+                failed.extend(failures.into_iter().map(|(number, error)| (id, number, error)));
+                checks
+                    .extend(listing.segments.into_values().map(|(number, it)| (it.name(id), it.summary.seal, number)));
+            }
+            checks.sort_by_key(|(name, ..)| *name);
+            segments += checks.len();
+            bytes += checks.iter().map(|(_, seal, _)| seal.size).sum::<u64>();
+            let checks = stream::iter(checks).map(async |(name, seal, number)| {
+                let key = self.layout.segment(&name);
+                let error = async { SegmentReader::open(&self.bucket, key, seal).await?.verify().await }.await.err();
+                meter.advance(seal.size, seal.size);
+                error.map(|error| ((name.topic_id, name.partition), number, error))
+            });
+            failed.extend(checks.buffered(parallel).collect::<Vec<_>>().await.into_iter().flatten());
+            problems.extend(failed.iter().map(|(id, number, error)| {
+                format!("backup {}, partition {}: {error}", backups[*number], label(&names, *id))
+            }));
+        }
+        Verified { segments, backups, bytes, problems }
+    }
 }
 
-impl Repository {
-    /// Reads every byte of the backups, and a shared segment once.
-    pub(crate) async fn verify(&self, backups: Vec<String>, parallel: usize, meter: &Meter) -> Verified {
-        let (mut segments, mut problems) = (BTreeMap::new(), Vec::new());
-        for id in &backups {
-            let manifest = self.manifest(id).await.map_err(|error| problems.push(format!("backup {id}: {error}")));
-            for topic in manifest.iter().flat_map(|manifest| &manifest.topics) {
-                for (name, segment) in topic.segments() {
-                    segments.entry(name).or_insert_with(|| (id, topic.description.name.clone(), segment.summary.seal));
-                }
-            }
-        }
-        meter.total.set(segments.values().map(|(_, _, seal)| seal.size).sum());
-        let checks = stream::iter(&segments).map(async |(name, (id, topic, seal))| {
-            let check =
-                async { SegmentReader::open(&self.bucket, self.layout.segment(name), *seal).await?.verify().await };
-            let error = check.await.err();
-            meter.advance(seal.size, seal.size);
-            error.map(|error| format!("backup {id}, partition {topic}-{}: {error}", name.partition))
-        });
-        problems.extend(checks.buffered(parallel).collect::<Vec<_>>().await.into_iter().flatten());
-        Verified { segments: segments.len(), backups, bytes: meter.total.get(), problems }
-    }
-
-    /// Plans to keep the newest `keep` backups, at least one, and those since `since_ms`.
-    pub(crate) async fn plan_prune(&self, keep: usize, since_ms: Option<i64>) -> Result<PrunePlan> {
-        // In this order, a backup that completes meanwhile is seen as a checkpoint or as a manifest.
-        let (mut unused, checkpoint) = (self.segments().await?, self.checkpoint().await?);
-        let current = Self::open(&self.bucket, &self.cluster_id).await?.backups;
-        checkpoint.iter().flat_map(|manifest| manifest.segments()).for_each(|(name, _)| drop(unused.remove(&name)));
-        let (mut backups, mut released) = (Vec::new(), BTreeSet::new());
-        for (newer, id) in current.keys().rev().enumerate() {
-            let manifest = self.manifest(id).await;
-            if newer < keep.max(1) || since_ms.is_some_and(|since_ms| *id >= id_at(since_ms)) {
-                manifest?.segments().for_each(|(name, _)| drop(unused.remove(&name)));
-            } else {
-                released.extend(if_intact(manifest)?.iter().flat_map(|old| old.segments()).map(|(name, _)| name));
-                backups.push(id.clone());
-            }
-        }
-        backups.reverse();
-        // What was uploaded since the newest manifest may belong to a running backup.
-        let newest_ms = current.values().next_back().copied().unwrap_or(i64::MIN);
-        unused.retain(|name, object| released.contains(name) || object.modified_ms < newest_ms);
-        let bytes = unused.values().map(|object| object.size).sum();
-        Ok(PrunePlan { backups, bytes, segments: unused.into_values().map(|object| object.key).collect() })
-    }
-
-    /// Deletes manifests first, so that an interruption leaves no incomplete backup.
-    pub(crate) async fn prune(&self, plan: &PrunePlan, parallel: usize) -> Result<()> {
-        for id in &plan.backups {
-            self.bucket.delete(&self.manifest_key(id)).await?;
-        }
-        Ok(stream::iter(&plan.segments)
-            .map(Ok)
-            .try_for_each_concurrent(parallel, |key| self.bucket.delete(key))
-            .await?)
-    }
+fn label(names: &BTreeMap<Uuid, String>, (topic_id, partition): PartitionId) -> String {
+    format!("{}-{partition}", names.get(&topic_id).cloned().unwrap_or_else(|| topic_id.to_string()))
 }

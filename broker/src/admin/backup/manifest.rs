@@ -1,13 +1,16 @@
 //! The manifest of a backup, and the rules for reusing the segments of an earlier one.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
 
-use goatq_controller::image::ConfigKind;
 use goatq_protocol::Uuid;
 use jiff::Timestamp;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 use super::cut::Transactions;
+use super::index::Root;
+use super::pages::Page;
 use crate::api::backup::wire::Settings;
 use crate::cluster::auto_create::InternalTopic;
 use crate::mirror::restore::TopicDescription;
@@ -15,7 +18,7 @@ use crate::objects::{SegmentName, SegmentSummary};
 
 /// A segment ends with the fetch that reaches this size. It bounds what an interruption loses.
 pub(super) const SEGMENT_BYTES: u64 = 64 << 20;
-/// This many segments that fit into one are copied again as one, so that frequent backups keep manifests small.
+/// Without pages, this many segments that fit into one are copied again as one, to keep the manifest small.
 const SMALL_SEGMENTS: usize = 32;
 /// What a segment counts for in addition to its size, when a compacted partition's growth is measured.
 const SEGMENT_OVERHEAD: u64 = 256 << 10;
@@ -23,8 +26,15 @@ const SEGMENT_OVERHEAD: u64 = 256 << 10;
 /// Offsets by group, topic and partition.
 pub(super) type GroupOffsets<T> = BTreeMap<String, BTreeMap<String, BTreeMap<i32, T>>>;
 
-#[derive(Clone, Serialize, Deserialize)]
+/// A topic id and a partition index.
+pub(super) type PartitionId = (Uuid, i32);
+
+/// A backup. Format level 2 stores it as one document. Level 3 stores only its root there; see [`super::index`].
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct Manifest {
+    #[serde(skip_serializing)]
+    pub(super) root: Option<Root>,
     pub(super) cluster_id: String,
     /// The backup holds all that was committed by this time.
     pub(super) time_ms: i64,
@@ -43,10 +53,16 @@ pub(super) struct TopicCopy {
     pub(super) partitions: Vec<PartitionCopy>,
 }
 
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct PartitionCopy {
     /// The log start offset. The first segment may begin before it.
     pub(super) start_offset: i64,
+    /// Segments that a restore takes from an earlier backup. They come first.
+    #[serde(skip)]
+    pub(super) earlier: Vec<Segment>,
+    /// They list the segments before `segments`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) pages: Vec<Page>,
     pub(super) segments: Vec<Segment>,
     /// The time of the backup that began this copy or last brought it up to date.
     pub(super) updated_ms: i64,
@@ -54,29 +70,44 @@ pub(super) struct PartitionCopy {
     pub(super) initial_bytes: Option<u64>,
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Segment {
     pub(super) id: Uuid,
     pub(super) summary: SegmentSummary,
     /// The leader epoch of the last batch, with which the leader detects a truncation.
     pub(super) last_epoch: i32,
+    /// The CRC of the last batch, which identifies the log's history. Only format level 3 stores it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) last_crc: Option<u32>,
     pub(super) transactions: Transactions,
     /// If compaction had removed records from this range, the time of the backup that copied it.
     pub(super) compacted_by_ms: Option<i64>,
 }
 
 /// A backup as the commands show it.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Clone, Serialize)]
 pub(crate) struct Overview {
     pub(crate) id: String,
     pub(crate) cluster_id: String,
     pub(crate) time: String,
-    pub(crate) topics: Vec<String>,
+    #[serde(serialize_with = "as_list")]
+    pub(crate) topics: Arc<[String]>,
     pub(crate) partitions: usize,
     pub(crate) users: usize,
     pub(crate) acls: usize,
     /// Includes the segments that it shares with other backups.
     pub(crate) bytes: u64,
+}
+
+fn as_list<S: Serializer>(names: &Arc<[String]>, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(names.iter())
+}
+
+impl Overview {
+    /// Returns the overview of another backup with the same metadata.
+    pub(super) fn of_backup(&self, time_ms: i64, bytes: u64) -> Self {
+        Self { id: id_at(time_ms), time: time_text(time_ms), bytes, ..self.clone() }
+    }
 }
 
 /// Returns the id of a backup at this time. Ids sort by time.
@@ -102,8 +133,24 @@ impl Manifest {
         self.topics.iter().filter(|topic| !holds_offsets(&topic.description))
     }
 
-    pub(super) fn segments(&self) -> impl Iterator<Item = (SegmentName, &Segment)> {
-        self.topics.iter().flat_map(TopicCopy::segments)
+    pub(super) fn copies(&self) -> impl Iterator<Item = (PartitionId, &PartitionCopy)> {
+        self.topics.iter().flat_map(|topic| (0..).map(|index| (topic.description.id, index)).zip(&topic.partitions))
+    }
+
+    pub(super) fn into_copies(self) -> impl Iterator<Item = (PartitionId, PartitionCopy)> {
+        self.topics.into_iter().flat_map(|TopicCopy { description: TopicDescription { id, .. }, partitions }| {
+            (0..).map(move |index| (id, index)).zip(partitions)
+        })
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        self.root.as_ref().map_or_else(|| self.copies().map(|(_, copy)| copy.bytes()).sum(), |root| root.bytes)
+    }
+
+    /// Returns a topic's `retention.ms` or `retention.bytes`, if it deletes by that limit.
+    pub(super) fn retention(&self, topic: &TopicDescription, key: &str) -> Option<i64> {
+        let deletes = self.config(topic, "cleanup.policy").to_lowercase().contains("delete");
+        self.config(topic, key).parse().ok().filter(|limit| deletes && *limit >= 0)
     }
 
     /// Returns a topic's effective value of a config.
@@ -117,34 +164,21 @@ impl Manifest {
             cluster_id: self.cluster_id.clone(),
             time: time_text(self.time_ms),
             topics: self.user_topics().map(|topic| topic.description.name.clone()).collect(),
-            partitions: self.user_topics().map(|topic| topic.partitions.len()).sum(),
-            users: self.settings.configs.iter().filter(|(resource, _)| resource.kind == ConfigKind::ScramUser).count(),
+            partitions: self.user_topics().map(|topic| topic.description.leader_epochs.len()).sum(),
+            users: self.settings.users(),
             acls: self.settings.acls.len(),
-            bytes: bytes(self.segments().map(|(_, segment)| segment)),
+            bytes: self.bytes(),
         }
     }
 }
 
-impl TopicCopy {
-    pub(super) fn segments(&self) -> impl Iterator<Item = (SegmentName, &Segment)> {
-        (0..).zip(&self.partitions).flat_map(move |(index, partition)| {
-            partition.segments.iter().map(move |segment| (segment.name(self.description.id, index), segment))
-        })
-    }
-
-    /// Returns whether records written after `time_ms` may have replaced earlier ones before they were copied.
-    pub(super) fn is_compacted_after(&self, time_ms: i64) -> bool {
-        self.segments().any(|(_, segment)| segment.compacted_by_ms > Some(time_ms))
-    }
-}
-
 impl Segment {
-    pub(super) fn name(&self, topic_id: Uuid, partition: i32) -> SegmentName {
+    pub(super) fn name(&self, (topic_id, partition): PartitionId) -> SegmentName {
         SegmentName { topic_id, partition, base_offset: self.summary.base_offset, id: self.id }
     }
 }
 
-pub(super) fn bytes<'a>(segments: impl IntoIterator<Item = &'a Segment>) -> u64 {
+fn bytes<'a>(segments: impl IntoIterator<Item = &'a Segment>) -> u64 {
     segments.into_iter().map(|segment| segment.summary.seal.size).sum()
 }
 
@@ -154,23 +188,43 @@ impl PartitionCopy {
     }
 
     pub(super) fn end_offset(&self) -> i64 {
-        self.segments.last().map_or(self.start_offset, |segment| segment.summary.next_offset)
+        self.segments.last().or(self.earlier.last()).map_or(self.start_offset, |segment| segment.summary.next_offset)
     }
 
-    /// Returns what a new backup of the offsets `start..end` should keep of this copy.
-    pub(super) fn reused(mut self, start: i64, end: i64, is_compacted: bool) -> Option<Self> {
+    pub(super) fn bytes(&self) -> u64 {
+        bytes(self.earlier.iter().chain(&self.segments)) + self.pages.iter().map(|page| page.bytes).sum::<u64>()
+    }
+
+    pub(super) fn segment_count(&self) -> u64 {
+        self.segments.len() as u64 + self.pages.iter().map(|page| page.segments).sum::<u64>()
+    }
+
+    /// Returns whether records written after `time_ms` may have replaced earlier ones before they were copied.
+    pub(super) fn is_compacted_after(&self, time_ms: i64) -> bool {
+        let segments = self.earlier.iter().chain(&self.segments).map(|segment| segment.compacted_by_ms);
+        segments.chain(self.pages.iter().map(|page| page.compacted_by_ms)).any(|by_ms| by_ms > Some(time_ms))
+    }
+
+    /// Returns what a new backup of these offsets should keep of this copy. Its first page may still need trimming.
+    pub(super) fn reused(
+        mut self,
+        Range { start, end }: Range<i64>,
+        is_compacted: bool,
+        has_pages: bool,
+    ) -> Option<Self> {
         if start < self.start_offset || end < self.end_offset() {
             return None;
         }
         self.start_offset = start;
+        self.pages.retain(|page| page.next_offset > start);
         self.segments.retain(|segment| segment.summary.next_offset > start);
         if is_compacted {
             // The copy keeps what compaction removes, so it starts afresh when it has doubled.
-            let weight = bytes(&self.segments) + self.segments.len() as u64 * SEGMENT_OVERHEAD;
+            let weight = self.bytes() + self.segment_count() * SEGMENT_OVERHEAD;
             if self.initial_bytes.is_some_and(|initial| weight > 2 * initial + SEGMENT_BYTES) {
                 return None;
             }
-        } else if let Some(first) = self.segments.len().checked_sub(SMALL_SEGMENTS)
+        } else if let Some(first) = self.segments.len().checked_sub(SMALL_SEGMENTS).filter(|_| !has_pages)
             && bytes(&self.segments[first..]) < SEGMENT_BYTES
         {
             self.segments.truncate(first);
@@ -191,6 +245,7 @@ mod tests {
             id: Uuid::ZERO,
             summary: SegmentSummary { base_offset: n * 10, next_offset: n * 10 + 10, max_timestamp: 0, seal },
             last_epoch: 0,
+            last_crc: None,
             transactions: Transactions::default(),
             compacted_by_ms: None,
         };
@@ -203,8 +258,9 @@ mod tests {
 
     #[test]
     fn a_backup_reuses_the_segments_that_the_log_still_has() {
-        let kept =
-            |copy: PartitionCopy, start, end, compacted| Some(copy.reused(start, end, compacted)?.segments.len());
+        let kept = |copy: PartitionCopy, start, end, compacted| {
+            Some(copy.reused(start..end, compacted, false)?.segments.len())
+        };
         assert_eq!(kept(copy(3, 100), 15, 40, false), Some(2));
         assert_eq!(kept(copy(3, 100), 30, 40, false), None, "expired");
         assert_eq!(kept(copy(3, 100), 0, 29, false), None, "truncated");

@@ -1,13 +1,16 @@
-//! The backups of one cluster in a store: `manifests/<id>.json`, `segments/` and, during a backup, `checkpoint.json`.
+//! The backups of one cluster in a store: `manifests/<id>.json`, `index/`, `segments/`, `protected/` and, during a
+//! backup, `checkpoint.json`.
 
 use std::collections::BTreeMap;
 
-use futures_util::TryStreamExt;
+use futures_util::{StreamExt, TryStreamExt, stream};
 
-use super::manifest::Manifest;
+use super::index::Catalog;
+use super::manifest::{Manifest, TopicCopy};
 use super::not_found;
 use crate::admin::Result;
-use crate::objects::{Bucket, Key, Layout, Listed, ObjectError, SegmentName};
+use crate::mirror::restore::TopicDescription;
+use crate::objects::{Bucket, Key, Layout, ObjectError};
 
 pub(crate) struct Repository {
     pub(super) bucket: Bucket,
@@ -54,28 +57,65 @@ impl Repository {
         self.layout.folder("checkpoint.json")
     }
 
-    pub(crate) async fn manifest(&self, id: &str) -> Result<Manifest, ObjectError> {
+    async fn document(&self, key: &Key) -> Result<Manifest, ObjectError> {
+        let mut head: Manifest = self.bucket.get_document(key).await?;
+        if let Some(root) = &mut head.root {
+            (head.time_ms, head.full, head.cluster_id) = (root.time_ms, root.full, self.cluster_id.clone());
+            head.share_offsets = std::mem::take(&mut root.share_offsets);
+        }
+        Ok(head)
+    }
+
+    /// Reads a backup's own document: the whole manifest, or only its root.
+    pub(super) async fn head(&self, id: &str) -> Result<Manifest, ObjectError> {
         let key = self.manifest_key(id);
-        let manifest: Manifest = self.bucket.get_document(&key).await?;
-        if manifest.id() != id {
-            return Err(ObjectError::corrupt(&key, format!("it describes backup {}", manifest.id())));
+        let head = self.document(&key).await?;
+        if head.id() != id {
+            return Err(ObjectError::corrupt(&key, format!("it describes backup {}", head.id())));
+        }
+        Ok(head)
+    }
+
+    /// Adds the metadata that a root refers to. Its topics have no partitions yet.
+    pub(super) async fn with_catalog(&self, head: Manifest) -> Result<Manifest, ObjectError> {
+        let Some(root) = &head.root else { return Ok(head) };
+        let Catalog { topics, topic_defaults, settings } = self.catalog(root).await?;
+        let topics = topics.into_iter().map(|description| TopicCopy { description, partitions: Vec::new() }).collect();
+        Ok(Manifest { topics, topic_defaults, settings, ..head })
+    }
+
+    pub(super) async fn topics_of(&self, head: &Manifest) -> Result<Vec<TopicDescription>, ObjectError> {
+        match &head.root {
+            Some(root) => Ok(self.catalog(root).await?.topics),
+            None => Ok(head.topics.iter().map(|topic| topic.description.clone()).collect()),
+        }
+    }
+
+    /// Reads a manifest, except for its pages.
+    pub(super) async fn manifest(&self, id: &str, parallel: usize) -> Result<Manifest, ObjectError> {
+        let mut manifest = self.with_catalog(self.head(id).await?).await?;
+        let Some(root) = &manifest.root else { return Ok(manifest) };
+        let reads = stream::iter(root.shards.values()).map(|id| self.shard(*id, root.time_ms));
+        let mut copies = BTreeMap::new();
+        copies.extend(reads.buffered(parallel).try_concat().await?);
+        for TopicCopy { description, partitions } in &mut manifest.topics {
+            for index in (0..).take(description.leader_epochs.len()) {
+                let lacks = || format!("it lacks partition {}-{index}", description.name);
+                let copy = copies.remove(&(description.id, index));
+                partitions.push(copy.ok_or_else(|| ObjectError::corrupt(&self.manifest_key(id), lacks()))?);
+            }
         }
         Ok(manifest)
     }
 
-    /// Returns the manifest so far of a running or interrupted backup.
+    /// Returns the head of a running or interrupted backup.
     pub(super) async fn checkpoint(&self) -> Result<Option<Manifest>> {
-        if_intact(self.bucket.get_document(&self.checkpoint_key()).await)
-    }
-
-    pub(super) async fn segments(&self) -> Result<BTreeMap<SegmentName, Listed>> {
-        let listed: Vec<_> = self.bucket.list(&self.layout.segments()).try_collect().await?;
-        Ok(listed.into_iter().filter_map(|object| Some((self.layout.parse(&object.key)?, object))).collect())
+        if_intact(self.document(&self.checkpoint_key()).await)
     }
 }
 
-/// Treats a missing or corrupt manifest as none, for a caller that can copy the data again.
-pub(super) fn if_intact(read: Result<Manifest, ObjectError>) -> Result<Option<Manifest>> {
+/// Treats a missing or corrupt object as none, for a caller that can do without it.
+pub(super) fn if_intact<T>(read: Result<T, ObjectError>) -> Result<Option<T>> {
     match read {
         Err(ObjectError::NotFound { .. } | ObjectError::Corrupt { .. }) => Ok(None),
         read => Ok(Some(read?)),

@@ -1,6 +1,9 @@
 //! Restores a backup: read-only topics, their records, group offsets, and then settings as the topics become writable.
 
+mod access;
+mod as_of;
 mod plan;
+mod retention;
 
 use std::collections::BTreeMap;
 
@@ -9,6 +12,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use goatq_protocol::Uuid;
 use goatq_protocol::record::Batch;
 use serde::Serialize;
+use tokio::time::Instant;
 
 use super::calls::Leaders;
 use super::group_offsets::committed_by;
@@ -25,12 +29,19 @@ use plan::Plan;
 
 pub(crate) struct RestoreOptions {
     pub(crate) selection: Selection,
+    /// What to restore even into a cluster that is in use, or with only some topics.
+    pub(crate) included: Vec<Part>,
     pub(crate) backup: Option<String>,
     pub(crate) at_ms: Option<i64>,
     pub(crate) rename_to: Option<String>,
     pub(crate) replication_factor: Option<i16>,
     /// Overrides for every topic.
     pub(crate) configs: BTreeMap<String, String>,
+    /// Whether a restore to a time takes from the previous backup what DeleteRecords has removed since.
+    pub(crate) include_deleted: bool,
+    pub(crate) allow_gaps: bool,
+    /// Whether retention may delete restored records at once.
+    pub(crate) apply_retention: bool,
     pub(crate) dry_run: bool,
     pub(crate) parallel: usize,
     pub(crate) now_ms: i64,
@@ -43,6 +54,8 @@ pub(crate) struct Restored {
     pub(crate) topics: Vec<String>,
     /// The groups whose offsets were set.
     pub(crate) groups: Vec<String>,
+    /// Each user, ACL and quota that the restore adds.
+    pub(crate) access: Vec<String>,
     pub(crate) copied_bytes: u64,
     pub(crate) warnings: Vec<String>,
 }
@@ -76,8 +89,14 @@ impl Admin {
         meter: &Meter,
     ) -> Result<Restored> {
         self.require_backups().await?;
-        let plan = &Plan::new(repository, options).await?;
-        let request = plan.request();
+        let started = Instant::now();
+        let now_ms = || options.now_ms.saturating_add(started.elapsed().as_millis().try_into().unwrap_or(i64::MAX));
+        let plan = &Box::pin(Plan::new(repository, options)).await?;
+        if !options.dry_run {
+            plan.require_whole()?;
+        }
+        let (access, planned_ms) = (self.plan_access(plan).await?, now_ms());
+        let request = plan.request(planned_ms);
         let name = request.name.clone();
         let names = request.topics.iter().map(|topic| topic.name.clone()).collect();
         let begun: Begun = self.backup_call_any(&BackupCall::Begin(request)).await?;
@@ -86,10 +105,12 @@ impl Admin {
             time: time_text(plan.point.time_ms),
             topics: names,
             groups: Vec::new(),
+            access: access.changes,
             copied_bytes: 0,
-            warnings: [plan.warnings(options.now_ms), begun.warnings].concat(),
+            warnings: begun.warnings.into_iter().chain(access.warning).collect(),
         };
         if options.dry_run {
+            restored.warnings.splice(..0, plan.warnings(planned_ms));
             return Ok(restored);
         }
         let topics = plan.topics().zip(begun.topic_ids);
@@ -101,8 +122,11 @@ impl Admin {
             if !begun.is_promoted {
                 let ends = restorer.restore_records().await?;
                 restorer.restore_offsets(&ends, &mut restored).await?;
+                restored.warnings.extend(restorer.empty_topics(&ends));
             }
-            restorer.finish(name.clone()).await
+            let warnings = restorer.renew_retention(planned_ms, now_ms()).await?;
+            restored.warnings.splice(..0, warnings);
+            restorer.finish(name.clone(), access.settings).await
         };
         let warnings = work.await.map_err(|error| {
             let remedy = format!("Run the restore again to continue, or `goatq mirror delete {name} --delete-topics`.");
@@ -214,13 +238,31 @@ impl Restorer<'_> {
         groups.filter(|(_, _, changes)| !changes.is_empty()).collect()
     }
 
-    /// Sends the settings with the last request, because the ACLs may deny this user and the quotas throttle it.
-    async fn finish(&self, name: String) -> Result<Vec<String>> {
-        let selection = &self.plan.options.selection;
-        let settings = match selection.topics.is_empty() {
-            true => selection.filter(self.plan.manifest.settings.clone()),
-            false => Settings::default(),
+    /// Warns of the topics whose records are all later than the restore point.
+    fn empty_topics(&self, ends: &Ends) -> Vec<String> {
+        let is_emptied = |topic: &&TargetTopic<'_>| {
+            let mut copies = (0..).zip(&topic.copy.partitions);
+            copies.clone().any(|(_, copy)| copy.end_offset() > copy.start_offset)
+                && copies.all(|(index, copy)| ends.get(&(topic.id, index)) <= Some(&copy.start_offset))
         };
+        let time = time_text(self.plan.point.time_ms);
+        let emptied = self.topics.values().filter(is_emptied);
+        emptied
+            .map(|topic| format!("topic {} is empty: the backup has no record of it as of {time}", topic.name))
+            .collect()
+    }
+
+    /// Raises the retention further if the records have aged during the restore. Returns the plan's warnings.
+    async fn renew_retention(&self, planned_ms: i64, now_ms: i64) -> Result<Vec<String>> {
+        let warnings = self.plan.warnings(now_ms);
+        if warnings != self.plan.warnings(planned_ms) {
+            self.admin.backup_call_any::<Begun>(&BackupCall::Begin(self.plan.request(now_ms))).await?;
+        }
+        Ok(warnings)
+    }
+
+    /// Sends the settings with the last request, because the ACLs may deny this user and the quotas throttle it.
+    async fn finish(&self, name: String, settings: Settings) -> Result<Vec<String>> {
         let topics = self.topics.values().map(|topic| (topic.id, topic.copy.description.leader_epochs.clone()));
         self.admin.backup_call_any(&BackupCall::Finish { name, topics: topics.collect(), settings }).await
     }

@@ -12,6 +12,7 @@ use object_store::ObjectStore;
 
 use super::create::CreateOptions;
 use super::manifest::id_at;
+use super::prune::{PruneOptions, SWEEP_LIMIT};
 use super::repository::Repository;
 use super::restore::RestoreOptions;
 use super::{Meter, Selection, failed};
@@ -71,10 +72,8 @@ impl BackupCommand {
     /// # Errors
     /// Fails if the cluster or the store is unavailable.
     pub async fn create(&self, topics: &str, full: bool) -> Outcome<Option<i64>> {
-        let (options, meter) = (
-            CreateOptions { selection: select(topics)?, full, parallel: PARALLEL, planted: self.planted },
-            Meter::default(),
-        );
+        let (selection, location, meter) = (select(topics)?, CLIENT_ID.to_owned(), Meter::default());
+        let options = CreateOptions { selection, full, parallel: PARALLEL, location, planted: self.planted };
         let id = self.admin.create_backup(&self.bucket, &options, &meter).await?.backup.id;
         let time_ms = id.parse::<jiff::Timestamp>()?.as_millisecond();
         let verified = self.repository().await?.verify(vec![id], PARALLEL, &meter).await;
@@ -88,11 +87,15 @@ impl BackupCommand {
     pub async fn restore(&self, backup: i64, at_ms: Option<i64>, topic: &str, new_name: &str) -> Outcome<()> {
         let options = RestoreOptions {
             selection: select(topic)?,
+            included: Vec::new(),
             backup: Some(id_at(backup)),
             at_ms,
             rename_to: Some(new_name.to_owned()),
             replication_factor: None,
             configs: BTreeMap::from([("remote.storage.enable".to_owned(), "false".to_owned())]),
+            include_deleted: false,
+            allow_gaps: false,
+            apply_retention: false,
             dry_run: false,
             parallel: PARALLEL,
             now_ms: backup,
@@ -109,7 +112,8 @@ impl BackupCommand {
     /// Fails if the cluster or the store is unavailable.
     pub async fn prune(&self, keep: usize) -> Outcome<()> {
         let repository = self.repository().await?;
-        Ok(repository.prune(&repository.plan_prune(keep, None).await?, PARALLEL).await?)
+        let options = PruneOptions { keep, sweep_limit: SWEEP_LIMIT, parallel: PARALLEL, ..PruneOptions::default() };
+        Ok(repository.prune(&repository.plan_prune(&options).await?, PARALLEL).await?)
     }
 
     async fn repository(&self) -> Outcome<Repository> {

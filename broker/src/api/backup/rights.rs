@@ -22,6 +22,7 @@ pub(super) fn check(cx: &RequestContext, call: &BackupCall) -> Result<(), WireEr
             topics.iter().try_for_each(|(id, _)| check_write(cx, *id))?;
             check_settings(cx, settings)
         }
+        BackupCall::PreviewAccess(settings) => check_settings(cx, settings),
         // A backup fetches its records as a consumer.
         _ => Ok(()),
     }

@@ -6,6 +6,7 @@ use goatq_controller::decide::configs::{ConfigChange, ConfigOperation, Increment
 use goatq_controller::image::{ConfigKind, ConfigResource};
 
 use super::wire::Settings;
+use crate::api::RequestContext;
 use crate::api::common::partition_error::is_internal;
 use crate::config::validator::TableValidator;
 use crate::mirror::restore::limit_min_isr;
@@ -29,12 +30,8 @@ pub(super) fn export(node: &Node) -> Settings {
     Settings { configs: configs.collect(), acls: image.acls.iter().cloned().collect() }
 }
 
-/// Returns a warning for everything that it leaves out.
-pub(super) async fn import(
-    node: &Node,
-    settings: Settings,
-    restored_topics: usize,
-) -> Result<Vec<String>, MirrorError> {
+/// Returns the settings that the cluster lacks, and a warning for everything else that differs.
+pub(super) fn missing(node: &Node, mut settings: Settings, restored_topics: usize) -> (Settings, Vec<String>) {
     let image = node.image();
     let (mut warnings, mut resources) = (Vec::new(), Vec::new());
     for (resource, mut values) in settings.configs.into_iter().filter(|(resource, _)| is_portable(resource)) {
@@ -58,26 +55,52 @@ pub(super) async fn import(
             warnings.push(format!("left out the cluster-wide configs, which would affect other topics: {values:?}"));
             continue;
         }
-        let changes = values.into_iter().map(|(key, value)| ConfigChange {
-            key: key.into(),
-            operation: ConfigOperation::Set,
-            value: Some(value.into()),
-        });
-        resources.push((resource, changes.collect()));
-    }
-    for resources in resources.chunks(PER_REQUEST) {
-        let command = IncrementalAlterConfigs { resources: resources.to_vec(), validate_only: false };
-        for (resource, result) in node.submit(command).await?.resources {
-            warnings.extend(result.err().map(|error| format!("{}: not restored: {error}", label(&resource))));
-        }
-    }
-    for acls in settings.acls.chunks(PER_REQUEST) {
-        node.submit(CreateAcls { acls: acls.to_vec() }).await?.map_err(MirrorError::invalid)?;
+        resources.push((resource, values));
     }
     if !settings.acls.is_empty() && node.access.is_none() {
         warnings.push("the ACLs have no effect until this cluster sets authorizer.class.name".to_owned());
     }
+    settings.acls.retain(|acl| !image.acls.contains(acl));
+    (Settings { configs: resources, acls: settings.acls }, warnings)
+}
+
+/// Writes each change to the audit log. Returns a warning for everything that it leaves out.
+pub(super) async fn import(
+    cx: &RequestContext,
+    settings: Settings,
+    restored_topics: usize,
+) -> Result<Vec<String>, MirrorError> {
+    let (settings, mut warnings) = missing(&cx.node, settings, restored_topics);
+    let set = |(key, value): (&String, &String)| ConfigChange {
+        key: key.as_str().into(),
+        operation: ConfigOperation::Set,
+        value: Some(value.as_str().into()),
+    };
+    for configs in settings.configs.chunks(PER_REQUEST) {
+        let resources = configs.iter().map(|(resource, values)| (resource.clone(), values.iter().map(set).collect()));
+        let command = IncrementalAlterConfigs { resources: resources.collect(), validate_only: false };
+        for (resource, result) in cx.node.submit(command).await?.resources {
+            let values = configs.iter().filter(|(known, _)| *known == resource).flat_map(|(_, values)| values);
+            match result {
+                Ok(()) => values.for_each(|(key, value)| log_restored(cx, &resource, key, value)),
+                Err(error) => warnings.push(format!("{}: not restored: {error}", label(&resource))),
+            }
+        }
+    }
+    for acls in settings.acls.chunks(PER_REQUEST) {
+        cx.node.submit(CreateAcls { acls: acls.to_vec() }).await?.map_err(MirrorError::invalid)?;
+        acls.iter().for_each(|acl| cx.log_acl_change("created ACL", acl));
+    }
     Ok(warnings)
+}
+
+/// Logs a change as the Kafka API for it does.
+fn log_restored(cx: &RequestContext, resource: &ConfigResource, key: &str, value: &str) {
+    match resource.kind {
+        ConfigKind::ScramUser => cx.log_change("altered SCRAM credential", &resource.name, format_args!("Set {key}")),
+        ConfigKind::ClientQuota => cx.log_change("set client quota", &resource.name, format_args!("{key}={value}")),
+        _ => cx.log_config_change(resource, ConfigOperation::Set, key, Some(value)),
+    }
 }
 
 fn label(resource: &ConfigResource) -> String {

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use goatq_controller::image::{Acl, ConfigResource};
+use goatq_controller::decide::backups::RecordBackup;
+use goatq_controller::image::{Acl, ConfigKind, ConfigResource};
 use goatq_protocol::Uuid;
 use goatq_protocol::wire::Message;
 use serde::{Deserialize, Serialize};
@@ -51,6 +52,12 @@ pub(crate) enum BackupCall {
     Settle { time_ms: i64 },
     /// Returns a [`ClusterDescription`], once the metadata is applied up to the index.
     Describe { applied_index: i64 },
+    /// Returns the announced time of each series of backups, or nothing below format level 3.
+    Series { applied_index: i64 },
+    /// Returns nothing.
+    Record(RecordBackup),
+    /// Returns the [`Settings::access_changes`] that [`Self::Finish`] would make.
+    PreviewAccess(Settings),
     /// Creates read-only topics. Returns [`crate::mirror::restore::Begun`].
     Begin(BeginRestore),
     /// Returns the partition's end offset, once it is committed.
@@ -90,4 +97,20 @@ pub(crate) struct Settings {
     /// Includes SCRAM credentials and quotas.
     pub(crate) configs: Vec<(ConfigResource, BTreeMap<String, String>)>,
     pub(crate) acls: Vec<Acl>,
+}
+
+impl Settings {
+    pub(crate) fn users(&self) -> usize {
+        self.configs.iter().filter(|(resource, _)| resource.kind == ConfigKind::ScramUser).count()
+    }
+
+    /// Describes each user, quota and ACL, without a secret.
+    pub(crate) fn access_changes(&self) -> Vec<String> {
+        let configs = self.configs.iter().filter_map(|(resource, values)| match resource.kind {
+            ConfigKind::ScramUser => Some(format!("create user {}", resource.name)),
+            ConfigKind::ClientQuota => Some(format!("set quota {}: {values:?}", resource.name)),
+            _ => None,
+        });
+        configs.chain(self.acls.iter().map(|acl| format!("create ACL: {acl}"))).collect()
+    }
 }

@@ -1,5 +1,9 @@
 //! `goatq backup` with a directory. `integration/tiering/backup.py` covers S3, three nodes and concurrent transactions.
 
+mod histories;
+mod restores;
+mod running;
+
 use std::path::{Path, PathBuf};
 
 use goatq_integration::cluster::{Cluster, send_request};
@@ -10,6 +14,7 @@ use tempfile::TempDir;
 
 use super::security::Secured;
 use super::*;
+use crate::data_safety::support::{copy, while_stopped};
 
 fn location() -> (TempDir, String) {
     let dir = tempfile::tempdir().unwrap();

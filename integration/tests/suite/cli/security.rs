@@ -8,7 +8,7 @@ use super::*;
 
 /// A node with a SASL_SSL listener whose certificate expires in ten days. `root` is its super user.
 pub(super) struct Secured {
-    _node: Node,
+    node: Node,
     address: String,
     files: TempDir,
 }
@@ -31,9 +31,13 @@ impl Secured {
             "connections.max.reauth.ms=3000",
         ];
         let node = Node::start_with_listener(Some(&format!("SASL_SSL://{address}")), &[&SMALL[..], &settings].concat());
-        let secured = Self { _node: node.unwrap(), address, files };
+        let secured = Self { node: node.unwrap(), address, files };
         secured.login("root", "secret").ok("cluster wait --wait 1m");
         secured
+    }
+
+    pub(super) fn log(&self) -> String {
+        self.node.log()
     }
 
     pub(super) fn login(&self, user: &str, password: &str) -> Cli {

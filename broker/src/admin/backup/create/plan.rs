@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
+use goatq_protocol::Uuid;
 
 use super::CreateOptions;
 use crate::admin::backup::calls::maybe_stale;
@@ -20,6 +21,16 @@ use crate::cluster::auto_create::InternalTopic;
 
 /// Log start offsets by topic id and partition.
 type Starts = BTreeMap<(String, i32), i64>;
+
+pub(super) struct Plan {
+    /// Without segments.
+    pub(super) manifest: Manifest,
+    pub(super) jobs: Vec<Job>,
+    /// Of all topics, selected or not.
+    pub(super) topic_ids: BTreeSet<Uuid>,
+    /// See [`Admin::backup_series`].
+    pub(super) series: Option<BTreeMap<Uuid, i64>>,
+}
 
 impl Admin {
     /// Waits until every transaction that is decided by `time_ms` has all its markers. Returns a metadata index that
@@ -51,17 +62,18 @@ impl Admin {
         Ok(starts)
     }
 
-    /// Describes the selected topics, and returns the bounds of their partitions.
+    /// Describes the selected topics, and returns the bounds of their partitions and the ids of all topics.
     async fn describe_selection(
         &self,
         selection: &Selection,
         applied_index: i64,
         hold: &Hold<'_>,
-    ) -> Result<(ClusterDescription, Vec<Located>)> {
+    ) -> Result<(ClusterDescription, Vec<Located>, BTreeSet<Uuid>)> {
         let mut cluster: ClusterDescription = self.backup_call_any(&BackupCall::Describe { applied_index }).await?;
         if let Some(pattern) = selection.unmatched(cluster.topics.iter().map(|topic| topic.name.as_str())) {
             return Err(not_found(format!("no topic matches {pattern}")));
         }
+        let topic_ids = cluster.topics.iter().map(|topic| topic.id).collect();
         cluster.topics.retain(|topic| match holds_offsets(topic) {
             true => selection.has(Part::Offsets),
             false => selection.has_topic(&topic.name),
@@ -71,16 +83,11 @@ impl Admin {
         let indexes = |count| (0..).take(count).collect();
         let wanted = cluster.topics.iter().map(|topic| (topic.name.clone(), indexes(topic.leader_epochs.len())));
         let located = self.locate(&wanted.collect(), Position::End, false).await.map_err(maybe_stale)?;
-        Ok((cluster, located))
+        Ok((cluster, located, topic_ids))
     }
 
-    /// Returns a manifest without segments, and what to copy. After a transient error, planning must start over.
-    pub(super) async fn plan_backup(
-        &self,
-        cluster_id: &str,
-        options: &CreateOptions,
-        hold: &Hold<'_>,
-    ) -> Result<(Manifest, Vec<Job>)> {
+    /// After a transient error, planning must start over.
+    pub(super) async fn plan_backup(&self, cluster_id: &str, options: &CreateOptions, hold: &Hold<'_>) -> Result<Plan> {
         let selection = &options.selection;
         hold.renew().await?;
         let starts = self.log_starts(selection).await?;
@@ -88,9 +95,10 @@ impl Admin {
         let share_offsets = if selection.has(Part::Offsets) { self.share_offsets().await? } else { BTreeMap::new() };
         let time_ms = hold.renew().await?;
         let applied_index = self.settle(time_ms).await?;
-        let (cluster, located) = self.describe_selection(selection, applied_index, hold).await?;
+        let (cluster, located, topic_ids) = self.describe_selection(selection, applied_index, hold).await?;
         let located: BTreeMap<_, _> = located.iter().map(|log| ((log.topic.as_str(), log.partition), log)).collect();
         let mut manifest = Manifest {
+            root: None,
             cluster_id: cluster_id.to_owned(),
             time_ms,
             full: options.full,
@@ -124,6 +132,6 @@ impl Admin {
             }
             manifest.topics.push(TopicCopy { description, partitions });
         }
-        Ok((manifest, jobs))
+        Ok(Plan { manifest, jobs, topic_ids, series: self.backup_series(applied_index).await? })
     }
 }

@@ -1,0 +1,64 @@
+//! Decides whether a restore brings back users and ACLs. The operator may have revoked them since the backup.
+
+use std::collections::BTreeSet;
+
+use super::plan::Plan;
+use crate::admin::backup::calls::is_unknown_call;
+use crate::admin::backup::{Part, Selection};
+use crate::admin::{Admin, Result};
+use crate::api::backup::wire::{BackupCall, Settings};
+use crate::cluster::auto_create::InternalTopic;
+
+/// The settings that a restore sends.
+pub(super) struct Access {
+    pub(super) settings: Settings,
+    /// The users, ACLs and quotas among them that the cluster lacks.
+    pub(super) changes: Vec<String>,
+    pub(super) warning: Option<String>,
+}
+
+impl Admin {
+    pub(super) async fn plan_access(&self, plan: &Plan<'_>) -> Result<Access> {
+        let (options, stored) = (plan.options, &plan.manifest.settings);
+        let Selection { topics, excluded_topics, skipped } = &options.selection;
+        let is_whole = topics.is_empty() && excluded_topics.is_empty();
+        let replaces_cluster = is_whole && self.is_unused(plan).await?;
+        let is_implied =
+            |part| if matches!(part, Part::Users | Part::Acls) { replaces_cluster } else { topics.is_empty() };
+        let parts = [Part::Users, Part::Acls, Part::Quotas, Part::Configs].into_iter();
+        let unasked = parts.filter(|part| !is_implied(*part) && !options.included.contains(part));
+        let skipped = skipped.iter().copied().chain(unasked).collect();
+        let settings = Selection { topics: Vec::new(), excluded_topics: Vec::new(), skipped }.filter(stored.clone());
+        let selected = options.selection.filter(stored.clone());
+        let (users, acls) = (selected.users() - settings.users(), selected.acls.len() - settings.acls.len());
+        let warning = (topics.is_empty() && users + acls > 0).then(|| {
+            let reason = if is_whole { "this cluster is in use" } else { "it covers only some topics" };
+            format!(
+                "the restore leaves out the backup's users ({users}) and ACLs ({acls}), because {reason}; to restore \
+                 them, use --include users,acls"
+            )
+        });
+        let call = BackupCall::PreviewAccess(settings.clone());
+        let changes = match self.backup_call_any(&call).await {
+            Err(error) if is_unknown_call(&error) => settings.access_changes(),
+            changes => changes?,
+        };
+        Ok(Access { settings, changes, warning })
+    }
+
+    /// Returns whether the cluster has no other topics, and cannot be the one that was backed up.
+    async fn is_unused(&self, plan: &Plan<'_>) -> Result<bool> {
+        let restored: BTreeSet<_> = plan.topics().map(|topic| &topic.description.name).collect();
+        let topics = self.topics(None).await?;
+        if topics.iter().any(|topic| InternalTopic::from_name(&topic.name).is_none() && !restored.contains(&topic.name))
+        {
+            return Ok(false);
+        }
+        if self.cluster().await?.id != plan.manifest.cluster_id {
+            return Ok(true);
+        }
+        // A configured `cluster.id` survives a wipe, but the record of the backups does not.
+        let is_recorded = plan.manifest.root.as_ref().is_some_and(|root| root.announced_ms.is_some());
+        Ok(is_recorded && self.backup_series(0).await?.is_some_and(|series| series.is_empty()))
+    }
+}
