@@ -6,6 +6,7 @@ import subprocess
 import sys
 import tempfile
 from collections import Counter
+from concurrent.futures import wait
 from pathlib import Path
 
 from confluent_kafka.admin import (
@@ -26,6 +27,8 @@ from nodes import ENVIRONMENT, TIMEOUT_S, Node, check, free_addresses, until
 
 # Metadata entries between two snapshots.
 SNAPSHOT_INTERVAL = 5_000
+# Metadata changes in flight.
+WRITERS = 20
 
 
 def snapshots(node: Node) -> set[Path]:
@@ -68,6 +71,7 @@ class Cluster:
         }
         self.observer = node(3, observer)
         self.admin = AdminClient({"bootstrap.servers": ",".join(self.brokers), "log_level": 0})
+        self.writers = [AdminClient({"bootstrap.servers": self.brokers[0], "log_level": 0}) for _ in range(WRITERS)]
 
     def start(self) -> None:
         for node in self.nodes:
@@ -79,15 +83,18 @@ class Cluster:
         ).values():
             result.result()
         # Most entries up to the first snapshot are written now, which is faster than under load.
-        for _ in range(SNAPSHOT_INTERVAL - 200):
-            self.append_metadata_entry()
+        for _ in range((SNAPSHOT_INTERVAL - 200) // WRITERS):
+            self.append_metadata_entries()
 
-    def append_metadata_entry(self) -> None:
-        self.retention_ms += 1
-        value = ConfigEntry("retention.ms", str(self.retention_ms), incremental_operation=AlterConfigOpType.SET)
-        resource = ConfigResource(ResourceType.TOPIC, SINK, incremental_configs=[value])
+    def append_metadata_entries(self) -> None:
+        results = []
+        for writer in self.writers:
+            self.retention_ms += 1
+            value = ConfigEntry("retention.ms", str(self.retention_ms), incremental_operation=AlterConfigOpType.SET)
+            resource = ConfigResource(ResourceType.TOPIC, SINK, incremental_configs=[value])
+            results.append(writer.incremental_alter_configs([resource])[resource])
         # A change that fails during an election is simply followed by the next one.
-        self.admin.incremental_alter_configs([resource])[resource].exception()
+        wait(results)
 
     def is_in_sync(self) -> bool:
         topics = self.admin.list_topics(timeout=10).topics.values()
@@ -122,10 +129,10 @@ class Cluster:
         for change in created, UserScramCredentialDeletion("ada", mechanism):
             self.admin.alter_user_scram_credentials([change])["ada"].result()
         earlier = [snapshots(node) for node in self.nodes]
-        for _ in range(2 * SNAPSHOT_INTERVAL):
+        for _ in range(2 * SNAPSHOT_INTERVAL // WRITERS):
             if all(snapshots(node) - known for node, known in zip(self.nodes, earlier)):
                 return
-            self.append_metadata_entry()
+            self.append_metadata_entries()
         raise AssertionError("the nodes wrote no snapshot")
 
 
