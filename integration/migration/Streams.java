@@ -1,7 +1,5 @@
 import static java.nio.charset.StandardCharsets.UTF_8;
 
-import java.io.IOException;
-import java.io.UncheckedIOException;
 import java.nio.ByteBuffer;
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -36,7 +34,7 @@ final class Streams {
     private static final String BALLAST = "a-ballast";
     private static final int BALLAST_PARTITIONS = 24;
     private static final Map<String, String> BACKUP_CLIENT = Map.of(ClientQuotaEntity.CLIENT_ID, "backup");
-    private static final int BACKUP_BYTES_PER_SECOND = 64 << 10;
+    private static final int BACKUP_BYTES_PER_SECOND = 32 << 10;
 
     private final Testbed source;
     private final Testbed target;
@@ -45,8 +43,9 @@ final class Streams {
     private volatile boolean underLoad = true;
 
     private Streams(Testbed bed) throws Exception {
-        source = bed.another("source");
-        target = bed.another("target");
+        int nodes = Integer.parseInt(System.getenv().getOrDefault("NODES", "1"));
+        source = bed.another("source", nodes);
+        target = bed.another("target", nodes);
         location = bed.work.resolve("data/backups").toString();
         admin = source.startGoatq(SETTINGS);
         for (var topic : List.of(WordCount.INPUT, WordCount.OUTPUT)) {
@@ -62,9 +61,9 @@ final class Streams {
         new Thread(load).start();
         var application = startApplication(test.source, "first");
         test.awaitPurge(application);
+        Testbed.report("the application counts and purges");
         long beforeBackup = Testbed.total(test.admin, WordCount.INPUT);
-        test.backUp();
-        test.awaitPurge(application);
+        test.backUp(application);
         stop(application);
         test.underLoad = false;
         load.get();
@@ -83,7 +82,7 @@ final class Streams {
         try (var producer = Testbed.producer(source.goatq, Map.of())) {
             for (int sent = 0; underLoad; sent++) {
                 producer.send(word(sent % PARTITIONS, "word-" + random.nextInt(50)));
-                Thread.sleep(5);
+                Thread.sleep(10);
             }
         }
         return null;
@@ -101,7 +100,7 @@ final class Streams {
             "bootstrap.servers=" + bed.goatq, "state.dir=" + bed.work.resolve("data/" + name),
             "group.protocol=" + System.getenv().getOrDefault("GROUP_PROTOCOL", "classic"),
             "dsl.store.suppliers.class=" + InMemoryDslStoreSuppliers.class.getName(),
-            "commit.interval.ms=100", "repartition.purge.interval.ms=0", "transaction.timeout.ms=120000");
+            "commit.interval.ms=200", "repartition.purge.interval.ms=0", "transaction.timeout.ms=120000");
     }
 
     private static void stop(Process application) throws Exception {
@@ -124,7 +123,7 @@ final class Streams {
             sum(Testbed.offsets(admin, REPARTITION, OffsetSpec.earliest())) >= end);
     }
 
-    /** Returns the sum of the application's offsets in the repartition topic. It purges up to them. */
+    /** Returns the sum of the application's offsets in the repartition topic. */
     private static long committed(Admin admin) throws Exception {
         var offsets = admin.listConsumerGroupOffsets(WordCount.GROUP).partitionsToOffsetAndMetadata().get();
         return offsets.entrySet().stream().filter(entry -> entry.getKey().topic().equals(REPARTITION))
@@ -137,8 +136,8 @@ final class Streams {
             .all().get();
     }
 
-    /** Keeps a backup on the ballast until the application has consumed what the backup has yet to copy. */
-    private void backUp() throws Exception {
+    /** Keeps a backup on the ballast until the application has purged what the backup has yet to copy. */
+    private void backUp(Process application) throws Exception {
         Testbed.createTopic(admin, BALLAST, BALLAST_PARTITIONS, Map.of());
         try (var producer = Testbed.producer(source.goatq, Map.of())) {
             for (int partition = 0; partition < BALLAST_PARTITIONS; partition++) {
@@ -149,24 +148,17 @@ final class Streams {
         var backup = new FutureTask<>(() ->
             source.run("backup", "create", location, "--parallel", "1", "--skip", "quotas", "-X", "client.id=backup"));
         new Thread(backup).start();
-        Testbed.until("the backup copies", () -> backup.isDone() || hasSegment());
-        for (int round = 0; round < 2; round++) {
-            long end = Testbed.total(admin, REPARTITION);
-            Testbed.until("the application commits", () -> committed(admin) >= end);
-        }
-        if (backup.isDone()) {
-            throw new AssertionError("the backup ended before a purge: " + backup.get());
-        }
+        Testbed.until("the backup copies", () -> backup.isDone() || hasCopied(BALLAST));
+        awaitPurge(application);
+        Testbed.check(!hasCopied(REPARTITION), "the backup reached the repartition topic before the purge");
         limitBackup(null);
-        Testbed.report("backed up under load; warnings: %s", backup.get().path("warnings"));
+        Testbed.report("backed up during a purge; warnings: %s", backup.get().path("warnings"));
+        Testbed.check(hasCopied(REPARTITION), "the backup lacks the repartition topic");
     }
 
-    private boolean hasSegment() throws Exception {
-        try (var files = Files.walk(Path.of(location))) {
-            return files.anyMatch(file -> file.toString().endsWith(".segment"));
-        } catch (IOException | UncheckedIOException changedMeanwhile) {
-            return false;
-        }
+    private boolean hasCopied(String topic) throws Exception {
+        var topicId = admin.describeTopics(List.of(topic)).allTopicNames().get().get(topic).topicId().toString();
+        return Files.exists(Path.of(location, admin.describeCluster().clusterId().get(), "backup/segments", topicId));
     }
 
     /** Runs the application on the target, which must have at least {@code inputs} words, and checks every count. */

@@ -23,7 +23,7 @@ import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.Uuid;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
-/** One Kafka node and three goatQ nodes on loopback. They end with this process. */
+/** One Kafka node and a goatQ cluster on loopback. They end with this process. */
 final class Testbed {
     private static final long STARTED = System.nanoTime();
     private static final int TIMEOUT_SECONDS = 600;
@@ -32,14 +32,21 @@ final class Testbed {
     final Path work;
     final long bytes;
     final String kafka = freeAddress();
-    final List<String> brokers = List.of(freeAddress(), freeAddress(), freeAddress());
-    final String goatq = String.join(",", brokers);
-    final Process[] nodes = new Process[3];
+    final List<String> brokers;
+    final String goatq;
+    final Process[] nodes;
     private final String binary;
     private final String kafkaScript;
 
-    /** Takes the goatq binary, kafka.sh, a work directory and the data size in MiB. */
+    /** Takes the goatq binary, kafka.sh, a work directory and the data size in MiB. goatQ gets three nodes. */
     Testbed(String[] arguments) throws Exception {
+        this(arguments, 3);
+    }
+
+    private Testbed(String[] arguments, int size) throws Exception {
+        nodes = new Process[size];
+        brokers = freeAddresses(size);
+        goatq = String.join(",", brokers);
         binary = arguments[0];
         kafkaScript = arguments[1];
         work = Path.of(arguments[2]);
@@ -55,9 +62,9 @@ final class Testbed {
     }
 
     /** Returns a testbed for a further cluster, with its files in a subdirectory. */
-    Testbed another(String name) throws Exception {
+    Testbed another(String name, int size) throws Exception {
         var directory = Files.createDirectory(work.resolve(name));
-        return new Testbed(new String[] {binary, kafkaScript, directory.toString(), "0"});
+        return new Testbed(new String[] {binary, kafkaScript, directory.toString(), "0"}, size);
     }
 
     /** Picks a port below the ephemeral range, where no other socket takes it while its node is down. */
@@ -68,6 +75,14 @@ final class Testbed {
         } catch (BindException inUse) {
             return freeAddress();
         }
+    }
+
+    private static List<String> freeAddresses(int count) throws Exception {
+        var addresses = new ArrayList<String>();
+        while (addresses.size() < count) {
+            addresses.add(freeAddress());
+        }
+        return addresses;
     }
 
     static double now() {
@@ -143,8 +158,9 @@ final class Testbed {
         }
         var data = work.resolve("data/goatq");
         spawn("cleanup", "rm", "-rf", data.toString()).waitFor();
-        var controllers = List.of(freeAddress(), freeAddress(), freeAddress());
-        var voters = "0@%s,1@%s,2@%s".formatted(controllers.toArray());
+        var controllers = freeAddresses(nodes.length);
+        var voters = String.join(",", controllers.stream().map(it -> controllers.indexOf(it) + "@" + it).toList());
+        int majority = nodes.length / 2 + 1;
         var clusterId = Uuid.randomUuid();
         for (int id = 0; id < nodes.length; id++) {
             write("goatq-" + id + ".properties", """
@@ -154,8 +170,8 @@ final class Testbed {
                 listeners=PLAINTEXT://%s,CONTROLLER://%s
                 controller.quorum.voters=%s
                 http.listener=
-                min.insync.replicas=2
-                """.formatted(id, clusterId, data, brokers.get(id), controllers.get(id), voters) + settings);
+                min.insync.replicas=%d
+                """.formatted(id, clusterId, data, brokers.get(id), controllers.get(id), voters, majority) + settings);
             startNode(id);
         }
         var admin = Admin.create(Map.of("bootstrap.servers", goatq));
