@@ -168,8 +168,8 @@ fn undelete_and_purge_follow_the_acls_of_both_names() {
     allow("Describe", "private");
     app.fails("topic purge private -y", 4, "ACL on the topic");
     allow("Delete", "private");
-    app.fails("topic undelete private", 4, "ACL on the topic");
-    app.fails("topic undelete private --as mine", 4, "ACL on the topic");
+    app.fails("topic undelete private", 4, "needs Create on topic private");
+    app.fails("topic undelete private --as mine", 4, "needs Read on topic private");
     allow("Read", "private");
     app.ok("topic undelete private --as mine");
     assert_eq!(app.ok("topic consume mine -e"), "v\n");
