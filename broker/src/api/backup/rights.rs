@@ -23,8 +23,15 @@ pub(super) fn check(cx: &RequestContext, call: &BackupCall) -> Result<(), WireEr
             check_settings(cx, settings)
         }
         BackupCall::PreviewAccess(settings) => check_settings(cx, settings),
-        // A backup fetches its records as a consumer.
-        _ => Ok(()),
+        // `holds::replica` checks Read on the topic.
+        BackupCall::ReadHeld(_) | BackupCall::LastCompaction { .. } => Ok(()),
+        BackupCall::PauseCompaction
+        | BackupCall::Hold { .. }
+        | BackupCall::Settle { .. }
+        | BackupCall::Describe { .. }
+        | BackupCall::Series { .. }
+        | BackupCall::Record(_)
+        | BackupCall::PreviewAccess(_) => Ok(()),
     }
 }
 
