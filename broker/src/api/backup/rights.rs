@@ -30,8 +30,7 @@ pub(super) fn check(cx: &RequestContext, call: &BackupCall) -> Result<(), WireEr
         | BackupCall::Settle { .. }
         | BackupCall::Describe { .. }
         | BackupCall::Series { .. }
-        | BackupCall::Record(_)
-        | BackupCall::PreviewAccess(_) => Ok(()),
+        | BackupCall::Record(_) => Ok(()),
     }
 }
 
