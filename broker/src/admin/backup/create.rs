@@ -17,7 +17,6 @@ use super::calls::Leaders;
 use super::copy::{Copier, Job};
 use super::draft::Draft;
 use super::hold::Hold;
-use super::index::shard_of;
 use super::manifest::{Manifest, Overview};
 use super::repository::Repository;
 use super::{Meter, Selection};
@@ -81,8 +80,6 @@ impl Admin {
         let plan = self.retrying(|| self.plan_backup(&repository.cluster_id, options, hold)).await?;
         let Plan { manifest, mut jobs, topic_ids, series } = plan;
         hold.limit_to(&jobs);
-        // Partitions that are copied together then change the same shard of the checkpoint.
-        jobs.sort_by_key(|job| shard_of(job.id()));
         let draft = &Draft::begin(repository, (manifest, &mut jobs), series.is_some(), options.parallel).await?;
         let is_remembered = draft.previous().and_then(|previous| previous.is_remembered(series.as_ref()));
         if let Some(reason) = draft.previous().and_then(|previous| previous.discontinuity(is_remembered, &topic_ids)) {

@@ -33,6 +33,8 @@ pub(super) struct Draft<'a> {
     parallel: usize,
     is_resumed: bool,
     next_check: u8,
+    /// The checkpoint's shard for each partition. Partitions that are copied together share one.
+    checkpoint_shards: BTreeMap<PartitionId, u8>,
     /// The positions in the manifest of the partitions that differ from the previous backup's, by shard.
     changed: RefCell<BTreeMap<u8, BTreeMap<PartitionId, usize>>>,
     /// The shards that have changed since the last checkpoint.
@@ -55,7 +57,9 @@ impl<'a> Draft<'a> {
     ) -> Result<Self> {
         let previous = repository.previous(manifest.full, is_indexed, parallel).await?;
         let inherited = repository.inherit((&mut manifest, jobs), previous.as_ref(), is_indexed, parallel).await?;
+        let shards = jobs.iter().enumerate().map(|(position, job)| (job.id(), (position * 256 / jobs.len()) as u8));
         let draft = Self {
+            checkpoint_shards: shards.collect(),
             repository,
             manifest: manifest.into(),
             previous,
@@ -102,8 +106,9 @@ impl<'a> Draft<'a> {
     }
 
     fn mark_changed(&self, job: &Job) {
-        self.changed.borrow_mut().entry(shard_of(job.id())).or_default().insert(job.id(), job.topic);
-        self.unsaved.borrow_mut().insert(shard_of(job.id()));
+        let shard = self.checkpoint_shards.get(&job.id()).copied().unwrap_or(0);
+        self.changed.borrow_mut().entry(shard).or_default().insert(job.id(), job.topic);
+        self.unsaved.borrow_mut().insert(shard);
         self.is_stale.set(true);
     }
 
@@ -176,8 +181,7 @@ impl<'a> Draft<'a> {
     }
 
     fn empty_root(&self) -> Root {
-        let manifest = self.manifest.borrow();
-        Root { time_ms: manifest.time_ms, full: manifest.full, ..Root::default() }
+        Root { time_ms: self.manifest.borrow().time_ms, full: self.manifest.borrow().full, ..Root::default() }
     }
 
     /// The credentials may not allow deletion. Pruning then sweeps the objects, and no backup resumes from them.

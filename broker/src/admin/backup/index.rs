@@ -27,7 +27,7 @@ const MAX_BYTES: u64 = 256 << 20;
 const ADJACENT_PARTITIONS: i32 = 32;
 const SUFFIX: &str = ".index";
 
-/// A backup or a checkpoint. A checkpoint has only the partitions that have gained segments, and no catalog.
+/// A backup or a checkpoint. A checkpoint has no catalog and only the partitions that have gained segments, in any shard.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct Root {
     pub(super) time_ms: i64,

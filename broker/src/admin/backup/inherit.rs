@@ -80,7 +80,11 @@ impl Repository {
     }
 
     /// Returns the copies that are not in damaged shards.
-    async fn take_copies(&self, head: &mut Manifest, parallel: usize) -> Result<BTreeMap<PartitionId, PartitionCopy>> {
+    pub(super) async fn take_copies(
+        &self,
+        head: &mut Manifest,
+        parallel: usize,
+    ) -> Result<BTreeMap<PartitionId, PartitionCopy>> {
         let mut copies = BTreeMap::new();
         match &head.root {
             Some(root) => {

@@ -100,7 +100,10 @@ impl Repository {
             }
         }
         let mut running = References::default();
-        checkpoint.into_iter().for_each(|head| running.add(0, head));
+        if let Some(mut head) = checkpoint.filter(|_| sweeps_before.is_some()) {
+            // A running backup replaces its checkpoint, and one that resumes checks that its objects exist.
+            running.add_copies(0, self.take_copies(&mut head, options.parallel).await?);
+        }
         let mut folders = if sweeps_before.is_some() { self.partition_folders().await? } else { BTreeMap::new() };
         let mut unused = Unused::new();
         for shard in 0..=u8::MAX {
@@ -192,9 +195,7 @@ impl Repository {
         require_responses(failures)?;
         let (mut kept, failures) = kept.take(self, shard, parallel).await;
         require(failures)?;
-        // A running backup replaces its checkpoint, and one that resumes checks that its objects exist.
-        let (mut running, failures) = running.take(self, shard, parallel).await;
-        require_responses(failures)?;
+        let (mut running, _) = running.take(self, shard, parallel).await;
         partitions.extend(dropped.keys());
         let listings = partitions.into_iter().map(|id| {
             (id, [&mut dropped, &mut kept, &mut running].map(|listings| listings.remove(&id).unwrap_or_default()))

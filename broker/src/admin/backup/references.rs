@@ -69,7 +69,11 @@ impl References {
         for (&shard, &id) in head.root.iter().flat_map(|root| &root.shards) {
             self.shards.entry(shard).or_default().entry(id).or_insert(backup);
         }
-        for (id, copy) in head.into_copies() {
+        self.add_copies(backup, head.into_copies());
+    }
+
+    pub(super) fn add_copies(&mut self, backup: usize, copies: impl IntoIterator<Item = (PartitionId, PartitionCopy)>) {
+        for (id, copy) in copies {
             self.inline.entry(shard_of(id)).or_default().entry(id).or_default().add_copy(backup, copy);
         }
     }

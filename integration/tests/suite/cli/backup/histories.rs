@@ -71,7 +71,7 @@ fn the_backups_of_a_wiped_cluster_displace_none() {
         id
     });
     assert_eq!(ids(&cli, &at), json!([real[0], real[1], empty[1], empty[2]]));
-    cli.fails(&format!("backup restore {at}"), 6, "lacks its topic t");
+    cli.fails(&format!("backup restore {at}"), 1, "lacks its topic t");
     cli.ok(&format!("backup restore {at} --backup {}", real[1]));
     assert_eq!(records(&cli, "t"), "0:real,");
 }

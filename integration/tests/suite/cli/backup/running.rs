@@ -35,12 +35,13 @@ struct Throttled(Option<Child>);
 
 impl Throttled {
     fn start(node: &Node, arguments: &str) -> Self {
-        let (cli, producer) = (Cli::of(node), client::config(node).create::<BaseProducer>().unwrap());
+        let (cli, producer) =
+            (Cli::of(node), client::config(node).set("batch.num.messages", "1").create::<BaseProducer>().unwrap());
         cli.ok("topic create slow -c cleanup.policy=compact");
         for key in 0..100 {
             producer.send(BaseRecord::to("slow").key(&key.to_string()).payload(&[b'x'; 1000])).unwrap();
-            producer.flush(CLIENT_TIMEOUT).unwrap();
         }
+        producer.flush(CLIENT_TIMEOUT).unwrap();
         cli.ok("quota set --client-id backup consumer_byte_rate=1000");
         let mut command = cli.command(&format!("backup create {arguments} -X client.id=backup --wait 1m"));
         let backup = Self(Some(command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()));
@@ -73,7 +74,7 @@ fn a_backup_has_what_deletions_and_retention_remove_meanwhile() {
     cli.ok("topic trim trimmed --before 1 -y");
 
     let backup = Throttled::start(&node, &format!("{at} --exclude-topics excluded"));
-    cli.ok("topic config set expired retention.ms=1");
+    cli.ok("topic alter expired -c retention.ms=1");
     for topic in ["trimmed", "tiered", "excluded"] {
         cli.ok(&format!("topic trim {topic} --before end -y"));
         assert_eq!(records(&cli, topic), "");
