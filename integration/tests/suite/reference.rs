@@ -108,13 +108,14 @@ fn generate_traffic(node: &Node) -> BaseConsumer {
     consumer
 }
 
-/// Starts a node with a TLS listener, an object store and a mirror of `source`, for their metrics.
+/// Starts a node with a TLS listener, an object store, a backup and a mirror of `source`, for their metrics.
 fn start_standby(source: &Node) -> Node {
     let key_store = concat!("ssl.keystore.location=", env!("CARGO_MANIFEST_DIR"), "/../broker/testdata/localhost.pem");
     let node =
         Node::start_with_listener(Some("SSL://127.0.0.1:0"), &[key_store, "remote.log.storage.system.enable=true"])
             .unwrap();
     wait_for_brokers(&node, 1).unwrap();
+    crate::mirror::succeeds(&node, &format!("backup create {}", node.data().with_file_name("backups").display()));
     crate::mirror::succeeds(&node, &format!("mirror create m --source {}", source.bootstrap()));
     node
 }
