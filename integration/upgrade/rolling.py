@@ -116,6 +116,9 @@ class Cluster:
 
     def raise_level(self, succeeds: bool, expected: str) -> None:
         command = [self.new, "cluster", "upgrade", "--bootstrap-server", self.brokers[0]]
+        if not succeeds:
+            # Without a level, the command takes the newest one of the broker that it asks, which may be an old one.
+            command.append(f"--level={gauge(self.nodes[0], 'goatq_format_level') + 1}")
         result = subprocess.run(command, env=ENVIRONMENT, capture_output=True, text=True, check=False)
         output = (result.stdout + result.stderr).strip()
         print(f"  {output}", flush=True)
@@ -142,7 +145,7 @@ def upgrade_and_roll_back(cluster: Cluster, load: Load) -> None:
     unknown.mkdir()
     (unknown / "partition.metadata").write_text("version: 0\ntopic_id: topic-topic-topic-topw")
     for index in range(3):
-        cluster.raise_level(False, "pgrade")
+        cluster.raise_level(False, "support")
         cluster.replace(index, cluster.new, load)
     cluster.write_snapshots()
     print("rolling back", flush=True)

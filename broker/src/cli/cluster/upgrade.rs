@@ -4,6 +4,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
 use clap::Args;
+use goatq_controller::format::LATEST_FORMAT_LEVEL;
 use serde_json::json;
 
 use crate::admin::Admin;
@@ -31,6 +32,12 @@ impl Upgrade {
         if level > current {
             let raised = admin.raise_format_level(level, self.dry_run).await;
             raised.with_context(|| format!("cannot raise the format level from {current} to {level}"))?;
+        }
+        if self.level.is_none() && newest < LATEST_FORMAT_LEVEL {
+            eprintln!(
+                "goatq: the contacted broker runs an earlier release, which supports levels up to {newest}. For level \
+                 {LATEST_FORMAT_LEVEL}, upgrade every node and repeat this command"
+            );
         }
         self.args.finish(&json!({ "from": current, "to": level }), || match self.dry_run {
             _ if level == current => format!("The cluster is at format level {current}; nothing to do."),
