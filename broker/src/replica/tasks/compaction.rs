@@ -137,7 +137,11 @@ fn compact(
         throttle: &mut throttle,
     };
     partition.record_compaction_start(parts.clock.wall_ms());
-    let compacted = partition.log().compact_within(options, partition.config().max_message_bytes);
+    // A replica that missed a tombstone would keep the key for ever. The ISR has all below the high watermark.
+    let image = parts.controller.image();
+    let assigned = image.topics.any_by_id(&partition.topic_id()).and_then(|topic| topic.partition(partition.index()));
+    let keeps_tombstones = assigned.is_none_or(|assigned| assigned.isr.len() < assigned.replicas.len());
+    let compacted = partition.log().compact_within(options, partition.config().max_message_bytes, keeps_tombstones);
     if let Err(LogError::Damaged(ReadError::Corrupt { segment, .. })) = &compacted {
         // Repair promptly: the longer other replicas keep compacting, the less of this segment they retain.
         partition.report_corruption(*segment);

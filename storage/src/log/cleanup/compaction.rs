@@ -118,12 +118,18 @@ impl Log {
     /// policy includes compaction. Corrupt data stops the run and makes the log [uncleanable](Self::uncleanable).
     /// Blocks.
     pub fn compact(&self, options: CompactOptions<'_>) -> Result<Compacted, LogError> {
-        self.compact_within(options, 0)
+        self.compact_within(options, 0, false)
     }
 
     /// Like [`Self::compact`], for a topic with this `max.message.bytes`. A batch that the cleaner cannot process within
-    /// its [`memory_limit`] makes the log uncleanable.
-    pub fn compact_within(&self, options: CompactOptions<'_>, max_message_bytes: usize) -> Result<Compacted, LogError> {
+    /// its [`memory_limit`] makes the log uncleanable. With `keeps_tombstones`, no tombstone or transaction marker
+    /// expires.
+    pub fn compact_within(
+        &self,
+        options: CompactOptions<'_>,
+        max_message_bytes: usize,
+        keeps_tombstones: bool,
+    ) -> Result<Compacted, LogError> {
         let _compaction = self.compaction.lock();
         let config = self.config();
         let mut done = Compacted { first_dirty_offset: self.first_dirty_offset(), ..Compacted::default() };
@@ -145,6 +151,7 @@ impl Log {
         };
         let mut cleaner = Cleaner {
             now_ms,
+            keeps_tombstones,
             delete_retention_ms: config.delete_retention_ms,
             limits: Limits { max_decompressed_bytes: config.max_decompressed_bytes },
             memory_limit: memory_limit(max_message_bytes),

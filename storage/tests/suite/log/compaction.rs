@@ -233,3 +233,21 @@ fn a_batch_that_is_too_large_to_decode_makes_the_log_uncleanable() {
     assert!(bench.log.uncleanable().unwrap().contains("offset 0 decompresses to more than 1000 bytes"));
     assert_eq!(bench.read_all(1 << 20), before);
 }
+
+#[test]
+fn a_tombstone_outlasts_its_horizon_while_a_replica_needs_it() {
+    let bench = Bench::new(1, config());
+    bench.append(batch(BatchOptions::default(), 1_000, &[(Some("deleted"), None)])).unwrap();
+    for (now_ms, keeps_tombstones, tombstones) in [(2_000, false, 1), (3_000, true, 1), (4_000, false, 0)] {
+        for _ in 0..10 {
+            bench.append(batch(BatchOptions::default(), 1_000, &[(Some("other"), Some("value"))])).unwrap();
+        }
+        bench.sync();
+        let (high_watermark, throttle) = (bench.log.log_end_offset(), &mut |_| true);
+        let options = CompactOptions { now_ms, high_watermark, map_bytes: 1 << 16, seed: 1, throttle };
+        bench.log.compact_within(options, 0, keeps_tombstones).unwrap();
+        let batches = batches_of(&wait(bench.log.read(0, 1 << 20, i64::MAX, true).unwrap().load()).unwrap());
+        let at_start = batches.iter().map(|batch| batch.header()).filter(|header| header.base_offset == 0);
+        assert_eq!(at_start.map(|header| header.record_count).sum::<i32>(), tombstones, "at {now_ms}");
+    }
+}

@@ -62,6 +62,8 @@ pub(crate) struct CleanerStats {
 /// One run of compaction.
 pub(crate) struct Cleaner<'a> {
     pub(crate) now_ms: i64,
+    /// Whether tombstones and markers outlast their delete horizon.
+    pub(crate) keeps_tombstones: bool,
     pub(crate) delete_retention_ms: i64,
     pub(crate) limits: Limits,
     /// The most bytes of one record to hold in memory. The retained records of a batch may take twice as much.
@@ -180,7 +182,7 @@ impl Cleaner<'_> {
             self.stats.bytes_before += segment.size();
             let mut stats = self.stats;
             let rules = RetainRules {
-                now_ms: self.now_ms,
+                expired_ms: (!self.keeps_tombstones).then_some(self.now_ms),
                 horizon_ms: self.now_ms.saturating_add(self.delete_retention_ms),
                 last_batches: &self.last_batches,
                 epoch_starts: &self.epoch_starts,
@@ -234,7 +236,8 @@ impl Sink {
 
 /// The rules that decide which batches and records are retained.
 struct RetainRules<'a> {
-    now_ms: i64,
+    /// The latest delete horizon that has passed, unless none may.
+    expired_ms: Option<i64>,
     horizon_ms: i64,
     last_batches: &'a LastBatches,
     epoch_starts: &'a [i64],
@@ -248,7 +251,7 @@ impl RetainRules<'_> {
     /// batch.
     fn filter(&self, batch: &Batch, discard: bool, map: &OffsetMap) -> Result<Option<Batch>, CleanError> {
         let header = batch.header();
-        let horizon_passed = header.delete_horizon_ms().is_some_and(|horizon| horizon <= self.now_ms);
+        let horizon_passed = self.has_expired(header);
         let discard_records = discard && (!header.is_control() || horizon_passed);
         let starts_epoch = self.epoch_starts.binary_search(&header.base_offset).is_ok();
         let must_retain = self.is_last_of_producer(header) || starts_epoch || header.next_offset() == self.end;
@@ -294,6 +297,10 @@ impl RetainRules<'_> {
         Ok(builder.build_batch()?)
     }
 
+    fn has_expired(&self, header: &BatchHeader) -> bool {
+        header.delete_horizon_ms().is_some_and(|horizon| Some(horizon) <= self.expired_ms)
+    }
+
     fn is_last_of_producer(&self, header: &BatchHeader) -> bool {
         if !header.has_producer_id() {
             return false;
@@ -310,7 +317,7 @@ impl RetainRules<'_> {
         }
         let Some(key) = &record.key else { return false };
         let newest = map.get(key).is_none_or(|newest| record.offset >= newest);
-        let is_live = record.value.is_some() || header.delete_horizon_ms().is_none_or(|horizon| self.now_ms < horizon);
+        let is_live = record.value.is_some() || !self.has_expired(header);
         newest && is_live
     }
 }
