@@ -1,6 +1,6 @@
 //! The clients of a mirror run: an operator, and a producer that gives the source compaction gaps.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -41,6 +41,8 @@ pub(crate) struct MirrorOperator {
     /// The nodes of the cluster that holds the mirror.
     nodes: Vec<i32>,
     pub(crate) is_promoted: Cell<bool>,
+    /// What the checks before the promotion reported as missing.
+    pub(crate) gaps: RefCell<String>,
     /// Set by the simulation to promote the mirror: `true` for a forced promotion.
     pub(crate) promote: Cell<Option<bool>>,
     /// After the promotion, the offset of the committer's group in the copy and, unless forced, in the source.
@@ -68,9 +70,20 @@ impl MirrorOperator {
             random_sleep(&mut client.rng, 100).await;
         }
         let force = self.promote.get() == Some(true);
-        let promote = json!({ "promote": { "name": "m", "force": force, "dry_run": false, "accept_gaps": true } });
-        while call(shared, &mut client, &promote).await["promoted"] != true {}
-        self.is_promoted.set(true);
+        for accept_gaps in [false, true] {
+            let promote =
+                json!({ "promote": { "name": "m", "force": force, "dry_run": false, "accept_gaps": accept_gaps } });
+            loop {
+                let result = call(shared, &mut client, &promote).await;
+                if result["promoted"] == true {
+                    return self.is_promoted.set(true);
+                }
+                if !accept_gaps && result["gaps"].as_array().is_some_and(|gaps| !gaps.is_empty()) {
+                    self.gaps.replace(result["gaps"].to_string());
+                    break;
+                }
+            }
+        }
     }
 
     /// Waits for the promotion and sets [`Self::offsets`].

@@ -1,6 +1,5 @@
 //! The backup commands on a given network and object store, for the cluster simulation.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -80,11 +79,12 @@ impl BackupCommand {
         Ok(verified.problems.is_empty().then_some(time_ms))
     }
 
-    /// Restores a topic to local disks under a new name, unless an earlier run has.
+    /// Restores a topic to local disks under a new name and without retention, unless an earlier run has.
     ///
     /// # Errors
     /// Fails if the cluster or the store is unavailable. Another run continues the restore.
     pub async fn restore(&self, backup: i64, at_ms: Option<i64>, topic: &str, new_name: &str) -> Outcome<()> {
+        let configs = [("remote.storage.enable", "false"), ("retention.ms", "-1")];
         let options = RestoreOptions {
             selection: select(topic)?,
             included: Vec::new(),
@@ -92,7 +92,7 @@ impl BackupCommand {
             at_ms,
             rename_to: Some(new_name.to_owned()),
             replication_factor: None,
-            configs: BTreeMap::from([("remote.storage.enable".to_owned(), "false".to_owned())]),
+            configs: configs.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
             include_deleted: false,
             allow_gaps: false,
             apply_retention: false,

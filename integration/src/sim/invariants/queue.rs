@@ -30,6 +30,8 @@ pub(in crate::sim) async fn check(load: &QueueLoad, nodes: &[NodeView], log: Opt
             letters.push(record.map_err(|error| error.to_string())?);
         }
     }
+    // A restore gives the group its offsets in the new topic too, whose jobs then expire.
+    letters.retain(|letter| header(letter, "__dlq.errors.topic") == Some(load.topic));
     let history = load.history.borrow();
     check_deduplication(&history, &log)?;
     let source = |letter| source_of(letter, &history, &log).ok_or_else(|| format!("unfounded dead letter: {letter:?}"));
@@ -64,8 +66,7 @@ fn check_deduplication(history: &QueueHistory, log: &BTreeMap<i64, Value>) -> Re
 
 /// Returns the offset of a dead letter's record, if the history justifies the letter.
 fn source_of(letter: &Record, history: &QueueHistory, log: &BTreeMap<i64, Value>) -> Option<i64> {
-    let header =
-        |name: &str| str::from_utf8(letter.headers.iter().find(|header| header.key == name)?.value.as_ref()?).ok();
+    let header = |name| header(letter, name);
     let offset = header("__dlq.errors.offset")?.parse().ok()?;
     let value = Value::from_bytes(letter.value.as_ref()?).filter(|value| log.get(&offset) == Some(value))?;
     let job = history.jobs[&value];
@@ -75,4 +76,8 @@ fn source_of(letter: &Record, history: &QueueHistory, log: &BTreeMap<i64, Value>
         _ => header("__dlq.errors.delivery.count")?.parse() == Ok(DELIVERY_LIMIT),
     };
     (has_cause && !job.is_filtered && !job.stays_pending() && !history.accepted.contains(&offset)).then_some(offset)
+}
+
+fn header<'a>(letter: &'a Record, name: &str) -> Option<&'a str> {
+    str::from_utf8(letter.headers.iter().find(|header| header.key == name)?.value.as_ref()?).ok()
 }

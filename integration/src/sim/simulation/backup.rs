@@ -10,11 +10,13 @@ use std::time::Duration;
 
 use goatq_broker::BackupCommand;
 use goatq_broker::net::transport::{Network, Transport};
+use goatq_controller::planted::Planted;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio::time::{sleep, timeout};
 
 use super::{MACHINES, Options, Report, Simulation, poll_to_completion};
+use crate::sim::defect::Defect;
 use crate::sim::invariants::backup::{Backup, Progress, Restore};
 use crate::sim::invariants::read_all;
 use crate::sim::machine::{PORT, host};
@@ -33,7 +35,7 @@ pub fn run_backup(seed: u64, options: Options) -> Report {
     // A backup waits for the slowest clock, and requires that none steps back.
     simulation.clock_jump = |by_ms| by_ms.abs() % 10;
     let (shared, restores) = (simulation.shared.clone(), Rc::new(RefCell::new(Vec::new())));
-    let operator = Operator::new(shared.clone(), simulation.rng.random());
+    let operator = Operator::new(shared.clone(), simulation.rng.random(), options);
     let output = restores.clone();
     shared.working.update(|working| working + 1);
     simulation.sim.client("backup", async move {
@@ -57,18 +59,20 @@ impl Simulation {
 pub(super) struct Operator {
     shared: Rc<Shared>,
     store: FaultyStore,
+    planted: Option<Planted>,
     pub(super) rng: StdRng,
 }
 
 impl Operator {
-    pub(super) fn new(shared: Rc<Shared>, seed: u64) -> Self {
-        let mut rng = StdRng::seed_from_u64(seed);
-        Self { store: FaultyStore::new(rng.random(), FAULT_RATE), shared, rng }
+    pub(super) fn new(shared: Rc<Shared>, seed: u64, options: Options) -> Self {
+        let (mut rng, planted) = (StdRng::seed_from_u64(seed), options.defect.and_then(Defect::planted));
+        Self { store: FaultyStore::new(rng.random(), FAULT_RATE), shared, planted, rng }
     }
 
     pub(super) fn command(&mut self, network: Arc<dyn Network>) -> BackupCommand {
         let bootstrap = (host(self.rng.random_range(1..=MACHINES)), PORT);
         BackupCommand::new(Transport::StandIn(network), bootstrap, Arc::new(self.store.clone()))
+            .with_planted(self.planted)
     }
 
     /// Makes backups until the faults have ended, and restores the transactions of each and the load of some.

@@ -76,7 +76,7 @@ pub fn run_combined(seed: u64, options: Options) -> (Report, String) {
     let line = format!("{features:?}");
     let mut run = CombinedRun::new(rng, features, options);
     run.simulation.note(&line);
-    run.start_clients();
+    run.start_clients(options);
     let outcome = run.simulation.run_faults().and_then(|()| run.verify());
     let Simulation { shared, sim, injections, .. } = &run.simulation;
     (Report::new(seed, shared, sim.elapsed(), *injections, outcome), line)
@@ -168,7 +168,7 @@ impl CombinedRun {
         clients
     }
 
-    fn start_clients(&mut self) {
+    fn start_clients(&mut self, options: Options) {
         let clients = FuturesUnordered::from_iter(self.clients());
         let (ledger, queue) = (self.ledger.clone(), self.queue.clone());
         clients.push(Box::pin(async move {
@@ -179,7 +179,7 @@ impl CombinedRun {
             }
         }));
         let seed = self.simulation.rng.random();
-        let backups = self.has(Feature::Backup).then(|| Backups::new(self.ledger.clone(), seed));
+        let backups = self.has(Feature::Backup).then(|| Backups::new(self.ledger.clone(), seed, options));
         let (copies_disks, swaps_store) =
             (self.has(Feature::CopiedDisks), self.has(Feature::SwappedStore) && self.has(Feature::Tiering));
         let mistakes = Mistakes::draw(&mut self.simulation.rng, copies_disks, swaps_store);
@@ -219,7 +219,9 @@ impl CombinedRun {
         if self.has(Feature::Compaction) {
             originals.check((TABLE, TABLE), &local, whole)?;
         }
-        for topic in self.ledger.topics() {
+        // In other topics, a gap has only records that a rule has removed.
+        let is_reported = |topic: &String| topic == TABLE && self.simulation.has_reported_gap((TABLE, 0));
+        for topic in self.ledger.topics().into_iter().filter(|topic| !is_reported(topic)) {
             let checked = standby.as_ref().map(|standby| originals.check((&topic, &topic), standby, whole));
             checked.transpose().map_err(|problem| format!("in the promoted mirror, {problem}"))?;
         }

@@ -176,6 +176,11 @@ impl Simulation {
         super::combined::read_from_start(&running_nodes(&self.destination().machines))
     }
 
+    /// Whether the promotion failed at first, because the mirror lacks records of the partition.
+    pub(super) fn has_reported_gap(&self, (topic, partition): (&str, i32)) -> bool {
+        self.destination.iter().any(|it| it.operator.gaps.borrow().contains(&format!("{topic}-{partition}:")))
+    }
+
     fn promote_and_verify(&mut self) -> Result<(), String> {
         let operator = self.destination().operator.clone();
         let is_forced = operator.promote.get().is_some();

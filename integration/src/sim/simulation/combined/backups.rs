@@ -10,6 +10,7 @@ use rand::RngExt;
 use rand::seq::IndexedRandom;
 use tokio::time::{sleep, timeout};
 
+use super::super::Options;
 use super::super::backup::Operator;
 use crate::sim::invariants::accounted::{Expected, Originals, SAMPLING_MS};
 use crate::sim::net::CopyNetwork;
@@ -41,8 +42,8 @@ pub(super) struct Backups {
 }
 
 impl Backups {
-    pub(super) fn new(ledger: Rc<Ledger>, seed: u64) -> Self {
-        Self { operator: Operator::new(ledger.shared.clone(), seed), ledger }
+    pub(super) fn new(ledger: Rc<Ledger>, seed: u64, options: Options) -> Self {
+        Self { operator: Operator::new(ledger.shared.clone(), seed, options), ledger }
     }
 
     /// Makes backups until the other clients have finished. Restores one topic of each, and all topics of the last.
@@ -61,6 +62,9 @@ impl Backups {
                 self.back_up_the_copy().await;
             }
             let (time_ms, before, mut topics) = self.create().await;
+            if self.operator.rng.random_bool(0.3) {
+                self.operator.retry("prune", async |command| command.prune(1).await).await;
+            }
             if !is_last {
                 // More features act on the load than on the other topics.
                 let prefers_load = self.operator.rng.random_bool(0.4);

@@ -44,7 +44,7 @@ impl Simulation {
         let is_loaded = self.shared.ready.get() && self.shared.stage.get() == Stage::Load;
         if is_loaded && self.disks.is_sound() && mistakes.copy_at.take_if(|at| now >= *at).is_some() {
             let (machines, shared) = self.start_copy();
-            mistakes.copy = Some((machines, shared, now + Duration::from_millis(self.rng.random_range(3_000..7_000))));
+            mistakes.copy = Some((machines, shared, now + Duration::from_millis(self.rng.random_range(3_000..10_000))));
         }
         if let Some((machines, shared, _)) = mistakes.copy.take_if(|copy| now >= copy.2) {
             self.note("the copy of the cluster is switched off");
