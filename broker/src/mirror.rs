@@ -42,7 +42,6 @@ use goatq_controller::decide::mirrors::{ChangeMirror, MirrorChange};
 use goatq_controller::image::MetadataImage;
 use goatq_controller::record::MirrorRecord;
 use goatq_protocol::{ErrorCode, Uuid};
-use goatq_storage::log_dir::LogDir;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use tokio_util::sync::CancellationToken;
@@ -173,12 +172,7 @@ impl Mirrors {
 
     /// Returns whether a log's directory has space outside its reserve, as for a producer.
     fn has_space(&self, topic: &ByteString, partition: i32) -> bool {
-        self.directory_of(topic, partition).is_none_or(|dir| dir.health().has_space())
-    }
-
-    fn directory_of(&self, topic: &ByteString, partition: i32) -> Option<&Arc<LogDir>> {
-        let location = self.directories.locations().get(&(topic.clone(), partition)).copied()?;
-        self.directories.open().get(location.dir_index)
+        self.directories.of(topic, partition).is_none_or(|dir| dir.health().has_space())
     }
 
     /// Submits a change and waits until this node has applied it. Returns a message for each topic that failed.

@@ -81,6 +81,8 @@ pub struct Log {
     /// The same signal, for async tasks.
     write_done_async: Notify,
     start: AtomicI64,
+    /// The log start offset in the directory's last checkpoint.
+    saved_start: AtomicI64,
     end: AtomicI64,
     durable: AtomicI64,
     hints: Hints,
@@ -151,6 +153,7 @@ impl Log {
             compaction_pauses: AtomicUsize::new(0),
             loss: Mutex::new(loss),
             start: AtomicI64::new(state.start),
+            saved_start: AtomicI64::new(state.start),
             end: AtomicI64::new(state.end),
             durable: AtomicI64::new(state.durable),
             state: Mutex::new(state),
@@ -206,6 +209,16 @@ impl Log {
     /// Returns the first readable offset.
     pub fn log_start_offset(&self) -> i64 {
         self.start.load(Ordering::Acquire)
+    }
+
+    /// Returns a log start offset that survives a crash, unless the disk had no room to record it. It reaches
+    /// [`Self::log_start_offset`] with the directory's next maintenance.
+    pub fn saved_start_offset(&self) -> i64 {
+        self.saved_start.load(Ordering::Acquire).min(self.log_start_offset())
+    }
+
+    pub(crate) fn on_start_saved(&self, offset: i64) {
+        self.saved_start.store(offset, Ordering::Release);
     }
 
     /// Returns the offset of the next record to be appended.

@@ -1,5 +1,5 @@
 //! DeleteRecords (key 21, versions 0-2): advances the log start offset (KIP-107). The records count as deleted, and the
-//! broker responds, once every replica on a live broker has advanced too.
+//! broker responds, once every replica on a live broker has the new offset on disk.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -104,6 +104,15 @@ async fn complete(cx: &RequestContext, deleted: &Deleted, deadline: Instant) -> 
             Ok(()) => {}
             Err(TierError::Rejected(_)) => return (-1, ErrorCode::NotLeaderOrFollower),
             Err(_) => return (-1, ErrorCode::RequestTimedOut),
+        }
+    } else if let Some(dir) = cx.node.directories.of(partition.topic(), partition.index()).cloned() {
+        let log = partition.log();
+        let saved = cx.node.offload.run(move || dir.save_start_offset(log.name())).await;
+        if let Err(error) = saved {
+            log_limited!(partition.log_limiter, warn, ?partition, %error, "DeleteRecords failed to save the log start offset; a crash may bring the records back");
+            if partition.log().saved_start_offset() < *offset {
+                return (-1, ErrorCode::KafkaStorageError);
+            }
         }
     }
     wait_for_low_watermark(cx, deleted, deadline).await

@@ -308,7 +308,7 @@ impl Mirrors {
             self.wait_applied(self.controller.image().applied_index).await?;
         }
         if partition.log_start_offset() > old_start
-            && let Some(dir) = self.directory_of(&topic.name, append.partition).cloned()
+            && let Some(dir) = self.directories.of(&topic.name, append.partition).cloned()
         {
             // Nothing repeats the new start after a crash, which would bring deleted records back.
             let log = partition.log();

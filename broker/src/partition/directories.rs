@@ -122,6 +122,12 @@ impl Directories {
         self.locations.lock()
     }
 
+    /// Returns the directory that holds a replica's log.
+    pub(crate) fn of(&self, topic: &str, partition: i32) -> Option<&Arc<LogDir>> {
+        let location = self.locations().get(&(topic.into(), partition)).copied()?;
+        self.open().get(location.dir_index)
+    }
+
     /// Counts the logs in each directory.
     pub(crate) fn log_counts(&self) -> Vec<usize> {
         let mut counts = vec![0; self.open().len()];

@@ -56,7 +56,10 @@ impl Partition {
         if self.is_failed() || self.is_blocked() {
             return None;
         }
-        self.follower.lock().as_ref()?.next_fetch(&Replica(&self.log()), now)
+        let log = self.log();
+        let position = self.follower.lock().as_ref()?.next_fetch(&Replica(&log), now)?;
+        // The leader responds to DeleteRecords when all replicas report the new offset.
+        Some(FetchPosition { log_start: log.saved_start_offset(), ..position })
     }
 
     /// Returns the position and the durable end offset for a fetch during a sync. See [`Follower::fetch_ahead`].
@@ -64,7 +67,9 @@ impl Partition {
         if self.is_failed() || !self.can_store() {
             return None;
         }
-        self.follower.lock().as_ref()?.fetch_ahead(previous, &Replica(&self.log()), now)
+        let log = self.log();
+        let (position, durable_end) = self.follower.lock().as_ref()?.fetch_ahead(previous, &Replica(&log), now)?;
+        Some((FetchPosition { log_start: log.saved_start_offset(), ..position }, durable_end))
     }
 
     /// Records that a consumer fetches from this follower.

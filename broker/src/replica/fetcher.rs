@@ -222,6 +222,7 @@ impl LeaderFetcher {
         self.update_declining(&followed, &fetch_positions);
         let mut revisit = active.unfinished(&fetch_positions);
         revisit.extend(syncing.iter().map(|it| (it.topic_id, it.partition)));
+        revisit.extend(with_unreported_start(visited, &fetch_positions));
         let delta = match active.is_all() {
             true => self.session.next_request(fetch_positions),
             false => self.session.update(visited.keys().copied(), fetch_positions),
@@ -437,6 +438,12 @@ async fn changed(partitions: &mut watch::Receiver<Arc<Followed>>) {
     if partitions.changed().await.is_err() {
         std::future::pending::<()>().await;
     }
+}
+
+/// Returns the partitions whose log start offset is beyond the saved one, which they report.
+fn with_unreported_start(followed: &Followed, positions: &Positions) -> impl Iterator<Item = PartitionId> {
+    let start = |key| followed.get(key).map_or(0, |partition| partition.log().log_start_offset());
+    positions.iter().filter(move |(key, position)| position.log_start < start(*key)).map(|(key, _)| *key)
 }
 
 #[cfg(test)]

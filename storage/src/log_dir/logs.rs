@@ -343,13 +343,28 @@ impl LogDir {
         self.checkpoint_logs(now_ms, true)
     }
 
-    /// Makes a log's start offset survive a restart, without checkpointing any log. Blocks.
+    /// Makes a log's start offset survive a restart, along with those of the other logs. Checkpoints no log. Blocks.
     pub fn save_start_offset(&self, name: &str) -> Result<(), MaintenanceError> {
         let _running = self.maintenance.lock();
+        if self.logs.lock().get(name).is_none_or(|log| log.saved_start_offset() == log.log_start_offset()) {
+            return Ok(());
+        }
         let stamp = self.checkpoints.begin_round();
-        let Some(log) = self.logs.lock().get(name).cloned() else { return Ok(()) };
-        self.checkpoints.propose(name, stamp, offsets_of(&log, log.recovery_point()));
-        Ok(self.checkpoints.write()?)
+        let logs = self.logs();
+        let moved = moved_starts(&logs);
+        moved
+            .iter()
+            .for_each(|(log, _)| self.checkpoints.propose(log.name(), stamp, offsets_of(log, log.recovery_point())));
+        Ok(self.write_offsets(moved)?)
+    }
+
+    /// Writes the proposed offsets. A full disk must not hold up DeleteRecords, which frees space.
+    fn write_offsets(&self, moved_starts: Vec<(Arc<Log>, i64)>) -> std::io::Result<()> {
+        let written = self.checkpoints.write();
+        if written.as_ref().err().is_none_or(crate::io::is_resource_exhausted) {
+            moved_starts.into_iter().for_each(|(log, start)| log.on_start_saved(start));
+        }
+        written
     }
 
     /// Runs every second over all logs, so it must cost little for a log that is not due.
@@ -357,6 +372,7 @@ impl LogDir {
         // Begin the round first, so that it rejects the offsets of any listed log that is then deleted.
         let stamp = self.checkpoints.begin_round();
         let logs = self.logs();
+        let moved = moved_starts(&logs);
         let mut backlog = Backlog::default();
         for (index, log) in logs.iter().enumerate() {
             self.checkpoints.propose(log.name(), stamp, offsets_of(log, log.recovery_point()));
@@ -370,7 +386,7 @@ impl LogDir {
         // These logs were deleted meanwhile.
         failed.0.retain(|(_, error)| !matches!(error, LogError::Closed));
         // Save the successful checkpoints even if other logs failed.
-        self.checkpoints.write()?;
+        self.write_offsets(moved)?;
         failed.into_result()
     }
 
@@ -427,6 +443,12 @@ pub(super) fn offsets_of(log: &Log, recovery_point: i64) -> CheckpointedOffsets 
         log_start_offset: log.log_start_offset(),
         first_dirty_offset: log.first_dirty_offset(),
     }
+}
+
+/// Returns the logs whose start offset is not saved, with that offset.
+fn moved_starts(logs: &[Arc<Log>]) -> Vec<(Arc<Log>, i64)> {
+    let moved = logs.iter().filter(|log| log.saved_start_offset() < log.log_start_offset());
+    moved.map(|log| (log.clone(), log.log_start_offset())).collect()
 }
 
 // Names of the last release.

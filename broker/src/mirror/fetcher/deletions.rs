@@ -34,7 +34,7 @@ impl Fetcher {
         let before = partition.log_start_offset();
         partition.follow_log_start(*leader_epoch, source_start).map_err(MirrorError::unavailable)?;
         if partition.log_start_offset() > before
-            && let Some(dir) = self.mirrors.directory_of(&topic.name, partition.index())
+            && let Some(dir) = self.mirrors.directories.of(&topic.name, partition.index())
         {
             dir.save_start_offset(partition.log().name()).map_err(MirrorError::unavailable)?;
         }

@@ -1,5 +1,7 @@
 //! Reads a partition and deletes what it has read, as Kafka Streams does with a repartition topic.
 
+use std::time::Duration;
+
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use rand::RngExt;
@@ -12,9 +14,8 @@ use crate::traffic::tiered::Scan;
 
 pub(crate) async fn run(ledger: &Ledger, key: PartitionKey) {
     let (shared, mut client, mut scan) = (&ledger.shared, ledger.client(key.0.len() as u64).await, Scan::default());
-    let max_pause_ms = if client.rng.random() { 200 } else { 1_500 };
     while !shared.draining() {
-        random_sleep(&mut client.rng, max_pause_ms).await;
+        random_sleep(&mut client.rng, 300).await;
         let Some(leader) = client.leader(&key).await else { continue };
         if !scan.advance(shared, &mut client, leader.node, &key).await {
             client.invalidate_leader(&key);
@@ -37,7 +38,7 @@ pub(crate) async fn run(ledger: &Ledger, key: PartitionKey) {
 pub(crate) async fn delete_records(client: &mut Client, key: &PartitionKey, offset: i64) -> Option<ErrorCode> {
     let partitions = vec![DeleteRecordsPartition { partition_index: key.1, offset }];
     let topics = vec![DeleteRecordsTopic { name: key.0.as_str().into(), partitions }];
-    let leader = client.leader(key).await?;
-    let response = client.request(leader.node, &DeleteRecordsRequest { topics, timeout_ms: 1_000 }, 2).await.ok()?;
+    let (leader, request) = (client.leader(key).await?, DeleteRecordsRequest { topics, timeout_ms: 2_500 });
+    let response = client.request_within(Duration::from_secs(3), leader.node, &request, 2).await.ok()?;
     ErrorCode::from_code(response.topics.first()?.partitions.first()?.error_code)
 }
