@@ -9,6 +9,7 @@ use anyhow::Context;
 use clap::{Args, Subcommand};
 use goatq_controller::decide::mirrors::CreateMirror;
 use goatq_controller::record::{MirrorRecord, SourceProperty};
+use goatq_protocol::ErrorCode;
 use goatq_security::providers::{Providers, read_file};
 use goatq_security::{Properties, properties};
 use tokio::time::{Instant, sleep};
@@ -172,11 +173,11 @@ async fn delete(client: &ClientArgs, admin: &Admin, arguments: &DeleteArgs) -> a
     Ok(ExitCode::SUCCESS)
 }
 
-/// Reads client properties. A secret keeps its references, for the brokers to resolve.
-fn read_source_config(path: &Path) -> anyhow::Result<Properties> {
+/// Reads client properties, and resolves the references to the providers that they declare.
+fn read_source_config(path: &Path, resolves_secrets: bool) -> anyhow::Result<Properties> {
     let mut settings = properties::parse(&read_file(path)?)?;
     let providers = Providers::new(&settings)?;
-    for (key, value) in settings.iter_mut().filter(|(key, _)| !is_secret(key)) {
+    for (key, value) in settings.iter_mut().filter(|(key, _)| resolves_secrets || !is_secret(key)) {
         *value = providers.substitute(key, value)?;
     }
     Ok(settings)
@@ -202,9 +203,27 @@ fn section(heading: &str, lines: &[String]) -> String {
     text
 }
 
-async fn create(client: &ClientArgs, admin: &Admin, arguments: &CreateArgs) -> anyhow::Result<ExitCode> {
-    let read = |path: &Path| read_source_config(path).with_context(|| format!("--source-config: {}", path.display()));
-    let mut properties = arguments.source_config.as_deref().map(read).transpose()?.unwrap_or_default();
+/// Creates the mirror with its references, or else with the secrets that this command can resolve.
+async fn request_creation(admin: &Admin, arguments: &CreateArgs) -> anyhow::Result<Survey> {
+    let read = |resolves_secrets| {
+        let Some(path) = &arguments.source_config else { return Ok(Properties::new()) };
+        read_source_config(path, resolves_secrets).with_context(|| format!("--source-config: {}", path.display()))
+    };
+    let references = read(false)?;
+    let refusal = match admin.mirror(&creation(arguments, references.clone())).await {
+        Err(refusal) if refusal.code == Some(ErrorCode::InvalidConfig) => refusal,
+        result => return Ok(result?),
+    };
+    let Some(secrets) = read(true).ok().filter(|secrets| *secrets != references) else { return Err(refusal.into()) };
+    let mut survey: Survey = admin.mirror(&creation(arguments, secrets)).await?;
+    survey.warnings.push(format!(
+        "the cluster stores the secret itself, which this command has resolved. To store only the reference, correct \
+         this and repeat with --replace: {refusal}"
+    ));
+    Ok(survey)
+}
+
+fn creation(arguments: &CreateArgs, mut properties: Properties) -> MirrorCall {
     properties.remove(COPY_PROPERTY);
     properties.extend((!arguments.copy.is_empty()).then(|| (COPY_PROPERTY.to_owned(), arguments.copy.join(","))));
     let properties = properties.into_iter().map(|(key, value)| SourceProperty { key: key.into(), value: value.into() });
@@ -218,8 +237,11 @@ async fn create(client: &ClientArgs, admin: &Admin, arguments: &CreateArgs) -> a
         acls: !arguments.no_acls,
         ..MirrorRecord::default()
     };
-    let command = CreateMirror { mirror, replace: arguments.replace, validate_only: arguments.dry_run };
-    let survey: Survey = admin.mirror(&MirrorCall::Create(command)).await?;
+    MirrorCall::Create(CreateMirror { mirror, replace: arguments.replace, validate_only: arguments.dry_run })
+}
+
+async fn create(client: &ClientArgs, admin: &Admin, arguments: &CreateArgs) -> anyhow::Result<ExitCode> {
+    let survey = request_creation(admin, arguments).await?;
     anyhow::ensure!(
         arguments.copy.iter().all(|kind| survey.copies.contains(kind)),
         "the broker runs an earlier release and ignored --copy; upgrade the cluster, and repeat with --replace"

@@ -174,13 +174,15 @@ fn a_reference_is_stored_unresolved_and_needs_the_brokers_consent() {
     for (setting, provider, key, message) in [
         ("sasl.password", "file", "other", "must be listed"),
         ("sasl.password", "file", "bound", "must be listed"),
-        ("sasl.password", "own", "mirror", "declare the provider own"),
+        ("sasl.password", "none", "mirror", "declare the provider none"),
         ("ssl.truststore.location", "file", "mirror", "only in passwords"),
         ("sasl.jaas.config", "file", "mirror", "could quote"),
     ] {
         let (succeeded, output) = goatq(&node, &create(setting, provider, key));
         assert!(!succeeded && output.contains(message) && !output.contains("s3cret"), "{setting} {key}: {output}");
     }
+    let resolved = succeeds(&node, &format!("{} --dry-run", create("sasl.password", "own", "mirror")));
+    assert!(resolved.contains("stores the secret itself") && !resolved.contains("s3cret"), "{resolved}");
     succeeds(&node, &create("sasl.password", "file", "mirror"));
     wait_for(&node, "t", "mirroring", 0);
     let (mut folders, mut stored) = (vec![node.data()], node.log().into_bytes());
