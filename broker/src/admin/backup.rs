@@ -72,6 +72,12 @@ impl Selection {
         unmatched.map(|(text, _)| text.as_str())
     }
 
+    /// Warns of the exclusions that match none of the names, because the topic that was meant is then included.
+    fn idle_exclusions<'a>(&self, names: impl Iterator<Item = &'a str> + Clone) -> Vec<String> {
+        let idle = self.excluded_topics.iter().filter(|(_, pattern)| !names.clone().any(|name| pattern.matches(name)));
+        idle.map(|(text, _)| format!("--exclude-topics {text} matches no topic")).collect()
+    }
+
     fn has(&self, part: Part) -> bool {
         !self.skipped.contains(&part)
     }

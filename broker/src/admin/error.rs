@@ -99,7 +99,9 @@ impl From<ErrorCode> for AdminError {
             Code::PolicyViolation => (Invalid, "a policy, such as the topic's cleanup.policy, forbids this"),
             Code::LeaderNotAvailable | Code::NotLeaderOrFollower => (Failed, "no leader is available"),
             Code::NotEnoughReplicas => (Failed, "fewer replicas are in sync than min.insync.replicas"),
-            Code::KafkaStorageError => (Failed, "the broker's disk is full or has failed"),
+            Code::KafkaStorageError => {
+                (Failed, "the broker's disk is full or has failed, or its object store is unavailable")
+            }
             _ => (Failed, "the request failed"),
         };
         Self { kind, code: Some(code), message: message.to_owned() }

@@ -13,7 +13,7 @@ use goatq_protocol::message::{DescribeClientQuotasRequest, DescribeUserScramCred
 use goatq_security::providers::PROVIDERS_KEY;
 
 use super::access::AccessChange;
-use super::link::{Link, shortened};
+use super::link::{Link, pattern, shortened};
 use super::offsets::{is_share_group, list_groups};
 use super::source::{SourceMetadata, check};
 use super::wire::{COPY_PROPERTY, MirrorError, Survey};
@@ -54,6 +54,15 @@ fn note(what: &str, names: &[impl Display], remedy: &str) -> Option<String> {
     let shown: Vec<_> = names.iter().take(MAX_NAMES).map(ToString::to_string).collect();
     let more = if names.len() > MAX_NAMES { format!(" and {} more", names.len() - MAX_NAMES) } else { String::new() };
     (!names.is_empty()).then(|| format!("{what}: {}{more}; {remedy}", shown.join(", ")))
+}
+
+/// Warns of each name or simple pattern in a list that matches no topic of the source.
+fn unmatched(option: &str, list: &str, source: &SourceMetadata) -> Option<String> {
+    // Within brackets, a bar does not separate two entries.
+    let entries = list.split('|').filter(|entry| !entry.is_empty() && !list.contains(['(', '[']));
+    let is_unmatched = |entry: &&str| pattern(entry).is_ok_and(|it| !source.topics.keys().any(|name| it.matches(name)));
+    let names: Vec<_> = entries.filter(is_unmatched).collect();
+    note(&format!("{option} matches no topic of the source"), &names, "check the spelling")
 }
 
 async fn scram_users(link: &Link, source: &SourceMetadata) -> Result<Option<String>, MirrorError> {
@@ -118,6 +127,8 @@ impl Mirrors {
             not_copied: notes,
             ..Survey::default()
         };
+        survey.warnings.extend(unmatched("--topics", &link.mirror.topics, source));
+        survey.warnings.extend(unmatched("--exclude-topics", &link.mirror.excluded_topics, source));
         match safety::read(link, source).await {
             Ok(values) => survey.source_values = Some(values),
             Err(error) => survey.warnings.push(format!("the safety settings are not compared: {error}")),

@@ -16,6 +16,7 @@ use tokio::time::sleep;
 use super::calls::Leaders;
 use super::copy::{Copier, Job};
 use super::draft::Draft;
+use super::history::LEFT_OUT;
 use super::hold::Hold;
 use super::manifest::{Manifest, Overview};
 use super::repository::Repository;
@@ -84,6 +85,13 @@ impl Admin {
         let is_remembered = draft.previous().and_then(|previous| previous.is_remembered(series.as_ref()));
         if let Some(reason) = draft.previous().and_then(|previous| previous.discontinuity(is_remembered, &topic_ids)) {
             draft.report_loss(reason).await?;
+        }
+        if draft.previous().is_some_and(|previous| previous.has_more_topics(&draft.manifest.borrow(), &topic_ids)) {
+            draft.report_loss(LEFT_OUT).await?;
+        }
+        if !options.selection.excluded_topics.is_empty() {
+            let topics = self.topics(None).await?;
+            draft.warnings.borrow_mut().extend(options.selection.idle_exclusions(topics.iter().map(|it| &*it.name)));
         }
         meter.total.set(jobs.iter().map(|job| job.end.abs_diff(job.copy(&draft.manifest.borrow()).end_offset())).sum());
         let is_own = draft.is_own(series.as_ref());

@@ -76,6 +76,12 @@ impl<'a> Draft<'a> {
             warnings: RefCell::default(),
         };
         inherited.resumed.iter().for_each(|position| draft.mark_changed(&jobs[*position]));
+        if inherited.incomplete > 0 {
+            draft.warnings.borrow_mut().push(format!(
+                "{} partition(s) are copied again, because objects of earlier backups are missing; run `goatq backup verify --all`",
+                inherited.incomplete
+            ));
+        }
         if let Some(reason) = inherited.truncated {
             draft.report_loss(&reason).await?;
         }
@@ -92,14 +98,14 @@ impl<'a> Draft<'a> {
         root.zip(series).is_some_and(|(root, series)| series.get(&root.series) == Some(&root.time_ms))
     }
 
-    /// Protects the previous backup, which has data that the cluster lacks.
+    /// Protects the previous backup, which has data that this one will lack.
     pub(super) async fn report_loss(&self, reason: &str) -> Result<()> {
         let Some(id) = self.previous().map(|previous| previous.head.id()).filter(|_| !self.has_lost.get()) else {
             return Ok(());
         };
         self.repository.protect(&id, reason).await?;
         if !self.has_lost.replace(true) {
-            let remedy = "This backup has what the cluster has now, and `goatq backup prune` keeps both";
+            let remedy = "`goatq backup prune` keeps both backups";
             self.warnings.borrow_mut().push(format!("{}. {remedy}", loss(&id, reason)));
         }
         Ok(())

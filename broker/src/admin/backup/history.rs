@@ -12,6 +12,9 @@ use super::repository::{Repository, if_intact};
 use crate::admin::Result;
 use crate::objects::Key;
 
+/// The reason that is no loss of the cluster's.
+pub(super) const LEFT_OUT: &str = "the next backup's selection leaves out";
+
 #[derive(Serialize, Deserialize)]
 struct Protection {
     reason: String,
@@ -41,5 +44,8 @@ impl Repository {
 }
 
 pub(super) fn loss(id: &str, reason: &str) -> String {
-    format!("backup {id} has data that the cluster has lost: {reason}")
+    match reason {
+        LEFT_OUT => format!("backup {id} has topics that {reason}"),
+        _ => format!("backup {id} has data that the cluster has lost: {reason}"),
+    }
 }

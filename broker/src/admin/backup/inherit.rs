@@ -36,6 +36,15 @@ impl Previous {
         Some(series.and_then(|series| series.get(&root.series)) >= Some(&root.announced_ms?))
     }
 
+    /// Returns whether it has a topic that the cluster has too, but the new backup does not.
+    pub(super) fn has_more_topics(&self, new: &Manifest, topic_ids: &BTreeSet<Uuid>) -> bool {
+        let selected: BTreeSet<_> = new.topics.iter().map(|topic| topic.description.id).collect();
+        self.head
+            .user_topics()
+            .map(|topic| &topic.description.id)
+            .any(|id| topic_ids.contains(id) && !selected.contains(id))
+    }
+
     /// Returns why the cluster as a whole does not continue this backup, if it does not.
     pub(super) fn discontinuity(
         &self,
@@ -58,6 +67,8 @@ impl Previous {
 /// What a new backup has inherited.
 #[derive(Default)]
 pub(super) struct Inherited {
+    /// The number of partitions that start afresh because an object is missing.
+    pub(super) incomplete: usize,
     /// The jobs that continue an interrupted backup, by position.
     pub(super) resumed: BTreeSet<usize>,
     /// The shards of its checkpoint.
@@ -143,6 +154,7 @@ impl Repository {
             |position, job: &Job| shards.contains(&shard_of(job.id())) || inherited.resumed.contains(&position);
         let due = jobs.iter().enumerate().filter(|(position, job)| is_due(*position, job)).map(|(_, job)| job);
         for job in self.incomplete(manifest, due.collect(), parallel).await? {
+            inherited.incomplete += 1;
             *job.copy_mut(manifest) = PartitionCopy::empty(job.start, manifest.time_ms);
         }
         Ok(Inherited { next_check, ..inherited })
@@ -161,7 +173,7 @@ impl Repository {
         Ok(checks.buffered(parallel).try_collect::<Vec<_>>().await?.into_iter().flatten().collect())
     }
 
-    async fn is_stored(&self, id: PartitionId, copy: &PartitionCopy) -> Result<bool> {
+    pub(super) async fn is_stored(&self, id: PartitionId, copy: &PartitionCopy) -> Result<bool> {
         if copy.segments.is_empty() {
             return Ok(true);
         }

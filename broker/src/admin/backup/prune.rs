@@ -12,10 +12,10 @@ use serde::Serialize;
 
 use super::index::{Root, index_id, index_key, shard_of};
 use super::manifest::{Manifest, PartitionId, id_at};
-use super::not_found;
 use super::pages::Page;
 use super::references::{Listing, References};
 use super::repository::{Repository, if_intact};
+use super::{failed, not_found};
 use crate::admin::Result;
 use crate::objects::{Key, Listed, ObjectError};
 
@@ -90,6 +90,9 @@ impl Repository {
         // What was uploaded since the newest manifest may belong to a running backup.
         let newest_ms = current.backups.values().next_back().copied().unwrap_or(i64::MIN);
         let sweeps_before = (size <= options.sweep_limit).then_some(newest_ms);
+        if sweeps_before.is_some() && !plan.backups.is_empty() {
+            current.check_newest_is_stored(options.parallel).await?;
+        }
         let roots = kept_roots.iter().map(|(_, root)| root).chain(checkpoint.iter().flat_map(|head| &head.root));
         let kept_indexes: BTreeSet<_> = roots.flat_map(indexes).collect();
         let kept_ids: BTreeSet<_> = kept_roots.iter().map(|(id, _)| id.clone()).collect();
@@ -123,6 +126,17 @@ impl Repository {
         plan.objects.extend(unused.into_keys());
         plan.objects.extend(unused_indexes.difference(&kept_indexes).map(|id| index_key(self.index_folder(), *id)));
         Ok(plan)
+    }
+
+    /// Fails if the newest backup lacks an object, because an older one may then be the last that can be restored.
+    async fn check_newest_is_stored(&self, parallel: usize) -> Result<()> {
+        let (newest, mut manifest) = (self.newest()?, self.head(self.newest()?).await?);
+        let copies = self.take_copies(&mut manifest, parallel).await?;
+        let checks = stream::iter(&copies).map(|(id, copy)| self.is_stored(*id, copy)).buffer_unordered(parallel);
+        if checks.try_all(std::future::ready).await? {
+            return Ok(());
+        }
+        Err(failed(format!("backup {newest} lacks objects, so nothing is deleted; create a new backup first")))
     }
 
     /// Applies the rule to each history, as of the time at which it ended.

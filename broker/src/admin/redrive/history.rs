@@ -36,7 +36,7 @@ pub(crate) struct Selection {
 
 #[derive(Serialize, Deserialize)]
 struct Key {
-    /// A dead-letter topic that was created again starts afresh.
+    /// Differs if the dead-letter topic was restored, mirrored or created again.
     topic_id: String,
     group: String,
     selection: Selection,
@@ -49,6 +49,9 @@ struct Run {
     selection: Selection,
     filter: Filter,
     next: Offsets,
+    /// For a position under another topic id, when it was saved. It covers a copy's dead letters, which are as old as
+    /// the originals, and none of a new topic.
+    foreign_ms: Option<i64>,
 }
 
 pub(super) struct History<'a> {
@@ -60,9 +63,9 @@ pub(super) struct History<'a> {
 }
 
 impl Run {
-    fn new(selection: Selection, next: Offsets) -> Result<Self> {
+    fn new(selection: Selection, next: Offsets, foreign_ms: Option<i64>) -> Result<Self> {
         let filter = selection.filter.parse::<Filter>().map_err(|error| AdminError::new(ErrorKind::Invalid, error))?;
-        Ok(Self { selection, filter, next })
+        Ok(Self { selection, filter, next, foreign_ms })
     }
 
     fn next(&self, partition: i32) -> i64 {
@@ -88,7 +91,7 @@ impl<'a> History<'a> {
     ) -> Result<Self> {
         let name = format!("{}.redrives", dead_letters.name);
         let key = Key { topic_id: dead_letters.id.clone(), group: group.to_owned(), selection: selection.clone() };
-        let mut current = Run::new(selection.clone(), Offsets::new())?;
+        let mut current = Run::new(selection.clone(), Offsets::new(), None)?;
         let positions = match read(admin, &name, &key).await {
             Err(error) if error.kind == ErrorKind::NotFound && dry_run => BTreeMap::new(),
             Err(error) if error.kind == ErrorKind::NotFound => {
@@ -101,22 +104,30 @@ impl<'a> History<'a> {
             }
             positions => positions?,
         };
-        current.next = positions.get(selection).cloned().unwrap_or_default();
-        let earlier =
-            positions.into_iter().map(|(selection, next)| Run::new(selection, next)).collect::<Result<_>>()?;
+        current.next =
+            positions.get(&(key.topic_id.clone(), selection.clone())).map(|it| it.0.clone()).unwrap_or_default();
+        let earlier = positions.into_iter().map(|((topic_id, selection), (next, saved_ms))| {
+            Run::new(selection, next, (topic_id != key.topic_id).then_some(saved_ms))
+        });
+        let earlier = earlier.collect::<Result<_>>()?;
         let producer = if dry_run { None } else { Some(admin.producer(&name, false).await?) };
         Ok(Self { key, current, earlier, producer })
     }
 
     /// Returns the offset before which no dead letter is pending.
     pub(super) fn resume_at(&self, partition: i32) -> i64 {
-        let unfiltered = self.earlier.iter().find(|run| run.selection == Selection::default());
+        let unfiltered =
+            self.earlier.iter().find(|run| run.selection == Selection::default() && run.foreign_ms.is_none());
         unfiltered.map_or(0, |run| run.next(partition)).max(self.current.next(partition))
     }
 
     /// Whether this redrive selects the dead letter and no earlier one sent it.
     pub(super) fn is_pending(&self, letter: &ConsumedRecord) -> bool {
-        let has_sent = |run: &Run| letter.offset < run.next(letter.partition) && run.matches(letter);
+        let has_sent = |run: &Run| {
+            letter.offset < run.next(letter.partition)
+                && run.foreign_ms.is_none_or(|saved_ms| letter.timestamp <= saved_ms)
+                && run.matches(letter)
+        };
         self.current.matches(letter) && !self.earlier.iter().any(has_sent)
     }
 
@@ -132,8 +143,8 @@ impl<'a> History<'a> {
     }
 }
 
-/// Returns the latest position of each selection with the dead-letter topic and group of `own`.
-async fn read(admin: &Admin, topic: &str, own: &Key) -> Result<BTreeMap<Selection, Offsets>> {
+/// Returns the latest position of each dead-letter topic id and selection in the group of `own`, and its time.
+async fn read(admin: &Admin, topic: &str, own: &Key) -> Result<BTreeMap<(String, Selection), (Offsets, i64)>> {
     fn decode<T: DeserializeOwned>(bytes: Option<Bytes>) -> Option<T> {
         serde_json::from_slice(&bytes?).ok()
     }
@@ -148,8 +159,8 @@ async fn read(admin: &Admin, topic: &str, own: &Key) -> Result<BTreeMap<Selectio
             let Some((key, next)) = decode::<Key>(record.key).zip(decode(record.value)) else {
                 return Err(unusable(format!("has no redrive position at offset {}", record.offset)));
             };
-            if key.topic_id == own.topic_id && key.group == own.group {
-                positions.insert(key.selection, next);
+            if key.group == own.group {
+                positions.insert((key.topic_id, key.selection), (next, record.timestamp));
             }
         }
         if positions.len() > MAX_SELECTIONS {

@@ -160,3 +160,22 @@ fn a_redrive_writes_only_to_the_topics_of_its_queue() {
     cli.redrives("jobs --topic other", 1);
     assert_eq!(cli.ok("topic consume other -e"), "stray\n");
 }
+
+#[test]
+fn a_restore_neither_repeats_a_redrive_nor_feeds_the_live_queue() {
+    let ((_old, cli), (_new, restored), folder) = (start(), start(), tempfile::tempdir().unwrap());
+    let at = folder.path().display();
+    cli.ok("queue create jobs");
+    cli.pipe(PRODUCE_EXPIRED, numbers(0..3));
+    cli.has_figures("jobs", 0, 3);
+    cli.redrives("jobs", 3);
+    cli.ok(&format!("backup create {at} --wait 1m"));
+    let beside = cli.ok(&format!("backup restore {at} --topic jobs --rename-to jobs-old --wait 1m"));
+    assert!(beside.contains("share group jobs still has its topic"), "{beside}");
+
+    restored.ok(&format!("backup restore {at} --wait 1m"));
+    restored.redrives("jobs", 0);
+    restored.pipe(PRODUCE_EXPIRED, numbers(0..1));
+    restored.ok("topic consume dlq.jobs -o 3 -n 1");
+    restored.redrives("jobs", 1);
+}

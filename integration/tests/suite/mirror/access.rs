@@ -203,8 +203,9 @@ fn a_reference_is_stored_unresolved_and_needs_the_brokers_consent() {
 fn the_dry_run_compares_safety_settings() {
     let source = start(&[SECURED[0], SECURED[1], "log.retention.hours=-1", "message.max.bytes=100000"], &[]);
     let node = start(&["unclean.leader.election.enable=true", "log.retention.ms=3600000"], &[]);
-    let output = succeeds(&node, &format!("{} --dry-run", create(&source)));
+    let output = succeeds(&node, &format!("{} --dry-run --exclude-topics typo", create(&source)));
     for line in [
+        "--exclude-topics matches no topic of the source: typo",
         "StandardAuthorizer on the source, not set here. RISK",
         "unclean.leader.election.enable: false on the source, true here. RISK",
         "log.retention.ms: -1 on the source, 3600000 here. RISK",

@@ -67,6 +67,8 @@ impl<'a> Plan<'a> {
             retention
                 .push(Retention::of(repository, (&plan.manifest, topic), plan.target(topic), options.parallel).await?);
         }
+        let idle = options.selection.idle_exclusions(plan.manifest.topics.iter().map(|topic| &*topic.description.name));
+        plan.notes.extend(idle);
         plan.notes.extend((count == 0).then(|| format!("backup {id} has no topic to restore")));
         Ok(Self { retention, ..plan })
     }

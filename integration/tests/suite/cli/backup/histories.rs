@@ -91,3 +91,27 @@ fn a_series_that_outgrows_a_page_is_restored_and_pruned() {
     cli.ok(&format!("backup restore {at} --topic t --rename-to copy"));
     assert_eq!(records(&cli, "copy"), records(&cli, "t"));
 }
+
+#[test]
+fn a_narrower_or_broken_backup_displaces_none() {
+    let ((_node, cli), (_dir, at)) = (start(), location());
+    ["t", "other"].into_iter().for_each(|topic| drop(cli.ok(&format!("topic produce {topic} --value v"))));
+    let whole = create(&cli, &at).0;
+    let narrower = cli.ok(&format!("backup create {at} --exclude-topics other,typo"));
+    assert!(narrower.contains("selection leaves out") && narrower.contains("typo matches no topic"), "{narrower}");
+    assert!(cli.ok(&format!("backup prune {at} --keep 1 -y")).contains(&format!("--release {whole}")));
+
+    let mut folders = vec![std::path::PathBuf::from(&at)];
+    while let Some(folder) = folders.pop() {
+        for path in std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
+            if path.is_dir() {
+                folders.push(path);
+            } else if path.extension().is_some_and(|extension| extension == "segment") {
+                std::fs::remove_file(path).unwrap();
+            }
+        }
+    }
+    cli.fails(&format!("backup prune {at} --keep 1 --release {whole} -y"), 1, "lacks objects");
+    assert!(create(&cli, &at).1.contains("copied again"));
+    cli.ok(&format!("backup prune {at} --keep 1 --release {whole} -y"));
+}
