@@ -27,6 +27,8 @@ use crate::config::queue::headers::{self, Header};
 
 /// Bounds one fetch, and the records of one step.
 const LIMITS: FetchLimits = FetchLimits { max_records: 1000, max_bytes: 1 << 20, wait: Duration::from_secs(1) };
+/// A record that is this much younger than its dead letter is another one, in a topic that was created again.
+const MAX_CLOCK_ERROR_MS: i64 = 60_000;
 const CONTEXT_PREFIX: &str = "__dlq.errors.";
 /// Keeps the producer's message id, which a redrive replaces.
 const ORIGINAL_MESSAGE_ID: &str = "goatq-original-message-id";
@@ -191,6 +193,7 @@ impl Redrive<'_> {
         if !has_record
             && is_allowed
             && let Some(record) = self.admin.record_at(&origin).await?
+            && record.timestamp <= letter.timestamp.saturating_add(MAX_CLOCK_ERROR_MS)
         {
             (letter.key, letter.value, has_record) = (record.key, record.value, true);
             letter.headers.splice(..0, record.headers);

@@ -5,7 +5,7 @@ mod rights;
 mod settings;
 pub(crate) mod wire;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -68,8 +68,7 @@ async fn respond(cx: &RequestContext, body: Bytes, records: &mut Bytes) -> Resul
         BackupCall::Describe { applied_index } => {
             mirrors.wait_applied(applied_index).await?;
             cx.log_change("exported metadata for a backup", &node.image().cluster_id, "with SCRAM credentials");
-            let (topics, topic_defaults) = (mirrors.describe_topics(), mirrors.topic_defaults());
-            MirrorResponse::new(&Ok(ClusterDescription { topics, topic_defaults, settings: settings::export(node) }))
+            MirrorResponse::new(&Ok(describe(node)))
         }
         BackupCall::Series { applied_index } => {
             MirrorResponse::new(&mirrors.wait_applied(applied_index).await.map(|()| series(node)))
@@ -94,6 +93,20 @@ async fn respond(cx: &RequestContext, body: Bytes, records: &mut Bytes) -> Resul
             MirrorResponse::new(&Ok(warnings))
         }
     })
+}
+
+fn describe(node: &Node) -> ClusterDescription {
+    let (image, topics) = (node.image(), node.mirrors.describe_topics());
+    let described: BTreeSet<_> = topics.iter().map(|topic| topic.id).collect();
+    let restoring =
+        image.topics.iter().filter(|it| !described.contains(&it.id) && image.topics.mirrors().is_read_only(it.id));
+    ClusterDescription {
+        restoring: restoring.map(|topic| topic.name.to_string()).collect(),
+        last_backups: backup_series(&image).filter_map(|(_, it)| Some((it.location, it.completed_ms?))).collect(),
+        topics,
+        topic_defaults: node.mirrors.topic_defaults(),
+        settings: settings::export(node),
+    }
 }
 
 fn series(node: &Node) -> Option<BTreeMap<Uuid, i64>> {

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use bytestring::ByteString;
 use goatq_controller::decide::acls::CreateAcls;
-use goatq_controller::decide::mirrors::{MirrorChange, copied_acls, is_shared_acl};
+use goatq_controller::decide::mirrors::{MirrorChange, copied_acls, is_shared_acl, literal_acls};
 use goatq_controller::format::ANNOTATIONS_LEVEL;
 use goatq_controller::image::{Acl, AclOperation, MetadataImage, PatternType, ResourceType};
 use goatq_protocol::message::describe_acls::{AclDescription, DescribeAclsRequest, DescribeAclsResource};
@@ -122,6 +123,29 @@ fn steps(image: &MetadataImage, mirror_id: Uuid, source: &BTreeSet<Acl>, boundar
     AclSteps { pinned, changes, effects, notes: not_added.chain(kept).collect() }
 }
 
+/// Returns the names of the copies whose originals the source has deleted, or deleted and created again.
+fn orphans(image: &MetadataImage, mirror_id: Uuid, source: &SourceMetadata) -> BTreeSet<ByteString> {
+    let copies = image.topics.mirrors().read_only_topics_of(mirror_id);
+    let orphans =
+        copies.filter(|copy| source.topics.get(&copy.name).is_none_or(|it| it.topic_id != copy.source_topic_id));
+    orphans.map(|copy| copy.name.clone()).collect()
+}
+
+impl AclSteps {
+    /// Drops the steps that would open up the records of these topics, which the source no longer has.
+    fn protect(&mut self, orphans: &BTreeSet<ByteString>) {
+        let opens = |(acl, add): &(Acl, bool)| {
+            let is_wide_grant = acl.allows && (acl.pattern_type != PatternType::Literal || acl.resource_name == "*");
+            let is_on_orphan = acl.resource_type == ResourceType::Topic && literal_acls(acl, orphans).next().is_some();
+            acl.allows == *add && is_on_orphan && !is_wide_grant
+        };
+        self.changes.retain(|change| !opens(change));
+        let dropped = self.effects.extract_if(.., |effect| opens(effect));
+        self.notes
+            .extend(dropped.map(|(acl, _)| format!("the ACL does not follow while its topic exists only here: {acl}")));
+    }
+}
+
 impl Mirrors {
     /// Compares the ACLs with the source's, which it also returns.
     pub(super) async fn survey_acls(
@@ -139,6 +163,8 @@ impl Mirrors {
         let mut planned = steps(&image, id, &found.acls, &Boundary::default());
         if !planned.changes.is_empty() {
             planned = steps(&image, id, &found.acls, &self.boundary(link, source, &image).await?);
+            // Read after the ACLs, because a topic is deleted before them.
+            planned.protect(&orphans(&image, id, &*link.refresh().await?));
         }
         Ok((found, planned))
     }

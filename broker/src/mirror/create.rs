@@ -117,7 +117,11 @@ impl Mirrors {
         let groups = list_groups(link, source, &mut notes).await;
         let (shares, groups): (Vec<_>, Vec<_>) = groups.into_iter().map(|(_, group)| group).partition(is_share_group);
         let shares: Vec<_> = shares.into_iter().map(|group| group.group_id).collect();
-        notes.extend(note("share groups", &shares, "set their start offsets with `goatq group reset-offsets`"));
+        notes.extend(note(
+            "share groups",
+            &shares,
+            "after the promotion, start each with `goatq queue create NAME --from POSITION`",
+        ));
         let new_topics = plan.create.iter().map(|(topic, _)| (&*topic.name, topic.replication_factor));
         let mut survey = Survey {
             source_cluster_id: source.cluster_id.clone(),

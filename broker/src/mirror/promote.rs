@@ -189,7 +189,7 @@ impl Attempt<'_> {
         let groups = list_groups(self.link, &source, &mut self.warnings).await;
         self.warnings.extend(groups.iter().filter(|(_, group)| is_share_group(group)).map(|(_, group)| {
             format!(
-                "share group {}: its position is not copied; set it with `goatq group reset-offsets`",
+                "share group {}: its position is not copied; start it with `goatq queue create NAME --from POSITION`",
                 group.group_id
             )
         }));

@@ -18,7 +18,7 @@ use super::copy::{Copier, Job};
 use super::draft::Draft;
 use super::history::LEFT_OUT;
 use super::hold::Hold;
-use super::manifest::{Manifest, Overview};
+use super::manifest::{Manifest, Overview, id_at};
 use super::repository::Repository;
 use super::{Meter, Selection};
 use crate::admin::{Admin, Result};
@@ -79,7 +79,7 @@ impl Admin {
         meter: &Meter,
     ) -> Result<Created> {
         let plan = self.retrying(|| self.plan_backup(&repository.cluster_id, options, hold)).await?;
-        let Plan { manifest, mut jobs, topic_ids, series } = plan;
+        let Plan { manifest, mut jobs, topic_ids, series, last_ms, mut warnings } = plan;
         hold.limit_to(&jobs);
         let draft = &Draft::begin(repository, (manifest, &mut jobs), series.is_some(), options.parallel).await?;
         let is_remembered = draft.previous().and_then(|previous| previous.is_remembered(series.as_ref()));
@@ -90,9 +90,9 @@ impl Admin {
             draft.report_loss(LEFT_OUT).await?;
         }
         if !options.selection.excluded_topics.is_empty() {
-            let topics = self.topics(None).await?;
-            draft.warnings.borrow_mut().extend(options.selection.idle_exclusions(topics.iter().map(|it| &*it.name)));
+            warnings.extend(options.selection.idle_exclusions(self.topics(None).await?.iter().map(|it| &*it.name)));
         }
+        warnings.extend(check_location(repository, draft, last_ms));
         meter.total.set(jobs.iter().map(|job| job.end.abs_diff(job.copy(&draft.manifest.borrow()).end_offset())).sum());
         let is_own = draft.is_own(series.as_ref());
         let copier = Copier { admin: self, leaders: Leaders::new(self), hold, draft, is_own, meter };
@@ -114,7 +114,7 @@ impl Admin {
         let mut manifest = draft.manifest.borrow().clone();
         manifest.topics.retain(|topic| !deleted.contains(&topic.description.name));
         let unrecorded = self.publish(draft, &manifest, &options.location).await?;
-        let mut warnings = draft.warnings.take();
+        warnings.extend(draft.warnings.take());
         warnings
             .extend(deleted.iter().map(|name| format!("topic {name} was deleted during the backup and is left out")));
         warnings.extend(unrecorded);
@@ -136,6 +136,18 @@ impl Admin {
         }
         Ok(recorded.err().map(|error| format!("the backup is whole, but goatq_backup_age_seconds ignores it: {error}")))
     }
+}
+
+/// Warns if the location lacks the backup that the cluster made there at `last_ms`, or its newest backup is corrupt.
+fn check_location(repository: &Repository, draft: &Draft<'_>, last_ms: Option<i64>) -> Option<String> {
+    let newest = repository.newest().ok();
+    if let Some(last) = last_ms.map(id_at).filter(|last| Some(last.as_str()) > newest) {
+        return Some(format!(
+            "the location lacks this cluster's backup {last}; check that it is the right one, and mounted"
+        ));
+    }
+    let corrupt = newest.filter(|newest| draft.previous().is_none_or(|previous| previous.head.id() != *newest));
+    corrupt.map(|id| format!("backup {id} is corrupt, so this backup does not extend it"))
 }
 
 /// Copies the compacted partitions and then the others. Returns the topics that were deleted meanwhile.

@@ -129,6 +129,10 @@ impl Manifest {
         id_at(self.time_ms)
     }
 
+    pub(super) fn is_compacted(&self, topic: &TopicDescription) -> bool {
+        self.config(topic, "cleanup.policy").to_lowercase().contains("compact")
+    }
+
     pub(super) fn user_topics(&self) -> impl Iterator<Item = &TopicCopy> + Clone {
         self.topics.iter().filter(|topic| !holds_offsets(&topic.description))
     }

@@ -204,13 +204,13 @@ impl Restorer<'_> {
                 },
             ));
         }
-        let is_side_copy = self.is_side_copy().await?;
+        let is_side_copy = self.admin.is_side_copy(plan).await?;
         for (group, group_type, changes) in groups {
-            if is_side_copy && group_type == GroupType::Share {
+            if is_side_copy && group_type == GroupType::Share && plan.is_queue(&group) {
                 // A queue would expire and dead-letter the copy's records, even without members.
                 restored
                     .warnings
-                    .push(format!("share group {group} still has its topic, so it gets no offsets in the new one"));
+                    .push(format!("queue {group} still has its topic, so it gets no offsets in the new one"));
             } else if self.admin.restore_group(&group, group_type, &changes).await? {
                 restored.groups.push(group);
             } else if plan.options.rename_to.is_some() {
@@ -221,16 +221,6 @@ impl Restorer<'_> {
             }
         }
         Ok(())
-    }
-
-    /// Whether the topic gets a new name although the cluster has one with its old name.
-    async fn is_side_copy(&self) -> Result<bool> {
-        let Some((name, _)) = self.topics.iter().find(|(name, topic)| **name != topic.name) else { return Ok(false) };
-        match self.admin.topic(name).await {
-            Err(error) if error.kind == ErrorKind::NotFound => Ok(false),
-            Err(error) if error.kind != ErrorKind::Denied => Err(error),
-            _ => Ok(true),
-        }
     }
 
     /// Returns each group's offsets in the restored partitions. `convert` gives the offset and its metadata.

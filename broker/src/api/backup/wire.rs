@@ -89,6 +89,12 @@ pub(crate) struct ClusterDescription {
     /// The defaults that decide which records a topic accepts and keeps.
     pub(crate) topic_defaults: BTreeMap<String, String>,
     pub(crate) settings: Settings,
+    /// The topics of unfinished restores, which `topics` lacks.
+    #[serde(default)]
+    pub(crate) restoring: Vec<String>,
+    /// The locations of earlier backups, each with the time of a complete one.
+    #[serde(default)]
+    pub(crate) last_backups: Vec<(String, i64)>,
 }
 
 /// The metadata that belongs to no topic or single broker. Manifests store it in this form.

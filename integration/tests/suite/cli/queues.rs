@@ -3,6 +3,9 @@
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use goatq_integration::client;
+use rdkafka::message::{Header, OwnedHeaders};
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use serde_json::{Value, json};
 
 use super::{Cli, numbers, start};
@@ -136,7 +139,7 @@ fn a_redrive_ends_although_its_records_fail_again() {
 
 #[test]
 fn a_dead_letter_without_a_copy_is_read_from_its_source() {
-    let (_node, cli) = start();
+    let (node, cli) = start();
     cli.ok("queue create jobs -c errors.deadletterqueue.copy.record.enable=false");
     cli.pipe(&format!("{PRODUCE_EXPIRED} -K :"), "a:0\nb:1\nc:2\n");
     cli.has_figures("jobs", 0, 3);
@@ -144,6 +147,16 @@ fn a_dead_letter_without_a_copy_is_read_from_its_source() {
     cli.redrives("jobs --key c", 1);
     cli.fails("queue redrive jobs", 1, "skipped 1 dead letter without a copy");
     assert_eq!(cli.jobs_from(3), "2\n1\n");
+
+    // The dead letter of an earlier topic with this name is much older than the record that has its offset now.
+    let context = [("group", "jobs"), ("topic", "jobs"), ("partition", "0"), ("offset", "2")].into_iter();
+    let headers = context.fold(OwnedHeaders::new(), |all, (name, value)| {
+        all.insert(Header { key: &format!("__dlq.errors.{name}"), value: Some(value) })
+    });
+    let producer: BaseProducer = client::config(&node).create().unwrap();
+    producer.send(BaseRecord::<(), ()>::to("dlq.jobs").headers(headers).timestamp(1_000)).unwrap();
+    producer.flush(client::CLIENT_TIMEOUT).unwrap();
+    cli.fails("queue redrive jobs", 1, "skipped 1 dead letter without a copy");
 }
 
 #[test]
@@ -171,9 +184,10 @@ fn a_restore_neither_repeats_a_redrive_nor_feeds_the_live_queue() {
     cli.redrives("jobs", 3);
     cli.ok(&format!("backup create {at} --wait 1m"));
     let beside = cli.ok(&format!("backup restore {at} --topic jobs --rename-to jobs-old --wait 1m"));
-    assert!(beside.contains("share group jobs still has its topic"), "{beside}");
+    assert!(beside.contains("queue jobs still has its topic"), "{beside}");
 
-    restored.ok(&format!("backup restore {at} --wait 1m"));
+    // The queue gets its configs although only some topics are restored.
+    restored.ok(&format!("backup restore {at} --topics jobs,dlq.* --wait 1m"));
     restored.redrives("jobs", 0);
     restored.pipe(PRODUCE_EXPIRED, numbers(0..1));
     restored.ok("topic consume dlq.jobs -o 3 -n 1");

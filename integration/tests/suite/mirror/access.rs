@@ -221,3 +221,17 @@ fn the_dry_run_compares_safety_settings() {
     fails(&node, &format!("{} --copy users", create(&guarded)), "needs Alter on the cluster");
     fails(&node, &format!("{} --copy quotas", create(&guarded)), "needs DescribeConfigs on the cluster");
 }
+
+#[test]
+fn a_copy_keeps_its_deny_when_the_source_deletes_the_topic() {
+    let (source, node) = (start(&SECURED, &["secret"]), start(&SECURED, &[]));
+    let deny = "--deny-principal eve --operation Read --topic secret";
+    succeeds(&source, &format!("acl create {deny}"));
+    succeeds(&node, &create(&source));
+    sync(&node, "m");
+    succeeds(&source, "topic delete secret -y");
+    succeeds(&source, &format!("acl delete {deny} -y"));
+    grant(&source, "later", "--cluster");
+    wait_until("the later ACL is copied", || Ok(acls(&node).contains("later").then_some(()))).unwrap();
+    assert!(acls(&node).contains("eve:secret"));
+}

@@ -30,6 +30,9 @@ pub(super) struct Plan {
     pub(super) topic_ids: BTreeSet<Uuid>,
     /// See [`Admin::backup_series`].
     pub(super) series: Option<BTreeMap<Uuid, i64>>,
+    /// The time of the last complete backup that the cluster remembers in this location.
+    pub(super) last_ms: Option<i64>,
+    pub(super) warnings: Vec<String>,
 }
 
 impl Admin {
@@ -97,6 +100,11 @@ impl Admin {
         let applied_index = self.settle(time_ms).await?;
         let (cluster, located, topic_ids) = self.describe_selection(selection, applied_index, hold).await?;
         let located: BTreeMap<_, _> = located.iter().map(|log| ((log.topic.as_str(), log.partition), log)).collect();
+        let restoring = cluster.restoring.iter().filter(|name| selection.has_topic(name));
+        let warnings =
+            restoring.map(|name| format!("topic {name} is left out, because its restore is unfinished")).collect();
+        let here = cluster.last_backups.iter().filter(|(location, _)| *location == options.location);
+        let last_ms = here.map(|(_, time_ms)| *time_ms).max();
         let mut manifest = Manifest {
             root: None,
             cluster_id: cluster_id.to_owned(),
@@ -126,12 +134,12 @@ impl Admin {
                     leader_epoch,
                     start,
                     end: log.end,
-                    is_compacted: manifest.config(&description, "cleanup.policy").to_lowercase().contains("compact"),
+                    is_compacted: manifest.is_compacted(&description),
                     delete_retention_ms: manifest.config(&description, "delete.retention.ms").parse().unwrap_or(0),
                 });
             }
             manifest.topics.push(TopicCopy { description, partitions });
         }
-        Ok(Plan { manifest, jobs, topic_ids, series: self.backup_series(applied_index).await? })
+        Ok(Plan { manifest, jobs, topic_ids, last_ms, warnings, series: self.backup_series(applied_index).await? })
     }
 }

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use goatq_controller::image::ConfigKind;
+
 use super::plan::Plan;
 use crate::admin::backup::calls::is_unknown_call;
 use crate::admin::backup::{Part, Selection};
-use crate::admin::{Admin, Result};
+use crate::admin::{Admin, ErrorKind, Result};
 use crate::api::backup::wire::{BackupCall, Settings};
 use crate::cluster::auto_create::InternalTopic;
 
@@ -28,7 +30,8 @@ impl Admin {
         let parts = [Part::Users, Part::Acls, Part::Quotas, Part::Configs].into_iter();
         let unasked = parts.filter(|part| !is_implied(*part) && !options.included.contains(part));
         let skipped = skipped.iter().copied().chain(unasked).collect();
-        let settings = Selection { topics: Vec::new(), excluded_topics: Vec::new(), skipped }.filter(stored.clone());
+        let mut settings =
+            Selection { topics: Vec::new(), excluded_topics: Vec::new(), skipped }.filter(stored.clone());
         let selected = options.selection.filter(stored.clone());
         let (users, acls) = (selected.users() - settings.users(), selected.acls.len() - settings.acls.len());
         let warning = (topics.is_empty() && users + acls > 0).then(|| {
@@ -38,12 +41,37 @@ impl Admin {
                  them, use --include users,acls"
             )
         });
+        // A queue without its configs would discard its dead letters.
+        if !topics.is_empty() && !options.included.contains(&Part::Configs) && options.selection.has(Part::Offsets) {
+            let restored: BTreeSet<_> = plan.topics().map(|topic| &topic.description.name).collect();
+            let reads_one = |group| {
+                plan.manifest
+                    .share_offsets
+                    .get(group)
+                    .is_some_and(|read| read.keys().any(|name| restored.contains(name)))
+            };
+            let groups = selected.configs.iter().filter(|(it, _)| it.kind == ConfigKind::Group && reads_one(&it.name));
+            let is_side_copy = self.is_side_copy(plan).await?;
+            settings.configs.extend(groups.filter(|_| !is_side_copy).cloned());
+        }
         let call = BackupCall::PreviewAccess(settings.clone());
         let changes = match self.backup_call_any(&call).await {
             Err(error) if is_unknown_call(&error) => settings.access_changes(),
             changes => changes?,
         };
         Ok(Access { settings, changes, warning })
+    }
+
+    /// Whether the topic gets a new name although the cluster has one with its old name.
+    pub(super) async fn is_side_copy(&self, plan: &Plan<'_>) -> Result<bool> {
+        let Some(topic) = plan.topics().find(|topic| plan.target(topic).name != topic.description.name) else {
+            return Ok(false);
+        };
+        match self.topic(&topic.description.name).await {
+            Err(error) if error.kind == ErrorKind::NotFound => Ok(false),
+            Err(error) if error.kind != ErrorKind::Denied => Err(error),
+            _ => Ok(true),
+        }
     }
 
     /// Returns whether the cluster has no other topics, and cannot be the one that was backed up.

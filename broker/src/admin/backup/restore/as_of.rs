@@ -51,7 +51,13 @@ impl AsOf<'_> {
             *partition = copy.unwrap_or_else(|| std::mem::take(partition));
             gaps.extend(gap);
         }
-        if adjusted.partitions.iter().any(|copy| copy.is_compacted_after(self.time_ms)) {
+        // The later backup knows nothing of a policy that has ended.
+        let was_compacted = old.is_some_and(|(backup, old)| {
+            backup.time_ms != self.time_ms
+                && backup.is_compacted(&old.description)
+                && !self.backup.is_compacted(&topic.description)
+        });
+        if was_compacted || adjusted.partitions.iter().any(|copy| copy.is_compacted_after(self.time_ms)) {
             let name = self.options.rename_to.as_ref().unwrap_or(name);
             gaps.push(match holds_offsets(&topic.description) {
                 true => "group offsets are compacted: those of that time may be missing or older".to_owned(),

@@ -2,6 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use goatq_controller::decide::mirrors::literal_acls;
+use goatq_controller::image::{ConfigResource, ResourceType};
+
 use super::RestoreOptions;
 use super::as_of::AsOf;
 use super::retention::Retention;
@@ -10,6 +13,7 @@ use crate::admin::backup::manifest::{Manifest, TopicCopy, holds_offsets, id_at, 
 use crate::admin::backup::repository::{Repository, if_intact};
 use crate::admin::backup::{Part, failed, not_found};
 use crate::admin::{AdminError, ErrorKind, Result};
+use crate::config::queue::DEAD_LETTER_TOPIC;
 use crate::mirror::restore::{BeginRestore, TopicDescription};
 
 /// The most gaps that an error names.
@@ -68,9 +72,19 @@ impl<'a> Plan<'a> {
                 .push(Retention::of(repository, (&plan.manifest, topic), plan.target(topic), options.parallel).await?);
         }
         let idle = options.selection.idle_exclusions(plan.manifest.topics.iter().map(|topic| &*topic.description.name));
-        plan.notes.extend(idle);
+        plan.notes.extend([idle, plan.escaped_denials()].concat());
         plan.notes.extend((count == 0).then(|| format!("backup {id} has no topic to restore")));
         Ok(Self { retention, ..plan })
+    }
+
+    /// Warns of the backup's DENY ACLs that apply to a topic's old name but not to its new one.
+    fn escaped_denials(&self) -> Vec<String> {
+        let Some((topic, new)) = self.topics().next().zip(self.options.rename_to.as_ref()) else { return Vec::new() };
+        let covers = |acl, name: &str| literal_acls(acl, &[name.into()].into()).next().is_some();
+        let denials =
+            self.manifest.settings.acls.iter().filter(|acl| !acl.allows && acl.resource_type == ResourceType::Topic);
+        let escaped = denials.filter(|acl| covers(acl, &topic.description.name) && !covers(acl, new));
+        escaped.map(|acl| format!("this ACL does not apply to {new}, so create one that does: {acl}")).collect()
     }
 
     /// Returns the selected topics that the backup lacks.
@@ -155,6 +169,12 @@ impl<'a> Plan<'a> {
         target.name = self.options.rename_to.clone().unwrap_or(target.name);
         target.configs.extend(self.options.configs.clone());
         target
+    }
+
+    /// Returns whether a share group had a dead-letter topic or another setting of a queue.
+    pub(super) fn is_queue(&self, group: &str) -> bool {
+        let configs = self.manifest.settings.configs.iter().filter(|(it, _)| *it == ConfigResource::group(group));
+        configs.flat_map(|(_, values)| values.keys()).any(|key| key == DEAD_LETTER_TOPIC || key.starts_with("queue."))
     }
 
     /// Returns a start offset that a share group had reached by the restore point, given the one in the backup.

@@ -114,4 +114,8 @@ fn a_narrower_or_broken_backup_displaces_none() {
     cli.fails(&format!("backup prune {at} --keep 1 --release {whole} -y"), 1, "lacks objects");
     assert!(create(&cli, &at).1.contains("copied again"));
     cli.ok(&format!("backup prune {at} --keep 1 --release {whole} -y"));
+
+    std::fs::remove_dir_all(&at).unwrap();
+    std::fs::create_dir(&at).unwrap();
+    assert!(create(&cli, &at).1.contains("the location lacks this cluster's backup"));
 }
