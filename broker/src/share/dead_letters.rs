@@ -95,6 +95,8 @@ struct Failure {
     count: u32,
     at: Duration,
     message: String,
+    /// Whether a right was missing, which can be checked again without a write.
+    is_denial: bool,
 }
 
 /// The dependencies of [`DeadLetters`].
@@ -133,6 +135,7 @@ impl DeadLetters {
         let key = (group.to_owned(), source.topic_id(), source.index());
         let allowed = self.authorize(&image, group, source.topic());
         drop(image);
+        let is_denial = allowed.is_err();
         let written = match allowed {
             Ok(()) => Box::pin(self.try_write(group, &config, source, letters)).await,
             Err(denial) => Err(denial.into()),
@@ -153,7 +156,7 @@ impl DeadLetters {
                 tracing::warn!(group, partition = ?source, dead_letter_topic = config.topic, error,
                     "failed to write dead letters; the records stay in the queue and the broker retries");
             }
-            *failure = Failure { count: failure.count.saturating_add(1), at: now, message: error };
+            *failure = Failure { count: failure.count.saturating_add(1), at: now, message: error, is_denial };
             exponential_delay(MIN_BACKOFF, MAX_BACKOFF, failure.count - 1)
         };
         tokio::time::sleep(backoff).await;
@@ -167,7 +170,8 @@ impl DeadLetters {
             self.check_topic(&image, topic).and_then(|()| Ok(self.authorize(&image, group, source.topic())?));
         checked.err().map(|error| error.to_string()).or_else(|| {
             let failures = self.failures.lock();
-            let failure = failures.get(&(group.to_owned(), source.topic_id(), source.index()))?;
+            let failure =
+                failures.get(&(group.to_owned(), source.topic_id(), source.index())).filter(|it| !it.is_denial)?;
             (self.parts.clock.monotonic() < failure.at + FAILURE_TTL).then(|| failure.message.clone())
         })
     }

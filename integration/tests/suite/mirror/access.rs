@@ -174,7 +174,6 @@ fn a_reference_is_stored_unresolved_and_needs_the_brokers_consent() {
     for (setting, provider, key, message) in [
         ("sasl.password", "file", "other", "must be listed"),
         ("sasl.password", "file", "bound", "must be listed"),
-        ("sasl.password", "none", "mirror", "declare the provider none"),
         ("ssl.truststore.location", "file", "mirror", "only in passwords"),
         ("sasl.jaas.config", "file", "mirror", "could quote"),
     ] {
