@@ -48,9 +48,10 @@ fn a_queue_accounts_for_every_record() {
     simulator(&["run", "--queue", "--seeds", "3"]);
 }
 
+/// Seed 2 finds planted defects, so it must pass without them.
 #[test]
 fn combined_features_lose_and_revive_nothing() {
-    simulator(&["run", "--combined", "--seeds", "4"]);
+    simulator(&["run", "--combined", "--seeds", "3"]);
 }
 
 /// Seeds 4 and 20 find planted defects, so they must pass without them.
@@ -75,6 +76,7 @@ fn an_empty_replacement_log_does_not_lead() {
 #[test]
 fn simulation_is_deterministic() {
     simulator(&["meta", "--first", "100", "--seeds", "2"]);
+    simulator(&["meta", "--combined", "--first", "10", "--seeds", "1"]);
     simulator(&["meta", "--lasting", "--first", "100", "--seeds", "1"]);
 }
 
