@@ -228,8 +228,8 @@ fn a_copy_keeps_its_deny_when_the_source_deletes_the_topic() {
     succeeds(&source, &format!("acl create {deny}"));
     succeeds(&node, &create(&source));
     sync(&node, "m");
-    succeeds(&source, "topic delete secret -y");
-    succeeds(&source, &format!("acl delete {deny} -y"));
+    succeeds(&source, "topic delete secret");
+    succeeds(&source, &format!("acl delete {deny}"));
     grant(&source, "later", "--cluster");
     wait_until("the later ACL is copied", || Ok(acls(&node).contains("later").then_some(()))).unwrap();
     assert!(acls(&node).contains("eve:secret"));
