@@ -20,6 +20,11 @@ pub trait Clock: Send + Sync + 'static {
     fn deletion_ms(&self) -> Option<i64> {
         Some(self.wall_ms())
     }
+
+    /// Returns false on a node that has started and has yet to compare its clock with the others'.
+    fn is_compared(&self) -> bool {
+        true
+    }
 }
 
 /// The machine's clocks.

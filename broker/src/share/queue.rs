@@ -135,6 +135,10 @@ impl Queue {
         if self.is_failing.load(Ordering::Acquire) || self.stopped.is_cancelled() {
             return None;
         }
+        // The first comparison is close, and decides whether the records are delivered or expire.
+        if !self.shares.clock.is_compared() && self.call(Scheduler::has_doubtful_expiry) {
+            return None;
+        }
         let grants = self.call(|scheduler, now| scheduler.acquire(member, allowance, now));
         (!grants.is_empty()).then(|| Acquisition { queue: self, member, grants })
     }

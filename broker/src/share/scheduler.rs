@@ -235,6 +235,12 @@ impl Scheduler {
         }
     }
 
+    /// Returns whether a record has expired by a clock that may not decide that.
+    pub(crate) fn has_doubtful_expiry(&mut self, now: Now) -> bool {
+        self.tick(now);
+        self.window.has_deferred_expiry()
+    }
+
     /// Returns the time until [`Self::tick`] has work.
     pub(crate) fn next_tick(&self, now: Now) -> Option<Duration> {
         let indexed = self.index.next_ms().filter(|_| self.has_room(2 * self.rules.lookahead));

@@ -73,6 +73,12 @@ fn an_empty_replacement_log_does_not_lead() {
     simulator(&["replay", "166", "--operator"]);
 }
 
+/// The queue's leader restarts while the other voters are down, so it cannot compare its clock.
+#[test]
+fn a_restarted_leader_delivers_no_expired_job() {
+    simulator(&["replay", "508", "--combined"]);
+}
+
 #[test]
 fn simulation_is_deterministic() {
     simulator(&["meta", "--first", "100", "--seeds", "2"]);

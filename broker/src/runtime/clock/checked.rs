@@ -88,6 +88,10 @@ impl Clock for CheckedClock {
         let agrees = self.has_majority.load(Ordering::Acquire) && self.excess_skew_ms(machine_ms).is_none();
         (agrees || self.max_skew_ms.is_none()).then_some(machine_ms)
     }
+
+    fn is_compared(&self) -> bool {
+        *self.is_compared.borrow()
+    }
 }
 
 #[cfg(test)]
