@@ -28,7 +28,7 @@ use crate::traffic::checks::{self, Replicas};
 use crate::traffic::combined::table::TABLE;
 use crate::traffic::combined::{Ledger, configs, purger, table, topics};
 use crate::traffic::history::PartitionKey;
-use crate::traffic::queue::{LOCK_MS, QueueLoad};
+use crate::traffic::queue::{DEAD_LETTERS, LOCK_MS, QueueLoad};
 use crate::traffic::tiered::{reread, tiered_partitions};
 use crate::traffic::{self, ClientFuture, LOAD, Shared, TXN_TOPIC, TrafficConfig};
 
@@ -262,11 +262,13 @@ fn traffic_config(rng: &mut StdRng, is_tiered: bool, has_retention: bool) -> Tra
     }
 }
 
-/// Whether every node has the partitions, and knows that all their records are stable.
+/// Whether every node has the partitions, and knows that all their records and all restored ones are stable.
 fn is_stable(simulation: &Simulation, partitions: &[PartitionKey]) -> bool {
     simulation.nodes().iter().all(|view| {
-        let mut replicas = partitions.iter().map(|key| view.node.partitions().get(&key.0, key.1));
-        replicas.all(|replica| replica.is_some_and(|replica| replica.last_stable_offset() == replica.log_end_offset()))
+        let mut replicas = view.node.partitions().all();
+        replicas.retain(|replica| !replica.topic().starts_with("__") && replica.topic() != DEAD_LETTERS);
+        partitions.iter().all(|key| view.node.partitions().get(&key.0, key.1).is_some())
+            && replicas.iter().all(|replica| replica.last_stable_offset() == replica.log_end_offset())
     })
 }
 
