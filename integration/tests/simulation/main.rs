@@ -48,7 +48,7 @@ fn a_queue_accounts_for_every_record() {
     simulator(&["run", "--queue", "--seeds", "3"]);
 }
 
-/// Seed 2 finds planted defects, so it must pass without them.
+/// Seed 2 finds a planted defect, so it must pass without it.
 #[test]
 fn combined_features_lose_and_revive_nothing() {
     simulator(&["run", "--combined", "--seeds", "3"]);
