@@ -47,6 +47,11 @@ impl WatermarkSource for LeaderWatermarks {
 fn remote_partitions(node: &Node) -> BTreeMap<i32, Partitions> {
     let image = node.image();
     let mut leaders = BTreeMap::<i32, Partitions>::new();
+    // A coordinator holds its own lock while it appends.
+    let (_, any_blocked) = super::unlocked_partitions(node);
+    if any_blocked {
+        return leaders;
+    }
     for (topic, index, _) in node.groups.groups(MAX_GROUPS).into_iter().flat_map(|group| group.offsets) {
         let partition = image.topics.by_name(&topic).and_then(|topic| topic.partition(index));
         if let Some(partition) = partition.filter(|partition| partition.has_leader() && partition.leader != node.id) {
