@@ -23,7 +23,8 @@ fn a_gap_is_named_until_it_is_consumed_or_accepted() {
     succeeds(&source, "topic trim older --before 1");
     succeeds(&node, &create(&source));
     topics.iter().for_each(|topic| drop(wait_for(&node, topic, "mirroring", (*topic != "was-empty").into())));
-    assert!(succeeds(&node, "mirror promote m --dry-run").contains("Would promote"), "older has no gap");
+    // The log start offset follows one fetch later.
+    wait_until("older has no gap", || Ok(goatq(&node, "mirror promote m --dry-run").0.then_some(()))).unwrap();
     while_stopped(&mut node, || {
         for topic in &topics[..4] {
             while write(&source, topic, "v").unwrap() < 4 {}
