@@ -37,7 +37,7 @@ pub enum Planted {
     /// A backup skips the records that are deleted while it runs, and reports success.
     #[cfg(feature = "planted")]
     IncompleteBackup,
-    /// Clean-up deletes every object under the cluster's id that its metadata does not list, whoever wrote it.
+    /// Clean-up deletes every object under the cluster's id that its metadata does not list, even another cluster's.
     #[cfg(feature = "planted")]
     ForeignCleanUp,
 }

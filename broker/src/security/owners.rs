@@ -157,7 +157,7 @@ fn check_possible_owners(acls: &Authorizer, route: DeadLetterRoute<'_>) -> Resul
     Ok(())
 }
 
-/// Whoever can make records fail, and can read their dead letters, can read the source that way.
+/// A user who can make records fail, and can read their dead letters, can read the source that way.
 fn check_readers(acls: &Authorizer, route: DeadLetterRoute<'_>) -> Result<(), Denial> {
     let DeadLetterRoute { group, source, target, .. } = route;
     let gains = |user: PrincipalContext<'_>| {

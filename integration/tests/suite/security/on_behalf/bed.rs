@@ -15,7 +15,7 @@ use crate::security::logged_in;
 pub(super) const AUTHORIZER: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 pub(super) const ONE_SHARE_SHARD: &str = "share.coordinator.state.topic.num.partitions=1";
 
-/// Whether records took a path. The error is what the user or the operator is told.
+/// Whether records took a path. The error is the message that the user or the operator gets.
 pub(super) type Attempt = Result<(), String>;
 
 pub(super) struct Cluster {
