@@ -1,4 +1,4 @@
-# Value names follow Bitnami's Kafka chart where the meaning is the same. See docs/kubernetes.md.
+# Value names follow Bitnami's Kafka chart where the meaning is the same. See docs/operate/kubernetes.md.
 
 # 22 characters of URL-safe base64. Empty generates an id and keeps it in the Secret NAME-kraft.
 clusterId: ""
@@ -184,7 +184,7 @@ provisioning:
   nodeSelector: {}
   tolerations: []
 
-# A CronJob that runs `goatq backup create`; see docs/backup.md. Its pods use the settings for hooks above.
+# A CronJob that runs `goatq backup create`; see docs/operate/backup.md. Its pods use the settings for hooks above.
 backup:
   enabled: false
   schedule: "0 * * * *"
@@ -261,7 +261,7 @@ metrics:
     enabled: false
     interval: 30s
     labels: {}
-    # Also scrapes the metrics that clients push; see docs/client-metrics.md.
+    # Also scrapes the metrics that clients push; see docs/use/client-metrics.md.
     clientMetrics: false
     # Adds the labels that Strimzi's dashboards select by.
     strimziLabels: false
@@ -271,7 +271,7 @@ metrics:
   prometheusRule:
     enabled: false
     labels: {}
-    # Where your team reads docs/runbook.md.
+    # Where your team reads docs/operate/runbook.md.
     runbookUrl: ""
     # Names of alerts to leave out, and further rule groups.
     disabled: []

@@ -9,7 +9,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Prometheus cannot scrape {{ $labels.instance }}."
-          runbook_url: docs/runbook.md#goatqnodedown
+          runbook_url: docs/operate/runbook.md#goatqnodedown
 
       - alert: GoatQBrokerDown
         expr: max by (namespace, job, broker) (goatq_broker_fenced{job=~".*goatq.*"}) == 1
@@ -17,7 +17,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Broker {{ $labels.broker }} is down."
-          runbook_url: docs/runbook.md#goatqbrokerdown
+          runbook_url: docs/operate/runbook.md#goatqbrokerdown
 
       - alert: GoatQNoActiveController
         expr: sum by (namespace, job) (kafka_controller_kafkacontroller_activecontrollercount{job=~".*goatq.*"}) != 1
@@ -25,7 +25,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The cluster has {{ $value }} active controllers instead of one."
-          runbook_url: docs/runbook.md#goatqnoactivecontroller
+          runbook_url: docs/operate/runbook.md#goatqnoactivecontroller
 
       - alert: GoatQOfflinePartitions
         expr: sum by (namespace, job) (kafka_controller_kafkacontroller_offlinepartitionscount{job=~".*goatq.*"}) > 0
@@ -33,7 +33,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $value }} partitions have no leader."
-          runbook_url: docs/runbook.md#goatqofflinepartitions
+          runbook_url: docs/operate/runbook.md#goatqofflinepartitions
 
       - alert: GoatQUnderMinIsr
         expr: sum by (namespace, job) (kafka_server_replicamanager_underminisrpartitioncount{job=~".*goatq.*"}) > 0
@@ -41,7 +41,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $value }} partitions reject writes with acks=all."
-          runbook_url: docs/runbook.md#goatqunderminisr
+          runbook_url: docs/operate/runbook.md#goatqunderminisr
 
       - alert: GoatQUnderReplicated
         expr: sum by (namespace, job) (kafka_server_replicamanager_underreplicatedpartitions{job=~".*goatq.*"}) > 0
@@ -49,14 +49,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} partitions have replicas out of sync."
-          runbook_url: docs/runbook.md#goatqunderreplicated
+          runbook_url: docs/operate/runbook.md#goatqunderreplicated
 
       - alert: GoatQDiskFailed
         expr: kafka_log_logmanager_offlinelogdirectorycount{job=~".*goatq.*"} > 0
         labels: { severity: critical }
         annotations:
           summary: "A log directory of {{ $labels.instance }} is offline."
-          runbook_url: docs/runbook.md#goatqdiskfailed
+          runbook_url: docs/operate/runbook.md#goatqdiskfailed
 
       - alert: GoatQDiskLow
         expr: goatq_log_dir_available_bytes{job=~".*goatq.*"} / goatq_log_dir_total_bytes{job=~".*goatq.*"} < 0.15
@@ -64,21 +64,21 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.dir }} on {{ $labels.instance }} has less than 15% free space."
-          runbook_url: docs/runbook.md#goatqdisklow
+          runbook_url: docs/operate/runbook.md#goatqdisklow
 
       - alert: GoatQDiskFull
         expr: goatq_log_dirs_without_room{job=~".*goatq.*"} > 0
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} rejects writes because a disk is full."
-          runbook_url: docs/runbook.md#goatqdiskfull
+          runbook_url: docs/operate/runbook.md#goatqdiskfull
 
       - alert: GoatQDiskStalled
         expr: goatq_log_dirs_stalled{job=~".*goatq.*"} > 0
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} has a disk that does not complete writes."
-          runbook_url: docs/runbook.md#goatqdiskstalled
+          runbook_url: docs/operate/runbook.md#goatqdiskstalled
 
       - alert: GoatQCorruption
         expr: >-
@@ -89,7 +89,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} found corrupt or missing data on its disk."
-          runbook_url: docs/runbook.md#goatqcorruption
+          runbook_url: docs/operate/runbook.md#goatqcorruption
 
       - alert: GoatQRecordsLost
         expr: >-
@@ -99,7 +99,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} truncated records after an unclean leader election."
-          runbook_url: docs/runbook.md#goatqrecordslost
+          runbook_url: docs/operate/runbook.md#goatqrecordslost
 
       - alert: GoatQQuarantinedLogs
         expr: goatq_log_dir_quarantined_logs{job=~".*goatq.*"} > 0
@@ -107,7 +107,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.dir }} on {{ $labels.instance }} has {{ $value }} quarantined logs."
-          runbook_url: docs/runbook.md#goatqquarantinedlogs
+          runbook_url: docs/operate/runbook.md#goatqquarantinedlogs
 
       - alert: GoatQConsumerLagGrowing
         expr: >-
@@ -118,7 +118,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Group {{ $labels.consumergroup }} is falling behind on {{ $labels.topic }} ({{ $value }} records)."
-          runbook_url: docs/runbook.md#goatqconsumerlaggrowing
+          runbook_url: docs/operate/runbook.md#goatqconsumerlaggrowing
 
       - alert: GoatQConsumerLagUnknown
         expr: sum by (namespace, job) (goatq_consumergroup_lag_unknown_partitions{job=~".*goatq.*"}) > 0
@@ -126,7 +126,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The lag of {{ $value }} committed offsets is unknown."
-          runbook_url: docs/runbook.md#goatqconsumerlagunknown
+          runbook_url: docs/operate/runbook.md#goatqconsumerlagunknown
 
       - alert: GoatQQueueBacklogOld
         expr: max by (namespace, job, group, topic) (goatq_queue_oldest_age_seconds{job=~".*goatq.*"}) > 3600
@@ -134,7 +134,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Queue {{ $labels.group }} has a record in {{ $labels.topic }} that has been due for over an hour."
-          runbook_url: docs/runbook.md#goatqqueuebacklogold
+          runbook_url: docs/operate/runbook.md#goatqqueuebacklogold
 
       - alert: GoatQDeadLettersFailing
         expr: max by (namespace, job, group) (goatq_queue_dead_letters_failing{job=~".*goatq.*"}) > 0
@@ -142,7 +142,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Queue {{ $labels.group }} cannot write its dead letters."
-          runbook_url: docs/runbook.md#goatqdeadlettersfailing
+          runbook_url: docs/operate/runbook.md#goatqdeadlettersfailing
 
       - alert: GoatQFileDescriptorsLow
         expr: process_open_fds{job=~".*goatq.*"} / process_max_fds{job=~".*goatq.*"} > 0.8
@@ -150,7 +150,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} uses more than 80% of its file descriptors."
-          runbook_url: docs/runbook.md#goatqfiledescriptorslow
+          runbook_url: docs/operate/runbook.md#goatqfiledescriptorslow
 
       - alert: GoatQClockUnconfirmed
         expr: goatq_clock_unconfirmed{job=~".*goatq.*"} > 0
@@ -158,7 +158,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} deletes nothing by age, because most nodes have not confirmed its clock."
-          runbook_url: docs/runbook.md#goatqclockunconfirmed
+          runbook_url: docs/operate/runbook.md#goatqclockunconfirmed
 
       - alert: GoatQCertificateExpiring
         expr: goatq_tls_certificate_expiry_timestamp_seconds{job=~".*goatq.*"} - time() < 14 * 86400
@@ -166,7 +166,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "A certificate in the {{ $labels.store }} of {{ $labels.instance }} expires within 14 days."
-          runbook_url: docs/runbook.md#goatqcertificateexpiring
+          runbook_url: docs/operate/runbook.md#goatqcertificateexpiring
 
       - alert: GoatQCertificateReloadFailed
         expr: goatq_tls_reload_failed{job=~".*goatq.*"} > 0
@@ -174,7 +174,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} cannot load the new TLS files of listener {{ $labels.listener }}."
-          runbook_url: docs/runbook.md#goatqcertificatereloadfailed
+          runbook_url: docs/operate/runbook.md#goatqcertificatereloadfailed
 
       - alert: GoatQBackupOld
         expr: min by (namespace, job) (goatq_backup_age_seconds{job=~".*goatq.*"}) > 26 * 3600
@@ -182,7 +182,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The cluster's newest complete backup is more than 26 hours old."
-          runbook_url: docs/runbook.md#goatqbackupold
+          runbook_url: docs/operate/runbook.md#goatqbackupold
 
       - alert: GoatQMirrorStalled
         expr: >-
@@ -192,7 +192,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Mirror {{ $labels.mirror }} is not copying everything."
-          runbook_url: docs/runbook.md#goatqmirrorstalled
+          runbook_url: docs/operate/runbook.md#goatqmirrorstalled
 
       - alert: GoatQTieredStorageFailing
         expr: goatq_remote_store_up{job=~".*goatq.*"} == 0 or goatq_remote_failing_partitions{job=~".*goatq.*"} > 0
@@ -200,7 +200,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} cannot write or read some of its tiered data."
-          runbook_url: docs/runbook.md#goatqtieredstoragefailing
+          runbook_url: docs/operate/runbook.md#goatqtieredstoragefailing
 
       - alert: GoatQTieredStoreInDoubt
         expr: goatq_remote_store_in_doubt{job=~".*goatq.*"} == 1
@@ -208,7 +208,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The object store of {{ $labels.instance }} is missing, wrong or shared with a copy of the cluster."
-          runbook_url: docs/runbook.md#goatqtieredstoreindoubt
+          runbook_url: docs/operate/runbook.md#goatqtieredstoreindoubt
 
       - alert: GoatQTieredObjectsDamaged
         expr: goatq_remote_damaged_objects{job=~".*goatq.*"} > 0
@@ -216,4 +216,4 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} has found lost or damaged objects that no replica has repaired."
-          runbook_url: docs/runbook.md#goatqtieredobjectsdamaged
+          runbook_url: docs/operate/runbook.md#goatqtieredobjectsdamaged

@@ -52,7 +52,7 @@ spec:
 {{- range $rule := $group.rules }}
   {{- $_ := set . "expr" (replace `job=~".*goatq.*"` $targets .expr) }}
   {{- with $options.runbookUrl }}
-    {{- $_ = set $rule.annotations "runbook_url" (replace "docs/runbook.md" . $rule.annotations.runbook_url) }}
+    {{- $_ = set $rule.annotations "runbook_url" (replace "docs/operate/runbook.md" . $rule.annotations.runbook_url) }}
   {{- end }}
   {{- if not (has .alert $options.disabled) }}{{ $rules = append $rules . }}{{ end }}
 {{- end }}

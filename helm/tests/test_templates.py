@@ -115,10 +115,10 @@ def test_backups_are_pruned_only_after_a_new_one():
 
 
 def test_alerts_select_the_release_and_link_to_the_runbook():
-    sections = re.findall(r"(?m)^## (.*)", (CHART / "../docs/runbook.md").read_text())
+    sections = re.findall(r"(?m)^## (.*)", (CHART / "../docs/operate/runbook.md").read_text())
     [shipped] = yaml.safe_load((CHART / "monitoring/alerts.yaml").read_text())["groups"]
     links = [(rule["alert"], rule["annotations"]["runbook_url"]) for rule in shipped["rules"]]
-    assert links == [(section, f"docs/runbook.md#{section.lower()}") for section in sections]
+    assert links == [(section, f"docs/operate/runbook.md#{section.lower()}") for section in sections]
     [group] = render("-f", VALUES / "load-balancers.yaml")["PrometheusRule/goatq"]["spec"]["groups"]
     assert {rule["alert"] for rule in group["rules"]} == set(sections) - {"GoatQDiskLow"}
     for rule in group["rules"]:

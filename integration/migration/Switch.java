@@ -32,7 +32,7 @@ import org.apache.kafka.common.resource.PatternType;
 import org.apache.kafka.common.resource.ResourcePattern;
 import org.apache.kafka.common.resource.ResourceType;
 
-/** The switch from Kafka of docs/migration.md, over TLS and SCRAM, under load and with a goatQ node killed. */
+/** The switch from Kafka of docs/start/migration.md, over TLS and SCRAM, under load and with a goatQ node killed. */
 final class Switch {
     private static final String PASSWORD = "not-for-logs";
     private static final String SETTINGS = """

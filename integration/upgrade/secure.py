@@ -1,4 +1,4 @@
-"""Runs the procedures of docs/security.md under load: secure.py GOATQ tls, or secure.py GOATQ matrix [CLIENT...]."""
+"""Runs docs/operate/security.md under load: secure.py GOATQ tls, or secure.py GOATQ matrix [CLIENT...]."""
 
 import os
 import shutil

@@ -37,7 +37,7 @@ def parse_arguments() -> argparse.Namespace:
     add("--goatq", type=executable, help="the goatq binary (default: build it)")
     add("--before", type=executable, help='an earlier goatq binary, for a "before" column')
     add("--perf", type=executable, help="the goatq-perf binary (default: build it); queues needs its peers feature")
-    add("--out", type=absolute, default=ROOT / "docs", help="where performance.md and performance/ go (default: docs)")
+    add("--out", type=absolute, default=ROOT / "docs/reference", help="where performance.md and performance/ go")
     add("--dir", type=absolute, default=ROOT / "target", help="a directory on the disk to measure (default: target)")
     add("--port", type=int, default=24000, help="the first of 50 ports (default: 24000)")
     add("--rounds", type=int, default=3, help="runs per row and server (default: 3)")
@@ -94,7 +94,7 @@ def main() -> int:
         return 0 if args.render or measure(args, path) else 1
     finally:
         saved = results.load(path)
-        template = (ROOT / "docs/performance.md").read_text()
+        template = (ROOT / "docs/reference/performance.md").read_text()
         page.write_text(markdown.render(template, saved, plots.draw(path.parent, saved)))
         log(f"wrote {page}")
 

@@ -1,4 +1,4 @@
-// The responses of the JSON API (docs/console-api.md).
+// The responses of the JSON API (docs/reference/console-api.md).
 
 export interface Failure {
   kind: string;

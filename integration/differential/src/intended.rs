@@ -7,7 +7,7 @@ use goatq_protocol::ApiKey;
 
 use crate::compare::Difference;
 
-pub(crate) const PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/kafka-differences.md");
+pub(crate) const PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/kafka-differences.md");
 
 /// One row of the list.
 #[derive(Debug)]
