@@ -140,6 +140,6 @@ TABLES = [
     Table("streaming", "One node", brokers, ONE_NODE),
     Table("streaming", "Three nodes", partial(brokers, nodes=3), THREE_NODES),
     Table("queues", "Work queues", queue_servers, QUEUES),
-    Table("scheduling", "Share groups without queue configs", goatqs, PLAIN_SHARE_GROUPS),
+    Table("plain-share", "Share groups without queue configs", goatqs, PLAIN_SHARE_GROUPS),
     Table("scheduling", "Delayed delivery", lambda binaries: goatqs({"goatQ": binaries["goatQ"]}), DELAYED),
 ]

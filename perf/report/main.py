@@ -33,9 +33,10 @@ def parse_arguments() -> argparse.Namespace:
     names = dict.fromkeys(name for table in TABLES for row in table.rows for name in (table.group, row.section))
     parser = argparse.ArgumentParser(prog="perf/report/run", description=__doc__)
     add = parser.add_argument
-    add("sections", nargs="*", metavar="SECTION", help=f"what to measure (default: all): {', '.join(names)}")
+    sections_help = f"what to measure (default: all but plain-share): {', '.join(names)}"
+    add("sections", nargs="*", metavar="SECTION", help=sections_help)
     add("--goatq", type=executable, help="the goatq binary (default: build it)")
-    add("--before", type=executable, help='an earlier goatq binary, for a "before" column')
+    add("--before", type=executable, help='an earlier goatq binary, for a "before" column; needs --out')
     add("--perf", type=executable, help="the goatq-perf binary (default: build it); queues needs its peers feature")
     add("--out", type=absolute, default=ROOT / "docs/reference", help="where performance.md and performance/ go")
     add("--dir", type=absolute, default=ROOT / "target", help="a directory on the disk to measure (default: target)")
@@ -52,7 +53,9 @@ def parse_arguments() -> argparse.Namespace:
         parser.error(f"--scale is {args.scale}; it must be from 0.01 to 3, which bounds disk use")
     if args.rounds < 1:
         parser.error("--rounds must be at least 1")
-    args.sections = set(args.sections or names)
+    args.sections = set(args.sections or names.keys() - {"plain-share"})
+    if (args.before or "plain-share" in args.sections) and args.out == parser.get_default("out"):
+        parser.error("--before and plain-share compare builds, which the manual does not; choose a folder with --out")
     return args
 
 
