@@ -91,7 +91,9 @@ fn valid_values(key: &Key) -> String {
         Valid::AtLeast(low) => format!("{low} or more"),
         Valid::Between(low, high) => format!("{low} to {high}"),
         Valid::Ratio(low, high) => format!("{low} to {high}"),
-        Valid::OneOf(texts) | Valid::OneOfIgnoringCase(texts) => texts.join(", "),
+        Valid::OneOf(texts) | Valid::OneOfIgnoringCase(texts) => {
+            Vec::from_iter(texts.iter().map(|text| if text.is_empty() { "empty" } else { *text })).join(", ")
+        }
         Valid::ListOf(texts) | Valid::AnyOf(texts) => format!("a list of: {}", texts.join(", ")),
         Valid::GzipLevel => "1 to 9, or -1".to_owned(),
         Valid::ThrottledReplicas => "partition:broker pairs, or *".to_owned(),
@@ -100,7 +102,11 @@ fn valid_values(key: &Key) -> String {
 }
 
 fn default_text(key: &Key) -> &'static str {
-    table::automatic_default(key.name).or(key.default).unwrap_or("not set")
+    match table::automatic_default(key.name).or(key.default) {
+        None => "not set",
+        Some("") => "empty",
+        Some(text) => text,
+    }
 }
 
 fn print_key(kind: &str, key: &Key) {

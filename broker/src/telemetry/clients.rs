@@ -224,13 +224,14 @@ impl State {
 
     fn encode_counters(&self, text: &mut String) -> fmt::Result {
         const PREFIX: &str = "goatq_client_telemetry";
-        for (name, kind, value) in [
-            ("instances", "gauge", self.instances.len()),
-            ("stored_bytes", "gauge", self.sample_bytes),
-            ("dropped_samples_total", "counter", self.dropped_samples),
+        for (name, kind, help, value) in [
+            ("instances", "gauge", "Client instances that this broker remembers.", self.instances.len()),
+            ("stored_bytes", "gauge", "Memory used by the samples of clients, in bytes.", self.sample_bytes),
+            ("dropped_samples_total", "counter", "Samples dropped as repeats or at a limit.", self.dropped_samples),
         ] {
-            writeln!(text, "# TYPE {PREFIX}_{name} {kind}\n{PREFIX}_{name} {value}")?;
+            writeln!(text, "# HELP {PREFIX}_{name} {help}\n# TYPE {PREFIX}_{name} {kind}\n{PREFIX}_{name} {value}")?;
         }
+        writeln!(text, "# HELP {PREFIX}_pushes_total Pushes of clients, accepted or with the reason for the refusal.")?;
         writeln!(text, "# TYPE {PREFIX}_pushes_total counter")?;
         self.pushes.iter().try_for_each(|(error, count)| {
             let result = error.map_or("accepted".to_owned(), |error| error.to_string());

@@ -10,8 +10,8 @@ use goatq_integration::cluster::{CLUSTER_ID, Cluster, create_topic, send_request
 use goatq_integration::node::{Node, binary, free_port};
 use goatq_integration::peer::Peer;
 use goatq_protocol::ApiKey;
-use goatq_protocol::message::ApiVersionsRequest;
 use goatq_protocol::message::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use goatq_protocol::message::{ApiVersionsRequest, PushTelemetryRequest};
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 
@@ -75,13 +75,13 @@ struct MetricFamily {
     labels: Option<BTreeSet<String>>,
 }
 
-/// Merges a `/metrics` response into `families`.
+/// Merges the response of a metrics route into `families`.
 fn add_scrape(families: &mut BTreeMap<String, MetricFamily>, scrape: &str) {
     for block in scrape.split("# HELP ").skip(1) {
         let mut lines = block.lines();
         let (name, help) = lines.next().unwrap().split_once(' ').unwrap();
         let (_, kind) = lines.next().unwrap().rsplit_once(' ').unwrap();
-        let suffix = if kind == "counter" { "_total" } else { "" };
+        let suffix = if kind == "counter" && !name.ends_with("_total") { "_total" } else { "" };
         let family = families.entry(format!("{name}{suffix}")).or_default();
         (family.kind, family.help) = (kind.to_owned(), help.to_owned());
         for sample in lines.filter(|line| line.starts_with(name)) {
@@ -142,11 +142,22 @@ fn metrics_page_is_current() {
         }
     })
     .unwrap();
-    let mut page = "# Metrics reference\n\nEvery metric that a node serves at `/metrics` on its HTTP listener.\n\n\
-        | Name | Type | Labels | Description |\n|---|---|---|---|\n"
-        .to_owned();
-    for (name, MetricFamily { kind, help, labels }) in families {
-        page += &format!("| `{name}` | {kind} | {} | {help} |\n", Vec::from_iter(labels.unwrap()).join(", "));
-    }
+    send_request(&standby, &PushTelemetryRequest::default(), 0).unwrap();
+    let mut client_families = BTreeMap::new();
+    add_scrape(&mut client_families, &standby.get("/metrics/clients").unwrap());
+    let page = format!(
+        "# Metrics reference\n\nEvery metric that a node serves on its HTTP listener.\n\n## /metrics\n\n{}\n\
+        ## /metrics/clients\n\nBesides these, the route serves [what clients push](../use/client-metrics.md).\n\n{}",
+        metrics_table(families),
+        metrics_table(client_families)
+    );
     check_page("metrics.md", &page);
+}
+
+fn metrics_table(families: BTreeMap<String, MetricFamily>) -> String {
+    let mut table = "| Name | Type | Labels | Description |\n|---|---|---|---|\n".to_owned();
+    for (name, MetricFamily { kind, help, labels }) in families {
+        table += &format!("| `{name}` | {kind} | {} | {help} |\n", Vec::from_iter(labels.unwrap()).join(", "));
+    }
+    table
 }

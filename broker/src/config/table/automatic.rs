@@ -5,9 +5,11 @@ const MIN_ISR: &str = "2, or 1 with a replication factor of 1";
 const FIRST_MECHANISM: &str = "GSSAPI if it is enabled, or else the first enabled mechanism";
 
 const DEFAULTS: &[(&str, &str)] = &[
+    ("advertised.listeners", "the addresses in listeners"),
     ("auto.create.topics.enable", "true if all client listeners are on loopback, or else false"),
     ("broker.id", "the value of node.id"),
     ("default.replication.factor", BROKER_COUNT),
+    ("log.dirs", "the value of log.dir, which defaults to goatq-data in the working directory"),
     ("max.connections", "three quarters of the open file limit"),
     ("metadata.log.dir", "the first log directory"),
     ("node.id", "1, or broker.id if that is set"),

@@ -27,7 +27,7 @@ keys! { pub(super) KEYS:
         "Maximum bytes per second this broker sends to out-of-sync followers of the replicas in \
          leader.replication.throttled.replicas.";
     "mirror.allowed.credentials" List Some(""), Low ReadOnly Any, Honoured
-        "Key store paths, keytab paths, OAuth URLs and config provider references (as provider:path:key) that a mirror \
+        "Keystore paths, keytab paths, OAuth URLs and config provider references (as provider:path:key) that a mirror \
          may use for its source. Add GSSAPI to allow Kerberos. ENTRY@HOST allows an entry only for that host.";
     "num.replica.alter.log.dirs.threads" Int None, High ReadOnly AtLeast(1), Honoured
         "Number of replicas moved between log directories concurrently. Defaults to the number of log \

@@ -54,4 +54,6 @@ fn capped_and_automatic_values_are_described_as_they_apply() {
         Host::new("").run(&format!("config explain {key}"), true, &[&default]);
     }
     Host::new("").run("config explain default.replication.factor", true, &["default:   the number of brokers"]);
+    Host::new("").run("config explain log.dirs", true, &["goatq-data in the working directory"]);
+    Host::new("").run("config explain authorizer.class.name", true, &["default:   empty", "values:    empty, org."]);
 }
