@@ -24,6 +24,7 @@ mod prompt;
 mod queue;
 mod quota;
 mod serve;
+mod signals;
 mod table;
 mod topic;
 mod user;
@@ -154,6 +155,13 @@ enum LogCommand {
 /// Parses and runs the command line, printing errors to standard error.
 pub fn main() -> ExitCode {
     let cli = Cli::parse_from(connect::with_flags_last(std::env::args_os().collect()));
+    // `dev` handles the signals itself, because it must stop its nodes.
+    if !matches!(cli.command, Some(Command::Dev(_)))
+        && let Err(error) = signals::handle_as_init()
+    {
+        eprintln!("goatq: cannot handle SIGTERM and SIGINT: {error}");
+        return ExitCode::FAILURE;
+    }
     let result = match cli.command {
         None => serve::run(&cli.settings),
         Some(Command::Serve(settings)) => serve::run(&settings),

@@ -11,4 +11,5 @@ pub(crate) mod metadata;
 pub(crate) mod peers;
 pub(crate) mod probes;
 pub(crate) mod quorum;
+pub(crate) mod restarts;
 pub(crate) mod unclean_election;

@@ -21,6 +21,7 @@ pub mod machine;
 pub(crate) mod overrides;
 pub(crate) mod queue;
 mod quorum;
+mod restarts;
 mod rules;
 pub(crate) mod safeguards;
 mod sasl;

@@ -12,6 +12,7 @@
 //! Everything except `raft` and `service` is pure: it does no I/O, spawns no tasks and takes time and randomness as
 //! arguments. `docs/controller.md` describes the design.
 
+mod addresses;
 pub mod balance;
 pub mod clocks;
 pub mod decide;
@@ -25,11 +26,13 @@ pub mod liveness;
 pub mod placement;
 pub mod planted;
 pub mod raft;
+mod readiness;
 pub mod record;
 pub mod recovery;
 pub mod replay;
 pub mod service;
 mod silence;
+mod stops;
 pub mod topic_name;
 
 pub use service::Controller;

@@ -12,6 +12,7 @@
 mod brokers;
 mod stall;
 
+use core::net::IpAddr;
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -45,6 +46,9 @@ pub(crate) struct Report {
     pub(crate) can_lead: bool,
     /// From a voter: the running brokers that some broker cannot reach. Every broker probes them.
     pub(crate) suspects: BTreeSet<i32>,
+    /// The addresses from which other nodes have recently connected to it.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) addresses: BTreeMap<i32, IpAddr>,
     /// From the active controller.
     pub(crate) verdict: Option<Verdict>,
 }
@@ -214,6 +218,7 @@ impl Links {
             links: self.linked().count(),
             can_lead: has_majority && self.local.may_campaign && !self.stall.is_stalled(),
             suspects: self.suspects.clone(),
+            addresses: BTreeMap::new(),
             verdict: None,
         }
     }

@@ -58,6 +58,7 @@ mod full_brokers;
 mod leader;
 mod links;
 mod rejoin;
+mod restarts;
 mod sessions;
 #[cfg(feature = "planted")]
 mod stale_controller;
@@ -71,6 +72,7 @@ pub use balance::{BrokerReport, DescribeUsage, Usage};
 pub use beacons::SilenceConfig;
 use calls::LeaderRequest;
 pub use clocks::CompareClock;
+pub use restarts::RecentAddresses;
 pub(crate) use start::open_storage;
 use writer::{Job, Submission};
 
@@ -296,6 +298,8 @@ struct Running {
     lost: Mutex<LostNodes>,
     beacons: beacons::Beacons,
     links: links::LinkState,
+    addresses: RecentAddresses,
+    stop_turns: Mutex<crate::stops::StopTurns>,
     /// Incremented when `lost` changes, and while a node is silent.
     losses: watch::Sender<u64>,
     /// Time of the last leader message, or of this node's last announcement.

@@ -2,14 +2,15 @@
 
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Context;
 use rand::TryRng;
 use rand::rngs::SysRng;
-use tokio::signal::unix::{SignalKind, signal};
+use tokio_util::sync::CancellationToken;
 
 use super::load::{Loaded, load};
-use super::{SettingsArgs, logging};
+use super::{SettingsArgs, logging, signals};
 use crate::config::listener::SecurityProtocol;
 use crate::config::machine::Machine;
 use crate::config::{LiveConfig, Settings};
@@ -20,8 +21,13 @@ use crate::runtime::threads::workers::Workers;
 use crate::server::assembly::{NodeOptions, RunningNode};
 use crate::telemetry::loggers::Loggers;
 
+/// How long a signal waits for a step of the start that cannot be interrupted, such as the recovery of logs.
+const START_STEP_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// Runs the node until it is signalled or fails. The exit code indicates whether the shutdown was clean.
 pub(super) fn run(args: &SettingsArgs) -> anyhow::Result<ExitCode> {
+    signals::set_limit(Some(START_STEP_TIMEOUT));
+    let stop = signals::graceful().context("cannot handle SIGTERM and SIGINT")?;
     let loaded = load(args)?;
     let loggers = logging::init()?;
     // Raise the limit before detecting the machine, because the connection and open file limits derive from it.
@@ -41,12 +47,18 @@ pub(super) fn run(args: &SettingsArgs) -> anyhow::Result<ExitCode> {
     // The main thread runs metadata, coordinators, background tasks and HTTP.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().thread_name("goatq").build()?;
     let exit_code = runtime.block_on(async {
-        let node = RunningNode::start(options).await?;
+        let Some(node) = RunningNode::start_until(options, stop.clone()).await? else {
+            tracing::info!("stopped before the node had joined the cluster");
+            return Ok(ExitCode::SUCCESS);
+        };
+        signals::set_limit(None);
         if let Some(file) = file {
             tracing::info!(file = %file.display(), "loaded configuration file");
         }
-        print_banner(&node);
-        serve(node).await
+        if !stop.is_cancelled() {
+            print_banner(&node);
+        }
+        anyhow::Ok(serve(node, &stop).await)
     });
     worker_threads.join();
     runtime.shutdown_background();
@@ -76,26 +88,20 @@ pub(super) fn node_options(
     })
 }
 
-async fn serve(node: RunningNode) -> anyhow::Result<ExitCode> {
-    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+async fn serve(node: RunningNode, stop: &CancellationToken) -> ExitCode {
     let health = node.health().clone();
-    let failure = tokio::select! {
-        _ = terminate.recv() => None,
-        _ = interrupt.recv() => None,
-        failure = health.failure() => Some(failure),
-    };
+    let failure = stop.run_until_cancelled(health.failure()).await;
     match &failure {
-        Some(reason) => tracing::error!(reason, "fatal error; shutting down the node"),
+        Some(reason) => {
+            tracing::error!(reason, "fatal error; shutting down the node");
+            // The failure stands for the first signal, so the next one ends a shutdown that hangs on a disk.
+            stop.cancel();
+        }
         None => tracing::info!("shutting down; completing in-flight requests"),
     }
-    tokio::select! {
-        () = node.shutdown() => {}
-        // A second signal exits immediately.
-        _ = terminate.recv() => return Ok(ExitCode::FAILURE),
-        _ = interrupt.recv() => return Ok(ExitCode::FAILURE),
-    }
+    node.shutdown().await;
     tracing::info!("stopped");
-    Ok(if failure.is_none() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    if failure.is_none() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 /// Raises the open file limit to the hard limit, since both connections and segments need descriptors.

@@ -33,7 +33,7 @@ const ATTEMPTS_PER_WARNING: u32 = 40;
 const APPLY_TIMEOUT: Duration = Duration::from_millis(100);
 /// Heartbeat interval during controlled shutdown.
 const SHUTDOWN_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(20);
-/// How long a broker tries to hand over its leaderships.
+/// How long a broker tries to hand over its leaderships, unless the election timeout is longer than its default.
 const CONTROLLED_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A broker's registration, shared by all tasks that need the broker epoch.
@@ -336,7 +336,7 @@ pub(crate) async fn report_later_losses(
 }
 
 /// Hands over every leadership that another replica can take, so that clients do not wait on a stopped broker.
-pub(crate) async fn controlled_shutdown(registration: &Registration) {
+pub(crate) async fn controlled_shutdown(registration: &Registration, election_timeout: Duration) {
     registration.shutting_down.store(true, Ordering::Release);
     let handed_over = async {
         while !registration
@@ -347,7 +347,7 @@ pub(crate) async fn controlled_shutdown(registration: &Registration) {
             tokio::time::sleep(SHUTDOWN_HEARTBEAT_INTERVAL).await;
         }
     };
-    if tokio::time::timeout(CONTROLLED_SHUTDOWN_TIMEOUT, handed_over).await.is_err() {
+    if tokio::time::timeout(CONTROLLED_SHUTDOWN_TIMEOUT.max(election_timeout * 5), handed_over).await.is_err() {
         tracing::warn!(
             "controlled shutdown timed out before the controller moved this broker's leaderships; stopping anyway"
         );

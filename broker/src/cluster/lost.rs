@@ -27,6 +27,8 @@ pub(crate) struct LostBrokers {
     since: Arc<Mutex<BTreeMap<i32, Instant>>>,
     /// The brokers to [probe](super::probes) next. A timeout counts too.
     failures: Arc<Mutex<BTreeSet<i32>>>,
+    /// The timeout for the next handshakes with each broker.
+    handshake_timeouts: Arc<Mutex<BTreeMap<i32, Duration>>>,
 }
 
 impl LostBrokers {
@@ -44,6 +46,16 @@ impl LostBrokers {
     /// Returns the brokers that have failed since the last call.
     pub(super) fn take_failures(&self) -> BTreeSet<i32> {
         std::mem::take(&mut self.failures.lock())
+    }
+
+    /// Records how long TLS and SASL with a broker took, whether or not they completed.
+    pub(super) fn record_handshakes(&self, broker: i32, elapsed: Duration) {
+        self.handshake_timeouts.lock().insert(broker, super::dialer::next_handshake_timeout(elapsed));
+    }
+
+    /// Returns the timeout for TLS and SASL with a broker. It grows while they exceed it.
+    pub(super) fn handshake_timeout(&self, broker: i32) -> Duration {
+        self.handshake_timeouts.lock().get(&broker).copied().unwrap_or_default()
     }
 
     /// Records a successful connection.

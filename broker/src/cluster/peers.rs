@@ -6,17 +6,21 @@ use std::time::Duration;
 use bytestring::ByteString;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use goatq_controller::image::Endpoint;
+use goatq_protocol::ErrorCode;
 use goatq_protocol::client::ClientCodec;
+use goatq_protocol::message::ApiVersionsRequest;
 use goatq_protocol::message::fetch::{FetchRequest, FetchResponse};
 use goatq_protocol::wire::{Request, Versioned};
 use tokio::time::error::Elapsed;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
-use super::dialer::NodeDialer;
+use super::dialer::{NodeDialer, Opened};
 use super::lost::LostBrokers;
 use super::metadata::applied::AppliedMetadata;
 use crate::fetch::ahead::{self, FETCH_VERSION, FetchAheadRequest, SyncingPartition};
 use crate::net::client::{Client, ClientError};
+use crate::net::transport::Stream;
 
 /// Why a request to another broker failed.
 #[derive(Debug, thiserror::Error)]
@@ -96,11 +100,10 @@ impl TcpPeers {
         // A node that is only a controller need not name an inter-broker listener.
         let first = registered.endpoints.first().filter(|_| self.config.listener.is_empty());
         let endpoint = registered.endpoint(&self.config.listener).or(first).ok_or(PeerError::NoEndpoint(broker))?;
-        let connecting = self.dialer.connect(endpoint);
-        let connected = timeout(self.config.timeout, connecting).await.inspect_err(|_| self.lost.mark_failed(broker));
-        let connected = connected.map_err(|_| PeerError::Timeout)?;
-        let stream = connected.inspect_err(|_| self.lost.mark_lost(broker))?;
-        self.lost.mark_reachable(broker);
+        let (stream, is_by_address) = self.connect_to(broker, endpoint).await.inspect_err(|error| match error {
+            PeerError::Timeout => self.lost.mark_failed(broker),
+            _ => self.lost.mark_lost(broker),
+        })?;
         let codec = ClientCodec::new(self.config.client_id.clone());
         let client = Client {
             stream,
@@ -108,7 +111,27 @@ impl TcpPeers {
             read_timeout: self.config.timeout,
             max_response_bytes: self.config.max_response_bytes,
         };
-        Ok(TcpConnection { client, broker, lost: self.lost.clone(), request_timeout: self.config.request_timeout })
+        let (lost, request_timeout) = (self.lost.clone(), self.config.request_timeout);
+        let mut connection = TcpConnection { client, broker, lost, request_timeout, is_by_address };
+        if is_by_address && !connection.is_intended(image.cluster_id.clone()).await? {
+            self.lost.mark_failed(broker);
+            return Err(io::Error::other("its name does not respond, and another broker has its last address").into());
+        }
+        self.lost.mark_reachable(broker);
+        Ok(connection)
+    }
+
+    /// Connects and authenticates. Also returns [`Opened::is_by_address`].
+    async fn connect_to(&self, broker: i32, endpoint: &Endpoint) -> Result<(Stream, bool), PeerError> {
+        let Opened { stream, is_by_address } = match self.dialer.open(Some(broker), endpoint, self.config.timeout).await
+        {
+            Err(error) if error.kind() == io::ErrorKind::TimedOut => return Err(PeerError::Timeout),
+            opened => opened?,
+        };
+        let (started, limit) = (Instant::now(), self.lost.handshake_timeout(broker).max(self.config.timeout));
+        let authenticated = timeout(limit, self.dialer.authenticate(stream, endpoint)).await;
+        self.lost.record_handshakes(broker, started.elapsed());
+        Ok((authenticated.map_err(|_| PeerError::Timeout)??, is_by_address))
     }
 }
 
@@ -124,6 +147,8 @@ pub(crate) struct TcpConnection {
     broker: i32,
     lost: LostBrokers,
     request_timeout: Duration,
+    /// See [`Opened::is_by_address`].
+    pub(super) is_by_address: bool,
 }
 
 impl LeaderConnection for TcpConnection {
@@ -150,6 +175,17 @@ impl LeaderConnection for TcpConnection {
 }
 
 impl TcpConnection {
+    /// Asks the broker whether it is the one that this connection is meant for.
+    pub(super) async fn is_intended(&mut self, cluster_id: ByteString) -> Result<bool, PeerError> {
+        let request = ApiVersionsRequest {
+            client_software_name: "goatq".into(),
+            client_software_version: env!("CARGO_PKG_VERSION").into(),
+            cluster_id: Some(cluster_id),
+            node_id: self.broker,
+        };
+        Ok(self.send(&request, 5).await?.error_code != ErrorCode::RebootstrapRequired.code())
+    }
+
     /// Sends a request and waits for the response. The connection is unusable after an error or if the future is
     /// dropped.
     ///

@@ -5,12 +5,11 @@
 
 mod targets;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use goatq_controller::Controller;
-use goatq_protocol::ErrorCode;
-use goatq_protocol::message::ApiVersionsRequest;
 use tokio::time::{Instant, sleep};
 
 use super::lost::LostBrokers;
@@ -26,37 +25,50 @@ const BACKOFF: Duration = Duration::from_secs(1);
 /// must record its own failures elsewhere.
 pub(crate) async fn run(node_id: i32, controller: Controller, lost: LostBrokers, peers: TcpPeers) {
     let (mut targets, origin) = (ProbeTargets::default(), Instant::now());
+    // Clients have only the names of these brokers, so the names are probed again once the addresses have expired.
+    let (mut reached_by_address, addresses) = (BTreeSet::new(), controller.recent_addresses());
     loop {
         let image = peers.applied.image();
         let others = image.brokers.iter().filter(|broker| broker.id != node_id);
         let brokers =
             others.map(|broker| (broker.id, Broker { epoch: broker.epoch, is_fenced: broker.fenced })).collect();
-        let due = targets.due(&brokers, &lost.take_failures(), &controller.suspected_brokers());
+        let mut failures = lost.take_failures();
+        failures.extend(reached_by_address.extract_if(.., |id| addresses.get(*id).is_none()));
+        let due = targets.due(&brokers, &failures, &controller.suspected_brokers());
         let started = origin.elapsed();
-        let results = join_all(due.iter().map(|(id, _)| responds(&peers, *id))).await;
-        for (target, responded) in due.into_iter().zip(&results) {
-            targets.record(target, *responded, started);
+        let results = join_all(due.iter().map(|(id, _)| probe(&peers, *id))).await;
+        for (target, reach) in due.into_iter().zip(&results) {
+            targets.record(target, *reach != Reach::Failed, started);
+            reached_by_address.extend((*reach == Reach::ByAddress).then_some(target.0));
         }
         controller.report_unreachable_brokers(targets.unreachable(origin.elapsed()));
-        sleep(if results.contains(&false) { BACKOFF } else { INTERVAL }).await;
+        sleep(if results.contains(&Reach::Failed) { BACKOFF } else { INTERVAL }).await;
     }
 }
 
-/// Whether the broker itself responds at its address. A copied configuration can advertise another broker's.
-async fn responds(peers: &TcpPeers, broker: i32) -> bool {
-    let request = ApiVersionsRequest {
-        client_software_name: "goatq".into(),
-        client_software_version: env!("CARGO_PKG_VERSION").into(),
-        cluster_id: Some(peers.applied.image().cluster_id.clone()),
-        node_id: broker,
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Reach {
+    AsAdvertised,
+    /// Only at the address from which the broker has connected.
+    ByAddress,
+    Failed,
+}
+
+/// Checks that the broker itself responds. A copied configuration can advertise another broker's address.
+async fn probe(peers: &TcpPeers, broker: i32) -> Reach {
+    let failed = |error: PeerError| {
+        tracing::debug!(broker, %error, "failed to probe a broker");
+        Reach::Failed
     };
-    match async { peers.dial(broker).await?.send(&request, 5).await }.await {
-        Ok(response) => response.error_code != ErrorCode::RebootstrapRequired.code(),
+    let mut connection = match peers.dial(broker).await {
+        Ok(connection) if connection.is_by_address => return Reach::ByAddress,
+        Ok(connection) => connection,
+        Err(error) => return failed(error),
+    };
+    match connection.is_intended(peers.applied.image().cluster_id.clone()).await {
         // Release 0.1 responds in an older version.
-        Err(PeerError::Protocol(_)) => true,
-        Err(error) => {
-            tracing::debug!(broker, %error, "failed to probe a broker");
-            false
-        }
+        Ok(true) | Err(PeerError::Protocol(_)) => Reach::AsAdvertised,
+        Ok(false) => Reach::Failed,
+        Err(error) => failed(error),
     }
 }

@@ -145,14 +145,24 @@ impl Transport {
     /// # Errors
     /// Fails if the name does not resolve or no address is reachable.
     pub async fn connect(&self, host: &str, port: u16) -> io::Result<Stream> {
-        match self {
-            Self::System => {
-                let socket = tokio::net::TcpStream::connect((host, port)).await?;
-                socket.set_nodelay(true)?;
-                Ok(Stream::new(Connected::Socket(socket)))
-            }
-            Self::StandIn(network) => Ok(Stream::new(Connected::Pipe(network.connect(host, port).await?))),
+        self.connect_within(host, port, Duration::MAX).await
+    }
+
+    /// Like [`Self::connect`], with a timeout for each address. Only the resolver's own timeouts limit the lookup.
+    pub(crate) async fn connect_within(&self, host: &str, port: u16, limit: Duration) -> io::Result<Stream> {
+        let timed_out = |_| io::Error::new(io::ErrorKind::TimedOut, "connection attempt timed out");
+        if let Self::StandIn(network) = self {
+            let pipe = tokio::time::timeout(limit, network.connect(host, port)).await.map_err(timed_out)??;
+            return Ok(Stream::new(Connected::Pipe(pipe)));
         }
+        let mut last_error = io::Error::new(io::ErrorKind::InvalidInput, "the name has no address");
+        for address in tokio::net::lookup_host((host, port)).await? {
+            match tokio::time::timeout(limit, tokio::net::TcpStream::connect(address)).await.map_err(timed_out) {
+                Ok(Ok(socket)) => return socket.set_nodelay(true).map(|()| Stream::new(Connected::Socket(socket))),
+                Ok(Err(error)) | Err(error) => last_error = error,
+            }
+        }
+        Err(last_error)
     }
 }
 

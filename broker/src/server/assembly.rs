@@ -18,6 +18,7 @@ mod preflight;
 mod queues;
 mod recovery;
 mod replication;
+mod restarts;
 mod sasl;
 pub mod start;
 mod storage;
@@ -36,6 +37,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::cluster::lifecycle::{Registration, controlled_shutdown};
+use crate::cluster::restarts::StopTurn;
 use crate::node::Node;
 use crate::objects::Bucket;
 use crate::partition::LastAppend;
@@ -64,6 +66,7 @@ pub struct RunningNode {
     servers: Servers,
     dirs: Vec<Arc<LogDir>>,
     registration: Option<Registration>,
+    stop_turn: Option<StopTurn>,
     addresses: BTreeMap<String, SocketAddr>,
     quorum_addresses: BTreeMap<String, SocketAddr>,
     http_address: Option<SocketAddr>,
@@ -81,6 +84,12 @@ impl RunningNode {
     /// shut down.
     pub async fn start(options: NodeOptions) -> Result<Self, StartError> {
         start::start(options, None).await
+    }
+
+    /// Like [`Self::start`], but stops waiting for the quorum once `stop` is cancelled. Returns `None` if the node has
+    /// then closed its directories. A node that is returned must be shut down.
+    pub(crate) async fn start_until(options: NodeOptions, stop: CancellationToken) -> Result<Option<Self>, StartError> {
+        start::start_until(options, None, stop).await
     }
 
     /// Like [`Self::start`], with `store` in place of the configured object store. For simulations.
@@ -126,8 +135,15 @@ impl RunningNode {
     }
 
     /// Shuts down cleanly: stops accepting connections and requests, completes in-flight requests, flushes all data and
-    /// marks the log directories as cleanly shut down.
+    /// marks the log directories as cleanly shut down. With `controlled.shutdown.max.wait.ms`, first waits for its turn.
     pub async fn shutdown(self) {
+        if let Some(turn) = self.stop_turn.as_ref().filter(|_| self.health.is_serving()) {
+            tokio::select! {
+                biased;
+                _ = self.health.failure() => {}
+                () = turn.wait(self.node.id, self.broker_epoch()) => {}
+            }
+        }
         self.health.enter(Phase::Stopping);
         self.leave_cluster().await;
         self.node.fetch.stopping.cancel();
@@ -174,7 +190,7 @@ impl RunningNode {
         }
         if let Some(registration) = self.registration.as_ref().filter(|_| config.quorum.controlled_shutdown) {
             self.wait_for_followers().await;
-            let handover = controlled_shutdown(registration);
+            let handover = controlled_shutdown(registration, config.quorum.election_timeout);
             tokio::pin!(handover);
             if tokio::time::timeout(LEADER_HANDOVER_TIMEOUT, &mut handover).await.is_err() {
                 // The handover is slow, perhaps because the quorum has no leader. Accept writes again so producers are
@@ -183,7 +199,7 @@ impl RunningNode {
                 handover.await;
             }
         }
-        self.node.controller.resign(QUORUM_HANDOVER_TIMEOUT).await;
+        self.node.controller.resign(QUORUM_HANDOVER_TIMEOUT.max(config.quorum.election_timeout)).await;
     }
 
     /// Stops accepting writes and waits for in-sync followers to catch up, so that no replica has to truncate after the

@@ -6,7 +6,7 @@
 //! | `/metrics/clients` | the metrics that clients push, as Prometheus text |
 //! | `/livez` | 200 while the process responds |
 //! | `/healthz` | 200 unless a disk or the controller failed |
-//! | `/readyz` | 200 while serving, once all replicas have been in sync since startup; else 503 with the node's state |
+//! | `/readyz` | 200 while serving, once the quorum reaches the node and its replicas have been in sync; else 503 |
 //! | any other | the console and its API |
 //!
 //! Both health routes add a `degraded:` line for a lost quorum and for each full disk. The status code stays the same:
@@ -228,8 +228,10 @@ async fn healthz(State(state): State<HttpState>) -> Response {
 
 async fn readyz(State(state): State<HttpState>) -> Response {
     let unavailable = |text: String| (StatusCode::SERVICE_UNAVAILABLE, text);
+    let awaited = state.health.awaited();
     let (status, text) = match state.health.phase() {
         Phase::Serving if state.health.is_blocked() => unavailable("not serving clients\n".to_owned()),
+        Phase::Serving if awaited.is_some() => unavailable(awaited.unwrap_or_default() + "\n"),
         Phase::Serving if state.health.has_caught_up() => (StatusCode::OK, "ready\n".to_owned()),
         Phase::Serving => unavailable("serving; its replicas are not all in sync yet\n".to_owned()),
         Phase::Starting(step) => unavailable(format!("starting: {step}\n")),

@@ -44,6 +44,8 @@ pub struct Health {
     gate: Mutex<()>,
     /// Whether all local replicas have been in sync at some point since startup.
     caught_up: AtomicBool,
+    /// What else the node needs before it is ready for the first time.
+    awaited: Mutex<Option<String>>,
     /// By the `cluster doctor` check that they belong to.
     problems: Mutex<BTreeMap<&'static str, Vec<Problem>>>,
 }
@@ -54,6 +56,7 @@ impl Default for Health {
             phase: watch::Sender::new(Phase::Starting("configuration")),
             gate: Mutex::new(()),
             caught_up: AtomicBool::new(false),
+            awaited: Mutex::default(),
             problems: Mutex::default(),
         }
     }
@@ -79,6 +82,20 @@ impl Health {
     /// Records that all local replicas are in sync.
     pub fn caught_up(&self) {
         self.caught_up.store(true, Ordering::Release);
+    }
+
+    /// Returns what the node needs from the quorum before a rolling restart may stop the next node.
+    #[doc(hidden)]
+    pub fn awaited(&self) -> Option<String> {
+        self.awaited.lock().clone()
+    }
+
+    /// Records what the node needs from the quorum, and logs a change.
+    pub(crate) fn set_awaited(&self, awaited: Option<String>) {
+        let previous = std::mem::replace(&mut *self.awaited.lock(), awaited.clone());
+        if let Some(awaited) = awaited.filter(|new| previous.is_some_and(|previous| previous != *new)) {
+            tracing::info!("node is not ready yet: {awaited}");
+        }
     }
 
     /// Returns the text of every current problem.

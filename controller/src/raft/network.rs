@@ -34,7 +34,7 @@ use crate::{
 
 /// Soft limit on the record bytes in one append request.
 const APPEND_BYTES: usize = 1 << 20;
-/// Time allowed for a node to append entries, excluding transfer time.
+/// Least time allowed for a node to append entries, excluding transfer time. A longer election timeout raises it.
 const APPEND_BASE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Throughput of the slowest supported link.
 const MIN_BYTES_PER_MS: u64 = 100;
@@ -253,10 +253,15 @@ impl Peer {
     }
 
     /// Checks the node's history before this leader changes its log.
-    async fn verify(&mut self, vote: Vote, committed: Option<LogId>) -> Result<(), Unreachable<MetadataRaft>> {
+    async fn verify(
+        &mut self,
+        vote: Vote,
+        committed: Option<LogId>,
+        timeout: Duration,
+    ) -> Result<(), Unreachable<MetadataRaft>> {
         if !self.verified {
             let (transport, node) = (&*self.network.transport, &self.current_node());
-            let follower = NodeClient { transport, target: self.target, node, timeout: APPEND_BASE_TIMEOUT };
+            let follower = NodeClient { transport, target: self.target, node, timeout };
             self.network.guard.verify(&follower, vote, committed).await.map_err(|error| unreachable(&error))?;
             self.verified = true;
         }
@@ -290,7 +295,8 @@ fn entries_within(entries: &[Entry], limit: usize) -> usize {
 /// time out and be resent forever.
 fn append_timeout(entries: &[Entry], heartbeat: Duration) -> Duration {
     let bytes: u64 = entries.iter().map(|entry| size(entry) as u64).sum();
-    if entries.is_empty() { heartbeat } else { APPEND_BASE_TIMEOUT + Duration::from_millis(bytes / MIN_BYTES_PER_MS) }
+    let transfer = Duration::from_millis(bytes / MIN_BYTES_PER_MS);
+    if entries.is_empty() { heartbeat } else { APPEND_BASE_TIMEOUT.max(heartbeat) + transfer }
 }
 
 impl RaftNetworkV2<MetadataRaft> for Peer {
@@ -301,7 +307,7 @@ impl RaftNetworkV2<MetadataRaft> for Peer {
         mut rpc: AppendEntriesRequest<MetadataRaft>,
         option: RPCOption,
     ) -> Rpc<AppendEntriesResponse<MetadataRaft>> {
-        self.verify(rpc.vote, rpc.leader_commit).await?;
+        self.verify(rpc.vote, rpc.leader_commit, APPEND_BASE_TIMEOUT.max(option.soft_ttl())).await?;
         let kept = entries_within(&rpc.entries, APPEND_BYTES);
         let partial = kept < rpc.entries.len();
         rpc.entries.truncate(kept);
@@ -342,7 +348,7 @@ impl RaftNetworkV2<MetadataRaft> for Peer {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<MetadataRaft>, StreamingError<MetadataRaft>> {
-        self.verify(vote, snapshot.meta.last_log_id).await?;
+        self.verify(vote, snapshot.meta.last_log_id, APPEND_BASE_TIMEOUT).await?;
         let request = QuorumRequest::Snapshot { vote, meta: snapshot.meta, data: snapshot.snapshot };
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),

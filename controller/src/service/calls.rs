@@ -49,6 +49,7 @@ use crate::{
         guard::{LogDiverged, ProbeLog},
         network::{CallResponse, LeaderCall, QuorumRequest, QuorumResponse},
     },
+    stops::RequestStop,
 };
 
 /// Backoff between attempts to find the leader. It doubles up to the maximum, and ends when the leader changes.
@@ -182,7 +183,7 @@ calls! {
     DeleteAcls, DeleteTopics, ElectLeaders, IncrementalAlterConfigs, RegisterBroker, ReportLosses, UnregisterBroker;
     CompareClock, CreatePartitions, CreateTopics, DescribeUsage, ReadSnapshot,
     AddVoter, Announce, BrokerHeartbeat, BrokerReport, Describe, DescribeFormat, ForgetNode, LogDiverged, ProbeLog,
-    BeaconCall, ConfirmLoss, RemoveVoter, UpdateFeatures, WantHeartbeat
+    BeaconCall, ConfirmLoss, RemoveVoter, RequestStop, UpdateFeatures, WantHeartbeat
 }
 
 async fn handle_json<C: LeaderRequest>(controller: &Controller, body: &[u8]) -> Result<Bytes, SubmitError> {

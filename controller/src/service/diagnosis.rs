@@ -84,7 +84,7 @@ impl Controller {
             ),
             NodeFault::Unreachable => format!(
                 "node {id} gets no metadata, because the active controller cannot reach it{}. Check the firewall and \
-                 the network in front of that address",
+                 the network in front of that address. If the name has a new address, DNS caches must expire first",
                 address(id)
             ),
             NodeFault::CannotConnect => format!(

@@ -55,12 +55,8 @@ impl Controller {
         let running = &self.running;
         let voters: Vec<u64> = running.server_metrics().membership_config.voter_ids().collect();
         let others = voters.iter().filter(|id| *id != running.raft.node_id() && i32::try_from(**id) != Ok(node_id));
-        let ask = |&target: &u64| async move {
-            let Some(node) = &running.members.get(target) else { return false };
-            let timeout = running.election_timeout * 2;
-            let client = NodeClient { transport: &*running.transport, target, node, timeout };
-            matches!(client.call(ConfirmLoss::NAME, &ConfirmLoss { node_id }).await, Ok(None | Some(true)))
-        };
+        let ask =
+            |&target: &u64| async move { matches!(self.has_lost(target, node_id).await, Some(None | Some(true))) };
         let (mut responses, mut needed): (FuturesUnordered<_>, _) = (others.map(ask).collect(), voters.len() / 2);
         while needed > 0
             && let Some(agrees) = responses.next().await
@@ -73,6 +69,15 @@ impl Controller {
         }
         // The node may have made contact meanwhile.
         lost.end(node_id).is_some()
+    }
+
+    /// Asks a voter whether it fails to reach a node. Returns `None` if the voter does not respond, and `Some(None)` if
+    /// its release does not know the request.
+    pub(super) async fn has_lost(&self, target: u64, node_id: i32) -> Option<Option<bool>> {
+        let running = &self.running;
+        let (node, timeout) = (&running.members.get(target)?, running.election_timeout * 2);
+        let client = NodeClient { transport: &*running.transport, target, node, timeout };
+        client.call(ConfirmLoss::NAME, &ConfirmLoss { node_id }).await.ok()
     }
 
     /// Subscribes to a counter that increments whenever the local broker should send a heartbeat immediately.

@@ -71,7 +71,9 @@ impl Controller {
             return;
         }
         let others = status.voters.keys().filter(|id| **id != status.node_id);
-        let active = others.filter(|id| status.heard_ms.get(id).is_some_and(|ago| *ago < RECENT_CONTACT_MS));
+        let recent = self.running.election_timeout.max(Duration::from_millis(RECENT_CONTACT_MS));
+        let active =
+            others.filter(|id| status.heard_ms.get(id).is_some_and(|ago| Duration::from_millis(*ago) < recent));
         let Some(next) = active.max_by_key(|id| status.replicated.get(id)) else { return };
         let (Ok(next), mut metrics) = (u64::try_from(*next), self.running.raft.server_metrics()) else { return };
         let local_id = *self.running.raft.node_id();

@@ -90,8 +90,9 @@ impl Controller {
             let raft = running.raft.clone();
             tokio::spawn(async move { raft.trigger().transfer_leader(successor).await });
         }
-        let report = links.report();
+        let mut report = links.report();
         drop(links);
+        running.addresses.add_to(&mut report);
         let verdict = self.own_verdict();
         if verdict.is_some() {
             *running.quorum_contact.lock() = Instant::now();
@@ -131,6 +132,7 @@ impl Controller {
 
     /// Records a node's beacon, which has a timeout, or its response to one.
     pub(super) fn on_report(&self, sender: i32, beacon_timeout: Option<Duration>, report: Option<Report>) {
+        report.iter().for_each(|report| self.running.addresses.take_from(report));
         if let Some(verdict) = report.as_ref().and_then(|report| report.verdict.as_ref())
             && verdict.term >= self.running.server_metrics().vote.leader_id.term
         {

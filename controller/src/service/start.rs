@@ -87,6 +87,8 @@ pub(super) async fn start(
         lost: Mutex::new(LostNodes::new(config.timing.lost_after)),
         beacons: Default::default(),
         links: Default::default(),
+        addresses: super::RecentAddresses::new(),
+        stop_turns: Mutex::default(),
         losses: watch::Sender::new(0),
         last_leader: Mutex::default(),
         heartbeat_requests: watch::Sender::new(0),

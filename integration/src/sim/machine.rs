@@ -314,6 +314,12 @@ impl Machine {
         self.state.lock().running.as_ref().is_some_and(|running| running.health.is_serving())
     }
 
+    /// Whether the node is serving, and has found that it counts in the quorum.
+    pub(super) fn is_ready(&self) -> bool {
+        let state = self.state.lock();
+        state.running.as_ref().is_some_and(|running| running.health.is_serving() && running.health.awaited().is_none())
+    }
+
     /// The problems that the node reports to its probes.
     pub(super) fn problems(&self) -> Vec<String> {
         self.state.lock().running.as_ref().map(|running| running.health.problems()).unwrap_or_default()
@@ -408,6 +414,7 @@ fn settings(id: i32, spec: &ClusterSpec) -> Vec<(&'static str, String)> {
             text(if id == crate::traffic::undeleter::RETAINING_NODE { "31536000000" } else { "0" }),
         ),
         ("replica.socket.timeout.ms", text("1000")),
+        ("controlled.shutdown.max.wait.ms", text(if id == 1 { "0" } else { "500" })),
         ("replica.fetch.backoff.ms", text("100")),
         ("min.insync.replicas", spec.min_insync.to_string()),
         ("default.replication.factor", spec.replication.to_string()),

@@ -91,7 +91,8 @@ impl Network for CopyNetwork {
     }
 
     fn connect<'a>(&'a self, host: &'a str, port: u16) -> BoxFuture<'a, io::Result<Pipe>> {
-        async move { SimNetwork.connect(&copy_host(host), port).await }.boxed()
+        let host = if host.parse::<std::net::IpAddr>().is_ok() { host.to_owned() } else { copy_host(host) };
+        async move { SimNetwork.connect(&host, port).await }.boxed()
     }
 }
 

@@ -453,7 +453,7 @@ impl Simulation {
     }
 
     fn all_serving(&self) -> bool {
-        let serves = |machine: &Arc<Machine>| machine.is_serving() && !machine.disk_status().allows_exit();
+        let serves = |machine: &Arc<Machine>| machine.is_ready() && !machine.disk_status().allows_exit();
         self.down.is_empty() && self.machines.iter().all(serves)
     }
 

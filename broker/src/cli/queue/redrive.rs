@@ -5,16 +5,15 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use clap::{Args, value_parser};
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep_until};
 
 use crate::admin::Admin;
 use crate::admin::offsets::Position;
 use crate::admin::redrive::{Selection, Totals};
 use crate::cli::connect::ClientArgs;
-use crate::cli::parse;
 use crate::cli::progress::Progress;
 use crate::cli::table::{count, escape};
+use crate::cli::{parse, signals};
 use crate::runtime::clock::{Clock, SystemClock};
 
 /// With a rate, each second's records go out in this many parts.
@@ -76,7 +75,7 @@ impl Redrive {
         let selection = Selection { filter, key, topic, since_ms: self.since };
         let mut redrive = admin.redrive(&self.queue, self.from.as_deref(), &selection, self.dry_run).await?;
         // A signal takes effect between steps, when the position is saved.
-        let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+        let stop = signals::graceful()?;
         let (clock, mut progress) = (SystemClock::new(), Progress::new());
         let rate = self.rate.filter(|_| !self.dry_run).unwrap_or(u64::MAX);
         loop {
@@ -90,8 +89,7 @@ impl Redrive {
             let pause = Duration::from_micros((redrive.totals.sent - before) * 1_000_000 / rate);
             tokio::select! {
                 biased;
-                _ = interrupt.recv() => break,
-                _ = terminate.recv() => break,
+                () = stop.cancelled() => break,
                 () = sleep_until(started + pause) => {}
             }
         }

@@ -26,15 +26,11 @@ use super::frame::{self, HelloRequest, HelloResponse, Key};
 use super::identity;
 use super::identity::Identity;
 use super::mailbox::Mailboxes;
-use crate::cluster::dialer::NodeDialer;
+use crate::cluster::dialer::{CONNECT_TIMEOUT, NodeDialer, next_handshake_timeout};
 use crate::net::transport::{ReadSide, Stream, WriteSide};
 
 /// Maximum queued requests, and maximum in-flight requests, per connection.
 pub(super) const QUEUE: usize = 64;
-/// Timeout for opening a TCP connection, and the initial timeout for the TLS, SASL and quorum handshakes together.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// The timeout of the handshakes doubles up to this whenever they exceed it, as they do with distant or slow nodes.
-const MAX_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(16);
 /// The interval and number of liveness probes after a node drops its connections.
 const PROBE_INTERVAL: Duration = Duration::from_millis(25);
 const PROBE_COUNT: usize = 8;
@@ -222,9 +218,10 @@ impl Lane {
         let mut last_error = "the node has no known endpoint".to_owned();
         for endpoint in self.shared.dialer.select(&node.endpoints) {
             let at_endpoint = |error: io::Error| format!("{}:{}: {error}", endpoint.host, endpoint.port);
-            let opened = tokio::time::timeout(CONNECT_TIMEOUT, self.shared.dialer.open(endpoint)).await;
-            let stream = match opened.unwrap_or_else(|_| Err(io::Error::other("connection attempt timed out"))) {
-                Ok(stream) => stream,
+            // The handshake checks the node's identity, whichever address responds.
+            let stream = match self.shared.dialer.open(i32::try_from(self.target).ok(), endpoint, CONNECT_TIMEOUT).await
+            {
+                Ok(opened) => opened.stream,
                 Err(error) => {
                     if error.kind() == io::ErrorKind::ConnectionRefused {
                         self.shared.lost(self.target, node, Loss::Refused);
@@ -239,7 +236,7 @@ impl Lane {
                 self.handshake(&mut stream, node).await.map(|()| stream)
             };
             let result = tokio::time::timeout(*timeout, handshakes).await;
-            *timeout = (started.elapsed() * 2).clamp(CONNECT_TIMEOUT, MAX_HANDSHAKE_TIMEOUT);
+            *timeout = next_handshake_timeout(started.elapsed());
             match result.unwrap_or_else(|_| Err(at_endpoint(io::Error::other("the handshake timed out")))) {
                 Ok(stream) => return Ok(stream),
                 Err(reason) => last_error = reason,

@@ -164,6 +164,7 @@ impl Quorum {
             }
         } else {
             connection.node.set(other.node_id).ok();
+            self.controller.recent_addresses().record(other.node_id, connection.peer.ip().to_canonical());
         }
         let own = &self.shared.own;
         let response = HelloResponse {

@@ -70,7 +70,8 @@ keys! { pub(super) KEYS:
         "Selects the inter-broker listener by security protocol, as an alternative to \
          inter.broker.listener.name.";
     "socket.connection.setup.timeout.max.ms" Long Some("30000"), Medium ReadOnly Any, Inert OWN_SOCKETS;
-    "socket.connection.setup.timeout.ms" Long Some("10000"), Medium ReadOnly Any, Inert OWN_SOCKETS;
+    "socket.connection.setup.timeout.ms" Long Some("10000"), Medium ReadOnly Any, Honoured
+        "How long a client or another node may take to complete TLS and SASL. Lower values count as 10000.";
     // The backlog absorbs reconnect storms after a restart. Kafka's fixed buffer sizes would limit a connection to
     // 100 KiB per round trip.
     "socket.listen.backlog.size" Int Some("4096"), Medium ReadOnly AtLeast(1), Honoured

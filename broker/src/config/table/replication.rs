@@ -16,8 +16,14 @@ keys! { pub(super) KEYS:
     "auto.leader.rebalance.enable" Boolean Some("true"), High ReadOnly Any, Honoured
         "Whether leadership automatically returns to preferred replicas that are online and in sync.";
     "client.quota.callback.class" Class None, Low ReadOnly Any, Refused NO_JAVA;
+    "controlled.shutdown.dns.cache.ms" Int Some("0"), Low ReadOnly AtLeast(0), Honoured
+        "With controlled.shutdown.max.wait.ms, a broker also waits until the other replicas have been back for this \
+         long. Set it to the DNS cache time if brokers get a new address when they restart.";
     "controlled.shutdown.enable" Boolean Some("true"), Medium ReadOnly Any, Honoured
         "Whether a broker hands over partition leadership before shutting down.";
+    "controlled.shutdown.max.wait.ms" Int Some("0"), Medium ReadOnly AtLeast(0), Honoured
+        "After SIGTERM, a broker keeps serving for up to this long while another replica of one of its partitions is \
+         stopping, down or out of sync. It does not wait if all brokers are stopping. 0 disables the wait.";
     "follower.replication.throttled.rate" Long Some("9223372036854775807"), Medium Cluster AtLeast(0), Honoured
         "Maximum bytes per second this broker fetches for the replicas in \
          follower.replication.throttled.replicas.";

@@ -179,6 +179,7 @@ pub(super) async fn start_controller(
     let local = LocalNode { is_controller: config.quorum.is_controller, has_partitions };
     starting.metrics.collect_from(peers.traffic());
     let controller = Controller::start_on_node(cluster, local, storage, validator, peers.clone()).await?;
+    starting.dialer.use_addresses(controller.recent_addresses());
     if let Some(silence) = starting.config.silence().filter(|_| !is_standalone) {
         peers.runtime().spawn(controller.clone().detect_silence(silence));
     }
@@ -262,7 +263,7 @@ pub(super) fn serve_peers(
         let listeners = BTreeSet::from([config.network.inter_broker_listener.clone()]);
         let service = service(listeners, client_service.subscribe());
         let clients = std::mem::take(&mut bound.clients);
-        let server = clients.serve(net_config(&config.network), workers.clone(), service, network);
+        let server = clients.serve(net_config(&starting.config), workers.clone(), service, network);
         return PeerServers { nodes: None, clients: Some(Arc::new(server)), client_service };
     }
     if config.quorum.listeners.is_empty() {
@@ -272,7 +273,7 @@ pub(super) fn serve_peers(
     let service = service(names, client_service.subscribe());
     let nodes = std::mem::take(&mut bound.nodes);
     let settings = NetConfig {
-        connection: ConnectionConfig { max_frame: MAX_REQUEST, ..net_config(&config.network).connection },
+        connection: ConnectionConfig { max_frame: MAX_REQUEST, ..net_config(&starting.config).connection },
         limits: limits(&config.network),
         request_budget: MemoryBudget::new(PEER_MEMORY),
     };

@@ -97,7 +97,6 @@ pub(super) fn serve(
     peers: PeerServers,
     workers: Arc<Workers>,
 ) -> Servers {
-    let config = node.config.current();
     node.metrics.collect_from(IdleCollector::new(workers.busy(), starting.clock.clone()));
     node.metrics.remote_watermarks.set_source(LeaderWatermarks(Arc::downgrade(node)));
     let clients = match peers.clients {
@@ -108,7 +107,7 @@ pub(super) fn serve(
         None => {
             let network = node.metrics.network.clone();
             let dispatcher = Arc::new(Dispatcher::new(node.clone()));
-            Arc::new(bound.clients.serve(net_config(&config.network), workers, dispatcher, network))
+            Arc::new(bound.clients.serve(net_config(&node.config), workers, dispatcher, network))
         }
     };
     if peers.nodes.is_some() {

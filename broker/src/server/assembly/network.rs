@@ -36,12 +36,14 @@ pub(super) fn sockets(config: &NetworkConfig) -> SocketConfig {
 }
 
 /// Returns the complete network settings.
-pub(super) fn net_config(config: &NetworkConfig) -> NetConfig {
+pub(super) fn net_config(live: &LiveConfig) -> NetConfig {
+    let (config, defaults) = (&live.current().network, DeadlineConfig::default());
     let deadlines = DeadlineConfig {
         idle: config.idle_timeout,
         frame: config.frame_timeout,
         stalled: config.send_timeout,
-        ..DeadlineConfig::default()
+        login: defaults.login.max(live.connection_setup_timeout()),
+        ..defaults
     };
     NetConfig {
         connection: ConnectionConfig {

@@ -26,7 +26,8 @@ use crate::replication::throttle::Throttles;
 use crate::runtime::threads::workers::Workers;
 
 /// How long a leader may stay silent beyond the requested wait before the connection is replaced. After an outage, TCP
-/// backoff can stall an old connection for as long again, whereas a new one sends immediately.
+/// backoff can stall an old connection for as long again, whereas a new one sends immediately. A longer
+/// `controller.quorum.request.timeout.ms` replaces it.
 const RESPONSE_GRACE: Duration = Duration::from_secs(3);
 
 /// Builds the context shared by all partitions.
@@ -135,7 +136,7 @@ pub(super) fn peers(
     let batch = config.network.request_max_bytes;
     let config = PeerConfig {
         listener: config.network.inter_broker_listener.clone(),
-        timeout: replication.socket_timeout.min(max_wait + RESPONSE_GRACE),
+        timeout: replication.socket_timeout.min(max_wait + RESPONSE_GRACE.max(config.quorum.request_timeout)),
         request_timeout: replication.socket_timeout,
         max_response_bytes: usize::try_from(replication.fetch_response_bytes).unwrap_or(0).saturating_add(batch),
         client_id: format!("broker-{}-{purpose}", config.identity.node_id).into(),

@@ -28,7 +28,7 @@ use super::listeners::{Addresses, bind, serve};
 use super::network::client_quotas;
 use super::sasl;
 use super::storage::{OpenDirs, configured_or_known_cluster, open_dirs};
-use super::{format_marker, preflight, replication};
+use super::{format_marker, preflight, replication, restarts};
 use crate::cluster::auto_create::AutoCreate;
 use crate::cluster::clocks::{self, ClockMetrics};
 use crate::cluster::dialer::NodeDialer;
@@ -123,8 +123,10 @@ pub(super) struct StartupContext {
     pub(super) certificates: Arc<Certificates>,
     pub(super) remote_store: Arc<RemoteStore>,
     pub(super) tracker: TaskTracker,
-    commits: TaskTracker,
+    pub(super) commits: TaskTracker,
     pub(super) cancel: CancellationToken,
+    /// Ends the waits for the quorum.
+    stop: CancellationToken,
     pub(super) injected_bug: Option<Planted>,
 }
 
@@ -170,6 +172,7 @@ impl StartupContext {
             tracker,
             commits: TaskTracker::new(),
             cancel,
+            stop: CancellationToken::new(),
             injected_bug: options.planted,
         })
     }
@@ -196,19 +199,25 @@ fn next_seed(seeds: &mut StdRng) -> [u8; 32] {
 /// See [`StartError`]. Components already started are stopped, and the log directories are not marked as cleanly shut
 /// down.
 pub(super) async fn start(options: NodeOptions, bucket: Option<Bucket>) -> Result<RunningNode, StartError> {
+    let started = start_until(options, bucket, CancellationToken::new()).await?;
+    started.ok_or_else(|| goatq_controller::service::StartError::Raft("the start was interrupted".to_owned()).into())
+}
+
+/// See [`RunningNode::start_until`].
+pub(super) async fn start_until(
+    options: NodeOptions,
+    bucket: Option<Bucket>,
+    stop: CancellationToken,
+) -> Result<Option<RunningNode>, StartError> {
     let cancel = CancellationToken::new();
     let guard = cancel.clone().drop_guard();
-    let running = start_all(options, bucket, cancel).await?;
+    let starting = StartupContext { stop, ..StartupContext::new(&options, bucket, cancel).await? };
+    let running = start_all(options, starting).await?;
     guard.disarm();
     Ok(running)
 }
 
-async fn start_all(
-    options: NodeOptions,
-    bucket: Option<Bucket>,
-    cancel: CancellationToken,
-) -> Result<RunningNode, StartError> {
-    let mut starting = StartupContext::new(&options, bucket, cancel).await?;
+async fn start_all(options: NodeOptions, mut starting: StartupContext) -> Result<Option<RunningNode>, StartError> {
     let initial_config = starting.config.current();
     let http = start_http(&starting).await?;
     check_directories(&starting, options.disk.clone()).await?;
@@ -229,7 +238,7 @@ async fn start_all(
     let directories = Arc::new(Directories::new(dirs.data.clone(), dirs.failed.clone(), starting.config.clone()));
     let applier = applier(&mut starting, &initial_config, &directories, &partitions, reports);
     let applied = AppliedMetadata::new(applier.published());
-    let registration = enter_cluster(
+    let entered = enter_cluster(
         &mut starting,
         (&initial_config, &dirs, &addresses),
         &controller,
@@ -237,6 +246,10 @@ async fn start_all(
         (&directories, &mut receivers.losses),
     )
     .await?;
+    let Entered::Member(registration) = entered else {
+        restarts::abandon_start(&starting, &controller, peers, &dirs).await;
+        return Ok(None);
+    };
     starting.tracker.spawn(applier.run(controller.watch(), starting.cancel.clone()));
     applied.wait_for(controller.image().applied_index).await;
     starting.certificates.reload(starting.offload).await;
@@ -251,9 +264,13 @@ async fn start_all(
     if let Some(registration) = &registration {
         start_broker_lifecycle(&starting, &node, registration, (receivers.misplaced, receivers.losses)).await?;
     }
-    starting.health.enter(Phase::Serving);
-    Ok(RunningNode {
+    let stop_turn = restarts::start(&starting, &node);
+    if !starting.stop.is_cancelled() {
+        starting.health.enter(Phase::Serving);
+    }
+    Ok(Some(RunningNode {
         node,
+        stop_turn,
         servers,
         dirs: dirs.all(),
         registration,
@@ -264,7 +281,7 @@ async fn start_all(
         tracker: starting.tracker,
         commits: starting.commits,
         cancel: starting.cancel,
-    })
+    }))
 }
 
 /// Starts the tasks that report to the controller, and waits until the broker is unfenced. A standalone node serves
@@ -284,9 +301,17 @@ async fn start_broker_lifecycle(
     tracker.spawn(report::run(node.clone(), cancel.clone()));
     replication::start_fault_reports(starting, node);
     starting.enter("unfencing");
-    wait_unfenced(registration).await?;
+    starting.stop.run_until_cancelled(wait_unfenced(registration)).await.transpose()?;
     tracker.spawn(send_heartbeats(registration.clone(), starting.health.clone(), cancel.clone()));
     Ok(())
+}
+
+/// How [`enter_cluster`] ended.
+enum Entered {
+    /// With a registration if the node is a broker.
+    Member(Option<Registration>),
+    /// The node was told to stop while it waited for the quorum. It has opened no partition.
+    Interrupted,
 }
 
 /// Opens this node's partitions and, if it has the broker role, registers it.
@@ -301,7 +326,7 @@ async fn enter_cluster(
     controller: &Controller,
     (applier, applied, local_image): (&Applier, &AppliedMetadata, SharedImage),
     (directories, losses): (&Arc<Directories>, &mut mpsc::UnboundedReceiver<DetectedLoss>),
-) -> Result<Option<Registration>, StartError> {
+) -> Result<Entered, StartError> {
     let compare = clocks::run(starting.checked_clock.clone(), controller.clone(), starting.health.clone());
     starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(compare));
     let sole_voter = controller.votes_alone();
@@ -320,8 +345,11 @@ async fn enter_cluster(
         command.log_dirs = directories.online();
         let lost = drain_losses(losses);
         command.losses = lost.iter().map(|found| found.replica).collect();
-        registration =
-            Some(join(controller, applied, command, config.quorum.heartbeat_interval, directories.clone()).await?);
+        let joining = join(controller, applied, command, config.quorum.heartbeat_interval, directories.clone());
+        // A sole voter waits for no other node.
+        let stop = if sole_voter { CancellationToken::new() } else { starting.stop.clone() };
+        let Some(joined) = stop.run_until_cancelled(joining).await else { return Ok(Entered::Interrupted) };
+        registration = Some(joined?);
         clear_loss_markers(lost, starting.offload).await;
     }
     if !sole_voter {
@@ -334,7 +362,7 @@ async fn enter_cluster(
     if let Some(registration) = &registration {
         report_losses(registration, drain_losses(losses), starting.offload).await?;
     }
-    Ok(registration)
+    Ok(Entered::Member(registration))
 }
 
 /// Channels on which partitions and the metadata applier report events that the controller must know of or decide on.
