@@ -6,9 +6,11 @@ clusterId: ""
 existingKraftSecret: ""
 
 controller:
-  # 1, 3 or 5. Neither this nor controllerOnly can change after installation.
+  # 1, 3 or 5. It can grow with autoJoin, and cannot shrink.
   replicaCount: 1
-  # If false, each controller is also a broker.
+  # Lets new controllers join an installed cluster. Turn it on in one upgrade, and raise replicaCount in the next.
+  autoJoin: false
+  # If false, each controller is also a broker. This cannot change after installation.
   controllerOnly: false
   # Configs for this pool, on top of the shared `config`.
   config: {}
@@ -36,6 +38,15 @@ controller:
   extraVolumeMounts: []
   initContainers: []
   sidecars: []
+  # The first two ask /healthz, which also responds while a node recovers its logs or waits for a quorum. The third asks
+  # /readyz, and paces a rolling restart. Each also takes successThreshold.
+  startupProbe: { enabled: true, initialDelaySeconds: 0, periodSeconds: 1, timeoutSeconds: 10, failureThreshold: 600 }
+  livenessProbe: { enabled: true, initialDelaySeconds: 0, periodSeconds: 10, timeoutSeconds: 10, failureThreshold: 12 }
+  readinessProbe: { enabled: true, initialDelaySeconds: 0, periodSeconds: 2, timeoutSeconds: 10, failureThreshold: 5 }
+  # A complete probe that replaces the one above.
+  customStartupProbe: {}
+  customLivenessProbe: {}
+  customReadinessProbe: {}
 
 # Brokers that are not controllers. Keys without a comment work as under `controller`.
 broker:
@@ -71,6 +82,12 @@ broker:
   extraVolumeMounts: []
   initContainers: []
   sidecars: []
+  startupProbe: { enabled: true, initialDelaySeconds: 0, periodSeconds: 1, timeoutSeconds: 10, failureThreshold: 600 }
+  livenessProbe: { enabled: true, initialDelaySeconds: 0, periodSeconds: 10, timeoutSeconds: 10, failureThreshold: 12 }
+  readinessProbe: { enabled: true, initialDelaySeconds: 0, periodSeconds: 2, timeoutSeconds: 10, failureThreshold: 5 }
+  customStartupProbe: {}
+  customLivenessProbe: {}
+  customReadinessProbe: {}
 
 # For both pools.
 extraEnvVars: []
@@ -99,6 +116,14 @@ listeners:
   controller: { containerPort: 9093, name: CONTROLLER, protocol: "" }
   # Exists only with externalAccess.
   external: { containerPort: 9095, name: EXTERNAL, protocol: SASL_SSL, sslClientAuth: none }
+
+# Moves a running cluster's traffic between nodes to new listeners, which replace listeners.interbroker and
+# listeners.controller. Set step to open, use and close in three upgrades, and leave it at close.
+listenerMigration:
+  step: ""
+  protocol: SASL_SSL
+  interbroker: { containerPort: 9096, name: SECURE_INTERNAL }
+  controller: { containerPort: 9097, name: SECURE_CONTROLLER }
 
 # One certificate for all nodes, used if a listener has TLS.
 tls:
@@ -255,6 +280,13 @@ containerSecurityContext:
 # Time for a controlled shutdown: transfer leadership, finish requests and close the logs. SIGTERM starts it, so no
 # preStop hook is needed.
 terminationGracePeriodSeconds: 90
+
+# A broker whose pod is deleted keeps serving until the other replicas of its partitions can take over.
+rollingRestart:
+  # The longest wait, which the chart adds to terminationGracePeriodSeconds. 0 turns the wait off.
+  maxWaitSeconds: 300
+  # How long clients may resolve a replaced pod's name to its old address. The next broker waits for this long.
+  dnsCacheSeconds: 30
 
 metrics:
   serviceMonitor:

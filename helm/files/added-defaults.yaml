@@ -1,6 +1,10 @@
 # `helm upgrade --reuse-values` replaces values.yaml with that of the installed chart, and templates cannot read
 # values.yaml. So this file repeats the non-empty defaults added since release a26beba. A test compares the two.
-controller: { podAntiAffinityPreset: soft }
+controller:
+  podAntiAffinityPreset: soft
+  startupProbe: { enabled: true, initialDelaySeconds: 0, periodSeconds: 1, timeoutSeconds: 10, failureThreshold: 600 }
+  livenessProbe: { enabled: true, initialDelaySeconds: 0, periodSeconds: 10, timeoutSeconds: 10, failureThreshold: 12 }
+  readinessProbe: { enabled: true, initialDelaySeconds: 0, periodSeconds: 2, timeoutSeconds: 10, failureThreshold: 5 }
 broker:
   minId: 100
   drain: { hook: auto }
@@ -11,6 +15,14 @@ broker:
     accessModes: [ReadWriteOnce]
     retentionPolicy: { whenDeleted: Retain, whenScaled: Retain }
   resources: { requests: { cpu: 250m, memory: 256Mi }, limits: { memory: 1Gi } }
+  startupProbe: { enabled: true, initialDelaySeconds: 0, periodSeconds: 1, timeoutSeconds: 10, failureThreshold: 600 }
+  livenessProbe: { enabled: true, initialDelaySeconds: 0, periodSeconds: 10, timeoutSeconds: 10, failureThreshold: 12 }
+  readinessProbe: { enabled: true, initialDelaySeconds: 0, periodSeconds: 2, timeoutSeconds: 10, failureThreshold: 5 }
+listenerMigration:
+  protocol: SASL_SSL
+  interbroker: { containerPort: 9096, name: SECURE_INTERNAL }
+  controller: { containerPort: 9097, name: SECURE_CONTROLLER }
+rollingRestart: { maxWaitSeconds: 300, dnsCacheSeconds: 30 }
 listeners:
   client: { sslClientAuth: none }
   interbroker: { containerPort: 9094, name: INTERNAL }

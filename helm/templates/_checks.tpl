@@ -1,7 +1,7 @@
 {{/* Rejects combinations of values that would cause a crash loop or leave the cluster open. */}}
 {{- define "goatq.checkValues" -}}
 {{- $plan := .Values.plan }}
-{{- $protocol := $plan.nodeListener.protocol }}
+{{- $protocol := (ternary $plan.nodeListener $plan.oldListener (eq $plan.step "close")).protocol }}
 {{- if not $plan.brokers }}
   {{- fail "controller.controllerOnly needs a broker.replicaCount of at least 1" }}
 {{- end }}
@@ -13,7 +13,10 @@
 {{- if and $plan.pools.broker.ids .Values.existingConfigmap (not .Values.broker.existingConfigmap) }}
   {{- fail "existingConfigmap configures only the controllers; set broker.existingConfigmap too" }}
 {{- end }}
-{{- if and $plan.clustered (ne $plan.listeners.controller.protocol $protocol) }}
+{{- if and (or .Values.controller.autoJoin $plan.step) (or .Values.existingConfigmap .Values.broker.existingConfigmap) }}
+  {{- fail "controller.autoJoin and listenerMigration change the chart's config file, which existingConfigmap replaces" }}
+{{- end }}
+{{- if and $plan.clustered $plan.listeners.controller (ne $plan.listeners.controller.protocol $protocol) }}
   {{- fail (printf "listeners.controller.protocol is %s, but brokers connect to each other with %s; give it and listeners.interbroker.protocol the same value" $plan.listeners.controller.protocol $protocol) }}
 {{- end }}
 {{- $taken := list (toString .Values.http.port) }}
@@ -34,8 +37,8 @@
 {{- end }}
 {{- if .Values.authorization.enabled }}
   {{- if eq $protocol "PLAINTEXT" }}
-    {{- fail "authorization.enabled needs nodes that authenticate; set listeners.interbroker.protocol to SASL_SSL, SASL_PLAINTEXT or SSL" }}
-  {{- else if and (eq $protocol "SSL") .Values.tls.existingSecret (not .Values.authorization.superUsers) }}
+    {{- fail "authorization.enabled needs nodes that authenticate; set listeners.interbroker.protocol to SASL_SSL, SASL_PLAINTEXT or SSL, or complete listenerMigration" }}
+  {{- else if and (has "SSL" (list $protocol (and $plan.step .Values.listenerMigration.protocol))) .Values.tls.existingSecret (not .Values.authorization.superUsers) }}
     {{- fail "add the subject of the certificate in tls.existingSecret to authorization.superUsers, such as User:CN=goatq" }}
   {{- end }}
 {{- else if and .Values.provisioning.enabled .Values.provisioning.acls }}
@@ -43,12 +46,33 @@
 {{- end }}
 {{- end }}
 
-{{/* The settings that all running nodes must share. */}}
+{{/* Takes the root and a listener. Prints the settings that all nodes that use it must share. */}}
 {{- define "goatq.nodeSecurity" -}}
-{{- with .Values.plan.nodeListener }}
+{{- $sasl := (first .).Values.sasl }}
+{{- with last . }}
   {{- .protocol }}
   {{- if .forNodes }} on {{ .name }}{{ end }}
-  {{- if hasPrefix "SASL" .protocol }} with {{ $.Values.sasl.interBrokerMechanism }} as {{ $.Values.sasl.interbroker.user }}{{ end }}
+  {{- if hasPrefix "SASL" .protocol }} with {{ $sasl.interBrokerMechanism }} as {{ $sasl.interbroker.user }}{{ end }}
+{{- end }}
+{{- end }}
+
+{{/* The same for the listeners of listenerMigration. */}}
+{{- define "goatq.migrationTarget" -}}
+{{- $brokers := get .Values.plan.listeners "interbroker-new" }}
+{{- $controllers := get .Values.plan.listeners "controller-new" }}
+{{- include "goatq.nodeSecurity" (list . $brokers) }} (port {{ $brokers.containerPort }}, and {{ $controllers.name }} on {{ $controllers.containerPort }})
+{{- end }}
+
+{{/* Takes the root and a description of a step. Fails unless every pod runs the previous step and is ready. */}}
+{{- define "goatq.requireRolledOut" -}}
+{{- range (first .).Values.plan.pools }}
+{{- with .installed }}
+  {{- $isCurrent := eq (int .metadata.generation) (dig "status" "observedGeneration" 0 . | int) }}
+  {{- $done := min (dig "status" "updatedReplicas" 0 .) (dig "status" "readyReplicas" 0 .) }}
+  {{- if or (not $isCurrent) (lt $done (int64 .spec.replicas)) }}
+    {{- fail (printf "%s must wait until every pod is updated and ready: kubectl rollout status -n %s statefulset/%s" (last $) (first $).Release.Namespace .metadata.name) }}
+  {{- end }}
+{{- end }}
 {{- end }}
 {{- end }}
 
@@ -67,20 +91,64 @@
 {{- $pools := .Values.plan.pools }}
 {{- with $pools.controller.installed }}
   {{- $annotations := .metadata.annotations | default dict }}
-  {{- $before := int (dig "goatq/nodes" .spec.replicas $annotations) }}
-  {{- if and $before (ne $before (len $pools.controller.ids)) }}
-    {{- fail (printf "controller.replicaCount cannot change from %d to %d; change broker.replicaCount to scale the cluster" $before (len $pools.controller.ids)) }}
-  {{- end }}
+  {{- include "goatq.checkVoters" (list $ (int (dig "goatq/nodes" .spec.replicas $annotations)) $annotations) }}
   {{- if ne (dig "goatq/brokers" "true" $annotations) (toString $pools.controller.isBroker) }}
     {{- fail "controller.controllerOnly cannot change after installation; to keep partitions off the controllers, run `goatq cluster drain` for them" }}
   {{- end }}
-  {{- $old := dig "goatq/node-security" "PLAINTEXT" $annotations }}
-  {{- $new := include "goatq.nodeSecurity" $ }}
-  {{- if ne $old $new }}{{ include "goatq.requireStopped" (list $ (printf "traffic between nodes from %s to %s" $old $new)) }}{{ end }}
+  {{- include "goatq.checkNodeListeners" (list $ $annotations) }}
+{{- else }}
+  {{- $hasData := lookup "v1" "PersistentVolumeClaim" .Release.Namespace (printf "data-%s-0" .Values.plan.name) }}
+  {{- if and .Values.controller.autoJoin .Values.plan.live (not $hasData) }}
+    {{- fail "controller.autoJoin cannot form a new cluster; install without it" }}
+  {{- end }}
 {{- end }}
 {{- with $pools.broker.installed }}
   {{- if ne (int .spec.ordinals.start) (int $.Values.broker.minId) }}
     {{- fail (printf "broker.minId cannot change from %v while the pool has brokers" .spec.ordinals.start) }}
   {{- end }}
+{{- end }}
+{{- end }}
+
+{{/* Takes the root, and the number and the annotations of the installed controllers. */}}
+{{- define "goatq.checkVoters" -}}
+{{- $root := first . }}
+{{- $before := index . 1 }}
+{{- $after := len $root.Values.plan.pools.controller.ids }}
+{{- $couldJoin := hasKey (last .) "goatq/auto-join" }}
+{{- if lt $after $before }}
+  {{- fail (printf "controller.replicaCount cannot change from %d to %d; change broker.replicaCount to shrink the cluster" $before $after) }}
+{{- else if and $before (gt $after $before) }}
+  {{- if not (and $couldJoin $root.Values.controller.autoJoin) }}
+    {{- fail (printf "controller.replicaCount cannot change from %d to %d yet. Set controller.autoJoin=true in an upgrade of its own, and keep it in this one" $before $after) }}
+  {{- end }}
+  {{- include "goatq.requireRolledOut" (list $root "raising controller.replicaCount") }}
+{{- else if and $couldJoin (not $root.Values.controller.autoJoin) (gt $after 1) }}
+  {{- /* A node refuses a list of voters most of which have no vote yet. */}}
+  {{- include "goatq.requireRolledOut" (list $root "turning controller.autoJoin off") }}
+{{- end }}
+{{- end }}
+
+{{/* Takes the root and the installed annotations. During a roll, old and new pods must reach each other. */}}
+{{- define "goatq.checkNodeListeners" -}}
+{{- $root := first . }}
+{{- $plan := $root.Values.plan }}
+{{- $was := get (last .) "goatq/migration-step" }}
+{{- $order := dict "" 0 "open" 1 "use" 2 "close" 3 }}
+{{- $distance := sub (get $order $plan.step) (get $order $was) }}
+{{- if or (gt $distance 1) (lt $distance -1) }}
+  {{- include "goatq.requireStopped" (list $root (printf "listenerMigration.step from %q to %q; take the steps open, use and close one at a time" $was $plan.step)) }}
+{{- else if or (and (eq $distance 1) $was) (and (eq $distance -1) (ne $was "close")) }}
+  {{- /* Opening listeners is always safe. */}}
+  {{- include "goatq.requireRolledOut" (list $root (printf "listenerMigration.step=%q" $plan.step)) }}
+{{- end }}
+{{- $old := dig "goatq/node-security" "PLAINTEXT" (last .) }}
+{{- $new := include "goatq.nodeSecurity" (list $root $plan.oldListener) }}
+{{- if and (ne $old $new) (ne $was "close") (ne $plan.step "close") }}
+  {{- include "goatq.requireStopped" (list $root (printf "traffic between nodes from %s to %s, except through listenerMigration" $old $new)) }}
+{{- end }}
+{{- if and $was $plan.step }}
+  {{- $old = get (last .) "goatq/migration-target" }}
+  {{- $new = include "goatq.migrationTarget" $root }}
+  {{- if ne $old $new }}{{ include "goatq.requireStopped" (list $root (printf "listenerMigration from %s to %s" $old $new)) }}{{ end }}
 {{- end }}
 {{- end }}

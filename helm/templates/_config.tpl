@@ -32,30 +32,27 @@
 {{- $pool := last . }}
 {{- $plan := $values.plan }}
 {{- $bound := list }}
-{{- range ternary $pool.listeners (omit $pool.listeners "controller") $plan.clustered }}
+{{- range ternary $pool.listeners (omit $pool.listeners "controller" "controller-new") $plan.clustered }}
   {{- $bound = append $bound (printf "%s://0.0.0.0:%v" .name .containerPort) }}
 {{- end }}
 {{- $protocols := list }}
 {{- range $plan.listeners }}{{ $protocols = append $protocols (print .name ":" .protocol) }}{{ end }}
+{{- $quorumNames := list }}
+{{- range $plan.quorumListeners }}{{ $quorumNames = append $quorumNames .name }}{{ end }}
 process.roles={{ if and $pool.isBroker (ne $pool.role "broker") }}broker,{{ end }}{{ $pool.role }}
 log.dirs=/var/lib/goatq/data
 http.listener=0.0.0.0:{{ $values.http.port }}
 listeners={{ join "," $bound }}
 listener.security.protocol.map={{ join "," $protocols }}
-controller.listener.names={{ $plan.listeners.controller.name }}
+controller.listener.names={{ join "," $quorumNames }}
 inter.broker.listener.name={{ $plan.nodeListener.name }}
 allow.insecure.listeners={{ $values.allowInsecureListeners }}
 {{- with $values.clusterId | default $plan.generatedId }}
 cluster.id={{ . }}
 {{- end }}
-{{- if $plan.clustered }}
-  {{- $voters := list }}
-  {{- range $plan.pools.controller.ids }}
-    {{- $voters = append $voters (printf "%d@%s-%d.%s:%v" . $plan.name . $plan.domain $plan.listeners.controller.containerPort) }}
-  {{- end }}
-controller.quorum.voters={{ join "," $voters }}
-{{- end }}
-{{- if or $plan.replicated $values.controller.controllerOnly }}
+{{- if $plan.clustered }}{{ include "goatq.quorumProperties" . }}{{ end }}
+{{- /* With bootstrap servers, a node cannot derive these defaults from the number of voters. */}}
+{{- if or $plan.replicated $values.controller.controllerOnly $values.controller.autoJoin }}
   {{- range list "default" "offsets.topic" "transaction.state.log" "share.coordinator.state.topic" }}
 {{ . }}.replication.factor={{ min 3 $plan.brokers }}
   {{- end }}
@@ -72,6 +69,26 @@ http.ssl.enable=true
 {{- if or $plan.saslSecret $pool.external }}{{ include "goatq.providerProperties" . }}{{ end }}
 {{- if $plan.tlsSecret }}{{ include "goatq.tlsProperties" . }}{{ end }}
 {{- include "goatq.loginProperties" $values }}
+{{- end }}
+
+{{/* Only a list of voters can form a cluster, and only bootstrap servers let the voters change. */}}
+{{- define "goatq.quorumProperties" -}}
+{{- $plan := (first .).Values.plan }}
+{{- $servers := list }}
+{{- $voters := list }}
+{{- range $plan.pools.controller.ids }}
+  {{- $address := printf "%s-%d.%s:%v" $plan.name . $plan.domain (first $plan.quorumListeners).containerPort }}
+  {{- $servers = append $servers $address }}
+  {{- $voters = append $voters (printf "%d@%s" . $address) }}
+{{- end }}
+{{- if (first .).Values.controller.autoJoin }}
+controller.quorum.bootstrap.servers={{ join "," $servers }}
+  {{- if eq (last .).role "controller" }}
+controller.quorum.auto.join.enable=true
+  {{- end }}
+{{- else }}
+controller.quorum.voters={{ join "," $voters }}
+{{- end }}
 {{- end }}
 
 {{- define "goatq.providerProperties" }}
@@ -93,7 +110,9 @@ ssl.truststore.location=/etc/goatq-tls/ca.crt
 {{- $mechanism := .sasl.interBrokerMechanism }}
 {{- $plain := "org.apache.kafka.common.security.plain.PlainLoginModule required" }}
 {{- $module := ternary $plain "org.apache.kafka.common.security.scram.ScramLoginModule required" (eq $mechanism "PLAIN") }}
+{{- $nodesShowCertificates := false }}
 {{- range .plan.listeners }}
+  {{- if and .forNodes (eq .protocol "SSL") }}{{ $nodesShowCertificates = true }}{{ end }}
   {{- $prefix := print "listener.name." (lower .name) }}
   {{- if and (hasSuffix "SSL" .protocol) .sslClientAuth }}
 {{ $prefix }}.ssl.client.auth={{ .sslClientAuth }}
@@ -110,11 +129,12 @@ ssl.truststore.location=/etc/goatq-tls/ca.crt
   {{- end }}
 {{- end }}
 {{- $superUsers := .authorization.superUsers | default list }}
-{{- if hasPrefix "SASL" .plan.nodeListener.protocol }}
+{{- if .plan.nodesLogIn }}
   {{- $superUsers = prepend $superUsers (print "User:" .sasl.interbroker.user) }}
 sasl.mechanism.inter.broker.protocol={{ $mechanism }}
 sasl.mechanism.controller.protocol={{ $mechanism }}
-{{- else if not .tls.existingSecret }}
+{{- end }}
+{{- if and $nodesShowCertificates (not .tls.existingSecret) }}
   {{- $superUsers = prepend $superUsers (print "User:CN=" .plan.name) }}
 {{- end }}
 {{- if .authorization.enabled }}
@@ -139,8 +159,10 @@ sasl.password=${chartenv:PASSWORD_NODE}
 {{- define "goatq.advertisedListeners" -}}
 {{- $pool := last . }}
 {{- $entries := list }}
-{{- range omit $pool.listeners "external" "controller" }}
-  {{- $entries = append $entries (printf "%s://$(POD_NAME).%s:%v" .name (first $).Values.plan.domain .containerPort) }}
+{{- range omit $pool.listeners "external" }}
+  {{- if or (not .forQuorum) (first $).Values.controller.autoJoin }}
+    {{- $entries = append $entries (printf "%s://$(POD_NAME).%s:%v" .name (first $).Values.plan.domain .containerPort) }}
+  {{- end }}
 {{- end }}
 {{- with $pool.external }}
   {{- $entry := "${chartfile:/etc/goatq-chart/external.properties:$(POD_INDEX).%s}" }}

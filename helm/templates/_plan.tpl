@@ -5,9 +5,13 @@ Works out, once per render, what follows from the values and from the installed 
   live            whether Helm can read the cluster, which `helm template` cannot
   pools           controller and broker: role, name, values, ids, isBroker, listeners, installed (StatefulSet), external
   brokers         the number of nodes with the broker role
-  clustered       whether there is more than one node
-  listeners       by port name, with their protocols resolved
+  clustered       whether there is more than one node, or one that others may join
+  step            of listenerMigration
+  listeners       by port name, each with port (that name), protocol, forNodes and forQuorum
   nodeListener    the listener that brokers and hooks connect to
+  quorumListeners the controllers' listeners; nodes connect to the first
+  oldListener     the nodeListener without listenerMigration
+  nodesLogIn      whether a listener for nodes has SASL
   tlsSecret       set if anything uses TLS
   saslSecret      set if anything uses SASL; then also users (name, existingSecret, key) and plain (PLAIN is enabled)
   generatedId     the cluster id, if the chart manages it
@@ -56,7 +60,7 @@ Works out, once per render, what follows from the values and from the installed 
   {{- end }}
   {{- if $pool.isBroker }}{{ $_ = set $plan "brokers" (add $plan.brokers (len $pool.ids)) }}{{ end }}
 {{- end }}
-{{- $_ = set $plan "clustered" (gt (add (len $controller.ids) (len $broker.ids)) 1) }}
+{{- $_ = set $plan "clustered" (or .Values.controller.autoJoin (gt (add (len $controller.ids) (len $broker.ids)) 1)) }}
 {{- end }}
 
 {{- define "goatq.plan.listeners" -}}
@@ -66,15 +70,31 @@ Works out, once per render, what follows from the values and from the installed 
 {{- /* Nodes of release a26beba's chart have no inter-broker listener, and must stay reachable during an upgrade. */}}
 {{- if and (eq $protocol "PLAINTEXT") (not $all.interbroker.protocol) }}{{ $all = omit $all "interbroker" }}{{ end }}
 {{- if not .Values.externalAccess.enabled }}{{ $all = omit $all "external" }}{{ end }}
-{{- range pick $all "interbroker" "controller" }}
-  {{- $_ := set . "protocol" (.protocol | default $protocol) }}
-  {{- $_ = set . "forNodes" true }}
-  {{- if eq .protocol "SSL" }}{{ $_ = set . "sslClientAuth" "required" }}{{ end }}
+{{- $_ := set $plan "oldListener" ($all.interbroker | default $all.client) }}
+{{- $migration := deepCopy .Values.listenerMigration }}
+{{- $_ = set $plan "step" ($migration.step | default "") }}
+{{- if $plan.step }}
+  {{- range $key, $listener := pick $migration "interbroker" "controller" }}
+    {{- $_ = set $all (print $key "-new") (set $listener "protocol" $migration.protocol) }}
+  {{- end }}
 {{- end }}
-{{- $_ := set $plan "listeners" $all }}
-{{- $_ = set $plan "nodeListener" ($all.interbroker | default $all.client) }}
-{{- $_ = set $plan.pools.broker "listeners" (omit $all "controller") }}
-{{- $_ = set $plan.pools.controller "listeners" (ternary $all (pick $all "controller") $plan.pools.controller.isBroker) }}
+{{- range $key, $listener := $all }}
+  {{- $_ = set . "port" $key }}
+  {{- $_ = set . "forQuorum" (hasPrefix "controller" $key) }}
+  {{- if or .forQuorum (hasPrefix "interbroker" $key) }}
+    {{- $_ = set . "protocol" (.protocol | default $protocol) }}
+    {{- $_ = set . "forNodes" true }}
+    {{- if eq .protocol "SSL" }}{{ $_ = set . "sslClientAuth" "required" }}{{ end }}
+  {{- end }}
+{{- end }}
+{{- if eq $plan.step "close" }}{{ $all = omit $all "interbroker" "controller" }}{{ end }}
+{{- $quorum := list $all.controller (get $all "controller-new") | compact }}
+{{- $isMoved := has $plan.step (list "use" "close") }}
+{{- $_ = set $plan "listeners" $all }}
+{{- $_ = set $plan "nodeListener" (ternary (get $all "interbroker-new") $plan.oldListener $isMoved) }}
+{{- $_ = set $plan "quorumListeners" (ternary (reverse $quorum) $quorum $isMoved) }}
+{{- $_ = set $plan.pools.broker "listeners" (omit $all "controller" "controller-new") }}
+{{- $_ = set $plan.pools.controller "listeners" (ternary $all (pick $all "controller" "controller-new") $plan.pools.controller.isBroker) }}
 {{- end }}
 
 {{/* Gives each pool a list of the external addresses in the values. An empty host is the Kubernetes node's address. */}}
@@ -111,7 +131,7 @@ Works out, once per render, what follows from the values and from the installed 
   {{- end }}
   {{- if hasPrefix "SASL" .protocol }}
     {{- $_ := set $plan "saslSecret" ($.Values.sasl.existingSecret | default (print $plan.name "-user-passwords")) }}
-    {{- if not .forNodes }}{{ $clientsLogIn = true }}{{ end }}
+    {{- if .forNodes }}{{ $_ = set $plan "nodesLogIn" true }}{{ else }}{{ $clientsLogIn = true }}{{ end }}
   {{- end }}
 {{- end }}
 {{- $users := and .Values.provisioning.enabled .Values.provisioning.users | default list }}

@@ -20,15 +20,34 @@ imagePullSecrets:
 {{- define "goatq.adminEnv" -}}
 {{- $root := first . }}
 {{- $plan := $root.Values.plan }}
-{{- $port := ternary $root.Values.service.ports.client $plan.nodeListener.containerPort (empty $plan.listeners.interbroker) -}}
+{{- $port := ternary $root.Values.service.ports.client $plan.nodeListener.containerPort (not $plan.nodeListener.forNodes) -}}
 - name: GOATQ_BOOTSTRAP_SERVER
   value: {{ last . | default (printf "%s.%s.svc:%v" $plan.name $root.Release.Namespace $port) }}
 - name: GOATQ_COMMAND_CONFIG
   value: /etc/goatq-chart/admin.properties
-{{- if hasPrefix "SASL" $plan.nodeListener.protocol }}
+{{- if $plan.nodesLogIn }}
 - name: PASSWORD_NODE
   valueFrom: { secretKeyRef: { name: {{ quote $plan.saslSecret }}, key: inter-broker-password } }
 {{- end }}
+{{- end }}
+
+{{/* Takes the root and a pool's values. Prints the probes of its nodes. */}}
+{{- define "goatq.probes" -}}
+{{- $values := last . }}
+{{- $scheme := ternary "HTTP" "HTTPS" (empty (first .).Values.http.tls) }}
+{{- $probes := dict }}
+{{- /* Readiness can take hours while replicas catch up, so no probe that restarts a node waits for it. */}}
+{{- range $kind, $path := dict "startup" "/healthz" "liveness" "/healthz" "readiness" "/readyz" }}
+  {{- $field := print $kind "Probe" }}
+  {{- $options := get $values $field }}
+  {{- with get $values (print "custom" (title $field)) }}
+    {{- $_ := set $probes $field . }}
+  {{- else }}
+    {{- $probe := set (omit $options "enabled") "httpGet" (dict "path" $path "port" "http" "scheme" $scheme) }}
+    {{- if $options.enabled }}{{ $_ := set $probes $field $probe }}{{ end }}
+  {{- end }}
+{{- end }}
+{{- with $probes }}{{ toYaml . }}{{ end }}
 {{- end }}
 
 {{/* Takes a user. Prints the source of a variable that holds the password. */}}

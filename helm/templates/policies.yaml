@@ -54,15 +54,17 @@ spec:
         - podSelector:
             matchLabels: {{- include "goatq.selector" . | nindent 14 }}
       ports:
-        - { port: controller, protocol: TCP }
-    {{- if .Values.plan.listeners.interbroker }}
+        {{- range .Values.plan.quorumListeners }}
+        - { port: {{ .port }}, protocol: TCP }
+        {{- end }}
+    {{- range pick .Values.plan.listeners "interbroker" "interbroker-new" }}
     - from:
         - podSelector:
-            matchLabels: {{- include "goatq.selector" . | nindent 14 }}
+            matchLabels: {{- include "goatq.selector" $ | nindent 14 }}
         - podSelector:
-            matchLabels: {{- include "goatq.adminSelector" . | nindent 14 }}
+            matchLabels: {{- include "goatq.adminSelector" $ | nindent 14 }}
       ports:
-        - { port: interbroker, protocol: TCP }
+        - { port: {{ .port }}, protocol: TCP }
     {{- end }}
     {{- if .Values.externalAccess.enabled }}
     - ports:

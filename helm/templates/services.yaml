@@ -11,7 +11,9 @@ spec:
   selector: {{- include "goatq.selector" . | nindent 4 }}
   ports:
     - { name: client, port: {{ .Values.listeners.client.containerPort }}, targetPort: client }
-    - { name: controller, port: {{ .Values.listeners.controller.containerPort }}, targetPort: controller }
+    {{- range .Values.plan.quorumListeners }}
+    - { name: {{ .port }}, port: {{ .containerPort }}, targetPort: {{ .port }} }
+    {{- end }}
     - { name: http, port: {{ .Values.http.port }}, targetPort: http }
 ---
 apiVersion: v1
@@ -30,7 +32,7 @@ spec:
     {{- end }}
   ports:
     - { name: client, port: {{ .Values.service.ports.client }}, targetPort: client }
-    {{- with .Values.plan.listeners.interbroker }}
+    {{- range pick .Values.plan.listeners "interbroker" "interbroker-new" }}
     # For the hooks.
-    - { name: interbroker, port: {{ .containerPort }}, targetPort: interbroker }
+    - { name: {{ .port }}, port: {{ .containerPort }}, targetPort: {{ .port }} }
     {{- end }}

@@ -7,6 +7,7 @@
 {{- $ownPool := printf "%s\napp.kubernetes.io/component: %s" $allNodes $role }}
 {{- /* A dedicated controller may share a Kubernetes node or zone with a broker. */}}
 {{- $spreadFrom := ternary $allNodes $ownPool $plan.pools.controller.isBroker }}
+{{- $maxWait := and $plan.clustered $pool.isBroker $.Values.rollingRestart.maxWaitSeconds | default 0 }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -18,7 +19,14 @@ metadata:
     goatq/nodes: {{ len $pool.ids | quote }}
     goatq/brokers: {{ quote $pool.isBroker }}
     goatq/replicated: {{ quote $plan.replicated }}
-    goatq/node-security: {{ include "goatq.nodeSecurity" $ | quote }}
+    goatq/node-security: {{ include "goatq.nodeSecurity" (list $ $plan.oldListener) | quote }}
+    {{- if $.Values.controller.autoJoin }}
+    goatq/auto-join: "true"
+    {{- end }}
+    {{- with $plan.step }}
+    goatq/migration-step: {{ . }}
+    goatq/migration-target: {{ include "goatq.migrationTarget" $ | quote }}
+    {{- end }}
 spec:
   replicas: {{ len $pool.ids }}
   {{- with $values.minId }}
@@ -50,11 +58,13 @@ spec:
       annotations:
         {{- /* Names that follow from the domain change together, so the first stands for all and growth restarts no pod. */}}
         {{- $external := and $pool.namedAfterPods (first $pool.external) | default $pool.external }}
-        checksum/config: {{ list (include "goatq.properties" (list $ $pool)) $external | toJson | sha256sum | quote }}
+        {{- /* A running node learns of new voters from the metadata. */}}
+        {{- $config := regexReplaceAll `controller.quorum.bootstrap.servers=.*` (include "goatq.properties" (list $ $pool)) "" }}
+        checksum/config: {{ list $config $external | toJson | sha256sum | quote }}
         {{- with $values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
       {{- include "goatq.podFields" (list $ $values) | nindent 6 }}
-      terminationGracePeriodSeconds: {{ $.Values.terminationGracePeriodSeconds }}
+      terminationGracePeriodSeconds: {{ add $.Values.terminationGracePeriodSeconds $maxWait }}
       {{- if $values.topologySpreadConstraints }}
       topologySpreadConstraints: {{- toYaml $values.topologySpreadConstraints | nindent 8 }}
       {{- else if $.Values.rack.fromTopologyLabel }}
@@ -89,9 +99,9 @@ spec:
             - /etc/goatq/goatq.properties
             - --set
             - node.id=$(POD_INDEX)
-            {{- if $pool.isBroker }}
+            {{- with include "goatq.advertisedListeners" (list $ $pool) }}
             - --set
-            - advertised.listeners={{ include "goatq.advertisedListeners" (list $ $pool) }}
+            - advertised.listeners={{ . }}
             {{- end }}
           env:
             - name: POD_NAME
@@ -112,8 +122,13 @@ spec:
             - name: GOATQ_CLUSTER_ID
               valueFrom: { secretKeyRef: { name: {{ quote . }}, key: cluster-id } }
             {{- end }}
+            {{- if $maxWait }}
+            {{- /* Older images ignore unknown keys only in variables with this prefix. */}}
+            - { name: KAFKA_CONTROLLED_SHUTDOWN_MAX_WAIT_MS, value: {{ mul $maxWait 1000 | quote }} }
+            - { name: KAFKA_CONTROLLED_SHUTDOWN_DNS_CACHE_MS, value: {{ mul $.Values.rollingRestart.dnsCacheSeconds 1000 | quote }} }
+            {{- end }}
             {{- /* A plaintext broker needs none of these, and an image of release a26beba would reject them. */}}
-            {{- if or $plan.listeners.interbroker (not $pool.isBroker) }}
+            {{- if or $plan.nodeListener.forNodes $plan.nodesLogIn (not $pool.isBroker) }}
             {{- $own := printf "$(POD_NAME).%s:%v" $plan.domain $plan.nodeListener.containerPort }}
             {{- include "goatq.adminEnv" (list $ (ternary $own "" $pool.isBroker)) | nindent 12 }}
             {{- end }}
@@ -128,16 +143,7 @@ spec:
             - { name: {{ $name }}, containerPort: {{ .containerPort }} }
             {{- end }}
             - { name: http, containerPort: {{ $.Values.http.port }} }
-          {{- $scheme := ternary "HTTP" "HTTPS" (empty $.Values.http.tls) }}
-          # A pod is ready once its replicas are in sync. That can take hours, so there is no startup probe to time
-          # out. /healthz reports a failed start.
-          readinessProbe:
-            httpGet: { path: /readyz, port: http, scheme: {{ $scheme }} }
-            periodSeconds: 5
-          livenessProbe:
-            httpGet: { path: /healthz, port: http, scheme: {{ $scheme }} }
-            periodSeconds: 10
-            failureThreshold: 6
+          {{- include "goatq.probes" (list $ $values) | nindent 10 }}
           terminationMessagePolicy: FallbackToLogsOnError
           resources: {{- toYaml $values.resources | nindent 12 }}
           securityContext: {{- toYaml $.Values.containerSecurityContext | nindent 12 }}

@@ -1,5 +1,6 @@
 """What the chart renders without a cluster."""
 
+import itertools
 import json
 import re
 import shutil
@@ -47,6 +48,9 @@ def test_objects_match_the_kubernetes_schemas(values):
         ('listeners.client.protocol=SASL_PLAINTEXT,sasl.interbroker.password=a"b', "double quote"),
         ("listeners.client.protocol=SASL_PLAINTEXT,sasl.interbroker.user=user1", "the nodes' own user"),
         ("authorization.enabled=true", "nodes that authenticate"),
+        ("authorization.enabled=true,listenerMigration.step=use", "complete listenerMigration"),
+        ("listenerMigration.step=open,http.port=9097", "uses 9097"),
+        ("controller.autoJoin=true,existingConfigmap=mine", "existingConfigmap replaces"),
         ("backup.enabled=true", "needs backup.location"),
         ("externalAccess.enabled=true", "0 addresses for 1 pods"),
     ],
@@ -56,7 +60,7 @@ def test_unworkable_values_are_refused(settings, message):
         render("--set", settings)
 
 
-@pytest.mark.parametrize("values", ["no-disk", "secure", "load-balancers"])
+@pytest.mark.parametrize("values", ["no-disk", "secure", "load-balancers", "migrated"])
 def test_reusing_the_last_releases_values_gives_the_same_objects(values, tmp_path):
     reused = shutil.copytree(CHART, tmp_path / "chart")
     shutil.copy(VALUES / "a26beba.yaml", reused / "values.yaml")
@@ -76,6 +80,82 @@ def test_three_nodes_get_a_stable_id_and_replicate():
     changed = properties(render(three, r"--set=config.min\.insync\.replicas=3"))
     assert changed == config | {"min.insync.replicas": "3"}
     assert properties(render(three, "--namespace=other"))["cluster.id"] != config["cluster.id"]
+
+
+def container(objects, name="goatq"):
+    return objects[f"StatefulSet/{name}"]["spec"]["template"]["spec"]["containers"][0]
+
+
+def test_probes_can_be_tuned_disabled_and_replaced():
+    objects = render(
+        "--set=broker.replicaCount=1,broker.livenessProbe.timeoutSeconds=3,broker.startupProbe.enabled=false",
+        "--set=broker.customReadinessProbe.tcpSocket.port=client",
+    )
+    default, changed = container(objects), container(objects, "goatq-broker")
+    paths = [default[f"{kind}Probe"]["httpGet"]["path"] for kind in ("startup", "liveness", "readiness")]
+    assert paths == ["/healthz", "/healthz", "/readyz"]
+    assert changed["livenessProbe"] == default["livenessProbe"] | {"timeoutSeconds": 3}
+    assert changed["readinessProbe"] == {"tcpSocket": {"port": "client"}}
+    assert "startupProbe" not in changed
+
+
+def test_the_grace_period_covers_a_brokers_wait_for_its_turn():
+    objects = render("-f", CHART / "values-production.yaml", "--set=rollingRestart.maxWaitSeconds=3600")
+    for name, grace, wait in [("goatq", 90, None), ("goatq-broker", 3690, "3600000")]:
+        env = {entry["name"]: entry.get("value") for entry in container(objects, name)["env"]}
+        assert env.get("KAFKA_CONTROLLED_SHUTDOWN_MAX_WAIT_MS") == wait
+        assert objects[f"StatefulSet/{name}"]["spec"]["template"]["spec"]["terminationGracePeriodSeconds"] == grace
+
+
+def upgrade(tmp_path, before, after, ready=3):
+    """Renders an upgrade of three nodes. A copy of the chart reads the installed StatefulSets from files."""
+    chart = shutil.copytree(CHART, tmp_path / "chart", dirs_exist_ok=True)
+    base = f"--set=controller.replicaCount=3,clusterId={'A' * 22}"
+    installed = render(base, f"--set={before}")["StatefulSet/goatq"]
+    installed["metadata"]["generation"] = 2
+    installed["status"] = {"observedGeneration": 2, "updatedReplicas": 3, "readyReplicas": ready}
+    (chart / "files/goatq").write_text(json.dumps(installed))
+    plan, lookup = chart / "templates/_plan.tpl", 'lookup "apps/v1" "StatefulSet" $.Release.Namespace $pool.name'
+    plan.write_text(plan.read_text().replace(lookup, '$.Files.Get (print "files/" $pool.name) | fromYaml'))
+    return installed, render(base, f"--set={before}", f"--set={after}", chart=chart)
+
+
+def test_new_controllers_join_without_a_restart_of_the_others(tmp_path):
+    installed, objects = upgrade(tmp_path, "controller.autoJoin=true", "controller.replicaCount=5")
+    assert objects["StatefulSet/goatq"]["spec"]["template"] == installed["spec"]["template"]
+    config = properties(objects)
+    assert config["controller.quorum.bootstrap.servers"].count(":9093") == 5
+    assert "controller.quorum.voters" not in config
+
+
+@pytest.mark.parametrize(("before", "after"), [("", "open"), ("open", "use"), ("use", "close"), ("close", "use")])
+def test_pods_of_adjacent_migration_steps_reach_each_other(before, after, tmp_path):
+    steps = [f"listenerMigration.step={step}" for step in (before, after)]
+    configs = [properties(render("--set=controller.replicaCount=3", f"--set={steps[0]}"))]
+    configs.append(properties(upgrade(tmp_path, *steps)[1]))
+    for caller, callee in itertools.product(configs, repeat=2):
+        port = caller["controller.quorum.voters"].rsplit(":", 1)[1]
+        assert f"{caller['controller.listener.names'].split(',')[0]}://0.0.0.0:{port}" in callee["listeners"].split(",")
+        assert f"{caller['inter.broker.listener.name']}://" in callee["listeners"]
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "ready", "message"),
+    [
+        ("controller.autoJoin=false", "controller.autoJoin=true,controller.replicaCount=5", 3, "upgrade of its own"),
+        ("controller.autoJoin=true", "controller.replicaCount=5", 2, "updated and ready"),
+        ("controller.autoJoin=true", "controller.autoJoin=false", 2, "updated and ready"),
+        ("controller.autoJoin=true", "controller.replicaCount=1", 3, "cannot change from 3 to 1"),
+        ("listenerMigration.step=", "listeners.client.protocol=SSL", 3, "except through listenerMigration"),
+        ("listenerMigration.step=", "listenerMigration.step=use", 3, "one at a time"),
+        ("listenerMigration.step=close", "listenerMigration.step=", 3, "one at a time"),
+        ("listenerMigration.step=open", "listenerMigration.step=use", 2, "updated and ready"),
+        ("listenerMigration.step=use", "listenerMigration.protocol=SSL", 3, "listenerMigration from SASL_SSL"),
+    ],
+)
+def test_skipped_steps_are_refused(before, after, ready, message, tmp_path):
+    with pytest.raises(CommandError, match=message):
+        upgrade(tmp_path, before, after, ready)
 
 
 def test_own_super_users_do_not_lock_out_the_nodes():

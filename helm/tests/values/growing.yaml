@@ -1,0 +1,2 @@
+controller: { autoJoin: true }
+listenerMigration: { step: open }
