@@ -12,6 +12,7 @@ mod lost_disks;
 mod min_insync;
 mod pipelined;
 mod racks;
+mod restarts;
 mod rolling;
 mod rot;
 mod support;
