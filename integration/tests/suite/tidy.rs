@@ -57,7 +57,10 @@ const PURE: &[&str] = &[
     "controller/src/raft/pieces.rs",
     "controller/src/recovery/plan.rs",
     "controller/src/record.rs",
+    "controller/src/addresses.rs",
+    "controller/src/readiness.rs",
     "controller/src/silence.rs",
+    "controller/src/stops.rs",
     "broker/src/coordinator/group",
     "broker/src/fetch/session.rs",
     "broker/src/fetch/planner.rs",
@@ -73,6 +76,7 @@ const PURE: &[&str] = &[
     "broker/src/cluster/probes/targets.rs",
     "broker/src/cluster/quorum/backoff.rs",
     "broker/src/cluster/quorum/identity.rs",
+    "broker/src/cluster/restarts/returns.rs",
 ];
 const IMPURE: &[&str] =
     &["tokio::", "std::fs::", "std::net::", "Instant::now", "SystemTime", "rand::", "std::thread", "std::env"];
