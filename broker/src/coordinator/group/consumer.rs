@@ -7,74 +7,31 @@
 //! therefore never has two owners, and unaffected members keep consuming. Each member's own epoch identifies stale
 //! requests.
 //!
-//! Durable state changes only through [`ConsumerGroup::replay`]. `heartbeat` and `leave` hold the logic, `subscription`
-//! resolves topics, and `records` defines the log formats. `classic` handles members that use the classic protocol, and
-//! `migration` converts groups between the protocols.
+//! Durable state changes only through [`ConsumerGroup::replay`]. `heartbeat` and `leave` hold the logic, and
+//! `subscription` and `resolve` find the subscribed topics. `classic` handles members that use the classic protocol,
+//! and `embedded` reads and writes their metadata.
 
-pub(crate) mod assignor;
+mod assignor;
 mod classic;
 mod describe;
+pub(super) mod embedded;
 mod heartbeat;
 mod leave;
-mod member;
-mod migration;
 mod offsets;
 mod reconcile;
-pub(super) mod records;
-mod subscription;
+mod resolve;
+pub(super) mod subscription;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytestring::ByteString;
 use goatq_protocol::Uuid;
 
-use assignor::Assignor;
-pub(crate) use member::{ClassicMetadata, CurrentAssignment, Partitions, Subscriber, iter_partitions};
-pub(crate) use records::Change;
+use super::records::consumer::Change;
+use super::state::consumer::{ConsumerState, CurrentAssignment, Subscriber};
+pub(crate) use super::state::partitions::{Partitions, iter_partitions};
 use subscription::CachedTopics;
-pub(super) use subscription::hash;
-
-/// Consumer group limits, from the broker configuration.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct ConsumerRules {
-    /// `group.consumer.session.timeout.ms`: applies to a member until its first heartbeat after the group is loaded.
-    pub(crate) session_timeout: Duration,
-    /// `group.consumer.max.size`.
-    pub(crate) max_members: usize,
-    /// `group.consumer.assignors`, never empty. The first is the default.
-    pub(crate) assignors: Vec<Assignor>,
-    /// Whether `group.consumer.migration.policy` allows upgrading non-empty classic groups.
-    pub(crate) upgrades: bool,
-    /// Whether the policy allows downgrading to a classic group.
-    pub(crate) downgrades: bool,
-}
-
-/// The state of a consumer group.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ConsumerState {
-    /// No members.
-    Empty,
-    /// The group epoch is ahead of the target assignment.
-    Assigning,
-    /// Members are converging on the target assignment.
-    Reconciling,
-    /// Every member has reached its target assignment.
-    Stable,
-}
-
-impl ConsumerState {
-    /// Returns Kafka's name for the state.
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::Empty => "Empty",
-            Self::Assigning => "Assigning",
-            Self::Reconciling => "Reconciling",
-            Self::Stable => "Stable",
-        }
-    }
-}
 
 /// A consumer group. A member exists if it has a [`Subscriber`] record; after compaction, its other records may be
 /// replayed in any order.
@@ -85,7 +42,7 @@ pub(super) struct ConsumerGroup {
     /// Hash of the subscribed topics' metadata at that epoch.
     topics_hash: i64,
     /// The epoch of the target assignment.
-    assignment_epoch: i32,
+    pub(super) assignment_epoch: i32,
     members: BTreeMap<ByteString, Arc<Subscriber>>,
     targets: BTreeMap<ByteString, Partitions>,
     current_assignments: BTreeMap<ByteString, CurrentAssignment>,
@@ -183,7 +140,7 @@ impl ConsumerGroup {
         self.current_assignments.get(id).cloned().unwrap_or_default()
     }
 
-    fn target(&self, id: &str) -> Partitions {
+    pub(super) fn target(&self, id: &str) -> Partitions {
         self.targets.get(id).cloned().unwrap_or_default()
     }
 

@@ -6,47 +6,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use bytestring::ByteString;
 
-use super::consumer::ConsumerRules;
 use super::error::GroupError;
-use super::member::Member;
-use super::records::GroupRecord;
+use super::records::{GroupRecord, consumer, share, streams};
 use super::request::{GroupResponse, JoinRefused, Joined};
-use super::shard::GroupShard;
+use super::rules::GroupRules;
+use super::state::classic::Member;
 use super::state::millis;
-use crate::coordinator::runtime::machine::{CallId, Effects, Now, Release, TimerChange};
-
-/// Group limits, from the broker configuration.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct GroupRules {
-    /// `group.min.session.timeout.ms`.
-    pub(crate) min_session_timeout_ms: i32,
-    /// `group.max.session.timeout.ms`.
-    pub(crate) max_session_timeout_ms: i32,
-    /// `group.initial.rebalance.delay.ms`.
-    pub(crate) initial_rebalance_delay: Duration,
-    /// `group.max.size`.
-    pub(crate) max_members: usize,
-    /// Maximum member ids per group that have been issued but not yet used to join. Kafka has no such limit.
-    pub(crate) max_pending_members: usize,
-    /// Maximum groups per shard. Kafka has no such limit.
-    pub(crate) max_groups: usize,
-    /// How long a new member's first JoinGroup may wait, during which it cannot heartbeat. Five minutes in Kafka.
-    pub(crate) new_member_timeout: Duration,
-    /// `offset.metadata.max.bytes`.
-    pub(crate) max_offset_metadata: usize,
-    /// `offsets.retention.minutes`, in milliseconds.
-    pub(crate) offsets_retention_ms: i64,
-    /// `offsets.retention.check.interval.ms`.
-    pub(crate) expiry_interval: Duration,
-    /// Consumer group limits.
-    pub(crate) consumers: ConsumerRules,
-    /// `group.share.max.size`.
-    pub(crate) max_share_members: usize,
-    /// `group.share.session.timeout.ms`: applies to a member until its first heartbeat after the group is loaded.
-    pub(crate) share_session_timeout: Duration,
-    /// `group.streams.session.timeout.ms`, which applies likewise.
-    pub(crate) streams_session_timeout: Duration,
-}
+use crate::coordinator::runtime::machine::{CallId, Now, Release, TimerChange};
 
 /// Identifies a timer.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -94,8 +60,19 @@ pub(crate) struct Replaced {
 pub(super) struct EventContext<'a> {
     pub(super) rules: &'a GroupRules,
     pub(super) now: Now,
-    pub(super) effects: Effects<GroupShard>,
+    pub(super) effects: GroupEffects,
     pub(super) counts: Counts,
+}
+
+/// The records, responses and timer changes of one event. The shard passes them to the runtime as
+/// [`Effects`](crate::coordinator::runtime::machine::Effects), which documents the fields.
+#[derive(Default)]
+pub(super) struct GroupEffects {
+    pub(super) records: Vec<GroupRecord>,
+    pub(super) divisible: bool,
+    pub(super) written: Option<Written>,
+    pub(super) replies: Vec<(CallId, GroupResponse, Release)>,
+    pub(super) timers: Vec<TimerChange<GroupTimer>>,
 }
 
 /// Metric increments from one event.
@@ -113,7 +90,7 @@ pub(super) struct Counts {
 
 impl<'a> EventContext<'a> {
     pub(super) fn new(rules: &'a GroupRules, now: Now) -> Self {
-        Self { rules, now, effects: Effects::default(), counts: Counts::default() }
+        Self { rules, now, effects: GroupEffects::default(), counts: Counts::default() }
     }
 
     /// Responds to a call immediately.
@@ -147,6 +124,22 @@ impl<'a> EventContext<'a> {
         self.effects.records.push(record);
     }
 
+    pub(super) fn write_consumer_changes(&mut self, group: &ByteString, changes: Vec<consumer::Change>) {
+        changes.into_iter().for_each(|change| self.write(GroupRecord::Consumer { group: group.clone(), change }));
+    }
+
+    pub(super) fn write_share_changes(&mut self, group: &ByteString, changes: Vec<share::Change>) {
+        changes.into_iter().for_each(|change| self.write(GroupRecord::Share { group: group.clone(), change }));
+    }
+
+    pub(super) fn write_streams_changes(
+        &mut self,
+        group: &ByteString,
+        changes: impl IntoIterator<Item = streams::Change>,
+    ) {
+        changes.into_iter().for_each(|change| self.write(GroupRecord::Streams { group: group.clone(), change }));
+    }
+
     pub(super) fn set_timer(&mut self, timer: GroupTimer, after: Duration) {
         self.effects.timers.push(TimerChange::Set(timer, self.now.monotonic.saturating_add(after)));
     }
@@ -163,5 +156,15 @@ impl<'a> EventContext<'a> {
 
     pub(super) fn cancel_session(&mut self, group: &ByteString, member: &ByteString) {
         self.cancel_timer(GroupTimer::Session(group.clone(), member.clone()));
+    }
+
+    /// Restarts a consumer group member's session timer.
+    pub(super) fn reset_consumer_session(
+        &mut self,
+        group: &ByteString,
+        member: &ByteString,
+        session_timeout: Duration,
+    ) {
+        self.set_timer(GroupTimer::Member(group.clone(), member.clone()), session_timeout);
     }
 }

@@ -1,5 +1,10 @@
 //! `__consumer_offsets` records in Kafka's formats: group metadata (key version 2) and committed offsets (key versions
-//! 0 and 1). Each of the other group types has its own `records` module.
+//! 0 and 1). Each of the other group types has a module of its own.
+
+mod codec;
+pub(super) mod consumer;
+pub(super) mod share;
+pub(super) mod streams;
 
 use std::sync::Arc;
 
@@ -7,16 +12,14 @@ use bytes::Bytes;
 use bytestring::ByteString;
 use goatq_protocol::Uuid;
 use goatq_protocol::message::internal::{
-    GroupMemberKey, GroupMetadataKey, GroupMetadataValue, GroupPartKey, MemberMetadata, OffsetCommitKey,
-    OffsetCommitValue, decode_versioned, encode_versioned, split_version,
+    GroupMetadataKey, GroupMetadataValue, MemberMetadata, OffsetCommitKey, OffsetCommitValue, decode_versioned,
+    split_version,
 };
-use goatq_protocol::wire::{DecodeError, EncodeError, Versioned};
+use goatq_protocol::wire::Versioned;
 
-use super::consumer::Change;
-use super::member::{Member, own, own_bytes};
-use super::state::Group;
-use super::{share, streams};
+use crate::coordinator::own::{own, own_bytes};
 use crate::coordinator::runtime::machine::{EncodedRecord, RecordError};
+use codec::{decode_error, write};
 
 /// Key version written for offsets.
 const OFFSET_KEY: i16 = 1;
@@ -77,30 +80,12 @@ pub(crate) struct StoredOffset {
 pub(crate) enum GroupRecord {
     Group { group: ByteString, value: Option<Arc<StoredGroup>> },
     Offset { group: ByteString, topic: ByteString, partition: i32, value: Option<StoredOffset> },
-    Consumer { group: ByteString, change: Change },
+    Consumer { group: ByteString, change: consumer::Change },
     Share { group: ByteString, change: share::Change },
     Streams { group: ByteString, change: streams::Change },
 }
 
 impl GroupRecord {
-    /// Builds the record for a group's current generation.
-    pub(super) fn group(group: &Group, assignment: impl Fn(&Member) -> Bytes) -> Self {
-        Self::Group { group: group.id.clone(), value: Some(Arc::new(group.to_stored(assignment))) }
-    }
-
-    /// Builds the record for a newly created, empty group.
-    pub(super) fn new_group(group: &Group) -> Self {
-        let value = StoredGroup {
-            protocol_type: None,
-            generation: 0,
-            protocol: None,
-            leader: None,
-            since_ms: group.since_ms,
-            members: Vec::new(),
-        };
-        Self::Group { group: group.id.clone(), value: Some(Arc::new(value)) }
-    }
-
     /// Builds a group tombstone.
     pub(super) fn group_tombstone(group: &ByteString) -> Self {
         Self::Group { group: group.clone(), value: None }
@@ -147,9 +132,17 @@ impl GroupRecord {
                 let value = value.map(read_group).transpose()?.map(Arc::new);
                 Ok(Some(Self::Group { group: own(&key.group), value }))
             }
-            FIRST_STREAMS_KEY.. => streams::Change::decode(version, body, value),
-            FIRST_SHARE_KEY..FIRST_STREAMS_KEY => share::Change::decode(version, body, value),
-            _ => Change::decode(version, body, value),
+            FIRST_STREAMS_KEY.. => {
+                Ok(streams::Change::decode(version, body, value)?
+                    .map(|(group, change)| Self::Streams { group, change }))
+            }
+            FIRST_SHARE_KEY..FIRST_STREAMS_KEY => {
+                Ok(share::Change::decode(version, body, value)?.map(|(group, change)| Self::Share { group, change }))
+            }
+            _ => {
+                Ok(consumer::Change::decode(version, body, value)?
+                    .map(|(group, change)| Self::Consumer { group, change }))
+            }
         }
     }
 }
@@ -228,33 +221,4 @@ fn read_group(bytes: &Bytes) -> Result<StoredGroup, RecordError> {
         since_ms: (value.current_state_timestamp >= 0).then_some(value.current_state_timestamp),
         members: members.collect(),
     })
-}
-
-pub(super) fn write<M: Versioned>(what: &'static str, message: &M, version: i16) -> Result<Bytes, RecordError> {
-    encode_versioned(message, version).map_err(|error: EncodeError| RecordError { what, why: error.to_string() })
-}
-
-pub(super) fn decode_error(what: &'static str) -> impl Fn(DecodeError) -> RecordError {
-    move |error| RecordError { what, why: error.to_string() }
-}
-
-/// Encodes the key of a consumer or share group record, per group or per member. `version` selects the record type.
-pub(super) fn part_key(group: &ByteString, member: Option<&ByteString>, version: i16) -> Result<Bytes, RecordError> {
-    let group_id = group.clone();
-    match member.cloned() {
-        Some(member_id) => write("group member key", &GroupMemberKey { group_id, member_id }, version),
-        None => write("group part key", &GroupPartKey { group_id }, version),
-    }
-}
-
-/// Decodes a per-group key into the group id.
-pub(super) fn read_part_key(key: Bytes, version: i16) -> Result<ByteString, RecordError> {
-    let key = GroupPartKey::from_bytes(key, version).map_err(decode_error("group part key"))?;
-    Ok(own(&key.group_id))
-}
-
-/// Decodes a per-member key into the group id and member id.
-pub(super) fn read_member_key(key: Bytes, version: i16) -> Result<(ByteString, ByteString), RecordError> {
-    let key = GroupMemberKey::from_bytes(key, version).map_err(decode_error("group member key"))?;
-    Ok((own(&key.group_id), own(&key.member_id)))
 }

@@ -1,5 +1,9 @@
 //! Group coordinator requests and responses, with one version-independent type per API.
 
+mod heartbeat;
+pub(crate) mod share;
+pub(crate) mod streams;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -7,22 +11,16 @@ use bytestring::ByteString;
 use goatq_controller::image::MetadataImage;
 use goatq_protocol::Uuid;
 
-use super::consumer::{ClassicMetadata, ConsumerState, CurrentAssignment, Partitions, Subscriber};
 use super::error::GroupError;
-use super::share::request::{ShareGroupRequest, ShareGroupResult};
-use super::state::GroupState;
-use super::streams::request::{StreamsRequest, StreamsResult};
+use super::state::classic::GroupState;
+pub(crate) use super::state::classic::Protocol;
+use super::state::consumer::{ClassicMetadata, ConsumerState, CurrentAssignment, Subscriber};
+use super::state::partitions::Partitions;
 use crate::config::group::MemberTimes;
 use crate::partition::TxnWriter;
-
-/// An embedded protocol that a member supports. Members list them in order of preference.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Protocol {
-    /// The protocol name. For consumers, the assignor name.
-    pub(crate) name: ByteString,
-    /// Opaque metadata for the group leader. For consumers, the subscription.
-    pub(crate) metadata: Bytes,
-}
+pub(crate) use heartbeat::HeartbeatResult;
+use share::{ShareGroupRequest, ShareGroupResult};
+use streams::{StreamsRequest, StreamsResult};
 
 /// JoinGroup.
 #[derive(Debug, Clone)]
@@ -287,15 +285,6 @@ pub(crate) struct ConsumerLeave {
     pub(crate) instance: Option<ByteString>,
     /// Whether this is a static member leaving temporarily.
     pub(crate) is_temporary: bool,
-}
-
-/// The result of a consumer or share group heartbeat.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct HeartbeatResult {
-    pub(crate) epoch: i32,
-    pub(crate) interval_ms: i32,
-    /// The member's assignment, if it needs to be sent.
-    pub(crate) assignment: Option<Partitions>,
 }
 
 /// A member as ConsumerGroupDescribe shows it.

@@ -9,48 +9,18 @@
 mod assignor;
 mod heartbeat;
 mod partitions;
-pub(super) mod records;
-pub(crate) mod request;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytestring::ByteString;
-use goatq_protocol::Uuid;
 
-use super::consumer::Partitions;
-pub(crate) use records::Change;
+use super::records::share::Change;
+pub(crate) use super::request::share as request;
+use super::state::share::{ShareAssignment, ShareMember, StatePartitions};
 
 /// Kafka's name for the share group assignor.
 pub(crate) const ASSIGNOR: &str = "simple";
-
-/// A member's metadata and subscription.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct ShareMember {
-    pub(crate) rack: Option<ByteString>,
-    pub(crate) client_id: ByteString,
-    pub(crate) client_host: ByteString,
-    pub(crate) topics: BTreeSet<ByteString>,
-}
-
-/// A member's current assignment.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct ShareAssignment {
-    /// The member epoch that its requests must carry.
-    pub(crate) epoch: i32,
-    /// The previous epoch, kept because the response carrying the new one may have been lost.
-    pub(crate) previous_epoch: i32,
-    pub(crate) partitions: Partitions,
-}
-
-/// Tracks which of the group's partitions have state on the share coordinator, with their topic names.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct StatePartitions {
-    /// Initialized partitions.
-    pub(crate) initialized: BTreeMap<Uuid, (ByteString, BTreeSet<i32>)>,
-    /// Topics whose state deletion was requested but not yet confirmed.
-    pub(crate) deleting: BTreeMap<Uuid, ByteString>,
-}
 
 /// A share group. Everything except `last_refresh` is durable and changes only through [`ShareGroup::replay`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -15,9 +15,6 @@ mod heartbeat;
 mod leave;
 mod offsets;
 mod reconcile;
-mod records;
-pub(crate) mod request;
-mod tasks;
 #[cfg(test)]
 mod tests;
 mod topics;
@@ -28,17 +25,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytestring::ByteString;
-use goatq_protocol::message::internal::{
-    StreamsGroupMemberMetadataValue as MemberMetadata, StreamsGroupMetadataValue as GroupMetadata,
-    StreamsGroupTargetAssignmentMetadataValue as TargetMetadata, StreamsGroupTopologyValue as Topology,
-};
-use goatq_protocol::message::streams_group_heartbeat::TaskOffset;
+use goatq_protocol::message::streams_group_heartbeat::{EndpointToPartitions, TaskOffset};
 use goatq_protocol::message::streams_group_topology_description_update::TopologyDescription;
+use goatq_protocol::wire::Versioned;
 
-use endpoints::Endpoints;
-use reconcile::CurrentAssignment;
-pub(crate) use records::Change;
-use tasks::Tasks;
+use super::error::GroupError;
+use super::records::streams::Change;
+pub(crate) use super::request::streams as request;
+use super::state::streams::{CurrentAssignment, GroupMetadata, MemberMetadata, TargetMetadata, Tasks, Topology};
+use crate::coordinator::own::own_bytes;
 use topics::ResolvedTopology;
 
 /// The group epoch and assignment epoch of a new group.
@@ -74,6 +69,23 @@ pub(super) struct VolatileState {
     request_description_after: Duration,
 }
 
+/// The volatile state of a shard's streams groups, by group id.
+pub(super) type VolatileStates = BTreeMap<ByteString, VolatileState>;
+
+impl VolatileState {
+    /// Discards the cached endpoints after a change of the group.
+    pub(super) fn clear_endpoints(&mut self) {
+        self.endpoints = None;
+    }
+}
+
+#[derive(Debug, Default)]
+struct Endpoints {
+    /// A checksum of the entries, or 0 without any. Members only echo it, and it stays valid on another coordinator.
+    epoch: i32,
+    entries: Vec<EndpointToPartitions>,
+}
+
 /// The changelog positions that a member last reported, including those of state that it only has on disk.
 #[derive(Debug, Clone, Default)]
 struct ReportedOffsets {
@@ -96,7 +108,7 @@ impl Default for StreamsGroup {
 
 impl StreamsGroup {
     /// Applies a log record.
-    fn replay(&mut self, change: Change) {
+    pub(super) fn replay(&mut self, change: Change) {
         fn set<V>(map: &mut BTreeMap<ByteString, V>, id: ByteString, value: Option<V>) {
             match value {
                 Some(value) => map.insert(id, value),
@@ -168,4 +180,10 @@ impl StreamsGroup {
 /// Returns the tombstones that delete a member.
 fn member_tombstones(id: &ByteString) -> [Change; 3] {
     [Change::Assignment(id.clone(), None), Change::Target(id.clone(), None), Change::Member(id.clone(), None)]
+}
+
+/// Copies a message into its own allocation, so that it does not keep a request buffer alive.
+fn deep_copy_message<M: Versioned>(message: &M) -> Result<M, GroupError> {
+    let bytes = message.to_bytes(0).map_err(|_| GroupError::Unexpected)?;
+    M::from_bytes(own_bytes(&bytes), 0).map_err(|_| GroupError::Unexpected)
 }

@@ -3,54 +3,20 @@
 //! Both receive the previous target assignment, to minimize movement, and each topic's partition count. Racks are
 //! ignored, as in Kafka since 4.0.
 
+mod assignee;
 mod range;
 mod uniform;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use bytestring::ByteString;
 use goatq_protocol::Uuid;
 
-use super::Partitions;
-
-/// A server-side assignor.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Assignor {
-    /// Balances partition counts across members, keeping existing assignments where possible.
-    Uniform,
-    /// Gives each member a contiguous range of every topic, so equal partition numbers are co-located.
-    Range,
-}
-
-/// The assignor's view of a member.
-#[derive(Debug)]
-pub(super) struct Assignee<'a> {
-    pub(super) id: &'a ByteString,
-    pub(super) instance: Option<&'a ByteString>,
-    /// The subscribed topics that exist.
-    pub(super) topics: BTreeSet<Uuid>,
-    /// The member's previous target assignment.
-    pub(super) previous: Partitions,
-}
+use crate::coordinator::group::rules::Assignor;
+use crate::coordinator::group::state::partitions::Partitions;
+pub(super) use assignee::Assignee;
 
 impl Assignor {
-    /// Looks up an assignor by the name used in `group.consumer.assignors` and in requests.
-    pub(crate) fn from_name(name: &str) -> Option<Self> {
-        match name {
-            "uniform" => Some(Self::Uniform),
-            "range" => Some(Self::Range),
-            _ => None,
-        }
-    }
-
-    /// Returns the assignor's name.
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::Uniform => "uniform",
-            Self::Range => "range",
-        }
-    }
-
     /// Computes each member's target assignment. `topics` maps every subscribed topic to its partition count.
     pub(super) fn assign(
         self,
@@ -66,6 +32,8 @@ impl Assignor {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use proptest::prelude::*;
 
     use super::*;

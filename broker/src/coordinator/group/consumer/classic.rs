@@ -8,65 +8,26 @@ use bytestring::ByteString;
 use goatq_controller::image::MetadataImage;
 
 use super::ConsumerGroup;
-use super::member::{ClassicMetadata, CurrentAssignment, MemberState, Subscriber, iter_partitions};
-use super::migration::{CONSUMER, by_id, decode_subscription, encode_classic_assignment};
+use super::embedded::{CONSUMER, by_id, decode_subscription, encode_classic_assignment};
 use crate::config::group::MemberTimes;
 use crate::coordinator::group::context::{EventContext, GroupTimer};
 use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::member::own_protocols;
 use crate::coordinator::group::request::{
-    ConsumerHeartbeat, GroupResponse, HeartbeatRequest, JoinRequest, Joined, Protocol, SyncRequest, Synced, TopicFilter,
+    ConsumerHeartbeat, HeartbeatRequest, JoinRequest, SyncRequest, Synced, TopicFilter,
 };
-use crate::coordinator::group::shard::GroupShard;
+use crate::coordinator::group::state::classic::{Protocol, deep_copy_protocols};
+use crate::coordinator::group::state::consumer::{ClassicMetadata, CurrentAssignment, MemberState, Subscriber};
 use crate::coordinator::group::state::millis;
+use crate::coordinator::group::state::partitions::iter_partitions;
 use crate::coordinator::own::own;
-use crate::coordinator::runtime::machine::CallId;
-
-impl GroupShard {
-    /// Handles JoinGroup for a consumer group.
-    pub(in crate::coordinator::group) fn join_consumers(
-        &mut self,
-        cx: &mut EventContext<'_>,
-        call: CallId,
-        request: &JoinRequest,
-    ) {
-        let Some(group) = self.consumers.get(&request.group) else { return };
-        let heartbeat = match group.as_heartbeat(request, &self.metadata) {
-            Ok(heartbeat) => heartbeat,
-            // Kafka returns an empty member id when it cannot parse the subscription.
-            Err(GroupError::Unexpected) => return cx.reject_join(call, GroupError::Unexpected, &ByteString::new()),
-            Err(error) => return cx.reject_join(call, error, &request.member),
-        };
-        let is_new = request.member.is_empty();
-        if is_new && request.instance.is_none() && request.requires_known_member_id {
-            return cx.reject_join(call, GroupError::MemberIdRequired, &own(&request.new_member));
-        }
-        let result = match self.process_heartbeat(cx, &heartbeat) {
-            Ok(result) => result,
-            Err(error) => return cx.reject_join(call, error, &request.member),
-        };
-        // The member must send SyncGroup within its rebalance timeout.
-        let (id, member) = (own(&request.group), own(&heartbeat.member));
-        cx.set_timer(GroupTimer::Rebalance(id.clone(), member.clone()), millis(request.rebalance_timeout_ms));
-        if let Some(group) = self.consumers.get_mut(&id) {
-            group.pending_classic.insert(member.clone());
-        }
-        let joined = Joined {
-            member,
-            generation: result.epoch,
-            protocol_type: Some(CONSUMER.into()),
-            protocol: request.protocols.first().map(|offer| own(&offer.name)),
-            leader: ByteString::new(),
-            skip_assignment: false,
-            members: Vec::new(),
-        };
-        cx.reply_committed(call, GroupResponse::Join(Ok(joined)));
-    }
-}
 
 impl ConsumerGroup {
     /// Translates a JoinGroup into the equivalent ConsumerGroupHeartbeat.
-    fn as_heartbeat(&self, request: &JoinRequest, image: &MetadataImage) -> Result<ConsumerHeartbeat, GroupError> {
+    pub(in crate::coordinator::group) fn as_heartbeat(
+        &self,
+        request: &JoinRequest,
+        image: &MetadataImage,
+    ) -> Result<ConsumerHeartbeat, GroupError> {
         if request.protocol_type != *CONSUMER || !self.supports(&request.member, &request.protocols) {
             return Err(GroupError::InconsistentProtocol);
         }
@@ -79,7 +40,7 @@ impl ConsumerGroup {
         let member = if request.member.is_empty() { &request.new_member } else { &request.member };
         let classic = ClassicMetadata {
             session_timeout_ms: request.session_timeout_ms,
-            protocols: own_protocols(&request.protocols),
+            protocols: deep_copy_protocols(&request.protocols),
         };
         Ok(ConsumerHeartbeat {
             group: request.group.clone(),
@@ -99,6 +60,11 @@ impl ConsumerGroup {
             image: request.image.clone(),
             classic: Some(classic),
         })
+    }
+
+    /// Records that a member has joined and must send SyncGroup before its rebalance timer fires.
+    pub(in crate::coordinator::group) fn expect_sync(&mut self, member: ByteString) {
+        self.pending_classic.insert(member);
     }
 
     /// Returns whether all other classic members support one of these protocols, which a later downgrade requires.

@@ -1,18 +1,11 @@
 //! ConsumerGroupDescribe.
 
-use super::{ConsumerGroup, ConsumerRules};
-use crate::coordinator::group::error::GroupError;
+use super::ConsumerGroup;
 use crate::coordinator::group::request::{DescribedConsumer, DescribedConsumers};
-use crate::coordinator::group::shard::GroupShard;
-
-impl GroupShard {
-    pub(in crate::coordinator::group) fn describe_consumers(&self, id: &str) -> Result<DescribedConsumers, GroupError> {
-        self.consumers.get(id).map(|group| group.describe(&self.rules.consumers)).ok_or(GroupError::GroupNotFound)
-    }
-}
+use crate::coordinator::group::rules::ConsumerRules;
 
 impl ConsumerGroup {
-    fn describe(&self, rules: &ConsumerRules) -> DescribedConsumers {
+    pub(in crate::coordinator::group) fn describe(&self, rules: &ConsumerRules) -> DescribedConsumers {
         let members = self.members.iter().map(|(id, subscriber)| DescribedConsumer {
             id: id.clone(),
             subscriber: subscriber.clone(),

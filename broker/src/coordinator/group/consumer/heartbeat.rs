@@ -6,27 +6,26 @@ use std::sync::Arc;
 use bytestring::ByteString;
 use goatq_controller::image::MetadataImage;
 
-use super::assignor::{Assignee, Assignor};
-use super::member::{CurrentAssignment, MemberState, Partitions, STATIC_LEAVE_EPOCH, Subscriber, is_subset};
-use super::migration::Upgrade;
+use super::assignor::Assignee;
 use super::reconcile::{TargetAssignment, reconcile_member};
 use super::subscription::{CachedTopics, Members, SubscribedTopics};
-use super::{Change, ConsumerGroup, ConsumerRules, member_tombstones};
+use super::{ConsumerGroup, member_tombstones};
 use crate::coordinator::group::context::{EventContext, GroupTimer};
 use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::records::GroupRecord;
-use crate::coordinator::group::request::{ConsumerHeartbeat, GroupResponse, HeartbeatResult};
-use crate::coordinator::group::shard::GroupShard;
+use crate::coordinator::group::records::consumer::Change;
+use crate::coordinator::group::request::{ConsumerHeartbeat, HeartbeatResult};
+use crate::coordinator::group::rules::{Assignor, ConsumerRules};
+use crate::coordinator::group::state::consumer::{CurrentAssignment, MemberState, STATIC_LEAVE_EPOCH, Subscriber};
 use crate::coordinator::group::state::millis;
+use crate::coordinator::group::state::partitions::{Partitions, is_subset};
 use crate::coordinator::own::own;
-use crate::coordinator::runtime::machine::CallId;
 
 /// The epoch of a new group.
 const FIRST_EPOCH: i32 = 1;
 
 /// The effects of one heartbeat.
 #[derive(Debug, Default)]
-struct HeartbeatEffects {
+pub(in crate::coordinator::group) struct HeartbeatEffects {
     changes: Vec<Change>,
     /// The member's new current assignment.
     current: CurrentAssignment,
@@ -48,95 +47,63 @@ struct ResolvedMember {
     replaces: Option<ByteString>,
 }
 
-impl GroupShard {
-    /// Handles a heartbeat from a joining or existing member.
-    pub(in crate::coordinator::group) fn consumer_heartbeat(
-        &mut self,
-        cx: &mut EventContext<'_>,
-        call: CallId,
-        request: &ConsumerHeartbeat,
-    ) {
-        self.update_metadata(&request.image);
-        match self.process_heartbeat(cx, request) {
-            Ok(result) => cx.reply_committed(call, GroupResponse::ConsumerHeartbeat(Ok(result))),
-            Err(error) => cx.reply(call, GroupResponse::ConsumerHeartbeat(Err(error))),
-        }
+impl HeartbeatEffects {
+    /// Returns whether the heartbeat writes records.
+    pub(in crate::coordinator::group) fn has_changes(&self) -> bool {
+        !self.changes.is_empty()
     }
 
-    /// Applies a heartbeat and returns the response to send once its records are committed.
-    pub(super) fn process_heartbeat(
-        &mut self,
+    /// Writes the records, sets the member's timers and returns the response. `group` is `None` for a new group.
+    pub(in crate::coordinator::group) fn apply(
+        self,
         cx: &mut EventContext<'_>,
+        id: &ByteString,
         request: &ConsumerHeartbeat,
-    ) -> Result<HeartbeatResult, GroupError> {
-        let id = own(&request.group);
-        let upgraded = self.admit_consumer(request)?;
-        let new = ConsumerGroup { epoch: FIRST_EPOCH, ..ConsumerGroup::default() };
-        let group = upgraded.as_ref().map(|(group, _)| group).or(self.consumers.get(&id)).unwrap_or(&new);
-        let effects = group.compute_heartbeat(&cx.rules.consumers, request, &self.metadata)?;
-        if self.groups.get(&id).is_some_and(|classic| classic.stored.is_some()) && !effects.changes.is_empty() {
-            cx.write(GroupRecord::group_tombstone(&id));
-        }
-        // There can be many target records, so the write may be split; missing targets are recomputed. An upgrade must
-        // be atomic.
-        cx.effects.divisible = upgraded.is_none();
-        if let Some((group, upgrade_records)) = upgraded {
-            tracing::info!(group = %id, members = group.member_count(), "upgraded classic group to the consumer protocol");
-            group.start_member_timers(cx, &id);
-            cx.write_consumer_changes(&id, upgrade_records);
-        }
+        group: Option<&mut ConsumerGroup>,
+    ) -> HeartbeatResult {
         let member = own(&request.member);
-        cx.reset_consumer_session(&id, &member, request.timeouts.session_timeout);
+        cx.reset_consumer_session(id, &member, request.timeouts.session_timeout);
         let rebalance = GroupTimer::Rebalance(id.clone(), member.clone());
-        match effects.current.state {
-            MemberState::Revoking if effects.assignment_changed => {
-                cx.set_timer(rebalance, millis(effects.rebalance_timeout_ms))
+        match self.current.state {
+            MemberState::Revoking if self.assignment_changed => {
+                cx.set_timer(rebalance, millis(self.rebalance_timeout_ms))
             }
             MemberState::Revoking => {}
             MemberState::Stable | MemberState::Waiting => cx.cancel_timer(rebalance),
         }
-        cx.counts.rebalances += u64::from(effects.bumped);
-        cx.write_consumer_changes(&id, effects.changes);
-        if let Some(group) = self.consumers.get_mut(&id) {
-            group.cached_topics = effects.cached_topics;
+        cx.counts.rebalances += u64::from(self.bumped);
+        cx.write_consumer_changes(id, self.changes);
+        if let Some(group) = group {
+            group.cached_topics = self.cached_topics;
         }
-        Ok(HeartbeatResult {
-            epoch: effects.current.epoch,
+        HeartbeatResult {
+            epoch: self.current.epoch,
             interval_ms: request.timeouts.heartbeat_interval_ms,
-            assignment: (effects.assignment_changed || request.is_full()).then_some(effects.current.assigned),
-        })
-    }
-
-    /// Checks that the group exists or can be created. Returns the upgrade to apply first if it is a non-empty classic
-    /// group.
-    fn admit_consumer(&self, request: &ConsumerHeartbeat) -> Result<Option<Upgrade>, GroupError> {
-        if let Some(group) = self.consumers.get(&request.group) {
-            self.admit_member(group, request)?;
-            return Ok(None);
+            assignment: (self.assignment_changed || request.is_full()).then_some(self.current.assigned),
         }
-        if request.epoch != 0 || self.shares.contains_key(&request.group) || self.streams.contains_key(&request.group) {
-            return Err(GroupError::GroupNotFound);
-        }
-        let upgraded = self.upgraded(&request.group)?;
-        match &upgraded {
-            Some((group, _)) => self.admit_member(group, request)?,
-            None if self.is_full() => return Err(GroupError::GroupFull),
-            None => {}
-        }
-        Ok(upgraded)
-    }
-
-    fn admit_member(&self, group: &ConsumerGroup, request: &ConsumerHeartbeat) -> Result<(), GroupError> {
-        let is_returning =
-            request.instance.as_ref().is_some_and(|instance| group.static_members.contains_key(instance));
-        let is_known = is_returning || group.members.contains_key(&request.member);
-        let is_full = group.member_count() >= self.rules.consumers.max_members;
-        if is_full && !is_known { Err(GroupError::GroupFull) } else { Ok(()) }
     }
 }
 
 impl ConsumerGroup {
-    fn compute_heartbeat(
+    /// Returns the group that the first member joins.
+    pub(in crate::coordinator::group) fn first() -> Self {
+        Self { epoch: FIRST_EPOCH, ..Self::default() }
+    }
+
+    /// Checks that the group has capacity for the member.
+    pub(in crate::coordinator::group) fn admit(
+        &self,
+        rules: &ConsumerRules,
+        request: &ConsumerHeartbeat,
+    ) -> Result<(), GroupError> {
+        let is_returning = request.instance.as_ref().is_some_and(|instance| self.static_members.contains_key(instance));
+        let is_known = is_returning || self.members.contains_key(&request.member);
+        let is_full = self.member_count() >= rules.max_members;
+        if is_full && !is_known { Err(GroupError::GroupFull) } else { Ok(()) }
+    }
+
+    /// Computes the effects of a heartbeat without changing the group.
+    pub(in crate::coordinator::group) fn compute_heartbeat(
         &self,
         rules: &ConsumerRules,
         request: &ConsumerHeartbeat,
@@ -144,15 +111,15 @@ impl ConsumerGroup {
     ) -> Result<HeartbeatEffects, GroupError> {
         let found = self.resolve_member(request)?;
         let id = own(&request.member);
-        let mut compute_heartbeat = HeartbeatEffects::default();
-        compute_heartbeat.changes.extend(found.replaces.iter().flat_map(member_tombstones));
+        let mut effects = HeartbeatEffects::default();
+        effects.changes.extend(found.replaces.iter().flat_map(member_tombstones));
         let known = found.before.clone().unwrap_or_default();
         // A joining member sends all fields, so nothing is inherited.
         let base = if request.epoch == 0 { Arc::default() } else { known.clone() };
         let updated = Arc::new(request.applied_to(&base));
-        compute_heartbeat.rebalance_timeout_ms = updated.rebalance_timeout_ms;
+        effects.rebalance_timeout_ms = updated.rebalance_timeout_ms;
         if found.before.is_none() || found.replaces.is_some() || *updated != *known {
-            compute_heartbeat.changes.push(Change::Member(id.clone(), Some(updated.clone())));
+            effects.changes.push(Change::Member(id.clone(), Some(updated.clone())));
         }
         let members = || -> Members<'_> {
             let others = self
@@ -170,25 +137,25 @@ impl ConsumerGroup {
             // The log may have refused the assignment that took a denied topic away.
             || found.target.keys().any(|topic| topics.is_denied(&id, topic));
         let epoch = self.epoch.saturating_add(i32::from(bumps));
-        compute_heartbeat.cached_topics = Some(CachedTopics { at: image.changed_index, epoch, topics: topics.clone() });
-        compute_heartbeat.bumped = bumps;
+        effects.cached_topics = Some(CachedTopics { at: image.changed_index, epoch, topics: topics.clone() });
+        effects.bumped = bumps;
         if bumps || is_new || topics_changed {
-            compute_heartbeat.changes.push(Change::Epoch(Some((epoch, topics.hash))));
+            effects.changes.push(Change::Epoch(Some((epoch, topics.hash))));
         }
         let mut target = found.target;
         if found.replaces.is_some() {
-            compute_heartbeat.changes.push(Change::Target(id.clone(), Some(target.clone())));
+            effects.changes.push(Change::Target(id.clone(), Some(target.clone())));
         }
         let assigned_epoch = if epoch > self.assignment_epoch {
             let mut targets = self.assign(rules, &members(), &topics, (&id, &target));
             for (member_id, new) in &targets {
                 let before = if *member_id == id { Some(&target) } else { self.targets.get(member_id) };
                 if before != Some(new) || (*member_id == id && found.before.is_none()) {
-                    compute_heartbeat.changes.push(Change::Target(member_id.clone(), Some(new.clone())));
+                    effects.changes.push(Change::Target(member_id.clone(), Some(new.clone())));
                 }
             }
             target = targets.remove(&id).unwrap_or_default();
-            compute_heartbeat.changes.push(Change::AssignedEpoch(Some(epoch)));
+            effects.changes.push(Change::AssignedEpoch(Some(epoch)));
             epoch
         } else {
             self.assignment_epoch
@@ -199,12 +166,12 @@ impl ConsumerGroup {
             let owner = self.owners.get(&(topic, partition));
             owner.is_some_and(|owner| *owner != id && Some(owner) != found.replaces.as_ref())
         };
-        compute_heartbeat.current = reconcile_member(&found.current, &goal, request.owned.as_ref(), is_taken);
-        if compute_heartbeat.current != found.current || found.replaces.is_some() {
-            compute_heartbeat.changes.push(Change::CurrentAssignment(id, Some(compute_heartbeat.current.clone())));
+        effects.current = reconcile_member(&found.current, &goal, request.owned.as_ref(), is_taken);
+        if effects.current != found.current || found.replaces.is_some() {
+            effects.changes.push(Change::CurrentAssignment(id, Some(effects.current.clone())));
         }
-        compute_heartbeat.assignment_changed = compute_heartbeat.current.assigned != found.current.assigned;
-        Ok(compute_heartbeat)
+        effects.assignment_changed = effects.current.assigned != found.current.assigned;
+        Ok(effects)
     }
 
     /// Resolves the requesting member, validating its instance id and epoch.

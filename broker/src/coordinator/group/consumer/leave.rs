@@ -4,79 +4,70 @@ use std::time::Duration;
 
 use bytestring::ByteString;
 
-use super::member::{CurrentAssignment, Partitions, STATIC_LEAVE_EPOCH};
-use super::{Change, ConsumerGroup, member_tombstones};
+use super::{ConsumerGroup, member_tombstones};
 use crate::coordinator::group::context::{EventContext, GroupTimer};
 use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::records::GroupRecord;
-use crate::coordinator::group::request::{ConsumerLeave, GroupResponse, HeartbeatResult, LeavingMember};
-use crate::coordinator::group::shard::GroupShard;
+use crate::coordinator::group::records::consumer::Change;
+use crate::coordinator::group::request::{ConsumerLeave, HeartbeatResult, LeavingMember};
+use crate::coordinator::group::state::consumer::{CurrentAssignment, STATIC_LEAVE_EPOCH};
 use crate::coordinator::group::state::millis;
+use crate::coordinator::group::state::partitions::Partitions;
 use crate::coordinator::own::own;
-use crate::coordinator::runtime::machine::CallId;
 
 /// Delay before retrying a member removal whose write failed.
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
-impl GroupShard {
+impl ConsumerGroup {
     /// Handles a leave heartbeat.
-    pub(in crate::coordinator::group) fn consumer_leave(
-        &mut self,
+    pub(in crate::coordinator::group) fn leave(
+        &self,
         cx: &mut EventContext<'_>,
-        call: CallId,
         request: &ConsumerLeave,
-    ) {
+    ) -> Result<HeartbeatResult, GroupError> {
+        self.check_identity(&request.member, request.instance.as_ref())?;
         let (id, member) = (own(&request.group), own(&request.member));
-        let group = self.consumers.get(&id).ok_or(GroupError::GroupNotFound);
-        let left = group
-            .and_then(|group| group.check_identity(&request.member, request.instance.as_ref()).map(|()| group))
-            .map(|group| {
-                if request.is_temporary {
-                    // The static member keeps its partitions until its session expires.
-                    let mut current = group.current_assignment(&member);
-                    // Its successor joins with epoch 0 and owns the partitions from then on.
-                    current.assignment_epochs.values_mut().for_each(|epoch| *epoch = 0);
-                    let away = CurrentAssignment { epoch: STATIC_LEAVE_EPOCH, revoking: Partitions::new(), ..current }
-                        .with_assignment_epochs();
-                    cx.write_consumer_changes(&id, vec![Change::CurrentAssignment(member.clone(), Some(away))]);
-                    return STATIC_LEAVE_EPOCH;
-                }
-                group.drop_member(cx, &id, &member, "member left the group");
-                -1
-            });
-        let result = left.map(|epoch| HeartbeatResult { epoch, interval_ms: 0, assignment: None });
-        cx.reply_committed(call, GroupResponse::ConsumerHeartbeat(result));
+        let epoch = if request.is_temporary {
+            // The static member keeps its partitions until its session expires.
+            let mut current = self.current_assignment(&member);
+            // Its successor joins with epoch 0 and owns the partitions from then on.
+            current.assignment_epochs.values_mut().for_each(|epoch| *epoch = 0);
+            let away = CurrentAssignment { epoch: STATIC_LEAVE_EPOCH, revoking: Partitions::new(), ..current }
+                .with_assignment_epochs();
+            cx.write_consumer_changes(&id, vec![Change::CurrentAssignment(member, Some(away))]);
+            STATIC_LEAVE_EPOCH
+        } else {
+            self.drop_member(cx, &id, &member, "member left the group");
+            -1
+        };
+        Ok(HeartbeatResult { epoch, interval_ms: 0, assignment: None })
     }
 
     /// Handles a member's session timeout.
-    pub(in crate::coordinator::group) fn on_consumer_session_timeout(
+    pub(in crate::coordinator::group) fn on_session_timeout(
         &self,
         cx: &mut EventContext<'_>,
         id: &ByteString,
         member: &ByteString,
     ) {
-        if let Some(group) = self.consumers.get(id).filter(|group| group.members.contains_key(member)) {
-            group.drop_member(cx, id, member, "session timeout expired");
+        if self.members.contains_key(member) {
+            self.drop_member(cx, id, member, "session timeout expired");
         }
     }
 
     /// Handles a member's rebalance timeout.
-    pub(in crate::coordinator::group) fn on_consumer_rebalance_timeout(
+    pub(in crate::coordinator::group) fn on_rebalance_timeout(
         &self,
         cx: &mut EventContext<'_>,
         id: &ByteString,
         member: &ByteString,
     ) {
-        let Some(group) = self.consumers.get(id) else { return };
-        if group.pending_classic.contains(member) {
-            group.drop_member(cx, id, member, "no JoinGroup or SyncGroup within the rebalance timeout");
-        } else if !group.current_assignment(member).revoking.is_empty() {
-            group.drop_member(cx, id, member, "partitions not revoked within the rebalance timeout");
+        if self.pending_classic.contains(member) {
+            self.drop_member(cx, id, member, "no JoinGroup or SyncGroup within the rebalance timeout");
+        } else if !self.current_assignment(member).revoking.is_empty() {
+            self.drop_member(cx, id, member, "partitions not revoked within the rebalance timeout");
         }
     }
-}
 
-impl ConsumerGroup {
     /// Handles LeaveGroup, which administrators use to remove members. Static members may be identified by instance id
     /// alone.
     pub(in crate::coordinator::group) fn remove_all(
@@ -132,21 +123,5 @@ impl ConsumerGroup {
                 );
             }
         }
-    }
-}
-
-impl EventContext<'_> {
-    /// Restarts a member's session timer.
-    pub(super) fn reset_consumer_session(
-        &mut self,
-        group: &ByteString,
-        member: &ByteString,
-        session_timeout: Duration,
-    ) {
-        self.set_timer(GroupTimer::Member(group.clone(), member.clone()), session_timeout);
-    }
-
-    pub(in crate::coordinator::group) fn write_consumer_changes(&mut self, group: &ByteString, changes: Vec<Change>) {
-        changes.into_iter().for_each(|change| self.write(GroupRecord::Consumer { group: group.clone(), change }));
     }
 }

@@ -2,9 +2,10 @@
 
 use goatq_controller::image::MetadataImage;
 
-use super::{ConsumerGroup, CurrentAssignment};
+use super::ConsumerGroup;
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::request::{CommitRequest, FetchRequest};
+use crate::coordinator::group::state::consumer::CurrentAssignment;
 
 impl ConsumerGroup {
     /// Validates an offset commit. A member needs its current epoch, or an older one if it has owned the partitions

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use goatq_protocol::Uuid;
 
-use super::member::{CurrentAssignment, MemberState, Partitions};
+use crate::coordinator::group::state::consumer::{CurrentAssignment, MemberState};
+use crate::coordinator::group::state::partitions::Partitions;
 
 /// A member's target assignment and its epoch.
 pub(super) struct TargetAssignment<'a> {

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytestring::ByteString;
 use goatq_protocol::Uuid;
 
-use crate::coordinator::group::consumer::Partitions;
+use crate::coordinator::group::state::partitions::Partitions;
 
 /// Computes each member's assignment. The result is deterministic for given members and partitions.
 pub(super) fn assign(

@@ -10,23 +10,24 @@ use goatq_protocol::Uuid;
 
 use super::assignor::assign;
 use super::partitions::SubscribedPartitions;
-use super::request::{
+use super::{ShareGroup, member_tombstones};
+use crate::coordinator::group::context::{EventContext, GroupTimer};
+use crate::coordinator::group::error::GroupError;
+use crate::coordinator::group::records::share::Change;
+use crate::coordinator::group::request::HeartbeatResult;
+use crate::coordinator::group::request::share::{
     ShareGroupDescription, ShareGroupResponse, ShareHeartbeat, ShareHeartbeatResult, ShareMemberDescription,
     UninitializedPartitions,
 };
-use super::{Change, ShareAssignment, ShareGroup, ShareMember, member_tombstones};
-use crate::coordinator::group::consumer::Partitions;
-use crate::coordinator::group::context::{EventContext, GroupTimer};
-use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::request::HeartbeatResult;
-use crate::coordinator::group::shard::GroupShard;
+use crate::coordinator::group::state::partitions::Partitions;
+use crate::coordinator::group::state::share::{ShareAssignment, ShareMember};
 use crate::coordinator::own::own;
 
 /// Delay before retrying a member removal whose write failed.
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
 /// The effects of one heartbeat.
-struct HeartbeatEffects {
+pub(in crate::coordinator::group) struct HeartbeatEffects {
     changes: Vec<Change>,
     assignment: ShareAssignment,
     /// Whether the response must include the assignment.
@@ -37,93 +38,86 @@ struct HeartbeatEffects {
     last_refresh: (i64, i32),
 }
 
-impl GroupShard {
-    pub(super) fn share_heartbeat(
-        &mut self,
+impl HeartbeatEffects {
+    /// Writes the records, sets the member's timer and returns the response. `group` is `None` for a new group.
+    pub(in crate::coordinator::group) fn apply(
+        self,
         cx: &mut EventContext<'_>,
         request: &ShareHeartbeat,
-    ) -> Result<ShareGroupResponse, GroupError> {
-        self.admit_share_member(request)?;
-        self.update_metadata(&request.image);
+        group: Option<&mut ShareGroup>,
+    ) -> ShareGroupResponse {
         let id = own(&request.group);
-        let new = ShareGroup::default();
-        let effects = self.shares.get(&id).unwrap_or(&new).compute_heartbeat(request, &self.metadata)?;
         cx.set_timer(GroupTimer::Member(id.clone(), own(&request.member)), request.timeouts.session_timeout);
-        cx.counts.rebalances += u64::from(effects.bumped);
-        cx.write_share_changes(&id, effects.changes);
-        if let Some(group) = self.shares.get_mut(&id) {
-            group.last_refresh = Some(effects.last_refresh);
+        cx.counts.rebalances += u64::from(self.bumped);
+        cx.write_share_changes(&id, self.changes);
+        if let Some(group) = group {
+            group.last_refresh = Some(self.last_refresh);
         }
         let result = HeartbeatResult {
-            epoch: effects.assignment.epoch,
+            epoch: self.assignment.epoch,
             interval_ms: request.timeouts.heartbeat_interval_ms,
-            assignment: effects.send_assignment.then_some(effects.assignment.partitions),
+            assignment: self.send_assignment.then_some(self.assignment.partitions),
         };
-        Ok(ShareGroupResponse::Heartbeat(ShareHeartbeatResult { result, missing: effects.missing }))
+        ShareGroupResponse::Heartbeat(ShareHeartbeatResult { result, missing: self.missing })
+    }
+}
+
+impl ShareGroup {
+    /// Checks that the group has capacity for the member.
+    pub(in crate::coordinator::group) fn admit(
+        &self,
+        member: &ByteString,
+        max_members: usize,
+    ) -> Result<(), GroupError> {
+        let is_full = self.member_count() >= max_members;
+        if is_full && !self.members.contains_key(member) { Err(GroupError::GroupFull) } else { Ok(()) }
     }
 
-    /// Checks that the group exists or can be created, and has capacity for the member.
-    fn admit_share_member(&self, request: &ShareHeartbeat) -> Result<(), GroupError> {
-        if let Some(group) = self.shares.get(&request.group) {
-            let is_full = group.member_count() >= self.rules.max_share_members;
-            let is_known = group.members.contains_key(&request.member);
-            return if is_full && !is_known { Err(GroupError::GroupFull) } else { Ok(()) };
-        }
-        if request.epoch != 0 || self.has_group(&request.group) {
-            return Err(GroupError::GroupNotFound);
-        }
-        if self.is_full() { Err(GroupError::GroupFull) } else { Ok(()) }
-    }
-
-    pub(super) fn share_leave(
+    pub(in crate::coordinator::group) fn leave(
         &self,
         cx: &mut EventContext<'_>,
         id: &ByteString,
         member: &ByteString,
     ) -> Result<ShareGroupResponse, GroupError> {
-        let group = self.shares.get(id).ok_or(GroupError::GroupNotFound)?;
-        if !group.members.contains_key(member) {
+        if !self.members.contains_key(member) {
             return Err(GroupError::UnknownMember);
         }
-        group.drop_member(cx, &own(id), &own(member), "member left the group");
+        self.drop_member(cx, &own(id), &own(member), "member left the group");
         let result = HeartbeatResult { epoch: -1, interval_ms: 0, assignment: None };
         Ok(ShareGroupResponse::Heartbeat(ShareHeartbeatResult { result, missing: UninitializedPartitions::default() }))
     }
 
     /// Handles a member's session timeout.
-    pub(in crate::coordinator::group) fn on_share_session_timeout(
+    pub(in crate::coordinator::group) fn on_session_timeout(
         &self,
         cx: &mut EventContext<'_>,
         id: &ByteString,
         member: &ByteString,
     ) {
-        if let Some(group) = self.shares.get(id).filter(|group| group.members.contains_key(member)) {
-            group.drop_member(cx, id, member, "session timeout expired");
+        if self.members.contains_key(member) {
+            self.drop_member(cx, id, member, "session timeout expired");
         }
     }
 
-    pub(super) fn describe_shares(&self, id: &str) -> Result<ShareGroupResponse, GroupError> {
-        let group = self.shares.get(id).ok_or(GroupError::GroupNotFound)?;
-        let members = group.members.iter().map(|(id, metadata)| ShareMemberDescription {
+    pub(in crate::coordinator::group) fn describe(&self) -> ShareGroupResponse {
+        let members = self.members.iter().map(|(id, metadata)| ShareMemberDescription {
             id: id.clone(),
             metadata: metadata.clone(),
-            assignment: group.assignment(id),
+            assignment: self.assignment(id),
         });
-        Ok(ShareGroupResponse::Described(ShareGroupDescription {
-            state: group.state(),
-            epoch: group.epoch,
+        ShareGroupResponse::Described(ShareGroupDescription {
+            state: self.state(),
+            epoch: self.epoch,
             members: members.collect(),
-            states: group.states.clone(),
-        }))
+            states: self.states.clone(),
+        })
     }
-}
 
-impl ShareGroup {
     fn assignment(&self, id: &str) -> ShareAssignment {
         self.assignments.get(id).cloned().unwrap_or_default()
     }
 
-    fn compute_heartbeat(
+    pub(in crate::coordinator::group) fn compute_heartbeat(
         &self,
         request: &ShareHeartbeat,
         image: &MetadataImage,

@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 use bytestring::ByteString;
 use goatq_protocol::message::streams_group_heartbeat::TaskOffset;
 
-use super::tasks::{TaskId, Tasks};
 use super::topics::TaskCount;
+use crate::coordinator::group::state::streams::{TaskId, Tasks};
 
 /// Kafka's name for this assignor.
 pub(super) const NAME: &str = "sticky";

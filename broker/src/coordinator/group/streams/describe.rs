@@ -6,30 +6,33 @@ use goatq_protocol::message::StreamsGroupTopologyDescriptionUpdateRequest;
 use goatq_protocol::message::streams_group_describe::{Assignment, DescribedGroup, Member, Subtopology, Topology};
 use goatq_protocol::message::streams_group_heartbeat::TopicInfo;
 
-use super::records::own_message;
-use super::request::{StreamsError, StreamsResponse, StreamsResult};
-use super::tasks::{Tasks, encode};
-use super::{StreamsGroup, VolatileState, assignor};
+use super::{StreamsGroup, VolatileState, VolatileStates, assignor, deep_copy_message};
 use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::shard::GroupShard;
+use crate::coordinator::group::request::streams::{StreamsError, StreamsResponse, StreamsResult};
+use crate::coordinator::group::state::streams::{Tasks, encode};
+use crate::coordinator::own::own;
 
 /// Values of `topology_description_status`.
 const NOT_REQUESTED: i8 = 0;
 const NOT_STORED: i8 = 1;
 const AVAILABLE: i8 = 3;
 
-impl GroupShard {
-    pub(super) fn describe_streams(&self, id: &ByteString, with_description: bool) -> StreamsResult {
-        let group = self.streams.get(id).ok_or(GroupError::GroupNotFound)?;
-        let volatile = self.streams_volatile.get(id);
+impl StreamsGroup {
+    pub(in crate::coordinator::group) fn describe(
+        &self,
+        id: &ByteString,
+        with_description: bool,
+        volatile: Option<&VolatileState>,
+        image: &MetadataImage,
+    ) -> StreamsResponse {
         let description = volatile.filter(|_| with_description).and_then(|volatile| volatile.description.clone());
-        Ok(StreamsResponse::Describe(Box::new(DescribedGroup {
+        StreamsResponse::Describe(Box::new(DescribedGroup {
             group_id: id.clone(),
-            group_state: group.state().into(),
-            group_epoch: group.metadata.epoch,
-            assignment_epoch: group.target_metadata.assignment_epoch,
-            topology: Some(group.describe_topology(&self.metadata)),
-            members: group.describe_members(volatile),
+            group_state: self.state().into(),
+            group_epoch: self.metadata.epoch,
+            assignment_epoch: self.target_metadata.assignment_epoch,
+            topology: Some(self.describe_topology(image)),
+            members: self.describe_members(volatile),
             topology_description_status: match description {
                 Some(_) => AVAILABLE,
                 None if with_description => NOT_STORED,
@@ -38,27 +41,25 @@ impl GroupShard {
             topology_description: description,
             assignor_name: Some(assignor::NAME.into()),
             ..DescribedGroup::default()
-        })))
+        }))
     }
 
-    pub(super) fn update_topology_description(
-        &mut self,
+    pub(in crate::coordinator::group) fn update_topology_description(
+        &self,
         request: &StreamsGroupTopologyDescriptionUpdateRequest,
+        volatile: &mut VolatileStates,
     ) -> StreamsResult {
-        let (id, group) = self.streams.get_key_value(&request.group_id).ok_or(GroupError::GroupNotFound)?;
-        group.members.get(&request.member_id).ok_or(GroupError::UnknownMember)?;
-        let (sent, current) = (request.topology_epoch, group.topology.epoch);
+        self.members.get(&request.member_id).ok_or(GroupError::UnknownMember)?;
+        let (sent, current) = (request.topology_epoch, self.topology.epoch);
         if sent != current {
             let message = format!("The description has topology epoch {sent}, but the group is at {current}.");
             return Err(StreamsError::InvalidRequest(message));
         }
-        let description = own_message(request)?.topology_description;
-        self.streams_volatile.entry(id.clone()).or_default().description = Some(description);
+        let description = deep_copy_message(request)?.topology_description;
+        volatile.entry(own(&request.group_id)).or_default().description = Some(description);
         Ok(StreamsResponse::UpdateDescription)
     }
-}
 
-impl StreamsGroup {
     /// Once the topology is ready, internal topics show their actual partition counts.
     fn describe_topology(&self, image: &MetadataImage) -> Topology {
         let is_ready = self.metadata.validated_topology_epoch == self.topology.epoch;

@@ -7,16 +7,9 @@ use goatq_protocol::message::StreamsGroupHeartbeatResponse;
 use goatq_protocol::message::streams_group_heartbeat::{Endpoint, EndpointToPartitions, TopicPartition};
 use goatq_protocol::wire::Versioned;
 
-use super::StreamsGroup;
-use super::tasks::{TaskId, Tasks, encode};
 use super::topology::input_topics;
-
-#[derive(Debug, Default)]
-pub(super) struct Endpoints {
-    /// A checksum of the entries, or 0 without any. Members only echo it, and it stays valid on another coordinator.
-    pub(super) epoch: i32,
-    pub(super) entries: Vec<EndpointToPartitions>,
-}
+use super::{Endpoints, StreamsGroup};
+use crate::coordinator::group::state::streams::{TaskId, Tasks, encode};
 
 impl StreamsGroup {
     /// Returns one entry per endpoint, with the tasks of all members that share it.

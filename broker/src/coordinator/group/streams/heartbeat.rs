@@ -10,20 +10,17 @@ use goatq_protocol::message::streams_group_heartbeat::{KeyValue, Status, TaskOff
 use goatq_protocol::message::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 
 use super::assignor::{MemberSpec, assign};
-use super::records::own_message;
-use super::request::{StatusCode, StreamsError, StreamsHeartbeat, StreamsResponse, StreamsResult, summarize};
-use super::tasks::{Tasks, encode};
 use super::topics::{ResolvedTopology, resolve};
 use super::topology::normalize;
-use super::{
-    Change, GroupMetadata, MemberMetadata, STATIC_LEAVE_EPOCH, StreamsGroup, TargetMetadata, VolatileState,
-    member_tombstones,
-};
+use super::{STATIC_LEAVE_EPOCH, StreamsGroup, VolatileState, VolatileStates, deep_copy_message, member_tombstones};
 use crate::coordinator::group::context::{EventContext, GroupTimer};
 use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::records::GroupRecord;
-use crate::coordinator::group::shard::GroupShard;
-use crate::coordinator::group::state::{GroupState, millis};
+use crate::coordinator::group::records::streams::Change;
+use crate::coordinator::group::request::streams::{
+    StatusCode, StreamsError, StreamsHeartbeat, StreamsResponse, summarize,
+};
+use crate::coordinator::group::state::millis;
+use crate::coordinator::group::state::streams::{GroupMetadata, MemberMetadata, TargetMetadata, Tasks, encode};
 use crate::coordinator::own::own;
 use crate::coordinator::runtime::machine::Now;
 
@@ -40,17 +37,19 @@ struct Update<'a> {
     changes: Vec<Change>,
 }
 
-impl GroupShard {
-    pub(super) fn streams_heartbeat(
-        &mut self,
+impl StreamsGroup {
+    /// Handles a heartbeat for `group`, which is `None` if the member creates it. Returns the response and the records
+    /// that the caller must write.
+    pub(in crate::coordinator::group) fn heartbeat(
+        group: Option<&Self>,
         cx: &mut EventContext<'_>,
         heartbeat: &StreamsHeartbeat,
-    ) -> StreamsResult {
-        self.update_metadata(&heartbeat.image);
+        volatile: &mut VolatileStates,
+        image: &MetadataImage,
+    ) -> Result<(StreamsResponse, Vec<Change>), StreamsError> {
         let request = &heartbeat.request;
-        self.check_streams_group(request)?;
         let (id, member) = (own(&request.group_id), own(&request.member_id));
-        let group = self.streams.get(&id).map_or_else(Cow::default, Cow::Borrowed);
+        let group = group.map_or_else(Cow::default, Cow::Borrowed);
         let (was_empty, before) = (group.is_empty(), group.assignment(&member));
         let had_stopped = request.member_epoch == 0 && group.have_all_left();
         let reported = request.active_tasks.as_ref().zip(request.standby_tasks.as_ref());
@@ -59,10 +58,10 @@ impl GroupShard {
 
         let replaced = update.admit()?;
         update.adopt_topology()?;
-        let resolved = update.resolve(self.streams_volatile.get(&id).filter(|_| !was_empty), &self.metadata)?;
+        let resolved = update.resolve(volatile.get(&id).filter(|_| !was_empty), image)?;
         cx.counts.rebalances += u64::from(update.update_membership(&resolved, replaced)?);
 
-        let volatile = self.streams_volatile.entry(id.clone()).or_default();
+        let volatile = volatile.entry(id.clone()).or_default();
         if was_empty {
             let assign_after = cx.now.monotonic.saturating_add(heartbeat.settings.initial_rebalance_delay);
             *volatile = VolatileState { assign_after, ..VolatileState::default() };
@@ -70,7 +69,7 @@ impl GroupShard {
         if had_stopped {
             volatile.shutdown_requester = None;
         }
-        volatile.resolved = Some((self.metadata.changed_index, resolved.clone()));
+        volatile.resolved = Some((image.changed_index, resolved.clone()));
         volatile.record(request);
         let delay = update.update_targets(&resolved, volatile, cx.now);
         if let Some(next) = update.group.reconcile(&member, update.owned.as_ref()) {
@@ -79,31 +78,12 @@ impl GroupShard {
             }
             update.apply(Change::Assignment(member.clone(), Some(Arc::new(next))));
         }
-        cx.set_timer(GroupTimer::Member(id.clone(), member), heartbeat.settings.timeouts.session_timeout);
+        cx.set_timer(GroupTimer::Member(id, member), heartbeat.settings.timeouts.session_timeout);
 
-        let mut response = update.response(&before.assigned, volatile, &self.metadata, cx.now);
+        let mut response = update.response(&before.assigned, volatile, image, cx.now);
         response.status = Some(update.statuses(delay, &resolved, volatile));
-        if self.groups.get(&id).is_some_and(|classic| classic.stored.is_some()) {
-            cx.write(GroupRecord::group_tombstone(&id));
-        }
-        // Any prefix of the changes is a valid state: the group epoch precedes the change that caused it, and the
-        // assignment epoch follows the targets.
-        cx.effects.divisible = true;
-        cx.write_streams_changes(&id, update.changes);
-        Ok(StreamsResponse::Heartbeat { response: Box::new(response), missing_topics: resolved.missing_topics.clone() })
-    }
-
-    /// Checks that the group exists or can be created. It replaces an empty classic group and keeps the offsets.
-    fn check_streams_group(&self, request: &StreamsGroupHeartbeatRequest) -> Result<(), StreamsError> {
-        let id = &request.group_id;
-        match self.groups.get(id) {
-            _ if self.streams.contains_key(id) => Ok(()),
-            _ if request.member_epoch != 0 => Err(GroupError::GroupNotFound.into()),
-            Some(classic) if classic.state == GroupState::Empty => Ok(()),
-            _ if self.has_group(id) => Err(StreamsError::OtherGroupType(id.clone())),
-            _ if self.is_full() => Err(GroupError::GroupFull.into()),
-            _ => Ok(()),
-        }
+        let missing_topics = resolved.missing_topics.clone();
+        Ok((StreamsResponse::Heartbeat { response: Box::new(response), missing_topics }, update.changes))
     }
 }
 
@@ -162,7 +142,7 @@ impl Update<'_> {
                            start the new version when the group is empty.";
             return Err(StreamsError::InvalidRequest(message.to_owned()));
         }
-        self.apply(Change::Topology(Some(Arc::new(own_message(&topology)?))));
+        self.apply(Change::Topology(Some(Arc::new(deep_copy_message(&topology)?))));
         Ok(())
     }
 
@@ -236,7 +216,7 @@ impl Update<'_> {
         let inherited = replaced.as_ref().map(|replaced| self.group.target(replaced));
         replaced.iter().flat_map(member_tombstones).for_each(|change| self.apply(change));
         if member_changed {
-            self.apply(Change::Member(self.member.clone(), Some(Arc::new(own_message(&member)?))));
+            self.apply(Change::Member(self.member.clone(), Some(Arc::new(deep_copy_message(&member)?))));
         }
         if inherited.is_some() {
             self.apply(Change::Target(self.member.clone(), inherited));

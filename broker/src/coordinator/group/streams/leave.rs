@@ -6,75 +6,71 @@ use std::time::Duration;
 use bytestring::ByteString;
 use goatq_protocol::message::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 
-use super::request::{StreamsResponse, StreamsResult};
-use super::tasks::Tasks;
-use super::{Change, GroupMetadata, STATIC_LEAVE_EPOCH, StreamsGroup, member_tombstones};
+use super::{STATIC_LEAVE_EPOCH, StreamsGroup, VolatileState, VolatileStates, member_tombstones};
 use crate::coordinator::group::context::{EventContext, GroupTimer};
 use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::shard::GroupShard;
+use crate::coordinator::group::records::streams::Change;
+use crate::coordinator::group::request::streams::{StreamsResponse, StreamsResult};
 use crate::coordinator::group::state::millis;
+use crate::coordinator::group::state::streams::{GroupMetadata, Tasks};
 use crate::coordinator::own::own;
 
 /// Delay before retrying a member removal whose write failed.
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
-impl GroupShard {
-    pub(super) fn streams_leave(
-        &mut self,
+impl StreamsGroup {
+    /// Handles a leave heartbeat.
+    pub(in crate::coordinator::group) fn leave(
+        &self,
         cx: &mut EventContext<'_>,
         request: &StreamsGroupHeartbeatRequest,
+        volatile: &mut VolatileStates,
     ) -> StreamsResult {
         let (id, member_id, member_epoch) = (own(&request.group_id), own(&request.member_id), request.member_epoch);
-        let group = self.streams.get(&id).ok_or(GroupError::GroupNotFound)?;
-        group.check_identity(request)?;
-        self.streams_volatile.entry(id.clone()).or_default().record(request);
+        self.check_identity(request)?;
+        volatile.entry(id.clone()).or_default().record(request);
         if member_epoch == STATIC_LEAVE_EPOCH {
             // The static member keeps its target until its session expires, but runs no task.
-            let away = group.assignment(&member_id).next(member_epoch, Tasks::default(), Tasks::default());
+            let away = self.assignment(&member_id).next(member_epoch, Tasks::default(), Tasks::default());
             cx.write_streams_changes(&id, [Change::Assignment(member_id.clone(), Some(Arc::new(away)))]);
         } else {
-            group.remove_member(cx, &id, &member_id, "member left the group");
+            self.remove_member(cx, &id, &member_id, "member left the group");
         }
         let response = Box::new(StreamsGroupHeartbeatResponse { member_id, member_epoch, ..Default::default() });
         Ok(StreamsResponse::Heartbeat { response, missing_topics: Vec::new() })
     }
 
-    /// Handles a member's session timer. It also fires after a removal or a failed join, and then frees the volatile
-    /// state.
-    pub(in crate::coordinator::group) fn on_streams_session_timeout(
-        &mut self,
+    /// Handles a member's session timer. It also fires after a removal or a failed join, and then frees the member's
+    /// volatile state.
+    pub(in crate::coordinator::group) fn on_session_timeout(
+        &self,
         cx: &mut EventContext<'_>,
         id: &ByteString,
         member: &ByteString,
+        volatile: Option<&mut VolatileState>,
     ) {
-        match self.streams.get(id).filter(|group| !group.is_empty()) {
-            Some(group) if group.members.contains_key(member) => {
-                group.remove_member(cx, id, member, "session timeout expired");
-            }
-            Some(_) => {
-                cx.cancel_timer(GroupTimer::Rebalance(id.clone(), member.clone()));
-                if let Some(volatile) = self.streams_volatile.get_mut(id) {
-                    volatile.task_offsets.remove(member);
-                }
-            }
-            None => drop(self.streams_volatile.remove(id)),
+        if self.members.contains_key(member) {
+            self.remove_member(cx, id, member, "session timeout expired");
+            return;
+        }
+        cx.cancel_timer(GroupTimer::Rebalance(id.clone(), member.clone()));
+        if let Some(volatile) = volatile {
+            volatile.task_offsets.remove(member);
         }
     }
 
     /// Removes the member unless it has acknowledged its last revocation.
-    pub(in crate::coordinator::group) fn on_streams_rebalance_timeout(
+    pub(in crate::coordinator::group) fn on_rebalance_timeout(
         &self,
         cx: &mut EventContext<'_>,
         id: &ByteString,
         member: &ByteString,
     ) {
-        if let Some(group) = self.streams.get(id).filter(|group| !group.assignment(member).revoking.is_empty()) {
-            group.remove_member(cx, id, member, "tasks not revoked within the rebalance timeout");
+        if !self.assignment(member).revoking.is_empty() {
+            self.remove_member(cx, id, member, "tasks not revoked within the rebalance timeout");
         }
     }
-}
 
-impl StreamsGroup {
     /// Checks that the sender is a member and holds the instance id that it names.
     pub(super) fn check_identity(&self, request: &StreamsGroupHeartbeatRequest) -> Result<(), GroupError> {
         match (self.members.get(&request.member_id), &request.instance_id) {

@@ -1,49 +1,10 @@
 //! Moves a member toward its target assignment. It first revokes tasks in its old epoch, then enters the target epoch
 //! and receives each new task as soon as the other members have released it.
 
-use std::collections::BTreeMap;
-
 use bytestring::ByteString;
 
 use super::StreamsGroup;
-use super::tasks::{TaskId, Tasks};
-
-/// A member's current assignment.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct CurrentAssignment {
-    pub(super) epoch: i32,
-    /// Kept because the response carrying the new epoch may have been lost.
-    pub(super) previous_epoch: i32,
-    pub(super) assigned: Tasks,
-    /// Tasks whose revocation the member has not acknowledged.
-    pub(super) revoking: Tasks,
-    /// Whether other members still hold tasks of the member's target.
-    pub(super) is_waiting: bool,
-    /// The member epoch at which each assigned or revoking active task was assigned.
-    pub(super) assignment_epochs: BTreeMap<TaskId, i32>,
-}
-
-impl CurrentAssignment {
-    pub(super) fn is_reconciled_to(&self, epoch: i32) -> bool {
-        self.epoch == epoch && !self.is_waiting && self.revoking.is_empty()
-    }
-
-    /// Returns whether a heartbeat may carry `epoch`. The previous one is valid if the member owns nothing revoked.
-    pub(super) fn accepts(&self, epoch: i32, owned: Option<&Tasks>) -> bool {
-        let is_assigned = |owned: &Tasks| {
-            owned.active.is_subset(&self.assigned.active) && owned.standby.iter().all(|it| self.assigned.contains(it))
-        };
-        epoch == self.epoch || (epoch < self.epoch && epoch == self.previous_epoch && owned.is_some_and(is_assigned))
-    }
-
-    /// Returns the successor with these tasks. Active tasks that are new count as assigned at `epoch`.
-    pub(super) fn next(&self, epoch: i32, assigned: Tasks, revoking: Tasks) -> Self {
-        let since = |task| self.assignment_epochs.get(task).filter(|_| self.assigned.active.contains(task));
-        let active = assigned.active.iter().chain(&revoking.active);
-        let assignment_epochs = active.map(|task| (task.clone(), since(task).copied().unwrap_or(epoch))).collect();
-        Self { epoch, previous_epoch: self.epoch, assigned, revoking, is_waiting: false, assignment_epochs }
-    }
-}
+use crate::coordinator::group::state::streams::{CurrentAssignment, Tasks};
 
 impl StreamsGroup {
     /// Returns the member's next assignment, if it changes. `owned` is `None` if the heartbeat reported no tasks.

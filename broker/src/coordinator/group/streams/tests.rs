@@ -11,13 +11,15 @@ use goatq_controller::image::MetadataImage;
 use goatq_protocol::message::streams_group_heartbeat::{Endpoint, Subtopology, TopicInfo, Topology};
 use goatq_protocol::message::{StreamsGroupHeartbeatRequest as Request, StreamsGroupHeartbeatResponse as Response};
 
-use super::request::{StatusCode, StreamsError, StreamsHeartbeat, StreamsRequest, StreamsResponse};
-use super::tasks::{Tasks, encode};
 use super::{STATIC_LEAVE_EPOCH, StreamsGroup};
 use crate::config::group::streams::StreamsSettings;
 use crate::coordinator::group::error::GroupError;
+use crate::coordinator::group::request::streams::{
+    StatusCode, StreamsError, StreamsHeartbeat, StreamsRequest, StreamsResponse,
+};
 use crate::coordinator::group::request::{GroupRequest, GroupResponse};
 use crate::coordinator::group::shard::GroupShard;
+use crate::coordinator::group::state::streams::{Tasks, encode};
 use crate::coordinator::group::tests::{TIMEOUTS, check_replay, metadata, rules, shard};
 use crate::coordinator::runtime::testing::TestShard;
 

@@ -6,10 +6,10 @@ use bytestring::ByteString;
 use goatq_controller::image::MetadataImage;
 use goatq_protocol::message::streams_group_heartbeat::{CopartitionGroup, Status, Subtopology, TopicInfo};
 
-use super::Topology;
-use super::request::{StatusCode, StreamsError, summarize};
 use super::topology::{all_topics, input_topics, internal_topics};
-use crate::coordinator::group::consumer::hash;
+use crate::coordinator::group::request::streams::{StatusCode, StreamsError, summarize};
+use crate::coordinator::group::state::partitions::hash;
+use crate::coordinator::group::state::streams::Topology;
 
 /// Maximum tasks per group. One member's assignment must fit in a record.
 const MAX_TASKS: i64 = 50_000;

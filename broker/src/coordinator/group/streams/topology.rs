@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytestring::ByteString;
 use goatq_protocol::message::streams_group_heartbeat::{self as wire, Subtopology, TopicInfo};
 
-use super::Topology;
+use crate::coordinator::group::state::streams::Topology;
 
 const MAX_SUBTOPOLOGIES: usize = 1_000;
 /// Maximum topic references in all subtopologies together.

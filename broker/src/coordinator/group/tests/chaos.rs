@@ -10,11 +10,9 @@ use bytestring::ByteString;
 use proptest::prelude::*;
 
 use super::super::error::GroupError;
-use super::super::request::{
-    GroupRequest, GroupResponse, HeartbeatRequest, JoinRequest, LeavingMember, Protocol, SyncRequest,
-};
+use super::super::request::{GroupRequest, GroupResponse, HeartbeatRequest, JoinRequest, LeavingMember, SyncRequest};
 use super::super::shard::GroupShard;
-use super::super::state::GroupState;
+use super::super::state::classic::{GroupState, Protocol};
 use super::show;
 use crate::coordinator::runtime::log::WriteError;
 use crate::coordinator::runtime::testing::{PendingResponse, TestShard};

@@ -13,11 +13,12 @@ use goatq_protocol::message::internal::{
     encode_versioned,
 };
 
-use super::super::consumer::Partitions;
 use super::super::error::GroupError;
 use super::super::request::{
-    GroupRequest, GroupResponse, HeartbeatRequest, JoinRequest, Joined, JoinedMember, Protocol, SyncRequest,
+    GroupRequest, GroupResponse, HeartbeatRequest, JoinRequest, Joined, JoinedMember, SyncRequest,
 };
+use super::super::state::classic::Protocol;
+use super::super::state::partitions::Partitions;
 use super::consumers::{GROUP, HEARTBEAT, REBALANCE_MS, Simulation};
 use crate::coordinator::runtime::testing::PendingResponse;
 

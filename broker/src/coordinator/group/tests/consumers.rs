@@ -10,12 +10,12 @@ use bytestring::ByteString;
 use goatq_controller::image::MetadataImage;
 use proptest::prelude::*;
 
-use super::super::consumer::Partitions;
 use super::super::error::GroupError;
 use super::super::request::{
     ConsumerHeartbeat, ConsumerLeave, GroupRequest, GroupResponse, HeartbeatResult, LeavingMember, TopicFilter,
 };
 use super::super::shard::GroupShard;
+use super::super::state::partitions::Partitions;
 use super::classic_client::ClassicClient;
 use crate::coordinator::runtime::log::WriteError;
 use crate::coordinator::runtime::testing::{PendingResponse, TestShard};

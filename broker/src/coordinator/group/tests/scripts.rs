@@ -12,12 +12,13 @@ use bytestring::ByteString;
 use goatq_controller::image::MetadataImage;
 use goatq_protocol::Uuid;
 
-use super::super::consumer::Partitions;
 use super::super::request::{
     CommitRequest, ConsumerHeartbeat, ConsumerLeave, FetchRequest, GroupRequest, GroupResponse, HeartbeatRequest,
-    JoinRequest, LeavingMember, ListFilter, OffsetToCommit, Protocol, SyncRequest, TopicFilter, TopicToCommit,
+    JoinRequest, LeavingMember, ListFilter, OffsetToCommit, SyncRequest, TopicFilter, TopicToCommit,
 };
 use super::super::shard::GroupShard;
+use super::super::state::classic::Protocol;
+use super::super::state::partitions::Partitions;
 use super::{sharing, show};
 use crate::coordinator::runtime::log::WriteError;
 use crate::coordinator::runtime::testing::{PendingResponse, TestShard};

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use bytestring::ByteString;
 use goatq_controller::image::MetadataImage;
 
-use super::super::share::request::{ShareGroupRequest, ShareGroupResponse, ShareGroupResult, ShareHeartbeat};
-use super::super::share::{Change, StatePartitions};
+use super::super::records::share::Change;
+use super::super::request::share::{ShareGroupRequest, ShareGroupResponse, ShareGroupResult, ShareHeartbeat};
+use super::super::state::share::StatePartitions;
 use super::show::partitions;
 use crate::runtime::script_args::Args;
 

@@ -9,10 +9,11 @@ use goatq_protocol::message::internal::{
 use goatq_protocol::record::{self, Limits};
 use goatq_protocol::wire::Versioned;
 
-use super::super::consumer::{Change, Partitions};
 use super::super::error::GroupError;
 use super::super::records::GroupRecord;
+use super::super::records::consumer::Change;
 use super::super::request::{DescribedConsumers, FetchedTopic, GroupResponse, TopicOutcomes};
+use super::super::state::partitions::Partitions;
 use super::sharing;
 use crate::coordinator::runtime::shard::CallError;
 

@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use bytestring::ByteString;
 use goatq_protocol::Uuid;
 
-use super::{Assignee, Partitions};
+use super::assignee::Assignee;
+use crate::coordinator::group::state::partitions::Partitions;
 
 /// Tracks the division of one topic into ranges.
 struct TopicRanges {

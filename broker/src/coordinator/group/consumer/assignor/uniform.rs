@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytestring::ByteString;
 use goatq_protocol::Uuid;
 
-use super::{Assignee, Partitions};
+use super::assignee::Assignee;
+use crate::coordinator::group::state::partitions::Partitions;
 
 /// A topic id and partition index.
 type TopicIdPartition = (Uuid, i32);

@@ -7,8 +7,8 @@ use goatq_protocol::message::streams_group_heartbeat::TaskOffset;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
+use crate::coordinator::group::state::streams::Tasks;
 use crate::coordinator::group::streams::assignor::{MemberSpec, assign};
-use crate::coordinator::group::streams::tasks::Tasks;
 use crate::coordinator::group::streams::topics::TaskCount;
 
 static NO_TASKS: Tasks = Tasks { active: BTreeSet::new(), standby: BTreeSet::new() };

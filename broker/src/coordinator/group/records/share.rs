@@ -10,9 +10,8 @@ use goatq_protocol::message::internal::{
     ShareGroupStatePartitionMetadataValue, SharedTopic,
 };
 
-use super::{ShareAssignment, ShareMember, StatePartitions};
-use crate::coordinator::group::consumer::records::{partitions, read, stored};
-use crate::coordinator::group::records::{GroupRecord, part_key, read_member_key, read_part_key, write};
+use super::codec::{part_key, partitions, read, read_member_key, read_part_key, stored, write};
+use crate::coordinator::group::state::share::{ShareAssignment, ShareMember, StatePartitions};
 use crate::coordinator::own::own;
 use crate::coordinator::runtime::machine::{EncodedRecord, RecordError};
 
@@ -49,7 +48,7 @@ impl Change {
     }
 
     /// Encodes the record for the log.
-    pub(in crate::coordinator::group) fn encode(&self, group: &ByteString) -> Result<EncodedRecord, RecordError> {
+    pub(super) fn encode(&self, group: &ByteString) -> Result<EncodedRecord, RecordError> {
         let group_key = |version| part_key(group, None, version);
         let member_key = |member, version| part_key(group, Some(member), version);
         let (key, value) = match self {
@@ -83,12 +82,12 @@ impl Change {
         Ok(EncodedRecord { key, value: value.transpose()? })
     }
 
-    /// Decodes a record with this key version. Returns `None` for unused types and those not belonging to share groups.
-    pub(in crate::coordinator::group) fn decode(
+    /// Decodes a group id and its record. Returns `None` for unused types and those not belonging to share groups.
+    pub(super) fn decode(
         version: i16,
         key: Bytes,
         value: Option<&Bytes>,
-    ) -> Result<Option<GroupRecord>, RecordError> {
+    ) -> Result<Option<(ByteString, Self)>, RecordError> {
         let (group, member) = match version {
             EPOCH | STATE_PARTITIONS => (read_part_key(key, version)?, ByteString::new()),
             MEMBER | ASSIGNMENT => read_member_key(key, version)?,
@@ -107,7 +106,7 @@ impl Change {
             ),
             _ => Self::StatePartitions(read(value)?.map(|read| states(&read))),
         };
-        Ok(Some(GroupRecord::Share { group, change }))
+        Ok(Some((group, change)))
     }
 }
 

@@ -3,30 +3,9 @@
 use bytes::Bytes;
 use bytestring::ByteString;
 
-use super::request::{DescribedMember, JoinRequest, JoinedMember, Protocol};
-pub(super) use crate::coordinator::own::{own, own_bytes};
-use crate::coordinator::runtime::machine::CallId;
-
-/// A member's durable and in-memory state.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Member {
-    pub(super) id: ByteString,
-    pub(super) instance: Option<ByteString>,
-    pub(super) client_id: ByteString,
-    pub(super) client_host: ByteString,
-    pub(super) rebalance_timeout_ms: i32,
-    pub(super) session_timeout_ms: i32,
-    /// In order of preference.
-    pub(super) protocols: Vec<Protocol>,
-    pub(super) assignment: Bytes,
-    /// The pending JoinGroup call, waiting for the other members.
-    pub(super) joining: Option<CallId>,
-    /// The pending SyncGroup call, waiting for the leader's assignment.
-    pub(super) syncing: Option<CallId>,
-    /// Whether the member has yet to complete its first join. It cannot heartbeat, so a pending call does not keep it
-    /// alive.
-    pub(super) is_new: bool,
-}
+use crate::coordinator::group::request::{DescribedMember, JoinRequest, JoinedMember};
+use crate::coordinator::group::state::classic::{Member, Protocol, deep_copy_protocols};
+use crate::coordinator::own::own;
 
 impl Member {
     /// Creates a member from its first JoinGroup. The caller attaches the pending call.
@@ -38,7 +17,7 @@ impl Member {
             client_host: own(&request.client_host),
             rebalance_timeout_ms: request.rebalance_timeout_ms,
             session_timeout_ms: request.session_timeout_ms,
-            protocols: own_protocols(&request.protocols),
+            protocols: deep_copy_protocols(&request.protocols),
             assignment: Bytes::new(),
             joining: None,
             syncing: None,
@@ -47,7 +26,7 @@ impl Member {
     }
 
     /// Returns the member's metadata for a protocol, or empty bytes if it does not support it.
-    pub(super) fn metadata(&self, protocol: Option<&ByteString>) -> Bytes {
+    pub(in crate::coordinator::group) fn metadata(&self, protocol: Option<&ByteString>) -> Bytes {
         let offered = protocol.and_then(|name| self.protocols.iter().find(|offer| offer.name == *name));
         offered.map(|offer| offer.metadata.clone()).unwrap_or_default()
     }
@@ -78,9 +57,4 @@ impl Member {
             assignment: self.assignment.clone(),
         }
     }
-}
-
-/// Copies protocols so that they do not keep the request buffer alive.
-pub(super) fn own_protocols(protocols: &[Protocol]) -> Vec<Protocol> {
-    protocols.iter().map(|offer| Protocol { name: own(&offer.name), metadata: own_bytes(&offer.metadata) }).collect()
 }

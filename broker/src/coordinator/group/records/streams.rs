@@ -13,13 +13,10 @@ use goatq_protocol::message::internal::{
 use goatq_protocol::message::streams_group_heartbeat::TaskIds;
 use goatq_protocol::wire::Versioned;
 
-use super::reconcile::CurrentAssignment;
-use super::tasks::{TaskId, Tasks, encode};
-use super::{GroupMetadata, MemberMetadata, TargetMetadata, Topology};
-use crate::coordinator::group::context::EventContext;
-use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::records::{GroupRecord, decode_error, write};
-use crate::coordinator::group::shard::GroupShard;
+use super::codec::{decode_error, write};
+use crate::coordinator::group::state::streams::{
+    CurrentAssignment, GroupMetadata, MemberMetadata, TargetMetadata, TaskId, Tasks, Topology, encode,
+};
 use crate::coordinator::own::{own, own_bytes};
 use crate::coordinator::runtime::machine::{EncodedRecord, RecordError};
 
@@ -53,13 +50,13 @@ pub(crate) enum Change {
 }
 
 impl Change {
-    fn is_tombstone(&self) -> bool {
+    pub(in crate::coordinator::group) fn is_tombstone(&self) -> bool {
         matches!(self, Self::Metadata(None) | Self::Topology(None) | Self::TargetMetadata(None))
             || matches!(self, Self::Member(_, None) | Self::Target(_, None) | Self::Assignment(_, None))
     }
 
     /// Encodes the record for the log.
-    pub(in crate::coordinator::group) fn encode(&self, group: &ByteString) -> Result<EncodedRecord, RecordError> {
+    pub(super) fn encode(&self, group: &ByteString) -> Result<EncodedRecord, RecordError> {
         let (version, member, value) = match self {
             Self::Metadata(value) => (METADATA, None, value.as_ref().map(write_value)),
             Self::Topology(value) => (TOPOLOGY, None, value.as_deref().map(write_value)),
@@ -76,12 +73,12 @@ impl Change {
         Ok(EncodedRecord { key, value: value.transpose()? })
     }
 
-    /// Decodes a record with this key version. Returns `None` for unknown types.
-    pub(in crate::coordinator::group) fn decode(
+    /// Decodes a group id and its record. Returns `None` for unknown types.
+    pub(super) fn decode(
         version: i16,
         key: Bytes,
         value: Option<&Bytes>,
-    ) -> Result<Option<GroupRecord>, RecordError> {
+    ) -> Result<Option<(ByteString, Self)>, RecordError> {
         let member = || {
             let key = StreamsGroupMemberKey::from_bytes(key.clone(), version);
             key.map(|key| own(&key.member_id)).map_err(decode_error(KEY))
@@ -98,41 +95,8 @@ impl Change {
         };
         // Every key starts with the group id.
         let key = StreamsGroupKey::from_bytes(key, version).map_err(decode_error(KEY))?;
-        Ok(Some(GroupRecord::Streams { group: own(&key.group_id), change }))
+        Ok(Some((own(&key.group_id), change)))
     }
-}
-
-impl GroupShard {
-    pub(in crate::coordinator::group) fn replay_streams(&mut self, id: ByteString, change: Change) {
-        if let Some(volatile) = self.streams_volatile.get_mut(&id) {
-            volatile.endpoints = None;
-        }
-        if matches!(change, Change::Metadata(None)) {
-            self.streams.remove(&id);
-        } else if let Some(group) = self.streams.get_mut(&id) {
-            group.replay(change);
-        } else if !change.is_tombstone() {
-            // Any classic group with this id was a simple group that held only offsets.
-            self.groups.remove(&id);
-            self.streams.entry(id).or_default().replay(change);
-        }
-    }
-}
-
-impl EventContext<'_> {
-    pub(in crate::coordinator::group) fn write_streams_changes(
-        &mut self,
-        group: &ByteString,
-        changes: impl IntoIterator<Item = Change>,
-    ) {
-        changes.into_iter().for_each(|change| self.write(GroupRecord::Streams { group: group.clone(), change }));
-    }
-}
-
-/// Copies a message into its own allocation, so that it does not keep a request buffer alive.
-pub(super) fn own_message<M: Versioned>(message: &M) -> Result<M, GroupError> {
-    let bytes = message.to_bytes(0).map_err(|_| GroupError::Unexpected)?;
-    M::from_bytes(own_bytes(&bytes), 0).map_err(|_| GroupError::Unexpected)
 }
 
 fn read<M: Versioned>(value: Option<&Bytes>) -> Result<Option<M>, RecordError> {

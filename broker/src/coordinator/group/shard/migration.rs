@@ -1,8 +1,8 @@
 //! Online migration between group protocols (KIP-848).
 //!
 //! A classic group is upgraded when the first consumer protocol member joins. Existing members keep their assignments
-//! and are prompted to rejoin when those change (see `classic`). Once only classic members remain, their next request
-//! downgrades the group.
+//! and are prompted to rejoin when those change (see `consumer::classic`). Once only classic members remain, their
+//! next request downgrades the group.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,60 +10,26 @@ use std::sync::Arc;
 use bytes::Bytes;
 use bytestring::ByteString;
 use goatq_controller::image::MetadataImage;
-use goatq_protocol::message::internal::{
-    AssignedPartition, ConsumerProtocolAssignment, ConsumerProtocolSubscription, decode_lenient, encode_versioned,
-    split_version,
-};
-use goatq_protocol::wire::Versioned;
+use goatq_protocol::message::internal::{ConsumerProtocolAssignment, ConsumerProtocolSubscription, decode_lenient};
 
-use super::member::{ClassicMetadata, CurrentAssignment, MemberState, Partitions, Subscriber, iter_partitions};
-use super::subscription::SubscribedTopics;
-use super::{Change, ConsumerGroup, ConsumerState};
+use super::GroupShard;
+use crate::coordinator::group::classic::Group;
+use crate::coordinator::group::consumer::ConsumerGroup;
+use crate::coordinator::group::consumer::embedded::{CONSUMER, by_id, decode_subscription, encode_classic_assignment};
+use crate::coordinator::group::consumer::subscription::SubscribedTopics;
 use crate::coordinator::group::context::{EventContext, Written};
 use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::member::Member;
-use crate::coordinator::group::records::GroupRecord;
-use crate::coordinator::group::shard::GroupShard;
-use crate::coordinator::group::state::{Group, GroupState};
+use crate::coordinator::group::records::consumer::Change;
+use crate::coordinator::group::state::classic::{GroupState, Member};
+use crate::coordinator::group::state::consumer::{
+    ClassicMetadata, ConsumerState, CurrentAssignment, MemberState, Subscriber,
+};
+use crate::coordinator::group::state::partitions::{Partitions, iter_partitions};
 use crate::coordinator::own::own;
 use crate::coordinator::runtime::machine::CallId;
 
-/// The protocol type of consumers.
-pub(super) const CONSUMER: &str = "consumer";
-
 /// An upgraded group and the records that create it.
 pub(super) type Upgrade = (ConsumerGroup, Vec<Change>);
-
-/// Decodes the subscription from a member's JoinGroup metadata.
-pub(super) fn decode_subscription(metadata: &Bytes) -> Result<ConsumerProtocolSubscription, GroupError> {
-    decode_lenient(metadata.clone()).map(|(_, read)| read).map_err(|_| GroupError::Unexpected)
-}
-
-/// Maps topic names to ids, omitting deleted topics.
-pub(super) fn by_id<'a>(
-    named: impl Iterator<Item = (&'a ByteString, &'a Vec<i32>)>,
-    image: &MetadataImage,
-) -> Partitions {
-    let mut partitions = Partitions::new();
-    for (name, all) in named.filter(|(_, all)| !all.is_empty()) {
-        if let Some(topic) = image.topics.by_name(name) {
-            partitions.entry(topic.id).or_default().extend(all);
-        }
-    }
-    partitions
-}
-
-/// Encodes an assignment for a classic protocol consumer, using the version of its subscription.
-pub(super) fn encode_classic_assignment(partitions: &Partitions, metadata: &Bytes, image: &MetadataImage) -> Bytes {
-    let topics = partitions.iter().filter_map(|(id, all)| {
-        let topic = image.topics.by_id(id)?.name.clone();
-        Some(AssignedPartition { topic, partitions: all.iter().copied().collect() })
-    });
-    let message = ConsumerProtocolAssignment { assigned_partitions: topics.collect(), user_data: None };
-    let version = split_version(metadata.clone()).map_or(0, |(version, _)| version);
-    let version = version.clamp(0, ConsumerProtocolAssignment::VERSIONS.max);
-    encode_versioned(&message, version).unwrap_or_default()
-}
 
 impl GroupShard {
     /// Converts a non-empty classic group to a consumer group. Returns `None` if there is nothing to convert.
@@ -88,22 +54,16 @@ impl GroupShard {
 
     /// Downgrades a consumer group if all its members use the classic protocol. `joins` is true if the call is a
     /// JoinGroup.
-    pub(in crate::coordinator::group) fn downgrade(
-        &mut self,
-        cx: &mut EventContext<'_>,
-        call: CallId,
-        id: &ByteString,
-        joins: bool,
-    ) {
+    pub(super) fn downgrade(&mut self, cx: &mut EventContext<'_>, call: CallId, id: &ByteString, joins: bool) {
         let Some(group) = self.consumers.get(id) else { return };
         let is_classic = !group.is_empty() && group.members().all(|(_, member)| member.classic.is_some());
         if !is_classic || !cx.rules.consumers.downgrades || group.member_count() > cx.rules.max_members {
             return;
         }
         tracing::info!(group = %id, "downgraded consumer group to the classic protocol");
-        let mut classic = group.as_classic(&own(id), &self.metadata, cx.now.wall_ms);
+        let mut classic = as_classic(group, &own(id), &self.metadata, cx.now.wall_ms);
         cx.write_consumer_changes(&own(id), group.tombstones());
-        cx.write(GroupRecord::group(&classic, |member| member.assignment.clone()));
+        cx.write(classic.to_record(|member| member.assignment.clone()));
         cx.effects.written = Some(Written::Created { group: own(id), call });
         classic.members().for_each(|member| cx.keep_alive(id, member));
         if joins || group.state() != ConsumerState::Stable {
@@ -182,38 +142,36 @@ fn subscriber(member: &Member, decoded: &ConsumerProtocolSubscription) -> Subscr
     }
 }
 
-impl ConsumerGroup {
-    /// Converts to a classic group in which every member has its target assignment.
-    fn as_classic(&self, id: &ByteString, image: &MetadataImage, now_ms: i64) -> Group {
-        let mut classic = Group::new(id, Some(now_ms));
-        classic.protocol_type = Some(CONSUMER.into());
-        classic.generation = self.assignment_epoch;
-        for (member, metadata) in &self.members {
-            let Some(classic_metadata) = &metadata.classic else { continue };
-            classic.insert(Member {
-                id: member.clone(),
-                instance: metadata.instance.clone(),
-                client_id: metadata.client_id.clone(),
-                client_host: metadata.client_host.clone(),
-                rebalance_timeout_ms: metadata.rebalance_timeout_ms,
-                session_timeout_ms: classic_metadata.session_timeout_ms,
-                protocols: classic_metadata.protocols.clone(),
-                assignment: Bytes::new(),
-                joining: None,
-                syncing: None,
-                is_new: false,
-            });
-        }
-        classic.protocol = classic.elect_protocol();
-        classic.topics = classic.read_topics();
-        classic.enter(GroupState::Stable, now_ms);
-        for member in self.members.keys() {
-            let protocol = classic.protocol.clone();
-            if let Some(found) = classic.member_mut(member) {
-                found.assignment =
-                    encode_classic_assignment(&self.target(member), &found.metadata(protocol.as_ref()), image);
-            }
-        }
-        classic
+/// Converts to a classic group in which every member has its target assignment.
+fn as_classic(group: &ConsumerGroup, id: &ByteString, image: &MetadataImage, now_ms: i64) -> Group {
+    let mut classic = Group::new(id, Some(now_ms));
+    classic.protocol_type = Some(CONSUMER.into());
+    classic.generation = group.assignment_epoch;
+    for (member, metadata) in group.members() {
+        let Some(classic_metadata) = &metadata.classic else { continue };
+        classic.insert(Member {
+            id: member.clone(),
+            instance: metadata.instance.clone(),
+            client_id: metadata.client_id.clone(),
+            client_host: metadata.client_host.clone(),
+            rebalance_timeout_ms: metadata.rebalance_timeout_ms,
+            session_timeout_ms: classic_metadata.session_timeout_ms,
+            protocols: classic_metadata.protocols.clone(),
+            assignment: Bytes::new(),
+            joining: None,
+            syncing: None,
+            is_new: false,
+        });
     }
+    classic.protocol = classic.elect_protocol();
+    classic.topics = classic.read_topics();
+    classic.enter(GroupState::Stable, now_ms);
+    for (member, _) in group.members() {
+        let protocol = classic.protocol.clone();
+        if let Some(found) = classic.member_mut(member) {
+            found.assignment =
+                encode_classic_assignment(&group.target(member), &found.metadata(protocol.as_ref()), image);
+        }
+    }
+    classic
 }

@@ -1,13 +1,17 @@
 //! LeaveGroup, sent by members themselves or by an administrator removing static members by instance id.
 
-use super::context::EventContext;
-use super::error::GroupError;
-use super::request::LeavingMember;
-use super::state::Group;
+use super::group::Group;
+use crate::coordinator::group::context::EventContext;
+use crate::coordinator::group::error::GroupError;
+use crate::coordinator::group::request::LeavingMember;
 
 impl Group {
     /// Handles LeaveGroup, returning one result per member.
-    pub(super) fn leave(&mut self, cx: &mut EventContext<'_>, members: &[LeavingMember]) -> Vec<Option<GroupError>> {
+    pub(in crate::coordinator::group) fn leave(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        members: &[LeavingMember],
+    ) -> Vec<Option<GroupError>> {
         let outcomes: Vec<_> = members.iter().map(|leaving| self.leave_one(cx, leaving).err()).collect();
         if outcomes.iter().any(Option::is_none) {
             self.after_removal(cx, "members left");

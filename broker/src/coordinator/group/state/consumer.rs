@@ -1,22 +1,15 @@
-//! A member of a consumer group.
+//! Values of consumer groups: a member, its assignment and the state of the group.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytestring::ByteString;
 use goatq_protocol::Uuid;
 
-use crate::coordinator::group::request::Protocol;
-
-/// Partitions by topic. Topics without partitions are left out.
-pub(crate) type Partitions = BTreeMap<Uuid, BTreeSet<i32>>;
-
-/// Iterates over the (topic id, partition) pairs.
-pub(crate) fn iter_partitions(partitions: &Partitions) -> impl Iterator<Item = (Uuid, i32)> {
-    partitions.iter().flat_map(|(topic, all)| all.iter().map(move |partition| (*topic, *partition)))
-}
+use super::classic::Protocol;
+use super::partitions::{Partitions, iter_partitions};
 
 /// Epoch of a static member that has left temporarily and keeps its assignment.
-pub(super) const STATIC_LEAVE_EPOCH: i32 = -2;
+pub(in crate::coordinator::group) const STATIC_LEAVE_EPOCH: i32 = -2;
 
 /// A member's metadata and subscription.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -76,12 +69,12 @@ pub(crate) struct CurrentAssignment {
 
 impl CurrentAssignment {
     /// Returns all owned partitions, whether assigned or pending revocation.
-    pub(super) fn owned(&self) -> impl Iterator<Item = (Uuid, i32)> {
+    pub(in crate::coordinator::group) fn owned(&self) -> impl Iterator<Item = (Uuid, i32)> {
         iter_partitions(&self.assigned).chain(iter_partitions(&self.revoking))
     }
 
     /// Stamps newly owned partitions with the current epoch, and drops the stamps of those no longer owned.
-    pub(super) fn with_assignment_epochs(mut self) -> Self {
+    pub(in crate::coordinator::group) fn with_assignment_epochs(mut self) -> Self {
         let assignment_epochs = self
             .owned()
             .map(|partition| (partition, self.assignment_epochs.get(&partition).copied().unwrap_or(self.epoch)));
@@ -99,18 +92,38 @@ impl CurrentAssignment {
     }
 
     /// Returns whether the member has converged on the target assignment of the given epoch.
-    pub(super) fn is_reconciled(&self, assigned_epoch: i32) -> bool {
+    pub(in crate::coordinator::group) fn is_reconciled(&self, assigned_epoch: i32) -> bool {
         self.state == MemberState::Stable && self.epoch == assigned_epoch
     }
 
     /// Returns a copy moved to `epoch`.
-    pub(super) fn in_epoch(&self, epoch: i32) -> Self {
+    pub(in crate::coordinator::group) fn in_epoch(&self, epoch: i32) -> Self {
         let previous_epoch = if epoch == self.epoch { self.previous_epoch } else { self.epoch };
         Self { epoch, previous_epoch, ..self.clone() }
     }
 }
 
-/// Returns whether `some` is a subset of `all`.
-pub(super) fn is_subset(some: &Partitions, all: &Partitions) -> bool {
-    some.iter().all(|(topic, partitions)| all.get(topic).is_some_and(|known| partitions.is_subset(known)))
+/// The state of a consumer group.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ConsumerState {
+    /// No members.
+    Empty,
+    /// The group epoch is ahead of the target assignment.
+    Assigning,
+    /// Members are converging on the target assignment.
+    Reconciling,
+    /// Every member has reached its target assignment.
+    Stable,
+}
+
+impl ConsumerState {
+    /// Returns Kafka's name for the state.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Empty => "Empty",
+            Self::Assigning => "Assigning",
+            Self::Reconciling => "Reconciling",
+            Self::Stable => "Stable",
+        }
+    }
 }

@@ -7,11 +7,11 @@ use bytestring::ByteString;
 use goatq_controller::image::MetadataImage;
 use goatq_protocol::Uuid;
 
-use super::{ShareAssignment, ShareMember, StatePartitions};
+use super::heartbeat::HeartbeatResult;
 use crate::config::group::MemberTimes;
-use crate::coordinator::group::consumer::Partitions;
 use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::request::HeartbeatResult;
+use crate::coordinator::group::state::partitions::Partitions;
+use crate::coordinator::group::state::share::{ShareAssignment, ShareMember, StatePartitions};
 
 /// ShareGroupHeartbeat from a joining or existing member. Absent fields are unchanged.
 #[derive(Debug, Clone)]

@@ -1,7 +1,8 @@
 //! Moves committed offsets to their topic's current name after the topic was hidden or undeleted.
 //!
-//! Offsets are stored by topic name. Under the hidden name, clients do not see them, they do not expire, and commits for
-//! a new topic cannot overwrite them. The rule compares state with metadata, so a shard can catch up after any downtime.
+//! Offsets are stored by topic name. Under the hidden name, clients do not see them, they do not expire, and commits
+//! for a new topic cannot overwrite them. The rule compares state with metadata, so a shard can catch up after any
+//! downtime.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,10 +12,10 @@ use goatq_controller::image::{DeletionsImage, MetadataImage};
 use goatq_controller::record::TopicDeletionRecord;
 use goatq_controller::topic_name::is_hidden;
 
-use super::context::EventContext;
-use super::records::{GroupRecord, StoredOffset};
-use super::request::GroupResponse;
-use super::shard::GroupShard;
+use super::GroupShard;
+use crate::coordinator::group::context::EventContext;
+use crate::coordinator::group::records::{GroupRecord, StoredOffset};
+use crate::coordinator::group::request::GroupResponse;
 use crate::coordinator::runtime::machine::CallId;
 
 /// Returns the deletion of the topic that an offset belongs to, if that topic no longer has the name `topic`.

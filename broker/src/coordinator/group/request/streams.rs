@@ -1,4 +1,4 @@
-//! Streams group requests, responses and their dispatch.
+//! Streams group requests and responses.
 
 use std::sync::Arc;
 
@@ -11,11 +11,7 @@ use goatq_protocol::message::{
 };
 
 use crate::config::group::streams::StreamsSettings;
-use crate::coordinator::group::context::EventContext;
 use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::request::GroupResponse;
-use crate::coordinator::group::shard::GroupShard;
-use crate::coordinator::runtime::machine::CallId;
 
 /// A heartbeat that has passed the stateless checks.
 #[derive(Debug, Clone)]
@@ -76,7 +72,7 @@ pub(crate) enum StatusCode {
 }
 
 impl StatusCode {
-    pub(super) fn with_detail(self, detail: impl Into<ByteString>) -> Status {
+    pub(in crate::coordinator::group) fn with_detail(self, detail: impl Into<ByteString>) -> Status {
         Status { status_code: self as i8, status_detail: detail.into() }
     }
 }
@@ -88,30 +84,5 @@ pub(crate) fn summarize(items: impl IntoIterator<Item = impl std::fmt::Display>)
     match items.count() {
         0 => shown.join(", "),
         others => format!("{} and {others} more", shown.join(", ")),
-    }
-}
-
-impl GroupShard {
-    pub(in crate::coordinator::group) fn on_streams_request(
-        &mut self,
-        cx: &mut EventContext<'_>,
-        call: CallId,
-        request: StreamsRequest,
-    ) {
-        let result = match request {
-            StreamsRequest::Heartbeat(heartbeat) if heartbeat.request.member_epoch < 0 => {
-                self.streams_leave(cx, &heartbeat.request)
-            }
-            StreamsRequest::Heartbeat(heartbeat) => self.streams_heartbeat(cx, &heartbeat),
-            StreamsRequest::Describe { group, with_description, image } => {
-                self.update_metadata(&image);
-                self.describe_streams(&group, with_description)
-            }
-            StreamsRequest::UpdateDescription(request) => self.update_topology_description(&request),
-        };
-        match result {
-            Ok(StreamsResponse::Heartbeat { .. }) => cx.reply_committed(call, GroupResponse::Streams(result)),
-            _ => cx.reply(call, GroupResponse::Streams(result)),
-        }
     }
 }

@@ -3,10 +3,10 @@
 use bytestring::ByteString;
 use goatq_controller::topic_name::is_hidden;
 
-use super::error::GroupError;
-use super::request::{DescribedGroup, ListFilter, ListedGroup};
-use super::shard::GroupShard;
-use super::state::{Group, GroupState};
+use super::GroupShard;
+use crate::coordinator::group::classic::Group;
+use crate::coordinator::group::error::GroupError;
+use crate::coordinator::group::request::{DescribedGroup, ListFilter, ListedGroup};
 use crate::telemetry::metrics::lag::GroupSnapshot;
 
 /// Kafka's group type names.
@@ -14,19 +14,6 @@ const CLASSIC: &str = "classic";
 const CONSUMER: &str = "consumer";
 const SHARE: &str = "share";
 const STREAMS: &str = "streams";
-
-impl Group {
-    fn describe(&self) -> DescribedGroup {
-        // The protocol and member metadata are meaningful only in a stable group.
-        let protocol = self.protocol.as_ref().filter(|_| self.state == GroupState::Stable);
-        DescribedGroup {
-            state: self.state,
-            protocol_type: self.protocol_type.clone().unwrap_or_default(),
-            protocol: protocol.cloned().unwrap_or_default(),
-            members: self.members().map(|member| member.as_described(protocol)).collect(),
-        }
-    }
-}
 
 impl GroupShard {
     pub(super) fn describe(&self, id: &ByteString) -> Result<DescribedGroup, GroupError> {
@@ -71,7 +58,7 @@ impl GroupShard {
     }
 
     /// Returns snapshots of up to `max` groups, for metrics.
-    pub(super) fn snapshot(&self, max: usize) -> Vec<GroupSnapshot> {
+    pub(in crate::coordinator::group) fn snapshot(&self, max: usize) -> Vec<GroupSnapshot> {
         let classic = self.groups.values().map(|group| (&group.id, group.state.name(), group.member_count()));
         let consumers = self.consumers.iter().map(|(id, group)| (id, group.state().name(), group.member_count()));
         let shares = self.shares.iter().map(|(id, group)| (id, group.state(), group.member_count()));

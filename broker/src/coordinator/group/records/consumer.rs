@@ -1,6 +1,6 @@
 //! Consumer group records in `__consumer_offsets`, in Kafka's formats.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -9,13 +9,13 @@ use goatq_protocol::Uuid;
 use goatq_protocol::message::internal::{
     ClassicMemberMetadata, ClassicProtocol, ConsumerGroupCurrentMemberAssignmentValue,
     ConsumerGroupMemberMetadataValue, ConsumerGroupMetadataValue, ConsumerGroupTargetAssignmentMemberValue,
-    ConsumerGroupTargetAssignmentMetadataValue, StoredPartitions, decode_versioned,
+    ConsumerGroupTargetAssignmentMetadataValue, StoredPartitions,
 };
-use goatq_protocol::wire::Versioned;
 
-use super::member::{ClassicMetadata, CurrentAssignment, MemberState, Partitions, Subscriber};
-use crate::coordinator::group::records::{GroupRecord, decode_error, part_key, read_member_key, read_part_key, write};
-use crate::coordinator::group::request::Protocol;
+use super::codec::{part_key, partitions, read, read_member_key, read_part_key, stored, write};
+use crate::coordinator::group::state::classic::Protocol;
+use crate::coordinator::group::state::consumer::{ClassicMetadata, CurrentAssignment, MemberState, Subscriber};
+use crate::coordinator::group::state::partitions::Partitions;
 use crate::coordinator::own::{own, own_bytes};
 use crate::coordinator::runtime::machine::{EncodedRecord, RecordError};
 
@@ -56,7 +56,7 @@ impl Change {
     }
 
     /// Encodes the record for the log.
-    pub(in crate::coordinator::group) fn encode(&self, group: &ByteString) -> Result<EncodedRecord, RecordError> {
+    pub(super) fn encode(&self, group: &ByteString) -> Result<EncodedRecord, RecordError> {
         let group_key = |version| part_key(group, None, version);
         let member_key = |member, version| part_key(group, Some(member), version);
         let (key, value) = match self {
@@ -92,13 +92,13 @@ impl Change {
         Ok(EncodedRecord { key, value: value.transpose()? })
     }
 
-    /// Decodes a record with this key version. Returns `None` for unused types and those not belonging to consumer
+    /// Decodes a group id and its record. Returns `None` for unused types and those not belonging to consumer
     /// groups.
-    pub(in crate::coordinator::group) fn decode(
+    pub(super) fn decode(
         version: i16,
         key: Bytes,
         value: Option<&Bytes>,
-    ) -> Result<Option<GroupRecord>, RecordError> {
+    ) -> Result<Option<(ByteString, Self)>, RecordError> {
         let (group, member) = match version {
             EPOCH | ASSIGNED_EPOCH => (read_part_key(key, version)?, ByteString::new()),
             MEMBER | TARGET | CURRENT_ASSIGNMENT => read_member_key(key, version)?,
@@ -119,13 +119,8 @@ impl Change {
             }
             _ => Self::CurrentAssignment(member, read(value)?.map(decode_current_assignment)),
         };
-        Ok(Some(GroupRecord::Consumer { group, change }))
+        Ok(Some((group, change)))
     }
-}
-
-pub(in crate::coordinator::group) fn read<M: Versioned>(value: Option<&Bytes>) -> Result<Option<M>, RecordError> {
-    let read = value.map(|value| decode_versioned(value.clone()).map(|(_, message)| message)).transpose();
-    read.map_err(decode_error("consumer group"))
 }
 
 fn encode_member(member: &Subscriber) -> ConsumerGroupMemberMetadataValue {
@@ -214,19 +209,4 @@ fn decode_current_assignment(read: ConsumerGroupCurrentMemberAssignmentValue) ->
         revoking: partitions(read.partitions_pending_revocation),
     }
     .with_assignment_epochs()
-}
-
-pub(in crate::coordinator::group) fn stored(partitions: &Partitions) -> Vec<StoredPartitions> {
-    let topics = partitions.iter();
-    let store = |(id, all): (&Uuid, &BTreeSet<i32>)| StoredPartitions {
-        topic_id: *id,
-        partitions: all.iter().copied().collect(),
-        assignment_epochs: None,
-    };
-    topics.map(store).collect()
-}
-
-pub(in crate::coordinator::group) fn partitions(stored: Vec<StoredPartitions>) -> Partitions {
-    let topics = stored.into_iter().filter(|topic| !topic.partitions.is_empty());
-    topics.map(|topic| (topic.topic_id, topic.partitions.into_iter().collect())).collect()
 }

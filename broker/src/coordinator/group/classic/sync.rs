@@ -2,18 +2,23 @@
 
 use bytestring::ByteString;
 
-use super::context::{Assignments, EventContext, GroupTimer, Written};
-use super::error::GroupError;
-use super::member::{own, own_bytes};
-use super::records::GroupRecord;
-use super::request::{GroupResponse, SyncRequest, Synced};
-use super::state::{Group, GroupState};
+use super::group::Group;
+use crate::coordinator::group::context::{Assignments, EventContext, GroupTimer, Written};
+use crate::coordinator::group::error::GroupError;
+use crate::coordinator::group::request::{GroupResponse, SyncRequest, Synced};
+use crate::coordinator::group::state::classic::GroupState;
+use crate::coordinator::own::{own, own_bytes};
 use crate::coordinator::runtime::log::WriteError;
 use crate::coordinator::runtime::machine::CallId;
 
 impl Group {
     /// Handles SyncGroup.
-    pub(super) fn sync(&mut self, cx: &mut EventContext<'_>, call: CallId, request: &SyncRequest) {
+    pub(in crate::coordinator::group) fn sync(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        call: CallId,
+        request: &SyncRequest,
+    ) {
         if let Err(error) = self.check_sync(request) {
             cx.reject_sync(call, error);
             return;
@@ -77,13 +82,13 @@ impl Group {
                 assignments.insert(own(member), own_bytes(assignment));
             }
         }
-        cx.write(GroupRecord::group(self, |member| assignments.get(&member.id).cloned().unwrap_or_default()));
+        cx.write(self.to_record(|member| assignments.get(&member.id).cloned().unwrap_or_default()));
         cx.effects.written =
             Some(Written::Assigned { group: self.id.clone(), generation: self.generation, assignments });
     }
 
     /// Handles the assignment's write result. Does nothing if another rebalance has started.
-    pub(super) fn on_assigned(
+    pub(in crate::coordinator::group) fn on_assigned(
         &mut self,
         cx: &mut EventContext<'_>,
         generation: i32,

@@ -7,16 +7,17 @@ use std::time::Duration;
 use bytestring::ByteString;
 use goatq_protocol::Uuid;
 
-use super::consumer::ConsumerGroup;
-use super::context::{EventContext, GroupTimer};
-use super::error::GroupError;
-use super::member::own;
-use super::records::{GroupRecord, StoredOffset};
-use super::request::GroupResponse;
-use super::shard::GroupShard;
-use super::share::ShareGroup;
-use super::state::{Group, GroupState};
-use super::streams::StreamsGroup;
+use super::GroupShard;
+use crate::coordinator::group::classic::Group;
+use crate::coordinator::group::consumer::ConsumerGroup;
+use crate::coordinator::group::context::{EventContext, GroupTimer};
+use crate::coordinator::group::error::GroupError;
+use crate::coordinator::group::records::{GroupRecord, StoredOffset};
+use crate::coordinator::group::request::GroupResponse;
+use crate::coordinator::group::share::ShareGroup;
+use crate::coordinator::group::state::classic::GroupState;
+use crate::coordinator::group::streams::StreamsGroup;
+use crate::coordinator::own::own;
 use crate::coordinator::runtime::machine::CallId;
 
 /// Groups examined per pass, which bounds how long the shard lock is held.
@@ -32,23 +33,19 @@ enum ExpiryBasis {
     SinceCommit,
 }
 
-impl Group {
-    /// Returns the basis for expiring the group's offsets, or `None` if they cannot currently expire (KIP-211).
-    fn expiry_basis(&self) -> Option<ExpiryBasis> {
-        match (&self.protocol_type, self.state) {
-            (None, _) => Some(ExpiryBasis::SinceCommit),
-            (Some(_), GroupState::Empty) => {
-                Some(self.since_ms.map_or(ExpiryBasis::SinceCommit, ExpiryBasis::SinceEmpty))
-            }
-            (Some(_), GroupState::Stable) if self.is_consumer_group() && self.topics.is_some() => {
-                Some(ExpiryBasis::SinceCommit)
+impl ExpiryBasis {
+    /// Returns the basis for expiring a classic group's offsets, or `None` if they cannot currently expire (KIP-211).
+    fn of(group: &Group) -> Option<Self> {
+        match (&group.protocol_type, group.state) {
+            (None, _) => Some(Self::SinceCommit),
+            (Some(_), GroupState::Empty) => Some(group.since_ms.map_or(Self::SinceCommit, Self::SinceEmpty)),
+            (Some(_), GroupState::Stable) if group.is_consumer_group() && group.topics.is_some() => {
+                Some(Self::SinceCommit)
             }
             _ => None,
         }
     }
-}
 
-impl ExpiryBasis {
     fn is_expired(&self, offset: &StoredOffset, now_ms: i64, retention_ms: i64) -> bool {
         if let Some(expire_ms) = offset.expire_ms {
             return now_ms >= expire_ms;
@@ -92,7 +89,7 @@ impl GroupShard {
 
     fn expire_group(&self, cx: &mut EventContext<'_>, group: &Group) {
         let has_offsets = self.offsets.for_group(&group.id).is_some();
-        let kept = match group.expiry_basis() {
+        let kept = match ExpiryBasis::of(group) {
             None if has_offsets => return,
             expiry_basis => {
                 self.expire_offsets(cx, &group.id, &expiry_basis.unwrap_or(ExpiryBasis::SinceCommit), |topic| {
@@ -181,7 +178,8 @@ impl GroupShard {
 
     /// Deletes the offsets of deleted topics, except those already committed for a recreated topic of the same name.
     pub(super) fn delete_topics(&self, cx: &mut EventContext<'_>, call: CallId, deleted: &[(ByteString, Uuid)]) {
-        self.delete_shared_topics(cx, &deleted.iter().map(|(_, id)| *id).collect());
+        let topic_ids: BTreeSet<Uuid> = deleted.iter().map(|(_, id)| *id).collect();
+        self.shares.iter().for_each(|(id, group)| group.delete_topics(cx, id, &topic_ids));
         let deleted: BTreeMap<&ByteString, Uuid> = deleted.iter().map(|(topic, id)| (topic, *id)).collect();
         let groups: BTreeSet<&ByteString> = self.offsets.groups().collect();
         for group in groups {

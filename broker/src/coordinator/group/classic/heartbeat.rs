@@ -2,14 +2,19 @@
 
 use bytestring::ByteString;
 
-use super::context::EventContext;
-use super::error::GroupError;
-use super::request::HeartbeatRequest;
-use super::state::{Group, GroupState};
+use super::group::Group;
+use crate::coordinator::group::context::EventContext;
+use crate::coordinator::group::error::GroupError;
+use crate::coordinator::group::request::HeartbeatRequest;
+use crate::coordinator::group::state::classic::GroupState;
 
 impl Group {
     /// Handles Heartbeat. During the join phase it returns REBALANCE_IN_PROGRESS, but still renews the session.
-    pub(super) fn heartbeat(&self, cx: &mut EventContext<'_>, request: &HeartbeatRequest) -> Result<(), GroupError> {
+    pub(in crate::coordinator::group) fn heartbeat(
+        &self,
+        cx: &mut EventContext<'_>,
+        request: &HeartbeatRequest,
+    ) -> Result<(), GroupError> {
         self.check_member(&request.member, request.instance.as_ref())?;
         if request.generation != self.generation {
             return Err(GroupError::IllegalGeneration);
@@ -29,7 +34,7 @@ impl Group {
     }
 
     /// Handles the session timeout of a member, or of a pending member that never joined.
-    pub(super) fn on_session_timer(&mut self, cx: &mut EventContext<'_>, id: &ByteString) {
+    pub(in crate::coordinator::group) fn on_session_timer(&mut self, cx: &mut EventContext<'_>, id: &ByteString) {
         if self.pending_joins.remove(id) {
             self.try_complete_join(cx);
             return;

@@ -2,18 +2,24 @@
 
 use bytestring::ByteString;
 
-use super::context::{EventContext, GroupTimer, Replaced, Written};
-use super::error::GroupError;
-use super::member::{Member, own};
-use super::records::GroupRecord;
-use super::request::{GroupResponse, JoinRefused, JoinRequest};
-use super::state::{Group, GroupState, JoinPhase, apply_join, millis};
+use super::group::{Group, JoinPhase, apply_join};
+use crate::coordinator::group::context::{EventContext, GroupTimer, Replaced, Written};
+use crate::coordinator::group::error::GroupError;
+use crate::coordinator::group::request::{GroupResponse, JoinRefused, JoinRequest};
+use crate::coordinator::group::state::classic::{GroupState, Member};
+use crate::coordinator::group::state::millis;
+use crate::coordinator::own::own;
 use crate::coordinator::runtime::log::WriteError;
 use crate::coordinator::runtime::machine::CallId;
 
 impl Group {
     /// Handles JoinGroup.
-    pub(super) fn join(&mut self, cx: &mut EventContext<'_>, call: CallId, request: &JoinRequest) {
+    pub(in crate::coordinator::group) fn join(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        call: CallId,
+        request: &JoinRequest,
+    ) {
         if !self.has_capacity_for(cx, &request.member) {
             self.drop_member(cx, &request.member);
             cx.reject_join(call, GroupError::GroupFull, &ByteString::new());
@@ -148,7 +154,7 @@ impl Group {
         }
         match self.state {
             GroupState::Stable if self.elect_protocol() == self.protocol => {
-                cx.write(GroupRecord::group(self, |member| member.assignment.clone()));
+                cx.write(self.to_record(|member| member.assignment.clone()));
                 let (group, member) = (self.id.clone(), new.clone());
                 let skips_assignment = request.supports_skip_assignment;
                 cx.effects.written = Some(Written::Replaced { group, member, before, call, skips_assignment });
@@ -175,7 +181,7 @@ impl Group {
     }
 
     /// Handles the write result of a static member replacement.
-    pub(super) fn on_replaced(
+    pub(in crate::coordinator::group) fn on_replaced(
         &mut self,
         cx: &mut EventContext<'_>,
         new: &ByteString,

@@ -5,12 +5,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use bytestring::ByteString;
 
-use super::context::{Assignments, EventContext, GroupTimer, Written};
-use super::error::GroupError;
-use super::member::Member;
-use super::records::GroupRecord;
-use super::request::{GroupResponse, Joined, Synced};
-use super::state::{Group, GroupState, JoinPhase};
+use super::group::{Group, JoinPhase};
+use crate::coordinator::group::context::{Assignments, EventContext, GroupTimer, Written};
+use crate::coordinator::group::error::GroupError;
+use crate::coordinator::group::request::{GroupResponse, Joined, Synced};
+use crate::coordinator::group::state::classic::{GroupState, Member};
 use crate::coordinator::runtime::log::WriteError;
 
 /// Delay before retrying a failed write of the group record.
@@ -37,7 +36,7 @@ impl Group {
     }
 
     /// Starts a rebalance, requiring all members to rejoin. An empty group first waits for more members.
-    pub(super) fn prepare_rebalance(&mut self, cx: &mut EventContext<'_>, reason: &str) {
+    pub(in crate::coordinator::group) fn prepare_rebalance(&mut self, cx: &mut EventContext<'_>, reason: &str) {
         tracing::info!(group = %self.id, generation = self.generation, state = self.state.name(), reason, "preparing to rebalance group");
         if self.state == GroupState::CompletingRebalance {
             self.withdraw_assignment(cx, GroupError::RebalanceInProgress);
@@ -66,7 +65,7 @@ impl Group {
     }
 
     /// Handles the join timer. The initial delay is extended while members keep arriving and time remains.
-    pub(super) fn on_join_timer(&mut self, cx: &mut EventContext<'_>) {
+    pub(in crate::coordinator::group) fn on_join_timer(&mut self, cx: &mut EventContext<'_>) {
         if self.state != GroupState::PreparingRebalance {
             return;
         }
@@ -109,16 +108,20 @@ impl Group {
 
     /// Writes the record for an empty group. Until then the log holds the last non-empty generation, whose members
     /// would have to time out again after a reload.
-    pub(super) fn store_empty(&mut self, cx: &mut EventContext<'_>) {
+    pub(in crate::coordinator::group) fn store_empty(&mut self, cx: &mut EventContext<'_>) {
         if self.state == GroupState::Empty {
             self.needs_store = false;
-            cx.write(GroupRecord::group(self, |_| Bytes::new()));
+            cx.write(self.to_record(|_| Bytes::new()));
             cx.effects.written = Some(Written::Emptied { group: self.id.clone() });
         }
     }
 
     /// Handles the write result for an empty group, retrying on failure. A timed-out write is already in the log.
-    pub(super) fn on_emptied(&mut self, cx: &mut EventContext<'_>, result: Result<(), WriteError>) {
+    pub(in crate::coordinator::group) fn on_emptied(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        result: Result<(), WriteError>,
+    ) {
         if let Err(error) = result
             && error != WriteError::TimedOut
         {
@@ -199,7 +202,7 @@ impl Group {
     }
 
     /// Removes the members that did not send SyncGroup in time.
-    pub(super) fn on_sync_timer(&mut self, cx: &mut EventContext<'_>) {
+    pub(in crate::coordinator::group) fn on_sync_timer(&mut self, cx: &mut EventContext<'_>) {
         let waiting = matches!(self.state, GroupState::CompletingRebalance | GroupState::Stable);
         if !waiting || self.pending_syncs.is_empty() {
             return;
