@@ -56,11 +56,24 @@ install_prebuilt() {
   has micromamba && micromamba create --yes --quiet --prefix "$1" --override-channels --channel conda-forge "$2" >&2
 }
 
-# install_python_packages VENV PIP_ARGUMENT...
-install_python_packages() {
-  python3 -c 'import ensurepip' 2>/dev/null || install_packages python3-venv
-  [ -x "$1/bin/pip" ] || python3 -m venv "$1"
-  "$1/bin/pip" install --quiet --disable-pip-version-check "${@:2}"
+require_java() { require javac:default-jdk-headless mvn:maven; }
+
+# Go 1.21 and later download the toolchain that go.mod names.
+require_go() {
+  local prefix=$HOME/.cache/goatq-ci/go
+  PATH=$prefix/bin:$PATH
+  has go || install_prebuilt "$prefix" go-nocgo || install_packages golang-go
+  version_at_least "$(go env GOVERSION)" go1.21 ||
+    fail "Go 1.21 or later is required; on Debian 12, install golang-go from bookworm-backports"
+}
+
+# An S3 server, and the tools that give it a network namespace.
+require_seaweedfs() {
+  local prefix=$HOME/.cache/goatq-ci/seaweedfs
+  PATH=$prefix/bin:$PATH:/usr/sbin
+  require curl ip:iproute2 unshare:util-linux
+  has weed || install_prebuilt "$prefix" seaweedfs=4.18 ||
+    fail "SeaweedFS is required; put its weed binary or micromamba on the PATH"
 }
 
 # What the gssapi feature needs to build, and a KDC and librdkafka's plugin to test it.
@@ -69,4 +82,33 @@ require_kerberos() {
   require krb5-config:libkrb5-dev krb5kdc:krb5-kdc kadmin.local:krb5-admin-server kinit:krb5-user
   [[ $(ldconfig -p) =~ libclang(-[0-9]+)?\.so ]] || install_packages libclang-dev
   [ -n "$(find /usr/lib* -maxdepth 3 -name 'libgssapiv2.so*')" ] || install_packages libsasl2-modules-gssapi-mit
+}
+
+# Installs the Python project of integration/pyproject.toml, unless its pins are unchanged. Sets `venv`, and the
+# variables with which Python finds the launcher.
+require_python_project() {
+  require python3 flock:util-linux
+  python3 -c 'import tomllib' 2>/dev/null || fail "Python 3.11 or later is required, found $(python3 --version)"
+  venv=$HOME/.cache/goatq-ci/python
+  export PYTHONPATH=$PWD/integration PYTHONDONTWRITEBYTECODE=1
+  mkdir -p "$venv"
+  local lock pins name packages
+  exec {lock}>"$venv/lock"
+  flock "$lock"
+  # Each line has a folder of the environment, or - for the environment itself, and its packages.
+  pins=$(python3 -c 'import sys, tomllib
+project = tomllib.load(sys.stdin.buffer)
+print("-", *project["project"]["dependencies"])
+for pin in project["tool"]["goatq"]["old-clients"].items(): print(*pin)' <integration/pyproject.toml)
+  if [ "$pins" != "$(cat "$venv/pins" 2>/dev/null)" ]; then
+    python3 -c 'import ensurepip' 2>/dev/null || install_packages python3-venv
+    [ -x "$venv/bin/pip" ] || python3 -m venv "$venv"
+    while read -r name packages; do
+      [ "$name" = - ] || packages+=" --upgrade --no-deps --target $name"
+      # shellcheck disable=SC2086 # A list of words.
+      (cd "$venv" && bin/pip install --quiet --disable-pip-version-check $packages >&2) || fail "pip failed"
+    done <<<"$pins"
+    echo "$pins" >"$venv/pins"
+  fi
+  exec {lock}>&-
 }

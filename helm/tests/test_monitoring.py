@@ -3,7 +3,6 @@
 import json
 import os
 import re
-import socket
 import subprocess
 import threading
 import time
@@ -17,6 +16,7 @@ import yaml
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
 
+import launcher
 from testbed import CHART, VALUES, render, run, wait_until
 
 # The length of a minute in the alert rules, in seconds.
@@ -36,11 +36,19 @@ class Cluster:
 
     def __init__(self, work, cleanup):
         self.work, self.cleanup = work, cleanup
-        self.kafka, self.http, self.quorum = ([self.reserve() for _ in range(3)] for _ in range(3))
-        self.prometheus = self.reserve()
+        settings = {
+            "min.insync.replicas": 2,
+            "offsets.topic.num.partitions": 1,
+            "remote.log.storage.url": work / "objects",
+            "remote.log.manager.task.interval.ms": 1000,
+            "share.coordinator.state.topic.num.partitions": 1,
+        }
+        nodes = launcher.Cluster(work, settings, ids=range(3))
+        self.nodes = list(nodes.nodes.values())
+        self.kafka, self.http = [node.address for node in self.nodes], [node.http for node in self.nodes]
+        self.prometheus = launcher.reserve_address()
         self.start_prometheus()
-        self.nodes = [self.start_node(node) for node in range(3)]
-        wait_until("the nodes are ready", lambda: all(get(address, "/readyz") for address in self.http))
+        cleanup.enter_context(nodes)
         client = {"bootstrap.servers": ",".join(self.kafka), "log_level": 2}
         self.admin = admin = AdminClient(client)
         topics = [NewTopic("orders", 3, 3), NewTopic("single", 1, replica_assignment=[[2]])]
@@ -57,41 +65,7 @@ class Cluster:
         threading.Thread(target=self.produce, args=[Producer(client)]).start()
 
     def goatq(self, line):
-        run(os.path.abspath(os.environ["GOATQ"]), *line.split(), "-b", ",".join(self.kafka), "--yes")
-
-    def reserve(self):
-        """Holds a port, which only a server with SO_REUSEADDR can then take."""
-        holder = self.cleanup.enter_context(socket.socket())
-        holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        holder.bind(("127.0.0.1", 0))
-        return "{}:{}".format(*holder.getsockname())
-
-    def start(self, name, *command):
-        with (self.work / f"{name}.log").open("a") as log:
-            process = subprocess.Popen(command, cwd=self.work, env={"PATH": os.environ["PATH"]}, stdout=log, stderr=log)
-        self.cleanup.callback(self.cleanup.enter_context(process).kill)
-        return process
-
-    def start_node(self, node):
-        config = {
-            "node.id": node,
-            "cluster.id": "goats-goats-goats-goaw",
-            "controller.quorum.voters": ",".join(f"{voter}@{address}" for voter, address in enumerate(self.quorum)),
-            "listeners": f"PLAINTEXT://{self.kafka[node]},CONTROLLER://{self.quorum[node]}",
-            "http.listener": self.http[node],
-            "log.dirs": f"node-{node}",
-            "min.insync.replicas": 2,
-            "offsets.topic.num.partitions": 1,
-            "remote.log.storage.url": self.work / "objects",
-            "remote.log.manager.task.interval.ms": 1000,
-            "share.coordinator.state.topic.num.partitions": 1,
-        }
-        return self.start(
-            node,
-            os.path.abspath(os.environ["GOATQ"]),
-            "serve",
-            *(f"--set={key}={value}" for key, value in config.items()),
-        )
+        run(launcher.goatq_binary(), *line.split(), "-b", ",".join(self.kafka), "--yes")
 
     def start_prometheus(self):
         endpoint, _ = render("-f", VALUES / "load-balancers.yaml")["ServiceMonitor/goatq"]["spec"]["endpoints"]
@@ -109,13 +83,13 @@ class Cluster:
         (self.work / "alerts.yaml").write_text(
             re.sub(r"\b(\d+)m\b", lambda m: f"{int(m[1]) * MINUTE}s", ALERTS.read_text())
         )
-        self.start(
-            "prometheus",
-            "prometheus",
+        options = [
             "--config.file=prometheus.yaml",
             "--storage.tsdb.path=tsdb",
             f"--web.listen-address={self.prometheus}",
-        )
+        ]
+        log = self.work / "prometheus.log"
+        self.cleanup.enter_context(launcher.Process(["prometheus", *options], log, cwd=self.work))
 
     def produce(self, producer):
         while not self.stopped.wait(0.5):
@@ -238,7 +212,7 @@ def test_alerts_fire_for_growing_lag_a_stuck_queue_and_a_dead_broker(cluster):
     cluster.nodes[follower].kill()
     cluster.expect_alert("NoActiveController")
     for node in (follower, 2):
-        cluster.nodes[node] = cluster.start_node(node)
+        cluster.nodes[node].start()
     cluster.expect('sum(kafka_brokers) == 3 unless on () ALERTS{severity="critical"}')
 
 

@@ -29,7 +29,7 @@ final class ConnectWorker {
     void start(String servers) throws Exception {
         var added = IntStream.range(0, 1000).mapToObj(unused -> "line " + lines++).toList();
         Files.write(input, added, StandardOpenOption.APPEND);
-        address = Testbed.freeAddress();
+        address = bed.reserveAddress();
         var mainClass = "org.apache.kafka.connect.cli.ConnectDistributed";
         process = bed.spawnJava("connect", "-XX:TieredStopAtLevel=1", mainClass, """
             bootstrap.servers=%s

@@ -47,7 +47,7 @@ final class Switch {
     private static final AclBinding REVOKED = acl("former", ResourceType.TOPIC, "plain", AclOperation.WRITE);
 
     private final Testbed bed;
-    private final String secureAddress = Testbed.freeAddress();
+    private final String secureAddress;
     private final Admin kafka;
     private final Admin goatq;
     private final Random random = new Random(1);
@@ -61,6 +61,7 @@ final class Switch {
 
     private Switch(Testbed bed) throws Exception {
         this.bed = bed;
+        secureAddress = bed.reserveAddress();
         random.nextBytes(noise);
         var store = bed.work.resolve("kafka.p12").toString();
         bed.spawn("keytool", "keytool", "-genkeypair", "-keyalg", "EC", "-dname", "CN=kafka", "-ext",
@@ -201,7 +202,7 @@ final class Switch {
         bed.mirror("create", "m", "--source", secureAddress, "--source-config", config);
         long third = Testbed.total(kafka, "plain") / 3;
         Testbed.until("a third is copied", () -> Testbed.total(goatq, "plain") > third);
-        bed.nodes[0].destroyForcibly().waitFor();
+        bed.launcher.call("end", "KILL", bed.nodes.get(0));
         Testbed.report("killed node 0");
 
         kafka.createPartitions(Map.of("emptied", NewPartitions.increaseTo(2))).all().get();
@@ -211,7 +212,7 @@ final class Switch {
         Testbed.createTopic(kafka, "later", 1, Map.of());
         Testbed.until("two nodes go on", () ->
             Testbed.total(goatq, "later") == 0 && Testbed.total(goatq, "plain") > 2 * third);
-        bed.startNode(0);
+        bed.launcher.call("start", bed.nodes.get(0));
         Testbed.until("the mirror has caught up", () -> Testbed.total(goatq, "plain") > 3 * third);
         Testbed.until("node 0 is in sync", () -> goatq.describeTopics(goatq.listTopics().names().get())
             .allTopicNames().get().values().stream().flatMap(topic -> topic.partitions().stream())
@@ -234,8 +235,8 @@ final class Switch {
         transactional.abortTransaction();
         transactional.close();
         producer.close();
-        for (int id = 0; id < bed.nodes.length; id++) {
-            var output = status + Files.readString(bed.work.resolve("goatq-" + id + ".log"));
+        for (var node : bed.nodes) {
+            var output = status + Files.readString(bed.work.resolve(node + "/node.log"));
             Testbed.check(!output.contains(PASSWORD), "the source's password was revealed");
         }
     }

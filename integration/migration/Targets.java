@@ -88,8 +88,8 @@ final class Targets {
     /** Returns the highest resident memory that any node has had, in MiB. */
     private long peakMemory() throws Exception {
         long peak = 0;
-        for (var node : bed.nodes) {
-            var status = Files.readString(Path.of("/proc/" + node.pid() + "/status"));
+        for (var pid : bed.pids) {
+            var status = Files.readString(Path.of("/proc/" + pid + "/status"));
             peak = Math.max(peak, Long.parseLong(status.split("VmHWM:")[1].trim().split(" ")[0]) >> 10);
         }
         return peak;

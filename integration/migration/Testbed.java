@@ -1,56 +1,50 @@
 import com.fasterxml.jackson.databind.JsonNode;
 import com.fasterxml.jackson.databind.ObjectMapper;
 import java.lang.ProcessBuilder.Redirect;
-import java.net.BindException;
-import java.net.InetAddress;
-import java.net.ServerSocket;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.HashMap;
-import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
-import java.util.Random;
-import java.util.Set;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ExecutionException;
+import java.util.stream.Collectors;
+import java.util.stream.IntStream;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.admin.OffsetSpec;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.common.TopicPartition;
-import org.apache.kafka.common.Uuid;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
-/** One Kafka node and a goatQ cluster on loopback. They end with this process. */
+/** One Kafka node and a goatQ cluster from the launcher. They end with this process. */
 final class Testbed {
     private static final long STARTED = System.nanoTime();
     private static final int TIMEOUT_SECONDS = 600;
-    private static final Set<Integer> USED_PORTS = new HashSet<>();
 
     final Path work;
     final long bytes;
-    final String kafka = freeAddress();
-    final List<String> brokers;
-    final String goatq;
-    final Process[] nodes;
-    private final String binary;
-    private final String kafkaScript;
+    final Launcher launcher;
+    /** The launcher's names for the goatQ nodes. */
+    final List<String> nodes;
+    /** The bootstrap addresses, once the servers have started. */
+    String kafka;
+    String goatq;
+    /** The process ids of the goatQ nodes at their first start. */
+    final List<String> pids = new ArrayList<>();
+    private final String binary = System.getenv("GOATQ");
 
-    /** Takes the goatq binary, kafka.sh, a work directory and the data size in MiB. goatQ gets three nodes. */
+    /** Takes a work directory and the data size in MiB. goatQ gets three nodes. */
     Testbed(String[] arguments) throws Exception {
         this(arguments, 3);
     }
 
     private Testbed(String[] arguments, int size) throws Exception {
-        nodes = new Process[size];
-        brokers = freeAddresses(size);
-        goatq = String.join(",", brokers);
-        binary = arguments[0];
-        kafkaScript = arguments[1];
-        work = Path.of(arguments[2]);
-        bytes = Long.parseLong(arguments[3]) << 20;
+        nodes = IntStream.range(0, size).mapToObj(id -> "goatq-" + id).toList();
+        work = Path.of(arguments[0]);
+        bytes = Long.parseLong(arguments[1]) << 20;
+        launcher = new Launcher(work);
         Runtime.getRuntime().addShutdownHook(new Thread(() -> {
             ProcessHandle.current().descendants().forEach(ProcessHandle::destroyForcibly);
             ProcessHandle.current().children().forEach(child -> child.onExit().join());
@@ -64,25 +58,11 @@ final class Testbed {
     /** Returns a testbed for a further cluster, with its files in a subdirectory. */
     Testbed another(String name, int size) throws Exception {
         var directory = Files.createDirectory(work.resolve(name));
-        return new Testbed(new String[] {binary, kafkaScript, directory.toString(), "0"}, size);
+        return new Testbed(new String[] {directory.toString(), "0"}, size);
     }
 
-    /** Picks a port below the ephemeral range, where no other socket takes it while its node is down. */
-    static String freeAddress() throws Exception {
-        int port = new Random().nextInt(10_000, 19_000);
-        try (var socket = new ServerSocket(port, 1, InetAddress.getLoopbackAddress())) {
-            return USED_PORTS.add(socket.getLocalPort()) ? "127.0.0.1:" + port : freeAddress();
-        } catch (BindException inUse) {
-            return freeAddress();
-        }
-    }
-
-    private static List<String> freeAddresses(int count) throws Exception {
-        var addresses = new ArrayList<String>();
-        while (addresses.size() < count) {
-            addresses.add(freeAddress());
-        }
-        return addresses;
+    String reserveAddress() {
+        return launcher.call("address").get(0);
     }
 
     static double now() {
@@ -137,54 +117,27 @@ final class Testbed {
 
     /** Starts Kafka. {@code listeners} are further ones, each after a comma. */
     Admin startKafka(String listeners, String settings) throws Exception {
-        var controller = freeAddress();
-        var extra = write("kafka.properties",
-            "listeners=PLAINTEXT://%s,CONTROLLER://%s%s\n%s".formatted(kafka, controller, listeners, settings));
-        var process = spawn("kafka", "env", "DATA=" + work.resolve("data/kafka"), "EXTRA=" + extra,
-            "CTRL_PORT=" + controller.split(":")[1], kafkaScript, "run");
-        until("Kafka has started", () -> {
-            check(process.isAlive(), "Kafka has exited");
-            return Files.readString(work.resolve("kafka.log")).contains("Kafka Server started");
-        });
+        kafka = launcher.call("cluster", "kafka", "kafka", "1", settings).get(0);
+        launcher.call("set", "kafka-1", "listeners=" + launcher.call("get", "kafka-1", "listeners").get(0) + listeners);
+        launcher.call("start", "kafka-1");
+        launcher.call("ready", "kafka-1");
         return Admin.create(Map.of("bootstrap.servers", kafka));
     }
 
     /** Starts an empty goatQ cluster, in place of any earlier one. */
     Admin startGoatq(String settings) throws Exception {
-        for (var node : nodes) {
-            if (node != null) {
-                node.destroyForcibly().waitFor();
-            }
-        }
-        var data = work.resolve("data/goatq");
-        spawn("cleanup", "rm", "-rf", data.toString()).waitFor();
-        var controllers = freeAddresses(nodes.length);
-        var voters = String.join(",", controllers.stream().map(it -> controllers.indexOf(it) + "@" + it).toList());
-        int majority = nodes.length / 2 + 1;
-        var clusterId = Uuid.randomUuid();
-        for (int id = 0; id < nodes.length; id++) {
-            write("goatq-" + id + ".properties", """
-                node.id=%d
-                cluster.id=%s
-                log.dirs=%s/%1$d
-                listeners=PLAINTEXT://%s,CONTROLLER://%s
-                controller.quorum.voters=%s
-                http.listener=
-                min.insync.replicas=%d
-                """.formatted(id, clusterId, data, brokers.get(id), controllers.get(id), voters, majority) + settings);
-            startNode(id);
-        }
+        var ids = IntStream.range(0, nodes.size()).mapToObj(String::valueOf).collect(Collectors.joining(","));
+        var majority = "min.insync.replicas=" + (nodes.size() / 2 + 1);
+        goatq = String.join(",", launcher.call("cluster", "goatq", "goatq", ids, "http.listener=", majority, settings));
+        pids.clear();
+        nodes.forEach(node -> pids.addAll(launcher.call("start", node)));
         var admin = Admin.create(Map.of("bootstrap.servers", goatq));
         until("goatQ has started", () -> {
-            check(List.of(nodes).stream().allMatch(Process::isAlive), "a goatQ node has exited");
-            return admin.describeCluster().nodes().get().size() == nodes.length;
+            // Fails if the node has exited.
+            nodes.forEach(node -> launcher.call("ready", node));
+            return admin.describeCluster().nodes().get().size() == nodes.size();
         });
         return admin;
-    }
-
-    void startNode(int id) throws Exception {
-        var name = "goatq-" + id;
-        nodes[id] = spawn(name, binary, "serve", "--config", work.resolve(name + ".properties").toString());
     }
 
     /** Runs {@code goatq mirror} and returns its JSON output, which may report problems. */

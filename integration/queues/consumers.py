@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from confluent_kafka import AcknowledgeType, Message, ShareConsumer
 
-from nodes import TIMEOUT_S, check
+from launcher import TIMEOUT_S, check
 
 Decision = Callable[[str], AcknowledgeType]
 

@@ -1,19 +1,20 @@
 """Archives a queue, recoverable topics, tiered data and backups as a release leaves them after kill -9.
 
-Usage: fixture.py BINARY ARCHIVE. It is in this folder because it needs a share consumer.
+`integration/run fixture` passes the binary and the archive. This file is here because it needs a share consumer.
 integration/tests/suite/cli/released.rs expects the values that are written here.
 """
 
 import json
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 
 from confluent_kafka import AcknowledgeType, Producer
 
-from cluster import workspace
-from consumers import Librdkafka
-from nodes import ENVIRONMENT, TIMEOUT_S, Node, check, free_addresses, until
+from expect import until
+from launcher import TIMEOUT_S, Node, check, environment
+from queues.consumers import Librdkafka
 
 CENTURY_MS = 100 * 365 * 86_400_000
 TIERED = "-c remote.storage.enable=true -c local.retention.bytes=0 -c segment.ms=1000"
@@ -34,13 +35,12 @@ SETTINGS = {
 class Fixture:
     def __init__(self, binary: str, folder: Path) -> None:
         self.binary, self.folder = binary, folder
-        self.address, http = free_addresses(2)
-        own = {"listeners": f"PLAINTEXT://{self.address}", "remote.log.storage.url": str(folder / "store")}
-        self.node = Node(folder, http, SETTINGS | own)
+        self.node = Node(folder, SETTINGS | {"remote.log.storage.url": str(folder / "store")}, binary)
+        self.address = self.node.address
 
     def goatq(self, line: str) -> str:
         command = [self.binary, *line.split(), "-b", self.address, "--yes", f"--wait={TIMEOUT_S}"]
-        return subprocess.check_output(command, env=ENVIRONMENT, cwd=self.folder, text=True)
+        return subprocess.check_output(command, env=environment(), cwd=self.folder, text=True)
 
     def write(self, topic: str, offsets: range) -> None:
         """Each value is its offset. The timestamps are 10 seconds apart, so a tiered topic rolls for each record."""
@@ -97,20 +97,16 @@ class Fixture:
 
 
 def main(binary: str, archive: str) -> None:
-    with workspace() as folder:
-        fixture = Fixture(binary, folder)
-        try:
-            fixture.node.start(binary)
-            fixture.node.wait_ready()
+    with tempfile.TemporaryDirectory() as folder:
+        fixture = Fixture(binary, Path(folder))
+        with fixture.node:
             # Enough segments that the older part of the manifest is in the store.
             fixture.write_tiered("events", 40)
             fixture.goatq("topic trim events --before 2")
             fixture.write_queue()
             fixture.write_backups()
             fixture.write_recoverable()
-        finally:
-            fixture.node.kill()
-        options = ["--sparse", "--owner=0", "--group=0", "-czf", archive, "-C", str(folder)]
+        options = ["--sparse", "--owner=0", "--group=0", "-czf", archive, "-C", folder]
         subprocess.run(["tar", *options, "data", "store", "backups"], check=True)
 
 

@@ -10,9 +10,10 @@ from itertools import pairwise
 
 from confluent_kafka import AcknowledgeType, KafkaError
 
-from consumers import Worker
-from nodes import check, until
-from testbed import Job, Queue, equal
+from expect import equal, until
+from launcher import check
+from queues.consumers import Worker
+from queues.testbed import Job, Queue
 
 Steps = Iterator[None]
 WEEK_MS = 7 * 86_400_000

@@ -8,11 +8,11 @@ from typing import Any
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Producer, TopicPartition
 
-from cluster import Cluster
-from consumers import Decision, Worker, accept
-from nodes import TIMEOUT_S, check, until
+from expect import equal, until
+from launcher import REPLICATED, TIMEOUT_S, Cluster, check
+from queues.consumers import Decision, Worker, accept
 
-SETTINGS = {
+SETTINGS = REPLICATED | {
     "share.coordinator.state.topic.num.partitions": "3",
     "group.share.min.heartbeat.interval.ms": "1000",
     "group.share.heartbeat.interval.ms": "1000",
@@ -22,10 +22,6 @@ SETTINGS = {
 }
 # Dozens of commands at once would take the CPU from the nodes.
 COMMANDS = Semaphore(3)
-
-
-def equal(found: object, expected: object) -> None:
-    check(found == expected, f"found {found}; expected {expected}")
 
 
 @dataclass

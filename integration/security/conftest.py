@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from harness import Java
-from providers import start_kdc
+from security.harness import Java
+from security.providers import start_kdc
 
 
 @pytest.fixture(scope="session")

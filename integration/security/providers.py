@@ -3,7 +3,6 @@
 import base64
 import json
 import ssl
-import subprocess
 import threading
 import time
 from collections.abc import Iterator
@@ -14,7 +13,8 @@ from pathlib import Path
 import jwt
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
-from harness import attempt, free_port, run, wait_until
+from launcher import Process, reserve_port
+from security.harness import attempt, run, wait_until
 
 REALM = "GOATQ.TEST"
 ISSUER = "https://issuer.test"
@@ -24,7 +24,7 @@ SERVICE = f"kafka/localhost@{REALM}"
 @contextmanager
 def start_kdc(directory: Path) -> Iterator[None]:
     """Runs a KDC, and writes krb5.conf and a NAME.keytab for each principal. The environment must name that file."""
-    address = f"127.0.0.1:{free_port()}"
+    address = f"127.0.0.1:{reserve_port()}"
     (directory / "krb5.conf").write_text(f"""[libdefaults]
 default_realm = {REALM}
 dns_lookup_kdc = false
@@ -43,12 +43,9 @@ qualify_shortname = ""
     for principal in [SERVICE, "other/localhost", "ada", "eve", "batch/ADA"]:
         run("kadmin.local", "addprinc", "-randkey", principal)
         run("kadmin.local", "ktadd", "-k", directory / f"{principal.split('/')[0]}.keytab", principal)
-    with subprocess.Popen(["krb5kdc", "-n"]) as process:
-        try:
-            wait_until(lambda: attempt("kinit", "-kt", directory / "ada.keytab", "ada") == "ok", "the KDC to start")
-            yield
-        finally:
-            process.kill()
+    with Process(["krb5kdc", "-n"], directory / "kdc.log"):
+        wait_until(lambda: attempt("kinit", "-kt", directory / "ada.keytab", "ada") == "ok", "the KDC to start")
+        yield
 
 
 class IdentityProvider:

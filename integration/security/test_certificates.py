@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from harness import AUTHORIZER, Java, Node, Settings, free_port, librdkafka, run, start_node, wait_until
+from launcher import Node, reserve_port
+from security.harness import AUTHORIZER, Java, Settings, librdkafka, run, start_node, wait_until
 
 PASSWORD = "store-secret"
 KEYTOOL = f"keytool -J-XX:TieredStopAtLevel=1 -noprompt -storepass {PASSWORD}"
@@ -42,7 +43,7 @@ class Broker:
     ports: dict[str, int]
 
     def java(self, listener: str, identity: str) -> Settings:
-        files = self.node.directory
+        files = self.node.folder
         settings = self.client(listener, identity) | {"ssl.truststore.location": files / "trust.jks"}
         if identity.endswith(".crt"):
             settings["ssl.keystore.type"] = "PEM"
@@ -51,7 +52,7 @@ class Broker:
         return settings
 
     def librdkafka(self, listener: str, identity: str) -> Settings:
-        files = self.node.directory
+        files = self.node.folder
         settings = self.client(listener, identity) | {"ssl.ca.location": files / "ca.crt"}
         if identity.endswith(".crt"):
             settings |= {"ssl.key.location": files / "app.key", "ssl.certificate.location": files / identity}
@@ -60,11 +61,11 @@ class Broker:
     def client(self, listener: str, identity: str) -> Settings:
         settings: Settings = {"bootstrap.servers": f"127.0.0.1:{self.ports[listener]}", "security.protocol": "SSL"}
         if identity.endswith((".p12", ".jks")):
-            settings |= {"ssl.keystore.location": self.node.directory / identity, "ssl.keystore.password": PASSWORD}
+            settings |= {"ssl.keystore.location": self.node.folder / identity, "ssl.keystore.password": PASSWORD}
         return settings
 
     def audited(self, event: str, field: str) -> list[str]:
-        lines = [json.loads(line) for line in self.node.log().splitlines() if line.endswith("}")]
+        lines = [json.loads(line) for line in self.node.output().splitlines() if line.endswith("}")]
         return [line[field] for line in lines if line.get("event") == event]
 
 
@@ -80,7 +81,7 @@ def files(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.fixture
 def broker(files: Path) -> Iterator[Broker]:
     """Has a TLS 1.3 listener with a JKS keystore, and a TLS 1.2 listener with a PKCS12 one."""
-    ports = {"tls13": free_port(), "tls12": free_port()}
+    ports = {"tls13": reserve_port(), "tls12": reserve_port()}
     settings = {
         "listeners": ",".join(f"{name.upper()}://127.0.0.1:{port}" for name, port in ports.items()),
         "listener.security.protocol.map": "TLS13:SSL,TLS12:SSL",
@@ -133,4 +134,4 @@ def test_the_expiry_metric_agrees_with_openssl(broker: Broker, files: Path) -> N
         end = subprocess.check_output(["openssl", "x509", "-noout", "-enddate", "-in", files / name], text=True)
         seconds = ssl.cert_time_to_seconds(end.strip().removeprefix("notAfter="))
         sample = f'goatq_tls_certificate_expiry_timestamp_seconds{{listener="TLS13",store="{store}"}} {seconds}'
-        assert sample in (broker.node.get("/metrics") or "")
+        assert sample in broker.node.get("/metrics")

@@ -5,20 +5,19 @@ from types import SimpleNamespace
 
 import pytest
 
-from harness import (
+from launcher import reserve_port, write_properties
+from security.harness import (
     AUTHORIZER,
     GOATQ,
     attempt,
     config_check,
-    free_port,
     kcat,
     librdkafka,
     run,
     start_node,
     wait_until,
-    write_properties,
 )
-from providers import ISSUER, REALM, SERVICE, IdentityProvider
+from security.providers import ISSUER, REALM, SERVICE, IdentityProvider
 
 KAFKA = "org.apache.kafka.common.security"
 PLAIN = f"{KAFKA}.plain.PlainLoginModule required"
@@ -54,7 +53,7 @@ def stores(tmp_path_factory):
 @pytest.fixture(scope="module")
 def broker(tmp_path_factory, kdc, stores):
     """A node with a SASL_SSL listener for every mechanism, and a listener with other users and short sessions."""
-    directory, port, short_port = tmp_path_factory.mktemp("node"), free_port(), free_port()
+    directory, port, short_port = tmp_path_factory.mktemp("node"), reserve_port(), reserve_port()
     (directory / "jaas.conf").write_text(f"""
         KafkaServer {{
             {PLAIN} user_ada = '{PASSWORD}';  // PLAIN users
@@ -148,7 +147,7 @@ def test_passwords(broker, java, goatq, mechanism):
         ]:
             for result in [client(settings), goatq(settings)]:
                 assert result == "ok" if expected == "ok" else expected in result
-    assert PASSWORD not in broker.node.log()
+    assert PASSWORD not in broker.node.output()
 
 
 def test_each_listener_has_its_own_mechanisms_and_users(broker, java):
@@ -194,8 +193,8 @@ def test_bearer_tokens(broker, java, goatq, tmp_path, claims, cause):
     settings = broker.java | jaas_oauth(f"file:{tmp_path}/token")
     for result in [java(settings), goatq(settings), librdkafka(broker.librdkafka | librdkafka_token(token))]:
         assert "invalid_token" in result if cause else result == "ok"
-    wait_until(lambda: not cause or cause in broker.node.log(), "the cause in the log")
-    assert token not in broker.node.log()
+    wait_until(lambda: not cause or cause in broker.node.output(), "the cause in the log")
+    assert token not in broker.node.output()
 
 
 def test_unsigned_tokens_are_refused(broker, java):
@@ -207,7 +206,7 @@ def test_unsigned_tokens_are_refused(broker, java):
 
 
 def test_signing_keys_rotate_and_outlast_the_provider(tmp_path):
-    provider, port, provider_port = IdentityProvider(), free_port(), free_port()
+    provider, port, provider_port = IdentityProvider(), reserve_port(), reserve_port()
     settings = {
         "listeners": f"SASL_PLAINTEXT://127.0.0.1:{port}",
         "sasl.enabled.mechanisms": "OAUTHBEARER",
@@ -249,12 +248,12 @@ def test_delegation_tokens(broker, java, goatq, mechanism):
     assert "UnsupportedByAuthentication" in java(holder, "create-token", "")
     assert java(owner, "renew-token", hmac) == java(owner, "expire-token", hmac) == "ok"
     assert JAVA_REFUSED in java(holder)
-    assert hmac not in broker.node.log()
+    assert hmac not in broker.node.output()
 
 
 @pytest.mark.parametrize("mechanism", ["OAUTHBEARER", "GSSAPI"])
 def test_a_broker_logs_in_to_its_controller(broker, kdc, tmp_path_factory, mechanism):
-    port, controller_port = free_port(), free_port()
+    port, controller_port = reserve_port(), reserve_port()
     shared = {
         "cluster.id": "goats-goats-goats-goaw",
         "controller.quorum.voters": f"1@localhost:{controller_port}",
@@ -278,7 +277,7 @@ def test_a_broker_logs_in_to_its_controller(broker, kdc, tmp_path_factory, mecha
         start(1, "controller", f"CONTROLLER://localhost:{controller_port}") as controller,
         start(2, "broker", f"INTERNAL://localhost:{port}"),
     ):
-        assert "User:kafka" in controller.log()
+        assert "User:kafka" in controller.output()
 
 
 def test_config_check_names_the_cause(tmp_path, kdc, stores):

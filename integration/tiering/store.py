@@ -1,9 +1,10 @@
-"""SeaweedFS as an S3 server on loopback. `store.py COMMAND...` runs a command beside one."""
+"""SeaweedFS as an S3 server on loopback. `integration/run with-s3 COMMAND...` runs a command beside one."""
 
 import os
 import random
 import subprocess
 import sys
+import tempfile
 from contextlib import suppress
 from pathlib import Path
 from typing import Self
@@ -12,8 +13,7 @@ import boto3
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
-from cluster import workspace
-from nodes import check, until
+from launcher import Process, check, until
 
 BUCKET = "goatq"
 # The network namespace is the test's own, so SeaweedFS's default ports are free.
@@ -51,9 +51,14 @@ class Store:
         # SeaweedFS names sockets in /tmp after its gRPC ports, so concurrent runs need different ones.
         ports = random.sample(range(10_000, 32_000), 4)
         self.grpc_ports = dict(zip(["master", "volume", "filer", "s3"], ports, strict=True))
-        os.environ.update(VARIABLES)
-        config = Config(signature_version="s3v4", retries={"total_max_attempts": 1})
-        self.client = boto3.client("s3", endpoint_url=ENDPOINT, region_name=VARIABLES["AWS_REGION"], config=config)
+        self.client = boto3.client(
+            "s3",
+            endpoint_url=ENDPOINT,
+            region_name=VARIABLES["AWS_REGION"],
+            aws_access_key_id=VARIABLES["AWS_ACCESS_KEY_ID"],
+            aws_secret_access_key=VARIABLES["AWS_SECRET_ACCESS_KEY"],
+            config=Config(signature_version="s3v4", retries={"total_max_attempts": 1}),
+        )
 
     def __enter__(self) -> Self:
         self.start()
@@ -64,8 +69,7 @@ class Store:
 
     def start(self) -> None:
         command = ["weed", "server", *OPTIONS, *(f"-{part}.port.grpc={port}" for part, port in self.grpc_ports.items())]
-        with (self.folder / "weed.log").open("ab") as log:
-            self.process = subprocess.Popen(command, cwd=self.folder, stdout=log, stderr=log)
+        self.process = Process(command, self.folder / "weed.log", os.environ | VARIABLES, self.folder)
         try:
             until("the store accepts writes", self.accepts_writes)
         except BaseException:
@@ -73,8 +77,7 @@ class Store:
             raise
 
     def kill(self) -> None:
-        self.process.kill()
-        self.process.wait()
+        self.process.end()
         for part, port in self.grpc_ports.items():
             Path(f"/tmp/seaweedfs-{part}-grpc-{port}.sock").unlink(missing_ok=True)
 
@@ -99,6 +102,6 @@ class Store:
 
 if __name__ == "__main__":
     check(sys.argv[1:], "name a command")
-    with workspace() as work, Store(work):
-        status = subprocess.call(sys.argv[1:])
+    with tempfile.TemporaryDirectory() as work, Store(Path(work)):
+        status = subprocess.call(sys.argv[1:], env=os.environ | VARIABLES)
     sys.exit(status)

@@ -4,6 +4,7 @@ import json
 import os
 import subprocess
 import sys
+import tempfile
 import time
 from pathlib import Path
 from statistics import median
@@ -11,10 +12,10 @@ from typing import Any
 
 from confluent_kafka.admin import AdminClient
 
-from cluster import Cluster, report, workspace
-from nodes import TIMEOUT_S, check, until
-from store import Store
-from topic import MB, PARTITIONS, SETTINGS, Topic
+from expect import report, until
+from launcher import TIMEOUT_S, Cluster, check
+from tiering.store import Store
+from tiering.topic import MB, PARTITIONS, SETTINGS, Topic
 
 RECORD_BYTES = 1000
 ROUNDS = 3
@@ -108,8 +109,12 @@ class Benchmark:
         )
 
 
-def main(goatq: str, perf: str, megabytes: str = "3000") -> None:
-    with workspace() as folder, Store(folder) as store, Cluster(goatq, folder, SETTINGS) as cluster:
+def main(perf: str, megabytes: str = "3000") -> None:
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        Store(Path(folder)) as store,
+        Cluster(Path(folder), SETTINGS) as cluster,
+    ):
         benchmark = Benchmark(cluster, store, perf, int(megabytes) * MB)
         benchmark.growth()
         # The store does not sync its files, and their write-back would disturb the measurements.

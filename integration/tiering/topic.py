@@ -2,13 +2,12 @@
 
 from contextlib import suppress
 
-from cluster import Cluster
-from nodes import until
-from store import BUCKET, VARIABLES
+from launcher import REPLICATED, Cluster, until
+from tiering.store import BUCKET, VARIABLES
 
 MB = 10**6
 PARTITIONS = 3
-SETTINGS = {
+SETTINGS = REPLICATED | {
     "remote.log.storage.url": f"s3://{BUCKET}",
     "remote.log.storage.options": (
         "endpoint={AWS_ENDPOINT_URL},region={AWS_REGION},"

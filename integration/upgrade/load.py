@@ -8,7 +8,8 @@ from typing import Any
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
 
-from nodes import TIMEOUT_S, check, until
+from expect import until
+from launcher import TIMEOUT_S, check
 
 SOURCE, SINK, PARTITIONS = "source", "sink", 3
 GROUP = "copiers"

@@ -1,5 +1,6 @@
-"""Archives a data directory as a release leaves it after kill -9: make_fixture.py BINARY ARCHIVE.
+"""Archives a data directory as a release leaves it after kill -9.
 
+`integration/run fixture` passes the binary and the archive.
 integration/tests/suite/data_safety/upgrade.rs expects the values that are written here.
 """
 
@@ -18,7 +19,14 @@ from confluent_kafka.admin import (
     UserScramCredentialUpsertion,
 )
 
-from nodes import BOOTSTRAP_USER, TIMEOUT_S, Node, check, free_addresses
+from launcher import TIMEOUT_S, Node, check
+
+SETTINGS = {
+    "offsets.topic.num.partitions": "1",
+    "transaction.state.log.num.partitions": "1",
+    "sasl.enabled.mechanisms": "SCRAM-SHA-256",
+    "sasl.jaas.config": 'ScramLoginModule required username="admin" password="first";',
+}
 
 
 def write_metadata(address: str) -> None:
@@ -60,22 +68,11 @@ def write_transactions(address: str) -> None:
 
 
 def main(binary: str, archive: str) -> None:
-    address, http = free_addresses(2)
-    settings = {
-        "listeners": f"PLAINTEXT://{address}",
-        "offsets.topic.num.partitions": "1",
-        "transaction.state.log.num.partitions": "1",
-    }
     with tempfile.TemporaryDirectory() as folder:
-        node = Node(Path(folder), http, settings | BOOTSTRAP_USER)
-        try:
-            node.start(binary)
-            node.wait_ready()
-            write_metadata(address)
-            write_records(address)
-            write_transactions(address)
-        finally:
-            node.kill()
+        with Node(Path(folder), SETTINGS, binary) as node:
+            write_metadata(node.address)
+            write_records(node.address)
+            write_transactions(node.address)
         subprocess.run(["tar", "--sparse", "--owner=0", "--group=0", "-czf", archive, "-C", folder, "data"], check=True)
 
 

@@ -14,7 +14,7 @@ from catalogue import Row
 from loads import TOPIC_PREFIX, Loads
 from processes import cpu_seconds, jit_seconds, wait_until
 from results import Cell, Sample
-from servers import PORTS_PER_SERVER, Kafka, Server
+from servers import Kafka, Server
 
 # Kafka is warm when its JIT compiler takes less than this share of its CPU time.
 WARM_JIT_PERCENT = 5
@@ -48,7 +48,11 @@ def disk_usage(directory: Path) -> int:
 def settle(server: Server) -> None:
     """Waits until the server has removed the run's topics, so that the next run does not pay for that."""
     with suppress(TimeoutError):  # MAX_LEFTOVER_BYTES bounds what remains.
-        wait_until(lambda: not any(server.directory.glob(f"*/log/{TOPIC_PREFIX}-*")), "the deletion of topics", 5)
+        wait_until(
+            lambda: not any(any(node.data.glob(f"{TOPIC_PREFIX}-*")) for node in server.nodes),
+            "the deletion of topics",
+            5,
+        )
     os.sync()
 
 
@@ -56,7 +60,6 @@ def settle(server: Server) -> None:
 class Bench:
     loads: Loads
     directory: Path
-    port: int
     rounds: int
     warm_up: float
 
@@ -69,7 +72,7 @@ class Bench:
             for index, server in enumerate(servers):
                 running.callback(server.stop)
                 with recording(failures[server], server.name):
-                    versions[server] = server.start(Path(data, str(index)), self.port + index * PORTS_PER_SERVER)
+                    versions[server] = server.start(Path(data, str(index)))
                     log(f"started {server.name} ({versions[server]})")
             for row in rows:
                 cells = {s: Cell(version=versions.get(s, ""), samples=[], failures=[*failures[s]]) for s in servers}

@@ -11,8 +11,8 @@ from typing import Any
 
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic, ResourceType
 
-from clients import JavaProducer, Stopwatch, produce_lz4
 from processes import output, wait_until
+from producers import JavaProducer, Stopwatch, produce_lz4
 from results import Sample
 from servers import Broker, Server
 
@@ -64,13 +64,13 @@ class Loads:
         name = f"{TOPIC_PREFIX}-{next(self.topic_numbers)}"
         target: dict[str, Any] = {"bootstrap": broker.address(), "topic": name}
         if leader is not None:
-            replicas = [(leader + offset) % broker.nodes for offset in range(broker.nodes)]
+            replicas = [(leader + offset) % broker.size for offset in range(broker.size)]
             topic = NewTopic(name, partitions, replica_assignment=[replicas] * partitions)
             broker.admin.create_topics([topic])[name].result()
         try:
             # For an existing topic, this only waits for the leaders.
             self.perf(
-                "topic create", partitions=partitions, replication_factor=broker.nodes, config=[*configs], **target
+                "topic create", partitions=partitions, replication_factor=broker.size, config=[*configs], **target
             )
             yield name
         finally:
@@ -86,7 +86,7 @@ class Loads:
     def produce(self, broker: Broker, records: int, synced: bool = False, tls: bool = False) -> Sample:
         options: dict[str, object] = {"records": self.scaled(records), "batch_bytes": "64k", "connections": 4}
         if tls:
-            options |= {"bootstrap": broker.address(3), "command_config": broker.directory / "client.properties"}
+            options |= {"bootstrap": broker.tls_address, "command_config": broker.directory / "client.properties"}
         with self.topic(broker, 12, *([broker.synced] if synced else [])) as topic:
             return self.measure(broker, "produce", topic=topic, **options)
 
@@ -122,7 +122,7 @@ class Loads:
             # With --scatter, every batch has new random keys.
             self.measure(broker, "produce --scatter", topic=topic, **options)
             os.sync()
-            log = broker.directory / f"0/log/{topic}-0"
+            log = broker.nodes[0].data / f"{topic}-0"
             sealed = sorted(log.glob("*.log"))[:-1]
             originals = {(path.name, path.stat().st_ino) for path in sealed}
             size = sum(path.stat().st_size for path in sealed)
@@ -150,15 +150,15 @@ class Loads:
 
     def fail_over(self, broker: Broker) -> Sample:
         """Freezes the next node on each call, so that three rounds include the active controller."""
-        node = self.frozen[broker] = (self.frozen.get(broker, -1) + 1) % broker.nodes
+        node = self.frozen[broker] = (self.frozen.get(broker, -1) + 1) % broker.size
         with self.topic(broker, 1, leader=node) as topic:
 
             def is_in_sync() -> bool:
-                return len(broker.admin.list_topics(topic, timeout=30).topics[topic].partitions[0].isrs) == broker.nodes
+                return len(broker.admin.list_topics(topic, timeout=30).topics[topic].partitions[0].isrs) == broker.size
 
             self.measure(broker, "produce", topic=topic, rate=100, duration=1)
             wait_until(is_in_sync, "a full ISR")
-            survivor = broker.address((node + 1) % broker.nodes)
+            survivor = broker.address((node + 1) % broker.size)
             try:
                 report = self.perf("fail-over", bootstrap=survivor, topic=topic, leader_pid=broker.pids[node])
             finally:

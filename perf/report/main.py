@@ -40,7 +40,6 @@ def parse_arguments() -> argparse.Namespace:
     add("--perf", type=executable, help="the goatq-perf binary (default: build it); queues needs its peers feature")
     add("--out", type=absolute, default=ROOT / "docs/reference", help="where performance.md and performance/ go")
     add("--dir", type=absolute, default=ROOT / "target", help="a directory on the disk to measure (default: target)")
-    add("--port", type=int, default=24000, help="the first of 50 ports (default: 24000)")
     add("--rounds", type=int, default=3, help="runs per row and server (default: 3)")
     add("--scale", type=float, default=1, help="multiplies the length of each run; 0.01 to 3 (default: 1)")
     add("--warm-up", type=float, default=1, help="multiplies the time limits of the warm-up (default: 1)")
@@ -71,7 +70,7 @@ def measure(args: argparse.Namespace, path: Path) -> bool:
     """Replaces the chosen rows in the results file. Returns whether every run succeeded."""
     binaries = ({"goatQ before": args.before} if args.before else {}) | {"goatQ": args.goatq or install("goatq")}
     perf = args.perf or install("perf-peers" if "queues" in args.sections else "perf")
-    bench = Bench(Loads(perf, args.scale), args.dir, args.port, args.rounds, args.warm_up)
+    bench = Bench(Loads(perf, args.scale), args.dir, args.rounds, args.warm_up)
     args.dir.mkdir(parents=True, exist_ok=True)
     saved, succeeded = results.load(path), True
     for table in TABLES:

@@ -2,18 +2,16 @@
 
 import os
 import re
-import signal
 import socket
-import subprocess
 from contextlib import suppress
 from pathlib import Path
 
 from confluent_kafka.admin import AdminClient
 
-from processes import ROOT, install, output, wait_until
+from launcher import Cluster, KafkaNode, Node, Process, Settings, reserve_address, reserve_port, write_properties
+from processes import install, output, wait_until
 
 HOST = "127.0.0.1"
-PORTS_PER_SERVER = 10
 
 
 def is_listening(port: int) -> bool:
@@ -21,62 +19,44 @@ def is_listening(port: int) -> bool:
         return probe.connect_ex((HOST, port)) == 0
 
 
-def write_properties(path: Path, properties: dict[str, object]) -> Path:
-    path.write_text("".join(f"{key}={value}\n" for key, value in properties.items()))
-    return path
-
-
 class Server:
-    """One column of a table: a directory, a range of ports and the processes that use them."""
+    """One column of a table: a directory and the processes that use it."""
 
     queue_kind = "share-group"
     directory: Path
-    port: int
 
     def __init__(self, name: str) -> None:
-        self.name = name
-        self.processes: list[subprocess.Popen[bytes]] = []
+        self.name, self.port = name, reserve_port()
+        self.processes: list[Process] = []
+        # The Kafka-protocol nodes among the processes.
+        self.nodes: list[Node] = []
 
     @property
     def pids(self) -> list[int]:
         return [process.pid for process in self.processes]
 
     def address(self, index: int = 0) -> str:
-        return f"{HOST}:{self.port + index}"
+        return self.nodes[index].address if self.nodes else f"{HOST}:{self.port}"
 
-    def start(self, directory: Path, port: int) -> str:
+    def start(self, directory: Path) -> str:
         """Returns the server's version once it serves."""
-        self.directory, self.port = directory, port
+        self.directory = directory
         directory.mkdir()
-        for needed in range(port, port + PORTS_PER_SERVER):
-            with socket.socket() as probe:
-                probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-                try:
-                    probe.bind((HOST, needed))
-                except OSError:
-                    raise RuntimeError(f"port {needed} is in use; choose another --port") from None
         return self.launch()
 
     def launch(self) -> str:
         raise NotImplementedError
 
     def spawn(self, *command: object, **environment: object) -> None:
-        with (self.directory / "output").open("a") as log:
-            process = subprocess.Popen(
-                [str(word) for word in command],
-                env=os.environ | {name: str(value) for name, value in environment.items()},
-                cwd=self.directory,
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-                start_new_session=True,
-            )
-        self.processes.append(process)
+        variables = os.environ | {name: str(value) for name, value in environment.items()}
+        self.processes.append(Process(command, self.directory / "output", variables, self.directory))
 
     def log(self) -> str:
         return (self.directory / "output").read_text(errors="replace")
 
     def check_running(self) -> bool:
+        for node in self.nodes:
+            node.check_running()
         if any(process.poll() is not None for process in self.processes):
             raise RuntimeError(f"the server exited: {self.log()[-300:]}")
         return True
@@ -86,11 +66,7 @@ class Server:
 
     def stop(self) -> None:
         while self.processes:
-            process = self.processes.pop()
-            if process.poll() is None:
-                with suppress(ProcessLookupError):
-                    os.killpg(process.pid, signal.SIGKILL)
-            process.wait()
+            self.processes.pop().end()
 
 
 class Disk(Server):
@@ -101,51 +77,44 @@ class Disk(Server):
 
 
 class Broker(Server):
-    """Kafka-protocol nodes with ids from 0. Node n has the ports n (plaintext), 3 + n (TLS) and 6 + n (controller)."""
+    """Kafka-protocol nodes with ids from 0, each with a plaintext and a TLS listener."""
 
     # The topic config that syncs every write before it is acknowledged.
     synced: str
     admin: AdminClient
+    tls_address: str
 
-    def __init__(self, name: str, nodes: int) -> None:
+    def __init__(self, name: str, size: int) -> None:
         super().__init__(name)
-        self.nodes = nodes
-
-    @property
-    def voters(self) -> str:
-        return ",".join(f"{node}@{self.address(6 + node)}" for node in range(self.nodes))
+        self.size = size
 
     def launch(self) -> str:
-        key_store = self.create_certificate()
-        for node in range(self.nodes):
-            plaintext, tls, controller = (self.address(offset + node) for offset in (0, 3, 6))
-            properties: dict[str, object] = {
-                "node.id": node,
-                "controller.quorum.voters": self.voters,
-                "listeners": f"PLAINTEXT://{plaintext},SSL://{tls},CONTROLLER://{controller}",
-                "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT",
-                "ssl.keystore.type": "PEM",
-                "ssl.keystore.location": key_store,
-                "log.dirs": self.directory / f"{node}/log",
-                "auto.create.topics.enable": "false",
-                "max.connections.per.ip": 100_000,
-                # Timers that would otherwise be measured, or move one run's work into the next.
-                "log.segment.delete.delay.ms": 100,
-                "log.cleaner.backoff.ms": 100,
-                "group.initial.rebalance.delay.ms": 0,
-            }
-            if self.nodes > 1:
-                properties["min.insync.replicas"] = 2
-                properties["replica.selector.class"] = "org.apache.kafka.common.replica.RackAwareReplicaSelector"
-            self.spawn_node(node, properties)
-        for node in range(self.nodes):
-            self.wait_for_port(self.port + node)
+        settings: dict[str, object] = {
+            "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT",
+            "ssl.keystore.type": "PEM",
+            "ssl.keystore.location": self.create_certificate(),
+            "auto.create.topics.enable": "false",
+            "max.connections.per.ip": 100_000,
+            # Timers that would otherwise be measured, or move one run's work into the next.
+            "log.segment.delete.delay.ms": 100,
+            "log.cleaner.backoff.ms": 100,
+            "group.initial.rebalance.delay.ms": 0,
+        }
+        if self.size > 1:
+            settings["min.insync.replicas"] = 2
+            settings["replica.selector.class"] = "org.apache.kafka.common.replica.RackAwareReplicaSelector"
+        self.cluster = self.define(settings)
+        self.nodes = list(self.cluster.nodes.values())
+        tls_addresses = [reserve_address() for _ in self.nodes]
+        self.tls_address = tls_addresses[0]
+        for node, address in zip(self.nodes, tls_addresses, strict=True):
+            node.settings["listeners"] = f"{node.settings['listeners']},SSL://{address}"
+            self.processes.append(node.start())
+        for node in self.nodes:
+            node.wait_ready()
         self.admin = AdminClient({"bootstrap.servers": self.address(), "log_level": 0})
-        self.wait_for_nodes()
+        wait_until(lambda: len(self.admin.list_topics(timeout=60).brokers) == self.size, "all nodes to register")
         return self.version()
-
-    def wait_for_nodes(self) -> None:
-        wait_until(lambda: len(self.admin.list_topics(timeout=60).brokers) == self.nodes, "all nodes to register")
 
     def create_certificate(self) -> Path:
         """Writes client.properties and returns the key store."""
@@ -157,14 +126,14 @@ class Broker(Server):
         write_properties(self.directory / "client.properties", client)
         return key
 
-    def spawn_node(self, node: int, properties: dict[str, object]) -> None:
+    def define(self, settings: Settings) -> Cluster:
         raise NotImplementedError
 
     def version(self) -> str:
         raise NotImplementedError
 
     def stop(self) -> None:
-        # The client would keep reconnecting to ports that the next servers use.
+        # The client would keep reconnecting during the next measurements.
         with suppress(AttributeError):
             del self.admin
         super().stop()
@@ -173,14 +142,12 @@ class Broker(Server):
 class Goatq(Broker):
     synced = "durability=fsync"
 
-    def __init__(self, name: str, nodes: int, binary: Path) -> None:
-        super().__init__(name, nodes)
+    def __init__(self, name: str, size: int, binary: Path) -> None:
+        super().__init__(name, size)
         self.binary = binary
 
-    def spawn_node(self, node: int, properties: dict[str, object]) -> None:
-        properties |= {"cluster.id": "goats-goats-goats-goaw", "http.listener": ""}
-        config = write_properties(self.directory / f"{node}.properties", properties)
-        self.spawn(self.binary, "serve", "--config", config)
+    def define(self, settings: Settings) -> Cluster:
+        return Cluster(self.directory, {**settings, "http.listener": ""}, ids=range(self.size), binary=str(self.binary))
 
     def version(self) -> str:
         return output(self.binary, "--version").removeprefix("goatq ")
@@ -189,18 +156,12 @@ class Goatq(Broker):
 class Kafka(Broker):
     synced = "flush.messages=1"
 
-    def spawn_node(self, node: int, properties: dict[str, object]) -> None:
+    def define(self, settings: Settings) -> Cluster:
         install("kafka")
-        properties |= {"log.initial.task.delay.ms": 100, "group.share.assignment.interval.ms": 0}
-        self.spawn(
-            ROOT / "integration/kafka/kafka.sh",
-            "run",
-            DATA=self.directory / str(node),
-            VOTERS=self.voters,
-            EXTRA=write_properties(self.directory / f"{node}.properties", properties),
-            # A compiler thread that ends takes its CPU time out of /proc.
-            JVM_EXTRA=f"-XX:-UseDynamicNumberOfCompilerThreads {os.environ.get('JVM_EXTRA', '')}",
-        )
+        settings = {**settings, "log.initial.task.delay.ms": 100, "group.share.assignment.interval.ms": 0}
+        # A compiler thread that ends takes its CPU time out of /proc.
+        env = {"JVM_EXTRA": f"-XX:-UseDynamicNumberOfCompilerThreads {os.environ.get('JVM_EXTRA', '')}"}
+        return Cluster(self.directory, settings, ids=range(self.size), kind=KafkaNode, env=env)
 
     def version(self) -> str:
         return f"{install('kafka').name} on Java {output('java', '--version').split()[1]}"
@@ -210,17 +171,17 @@ class RabbitMQ(Server):
     queue_kind = "rabbitmq"
 
     def launch(self) -> str:
-        server = install("rabbitmq")
+        server, epmd_port = install("rabbitmq"), reserve_port()
         erlang = {
             "PATH": f"{server.parent}:{os.environ['PATH']}",
             "HOME": self.directory,
             "ERL_EPMD_ADDRESS": HOST,
-            "ERL_EPMD_PORT": self.port + 1,
+            "ERL_EPMD_PORT": epmd_port,
             # Also applies to the short-lived node with which RabbitMQ looks for epmd.
             "ERL_AFLAGS": "-start_epmd false -kernel inet_dist_use_interface {127,0,0,1}",
         }
         self.spawn("epmd", **erlang)
-        self.wait_for_port(self.port + 1)
+        self.wait_for_port(epmd_port)
         config = write_properties(self.directory / "rabbitmq.conf", {"listeners.tcp.1": self.address()})
         self.spawn(
             server,
@@ -228,7 +189,7 @@ class RabbitMQ(Server):
             # Makes the script replace itself with the Erlang VM, so that its pid is the server's.
             RUNNING_UNDER_SYSTEMD="true",
             RABBITMQ_NODENAME="perf@localhost",
-            RABBITMQ_DIST_PORT=self.port + 2,
+            RABBITMQ_DIST_PORT=reserve_port(),
             RABBITMQ_CONFIG_FILE=config,
             RABBITMQ_ENABLED_PLUGINS_FILE=self.directory / "plugins",
             RABBITMQ_MNESIA_BASE=self.directory / "data",

@@ -5,7 +5,7 @@
 #   perf/scenarios/growth.sh [WORKLOAD=USUAL_SIZE...]
 #
 # The default is partitions=1000 topic_partitions=1000 connections=600 groups=1000 keys=500000 compacted_partitions=200.
-# Takes the environment of nodes.sh, and needs curl, Python 3 and a hard limit of 20,000 open files.
+# Takes the environment of nodes.sh, and needs curl and a hard limit of 20,000 open files.
 set -euo pipefail
 # shellcheck source=perf/scenarios/nodes.sh
 . "$(dirname "$0")/nodes.sh"
@@ -36,7 +36,7 @@ create() { # topics partitions replicas
   "$PERF" topic create --bootstrap "$bootstrap" --topic "$1" --partitions "$2" --replication-factor "$3"
 }
 produce() { "$PERF" produce --bootstrap "$bootstrap" --quiet --warm-up 0 --record-size 100 --batch-records 1 "$@"; }
-scrape() { for id in 1 2 3; do curl -fsS --noproxy '*' "http://127.0.0.1:$((PORT + 6 + id))/metrics"; done; }
+scrape() { for id in 1 2 3; do curl -fsS --noproxy '*' "http://${http[$id]}/metrics"; done; }
 # Kills node 3, waits until the others have taken over, and brings it back.
 fail_over() {
   end KILL 3
@@ -69,8 +69,8 @@ workload_connections() {
 
 workload_groups() {
   create first,t 12 3
-  python3 "$here/perf/scenarios/groups.py" $((PORT + 1)) first 50
-  step join python3 "$here/perf/scenarios/groups.py" $((PORT + 1)) t "$size"
+  python3 "$here/perf/scenarios/groups.py" "${bootstrap#*:}" first 50
+  step join python3 "$here/perf/scenarios/groups.py" "${bootstrap#*:}" t "$size"
   step idle sleep 5
   step list "$GOATQ" group list -b "$bootstrap"
   step scrape scrape
@@ -81,7 +81,7 @@ write_keys() { # count; writes each key twice
   { seq "$1" && seq "$1"; } | sed 's/$/:value/' >"$DATA/records"
   "$GOATQ" topic produce t -K : -b "$bootstrap" <"$DATA/records" 2>&1
 }
-compacted() { [ "$(cat "$DATA"/?.log | grep 'log compacted' | grep -oE '\bt-[0-9]+' | sort -u | wc -l)" = "$1" ]; }
+compacted() { [ "$(cat "$DATA"/*/node.log | grep 'log compacted' | grep -oE '\bt-[0-9]+' | sort -u | wc -l)" = "$1" ]; }
 # The cleaner skips the active segment, and only a write rolls it.
 roll() { # partitions
   "$GOATQ" topic alter t -c segment.ms=5000 -b "$bootstrap"
@@ -116,8 +116,8 @@ for workload; do
     empty_peak_kib=$(kib VmHWM) empty_anonymous_kib=$(kib RssAnon)
     "workload_$name"
     end KILL 1 2 3
-    if grep -h 'was silent' "$DATA"/?.log; then result=1; fi
-    rm -r "$DATA"/[123] "$DATA"/?.log
+    if grep -h 'was silent' "$DATA"/*/node.log; then result=1; fi
+    rm -r "$DATA"/node-?
   done
   echo "$name: $usual -> $size"
   # Less than 50 ms or 4 MiB cannot be measured, and counts as that much.

@@ -6,20 +6,16 @@
 # Env: GOATQ, PERF  the programs (target/release/...)     DATA   folder (a new one in /tmp; removed at the end)
 #      PARTITIONS   of one topic (10000)                  CONNECTIONS (5000)
 #      RATE         records per second (1000)             DURATION  measured seconds (15)
-#      PORT         of the broker (29093)
 #
 # Every open file counts: needs a limit of about 4 x PARTITIONS + 2 x CONNECTIONS, which it sets if it may.
 set -euo pipefail
-here=$(cd "$(dirname "$0")/../.." && pwd)
-GOATQ=${GOATQ:-$here/target/release/goatq} PERF=${PERF:-$here/target/release/goatq-perf}
-PARTITIONS=${PARTITIONS:-10000} CONNECTIONS=${CONNECTIONS:-5000} RATE=${RATE:-1000} DURATION=${DURATION:-15} PORT=${PORT:-29093}
-DATA=${DATA:-$(mktemp -d /tmp/goatq-many.XXXXXX)}
-address=127.0.0.1:$PORT
+. "$(dirname "$0")/nodes.sh"
+PARTITIONS=${PARTITIONS:-10000} CONNECTIONS=${CONNECTIONS:-5000} RATE=${RATE:-1000} DURATION=${DURATION:-15}
 ulimit -n $((4 * PARTITIONS + 2 * CONNECTIONS + 1000)) 2>/dev/null || ulimit -n "$(ulimit -Hn)"
-"$GOATQ" serve --set "listeners=PLAINTEXT://$address" --set "log.dirs=$DATA/data" --set http.listener= \
-  --set max.connections.per.ip=$((CONNECTIONS + 100)) >"$DATA/log" 2>&1 &
-broker=$!
-trap 'kill -9 $broker 2>/dev/null || true; wait $broker 2>/dev/null || true; rm -rf "$DATA"' EXIT
+ask node node-1 http.listener= max.connections.per.ip=$((CONNECTIONS + 100))
+address=${response[0]}
+start 1
+broker=${node[1]}
 rss() { sed -n 's/^VmRSS:[^0-9]*\([0-9]*\) kB/\1/p' "/proc/$broker/status"; }
 files() { ls "/proc/$broker/fd" | wc -l; }
 say() { printf '%-44s %7.1f MiB RSS, %6d open files%s\n' "$1" "$(bc <<<"scale=1; $2 / 1024")" "$(files)" "${3:-}"; }

@@ -3,7 +3,7 @@
 # and how long one takes to be emptied.
 #
 #   perf/scenarios/members.sh
-#   SYSTEM=kafka KAFKA=integration/kafka/kafka.sh perf/scenarios/members.sh
+#   SYSTEM=kafka perf/scenarios/members.sh
 #
 # Env: TOPICS       made one after the other (200)        MIB  that a node misses, and that one is emptied of (1024)
 #      KAFKA_TOOL   script that runs a Kafka tool by its class (integration/kafka/kafka.sh tool)

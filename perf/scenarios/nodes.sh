@@ -1,51 +1,46 @@
-# Sourced by the scenarios with three nodes: how nodes of goatQ or of Kafka start and end, and what they say of themselves.
+# Sourced by the scenarios: how they get nodes of goatQ or of Kafka from the launcher, and what the nodes say of themselves.
 #
 # Env: SYSTEM       goatq (the default) or kafka          GOATQ, PERF  the programs (target/release/...)
-#      KAFKA        script that starts one node of Kafka (integration/kafka/kafka.sh)
-#      DATA         folder (a new one in /tmp; removed at the end)
-#      PORT         the nodes use the next nine (35100)
+#      DATA         folder (a new one in /tmp; removed at the end, unless KEEP is set)
 # shellcheck shell=bash
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 GOATQ=${GOATQ:-$here/target/release/goatq} PERF=${PERF:-$here/target/release/goatq-perf}
-SYSTEM=${SYSTEM:-goatq} KAFKA=${KAFKA:-} PORT=${PORT:-35100}
+SYSTEM=${SYSTEM:-goatq}
 DATA=${DATA:-$(mktemp -d "/tmp/$SYSTEM-nodes.XXXXXX")}
-cluster=goats-goats-goats-goaw
-voters=1@127.0.0.1:$((PORT + 4)),2@127.0.0.1:$((PORT + 5)),3@127.0.0.1:$((PORT + 6))
-bootstrap=127.0.0.1:$((PORT + 1))
-declare -A node
+# Each node's process id, client address and HTTP address, by node id. Node N has its files in $DATA/node-N.
+declare -A node client http
+launcher=
 # A scenario may set these: goatQ's extra key=value settings, and the prefix of each node's cgroup directory.
 settings=() cgroup='' poll_seconds=0.1
 # shellcheck disable=SC2034 # Used by the scenarios.
 prompt_retention=(log.retention.bytes=33554432 log.segment.bytes=33554432 log.retention.check.interval.ms=1000
   log.segment.delete.delay.ms=1000 log.initial.task.delay.ms=1000)
 
-start() { # id
-  if [ "$SYSTEM" = kafka ]; then
-    local client=$((PORT + $1)) quorum=$((PORT + 3 + $1))
-    node[$1]=$(PORT=$client CTRL_PORT=$quorum DATA="$DATA/$1" NODE_ID=$1 VOTERS=$voters CLUSTER_ID=$cluster WAIT=0 \
-      "${KAFKA:?a script that starts a node}" 2>>"$DATA/$1.log" | tail -n 1)
-    return
+ask() { # request...; puts the launcher's response in the array `response`
+  if [ -z "$launcher" ]; then
+    coproc { GOATQ=$GOATQ exec "$here/integration/launcher/run" "$DATA"; }
+    launcher=$!
+    exec {requests}>&"${COPROC[1]}" {responses}<&"${COPROC[0]}"
   fi
-  (
-    [ -z "$cgroup" ] || echo $BASHPID >"$cgroup-$1/cgroup.procs"
-    exec "$GOATQ" serve --set node.id="$1" --set cluster.id=$cluster --set log.dirs="$DATA/$1" \
-      --set http.listener=127.0.0.1:$((PORT + 6 + $1)) --set controller.quorum.voters="$voters" \
-      --set listeners=PLAINTEXT://127.0.0.1:$((PORT + $1)),CONTROLLER://127.0.0.1:$((PORT + 3 + $1)) "${settings[@]/#/--set=}"
-  ) >>"$DATA/$1.log" 2>&1 &
-  node[$1]=$!
-  disown # The shell has nothing to say of its end.
+  local IFS=$'\t'
+  echo "$*" >&"$requests"
+  read -ra response <&"$responses"
+  [ "${response[0]}" = ok ] || die "${response[*]}"
+  response=("${response[@]:1}")
+}
+start() { # id
+  ask start "node-$1"
+  node[$1]=${response[0]}
+  [ -z "$cgroup" ] || echo "${node[$1]}" >"$cgroup-$1/cgroup.procs"
 }
 end() { # signal id...
-  local signal=$1 id
-  for id in "${@:2}"; do kill -"$signal" "${node[$id]}" 2>/dev/null || true; done
-  for id in "${@:2}"; do
-    while kill -0 "${node[$id]}" 2>/dev/null; do sleep 0.01; done
-  done
+  local ids=("${@:2}")
+  ask end "$1" "${ids[@]/#/node-}"
 }
 finish() {
   jobs -pr | xargs -r kill 2>/dev/null || true
-  end KILL "${!node[@]}"
-  rm -rf "$DATA"
+  [ -z "$launcher" ] || wait "$launcher" || true
+  [ -n "${KEEP:-}" ] || rm -rf "$DATA"
 }
 trap finish EXIT
 status() { "$GOATQ" cluster status -b "${1:-$bootstrap}" 2>/dev/null; }
@@ -60,7 +55,7 @@ die() {
   exit 1
 }
 metric() { # name; prints the sum over the nodes
-  curl -fsS --noproxy '*' "http://127.0.0.1:[$((PORT + 7))-$((PORT + 9))]/metrics" |
+  curl -fsS --noproxy '*' "http://{${http[1]},${http[2]},${http[3]}}/metrics" |
     awk -v name="$1" '$1 == name { sum += $2; found = 1 } END { print sum; exit !found }'
 }
 wait_for() { # command...
@@ -77,7 +72,14 @@ until_says() { # bootstrap pattern
 }
 start_all() {
   mkdir -p "$DATA"
-  [ ! -e "$DATA/1" ] || die "$DATA held an earlier run; start again"
-  for id in 1 2 3; do start $id; done
+  [ ! -e "$DATA/node-1" ] || die "$DATA held an earlier run; start again"
+  local id
+  if [ "$SYSTEM" = kafka ]; then ask cluster node kafka 1,2,3; else ask cluster node goatq 1,2,3 "${settings[@]}"; fi
+  # shellcheck disable=SC2034 # Used by the scenarios.
+  client=([1]=${response[0]} [2]=${response[1]} [3]=${response[2]}) bootstrap=${response[0]}
+  for id in 1 2 3; do
+    [ "$SYSTEM" = kafka ] || { ask get "node-$id" http.listener && http[$id]=${response[0]}; }
+    start $id
+  done
   "$GOATQ" cluster wait --brokers 3 -b "$bootstrap" --wait 2m >/dev/null
 }

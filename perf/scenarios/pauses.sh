@@ -24,12 +24,12 @@ for ((pauses = 0; ; pauses++)); do
   sleep "$pause"
   kill -CONT "${frozen[@]}"
 done
-if grep -E 'fencing broker|starting an election' "$DATA"/?.log; then die "false fail-over"; fi
+if grep -E 'fencing broker|starting an election' "$DATA"/*/node.log; then die "false fail-over"; fi
 [ "$(metric kafka_server_raftmetrics_current_epoch)" = "$epochs" ] || die "the quorum held an election"
 wait $load || die "a write failed"
 echo "$pauses pauses of $pause s in $duration s: no fail-over; a voter missed a node $(metric goatq_quorum_silent_nodes_total) times"
 
 begun=$(now)
 kill -STOP "${node[3]}"
-wait_for grep -q 'fencing broker' "$DATA"/?.log
+wait_for grep -q 'fencing broker' "$DATA"/*/node.log
 echo "control: a frozen node was fenced after $(since "$begun") s"

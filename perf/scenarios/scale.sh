@@ -5,7 +5,7 @@
 #   PARTITIONS=30000 REPLICAS=3 perf/scenarios/scale.sh
 #
 # Env: PARTITIONS   in topics of at most 10,000           REPLICAS of each (1)
-#      and that of nodes.sh: SYSTEM=kafka KAFKA=integration/kafka/kafka.sh does the same with Kafka
+#      and that of nodes.sh: SYSTEM=kafka does the same with Kafka
 #
 # Needs a limit of open files of about 4 x PARTITIONS x REPLICAS / 3 for each node, which it sets if it may.
 set -euo pipefail
@@ -33,15 +33,15 @@ leader=$(status | sed -nE 's/^quorum: node ([0-9]+) leads.*/\1/p')
 other=$((leader % 3 + 1))
 begun=$(now)
 end KILL "$leader"
-until_says 127.0.0.1:$((PORT + other)) "^quorum: node [^$leader] leads"
+until_says "${client[$other]}" "^quorum: node [^$leader] leads"
 echo "controller killed: another leads after $(since "$begun") s"
 if [ "$REPLICAS" -gt 1 ]; then
-  until_says 127.0.0.1:$((PORT + other)) "$PARTITIONS partitions: 0 without leader"
+  until_says "${client[$other]}" "$PARTITIONS partitions: 0 without leader"
   echo "all partitions led again after $(since "$begun") s"
 fi
 begun=$(now)
 start "$leader"
-until_says 127.0.0.1:$((PORT + other)) "$all_led"
+until_says "${client[$other]}" "$all_led"
 echo "killed node back, all led and in sync after $(since "$begun") s"
 
 begun=$(now)

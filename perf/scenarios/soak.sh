@@ -41,8 +41,8 @@ wait $load || die "the load failed"
 
 result=0
 for id in 1 2 3; do
-  [[ -d $DATA/$id/load-0 && ! -e $DATA/$id/load-0/00000000000000000000.log ]] || die "retention deleted nothing on node $id"
-  printf 'node %d: %d MiB on disk, %d MiB in its cgroup; ' "$id" "$(du -sm "$DATA/$id" 2>/dev/null | cut -f 1)" $(($(<"$cgroup-$id/$usage") >> 20))
+  [[ -d $DATA/node-$id/data/load-0 && ! -e $DATA/node-$id/data/load-0/00000000000000000000.log ]] || die "retention deleted nothing on node $id"
+  printf 'node %d: %d MiB on disk, %d MiB in its cgroup; ' "$id" "$(du -sm "$DATA/node-$id/data" 2>/dev/null | cut -f 1)" $(($(<"$cgroup-$id/$usage") >> 20))
   awk '{ rss[NR] = $1; if ($1 > peak) peak = $1 } END {
     for (i = 1; i <= NR; i++) { third = int((i - 1) * 3 / NR); sum[third] += rss[i]; count[third]++ }
     middle = sum[1] / count[1]; last = sum[2] / count[2]; grows = last > middle * 1.05 && last > middle + 2

@@ -5,36 +5,29 @@
 #
 # Env: GOATQ, PERF  the programs (target/release/...)     DATA   folder (a new one in /tmp; removed at the end)
 #      GB           written beforehand (10)               PARTITIONS  they lie in (1000)
-#      RUNS         kills (5)                             PORT   of the broker (29092)
+#      RUNS         kills (5)
 #      BATCH        bytes of values per batch (64k)       KEEP   keeps the folder, and uses what is in it, if set
 #
 # Each start is measured by goatq-perf start, which ends it by kill -9 as well. Between the starts it gets some load, so that
 # each kill leaves something behind. COLD=1 drops the page cache before each start (needs root).
 set -euo pipefail
-here=$(cd "$(dirname "$0")/../.." && pwd)
-GOATQ=${GOATQ:-$here/target/release/goatq} PERF=${PERF:-$here/target/release/goatq-perf}
-GB=${GB:-10} PARTITIONS=${PARTITIONS:-1000} RUNS=${RUNS:-5} PORT=${PORT:-29092} BATCH=${BATCH:-64k}
-DATA=${DATA:-$(mktemp -d /tmp/goatq-start.XXXXXX)}
-address=127.0.0.1:$PORT
-serve=("$GOATQ" serve --set "listeners=PLAINTEXT://$address" --set "log.dirs=$DATA/data" --set http.listener=)
-broker=
-trap '[ -z "$broker" ] || kill -9 "$broker" 2>/dev/null || true; [ -n "${KEEP:-}" ] || rm -rf "$DATA"' EXIT
+. "$(dirname "$0")/nodes.sh"
+GB=${GB:-10} PARTITIONS=${PARTITIONS:-1000} RUNS=${RUNS:-5} BATCH=${BATCH:-64k}
+ask node node-1 "log.dirs=$DATA/data" http.listener=
+address=${response[0]}
+ask command node-1
+serve=("${response[@]}")
 
 up() {
-  "${serve[@]}" >>"$DATA/log" 2>&1 &
-  broker=$!
+  start 1
   for _ in $(seq 600); do
     "$PERF" topic create --bootstrap "$address" --topic "$1" --partitions "$2" 2>/dev/null && return
     sleep 0.1
   done
-  echo "no answer: see $DATA/log" >&2
+  echo "no answer: see $DATA/node-1/node.log" >&2
   exit 1
 }
-down() {
-  kill -9 "$broker"
-  wait "$broker" 2>/dev/null || true
-  broker=
-}
+down() { end KILL 1; }
 load() { # RECORDS
   "$PERF" produce --bootstrap "$address" --topic start --record-size 1k --batch-bytes "$BATCH" --warm-up 0 --connections 4 \
     --records "$1" --quiet >/dev/null

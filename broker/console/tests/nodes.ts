@@ -1,13 +1,13 @@
-// Starts goatq processes and calls their HTTP ports.
+// Gets nodes from integration/launcher, and calls their HTTP ports.
 import assert from "node:assert/strict";
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import http from "node:http";
 import https from "node:https";
-import { type AddressInfo, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
+import { createInterface } from "node:readline";
 import { text } from "node:stream/consumers";
 import { setTimeout as delay } from "node:timers/promises";
 
@@ -15,8 +15,26 @@ export const GOATQ = resolve(process.env.INIT_CWD ?? ".", process.env.GOATQ ?? r
 export const PASSWORD = "pass:wörd 1";
 export const scratch = mkdtempSync(join(tmpdir(), "goatq-"));
 
+const launcher = spawn(resolve("../../integration/launcher/run"), [scratch], {
+  cwd: scratch,
+  env: { PATH: process.env.PATH, GOATQ },
+  stdio: ["pipe", "pipe", "inherit"],
+});
+const responses = createInterface(launcher.stdout)[Symbol.asyncIterator]();
+
+/** Sends the launcher a request, which must succeed. Responses come in the order of the requests. */
+async function ask(...words: string[]) {
+  launcher.stdin.write(`${words.join("\t")}\n`);
+  const [status, ...response] = String((await responses.next()).value).split("\t");
+  assert.equal(status, "ok", response.join());
+  return response;
+}
+
 const children: ChildProcess[] = [];
-export const stopAll = () => children.forEach((child) => child.kill("SIGKILL"));
+export function stopAll() {
+  children.forEach((child) => child.kill("SIGKILL"));
+  launcher.kill();
+}
 process.on("exit", () => {
   stopAll();
   rmSync(scratch, { recursive: true, maxRetries: 5 });
@@ -44,21 +62,18 @@ export async function eventually<T>(attempt: () => T | Promise<T>, timeoutMs = 6
   }
 }
 
-async function freePorts(count: number): Promise<number[]> {
-  const servers = Array.from({ length: count }, () => createServer().listen(0, "127.0.0.1"));
-  await Promise.all(servers.map((server) => once(server, "listening")));
-  const ports = servers.map((server) => (server.address() as AddressInfo).port);
-  await Promise.all(servers.map((server) => once(server.close(), "close")));
-  return ports;
-}
+const reservePorts = (count: number) =>
+  Promise.all(Array.from({ length: count }, async () => Number((await ask("address"))[0].split(":")[1])));
 
 type Settings = Record<string, string | number | boolean>;
 type Options = https.RequestOptions & { body?: string };
 
 export class Node {
-  log = "";
+  private static count = 0;
   readonly url: string;
-  readonly process;
+  pid = 0;
+  private readonly name = `node-${Node.count++}`;
+  private readonly settings: Settings;
 
   constructor(
     readonly kafkaPort: number,
@@ -67,26 +82,33 @@ export class Node {
     readonly defaults: Options = {},
   ) {
     this.url = `${settings["http.ssl.enable"] ? "https" : "http"}://127.0.0.1:${httpPort}`;
-    const all = {
-      "log.dirs": join(scratch, `node-${children.length}`),
+    this.settings = {
       "http.listener": `127.0.0.1:${httpPort}`,
       "offsets.topic.num.partitions": 3,
       "group.initial.rebalance.delay.ms": 0,
       ...settings,
     };
-    this.process = background(GOATQ, [
-      "serve",
-      ...Object.entries(all).flatMap(([key, value]) => ["--set", `${key}=${value}`]),
-    ]);
-    for (const stream of [this.process.stdout, this.process.stderr]) stream.on("data", (data) => (this.log += data));
   }
 
-  async ready() {
-    const probe = async () =>
-      this.process.exitCode ?? assert.equal((await this.request("/readyz")).status, 200, this.log);
-    await eventually(probe);
-    assert.equal(this.process.exitCode, null, this.log);
+  get log() {
+    return readFileSync(join(scratch, this.name, "node.log"), "utf8");
+  }
+
+  /** Starts the node and waits until it is ready. The launcher cannot tell that for an HTTP port with TLS. */
+  async start() {
+    await ask("node", this.name, ...Object.entries(this.settings).map(([key, value]) => `${key}=${value}`));
+    this.pid = Number(await ask("start", this.name));
+    const isRunning = async () => (await ask("status", this.name))[0] === "running";
+    await eventually(async () => {
+      if (await isRunning()) assert.equal((await this.request("/readyz")).status, 200, this.log);
+    });
+    assert(await isRunning(), this.log);
     return this;
+  }
+
+  /** Returns the exit status. */
+  async end(signal: "TERM" | "KILL") {
+    return Number(await ask("end", signal, this.name));
   }
 
   async request(path: string, options: Options = {}) {
@@ -137,13 +159,13 @@ export async function startNode(
   settings: (kafkaPort: number, httpPort: number) => Settings = () => ({}),
   defaults?: Options,
 ) {
-  const [kafkaPort, httpPort] = await freePorts(2);
+  const [kafkaPort, httpPort] = await reservePorts(2);
   return new Node(
     kafkaPort,
     httpPort,
     { listeners: `PLAINTEXT://127.0.0.1:${kafkaPort}`, ...settings(kafkaPort, httpPort) },
     defaults,
-  ).ready();
+  ).start();
 }
 
 export const SECURITY = {
@@ -157,7 +179,7 @@ export const SECURITY = {
 
 /** Starts one node per entry of `roles`, with SCRAM on every listener and ACLs. */
 export async function startCluster(roles: string[], settings: Settings = {}) {
-  const ports = await freePorts(roles.length * 4);
+  const ports = await reservePorts(roles.length * 4);
   const voters = roles.flatMap((role, index) =>
     role.includes("controller") ? `${index + 1}@127.0.0.1:${ports[index * 4]}` : [],
   );
@@ -179,7 +201,7 @@ export async function startCluster(roles: string[], settings: Settings = {}) {
       ...settings,
     });
   });
-  return Promise.all(nodes.map((node) => node.ready()));
+  return Promise.all(nodes.map((node) => node.start()));
 }
 
 /** Runs a goatq command against a node of `startCluster`, as the super user. */

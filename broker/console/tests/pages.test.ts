@@ -399,7 +399,7 @@ test("a new node needs no login, shows empty states, keeps the theme and reports
   await fresh.page.reload();
   assert.equal(await fresh.page.evaluate(() => getComputedStyle(document.body).backgroundColor), "rgb(14, 18, 23)");
   await fresh.loaded();
-  fresh.node.process.kill("SIGKILL");
+  await fresh.node.end("KILL");
   await fresh.follow("Topics");
   await fresh.see("This node did not respond");
   await fresh.page.close();
@@ -421,8 +421,7 @@ test("the overview and broker pages show every broker, and one that stops", asyn
   await tab.see("Active controller");
   await tab.row(/^3.*node-2.*%/).waitFor();
   await tab.screenshot("brokers");
-  nodes[2].process.kill();
-  await eventually(() => assert.equal(nodes[2].process.exitCode, 0));
+  assert.equal(await nodes[2].end("TERM"), 0);
   await tab.follow("Overview");
   await tab.see("Broker 3 is fenced");
   await tab.press("Check for risks");

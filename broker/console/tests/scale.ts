@@ -31,7 +31,7 @@ function report(name: string, value: number, limit: number, unit: string) {
 }
 
 const residentMiB = (node: Node) =>
-  Number(/VmRSS:\s*(\d+)/.exec(readFileSync(`/proc/${node.process.pid}/status`, "utf8"))?.[1]) / 1024;
+  Number(/VmRSS:\s*(\d+)/.exec(readFileSync(`/proc/${node.pid}/status`, "utf8"))?.[1]) / 1024;
 
 async function populate(node: Node, index: number) {
   const topic = `topic-${index}`;

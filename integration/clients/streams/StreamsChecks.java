@@ -26,7 +26,7 @@ import org.apache.kafka.common.serialization.StringSerializer;
 
 /**
  * Runs {@link WordCount} under load while an instance and a broker are killed. The committed counts of each word must
- * be 1, 2, 3, ... up to the number of times that it was sent. Arguments: the goatq binary and a scratch directory.
+ * be 1, 2, 3, ... up to the number of times that it was sent. The argument is a scratch directory.
  */
 final class StreamsChecks {
     private static final int PARTITIONS = 4;
@@ -56,7 +56,7 @@ final class StreamsChecks {
 
     public static void main(String[] arguments) {
         try {
-            var checks = new StreamsChecks(new Testbed(arguments[0], Path.of(arguments[1])));
+            var checks = new StreamsChecks(new Testbed(Path.of(arguments[0])));
             checks.setUp();
             checks.runApplication();
             checks.deleteGroup();

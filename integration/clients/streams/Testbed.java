@@ -1,7 +1,5 @@
 import java.io.IOException;
-import java.net.InetAddress;
 import java.net.Proxy;
-import java.net.ServerSocket;
 import java.net.URI;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
@@ -9,69 +7,49 @@ import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.TimeUnit;
-import java.util.function.IntFunction;
-import java.util.stream.Collectors;
-import java.util.stream.IntStream;
 
-/** Three goatQ nodes on loopback, and the Java processes that use them. Each process logs to NAME.log. */
+/** Three goatQ nodes from the launcher, and the Java processes that use them. Each of those logs to NAME.log. */
 final class Testbed {
     static final int NODES = 3;
 
-    private enum Listener { CLIENT, CONTROLLER, HTTP }
-
-    private final String goatq;
     private final Path directory;
-    private final List<ServerSocket> ports = new ArrayList<>();
-    private final Process[] nodes = new Process[NODES];
+    private final Launcher launcher;
+    private final String bootstrap;
 
-    Testbed(String goatq, Path directory) throws IOException {
-        this.goatq = goatq;
+    Testbed(Path directory) throws IOException {
         this.directory = directory;
-        while (ports.size() < NODES * Listener.values().length) {
-            ports.add(new ServerSocket(0, 1, InetAddress.getLoopbackAddress()));
-        }
-        for (ServerSocket port : ports) {
-            port.close();
-        }
         Runtime.getRuntime().addShutdownHook(
-            new Thread(() -> ProcessHandle.current().children().forEach(ProcessHandle::destroyForcibly)));
+            new Thread(() -> ProcessHandle.current().descendants().forEach(ProcessHandle::destroyForcibly)));
+        launcher = new Launcher(directory);
+        bootstrap = String.join(",", launcher.call("cluster", "node", "goatq", "0,1,2",
+            "min.insync.replicas=2",
+            "offsets.topic.num.partitions=3",
+            "transaction.state.log.num.partitions=3",
+            "group.streams.initial.rebalance.delay.ms=500",
+            "group.streams.heartbeat.interval.ms=500",
+            "group.streams.session.timeout.ms=6000"));
         for (int id = 0; id < NODES; id++) {
             startNode(id);
         }
     }
 
     String bootstrap() {
-        return joinNodes(id -> address(id, Listener.CLIENT));
+        return bootstrap;
     }
 
-    void startNode(int id) throws IOException {
-        var command = new ArrayList<>(List.of(goatq, "serve"));
-        List.of(
-            "node.id=" + id,
-            "cluster.id=goats-goats-goats-goaw",
-            "listeners=PLAINTEXT://" + address(id, Listener.CLIENT) + ",CONTROLLER://" + address(id, Listener.CONTROLLER),
-            "controller.quorum.voters=" + joinNodes(voter -> voter + "@" + address(voter, Listener.CONTROLLER)),
-            "http.listener=" + address(id, Listener.HTTP),
-            "log.dirs=" + directory.resolve("node-" + id),
-            "min.insync.replicas=2",
-            "offsets.topic.num.partitions=3",
-            "transaction.state.log.num.partitions=3",
-            "group.streams.initial.rebalance.delay.ms=500",
-            "group.streams.heartbeat.interval.ms=500",
-            "group.streams.session.timeout.ms=6000"
-        ).forEach(setting -> command.add("--set=" + setting));
-        nodes[id] = start("node-" + id, command);
+    void startNode(int id) {
+        launcher.call("start", "node-" + id);
     }
 
-    void killNode(int id) throws InterruptedException {
-        nodes[id].destroyForcibly().waitFor();
+    void killNode(int id) {
+        launcher.call("end", "KILL", "node-" + id);
     }
 
     /** Returns the concatenated responses of all nodes. Fails unless each has status 200. */
     String get(String path) throws IOException {
         var pages = new StringBuilder();
         for (int id = 0; id < NODES; id++) {
-            var url = URI.create("http://" + address(id, Listener.HTTP) + path).toURL();
+            var url = URI.create("http://" + launcher.call("get", "node-" + id, "http.listener").get(0) + path).toURL();
             try (var body = url.openConnection(Proxy.NO_PROXY).getInputStream()) {
                 pages.append(new String(body.readAllBytes(), StandardCharsets.UTF_8));
             }
@@ -106,16 +84,6 @@ final class Testbed {
 
     private Process start(String name, List<String> command) throws IOException {
         var builder = new ProcessBuilder(command).redirectErrorStream(true);
-        // goatQ reads settings from GOATQ_* and KAFKA_* variables.
-        builder.environment().clear();
         return builder.redirectOutput(ProcessBuilder.Redirect.appendTo(directory.resolve(name + ".log").toFile())).start();
-    }
-
-    private String address(int id, Listener listener) {
-        return "127.0.0.1:" + ports.get(listener.ordinal() * NODES + id).getLocalPort();
-    }
-
-    private static String joinNodes(IntFunction<String> item) {
-        return IntStream.range(0, NODES).mapToObj(item).collect(Collectors.joining(","));
     }
 }

@@ -1,20 +1,21 @@
-"""Runs docs/operate/security.md under load: secure.py GOATQ tls, or secure.py GOATQ matrix [CLIENT...]."""
+"""Runs docs/operate/security.md under load."""
 
 import os
-import shutil
 import socket
 import ssl
 import struct
 import subprocess
-import sys
-import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
+import pytest
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from certificates import Authority, install
-from load import PARTITIONS, SINK, SOURCE, Load
-from nodes import Node, check, free_addresses, until
+from expect import until
+from launcher import ROOT, Node, check, reserve_address
+from upgrade.certificates import Authority, install
+from upgrade.load import PARTITIONS, SINK, SOURCE, Load
 
 PROTOCOLS = {"PLAINTEXT": "PLAINTEXT", "CONTROLLER": "PLAINTEXT", "SSL": "SSL", "QUORUM": "SSL", "SASL_SSL": "SASL_SSL"}
 AUTHORIZER = {
@@ -29,10 +30,9 @@ QUORUM_KEYS = range(30_000, 30_032)
 class Cluster:
     """Three combined nodes. Further nodes are brokers, which find the quorum through its bootstrap servers."""
 
-    def __init__(self, folder: Path, binary: str, size: int) -> None:
-        self.folder, self.binary = folder, binary
-        free = iter(free_addresses(size * (len(PROTOCOLS) + 1)))
-        self.addresses = {name: [next(free) for _ in range(size)] for name in PROTOCOLS}
+    def __init__(self, folder: Path, size: int) -> None:
+        self.folder = folder
+        self.addresses = {name: [reserve_address() for _ in range(size)] for name in PROTOCOLS}
         self.authority = Authority(folder / "first")
         self.key_store = install(folder / "keystore.pem", self.authority.issue("node"))
         self.trust_store = install(folder / "truststore.pem", self.authority.certificate)
@@ -49,7 +49,7 @@ class Cluster:
             "ssl.truststore.location": str(self.trust_store),
             "ssl.client.auth": "required",
         }
-        self.nodes = [Node(folder / f"node-{n}", next(free), shared | {"node.id": str(n)}) for n in range(1, size + 1)]
+        self.nodes = [Node(folder / f"node-{n}", shared | {"node.id": str(n)}) for n in range(1, size + 1)]
 
     def configure(self, brokers: list[str], controllers: list[str], extra: dict[str, str]) -> None:
         """Sets the listeners of the next start. Nodes connect to the first of each list."""
@@ -64,7 +64,7 @@ class Cluster:
 
     def start(self) -> None:
         for node in self.nodes:
-            node.start(self.binary)
+            node.start()
         for node in self.nodes:
             node.wait_ready()
 
@@ -90,7 +90,7 @@ class Cluster:
         return all(len(p.isrs) == len(p.replicas) for topic in topics for p in topic.partitions.values())
 
     def rejoin(self, node: Node) -> None:
-        node.start(self.binary)
+        node.start()
         node.wait_ready()
         until("all replicas are in sync", self.is_in_sync)
         self.loads[-1].wait_for_progress()
@@ -173,7 +173,7 @@ def rotate(cluster: Cluster, new: Authority) -> None:
     cluster.wait_for_handshakes(old.issue("node"), new.certificate, succeed=False)
 
 
-def run_matrix(cluster: Cluster, clients: list[str]) -> None:
+def run_matrix(cluster: Cluster, clients: str) -> None:
     sasl = {
         "sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512",
         "sasl.mechanism.inter.broker.protocol": "SCRAM-SHA-512",
@@ -192,21 +192,16 @@ def run_matrix(cluster: Cluster, clients: list[str]) -> None:
         "SASL_PASSWORD": "test",
         "LOG_DIR": str(cluster.nodes[0].data),
     }
-    subprocess.run([Path(__file__).parent.parent / "clients/run", *clients], env=environment, check=True)
+    subprocess.run([ROOT / "integration/run", "clients", "-k", clients], env=environment, check=True)
     cluster.add_load("kills", admin, cluster.trust_store)
 
 
-def main(binary: str, procedure: str, *clients: str) -> None:
-    folder = Path(tempfile.mkdtemp(prefix="goatq-secure-"))
-    print(f"data and logs are in {folder}, which is kept after a failure", flush=True)
-    cluster = Cluster(folder, binary, VOTERS if procedure == "matrix" else VOTERS + 1)
+@contextmanager
+def secured(folder: Path, size: int) -> Iterator[Cluster]:
+    """Yields a cluster to start and put under load. It must then survive leader kills, and guard its quorum."""
+    cluster = Cluster(folder, size)
     try:
-        if procedure == "matrix":
-            run_matrix(cluster, list(clients))
-        else:
-            new = Authority(folder / "second")
-            move_to_mutual_tls(cluster, install(folder / "both.pem", cluster.authority.certificate, new.certificate))
-            rotate(cluster, new)
+        yield cluster
         cluster.kill_leaders()
         cluster.verify_oldest_load()
         cluster.check_quorum_access()
@@ -215,9 +210,16 @@ def main(binary: str, procedure: str, *clients: str) -> None:
             load.stop()
         for node in cluster.nodes:
             node.kill()
-    shutil.rmtree(folder)
-    print("passed")
 
 
-if __name__ == "__main__":
-    main(*sys.argv[1:])
+def test_move_to_mutual_tls_and_rotation(folder: Path) -> None:
+    with secured(folder, VOTERS + 1) as cluster:
+        new = Authority(folder / "second")
+        move_to_mutual_tls(cluster, install(folder / "both.pem", cluster.authority.certificate, new.certificate))
+        rotate(cluster, new)
+
+
+@pytest.mark.timeout(1800)
+def test_matrix_without_plaintext(folder: Path, pytestconfig: pytest.Config) -> None:
+    with secured(folder, VOTERS) as cluster:
+        run_matrix(cluster, pytestconfig.getoption("only"))

@@ -1,21 +1,22 @@
-"""Runs the scenarios with both clients at once, across each of two faults: features.py GOATQ [PATTERN]."""
+"""Runs the scenarios with both clients at once, across each of two faults."""
 
 import re
 import subprocess
-import sys
 import traceback
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
 from functools import partial
+from pathlib import Path
 
+import pytest
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from cluster import Cluster, report, workspace
-from consumers import Java, Librdkafka, Worker
-from nodes import check
-from scenarios import SCENARIOS
-from testbed import SETTINGS, Queue, equal
+import jvm
+from expect import equal, report
+from launcher import Cluster, Process, check
+from queues.consumers import Java, Librdkafka, Worker
+from queues.scenarios import SCENARIOS
+from queues.testbed import SETTINGS, Queue
 
 Clients = dict[str, Callable[[dict[str, str]], Worker]]
 # Leads the partitions of all queues, so that one kill hits every scenario.
@@ -67,18 +68,21 @@ def run(cluster: Cluster, clients: Clients, fault: Callable[[Cluster], None], pa
     return [queue in running for queue in queues]
 
 
-def main(goatq: str, pattern: str = "") -> None:
-    with workspace() as folder, ExitStack() as stack:
-        log = stack.enter_context((folder / "java.log").open("w"))
-        java = stack.enter_context(subprocess.Popen(["java", "RemoteConsumers"], stdout=subprocess.PIPE, stderr=log))
-        stack.callback(java.kill)
-        cluster = stack.enter_context(Cluster(goatq, folder, SETTINGS))
+@pytest.fixture(scope="module")
+def clients(module_folder: Path) -> Iterator[Clients]:
+    class_path = jvm.compile_java(module_folder, [jvm.kafka_jars()], Path(__file__).with_name("RemoteConsumers.java"))
+    command = ["java", "-Xmx512M", *jvm.SMALL, jvm.LOGGING, "-cp", class_path, "RemoteConsumers"]
+    with Process(command, module_folder / "java.log", stdout=subprocess.PIPE) as java:
         assert java.stdout
-        clients: Clients = {"java": partial(Java, int(java.stdout.readline())), "librdkafka": Librdkafka}
-        results = run(cluster, clients, full_restart, pattern) + run(cluster, clients, leader_kill, pattern)
-        check(results, f"no scenario matches {pattern}")
-        check(all(results), f"{results.count(False)} scenarios failed")
+        yield {"java": partial(Java, int(java.stdout.readline())), "librdkafka": Librdkafka}
 
 
-if __name__ == "__main__":
-    main(*sys.argv[1:])
+@pytest.mark.parametrize("fault", [full_restart, leader_kill])
+def test_features(
+    folder: Path, clients: Clients, fault: Callable[[Cluster], None], pytestconfig: pytest.Config
+) -> None:
+    pattern = pytestconfig.getoption("only")
+    with Cluster(folder, SETTINGS) as cluster:
+        results = run(cluster, clients, fault, pattern)
+    check(results, f"no scenario matches {pattern}")
+    check(all(results), f"{results.count(False)} scenarios failed")

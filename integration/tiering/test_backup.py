@@ -1,10 +1,9 @@
-"""Backs up three nodes to S3 under load, wipes their disks and restores: `backup.py GOATQ [MB]`."""
+"""Backs up three nodes to S3 under load, wipes their disks and restores."""
 
 import hashlib
 import random
 import shutil
 import subprocess
-import sys
 import threading
 import time
 from collections import Counter
@@ -14,15 +13,16 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
+import pytest
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Producer, TopicPartition
 
-from cluster import Cluster, report, workspace
-from nodes import ENVIRONMENT, TIMEOUT_S, check, until
-from store import BUCKET, VARIABLES, Store
+from expect import report, until
+from launcher import REPLICATED, TIMEOUT_S, Cluster, check, environment, goatq_binary
+from tiering.store import BUCKET, VARIABLES, Store
 
 LOCATION = f"s3://{BUCKET}/backups"
 PARTITIONS = range(3)
-SETTINGS = {
+SETTINGS = REPLICATED | {
     "num.partitions": str(len(PARTITIONS)),
     "transaction.state.log.num.partitions": "3",
     "group.initial.rebalance.delay.ms": "0",
@@ -209,8 +209,8 @@ class Scenario:
 
 def interrupt_restore(cluster: Cluster) -> None:
     """Kills a restore once it has written records, and then a leader."""
-    command = [cluster.binary, "backup", "restore", LOCATION, "--parallel=1", "-b", cluster.bootstrap, "--wait=2m"]
-    with subprocess.Popen(command, env=ENVIRONMENT) as process:
+    command = [goatq_binary(), "backup", "restore", LOCATION, "--parallel=1", "-b", cluster.bootstrap, "--wait=2m"]
+    with subprocess.Popen(command, env=environment() | VARIABLES) as process:
         while not any(cluster.nodes[1].data.glob("events-0/*[1-9]*.log")):
             check(process.poll() is None, "the restore ended early")
             time.sleep(0.002)
@@ -218,23 +218,18 @@ def interrupt_restore(cluster: Cluster) -> None:
     cluster.kill_leader("events")
 
 
-def main(binary: str, megabytes: str = "30") -> None:
-    ENVIRONMENT.update(VARIABLES)
-    scenario = Scenario(int(megabytes))
-    with workspace() as work, Store(work) as store:
-        with Cluster(str(Path(binary).resolve()), work, SETTINGS) as cluster:
+def test_a_wiped_cluster_is_restored(folder: Path, pytestconfig: pytest.Config) -> None:
+    scenario = Scenario(pytestconfig.getoption("megabytes") or 30)
+    with Store(folder) as store:
+        with Cluster(folder, SETTINGS, env=VARIABLES) as cluster:
             scenario.back_up(cluster)
         for node in cluster.nodes.values():
             shutil.rmtree(node.data)
         for key in store.sizes():
             if key.startswith("tiered/"):
                 store.client.delete_object(Bucket=BUCKET, Key=key)
-        with Cluster(cluster.binary, work, SETTINGS | {"cluster.id": "fresh-goats-fresh-goaw"}) as cluster:
+        with Cluster(folder, SETTINGS, env=VARIABLES) as cluster:
             cluster.goatq("cluster", "wait", "--brokers=3")
             # Creates __consumer_offsets while all nodes run.
             committed(cluster, "unused", "events")
             scenario.restore(cluster)
-
-
-if __name__ == "__main__":
-    main(*sys.argv[1:])

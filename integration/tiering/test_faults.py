@@ -1,15 +1,16 @@
-"""Writes to a tiered topic while leaders and the store fail, and compares every record: faults.py GOATQ MB SECONDS."""
+"""Writes to a tiered topic while leaders and the store fail, and compares every record."""
 
 import random
-import sys
 import time
+from pathlib import Path
 
+import pytest
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Message, Producer, TopicPartition
 
-from cluster import Cluster, report, workspace
-from nodes import TIMEOUT_S, check
-from store import Store
-from topic import MB, PARTITIONS, SETTINGS, Topic
+from expect import report
+from launcher import TIMEOUT_S, Cluster, check
+from tiering.store import Store
+from tiering.topic import MB, PARTITIONS, SETTINGS, Topic
 
 TOPIC = "events"
 VALUE_BYTES = 20_000
@@ -87,12 +88,13 @@ class Reader:
         """Reads until the partitions' mean offset is `end`."""
         while sum(self.next) < end * PARTITIONS:
             message = self.consumer.poll(TIMEOUT_S)
-            check(message is not None, f"the consumer is stuck at offsets {self.next}")
+            assert message is not None, f"the consumer is stuck at offsets {self.next}"
             self.compare(message)
 
     def compare(self, message: Message) -> None:
         check(not message.error(), f"the fetch at offsets {self.next} failed: {message.error()}")
         partition, offset = message.partition(), message.offset()
+        assert partition is not None and offset is not None
         check(offset == self.next[partition], f"partition {partition} returned offset {offset} at {self.next}")
         found = message.key(), message.value(), message.timestamp()[1]
         check(found == record(partition, offset), f"offset {offset} of partition {partition} differs")
@@ -132,15 +134,16 @@ def stop_store(cluster: Cluster, store: Store, writer: Writer, seconds: float) -
     store.start()
 
 
-def main(goatq: str, megabytes: str = "60", outage_s: str = "3") -> None:
-    size = int(megabytes) * MB
-    with workspace() as folder, Store(folder) as store, Cluster(goatq, folder, SETTINGS) as cluster:
+def test_every_record_survives_faults(folder: Path, pytestconfig: pytest.Config) -> None:
+    megabytes = pytestconfig.getoption("megabytes") or 60
+    size = megabytes * MB
+    with Store(folder) as store, Cluster(folder, SETTINGS) as cluster:
         topic = Topic(cluster, TOPIC, size // 20)
         writer = Writer(topic, size)
         writer.write(20)
         kill_leader(cluster, writer, 0)
         writer.write(15)
-        stop_store(cluster, store, writer, float(outage_s))
+        stop_store(cluster, store, writer, pytestconfig.getoption("outage_seconds"))
         writer.write(15)
         kill_leader(cluster, writer, 1)
         writer.write(20)
@@ -157,7 +160,3 @@ def main(goatq: str, megabytes: str = "60", outage_s: str = "3") -> None:
         reader.check_offsets(writer.end)
         reader.consumer.close()
         report(f"ok: all {writer.end * PARTITIONS} records have their offset, key, value and timestamp")
-
-
-if __name__ == "__main__":
-    main(*sys.argv[1:])

@@ -1,10 +1,7 @@
-"""Upgrades three nodes under load, rolls back, upgrades again and raises the format level: rolling.py OLD NEW."""
+"""Upgrades three nodes under load, rolls back, upgrades again and raises the format level."""
 
 import re
-import shutil
 import subprocess
-import sys
-import tempfile
 from collections import Counter
 from concurrent.futures import wait
 from pathlib import Path
@@ -22,8 +19,10 @@ from confluent_kafka.admin import (
     UserScramCredentialUpsertion,
 )
 
-from load import PARTITIONS, SINK, SOURCE, Load
-from nodes import ENVIRONMENT, TIMEOUT_S, Node, check, free_addresses, until
+import launcher
+from expect import until
+from launcher import TIMEOUT_S, Node, check, environment, goatq_binary, reserve_address
+from upgrade.load import PARTITIONS, SINK, SOURCE, Load
 
 # Metadata entries between two snapshots.
 SNAPSHOT_INTERVAL = 5_000
@@ -47,29 +46,23 @@ class Cluster:
     def __init__(self, folder: Path, old: str, new: str) -> None:
         self.old, self.new = old, new
         self.retention_ms = 10**9
-        addresses = free_addresses(11)
-        self.brokers, controllers, http = addresses[:3], addresses[3:7], addresses[7:]
-        voters = ",".join(f"{index + 1}@{address}" for index, address in enumerate(controllers[:3]))
-
-        def node(index: int, own: dict[str, str]) -> Node:
-            shared = {
-                "node.id": str(index + 1),
-                "cluster.id": "goats-goats-goats-goaw",
-                "min.insync.replicas": "2",
-                "offsets.topic.num.partitions": "3",
-                "transaction.state.log.num.partitions": "3",
-            }
-            return Node(folder / f"node-{index + 1}", http[index], shared | own)
-
-        listeners = [f"PLAINTEXT://{self.brokers[index]},CONTROLLER://{controllers[index]}" for index in range(3)]
-        self.nodes = [node(i, {"listeners": listeners[i], "controller.quorum.voters": voters}) for i in range(3)]
+        shared = {
+            "min.insync.replicas": 2,
+            "offsets.topic.num.partitions": 3,
+            "transaction.state.log.num.partitions": 3,
+        }
+        voters = launcher.Cluster(folder, shared)
+        self.nodes = list(voters.nodes.values())
+        self.brokers = [node.address for node in self.nodes]
         observer = {
+            "node.id": 4,
+            "cluster.id": self.nodes[0].settings["cluster.id"],
             "process.roles": "controller",
-            "listeners": f"CONTROLLER://{controllers[3]}",
-            "controller.quorum.bootstrap.servers": ",".join(controllers[:3]),
+            "listeners": f"CONTROLLER://{reserve_address()}",
+            "controller.quorum.bootstrap.servers": ",".join(voters.controllers.values()),
             "controller.quorum.auto.join.enable": "false",
         }
-        self.observer = node(3, observer)
+        self.observer = Node(folder / "node-4", shared | observer)
         self.admin = AdminClient({"bootstrap.servers": ",".join(self.brokers), "log_level": 0})
         self.writers = [AdminClient({"bootstrap.servers": self.brokers[0], "log_level": 0}) for _ in range(WRITERS)]
 
@@ -119,7 +112,7 @@ class Cluster:
         if not succeeds:
             # Without a level, the command takes the newest one of the broker that it asks, which may be an old one.
             command.append(f"--level={gauge(self.nodes[0], 'goatq_format_level') + 1}")
-        result = subprocess.run(command, env=ENVIRONMENT, capture_output=True, text=True, check=False)
+        result = subprocess.run(command, env=environment(), capture_output=True, text=True, check=False)
         output = (result.stdout + result.stderr).strip()
         print(f"  {output}", flush=True)
         check((result.returncode == 0) == succeeds and expected in output, f"expected {expected!r}")
@@ -185,10 +178,8 @@ def upgrade_and_raise(cluster: Cluster, load: Load) -> None:
     load.wait_for_progress()
 
 
-def main(old: str, new: str) -> None:
-    folder = Path(tempfile.mkdtemp(prefix="goatq-upgrade-"))
-    print(f"data and logs are in {folder}, which is kept after a failure", flush=True)
-    cluster, load = Cluster(folder, old, new), None
+def test_rolling_upgrade(folder: Path) -> None:
+    cluster, load = Cluster(folder, goatq_binary("GOATQ_OLD"), goatq_binary()), None
     try:
         cluster.start()
         load = Load(",".join(cluster.brokers))
@@ -201,10 +192,5 @@ def main(old: str, new: str) -> None:
             load.stop()
         for node in *cluster.nodes, cluster.observer:
             node.kill()
-    shutil.rmtree(folder)
     print(f"passed: {len(load.acknowledged)} records, each copied once in {load.commits} transactions")
     print(f"errors that restarted the copier: {dict(Counter(load.failed_transactions))}")
-
-
-if __name__ == "__main__":
-    main(*sys.argv[1:])

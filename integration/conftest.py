@@ -1,0 +1,28 @@
+"""The options and the fixture that all suites share."""
+
+import shutil
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--megabytes", type=int, help="backup, migration, tiering: how much to write")
+    parser.addoption("--outage-seconds", type=float, default=3, help="tiering: how long the store is down")
+    parser.addoption("--only", default="", help="queues: a pattern of scenarios; tls: the clients of the matrix")
+
+
+def workspace(request: pytest.FixtureRequest) -> Iterator[Path]:
+    """Yields a new folder. After a failure, the logs stay and only the `data` folders are deleted."""
+    folder, failures = Path(tempfile.mkdtemp(prefix="goatq-")), request.session.testsfailed
+    print(f"the logs are in {folder}")
+    yield folder
+    for path in [folder] if request.session.testsfailed == failures else [*folder.glob("**/data")]:
+        if path.exists():
+            shutil.rmtree(path)
+
+
+folder = pytest.fixture(workspace, name="folder")
+module_folder = pytest.fixture(workspace, name="module_folder", scope="module")

@@ -1,0 +1,1 @@
+"""Moves between clusters of Kafka and goatQ."""

@@ -1,0 +1,1 @@
+"""Work queues with stock clients."""

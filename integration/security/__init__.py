@@ -1,0 +1,1 @@
+"""Logins by every mechanism, with Java, librdkafka and goatQ clients."""

@@ -1,0 +1,1 @@
+"""Tiered storage and backups on a real S3 server."""

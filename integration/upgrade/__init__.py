@@ -1,0 +1,1 @@
+"""Rolling restarts under load: to another release, and to mutual TLS."""
