@@ -34,6 +34,11 @@ final class Targets {
         Testbed.report((met ? "met: " : "MISSED: ") + format, values);
     }
 
+    /** Prints a line for perf/report/mirroring.py. */
+    private static void figure(String measure, double value) {
+        System.out.println("figure\t" + measure + "\t" + value);
+    }
+
     private void fill(String topic, int partitions, long records) throws Exception {
         Testbed.createTopic(kafka, topic, partitions, Map.of());
         var value = new byte[RECORD_BYTES];
@@ -109,7 +114,11 @@ final class Targets {
         result(rate >= 2 * standard, "%.1f MB/s, %.1f times MirrorMaker 2's %.1f MB/s with its default producer",
             rate, rate / standard, standard);
         double tuned = mirrorMaker("whole", "b.producer.batch.size=524288\nb.producer.linger.ms=20\n");
-        Testbed.report("%.1f times MirrorMaker 2's %.1f MB/s with 512 KiB batches", rate / tuned, tuned);
+        figure("MB/s", rate);
+        figure("MB/s of MirrorMaker 2", standard);
+        figure("MB/s of MirrorMaker 2, 512 KiB batches", tuned);
+        figure("peak RSS MiB", large);
+        figure("peak RSS MiB, a quarter of the backlog", small);
     }
 
     private void promotion() throws Exception {
@@ -124,6 +133,7 @@ final class Targets {
         var promotion = bed.mirror("promote", "m");
         double seconds = Testbed.now() - started;
         Testbed.check(promotion.path("partitions").asInt() == WIDE_PARTITIONS, promotion);
+        figure("s to promote 1,000 partitions", seconds);
         result(seconds <= 5, "promoted %d partitions in %.2f s", WIDE_PARTITIONS, seconds);
     }
 }

@@ -47,6 +47,7 @@ class Store:
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder / "store"
+        self.process: Process | None = None
         (self.folder / "data").mkdir(parents=True)
         # SeaweedFS names sockets in /tmp after its gRPC ports, so concurrent runs need different ones.
         ports = random.sample(range(10_000, 32_000), 4)
@@ -77,12 +78,13 @@ class Store:
             raise
 
     def kill(self) -> None:
-        self.process.end()
+        if self.process:
+            self.process.end()
         for part, port in self.grpc_ports.items():
             Path(f"/tmp/seaweedfs-{part}-grpc-{port}.sock").unlink(missing_ok=True)
 
     def accepts_writes(self) -> bool:
-        check(self.process.poll() is None, f"the store has exited; see {self.folder}/weed.log")
+        check(self.process and self.process.poll() is None, f"the store has exited; see {self.folder}/weed.log")
         with suppress(BotoCoreError, ClientError):
             if not self.client.list_buckets()["Buckets"]:
                 self.client.create_bucket(Bucket=BUCKET)

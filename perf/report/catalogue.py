@@ -1,13 +1,15 @@
 """The tables of the report. The rows of a table share its running servers."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
+import mirroring
+import tiered
 from loads import Loads
 from results import Sample
-from servers import Disk, Goatq, Kafka, Nats, RabbitMQ, Server
+from servers import Broker, Disk, Goatq, Kafka, Nats, RabbitMQ, Server
 
 
 @dataclass(frozen=True)
@@ -15,7 +17,7 @@ class Row:
     # The name that selects the row on the command line.
     section: str
     title: str
-    # A method of Loads.
+    # Takes a Loads and a server.
     load: Callable[..., Sample]
     measures: tuple[str, ...]
     # Kafka repeats the load, unmeasured, for this long or until its JIT compiler is nearly idle.
@@ -34,16 +36,25 @@ class Table:
     group: str
     title: str
     # Takes the goatQ binaries by column name.
-    servers: Callable[[dict[str, Path]], list[Server]]
+    servers: Callable[[dict[str, Path]], Sequence[Server]]
     rows: list[Row]
+    # The servers need a network namespace of their own.
+    isolated: bool = False
 
 
-def goatqs(binaries: dict[str, Path], nodes: int = 1) -> list[Server]:
+def goatqs(binaries: dict[str, Path], nodes: int = 1) -> list[Broker]:
     return [Goatq(name, nodes, binary) for name, binary in binaries.items()]
 
 
-def brokers(binaries: dict[str, Path], nodes: int = 1) -> list[Server]:
+def brokers(binaries: dict[str, Path], nodes: int = 1) -> list[Broker]:
     return [Kafka("Kafka", nodes), *goatqs(binaries, nodes)]
+
+
+def mutual_tls_brokers(binaries: dict[str, Path]) -> list[Broker]:
+    servers = brokers(binaries, 3)
+    for server in servers:
+        server.mutual_tls = True
+    return servers
 
 
 def queue_servers(binaries: dict[str, Path]) -> list[Server]:
@@ -134,6 +145,24 @@ DELAYED = [
         rounds_factor=0,
     ),
 ]
+MUTUAL_TLS = [Row("mutual-tls", "10 MB/s in 64 KiB batches, RF 3", Loads.steady, ("CPU s/GB",), 110, 5)]
+TIERING = [
+    *(
+        Row("tiering", title, partial(tiered.add_replica, tenths=tenths), ("s", "largest RSS MiB"))
+        for tenths, title in [(1, "Adding a replica with 0.3 GB remote"), (10, "Adding a replica with 3 GB remote")]
+    ),
+    Row("tiering", "Remote reads", tiered.remote_reads, ("MB/s", "MB/s of curl", "largest RSS MiB"), rounds_factor=0),
+    Row("tiering", "10 MB/s at the tail, end to end", tiered.tail_latency, ("p99 ms", "p99 ms without tiering")),
+]
+MIRROR_MEASURES = (
+    "MB/s",
+    "MB/s of MirrorMaker 2",
+    "MB/s of MirrorMaker 2, 512 KiB batches",
+    "peak RSS MiB",
+    "peak RSS MiB, a quarter of the backlog",
+    "s to promote 1,000 partitions",
+)
+MIRROR = [Row("mirror", "A backlog of 2 GiB on Kafka", mirroring.copy_backlog, MIRROR_MEASURES, rounds_factor=0)]
 
 TABLES = [
     Table("streaming", "The disk's sustained rate", lambda _: [Disk("File system")], DISK),
@@ -142,4 +171,11 @@ TABLES = [
     Table("queues", "Work queues", queue_servers, QUEUES),
     Table("plain-share", "Share groups without queue configs", goatqs, PLAIN_SHARE_GROUPS),
     Table("scheduling", "Delayed delivery", lambda binaries: goatqs({"goatQ": binaries["goatQ"]}), DELAYED),
+    Table("mutual-tls", "Three nodes with mutual TLS", mutual_tls_brokers, MUTUAL_TLS),
+    Table(
+        "tiering", "Three nodes with S3", lambda binaries: [tiered.Tiered("goatQ", binaries["goatQ"])], TIERING, True
+    ),
+    Table(
+        "mirror", "Mirroring into three nodes", lambda binaries: [mirroring.Mirror("goatQ", binaries["goatQ"])], MIRROR
+    ),
 ]

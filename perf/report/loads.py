@@ -62,7 +62,7 @@ class Loads:
     def topic(self, broker: Broker, partitions: int = 12, *configs: str, leader: int | None = None) -> Iterator[str]:
         """Creates a topic with a replica on every node, and deletes it afterwards."""
         name = f"{TOPIC_PREFIX}-{next(self.topic_numbers)}"
-        target: dict[str, Any] = {"bootstrap": broker.address(), "topic": name}
+        target: dict[str, Any] = {"bootstrap": broker.address(), "topic": name, **broker.client_options()}
         if leader is not None:
             replicas = [(leader + offset) % broker.size for offset in range(broker.size)]
             topic = NewTopic(name, partitions, replica_assignment=[replicas] * partitions)
@@ -89,6 +89,11 @@ class Loads:
             options |= {"bootstrap": broker.tls_address, "command_config": broker.directory / "client.properties"}
         with self.topic(broker, 12, *([broker.synced] if synced else [])) as topic:
             return self.measure(broker, "produce", topic=topic, **options)
+
+    def steady(self, broker: Broker) -> Sample:
+        options = {"rate": 10_000, "batch_bytes": "64k", "linger": 50, "duration": max(0.3, 5 * self.scale)}
+        with self.topic(broker) as topic:
+            return self.measure(broker, "produce", topic=topic, **options, **broker.client_options())
 
     def fetch(self, broker: Broker) -> Sample:
         with self.topic(broker) as topic:

@@ -5,6 +5,7 @@ import os
 import re
 import resource
 import signal
+import subprocess
 import sys
 from contextlib import closing
 from pathlib import Path
@@ -45,6 +46,7 @@ def parse_arguments() -> argparse.Namespace:
     add("--warm-up", type=float, default=1, help="multiplies the time limits of the warm-up (default: 1)")
     add("--only-goatq", action="store_true", help="leave out the other brokers")
     add("--render", action="store_true", help="only rewrite the page from the saved results")
+    add("--isolated", action="store_true", help=argparse.SUPPRESS)
     args = parser.parse_intermixed_args()
     if unknown := [name for name in args.sections if name not in names]:
         parser.error(f"unknown section {unknown[0]}; the sections are {', '.join(names)}")
@@ -66,6 +68,20 @@ def describe_setup(scale: float) -> str:
     return f"{cores}, {memory:.0f} GiB, Linux {os.uname().release.split('-')[0]}{size}"
 
 
+def measure_isolated(args: argparse.Namespace, group: str, goatq: Path, perf: Path) -> bool:
+    """Measures one table in another run of this program, which has no network and so can fetch nothing."""
+    options = {
+        "goatq": goatq,
+        "perf": perf,
+        "out": args.out,
+        "dir": args.dir,
+        "rounds": args.rounds,
+        "scale": args.scale,
+    }
+    flags = [f"--{name}={value}" for name, value in options.items()]
+    return subprocess.call([ROOT / "integration/run", "isolated", __file__, group, "--isolated", *flags]) == 0
+
+
 def measure(args: argparse.Namespace, path: Path) -> bool:
     """Replaces the chosen rows in the results file. Returns whether every run succeeded."""
     binaries = ({"goatQ before": args.before} if args.before else {}) | {"goatQ": args.goatq or install("goatq")}
@@ -74,8 +90,14 @@ def measure(args: argparse.Namespace, path: Path) -> bool:
     args.dir.mkdir(parents=True, exist_ok=True)
     saved, succeeded = results.load(path), True
     for table in TABLES:
-        if rows := [row for row in table.rows if {table.group, row.section} & args.sections]:
-            servers = [s for s in table.servers(binaries) if isinstance(s, Goatq | Disk) or not args.only_goatq]
+        rows = [row for row in table.rows if {table.group, row.section} & args.sections]
+        servers = [s for s in table.servers(binaries) if isinstance(s, Goatq | Disk) or not args.only_goatq]
+        if rows and table.isolated and not args.isolated:
+            succeeded &= measure_isolated(args, table.group, binaries["goatQ"], perf)
+            saved = results.load(path)
+        elif rows and not servers:
+            log(f"{table.title}: left out, because it needs another broker")
+        elif rows:
             with closing(bench.run(servers, rows)) as rounds:
                 for row, cells in rounds:
                     saved[row.title] = {"setup": describe_setup(args.scale), "cells": cells}

@@ -5,6 +5,7 @@ import re
 import socket
 from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
 from confluent_kafka.admin import AdminClient
 
@@ -12,6 +13,11 @@ from launcher import Cluster, KafkaNode, Node, Process, Settings, reserve_addres
 from processes import install, output, wait_until
 
 HOST = "127.0.0.1"
+MUTUAL_TLS = {
+    "listener.security.protocol.map": "SSL:SSL,CONTROLLER:SSL",
+    "inter.broker.listener.name": "SSL",
+    "ssl.client.auth": "required",
+}
 
 
 def is_listening(port: int) -> bool:
@@ -83,16 +89,19 @@ class Broker(Server):
     synced: str
     admin: AdminClient
     tls_address: str
+    # Replaces the plaintext listeners, and requires a certificate of every client and node.
+    mutual_tls = False
 
     def __init__(self, name: str, size: int) -> None:
         super().__init__(name)
         self.size = size
 
     def launch(self) -> str:
+        key_store = self.create_certificate()
         settings: dict[str, object] = {
             "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT",
             "ssl.keystore.type": "PEM",
-            "ssl.keystore.location": self.create_certificate(),
+            "ssl.keystore.location": key_store,
             "auto.create.topics.enable": "false",
             "max.connections.per.ip": 100_000,
             # Timers that would otherwise be measured, or move one run's work into the next.
@@ -103,18 +112,30 @@ class Broker(Server):
         if self.size > 1:
             settings["min.insync.replicas"] = 2
             settings["replica.selector.class"] = "org.apache.kafka.common.replica.RackAwareReplicaSelector"
+        admin: dict[str, str | int] = {"log_level": 0}
+        if self.mutual_tls:
+            certificate = str(self.directory / "certificate.pem")
+            settings |= {"ssl.truststore.type": "PEM", "ssl.truststore.location": certificate, **MUTUAL_TLS}
+            admin |= {"security.protocol": "SSL", "ssl.ca.location": certificate}
+            admin |= {"ssl.certificate.location": certificate, "ssl.key.location": str(key_store)}
         self.cluster = self.define(settings)
         self.nodes = list(self.cluster.nodes.values())
         tls_addresses = [reserve_address() for _ in self.nodes]
         self.tls_address = tls_addresses[0]
         for node, address in zip(self.nodes, tls_addresses, strict=True):
-            node.settings["listeners"] = f"{node.settings['listeners']},SSL://{address}"
+            plaintext, controller = str(node.settings["listeners"]).split(",")
+            listeners = [f"SSL://{address}", controller]
+            node.settings["listeners"] = ",".join(listeners if self.mutual_tls else [plaintext, *listeners])
             self.processes.append(node.start())
         for node in self.nodes:
             node.wait_ready()
-        self.admin = AdminClient({"bootstrap.servers": self.address(), "log_level": 0})
+        self.admin = AdminClient({"bootstrap.servers": self.address(), **admin})
         wait_until(lambda: len(self.admin.list_topics(timeout=60).brokers) == self.size, "all nodes to register")
         return self.version()
+
+    def client_options(self) -> dict[str, Any]:
+        """Returns what goatq-perf needs to connect to `address`."""
+        return {"command_config": self.directory / "client.properties"} if self.mutual_tls else {}
 
     def create_certificate(self) -> Path:
         """Writes client.properties and returns the key store."""
@@ -123,7 +144,8 @@ class Broker(Server):
         output("openssl", *request.split(), "-addext", f"subjectAltName=IP:{HOST}", "-keyout", key, "-out", certificate)
         key.write_text(key.read_text() + certificate.read_text())
         client = {"security.protocol": "SSL", "ssl.truststore.type": "PEM", "ssl.truststore.location": certificate}
-        write_properties(self.directory / "client.properties", client)
+        identity = {"ssl.keystore.type": "PEM", "ssl.keystore.location": key} if self.mutual_tls else {}
+        write_properties(self.directory / "client.properties", client | identity)
         return key
 
     def define(self, settings: Settings) -> Cluster:

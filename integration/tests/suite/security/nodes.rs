@@ -1,4 +1,4 @@
-//! Authentication and authorization between nodes. `integration/upgrade/secure.py` covers mutual TLS.
+//! Authentication and authorization between nodes. `integration/run tls` covers mutual TLS.
 
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
