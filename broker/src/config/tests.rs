@@ -1,14 +1,15 @@
 //! Tests spanning the key table, validation, layers and typed views.
 
+mod effect;
+
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 use std::sync::Arc;
 
 use goatq_controller::decide::ConfigValidator;
 use goatq_controller::image::{ConfigKind, ConfigResource};
 use goatq_storage::config::LogConfig;
 
-use super::key::{Kind, Status};
+use super::key::Kind;
 use super::layers::{Dynamic, Source};
 use super::machine::Machine;
 use super::settings::{Entry, Origin};
@@ -447,107 +448,4 @@ fn group_overrides_respect_broker_bounds() {
     let (plain, own) = (live.group(None), live.group(Some(&own)));
     assert_eq!((plain.sharers.heartbeat_interval_ms, plain.sharers.session_timeout.as_secs()), (6_000, 45));
     assert_eq!((own.sharers.session_timeout.as_secs(), own.share.max_deliveries), (50, 5));
-}
-
-/// Every supported key must be read, either by a typed view or as a topic key's default.
-#[test]
-fn honoured_keys_are_read() {
-    let sources = [
-        include_str!("build.rs"),
-        include_str!("rules.rs"),
-        include_str!("security.rs"),
-        include_str!("sasl.rs"),
-        include_str!("http.rs"),
-        include_str!("../mirror/security.rs"),
-        include_str!("inter_node.rs"),
-        include_str!("silence.rs"),
-        include_str!("clocks.rs"),
-        &sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../protocol/security/src/sasl"), &["tests.rs"]),
-        include_str!("live.rs"),
-        include_str!("topic.rs"),
-        include_str!("tiering.rs"),
-        include_str!("../../../controller/src/decide/remote.rs"),
-        include_str!("group.rs"),
-        include_str!("group/streams.rs"),
-        include_str!("queue.rs"),
-        include_str!("../api/common/client_telemetry.rs"),
-        include_str!("table/group.rs"),
-        include_str!("../cluster/unclean_election.rs"),
-        include_str!("../../../protocol/security/src/providers.rs"),
-        include_str!("../net/certificates.rs"),
-        include_str!("../server/assembly/network.rs"),
-        include_str!("../server/assembly/threads.rs"),
-        &sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../protocol/security/src/tls"), &["tests.rs"]),
-    ];
-    let sources = sources.concat();
-    let topic_defaults: BTreeSet<_> =
-        table::topic_keys().flat_map(|key| table::topic_synonyms(key.name)).map(|(name, _)| *name).collect();
-    for key in table::broker_keys().filter(|key| key.status == Status::Honoured) {
-        let read = sources.contains(&format!("\"{}\"", key.name)) || topic_defaults.contains(key.name);
-        assert!(read, "{} is never read", key.name);
-    }
-    for key in table::topic_keys().chain(table::group_keys()).filter(|key| key.status == Status::Honoured) {
-        assert!(sources.contains(&format!("\"{}\"", key.name)), "{} is never read", key.name);
-    }
-}
-
-/// Fields that are read only within the config module, each with the reason.
-const READ_WITHIN: &[(&str, &str)] = &[("id_expiration", "topic.rs passes it to logs as part of their configuration")];
-
-/// A value that is parsed but never used would be silently ignored. Every view field must be read outside the config
-/// module, and every storage config field by the storage crate.
-#[test]
-fn every_field_of_a_view_is_read() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let broker = sources(&root.join("src"), &["config", "tests.rs", "tests"]);
-    let storage = sources(&root.join("../storage/src"), &["tests.rs", "tests"]);
-    let views = [
-        (include_str!("broker.rs"), &broker),
-        (include_str!("topic.rs"), &broker),
-        (include_str!("group.rs"), &broker),
-        (include_str!("../../../storage/src/config.rs"), &storage),
-    ];
-    let mut unread = Vec::new();
-    for (view, code) in views {
-        let fields: Vec<_> = view.lines().filter_map(field).collect();
-        assert!(!fields.is_empty());
-        unread.extend(fields.into_iter().filter(|field| !reads(code, field)));
-    }
-    let allowed: Vec<_> = READ_WITHIN.iter().map(|(field, _)| *field).collect();
-    unread.sort_unstable();
-    assert_eq!(unread, allowed);
-}
-
-/// Returns the field name if the line declares a public field.
-fn field(line: &str) -> Option<&str> {
-    let (name, _) = line.strip_prefix("    pub ")?.split_once(": ")?;
-    name.bytes().all(|b| b.is_ascii_lowercase() || b == b'_').then_some(name)
-}
-
-/// Returns whether `code` accesses `.field`, excluding longer names and method calls.
-fn reads(code: &str, field: &str) -> bool {
-    let access = format!(".{field}");
-    code.match_indices(&access).any(|(at, _)| {
-        let next = code[at + access.len()..].chars().next().unwrap_or(' ');
-        !(next.is_alphanumeric() || next == '_' || next == '(')
-    })
-}
-
-/// Concatenates the sources under `folder`, excluding inline tests and the files and directories in `without`.
-fn sources(folder: &Path, without: &[&str]) -> String {
-    let mut text = String::new();
-    for entry in std::fs::read_dir(folder).unwrap() {
-        let path = entry.unwrap().path();
-        let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-        if without.contains(&name) {
-            continue;
-        }
-        if path.is_dir() {
-            text += &sources(&path, without);
-        } else {
-            let file = std::fs::read_to_string(&path).unwrap();
-            text += file.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
-        }
-    }
-    text
 }

@@ -57,7 +57,7 @@ pub(crate) fn is_tiering_key(name: &str) -> bool {
 }
 
 impl TopicTiering {
-    fn build(overrides: &BTreeMap<String, String>, layers: &Layers<'_>) -> Self {
+    pub(super) fn build(overrides: &BTreeMap<String, String>, layers: &Layers<'_>) -> Self {
         let values = Values { overrides, layers };
         let limit = |local, total| match values.number(local) {
             SAME_AS_RETENTION => values.number(total),
