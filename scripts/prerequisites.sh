@@ -44,11 +44,17 @@ require_build_tools() {
   require cc:build-essential
 }
 
-# The tests also compile librdkafka.
+# The integration tests also compile librdkafka, and run these programs.
 require_test_tools() {
   [ "$(uname)" = Linux ] || fail "the tests need Linux"
   require_rust
-  require cc:build-essential c++:g++ make python3 ps:procps
+  require cc:build-essential c++:g++ make python3 ps:procps openssl script:bsdutils
+}
+
+# What the fault and crash-image tests run, as root.
+require_fault_tools() {
+  PATH=$PATH:/usr/sbin
+  require iptables ip:iproute2 unshare:util-linux losetup:mount mkfs.ext4:e2fsprogs mkfs.xfs:xfsprogs
 }
 
 # install_prebuilt PREFIX PACKAGE: installs a conda-forge package. Returns non-zero if the caller must build it instead.
@@ -111,4 +117,12 @@ for pin in project["tool"]["goatq"]["old-clients"].items(): print(*pin)' <integr
     echo "$pins" >"$venv/pins"
   fi
   exec {lock}>&-
+}
+
+# Finds or installs cargo-nextest. Returns non-zero if there is no prebuilt program, because it takes long to compile.
+find_nextest() {
+  local version=0.9.132
+  local prefix=$HOME/.cache/goatq-ci/cargo-nextest-$version
+  [ -x "$prefix/bin/cargo-nextest" ] || has cargo-nextest || install_prebuilt "$prefix" "cargo-nextest=$version" || return
+  PATH=$PATH:$prefix/bin
 }

@@ -1,4 +1,4 @@
-//! The integration test harness: real node processes, real clients and a simulator.
+//! The integration test harness: real node processes and real clients.
 //!
 //! - [`node`]: starts, kills and restarts a `goatq` process with its own port and directory.
 //! - [`cluster`]: a cluster of such nodes.
@@ -10,7 +10,7 @@
 //! - [`crash_image`]: power-loss tests on real file systems.
 //! - [`traffic`]: history-recording clients and their checks, for both simulations and real processes.
 //! - [`faults`]: the fault matrix on real processes.
-//! - [`sim`]: deterministic simulation of whole nodes.
+//! - [`privileged`]: the `main` of a test that needs root.
 //!
 //! `tests/` uses these modules; `clients/` holds the programs of the third-party client matrix.
 
@@ -24,6 +24,7 @@ pub mod faults;
 pub mod ledger;
 pub mod node;
 pub mod peer;
-pub mod sim;
-pub mod traffic;
+pub mod privileged;
 pub mod workload;
+
+pub use goatq_traffic as traffic;

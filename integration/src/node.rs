@@ -1,20 +1,18 @@
 //! A real `goatq` process with its own port and directory, cleaned up on drop.
 
 use std::io::{Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::sync::OnceLock;
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use rustix::process::{Pid, Signal, kill_process};
+use goatq_launcher::Process;
+pub use goatq_launcher::{binary, free_port, free_ports};
+use rustix::process::Signal;
 
 /// Time allowed for a node to open its port or exit.
 const PROCESS_TIMEOUT: Duration = Duration::from_secs(30);
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// The name of the broker binary; see `Cargo.toml`.
-const PROGRAM: &str = "goatq-node";
 /// How many ports are tried.
 const PORT_ATTEMPTS: usize = 5;
 
@@ -27,7 +25,7 @@ pub struct Node {
     settings: Vec<String>,
     /// An additional listener, as `NAME://host:port`.
     extra_listener: Option<String>,
-    process: Option<Child>,
+    process: Option<Process>,
 }
 
 impl Node {
@@ -82,22 +80,13 @@ impl Node {
 
     /// Builds a `goatq` command that is given this node's configuration.
     pub fn command(&self, subcommand: &[&str]) -> anyhow::Result<Command> {
-        let mut command = Command::new(binary()?);
         let extra_listener = self.extra_listener.iter().map(|listener| format!(",{listener}")).collect::<String>();
-        command
-            .args(subcommand)
-            .arg("--set")
-            .arg(format!("listeners=PLAINTEXT://{}{extra_listener}", self.bootstrap()));
-        command.arg("--set").arg(format!("log.dirs={}", self.data().display()));
-        command.arg("--set").arg(format!("http.listener=127.0.0.1:{}", self.http_port));
-        // Do not let the test's GOATQ_ variables configure the node.
-        for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("GOATQ_")) {
-            command.env_remove(name);
-        }
-        for setting in &self.settings {
-            command.arg("--set").arg(setting);
-        }
-        Ok(command)
+        let own = [
+            format!("listeners=PLAINTEXT://{}{extra_listener}", self.bootstrap()),
+            format!("log.dirs={}", self.data().display()),
+            format!("http.listener=127.0.0.1:{}", self.http_port),
+        ];
+        Ok(goatq_launcher::command(binary()?, subcommand, own.iter().chain(&self.settings)))
     }
 
     /// Starts the process again after [`Node::kill`] or [`Node::terminate`].
@@ -114,72 +103,32 @@ impl Node {
 
     /// Like [`Node::restart`], with a hard limit on open files.
     pub fn restart_with_open_files(&mut self, limit: usize) -> anyhow::Result<()> {
-        let (serve, mut shell) = (self.command(&["serve"])?, Command::new("sh"));
-        shell.args(["-c", r#"ulimit -n "$0" && exec "$@""#, &limit.to_string()]);
-        shell.arg(serve.get_program()).args(serve.get_args());
-        for (removed, _) in serve.get_envs() {
-            shell.env_remove(removed);
-        }
-        self.spawn(shell)
+        let shell = ["sh", "-c", r#"ulimit -n "$0" && exec "$@""#, &limit.to_string()];
+        self.spawn(goatq_launcher::wrap(shell, self.command(&["serve"])?))
     }
 
     fn spawn(&mut self, mut command: Command) -> anyhow::Result<()> {
-        let log = std::fs::OpenOptions::new().create(true).append(true).open(self.log_path())?;
-        command.current_dir(self.folder.path()).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        self.process = Some(command.spawn().context("failed to spawn goatq")?);
-        let started = std::time::Instant::now();
-        while !self.is_listening()? {
-            let exit_status = self.process.as_mut().context("no process")?.try_wait()?;
-            if exit_status.is_some() || started.elapsed() > PROCESS_TIMEOUT {
-                bail!("goatq is not listening (exit status {exit_status:?}):\n{}", self.log());
-            }
-            std::thread::sleep(POLL_INTERVAL);
-        }
-        Ok(())
-    }
-
-    /// Whether this process owns the listening socket. A connect alone could reach another process that took the port.
-    fn is_listening(&self) -> anyhow::Result<bool> {
-        let pid = self.pid().context("no process")?;
-        let port = format!(":{:04X}", self.port);
-        let sockets = std::fs::read_to_string("/proc/net/tcp")?;
-        let listener = sockets.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
-        let listener = listener.filter(|fields| fields.len() > 9 && fields[1].ends_with(&port) && fields[3] == "0A");
-        let names: Vec<_> = listener.map(|fields| PathBuf::from(format!("socket:[{}]", fields[9]))).collect();
-        // An exited process has no open files.
-        let files = std::fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
-        Ok(files.filter_map(|file| std::fs::read_link(file.path()).ok()).any(|name| names.contains(&name)))
+        command.current_dir(self.folder.path());
+        let (process, port) = (Process::spawn(command, &self.log_path())?, self.port);
+        self.process.insert(process).wait_until_ready(PROCESS_TIMEOUT, |process| process.listens_on(port))
     }
 
     /// Sends SIGKILL and waits for the process to exit.
     pub fn kill(&mut self) -> anyhow::Result<()> {
-        let mut process = self.process.take().context("the node is not running")?;
-        process.kill()?;
-        process.wait()?;
-        Ok(())
+        self.process.take().context("the node is not running")?.kill()
     }
 
     /// Sends SIGTERM, waits for the process to exit and returns its status.
     pub fn terminate(&mut self) -> anyhow::Result<std::process::ExitStatus> {
         let mut process = self.process.take().context("the node is not running")?;
-        let pid = Pid::from_child(&process);
-        kill_process(pid, Signal::TERM)?;
-        let signalled = std::time::Instant::now();
-        loop {
-            if let Some(status) = process.try_wait()? {
-                return Ok(status);
-            }
-            if signalled.elapsed() > PROCESS_TIMEOUT {
-                process.kill()?;
-                bail!("goatq did not exit on SIGTERM:\n{}", self.log());
-            }
-            std::thread::sleep(POLL_INTERVAL);
-        }
+        process.signal(Signal::TERM)?;
+        process.wait_exited(PROCESS_TIMEOUT)?;
+        process.exit_status().context("the node has no exit status")
     }
 
     /// Sends a signal, such as SIGSTOP or SIGCONT.
     pub fn signal(&self, signal: Signal) -> anyhow::Result<()> {
-        Ok(kill_process(Pid::from_child(self.process.as_ref().context("the node is not running")?), signal)?)
+        self.process.as_ref().context("the node is not running")?.signal(signal)
     }
 
     /// `host:port` for clients.
@@ -208,7 +157,7 @@ impl Node {
 
     /// Process id, while the node runs.
     pub fn pid(&self) -> Option<u32> {
-        self.process.as_ref().map(Child::id)
+        self.process.as_ref().map(|process| process.pid().as_raw_nonzero().get().unsigned_abs())
     }
 
     /// The data directory.
@@ -251,58 +200,10 @@ impl Node {
 
 impl Drop for Node {
     fn drop(&mut self) {
-        if let Some(mut process) = self.process.take() {
-            let _ = process.kill();
-            let _ = process.wait();
-        }
+        // The process must end before its folder is removed.
+        self.process = None;
         if std::thread::panicking() {
             eprintln!("the node's log:\n{}", self.log());
         }
     }
-}
-
-/// Returns distinct ports that were free a moment ago. All stay bound until the last is found.
-///
-/// # Errors
-/// Fails if too few ports are free.
-pub fn free_ports(count: usize) -> anyhow::Result<Vec<u16>> {
-    let held = (0..count).map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0))).collect::<Result<Vec<_>, _>>()?;
-    held.iter().map(|listener| Ok(listener.local_addr()?.port())).collect()
-}
-
-/// Returns one free port.
-///
-/// # Errors
-/// Fails if no port is free.
-pub fn free_port() -> anyhow::Result<u16> {
-    Ok(free_ports(1)?[0])
-}
-
-/// Returns the binary named by `GOATQ`, or else this build's broker.
-pub fn binary() -> anyhow::Result<&'static Path> {
-    static BINARY: OnceLock<Result<PathBuf, String>> = OnceLock::new();
-    let built = BINARY.get_or_init(|| build().map_err(|error| format!("{error:#}")));
-    built.as_deref().map_err(|error| anyhow::anyhow!("{error}"))
-}
-
-fn build() -> anyhow::Result<PathBuf> {
-    if let Some(given) = std::env::var_os("GOATQ") {
-        return Ok(std::path::absolute(given)?);
-    }
-    let program = std::env::current_exe()?;
-    let folder = program.parent().context("the executable has no parent directory")?;
-    if folder.ends_with("deps") {
-        // Running as a test: cargo has already built the package's binaries.
-        return Ok(folder.parent().context("deps has no parent directory")?.join(PROGRAM));
-    }
-    let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    command.args(["build", "--quiet", "--workspace", "--bin", PROGRAM]);
-    if folder.ends_with("release") {
-        command.arg("--release");
-    }
-    let status = command.current_dir(env!("CARGO_MANIFEST_DIR")).status().context("failed to run cargo")?;
-    if !status.success() {
-        bail!("failed to build goatq");
-    }
-    Ok(folder.join(PROGRAM))
 }

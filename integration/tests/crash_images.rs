@@ -2,7 +2,7 @@
 //! page-cache durability shows that the test can detect a loss.
 //!
 //! Needs root, loop devices and xfsprogs. Without them the test reports that it was skipped, or fails if GOATQ_IMAGES
-//! is set.
+//! or CI=true is set.
 //!
 //! - GOATQ_IMAGES: number of images (default 6; half ext4, half XFS).
 //! - GOATQ_CRASH_DIR: directory for the backing file (default /dev/shm, or the temporary directory).
@@ -19,6 +19,7 @@ use anyhow::{Context, ensure};
 use goatq_integration::crash_image::campaign::{self, Outcome, Plan};
 use goatq_integration::crash_image::disk::{ImageStore, Kind};
 use goatq_integration::node;
+use goatq_integration::privileged::PrivilegedTest;
 
 /// Set in the child process that runs in its own mount and PID namespaces.
 const IN_NAMESPACE_VAR: &str = "GOATQ_CRASH_INSIDE";
@@ -30,29 +31,18 @@ const REQUIRED_FREE_BYTES: u64 = 4 << 30;
 const MAX_CONTROL_IMAGES: usize = 10;
 
 fn main() -> ExitCode {
-    // Test runners list the tests before running them.
-    if std::env::args().any(|argument| argument == "--list") {
-        println!("crash_images: test");
-        return ExitCode::SUCCESS;
-    }
-    let result = if std::env::var_os(IN_NAMESPACE_VAR).is_some() { run_campaigns() } else { run_in_namespaces() };
-    match result {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("test crash_images ... FAILED: {error:#}");
-            ExitCode::FAILURE
-        }
-    }
+    let test = PrivilegedTest {
+        name: "crash_images",
+        needs: "root, loop devices and xfsprogs",
+        length_var: "GOATQ_IMAGES",
+        check_prerequisites,
+        run: run_in_namespaces,
+    };
+    if std::env::var_os(IN_NAMESPACE_VAR).is_some() { test.report(run_campaigns()) } else { test.main() }
 }
 
 /// Re-executes this program in new namespaces, so that its mounts and child processes are cleaned up however it exits.
 fn run_in_namespaces() -> anyhow::Result<()> {
-    let required = std::env::var_os("GOATQ_IMAGES").is_some();
-    if let Err(error) = check_prerequisites() {
-        ensure!(!required, "{error:#}");
-        println!("test crash_images ... skipped: needs root, loop devices, xfsprogs ({error:#})");
-        return Ok(());
-    }
     let status = Command::new("unshare")
         .args(["--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "--"])
         .arg(std::env::current_exe()?)

@@ -2,7 +2,7 @@
 //!
 //! `goatq-faults run` runs all rows for two minutes each. GOATQ_ROWS selects the rows (default 1,3,4,7) and
 //! GOATQ_FAULTS sets the seconds per row (default 6). Needs root, network namespaces and iptables. Without them the
-//! test reports that it was skipped, or fails if GOATQ_FAULTS is set.
+//! test reports that it was skipped, or fails if GOATQ_FAULTS or CI=true is set.
 
 #![allow(clippy::disallowed_methods, reason = "starts the program")]
 
@@ -10,36 +10,29 @@ use std::process::{Command, ExitCode};
 
 use goatq_integration::faults::network;
 use goatq_integration::node;
+use goatq_integration::privileged::PrivilegedTest;
 
 /// They run at the same time and need no loop device.
 const LASTING: [&str; 3] = ["controller-in-drop-active", "broker-in-reject-other", "no-metadata"];
 
 fn main() -> ExitCode {
-    // Test runners list the tests before running them.
-    if std::env::args().any(|argument| argument == "--list") {
-        println!("faults: test");
-        return ExitCode::SUCCESS;
-    }
-    let seconds = std::env::var("GOATQ_FAULTS").ok();
-    if let Err(error) = network::check_prerequisites() {
-        println!("test faults ... skipped: needs root, network namespaces, iptables ({error:#})");
-        return if seconds.is_some() { ExitCode::FAILURE } else { ExitCode::SUCCESS };
-    }
-    match run(seconds.as_deref().unwrap_or("6")) {
-        Ok(true) => ExitCode::SUCCESS,
-        Ok(false) => ExitCode::FAILURE,
-        Err(error) => {
-            eprintln!("test faults ... FAILED: {error:#}");
-            ExitCode::FAILURE
-        }
-    }
+    let test = PrivilegedTest {
+        name: "faults",
+        needs: "root, network namespaces and iptables",
+        length_var: "GOATQ_FAULTS",
+        check_prerequisites: network::check_prerequisites,
+        run,
+    };
+    test.main()
 }
 
-fn run(seconds: &str) -> anyhow::Result<bool> {
+fn run() -> anyhow::Result<()> {
+    let seconds = &std::env::var("GOATQ_FAULTS").unwrap_or_else(|_| "6".to_owned());
     let rows = std::env::var("GOATQ_ROWS").unwrap_or_else(|_| "1,3,4,7".to_owned());
     let matrix = goatq_faults(&["run", "--rows", &rows, "--seconds", seconds, "--durability", "fsync", "--jobs", "2"])?;
     let lasting = goatq_faults(&[&["lasting"], &LASTING[..]].concat())?;
-    Ok(matrix && lasting)
+    anyhow::ensure!(matrix && lasting, "see above");
+    Ok(())
 }
 
 fn goatq_faults(args: &[&str]) -> anyhow::Result<bool> {

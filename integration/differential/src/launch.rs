@@ -1,14 +1,15 @@
 //! Starts goatQ and Kafka on free loopback ports, with the same settings.
 
-use std::fs::{self, File};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::fs;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
+use goatq_launcher::{Process, free_ports};
 
-use crate::connection::{PASSWORD, Server, poll_for};
+use crate::connection::{PASSWORD, Server};
 
 const SETTINGS: &str = include_str!("../server.properties");
 const KAFKA_SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../kafka/kafka.sh");
@@ -20,7 +21,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(600);
 pub(crate) struct Launcher {
     directory: PathBuf,
     keep: bool,
-    processes: Vec<Child>,
+    processes: Vec<Process>,
 }
 
 impl Launcher {
@@ -55,37 +56,20 @@ impl Launcher {
             self.directory.join("goatq").display(),
             plain_users(),
         );
-        let mut command = Command::new(binary);
-        // goatQ reads settings from GOATQ_* and KAFKA_* variables.
-        command.arg("serve").env_clear();
-        for setting in settings.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
-            command.args(["--set", setting]);
-        }
-        self.start("goatQ", command, clients)
+        let settings = settings.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
+        self.start("goatQ", goatq_launcher::command(binary, &["serve"], settings), clients)
     }
 
-    fn start(&mut self, name: &'static str, mut command: Command, address: SocketAddr) -> Result<Server> {
-        let log_path = self.directory.join(format!("{}.log", name.to_lowercase()));
-        let log = File::create(&log_path)?;
-        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        let process = command.spawn().with_context(|| format!("cannot run {}", command.get_program().display()))?;
-        println!("starting {name} at {address}, pid {}", process.id());
-        let process = self.processes.push_mut(process);
-        poll_for(START_TIMEOUT, || match process.try_wait()? {
-            Some(status) => bail!("{name} exited with {status}:\n{}", fs::read_to_string(&log_path)?),
-            None => Ok(Server::attach(name, address).is_ok()),
-        })?;
+    fn start(&mut self, name: &'static str, command: Command, address: SocketAddr) -> Result<Server> {
+        let log = self.directory.join(format!("{}.log", name.to_lowercase()));
+        let process = self.processes.push_mut(Process::spawn(command, &log)?);
+        println!("starting {name} at {address}, pid {}", process.pid().as_raw_nonzero());
+        if self.keep {
+            process.keep();
+        }
+        let ready = process.wait_until_ready(START_TIMEOUT, |_| Ok(Server::attach(name, address).is_ok()));
+        ready.with_context(|| format!("{name} did not start"))?;
         Server::attach(name, address)
-    }
-}
-
-impl Drop for Launcher {
-    fn drop(&mut self) {
-        for process in self.processes.iter_mut().filter(|_| !self.keep) {
-            if let Err(error) = process.kill().and_then(|()| process.wait()) {
-                eprintln!("cannot stop pid {}: {error}", process.id());
-            }
-        }
     }
 }
 
@@ -95,7 +79,6 @@ fn plain_users() -> String {
 }
 
 fn free_addresses() -> Result<[SocketAddr; 3]> {
-    let bind = || TcpListener::bind((Ipv4Addr::LOCALHOST, 0));
-    let held = [bind()?, bind()?, bind()?];
-    Ok([held[0].local_addr()?, held[1].local_addr()?, held[2].local_addr()?])
+    let ports = free_ports(3)?;
+    Ok(std::array::from_fn(|index| (Ipv4Addr::LOCALHOST, ports[index]).into()))
 }

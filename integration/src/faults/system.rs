@@ -1,6 +1,7 @@
 //! The system under test: goatq or Kafka.
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use super::test_node::{CONTROLLER_PORT, PORT, Role, TestNode};
 use crate::cluster::CLUSTER_ID;
@@ -41,10 +42,10 @@ impl System {
     ///
     /// # Errors
     /// Fails if the binary is unavailable.
-    pub fn command(&self, test_node: &TestNode) -> anyhow::Result<Vec<String>> {
+    pub fn command(&self, test_node: &TestNode) -> anyhow::Result<Command> {
         match self {
             Self::Goatq { durability, voters } => goatq(test_node, durability, voters),
-            Self::Kafka { script, .. } => Ok(vec![script.display().to_string()]),
+            Self::Kafka { script, .. } => Ok(Command::new(script)),
         }
     }
 
@@ -88,7 +89,7 @@ impl System {
     }
 }
 
-fn goatq(test_node: &TestNode, durability: &str, voters: &str) -> anyhow::Result<Vec<String>> {
+fn goatq(test_node: &TestNode, durability: &str, voters: &str) -> anyhow::Result<Command> {
     let client = format!("PLAINTEXT://{}:{PORT}", test_node.address);
     let controller = format!("CONTROLLER://{}:{CONTROLLER_PORT}", test_node.address);
     let (roles, listeners) = match test_node.role {
@@ -119,7 +120,5 @@ fn goatq(test_node: &TestNode, durability: &str, voters: &str) -> anyhow::Result
             .then(|| "controller.quorum.auto.join.enable=true".to_owned()),
     );
     settings.extend(COMMON_SETTINGS.iter().map(|line| (*line).to_owned()).chain(test_node.settings.iter().cloned()));
-    let mut args = vec![node::binary()?.display().to_string(), "serve".to_owned()];
-    args.extend(settings.into_iter().flat_map(|setting| ["--set".to_owned(), setting]));
-    Ok(args)
+    Ok(goatq_launcher::command(node::binary()?, &["serve"], settings))
 }

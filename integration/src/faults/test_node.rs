@@ -1,13 +1,12 @@
 //! A test node: its directory, address and process, across restarts.
 
-use std::fs::OpenOptions;
 use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Context, bail};
-use rustix::process::{Pid, Signal, kill_process};
+use anyhow::Context;
+use goatq_launcher::Process;
+use rustix::process::{Pid, Signal};
 
 use super::system::System;
 
@@ -17,7 +16,6 @@ pub const PORT: u16 = 9092;
 pub const CONTROLLER_PORT: u16 = 9093;
 /// Time allowed for a process to open its port or exit.
 const PROCESS_TIMEOUT: Duration = Duration::from_secs(40);
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A node's process roles.
@@ -57,13 +55,6 @@ pub struct TestNode {
     /// Program and configuration.
     pub system: System,
     process: Option<Process>,
-}
-
-#[derive(Debug)]
-struct Process {
-    pid: Pid,
-    /// Set if the process is a direct child.
-    child: Option<Child>,
 }
 
 impl TestNode {
@@ -107,25 +98,11 @@ impl TestNode {
     /// Fails if it cannot be spawned.
     pub fn spawn(&mut self) -> anyhow::Result<()> {
         std::fs::create_dir_all(&self.folder)?;
-        let log = OpenOptions::new().create(true).append(true).open(self.log_path())?;
-        let args = self.system.command(self)?;
-        let args: Vec<_> = self.command_prefix.iter().chain(&self.wrapper).chain(&args).collect();
-        let mut command = Command::new(args.first().context("no program")?);
-        command.args(&args[1..]).current_dir(&self.folder).stdin(Stdio::null()).stderr(log.try_clone()?);
-        // Do not let the test's GOATQ_ variables configure the node.
-        for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("GOATQ_")) {
-            command.env_remove(name);
-        }
-        command.envs(self.system.environment(self)?).envs(self.environment.iter().map(|(name, value)| (name, value)));
-        if self.system.daemonizes() {
-            let output = command.stdout(Stdio::piped()).output()?;
-            let text = String::from_utf8_lossy(&output.stdout);
-            let pid = text.split_whitespace().last().and_then(|word| word.parse().ok()).and_then(Pid::from_raw);
-            self.process = Some(Process { pid: pid.with_context(|| self.log())?, child: None });
-        } else {
-            let child = command.stdout(log).spawn().context("failed to spawn the node")?;
-            self.process = Some(Process { pid: Pid::from_child(&child), child: Some(child) });
-        }
+        let wrapper = self.command_prefix.iter().chain(&self.wrapper);
+        let mut command = goatq_launcher::wrap(wrapper, self.system.command(self)?);
+        command.current_dir(&self.folder).envs(self.system.environment(self)?).envs(self.environment.iter().cloned());
+        let spawn = if self.system.daemonizes() { Process::spawn_daemon } else { Process::spawn };
+        self.process = Some(spawn(command, &self.log_path())?);
         Ok(())
     }
 
@@ -143,20 +120,15 @@ impl TestNode {
     /// # Errors
     /// Fails on timeout or if the process exits.
     pub fn wait_listening(&mut self, timeout: Duration) -> anyhow::Result<()> {
-        let start = Instant::now();
-        while TcpStream::connect_timeout(&self.probe_address(), CONNECT_TIMEOUT).is_err() {
-            let exited = self.has_exited();
-            if exited || start.elapsed() > timeout {
-                bail!("node {} is not listening (exited: {exited}):\n{}", self.id, self.log());
-            }
-            std::thread::sleep(POLL_INTERVAL);
-        }
-        Ok(())
+        let address = self.probe_address();
+        let is_listening = |_: &Process| Ok(TcpStream::connect_timeout(&address, CONNECT_TIMEOUT).is_ok());
+        let ready = self.process.as_mut().context("no process")?.wait_until_ready(timeout, is_listening);
+        ready.with_context(|| format!("node {} is not listening", self.id))
     }
 
     /// Returns the process id, if there is a process.
     pub fn pid(&self) -> Option<Pid> {
-        self.process.as_ref().map(|process| process.pid)
+        self.process.as_ref().map(Process::pid)
     }
 
     /// Whether the process is running.
@@ -166,13 +138,7 @@ impl TestNode {
 
     /// Whether the process has exited, for any reason.
     pub fn has_exited(&mut self) -> bool {
-        let Some(process) = &mut self.process else { return false };
-        if let Some(child) = &mut process.child {
-            return child.try_wait().is_ok_and(|status| status.is_some());
-        }
-        // A process that is not our child is never reaped, and may remain a zombie.
-        let state = std::fs::read_to_string(format!("/proc/{}/stat", process.pid.as_raw_nonzero()));
-        state.map_or(true, |text| text.rsplit(')').next().is_some_and(|rest| rest.trim_start().starts_with('Z')))
+        self.process.as_mut().is_some_and(Process::has_exited)
     }
 
     /// Sends a signal.
@@ -180,7 +146,7 @@ impl TestNode {
     /// # Errors
     /// Fails if there is no process.
     pub fn signal(&self, signal: Signal) -> anyhow::Result<()> {
-        Ok(kill_process(self.pid().context("no process")?, signal)?)
+        self.process.as_ref().context("no process")?.signal(signal)
     }
 
     /// Sends SIGKILL and waits for the process to exit.
@@ -188,10 +154,9 @@ impl TestNode {
     /// # Errors
     /// Fails if there is no process or it does not exit.
     pub fn kill(&mut self) -> anyhow::Result<()> {
-        if !self.has_exited() {
-            self.signal(Signal::KILL)?;
-        }
-        self.wait_exited(PROCESS_TIMEOUT)
+        self.process.as_mut().context("no process")?.kill()?;
+        self.process = None;
+        Ok(())
     }
 
     /// Sends SIGTERM and waits for the process to exit.
@@ -208,13 +173,8 @@ impl TestNode {
     /// # Errors
     /// Fails on timeout.
     pub fn wait_exited(&mut self, timeout: Duration) -> anyhow::Result<()> {
-        let start = Instant::now();
-        while !self.has_exited() {
-            if start.elapsed() > timeout {
-                bail!("node {} did not exit:\n{}", self.id, self.log());
-            }
-            std::thread::sleep(POLL_INTERVAL);
-        }
+        let exited = self.process.as_mut().context("no process")?.wait_exited(timeout);
+        exited.with_context(|| format!("node {} did not exit", self.id))?;
         self.process = None;
         Ok(())
     }
@@ -226,20 +186,10 @@ impl TestNode {
 
     /// Returns the last 40 lines of output.
     pub fn log(&self) -> String {
-        let text = self.full_log();
-        let lines: Vec<_> = text.lines().collect();
-        lines[lines.len().saturating_sub(40)..].join("\n")
+        goatq_launcher::last_lines(&self.log_path())
     }
 
     fn log_path(&self) -> PathBuf {
         self.folder.join("node.log")
-    }
-}
-
-impl Drop for TestNode {
-    fn drop(&mut self) {
-        if self.process.is_some() {
-            let _ = self.kill();
-        }
     }
 }

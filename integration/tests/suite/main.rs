@@ -1,4 +1,4 @@
-//! Tests that run real broker processes, and checks of the source tree. They share one binary to save build time.
+//! Tests that run real broker processes. They share one binary to save build time.
 
 #![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "tests use real time and files, and may panic")]
 
@@ -24,5 +24,4 @@ mod replication;
 mod request_metrics;
 mod security;
 mod serve;
-mod tidy;
 mod transactions;

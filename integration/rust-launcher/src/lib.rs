@@ -1,0 +1,63 @@
+//! Starts the real nodes of every Rust test.
+//!
+//! [`binary`] finds the `goatq` program, [`command`] configures it, and a [`Process`] runs it until it is dropped.
+
+#![allow(clippy::disallowed_methods, reason = "a harness of real processes reads files and waits in real time")]
+
+mod binary;
+mod process;
+
+use std::ffi::OsStr;
+use std::net::{Ipv4Addr, TcpListener};
+use std::path::Path;
+use std::process::Command;
+
+pub use binary::binary;
+pub use process::{Process, last_lines};
+
+/// Builds a `goatq` command with these `key=value` settings. It inherits no settings from the test's environment.
+pub fn command(binary: &Path, subcommand: &[&str], settings: impl IntoIterator<Item: AsRef<OsStr>>) -> Command {
+    let mut command = Command::new(binary);
+    command.args(subcommand);
+    for setting in settings {
+        command.arg("--set").arg(setting);
+    }
+    for (name, _) in std::env::vars_os() {
+        if ["GOATQ_", "KAFKA_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
+            command.env_remove(name);
+        }
+    }
+    command
+}
+
+/// Runs `command`, with its environment, through a wrapper such as `nsenter`. An empty wrapper changes nothing.
+pub fn wrap(wrapper: impl IntoIterator<Item: AsRef<OsStr>>, command: Command) -> Command {
+    let mut wrapper = wrapper.into_iter();
+    let Some(program) = wrapper.next() else { return command };
+    let mut wrapped = Command::new(program);
+    wrapped.args(wrapper).arg(command.get_program()).args(command.get_args());
+    for (name, value) in command.get_envs() {
+        match value {
+            Some(value) => wrapped.env(name, value),
+            None => wrapped.env_remove(name),
+        };
+    }
+    wrapped
+}
+
+/// Returns distinct ports that were free a moment ago. All stay bound until the last is found.
+///
+/// # Errors
+/// Fails if too few ports are free.
+pub fn free_ports(count: usize) -> anyhow::Result<Vec<u16>> {
+    let held = (0..count).map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0))).collect::<Result<Vec<_>, _>>()?;
+    held.iter().map(|listener| Ok(listener.local_addr()?.port())).collect()
+}
+
+/// Returns one free port.
+///
+/// # Errors
+/// Fails if no port is free.
+pub fn free_port() -> anyhow::Result<u16> {
+    Ok(free_ports(1)?[0])
+}

@@ -1,0 +1,8 @@
+//! Clients that only some kinds of simulation run. [`goatq_traffic`] has those that all runs share.
+
+pub(crate) mod combined;
+pub(crate) mod lasting;
+pub(crate) mod mirror;
+pub(crate) mod queue;
+pub(crate) mod tiered;
+pub(crate) mod undeleter;

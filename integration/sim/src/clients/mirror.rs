@@ -1,0 +1,148 @@
+//! The clients of a mirror run: an operator, and a producer that gives the source compaction gaps.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use goatq_controller::decide::mirrors::CreateMirror;
+use goatq_controller::record::MirrorRecord;
+use goatq_protocol::message::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use goatq_protocol::record::{BatchBuilder, BatchOptions, NewRecord};
+use goatq_protocol::wire::Message;
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+use serde_json::{Value as Json, json};
+
+use goatq_traffic::client::Client;
+use goatq_traffic::group::{committed, coordinator};
+use goatq_traffic::history::Value;
+use goatq_traffic::{BEST_EFFORT_TOPIC, LOAD, Shared, TXN_TOPIC, committer, creator, random_sleep};
+
+const COMPACTED_TOPIC: &str = "compacted";
+/// The topics that the mirror copies.
+pub(crate) const TOPICS: [&str; 4] = [LOAD, TXN_TOPIC, BEST_EFFORT_TOPIC, COMPACTED_TOPIC];
+
+#[derive(Message)]
+#[message(key = Envelope, versions = "10000", flexible = "10000+")]
+struct MirrorRequest {
+    json: Bytes,
+}
+
+#[derive(Message)]
+#[message(key = Envelope, versions = "10000", flexible = "10000+")]
+struct MirrorResponse {
+    json: Bytes,
+}
+
+/// Creates a mirror and promotes it on request.
+#[derive(Default)]
+pub(crate) struct MirrorOperator {
+    /// The nodes of the cluster that holds the mirror.
+    nodes: Vec<i32>,
+    pub(crate) is_promoted: Cell<bool>,
+    /// What the checks before the promotion reported as missing.
+    pub(crate) gaps: RefCell<String>,
+    /// Set by the simulation to promote the mirror: `true` for a forced promotion.
+    pub(crate) promote: Cell<Option<bool>>,
+    /// After the promotion, the offset of the committer's group in the copy and, unless forced, in the source.
+    pub(crate) offsets: Cell<Option<(i64, Option<i64>)>>,
+}
+
+impl MirrorOperator {
+    pub(crate) fn new(nodes: Vec<i32>) -> Self {
+        Self { nodes, ..Self::default() }
+    }
+
+    async fn client(&self, shared: &Shared) -> Client {
+        Client::once_ready(shared, StdRng::seed_from_u64(shared.seed)).await.with_nodes(self.nodes.clone())
+    }
+
+    /// Mirrors the topics that match a pattern from the cluster at `source`.
+    pub(crate) async fn run(&self, shared: &Shared, source: String, topics: String) {
+        let mut client = self.client(shared).await;
+        random_sleep(&mut client.rng, 3_000).await;
+        let (source, topics) = (source.into(), topics.into());
+        let mirror = MirrorRecord { name: "m".into(), source, topics, groups: ".*".into(), ..MirrorRecord::default() };
+        let create = json!({ "create": CreateMirror { mirror, replace: true, validate_only: false } });
+        while call(shared, &mut client, &create).await.is_null() {}
+        while self.promote.get().is_none() {
+            random_sleep(&mut client.rng, 100).await;
+        }
+        let force = self.promote.get() == Some(true);
+        for accept_gaps in [false, true] {
+            let promote =
+                json!({ "promote": { "name": "m", "force": force, "dry_run": false, "accept_gaps": accept_gaps } });
+            loop {
+                let result = call(shared, &mut client, &promote).await;
+                if result["promoted"] == true {
+                    return self.is_promoted.set(true);
+                }
+                if !accept_gaps && result["gaps"].as_array().is_some_and(|gaps| !gaps.is_empty()) {
+                    self.gaps.replace(result["gaps"].to_string());
+                    break;
+                }
+            }
+        }
+    }
+
+    /// Waits for the promotion and sets [`Self::offsets`].
+    pub(crate) async fn read_offsets(&self, shared: &Shared) {
+        let mut client = self.client(shared).await;
+        while !self.is_promoted.get() {
+            random_sleep(&mut client.rng, 100).await;
+        }
+        let force = self.promote.get() == Some(true);
+        let copied = group_offset(&mut client).await;
+        let original = if force { None } else { Some(group_offset(&mut Client::new(shared, client.rng)).await) };
+        self.offsets.set(Some((copied, original)));
+    }
+}
+
+/// Returns the result of a call to a random node, or null if it failed.
+async fn call(shared: &Shared, client: &mut Client, call: &Json) -> Json {
+    random_sleep(&mut client.rng, 300).await;
+    let (node, request) = (client.random_node(), MirrorRequest { json: call.to_string().into() });
+    let response = client.request_within(Duration::from_secs(8), node, &request, 10_000).await;
+    let result: Json =
+        response.ok().and_then(|response| serde_json::from_slice(&response.json).ok()).unwrap_or_default();
+    shared.history.borrow_mut().trace.note(shared.now(), format_args!("mirror call at {node}: {result}"));
+    result["Ok"].clone()
+}
+
+async fn group_offset(client: &mut Client) -> i64 {
+    loop {
+        let node = coordinator(client, committer::GROUP).await;
+        match committed(client, node, committer::GROUP, (LOAD, 0)).await {
+            Some(offset) => return offset,
+            None => random_sleep(&mut client.rng, 200).await,
+        }
+    }
+}
+
+/// Writes records that compaction keeps, among many that it removes.
+pub(crate) async fn produce_compacted(shared: Rc<Shared>) {
+    let mut client = Client::new(&shared, StdRng::seed_from_u64(!shared.seed));
+    let configs = [("cleanup.policy", "compact".to_owned()), ("min.cleanable.dirty.ratio", "0".to_owned())];
+    creator::create(&shared, &mut client, (COMPACTED_TOPIC, &configs), 1).await;
+    let target = (COMPACTED_TOPIC.to_owned(), 0);
+    for number in (0..).take_while(|_| !shared.draining()) {
+        random_sleep(&mut client.rng, 100).await;
+        let value = Value { producer: 2_000, number };
+        shared.history.borrow_mut().best_effort.entry(target.clone()).or_default().insert(value);
+        let bytes = value.to_bytes();
+        let key = Some(if client.rng.random_bool(0.2) { &bytes[..] } else { b"k" });
+        let mut builder = BatchBuilder::new(BatchOptions::default());
+        let record = NewRecord { timestamp: shared.env.wall_ms(), key, value: key, headers: &[] };
+        builder.push(record).expect("a small record always fits");
+        let records = Some(builder.build().expect("a small batch always encodes").into());
+        let partition_data = vec![PartitionProduceData { index: 0, records }];
+        let topic_data = vec![TopicProduceData { name: COMPACTED_TOPIC.into(), partition_data, ..Default::default() }];
+        let request = ProduceRequest { acks: -1, timeout_ms: 1_000, topic_data, ..ProduceRequest::default() };
+        if let Some(leader) = client.leader(&target).await {
+            // A lost record is lost for the mirror too.
+            let _ = client.request(leader.node, &request, 9).await;
+            client.invalidate_leader(&target);
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! Reads tiered partitions from their start, on leaders and followers, with `read_committed`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use goatq_protocol::message::fetch::{FetchPartition, FetchRequest, FetchTopic, PartitionData};
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use rand::{RngExt, SeedableRng};
+
+use goatq_traffic::checks::{Replica, TxnRole};
+use goatq_traffic::client::Client;
+use goatq_traffic::history::PartitionKey;
+use goatq_traffic::{LOAD, Shared, TXN_TOPIC, partitions_of, random_sleep};
+
+/// Returns the partitions that a tiered run uploads.
+pub(crate) fn tiered_partitions() -> Vec<PartitionKey> {
+    [LOAD, TXN_TOPIC].into_iter().flat_map(partitions_of).collect()
+}
+
+/// What one node has returned of a partition.
+#[derive(Default)]
+pub(super) struct Scan {
+    pub(super) next: i64,
+    pub(super) replica: Replica,
+    /// The offsets that a consumer drops, going by the aborted transactions in each response.
+    dropped: BTreeSet<i64>,
+}
+
+impl Scan {
+    /// Fetches once, and records any violation. Returns whether the node responded without an error.
+    pub(super) async fn advance(
+        &mut self,
+        shared: &Shared,
+        client: &mut Client,
+        node: i32,
+        key: &PartitionKey,
+    ) -> bool {
+        self.next = self.next.max(shared.history.borrow().deleted_to(key));
+        let partition_max_bytes = client.rng.random_range(1..8_000);
+        let partition =
+            FetchPartition { partition: key.1, fetch_offset: self.next, partition_max_bytes, ..Default::default() };
+        let topics =
+            vec![FetchTopic { topic: key.0.as_str().into(), partitions: vec![partition], ..Default::default() }];
+        let request = FetchRequest { max_wait_ms: 100, min_bytes: 1, isolation_level: 1, topics, ..Default::default() };
+        let topic = client.request(node, &request, 12).await.ok().and_then(|mut response| response.responses.pop());
+        let Some(data) = topic.and_then(|mut topic| topic.partitions.pop()).filter(|data| data.error_code == 0) else {
+            random_sleep(&mut client.rng, 100).await;
+            return false;
+        };
+        if let Err(problem) = self.add(shared, key, data) {
+            shared.history.borrow_mut().violation(shared.now(), format!("{key:?} on node {node}: {problem}"));
+        }
+        true
+    }
+
+    fn add(&mut self, shared: &Shared, key: &PartitionKey, data: PartitionData) -> Result<(), String> {
+        let mut fetched = Replica::default();
+        let end = fetched.add_batches(&data.records.unwrap_or_default().into_bytes())?;
+        let (mut listed, mut aborting) = (data.aborted_transactions.unwrap_or_default(), BTreeSet::new());
+        for (offset, stored) in fetched.records.split_off(&self.next) {
+            // Deduplication leaves gaps in a queue.
+            if offset != self.next && [LOAD, TXN_TOPIC].contains(&key.0.as_str()) {
+                return Err(format!("record lost: offset {offset} came in place of {}", self.next));
+            }
+            aborting.extend(listed.extract_if(.., |txn| txn.first_offset <= offset).map(|txn| txn.producer_id));
+            match (stored.txn_role, stored.value) {
+                (Some(TxnRole::Abort(producer)), _) => drop(aborting.remove(&producer)),
+                (Some(TxnRole::Data(producer)), _) if aborting.contains(&producer) => drop(self.dropped.insert(offset)),
+                (None, Some(value)) => shared.history.borrow_mut().seen(shared.now(), key, offset, value),
+                _ => {}
+            }
+            self.replica.records.insert(offset, stored);
+            self.next = offset + 1;
+        }
+        self.next = self.next.max(end.unwrap_or(0));
+        self.replica.high_watermark = self.next;
+        Ok(())
+    }
+
+    /// Checks that a consumer dropped exactly the records whose marker is an abort.
+    fn check_aborted(&self, shared: &Shared, node: i32, key: &PartitionKey) {
+        let mut next_is_abort = BTreeMap::new();
+        for (offset, stored) in self.replica.records.iter().rev() {
+            match stored.txn_role {
+                Some(TxnRole::Abort(producer)) => drop(next_is_abort.insert(producer, true)),
+                Some(TxnRole::Commit(producer)) => drop(next_is_abort.insert(producer, false)),
+                Some(TxnRole::Data(producer))
+                    if next_is_abort.get(&producer) == Some(&!self.dropped.contains(offset)) =>
+                {
+                    let message = format!("node {node} lists the wrong aborted transactions for {key:?} at {offset}");
+                    shared.history.borrow_mut().violation(shared.now(), message);
+                }
+                _ => {}
+            }
+        }
+    }
+}
+
+/// Keeps reading old records until the load ends.
+pub(crate) async fn reread(shared: &Shared) {
+    let mut client = Client::once_ready(shared, StdRng::seed_from_u64(!shared.seed)).await;
+    let partitions = tiered_partitions();
+    while let Some(key) = partitions.choose(&mut client.rng).filter(|_| !shared.draining()) {
+        let (node, end) = (client.random_node(), shared.history.borrow().acked_end(key));
+        let mut scan = Scan { next: client.rng.random_range(0..=end), ..Scan::default() };
+        while scan.advance(shared, &mut client, node, key).await && client.rng.random_bool(0.8) {}
+        scan.check_aborted(shared, node, key);
+    }
+}
+
+/// Reads a node's replica up to `end`.
+pub(crate) async fn read_replica(shared: &Shared, node: i32, key: &PartitionKey, end: i64) -> Replica {
+    let (mut client, mut scan) = (Client::new(shared, StdRng::seed_from_u64(shared.seed)), Scan::default());
+    while scan.next.max(shared.history.borrow().deleted_to(key)) < end {
+        scan.advance(shared, &mut client, node, key).await;
+    }
+    scan.check_aborted(shared, node, key);
+    Replica { high_watermark: scan.replica.high_watermark.max(end), ..scan.replica }
+}

@@ -1,0 +1,51 @@
+//! Every replica of a promoted mirror has the source's records at the source's offsets, followed only by the abort
+//! markers that end all open transactions. After a checked promotion it lacks none.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use goatq_traffic::checks::{Replica, Replicas, StoredRecord, TxnRole};
+use goatq_traffic::history::PartitionKey;
+
+/// Compares the copies with the source. Records below the offsets in `deleted` may be missing on either side.
+pub(crate) fn check(
+    source: &Replicas,
+    copies: &Replicas,
+    deleted: &BTreeMap<PartitionKey, i64>,
+    complete: bool,
+) -> Result<(), String> {
+    for (key, originals) in source {
+        let Some(original) = originals.values().max_by_key(|replica| replica.high_watermark) else { continue };
+        let copies = copies.get(key).ok_or_else(|| format!("{key:?} was not mirrored"))?;
+        for (node, copy) in copies {
+            let start = deleted.get(key).copied().unwrap_or(0);
+            compare(original, copy, start, complete)
+                .map_err(|error| format!("the mirror of {key:?} on node {node} {error}"))?;
+        }
+    }
+    Ok(())
+}
+
+fn compare(original: &Replica, copy: &Replica, start: i64, complete: bool) -> Result<(), String> {
+    let is_abort = |record: &StoredRecord| matches!(record.txn_role, Some(TxnRole::Abort(_)));
+    let copied_end = copy.records.iter().rfind(|(_, record)| !is_abort(record)).map_or(0, |(offset, _)| offset + 1);
+    let end = if complete { copied_end.max(original.high_watermark) } else { copied_end };
+    // Compaction removes only records that have neither a value of the workload nor a transaction.
+    let content = |replica: &Replica, offset| {
+        replica.records.get(&offset).map_or((None, None), |record| (record.value, record.txn_role))
+    };
+    if let Some(offset) = (start..end).find(|offset| content(original, *offset) != content(copy, *offset)) {
+        return Err(format!(
+            "has {:?} at offset {offset}, but the source has {:?}",
+            content(copy, offset),
+            content(original, offset)
+        ));
+    }
+    let mut open = BTreeSet::new();
+    for role in copy.records.values().filter_map(|record| record.txn_role) {
+        match role {
+            TxnRole::Data(producer) => open.insert(producer),
+            TxnRole::Commit(producer) | TxnRole::Abort(producer) => open.remove(&producer),
+        };
+    }
+    if open.is_empty() { Ok(()) } else { Err(format!("has open transactions of producers {open:?}")) }
+}

@@ -1,0 +1,29 @@
+//! Seeded simulation of a cluster: complete nodes run on one thread, with a simulated network, disks and clocks.
+//!
+//! A seed reproduces every event, provided that the process runs nothing else. Randomness outside turmoil and the
+//! simulation (hash map keys, tokio and Raft) comes from the process's own source. Run simulations with `goatq-sim`,
+//! which seeds that source first.
+//!
+//! - [`simulation`]: phases and the fault schedule. [`nemesis`]: fault types. [`isr_race`]: a fault timed to an ISR
+//!   change. [`crash_budget`]: limits on crashes.
+//! - [`machine`]: a node with its disk and clocks. `disk_faults`: injected disk faults. [`net`], [`clock`]: the
+//!   simulated network and clock. `store`: a faulty object store.
+//! - [`operator`]: runs in which an operator wipes, swaps or restores disks and changes the configuration.
+//! - [`lasting`]: the topologies, faults and checks of runs in which a fault lasts.
+//! - [`goatq_traffic`]: clients, their history and the checks on it. `clients`: the clients of special runs.
+//! - [`invariants`]: one invariant per file. [`defect`]: planted defects that the invariants must detect.
+
+mod clients;
+pub mod clock;
+pub mod crash_budget;
+pub mod defect;
+mod disk_faults;
+pub mod invariants;
+pub mod isr_race;
+pub mod lasting;
+pub mod machine;
+pub mod nemesis;
+pub mod net;
+pub mod operator;
+pub mod simulation;
+mod store;

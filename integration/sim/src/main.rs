@@ -1,0 +1,303 @@
+//! `goatq-sim`: runs deterministic simulations, each in its own process.
+
+use std::io::IsTerminal;
+use std::process::{Command, ExitCode, Output, Stdio};
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use anyhow::Context;
+use clap::{Args, Parser, Subcommand};
+use goatq_sim::defect::Defect;
+use goatq_sim::lasting::log_lines;
+use goatq_sim::simulation::{
+    Options, Report, run, run_backup, run_combined, run_lasting, run_mirror, run_queue, run_tiered,
+};
+use rand::SeedableRng;
+use rand::rngs::StdRng;
+use rustix::process::{Pid, Resource, Rlimit, prlimit};
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{EnvFilter, Layer};
+
+/// CPU time limit per simulation. Most take a second or two, or ten times that in a debug build. A livelocked run is
+/// killed and counts as a failure.
+const CPU_LIMIT_SECONDS: u64 = 300;
+
+/// Run whole nodes in a deterministic simulation.
+#[derive(Parser)]
+#[command(name = "goatq-sim")]
+struct Cli {
+    #[command(subcommand)]
+    command: Task,
+    /// Simulate operator mistakes (wiped, swapped or restored disks, changed settings) instead of machine faults.
+    #[arg(long, global = true)]
+    operator: bool,
+    /// Add a second cluster that mirrors the first and is promoted.
+    #[arg(long, global = true, conflicts_with = "operator")]
+    mirror: bool,
+    /// Use tiered storage on a faulty object store.
+    #[arg(long, global = true, conflicts_with_all = ["operator", "mirror"])]
+    tiered: bool,
+    /// Run the clients of a work queue instead of the usual ones.
+    #[arg(long, global = true, conflicts_with_all = ["operator", "mirror", "tiered"])]
+    queue: bool,
+    /// Back up and restore tiered topics during the faults.
+    #[arg(long, global = true, conflicts_with_all = ["operator", "mirror", "tiered", "queue"])]
+    backup: bool,
+    /// Keep a fault in place, at default timeouts, and check the cluster while it lasts.
+    #[arg(long, global = true, conflicts_with_all = ["operator", "mirror", "tiered", "queue", "backup"])]
+    lasting: bool,
+    /// Draw any combination of tiering, backups, a mirror, undelete, queues and operator mistakes.
+    #[arg(long, global = true, conflicts_with_all = ["operator", "mirror", "tiered", "queue", "backup", "lasting"])]
+    combined: bool,
+}
+
+/// The kind of simulation.
+#[derive(Clone, Copy)]
+enum Mode {
+    Faults,
+    Operator,
+    Mirror,
+    Tiered,
+    Queue,
+    Backup,
+    Lasting,
+    Combined,
+}
+
+impl Mode {
+    /// Returns the mode in which a defect shows.
+    fn to_find(defect: Defect) -> Self {
+        match defect.planted() {
+            _ if defect.needs_operator() => Self::Operator,
+            Some(planted) if planted.forgets_queue_locks() => Self::Queue,
+            Some(planted) if planted.omits_deleted_records() || planted.cleans_up_foreign_objects() => Self::Combined,
+            _ if defect.needs_tiering() => Self::Tiered,
+            _ if defect.needs_lasting_fault() => Self::Lasting,
+            _ => Self::Faults,
+        }
+    }
+
+    fn flag(self) -> Option<&'static str> {
+        match self {
+            Self::Faults => None,
+            Self::Operator => Some("--operator"),
+            Self::Mirror => Some("--mirror"),
+            Self::Tiered => Some("--tiered"),
+            Self::Queue => Some("--queue"),
+            Self::Backup => Some("--backup"),
+            Self::Lasting => Some("--lasting"),
+            Self::Combined => Some("--combined"),
+        }
+    }
+}
+
+#[derive(Subcommand)]
+enum Task {
+    /// Run many seeds and print how to replay each failure.
+    Run(SeedArgs),
+    /// Run one seed in this process.
+    Replay {
+        /// The seed.
+        seed: u64,
+        /// Print every event.
+        #[arg(long)]
+        loud: bool,
+        /// Deliberate defect to enable.
+        #[arg(long, value_parser = Defect::named)]
+        defect: Option<Defect>,
+    },
+    /// Run simulations with a deliberate defect until one detects it.
+    Hunt {
+        /// The defect.
+        #[arg(value_parser = Defect::named)]
+        defect: Defect,
+        /// Maximum number of seeds to try.
+        #[arg(long, default_value_t = 200)]
+        within: u64,
+        /// The first seed.
+        #[arg(long, default_value_t = 1)]
+        first: u64,
+    },
+    /// Run consecutive seeds until one fails.
+    Soak {
+        /// The first seed.
+        #[arg(long, default_value_t = 1)]
+        first: u64,
+        /// Number of simulations to run in parallel.
+        #[arg(long, default_value_t = 2)]
+        jobs: usize,
+    },
+    /// Check determinism: run each seed twice and require identical events.
+    Meta(SeedArgs),
+}
+
+#[derive(Args)]
+struct SeedArgs {
+    /// Number of seeds.
+    #[arg(long, default_value_t = 100)]
+    seeds: u64,
+    /// The first seed.
+    #[arg(long, default_value_t = 1)]
+    first: u64,
+    /// Number of simulations to run in parallel.
+    #[arg(long, default_value_t = 2)]
+    jobs: usize,
+}
+
+fn main() -> anyhow::Result<ExitCode> {
+    let Cli { command, operator, mirror, tiered, queue, backup, lasting, combined } = Cli::parse();
+    let modes = [
+        (operator, Mode::Operator),
+        (mirror, Mode::Mirror),
+        (tiered, Mode::Tiered),
+        (queue, Mode::Queue),
+        (backup, Mode::Backup),
+        (lasting, Mode::Lasting),
+        (combined, Mode::Combined),
+    ];
+    let mode = modes.into_iter().find_map(|(is_set, mode)| is_set.then_some(mode)).unwrap_or(Mode::Faults);
+    let (run_once, run_twice) = (|seed| run_once(seed, mode), |seed| run_twice(seed, mode));
+    let passed = match command {
+        Task::Replay { seed, loud, defect } => return Ok(replay(seed, mode, Options { loud, defect })),
+        Task::Hunt { defect, within, first } => hunt(defect, first, within)?,
+        Task::Run(SeedArgs { seeds, first, jobs }) => run_seeds(first, seeds, jobs, OnFailure::Continue, run_once)?,
+        Task::Soak { first, jobs } => run_seeds(first, u64::MAX - first, jobs, OnFailure::Stop, run_once)?,
+        Task::Meta(SeedArgs { seeds, first, jobs }) => run_seeds(first, seeds, jobs, OnFailure::Continue, run_twice)?,
+    };
+    Ok(if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Runs one simulation in this process. All randomness derives from the seed.
+fn replay(seed: u64, mode: Mode, options: Options) -> ExitCode {
+    mad_turmoil::rand::set_rng(StdRng::seed_from_u64(seed));
+    let printed = tracing_subscriber::fmt::layer().with_ansi(std::io::stdout().is_terminal()).without_time();
+    tracing_subscriber::registry()
+        .with(printed.with_filter(EnvFilter::from_default_env()))
+        .with(matches!(mode, Mode::Lasting).then(log_lines::layer))
+        .init();
+    let mut scenario = None;
+    let report = match mode {
+        Mode::Faults => run(seed, options),
+        Mode::Operator => goatq_sim::operator::run(seed, options),
+        Mode::Mirror => run_mirror(seed, options),
+        Mode::Tiered => run_tiered(seed, options),
+        Mode::Queue => run_queue(seed, options),
+        Mode::Backup => run_backup(seed, options),
+        Mode::Lasting | Mode::Combined => {
+            let run = if matches!(mode, Mode::Lasting) { run_lasting } else { run_combined };
+            let (report, line) = run(seed, options);
+            scenario = Some(line);
+            report
+        }
+    };
+    let Report { trace, elapsed: lasted, faults, acked, violations, lines, .. } = report;
+    let verdict = if violations.is_empty() { "good" } else { "BAD" };
+    println!("seed {seed}: {verdict}, trace {trace:016x}, {lasted:?}, {faults} faults, {acked} records acknowledged");
+    if violations.is_empty() {
+        return ExitCode::SUCCESS;
+    }
+    if !options.loud {
+        println!("Last events:");
+        lines.iter().for_each(|line| println!("{line}"));
+    }
+    scenario.iter().for_each(|line| println!("SCENARIO seed {seed}: {line}"));
+    violations.iter().for_each(|violation| println!("VIOLATION {violation}"));
+    ExitCode::FAILURE
+}
+
+/// Runs one simulation in a child process.
+fn run_once(seed: u64, mode: Mode) -> anyhow::Result<bool> {
+    let output = child(seed, mode, None)?;
+    let text = String::from_utf8_lossy(&output.stdout);
+    if output.status.success() {
+        print!("{text}");
+        return Ok(true);
+    }
+    print!("{}\n{}", text, String::from_utf8_lossy(&output.stderr));
+    let flag = mode.flag().unwrap_or_default();
+    println!("seed {seed}: {}. To run it again: goatq-sim replay {seed} {flag}", output.status);
+    Ok(false)
+}
+
+fn run_twice(seed: u64, mode: Mode) -> anyhow::Result<bool> {
+    let (first, second) = (child(seed, mode, None)?, child(seed, mode, None)?);
+    let same = first == second;
+    let line = String::from_utf8_lossy(&first.stdout);
+    print!(
+        "{}: {}",
+        if same { "deterministic" } else { "NOT DETERMINISTIC" },
+        line.lines().next().unwrap_or("no output")
+    );
+    println!();
+    Ok(same)
+}
+
+/// Returns whether any simulation detects the defect.
+fn hunt(defect: Defect, first: u64, within: u64) -> anyhow::Result<bool> {
+    for seed in (first..).zip(0..within).map(|(seed, _)| seed) {
+        let output = child(seed, Mode::to_find(defect), Some(defect))?;
+        if !output.status.success() {
+            let text = String::from_utf8_lossy(&output.stdout);
+            let shown = text
+                .lines()
+                .find(|line| line.starts_with("VIOLATION"))
+                .unwrap_or("failed without reporting a violation");
+            println!("{}: found with seed {seed}: {shown}", defect.name());
+            return Ok(true);
+        }
+    }
+    println!("{}: not found in {within} simulations", defect.name());
+    Ok(false)
+}
+
+fn child(seed: u64, mode: Mode, defect: Option<Defect>) -> anyhow::Result<Output> {
+    let mut command = Command::new(std::env::current_exe()?);
+    command.arg("replay").arg(seed.to_string()).args(mode.flag());
+    if let Some(defect) = defect {
+        command.args(["--defect", defect.name()]);
+    }
+    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let process = command.spawn().context("failed to spawn the simulation process")?;
+    let limit = Rlimit { current: Some(CPU_LIMIT_SECONDS), maximum: Some(CPU_LIMIT_SECONDS) };
+    // Ignore errors: the process may have exited already.
+    let _ = prlimit(Pid::from_raw(i32::try_from(process.id())?), Resource::Cpu, limit);
+    process.wait_with_output().context("failed to wait for the simulation process")
+}
+
+/// Whether to start more simulations after one fails.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OnFailure {
+    Stop,
+    Continue,
+}
+
+/// Runs seeds in parallel and returns whether all passed.
+fn run_seeds(
+    first: u64,
+    seeds: u64,
+    jobs: usize,
+    on_failure: OnFailure,
+    work: impl Fn(u64) -> anyhow::Result<bool> + Sync,
+) -> anyhow::Result<bool> {
+    let (next, failures) = (AtomicU64::new(first), AtomicU64::new(0));
+    let worker = || -> anyhow::Result<()> {
+        while failures.load(Ordering::Relaxed) == 0 || on_failure == OnFailure::Continue {
+            let seed = next.fetch_add(1, Ordering::Relaxed);
+            if seed - first >= seeds {
+                break;
+            }
+            if !work(seed)? {
+                failures.fetch_add(1, Ordering::Relaxed);
+            }
+        }
+        Ok(())
+    };
+    std::thread::scope(|scope| {
+        let others: Vec<_> = (1..jobs).map(|_| scope.spawn(worker)).collect();
+        worker()?;
+        others.into_iter().try_for_each(|other| other.join().map_err(|_| anyhow::anyhow!("a worker panicked"))?)
+    })?;
+    let failures = failures.into_inner();
+    println!("{failures} failed");
+    Ok(failures == 0)
+}

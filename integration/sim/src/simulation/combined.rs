@@ -1,0 +1,287 @@
+//! Combined runs: each seed draws any set of features, which act on the same topics during the usual faults.
+//!
+//! [`crate::invariants::accounted`] covers them all.
+
+mod backups;
+mod mistakes;
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+
+use self::backups::{Backups, Restore};
+pub(super) use self::mistakes::Mistakes;
+use super::{MACHINES, MAX_PAUSE_MS, Options, Report, Simulation, add_host, new_network, tiered};
+use crate::clients::combined::table::TABLE;
+use crate::clients::combined::{Ledger, configs, purger, table, topics};
+use crate::clients::queue::{DEAD_LETTERS, LOCK_MS, QueueLoad};
+use crate::clients::tiered::{reread, tiered_partitions};
+use crate::clock::wall_ms_at;
+use crate::invariants::NodeView;
+use crate::invariants::accounted::{Expected, Originals, RemovedByRule};
+use crate::invariants::tiering::RecordedBeforeDeleted;
+use crate::machine::{ClusterSpec, DiskMode, Machine};
+use crate::net::SimClientEnv;
+use crate::store::FaultyStore;
+use goatq_traffic::checks::{self, Replicas};
+use goatq_traffic::history::PartitionKey;
+use goatq_traffic::{self as traffic, ClientFuture, LOAD, Shared, TXN_TOPIC, TrafficConfig};
+
+const JOBS: &str = "jobs";
+/// The cluster that holds the mirror. Mirror runs test one with several nodes.
+const STANDBY: [i32; 1] = [11];
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Feature {
+    Tiering,
+    Backup,
+    Mirror,
+    Undelete,
+    Queue,
+    Transactions,
+    Compaction,
+    DeleteRecords,
+    ConfigChanges,
+    CopiedDisks,
+    SwappedStore,
+}
+
+impl Feature {
+    /// The share of runs that draw each feature. Those that need more nodes are rarer.
+    const SHARES: [(Self, f64); 11] = [
+        (Self::Tiering, 0.65),
+        (Self::Backup, 0.5),
+        (Self::Mirror, 0.4),
+        (Self::Undelete, 0.4),
+        (Self::Queue, 0.3),
+        (Self::Transactions, 0.5),
+        (Self::Compaction, 0.5),
+        (Self::DeleteRecords, 0.6),
+        (Self::ConfigChanges, 0.4),
+        (Self::CopiedDisks, 0.3),
+        (Self::SwappedStore, 0.4),
+    ];
+}
+
+/// Runs the combined simulation for a seed, and also returns a line that lists its features.
+pub fn run_combined(seed: u64, options: Options) -> (Report, String) {
+    let mut rng = StdRng::seed_from_u64(seed);
+    let features = Feature::SHARES.into_iter().filter_map(|(feature, share)| rng.random_bool(share).then_some(feature));
+    let features: Vec<_> = features.collect();
+    let line = format!("{features:?}");
+    let mut run = CombinedRun::new(rng, features, options);
+    run.simulation.note(&line);
+    run.start_clients(options);
+    let outcome = run.simulation.run_faults().and_then(|()| run.verify());
+    let Simulation { shared, sim, injections, .. } = &run.simulation;
+    (Report::new(seed, shared, sim.elapsed(), *injections, outcome), line)
+}
+
+struct CombinedRun {
+    simulation: Simulation,
+    features: Vec<Feature>,
+    ledger: Rc<Ledger>,
+    queue: Option<Rc<QueueLoad>>,
+    restores: Rc<RefCell<Vec<Restore>>>,
+}
+
+impl CombinedRun {
+    fn new(mut rng: StdRng, features: Vec<Feature>, Options { loud, defect }: Options) -> Self {
+        let has = |feature| features.contains(&feature);
+        let disks = if rng.random_bool(0.4) { DiskMode::Failing } else { DiskMode::Reliable };
+        let (replication, min_insync, page_cache) = (3, 2, false);
+        let spec = ClusterSpec { machines: MACHINES, replication, min_insync, page_cache, disks, rolls: true, defect };
+        let config = traffic_config(&mut rng, has(Feature::Tiering), has(Feature::ConfigChanges));
+        let shared = Shared::new(config, Rc::new(SimClientEnv), rng.random());
+        shared.history.borrow_mut().trace.loud = loud;
+        let (mut sim, store) = (new_network(&mut rng), FaultyStore::new(rng.random(), rng.random_range(0.0..0.05)));
+        let machines: Vec<_> = (1..=MACHINES).map(|id| Machine::new(id, &spec, rng.random())).collect();
+        for machine in &machines {
+            let mut state = machine.state.lock();
+            state.operator.settings = vec![
+                ("group.share.min.record.lock.duration.ms", LOCK_MS.to_string()),
+                ("deleted.topic.retention.ms", "86400000".to_owned()),
+                ("log.initial.task.delay.ms", "500".to_owned()),
+            ];
+            if has(Feature::Tiering) {
+                state.operator.settings.extend(tiered::SETTINGS.map(|(name, value)| (name, value.to_owned())));
+                state.store = Some(store.mount());
+            }
+            drop(state);
+            add_host(&mut sim, machine);
+        }
+        let single = [(Feature::Compaction, TABLE), (Feature::Queue, JOBS)];
+        let single = single.into_iter().filter(|(feature, _)| has(*feature)).map(|(_, topic)| (topic.to_owned(), 0));
+        let ledger = Ledger::new(shared.clone(), tiered_partitions().into_iter().chain(single));
+        let queue = has(Feature::Queue).then(|| Rc::new(QueueLoad::new(shared.clone(), JOBS, &mut rng)));
+        let mut simulation = Simulation::assemble(sim, machines, &spec, shared.clone(), rng);
+        simulation.store = Some(store);
+        // The checks of retention, backups and due times compare the nodes' times with the clients'.
+        if [Feature::ConfigChanges, Feature::Backup, Feature::Queue].into_iter().any(has) {
+            simulation.clock_jump = |_| 0;
+        }
+        // A full disk purges deleted topics.
+        simulation.disks.may_fill = !has(Feature::Undelete);
+        simulation.invariants.push(Box::new(RemovedByRule::new(ledger.clone(), simulation.now.clone())));
+        simulation.invariants.push(Box::new(RecordedBeforeDeleted(shared)));
+        if has(Feature::Mirror) {
+            simulation.add_destination(&STANDBY, ledger.topics().join("|"), false, Duration::from_secs(14));
+        }
+        Self { simulation, features, ledger, queue, restores: Rc::default() }
+    }
+
+    fn has(&self, feature: Feature) -> bool {
+        self.features.contains(&feature)
+    }
+
+    /// Returns the clients that finish once the faults have ended.
+    fn clients(&self) -> Vec<ClientFuture> {
+        let mut clients = traffic::create_clients(&self.ledger.shared);
+        let has_transactions = self.has(Feature::Transactions);
+        // The queue has a transactional producer of its own, with the second id.
+        let transactors = if self.has(Feature::Queue) { "transactor-0" } else { "transactor" };
+        clients
+            .retain(|(name, _)| name.starts_with("producer-1") || (has_transactions && name.starts_with(transactors)));
+        self.ledger.shared.working.set(clients.len() as u32);
+        let mut clients: Vec<_> = clients.into_iter().map(|(_, client)| client).collect();
+        for &feature in &self.features {
+            let (ledger, is_tiered) = (self.ledger.clone(), self.has(Feature::Tiering));
+            ledger.shared.working.update(|working| working + 1);
+            clients.push(Box::pin(async move {
+                let purge = |topic: &str| purger::run(&ledger, (topic.to_owned(), 2));
+                match feature {
+                    Feature::Tiering => reread(&ledger.shared).await,
+                    Feature::Undelete => topics::delete_and_undelete(&ledger).await,
+                    Feature::Compaction => table::run(&ledger).await,
+                    Feature::DeleteRecords => drop(tokio::join!(purge(LOAD), purge(TXN_TOPIC))),
+                    Feature::ConfigChanges => configs::run(&ledger, is_tiered).await,
+                    _ => {}
+                }
+                ledger.shared.working.update(|working| working - 1);
+            }));
+        }
+        clients
+    }
+
+    fn start_clients(&mut self, options: Options) {
+        let clients = FuturesUnordered::from_iter(self.clients());
+        let (ledger, queue) = (self.ledger.clone(), self.queue.clone());
+        clients.push(Box::pin(async move {
+            topics::create(&ledger).await;
+            match queue {
+                Some(queue) => queue.run().await,
+                None => ledger.shared.ready.set(true),
+            }
+        }));
+        let seed = self.simulation.rng.random();
+        let backups = self.has(Feature::Backup).then(|| Backups::new(self.ledger.clone(), seed, options));
+        let (copies_disks, swaps_store) =
+            (self.has(Feature::CopiedDisks), self.has(Feature::SwappedStore) && self.has(Feature::Tiering));
+        let mistakes = Mistakes::draw(&mut self.simulation.rng, copies_disks, swaps_store);
+        if let Some(backups) = backups {
+            let (restores, shared) = (self.restores.clone(), self.ledger.shared.clone());
+            shared.working.update(|working| working + 1);
+            clients.push(Box::pin(backups.run(mistakes.is_copy_running()).map(move |done| {
+                restores.replace(done);
+                shared.working.update(|working| working - 1);
+            })));
+        }
+        self.simulation.mistakes = Some(mistakes);
+        // One host for all clients, because each host adds to the cost of a step.
+        self.simulation.sim.client("clients", clients.count().map(|_| Ok(())));
+    }
+
+    fn verify(&mut self) -> Result<(), String> {
+        let mut partitions = self.ledger.partitions();
+        self.simulation
+            .run_until("all topics exist and are stable", |simulation| is_stable(simulation, &partitions))?;
+        let standby = self.has(Feature::Mirror).then(|| self.simulation.promote()).transpose()?;
+        let promoted_ms = wall_ms_at(self.simulation.sim.elapsed());
+        partitions.retain(|key| key.0 != TABLE);
+        let mut logs = self.simulation.read_as_client(&partitions)?;
+        for (key, purged) in self.ledger.purged.borrow().iter().filter(|(key, _)| key.0 == TXN_TOPIC) {
+            logs.entry(key.clone()).or_default().values_mut().for_each(|log| log.records.extend(purged));
+        }
+        checks::check(&self.ledger.shared.history.borrow(), &logs).into_iter().next().map_or(Ok(()), Err)?;
+        if let Some(queue) = &self.queue {
+            self.simulation
+                .drain_queue(queue, logs.get(&(JOBS.to_owned(), 0)).and_then(|logs| logs.values().next()))?;
+        }
+        let (nodes, originals) = (self.simulation.nodes(), Originals::new(&self.ledger, &logs));
+        self.check_start_offsets(&nodes)?;
+        let (local, accounts) = (read_from_start(&nodes)?, self.ledger.accounts.borrow());
+        let whole = |key: &PartitionKey| Expected::new(&accounts[key], &accounts[key], promoted_ms);
+        if self.has(Feature::Compaction) {
+            originals.check((TABLE, TABLE), &local, whole)?;
+        }
+        // In other topics, a gap has only records that a rule has removed.
+        let is_reported = |topic: &String| topic == TABLE && self.simulation.has_reported_gap((TABLE, 0));
+        for topic in self.ledger.topics().into_iter().filter(|topic| !is_reported(topic)) {
+            let checked = standby.as_ref().map(|standby| originals.check((&topic, &topic), standby, whole));
+            checked.transpose().map_err(|problem| format!("in the promoted mirror, {problem}"))?;
+        }
+        self.restores.borrow().iter().try_for_each(|restore| restore.check(&originals, &accounts, &local))
+    }
+
+    fn check_start_offsets(&self, nodes: &[NodeView]) -> Result<(), String> {
+        for (key, account) in self.ledger.accounts.borrow().iter() {
+            let replicas = nodes.iter().filter_map(|view| view.node.partitions().get(&key.0, key.1));
+            if let Some(start) = replicas.map(|replica| replica.log_start_offset()).find(|at| *at < account.removed) {
+                return Err(format!(
+                    "{key:?} starts at {start} again; the records below {} were deleted",
+                    account.removed
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn traffic_config(rng: &mut StdRng, is_tiered: bool, has_retention: bool) -> TrafficConfig {
+    let mut load_configs = vec![("segment.ms", rng.random_range(200..800).to_string())];
+    if is_tiered {
+        let local_bytes = rng.random_range(-200..400).max(0).to_string();
+        load_configs.extend([("remote.storage.enable", "true".to_owned()), ("local.retention.bytes", local_bytes)]);
+    }
+    if has_retention {
+        load_configs.push(("message.timestamp.type", "LogAppendTime".to_owned()));
+    }
+    TrafficConfig {
+        nodes: (1..=MACHINES).collect(),
+        newcomer: None,
+        replication: 3,
+        max_pause_ms: 2 * MAX_PAUSE_MS,
+        padding: 0,
+        extra_clients: true,
+        load_configs,
+    }
+}
+
+/// Whether every node has the partitions, and knows that all their records and all restored ones are stable.
+fn is_stable(simulation: &Simulation, partitions: &[PartitionKey]) -> bool {
+    simulation.nodes().iter().all(|view| {
+        let mut replicas = view.node.partitions().all();
+        replicas.retain(|replica| !replica.topic().starts_with("__") && replica.topic() != DEAD_LETTERS);
+        partitions.iter().all(|key| view.node.partitions().get(&key.0, key.1).is_some())
+            && replicas.iter().all(|replica| replica.last_stable_offset() == replica.log_end_offset())
+    })
+}
+
+/// Reads the nodes' local logs, without the records that a client cannot fetch.
+pub(super) fn read_from_start(nodes: &[NodeView]) -> Result<Replicas, String> {
+    let read = super::poll_to_completion(crate::invariants::read_all(nodes, None));
+    let mut logs = read.ok_or("the final checks blocked on a disk")??;
+    for view in nodes {
+        for replica in view.node.partitions().all() {
+            let log =
+                logs.get_mut(&(replica.topic().to_owned(), replica.index())).and_then(|all| all.get_mut(&view.id));
+            log.into_iter().for_each(|log| log.records = log.records.split_off(&replica.log_start_offset()));
+        }
+    }
+    Ok(logs)
+}

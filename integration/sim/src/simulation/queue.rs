@@ -1,0 +1,46 @@
+//! Queue runs: the usual machine and network faults, with a work queue's clients in place of the usual ones.
+
+use std::rc::Rc;
+
+use super::{LIVENESS_TIMEOUT, Options, Report, Simulation, TRACE_INTERVAL, poll_to_completion};
+use crate::clients::queue::{LOCK_MS, QueueLoad};
+use crate::invariants;
+use goatq_traffic::LOAD;
+use goatq_traffic::checks::Replica;
+
+/// Runs the queue simulation for a seed.
+pub fn run_queue(seed: u64, options: Options) -> Report {
+    let mut simulation = Simulation::without_clients(seed, options, true);
+    // Due times follow the leader's clock, so the clocks only fall behind, and by little.
+    simulation.clock_jump = |by_ms| -(by_ms.abs() % 1_000);
+    for machine in &simulation.machines {
+        machine.state.lock().operator.settings = vec![("group.share.min.record.lock.duration.ms", LOCK_MS.to_string())];
+    }
+    let load = Rc::new(QueueLoad::new(simulation.shared.clone(), LOAD, &mut simulation.rng));
+    let clients = load.clone();
+    simulation.sim.client("queue", async move {
+        clients.run().await;
+        Ok(())
+    });
+    let outcome = simulation.run_faults().and_then(|()| simulation.drain_queue(&load, None));
+    let report = Report::new(seed, &simulation.shared, simulation.sim.elapsed(), simulation.injections, outcome);
+    Report { acked: load.history.borrow().produced.len(), ..report }
+}
+
+impl Simulation {
+    /// Runs until the final checks of the queue hold.
+    pub(super) fn drain_queue(&mut self, load: &QueueLoad, log: Option<&Replica>) -> Result<(), String> {
+        let deadline = self.sim.elapsed() + LIVENESS_TIMEOUT;
+        loop {
+            let checked = poll_to_completion(invariants::queue::check(load, &self.nodes(), log));
+            let checked = checked.ok_or("the final checks blocked on a disk")?;
+            if checked.is_ok() || self.sim.elapsed() > deadline {
+                return checked;
+            }
+            let next = self.sim.elapsed() + TRACE_INTERVAL;
+            while self.sim.elapsed() < next {
+                self.step()?;
+            }
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! Runs the simulator on a few seeds and checks that it is deterministic.
+//!
+//! For more seeds: `cargo run -p goatq-sim -- run --seeds 1000`.
+
+#![allow(clippy::disallowed_methods, reason = "starts the simulator")]
+
+#[cfg(feature = "planted")]
+mod planted;
+
+use std::process::Command;
+
+/// Runs the simulator at the lowest priority. It keeps every core busy, while other tests have real timeouts.
+fn simulator(arguments: &[&str]) {
+    let mut command = Command::new("nice");
+    command.args(["-n", "19", env!("CARGO_BIN_EXE_goatq-sim")]).args(arguments);
+    let output = command.output().expect("the simulator starts");
+    let text = String::from_utf8_lossy(&output.stdout);
+    println!("{text}");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
+#[test]
+fn simulations_pass() {
+    simulator(&["run", "--seeds", "16"]);
+}
+
+#[test]
+fn operator_mistakes_neither_delete_nor_fork_data() {
+    simulator(&["run", "--operator", "--seeds", "16"]);
+}
+
+#[test]
+fn a_promoted_mirror_matches_its_source() {
+    simulator(&["run", "--mirror", "--seeds", "2"]);
+}
+
+#[test]
+fn a_faulty_object_store_loses_nothing() {
+    simulator(&["run", "--tiered", "--seeds", "4"]);
+}
+
+#[test]
+fn a_restore_has_what_was_committed_before_its_backup() {
+    simulator(&["run", "--backup", "--seeds", "2"]);
+}
+
+#[test]
+fn a_queue_accounts_for_every_record() {
+    simulator(&["run", "--queue", "--seeds", "3"]);
+}
+
+/// Seed 2 finds a planted defect, so it must pass without it.
+#[test]
+fn combined_features_lose_and_revive_nothing() {
+    simulator(&["run", "--combined", "--seeds", "3"]);
+}
+
+/// Seeds 4 and 20 find planted defects, so they must pass without them.
+#[test]
+fn a_half_broken_node_does_not_stop_the_others() {
+    simulator(&["run", "--lasting", "--seeds", "4"]);
+    simulator(&["run", "--lasting", "--first", "17", "--seeds", "4"]);
+}
+
+/// A voter with a new disk restarts, so the leader handles two of its announcements at once.
+#[test]
+fn a_voter_that_announces_twice_regains_its_vote() {
+    simulator(&["replay", "353", "--operator"]);
+}
+
+/// Two nodes restart between creating empty logs on new disks and reporting them.
+#[test]
+fn an_empty_replacement_log_does_not_lead() {
+    simulator(&["replay", "166", "--operator"]);
+}
+
+/// The queue's leader restarts while the other voters are down, so it cannot compare its clock.
+#[test]
+fn a_restarted_leader_delivers_no_expired_job() {
+    simulator(&["replay", "508", "--combined"]);
+}
+
+#[test]
+fn simulation_is_deterministic() {
+    simulator(&["meta", "--first", "100", "--seeds", "2"]);
+    simulator(&["meta", "--combined", "--first", "10", "--seeds", "1"]);
+    simulator(&["meta", "--lasting", "--first", "100", "--seeds", "1"]);
+}
+
+#[test]
+fn regression_seeds_pass() {
+    let seeds = include_str!("../../testdata/seeds.txt").lines().filter(|line| !line.starts_with('#'));
+    for seed in seeds.filter_map(|line| line.split_whitespace().next()) {
+        simulator(&["run", "--first", seed, "--seeds", "1"]);
+    }
+}
