@@ -41,7 +41,9 @@ def test_pods(values, tmp_path):
         env = {entry["name"]: entry.get("value", "A" * 22) for entry in container["env"]}
         env |= {"POD_NAME": f"{name}-{index}", "POD_INDEX": str(index), "HOST_IP": "192.0.2.1"}
         args = [relocate(expand(word, env)) for word in container["args"][2:]]
-        assert not config_warnings(*args, env=env)
+        # Authorization can start only after a listener migration has closed the plaintext listeners.
+        is_migrating = pool["metadata"]["annotations"].get("goatq/migration-step") in ("open", "use")
+        assert not [line for line in config_warnings(*args, env=env) if not (is_migrating and "act as a node" in line)]
 
 
 @pytest.mark.parametrize("name", ["one-node", "three-nodes"])

@@ -26,14 +26,14 @@ fn a_broker_serves_until_the_other_replica_is_back_unless_all_are_stopping() {
     await_readyz(cluster.node(2), "200 OK");
 
     cluster.node(1).restart().unwrap();
-    await_log(cluster.node(2), ": stopped", 1);
+    await_log(cluster.node(2), r#""message":"stopped""#, 1);
     assert!(cluster.node(2).terminate().unwrap().success());
     assert!(!cluster.node(2).log().contains("stopping although"));
     await_isr_size(&cluster.nodes, 2);
 
     cluster.node(1).signal(Signal::TERM).unwrap();
     assert!(cluster.node(3).terminate().unwrap().success());
-    await_log(cluster.node(1), ": stopped", 2);
+    await_log(cluster.node(1), r#""message":"stopped""#, 2);
 }
 
 #[test]
