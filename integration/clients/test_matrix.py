@@ -5,6 +5,7 @@ import shutil
 import subprocess
 import sys
 import threading
+import time
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, suppress
@@ -21,14 +22,15 @@ JARS = HERE / "java/target/libs"
 CLIENTS = ["tools", "javascript", "streams", "java", "confluent", "go", "kafka_python_2", "kafka_python_3"]
 CLIENTS += ["connect", "sarama", "kcat"]
 AT_ONCE = 4
-PROGRAM_TIMEOUT_S = 600
+# A program has hung if it reports no check for this long. A limit on its whole run would fail on a busy machine.
+SILENCE_S = 600
 # A broker refuses to write where little is left, and every client would wait for it until its own timeout.
 MIN_FREE_BYTES = 4 << 30
 USER, PASSWORD = "matrix", "matrix-password"
 QUIET = "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"
 
 # A test's wait includes that for the programs ahead of it.
-pytestmark = pytest.mark.timeout(3 * PROGRAM_TIMEOUT_S)
+pytestmark = pytest.mark.timeout(3 * SILENCE_S)
 
 
 def start_node(folder: Path, running: ExitStack) -> dict[str, str]:
@@ -74,6 +76,18 @@ def build_jars() -> None:
         JARS.touch()
 
 
+def archive_classes(folder: Path, env: dict[str, str]) -> str:
+    """Archives the classes that one of Kafka's tools loads. Returns the option with which the next starts twice as fast."""
+    archive, security = (
+        folder / "tools.jsa",
+        [f"--command-config={path}" for path in [env.get("COMMAND_CONFIG")] if path],
+    )
+    tool = ["org.apache.kafka.tools.TopicCommand", "--list", "--bootstrap-server", env["BOOTSTRAP"], *security]
+    options = ["-Xmx256M", *jvm.SMALL, QUIET, "-Xlog:disable", f"-XX:ArchiveClassesAtExit={archive}"]
+    subprocess.run(["java", *options, "-cp", f"{JARS}/*", *tool], stdout=subprocess.DEVNULL, check=True)
+    return f"-XX:SharedArchiveFile={archive}"
+
+
 def build(client: str, folder: Path, env: dict[str, str]) -> list[object]:
     """Builds a client's program, and returns the command that runs it in this file's folder."""
     if client in ("java", "tools", "connect", "streams"):
@@ -94,6 +108,8 @@ def build(client: str, folder: Path, env: dict[str, str]) -> list[object]:
             return ["node", "javascript/main.js"]
         case "java":
             return ["java", *jvm.SMALL, QUIET, "-cp", f"java/target/classes:{JARS}/*", "goatq.Checks"]
+        case "tools":
+            return ["env", f"LIBS={JARS}", f"JDK_JAVA_OPTIONS={archive_classes(folder, env)}", "tools/checks.sh"]
         case "streams":
             sources = [*(HERE / client).glob("*.java"), jvm.HERE / "launcher/Launcher.java"]
             class_path = jvm.compile_java(folder / "classes", [JARS], *sources)
@@ -113,17 +129,19 @@ class Matrix:
     def run(self, client: str) -> int:
         folder = self.folder / client
         folder.mkdir()
-        with self.building, (folder / "out").open("w") as out:
+        output = folder / "out"
+        with self.building, output.open("w") as out:
             command = build(client, folder, self.env)
             assert not self.abandoned.is_set(), "an earlier program hung, and this one would wait as long"
+            output.touch()
             process = Process(command, folder / "err", self.env, HERE, out.fileno())
             self.processes.append(process)
         with process:
-            try:
-                return process.wait(PROGRAM_TIMEOUT_S)
-            except subprocess.TimeoutExpired:
-                self.abandoned.set()
-                raise
+            while (left_s := output.stat().st_mtime + SILENCE_S - time.time()) > 0:
+                with suppress(subprocess.TimeoutExpired):
+                    return process.wait(left_s)
+        self.abandoned.set()
+        raise TimeoutError(f"{client} reported no check for {SILENCE_S} s")
 
     def abandon(self) -> None:
         self.abandoned.set()
