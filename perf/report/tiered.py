@@ -52,8 +52,9 @@ class Tiered(Goatq):
         return topic
 
     def objects(self) -> dict[str, int]:
+        """Returns the sizes of the segments. Other objects, such as claims, come and go."""
         assert self.store
-        return self.store.sizes()
+        return {key: size for key, size in self.store.sizes().items() if key.endswith(".segment")}
 
     def largest_rss(self) -> Sample:
         pages = max(int(Path(f"/proc/{pid}/statm").read_text().split()[1]) for pid in self.pids)
