@@ -119,7 +119,9 @@ ssl.truststore.location=/etc/goatq-tls/ca.crt
   {{- end }}
   {{- if and (hasPrefix "SASL" .protocol) .forNodes }}
 {{ $prefix }}.sasl.enabled.mechanisms={{ $mechanism }}
-{{ $prefix }}.{{ lower $mechanism }}.sasl.jaas.config={{ $module }} username="{{ $.sasl.interbroker.user }}" password="${chartenv:PASSWORD_NODE}";
+{{ $prefix }}.{{ lower $mechanism }}.sasl.jaas.config={{ $module }} username="{{ $.sasl.interbroker.user }}" password="${chartenv:PASSWORD_NODE}"
+    {{- /* A node accepts its own login only on the listeners that it uses, which differ from pod to pod in a migration. */}}
+    {{- if and $.plan.step (eq $mechanism "PLAIN") }} "user_{{ $.sasl.interbroker.user }}"="${chartenv:PASSWORD_NODE}"{{ end }};
   {{- else if hasPrefix "SASL" .protocol }}
 {{ $prefix }}.sasl.enabled.mechanisms={{ upper $.sasl.enabledMechanisms }}
     {{- if $.plan.plain }}
