@@ -258,7 +258,8 @@ async fn start_all(options: NodeOptions, mut starting: StartupContext) -> Result
     super::disks::start_resigner(&disk_watch, &node);
     replication::start(&starting, &node, &workers, (receivers.proposals, receivers.corruptions));
     replication::start_moves(&mut starting, &node, receivers.misplaced_tx);
-    sasl::start(&starting, &node).await?;
+    // A dedicated controller waits here for the quorum, to create the first users.
+    starting.stop.run_until_cancelled(sasl::start(&starting, &node)).await.transpose()?;
     let http_address = http.map(|http| http.attach(&mut starting, &node));
     let servers = serve(&starting, &node, bound, peers, workers);
     if let Some(registration) = &registration {
