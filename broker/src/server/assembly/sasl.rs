@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use aws_lc_rs::digest;
 use goatq_controller::decide::configs::IncrementalAlterConfigs;
 use goatq_controller::decide::tokens::RemoveExpiredTokens;
+use goatq_controller::service::SubmitError;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
@@ -18,6 +20,10 @@ use crate::runtime::threads::offload::Offload;
 use crate::security::Secret;
 use crate::security::scram::{Credential, Hash};
 use crate::security::users::{Users, resource, store_credential};
+use crate::telemetry::health::Phase;
+
+/// The pause between two attempts to create a user. Each attempt also backs off within itself.
+const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
 pub(super) async fn load_users(
     config: &Arc<LiveConfig>,
@@ -38,7 +44,15 @@ pub(super) async fn load_users(
 /// Creates the bootstrap users and starts deleting expired tokens.
 pub(super) async fn start(starting: &StartupContext, node: &Arc<Node>) -> Result<(), StartError> {
     for (user, passwords) in &node.sasl.users.config.bootstrap_users {
-        create_user(node, user, passwords).await?;
+        while let Err(error) = create_user(node, user, passwords).await {
+            let lacks_quorum =
+                matches!(error, StartError::Submit(SubmitError::NotLeader { .. } | SubmitError::Unknown));
+            if !lacks_quorum || matches!(starting.health.phase(), Phase::Failed(_)) {
+                return Err(error);
+            }
+            tracing::info!("waiting for a metadata quorum to create the first users");
+            tokio::time::sleep(RETRY_BACKOFF).await;
+        }
     }
     if let Some(tokens) = &node.sasl.users.config.tokens {
         let (controller, clock, interval) = (node.controller.clone(), node.clock.clone(), tokens.check_interval);
