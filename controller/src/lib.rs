@@ -11,6 +11,9 @@
 //!
 //! Everything except `raft` and `service` is pure: it does no I/O, spawns no tasks and takes time and randomness as
 //! arguments. `docs/controller.md` describes the design.
+//!
+//! An `async fn` compiles in each crate that polls it. Large ones return or await a `BoxFuture`, so that they and
+//! openraft's generics compile once, in this crate.
 
 mod addresses;
 pub mod balance;

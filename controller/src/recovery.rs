@@ -15,6 +15,7 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
+use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, stream};
 use goatq_protocol::Uuid;
 use openraft::{
@@ -76,28 +77,35 @@ impl Survivor {
     /// # Errors
     /// The log cannot be read, or holds no cluster.
     pub async fn open(config: ClusterConfig, storage: &MetadataStorage) -> io::Result<Self> {
-        let id = u32::try_from(config.node_id).map_err(io::Error::other)?;
-        let (mut store, snapshots, content) = open_storage(storage, id, config.directory_id)?;
-        let (published, images) = watch::channel(SharedImage::default());
-        let mut machine = StateMachine::new(snapshots, content, published, Members::default());
-        let mut reader = store.reader();
-        let (last, membership) = loop {
-            let (applied, membership) = machine.applied_state().await?;
-            let entries = reader.limited_get_log_entries(applied.map_or(0, |last| last.index + 1), u64::MAX).await?;
-            if entries.is_empty() {
-                break (applied, membership.membership().clone());
+        Self::open_boxed(config, storage).await
+    }
+
+    fn open_boxed(config: ClusterConfig, storage: &MetadataStorage) -> BoxFuture<'_, io::Result<Self>> {
+        Box::pin(async move {
+            let id = u32::try_from(config.node_id).map_err(io::Error::other)?;
+            let (mut store, snapshots, content) = open_storage(storage, id, config.directory_id)?;
+            let (published, images) = watch::channel(SharedImage::default());
+            let mut machine = StateMachine::new(snapshots, content, published, Members::default());
+            let mut reader = store.reader();
+            let (last, membership) = loop {
+                let (applied, membership) = machine.applied_state().await?;
+                let entries =
+                    reader.limited_get_log_entries(applied.map_or(0, |last| last.index + 1), u64::MAX).await?;
+                if entries.is_empty() {
+                    break (applied, membership.membership().clone());
+                }
+                machine.apply(stream::iter(entries.into_iter().map(|entry| Ok((entry, None))))).await?;
+            };
+            let image = images.borrow().clone();
+            let last = last.filter(|_| !image.cluster_id.is_empty());
+            let last = last.ok_or_else(|| io::Error::other("the metadata log is empty; recover from another node"))?;
+            if store.get_log_state().await?.last_log_id < Some(last) {
+                // The node stopped between installing a snapshot and purging the entries that it replaces.
+                store.purge(last).await?;
             }
-            machine.apply(stream::iter(entries.into_iter().map(|entry| Ok((entry, None))))).await?;
-        };
-        let image = images.borrow().clone();
-        let last = last.filter(|_| !image.cluster_id.is_empty());
-        let last = last.ok_or_else(|| io::Error::other("the metadata log is empty; recover from another node"))?;
-        if store.get_log_state().await?.last_log_id < Some(last) {
-            // The node stopped between installing a snapshot and purging the entries that it replaces.
-            store.purge(last).await?;
-        }
-        let (snapshots, _) = SnapshotStore::open(storage.disk.clone(), &log_store::directory(storage))?;
-        Ok(Self { config, id: id.into(), store, last, membership, image, snapshots, copied: None })
+            let (snapshots, _) = SnapshotStore::open(storage.disk.clone(), &log_store::directory(storage))?;
+            Ok(Self { config, id: id.into(), store, last, membership, image, snapshots, copied: None })
+        })
     }
 
     /// The metadata at the end of the log.
@@ -159,28 +167,37 @@ impl Survivor {
     ///
     /// # Errors
     /// The log cannot be written.
-    pub async fn rebuild(mut self, plan: &RecoveryPlan) -> io::Result<()> {
-        self.install_copied().await?;
-        let mut records = BytesMut::new();
-        for record in &plan.records {
-            record.encode(&mut records).map_err(io::Error::other)?;
-        }
-        let data = EntryData { based_on: self.image.changed_index, records: records.freeze() };
-        let mut nodes: BTreeMap<_, _> = self.membership.nodes().map(|(id, node)| (*id, node.clone())).collect();
-        for id in self.membership.voter_ids() {
-            nodes.entry(id).or_default().directory_id = Uuid::ZERO;
-        }
-        nodes.insert(self.id, QuorumNode { directory_id: self.config.directory_id, endpoints: self.config.endpoints });
-        let membership = Membership::new(vec![BTreeSet::from([self.id])], nodes).map_err(io::Error::other)?;
+    pub async fn rebuild(self, plan: &RecoveryPlan) -> io::Result<()> {
+        self.rebuild_boxed(plan).await
+    }
 
-        let voted = self.store.reader().read_vote().await?.map_or(0, |vote| vote.leader_id.term);
-        let term = voted.max(self.last.leader_id.term) + TERM_GAP;
-        self.store.save_vote(&Vote::new_committed(term, self.id)).await?;
-        let entries = [
-            Entry { log_id: log_id(term, self.last.index + 1), payload: EntryPayload::Normal(data) },
-            Entry { log_id: log_id(term, self.last.index + 2), payload: EntryPayload::Membership(membership) },
-        ];
-        self.store.blocking_append(entries).await.map_err(io::Error::other)?;
-        self.store.log().close(0).map(drop).map_err(io::Error::other)
+    fn rebuild_boxed(mut self, plan: &RecoveryPlan) -> BoxFuture<'_, io::Result<()>> {
+        Box::pin(async move {
+            self.install_copied().await?;
+            let mut records = BytesMut::new();
+            for record in &plan.records {
+                record.encode(&mut records).map_err(io::Error::other)?;
+            }
+            let data = EntryData { based_on: self.image.changed_index, records: records.freeze() };
+            let mut nodes: BTreeMap<_, _> = self.membership.nodes().map(|(id, node)| (*id, node.clone())).collect();
+            for id in self.membership.voter_ids() {
+                nodes.entry(id).or_default().directory_id = Uuid::ZERO;
+            }
+            nodes.insert(
+                self.id,
+                QuorumNode { directory_id: self.config.directory_id, endpoints: self.config.endpoints },
+            );
+            let membership = Membership::new(vec![BTreeSet::from([self.id])], nodes).map_err(io::Error::other)?;
+
+            let voted = self.store.reader().read_vote().await?.map_or(0, |vote| vote.leader_id.term);
+            let term = voted.max(self.last.leader_id.term) + TERM_GAP;
+            self.store.save_vote(&Vote::new_committed(term, self.id)).await?;
+            let entries = [
+                Entry { log_id: log_id(term, self.last.index + 1), payload: EntryPayload::Normal(data) },
+                Entry { log_id: log_id(term, self.last.index + 2), payload: EntryPayload::Membership(membership) },
+            ];
+            self.store.blocking_append(entries).await.map_err(io::Error::other)?;
+            self.store.log().close(0).map(drop).map_err(io::Error::other)
+        })
     }
 }

@@ -12,6 +12,7 @@ use std::{
 };
 
 use bytestring::ByteString;
+use futures_util::future::BoxFuture;
 use goatq_protocol::Uuid;
 use goatq_storage::commit::group_commit::GroupCommit;
 use goatq_storage::io::Disk;
@@ -438,38 +439,44 @@ impl Controller {
 
     /// Handles a request from another quorum node. The caller must have authenticated the sender.
     pub async fn handle(&self, request: QuorumRequest) -> Result<QuorumResponse, SubmitError> {
-        let raft = &self.running.raft;
-        let stopped = |_| SubmitError::Stopped;
-        Ok(match request {
-            QuorumRequest::Call(call) => QuorumResponse::Call(self.handle_call(call).await),
-            _ if self.divergence().is_some() => return Err(SubmitError::Stopped),
-            QuorumRequest::Append(request) => {
-                self.record_leader_contact(Some(request.vote.leader_id().voted_for));
-                let committed = request.leader_commit;
-                let response = raft.append_entries(request).await.map_err(|_| SubmitError::Stopped)?;
-                if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
-                    self.on_leader_contact(committed);
+        self.handle_boxed(request).await
+    }
+
+    fn handle_boxed(&self, request: QuorumRequest) -> BoxFuture<'_, Result<QuorumResponse, SubmitError>> {
+        Box::pin(async move {
+            let raft = &self.running.raft;
+            let stopped = |_| SubmitError::Stopped;
+            Ok(match request {
+                QuorumRequest::Call(call) => QuorumResponse::Call(self.handle_call(call).await),
+                _ if self.divergence().is_some() => return Err(SubmitError::Stopped),
+                QuorumRequest::Append(request) => {
+                    self.record_leader_contact(Some(request.vote.leader_id().voted_for));
+                    let committed = request.leader_commit;
+                    let response = raft.append_entries(request).await.map_err(|_| SubmitError::Stopped)?;
+                    if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
+                        self.on_leader_contact(committed);
+                    }
+                    QuorumResponse::Append(response)
                 }
-                QuorumResponse::Append(response)
-            }
-            QuorumRequest::Vote(request) | QuorumRequest::PreVote(request)
-                if !self.running.guard.elections.lock().may_vote_for(request.last_log_id) =>
-            {
-                QuorumResponse::Vote(VoteResponse::new(self.running.server_metrics().vote, None, false))
-            }
-            QuorumRequest::Vote(request) => {
-                QuorumResponse::Vote(raft.vote(request).await.map_err(|_| SubmitError::Stopped)?)
-            }
-            QuorumRequest::PreVote(request) => {
-                QuorumResponse::Vote(raft.pre_vote(request).await.map_err(|_| SubmitError::Stopped)?)
-            }
-            QuorumRequest::Snapshot { vote, meta, data } => {
-                let snapshot = openraft::Snapshot { meta, snapshot: data };
-                QuorumResponse::Snapshot(raft.install_full_snapshot(vote, snapshot).await.map_err(stopped)?)
-            }
-            QuorumRequest::TransferLeader(request) => {
-                QuorumResponse::TransferLeader(raft.handle_transfer_leader(request).await.map_err(stopped)?)
-            }
+                QuorumRequest::Vote(request) | QuorumRequest::PreVote(request)
+                    if !self.running.guard.elections.lock().may_vote_for(request.last_log_id) =>
+                {
+                    QuorumResponse::Vote(VoteResponse::new(self.running.server_metrics().vote, None, false))
+                }
+                QuorumRequest::Vote(request) => {
+                    QuorumResponse::Vote(raft.vote(request).await.map_err(|_| SubmitError::Stopped)?)
+                }
+                QuorumRequest::PreVote(request) => {
+                    QuorumResponse::Vote(raft.pre_vote(request).await.map_err(|_| SubmitError::Stopped)?)
+                }
+                QuorumRequest::Snapshot { vote, meta, data } => {
+                    let snapshot = openraft::Snapshot { meta, snapshot: data };
+                    QuorumResponse::Snapshot(raft.install_full_snapshot(vote, snapshot).await.map_err(stopped)?)
+                }
+                QuorumRequest::TransferLeader(request) => {
+                    QuorumResponse::TransferLeader(raft.handle_transfer_leader(request).await.map_err(stopped)?)
+                }
+            })
         })
     }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clap::{Args, Subcommand};
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, LocalBoxFuture};
 use goatq_protocol::client::{ClientCodec, ResponseError};
 use goatq_protocol::message::DescribeClusterRequest;
 use goatq_security::client::ClientSecurity;
@@ -82,8 +82,13 @@ pub(super) fn with_flags_last(mut arguments: Vec<OsString>) -> Vec<OsString> {
 
 /// Runs a command. Prints its error, and returns the exit code for the kind of error.
 pub(super) fn block_on(command: impl Future<Output = anyhow::Result<ExitCode>>) -> anyhow::Result<ExitCode> {
+    block_on_boxed(Box::pin(command))
+}
+
+/// Not generic, so that the runtime's loop compiles once for all commands.
+fn block_on_boxed(command: LocalBoxFuture<'_, anyhow::Result<ExitCode>>) -> anyhow::Result<ExitCode> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let result = runtime.block_on(Box::pin(command));
+    let result = runtime.block_on(command);
     // A name lookup that timed out may still be running.
     runtime.shutdown_background();
     Ok(result.unwrap_or_else(|error| exit::report(&error)))

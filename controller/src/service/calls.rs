@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use openraft::async_runtime::watch::WatchReceiver;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::time::Instant;
@@ -280,30 +281,32 @@ impl Controller {
     }
 
     /// Sends a call to the leader or, if none is known, to the next bootstrap node in round-robin order.
-    async fn forward(&self, call: LeaderCall) -> SendOutcome {
-        let (local_id, leader) = (*self.running.raft.node_id(), self.running.leader());
-        let known = leader.filter(|leader| *leader != local_id);
-        let node = known.and_then(|id| Some((id, self.running.members.get(id)?)));
-        // A leader with no announced endpoints may still be one of the bootstrap nodes.
-        let reachable = node.filter(|(_, node)| !node.endpoints.is_empty() || self.running.servers.is_empty());
-        let Some((target, node)) = reachable.or_else(|| self.running.next_server()) else {
-            return SendOutcome::NotSent;
-        };
-        let (deadline, may_repeat) = (call.deadline, call.is_heartbeat() && known == Some(target));
-        let response = tokio::select! {
-            biased;
-            response = self.running.transport.send(target, &node, QuorumRequest::Call(call), deadline) => response,
-            () = self.until_abandoned(target, &node, may_repeat) => return SendOutcome::Lost,
-        };
-        match response {
-            Ok(QuorumResponse::Call(response)) => SendOutcome::Response(response),
-            Ok(_) => SendOutcome::Lost,
-            Err(error) if error.sent => SendOutcome::Lost,
-            Err(error) => {
-                tracing::debug!(%error, "failed to forward request to the active controller");
-                SendOutcome::NotSent
+    fn forward(&self, call: LeaderCall) -> BoxFuture<'_, SendOutcome> {
+        Box::pin(async move {
+            let (local_id, leader) = (*self.running.raft.node_id(), self.running.leader());
+            let known = leader.filter(|leader| *leader != local_id);
+            let node = known.and_then(|id| Some((id, self.running.members.get(id)?)));
+            // A leader with no announced endpoints may still be one of the bootstrap nodes.
+            let reachable = node.filter(|(_, node)| !node.endpoints.is_empty() || self.running.servers.is_empty());
+            let Some((target, node)) = reachable.or_else(|| self.running.next_server()) else {
+                return SendOutcome::NotSent;
+            };
+            let (deadline, may_repeat) = (call.deadline, call.is_heartbeat() && known == Some(target));
+            let response = tokio::select! {
+                biased;
+                response = self.running.transport.send(target, &node, QuorumRequest::Call(call), deadline) => response,
+                () = self.until_abandoned(target, &node, may_repeat) => return SendOutcome::Lost,
+            };
+            match response {
+                Ok(QuorumResponse::Call(response)) => SendOutcome::Response(response),
+                Ok(_) => SendOutcome::Lost,
+                Err(error) if error.sent => SendOutcome::Lost,
+                Err(error) => {
+                    tracing::debug!(%error, "failed to forward request to the active controller");
+                    SendOutcome::NotSent
+                }
             }
-        }
+        })
     }
 
     /// Waits until another node than `target` leads and `target` no longer responds. A heartbeat does not wait for the
@@ -331,23 +334,25 @@ impl Controller {
 
     /// Waits for the backoff or a leader change. Fails if Raft has stopped, for example after a disk failure, since no
     /// leader will ever be found.
-    async fn back_off(&self, backoff: Duration) -> Result<(), SubmitError> {
-        let mut stop = self.running.stop.subscribe();
-        let mut metrics = self.running.raft.server_metrics();
-        let before = metrics.borrow_watched().current_leader;
-        let other_leader = async {
-            while metrics.changed().await.is_ok() {
-                if metrics.borrow_watched().current_leader != before {
-                    return Ok(());
+    fn back_off(&self, backoff: Duration) -> BoxFuture<'_, Result<(), SubmitError>> {
+        Box::pin(async move {
+            let mut stop = self.running.stop.subscribe();
+            let mut metrics = self.running.raft.server_metrics();
+            let before = metrics.borrow_watched().current_leader;
+            let other_leader = async {
+                while metrics.changed().await.is_ok() {
+                    if metrics.borrow_watched().current_leader != before {
+                        return Ok(());
+                    }
                 }
+                Err(SubmitError::Stopped)
+            };
+            tokio::select! {
+                ended = other_leader => ended,
+                () = tokio::time::sleep(backoff) => Ok(()),
+                _ = stop.wait_for(|stop| *stop) => Err(SubmitError::Stopped),
             }
-            Err(SubmitError::Stopped)
-        };
-        tokio::select! {
-            ended = other_leader => ended,
-            () = tokio::time::sleep(backoff) => Ok(()),
-            _ = stop.wait_for(|stop| *stop) => Err(SubmitError::Stopped),
-        }
+        })
     }
 
     /// Builds a `NotLeader` error with the current leader.

@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeMap, sync::atomic::Ordering, time::Duration};
 
+use futures_util::future::BoxFuture;
 use openraft::{ChangeMembers, ReadPolicy, async_runtime::watch::WatchReceiver};
 use tokio::time::{Instant, MissedTickBehavior};
 
@@ -93,59 +94,63 @@ impl Controller {
     }
 
     /// Handles a broker heartbeat if this node is the leader.
-    pub(super) async fn handle_heartbeat(
+    pub(super) fn handle_heartbeat(
         &self,
         beat: BrokerHeartbeat,
-    ) -> Result<Result<HeartbeatOutcome, UnknownBroker>, SubmitError> {
-        if !self.running.is_leader() {
-            return Err(self.not_leader());
-        }
-        let mut image = self.image();
-        if registered(&image, beat.id, beat.epoch).is_err() {
-            // A new leader, or one that was replaced without noticing, may have older metadata than the broker.
-            self.confirm_leadership().await?;
-            image = self.image();
-        }
-        let broker = match registered(&image, beat.id, beat.epoch) {
-            Ok(broker) => broker,
-            Err(unknown) => return Ok(Err(unknown)),
-        };
-        let now = self.running.started.elapsed();
-        self.running.sessions.lock().record_heartbeat(beat.id, beat.epoch, beat.applied, now);
-        self.record_contact(beat.id);
-        if u64::try_from(beat.id).ok() == Some(*self.running.raft.node_id()) {
-            self.running.local_applied.fetch_max(beat.applied, Ordering::AcqRel);
-        }
-        if let Some(report) = beat.directory_changes(broker) {
-            tracing::info!(
-                broker = beat.id,
-                online = report.online.len(),
-                cordoned = report.cordoned.len(),
-                "broker reported a change in its log directories"
-            );
-            if let Err(unknown) = self.submit_here(report).await? {
-                return Ok(Err(unknown));
+    ) -> BoxFuture<'_, Result<Result<HeartbeatOutcome, UnknownBroker>, SubmitError>> {
+        Box::pin(async move {
+            if !self.running.is_leader() {
+                return Err(self.not_leader());
             }
-            image = self.image();
-        }
-        let Some(broker) = image.brokers.get(beat.id) else { return Ok(Err(UnknownBroker::NotRegistered(beat.id))) };
-        let beat = BrokerHeartbeat { ready: beat.ready && (!broker.fenced || self.may_unfence(beat.id)), ..beat };
-        let mut next = change(broker, self.must_stay_unfenced(&image, &beat), &beat);
-        // At most two transitions: controlled shutdown, then fencing.
-        for _ in 0..2 {
-            let Some(change_now) = next else { break };
-            let command = ChangeBroker { id: beat.id, epoch: beat.epoch, change: change_now };
-            if let Err(unknown) = self.submit_here(command).await? {
-                return Ok(Err(unknown));
+            let mut image = self.image();
+            if registered(&image, beat.id, beat.epoch).is_err() {
+                // A new leader, or one that was replaced without noticing, may have older metadata than the broker.
+                self.confirm_leadership().await?;
+                image = self.image();
+            }
+            let broker = match registered(&image, beat.id, beat.epoch) {
+                Ok(broker) => broker,
+                Err(unknown) => return Ok(Err(unknown)),
+            };
+            let now = self.running.started.elapsed();
+            self.running.sessions.lock().record_heartbeat(beat.id, beat.epoch, beat.applied, now);
+            self.record_contact(beat.id);
+            if u64::try_from(beat.id).ok() == Some(*self.running.raft.node_id()) {
+                self.running.local_applied.fetch_max(beat.applied, Ordering::AcqRel);
+            }
+            if let Some(report) = beat.directory_changes(broker) {
+                tracing::info!(
+                    broker = beat.id,
+                    online = report.online.len(),
+                    cordoned = report.cordoned.len(),
+                    "broker reported a change in its log directories"
+                );
+                if let Err(unknown) = self.submit_here(report).await? {
+                    return Ok(Err(unknown));
+                }
+                image = self.image();
+            }
+            let Some(broker) = image.brokers.get(beat.id) else {
+                return Ok(Err(UnknownBroker::NotRegistered(beat.id)));
+            };
+            let beat = BrokerHeartbeat { ready: beat.ready && (!broker.fenced || self.may_unfence(beat.id)), ..beat };
+            let mut next = change(broker, self.must_stay_unfenced(&image, &beat), &beat);
+            // At most two transitions: controlled shutdown, then fencing.
+            for _ in 0..2 {
+                let Some(change_now) = next else { break };
+                let command = ChangeBroker { id: beat.id, epoch: beat.epoch, change: change_now };
+                if let Err(unknown) = self.submit_here(command).await? {
+                    return Ok(Err(unknown));
+                }
+                let image = self.image();
+                let broker = image.brokers.get(beat.id);
+                next = broker.and_then(|broker| change(broker, self.must_stay_unfenced(&image, &beat), &beat));
             }
             let image = self.image();
-            let broker = image.brokers.get(beat.id);
-            next = broker.and_then(|broker| change(broker, self.must_stay_unfenced(&image, &beat), &beat));
-        }
-        let image = self.image();
-        let fenced = image.brokers.get(beat.id).is_none_or(|broker| broker.fenced);
-        let may_shut_down = beat.want_shut_down && fenced && !leads_any(&image, beat.id);
-        Ok(Ok(HeartbeatOutcome { fenced, may_shut_down }))
+            let fenced = image.brokers.get(beat.id).is_none_or(|broker| broker.fenced);
+            let may_shut_down = beat.want_shut_down && fenced && !leads_any(&image, beat.id);
+            Ok(Ok(HeartbeatOutcome { fenced, may_shut_down }))
+        })
     }
 
     /// Whether a shutting-down broker must stay unfenced: it still leads partitions, or other brokers have not seen the
@@ -166,9 +171,11 @@ impl Controller {
     }
 
     /// Confirms that this node is the leader and has applied all committed entries.
-    pub(super) async fn confirm_leadership(&self) -> Result<(), SubmitError> {
-        let confirmed = self.running.raft.ensure_linearizable(ReadPolicy::ReadIndex).await;
-        confirmed.map(drop).map_err(|_| self.not_leader())
+    pub(super) fn confirm_leadership(&self) -> BoxFuture<'_, Result<(), SubmitError>> {
+        Box::pin(async move {
+            let confirmed = self.running.raft.ensure_linearizable(ReadPolicy::ReadIndex).await;
+            confirmed.map(drop).map_err(|_| self.not_leader())
+        })
     }
 
     /// Adds a node to the quorum or updates its endpoints, if this node is the leader.

@@ -11,6 +11,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use openraft::{Config, SnapshotPolicy, async_runtime::watch::WatchReceiver};
 use parking_lot::Mutex;
 use tokio::{
@@ -41,7 +42,17 @@ use crate::{
     },
 };
 
-pub(super) async fn start(
+pub(super) fn start(
+    config: ClusterConfig,
+    local: LocalNode,
+    storage: MetadataStorage,
+    validator: Arc<dyn ConfigValidator>,
+    transport: Arc<dyn QuorumTransport>,
+) -> BoxFuture<'static, Result<Controller, StartError>> {
+    Box::pin(open_and_run(config, local, storage, validator, transport))
+}
+
+async fn open_and_run(
     config: ClusterConfig,
     local: LocalNode,
     storage: MetadataStorage,

@@ -6,6 +6,7 @@
 use std::{io, sync::Arc};
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use goatq_protocol::record::{BATCH_HEADER_LEN, Batch, Limits};
 
 use super::index::Entry;
@@ -333,13 +334,20 @@ impl<'a> Reader<'a> {
             sealed: true,
         };
         if segment.summary().is_none() {
-            view.summary = match self.verify(&mut view).await? {
-                Some(summary) => summary,
-                None => self.rebuild(&view).await?,
-            };
+            view.summary = self.verify_or_rebuild(&mut view).await?;
             segment.set_summary(Some(view.summary));
         }
         Ok(view)
+    }
+
+    /// Runs once per segment. The box keeps its code and state out of the future of every read.
+    fn verify_or_rebuild<'b>(&'b self, view: &'b mut View) -> BoxFuture<'b, Result<IndexSummary, ReadError>> {
+        Box::pin(async move {
+            match self.verify(view).await? {
+                Some(summary) => Ok(summary),
+                None => self.rebuild(view).await,
+            }
+        })
     }
 
     /// Returns the index summary, or `None` if the batches after the last entries contradict it.

@@ -1,6 +1,7 @@
 //! Sends share state requests to other brokers and maps their error codes. All but queue state uses Kafka's APIs.
 
 use bytestring::ByteString;
+use futures_util::future::BoxFuture;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::delete_share_group_state::{
     DeleteShareGroupStateRequest, DeleteStatePartition, DeleteStateTopic,
@@ -55,7 +56,16 @@ fn check(code: i16) -> Result<(), ShareStateError> {
 }
 
 /// Forwards a request to the broker believed to be the coordinator.
-pub(super) async fn forward(client: &InterBrokerClient, broker: i32, request: ShareRequest) -> ShareStateResult {
+pub(super) fn forward(
+    client: &InterBrokerClient,
+    broker: i32,
+    request: ShareRequest,
+) -> BoxFuture<'_, ShareStateResult> {
+    // Without the box, every caller compiles its own copy of all seven requests.
+    Box::pin(exchange(client, broker, request))
+}
+
+async fn exchange(client: &InterBrokerClient, broker: i32, request: ShareRequest) -> ShareStateResult {
     match request {
         ShareRequest::Initialize { key, state_epoch, start_offset } => {
             let partitions = vec![InitializeStatePartition { partition: key.partition, state_epoch, start_offset }];
