@@ -28,6 +28,7 @@ mod signals;
 mod table;
 mod topic;
 mod user;
+mod version;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -36,7 +37,7 @@ use clap::{Args, CommandFactory, Parser, Subcommand};
 
 /// A log broker that speaks the Kafka protocol.
 #[derive(Debug, Parser)]
-#[command(name = "goatq", version, about, args_conflicts_with_subcommands = true)]
+#[command(name = "goatq", version = version::text(), about, args_conflicts_with_subcommands = true)]
 struct Cli {
     #[command(subcommand)]
     command: Option<Command>,
@@ -110,7 +111,7 @@ enum Command {
         /// The shell that will load the script.
         shell: clap_complete::Shell,
     },
-    /// Print the version.
+    /// Print the version and the commit.
     Version,
 }
 
@@ -150,6 +151,14 @@ enum LogCommand {
         #[arg(long)]
         records: bool,
     },
+}
+
+/// As [`main`], in a binary that knows the commit that it was built from.
+pub fn main_at_commit(commit: Option<&'static str>) -> ExitCode {
+    if let Some(id) = commit {
+        version::set_commit(id);
+    }
+    main()
 }
 
 /// Parses and runs the command line, printing errors to standard error.
@@ -194,7 +203,7 @@ pub fn main() -> ExitCode {
             Ok(ExitCode::SUCCESS)
         }
         Some(Command::Version) => {
-            println!("goatq {}", env!("CARGO_PKG_VERSION"));
+            println!("goatq {}", version::text());
             Ok(ExitCode::SUCCESS)
         }
     };

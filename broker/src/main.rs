@@ -9,5 +9,5 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 fn main() -> ExitCode {
     // The allocator has disabled huge pages for the whole process.
     goatq_storage::io::give_huge_pages_on_request();
-    goatq_broker::cli::main()
+    goatq_broker::cli::main_at_commit(goatq_commit::commit!())
 }

@@ -2,7 +2,7 @@
 //!
 //! | level | adds |
 //! |---|---|
-//! | 1 | the formats of release a26beba |
+//! | 1 | the formats of release 0.1 |
 //! | 2 | the format level record, the removal history in snapshots, `.goatq-format` in log directories, mirrors |
 //! | 3 | annotations |
 //!
@@ -48,7 +48,7 @@ mod tests {
     use crate::replay::{ReplayError, replay};
 
     const TOPIC_ID: Uuid = Uuid::from_u128(500);
-    /// The last record type that release a26beba decodes.
+    /// The last record type that release 0.1 decodes.
     const LAST_BASE_TYPE: u16 = 13;
 
     fn replayed(records: impl IntoIterator<Item = MetadataRecord>) -> Result<MetadataImage, ReplayError> {

@@ -6,6 +6,8 @@ FROM rust:1.95-bookworm AS build
 RUN apt-get update && apt-get install -y --no-install-recommends cmake clang && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .
+# The build context has no .git. For `goatq version`, pass --build-arg SOURCE_COMMIT=$(git rev-parse HEAD).
+ARG SOURCE_COMMIT
 RUN cargo build --release --locked --bin goatq && mkdir -p /out/data && cp target/release/goatq /out/ && strip /out/goatq
 # Where compose files for Kafka mount their volumes. A new volume takes the owner and mode of its mount point.
 RUN cd /out && mkdir -p kafka/data bitnami/kafka/data tmp/kafka-logs tmp/kraft-combined-logs \

@@ -26,7 +26,7 @@ NAMESPACES = (f"test-{number}" for number in itertools.count())
 def nodes(tmp_path_factory):
     work = tmp_path_factory.mktemp("kubernetes")
     print(f"logs are in {work}")
-    binaries = {"goatq:0.1.0": os.environ["GOATQ"], "goatq:a26beba": os.environ["GOATQ_OLD"]}
+    binaries = {"goatq:0.3.0": os.environ["GOATQ"], "goatq:a26beba": os.environ["GOATQ_OLD"]}
     with ExitStack() as cleanup:
         yield Nodes(
             ControlPlane(work, cleanup), {name: build_image(work, name, path) for name, path in binaries.items()}
@@ -66,7 +66,7 @@ def wait_for_replicas_on(client, brokers):
 def test_secure_cluster_grows_shrinks_and_rolls(release):
     wait_until("the service account exists", lambda: release.kubectl("get", "serviceaccount/default"))
     with pytest.raises(CommandError, match="violates PodSecurity"):
-        release.kubectl("run", "unrestricted", "--image=goatq:0.1.0", "--dry-run=server")
+        release.kubectl("run", "unrestricted", "--image=goatq:0.3.0", "--dry-run=server")
     password = 'a "quoted", $(ODD) \\ password'
     secret = {"metadata": {"name": "billing-login"}, "stringData": {"password": password}}
     release.api.request("POST", f"/api/v1/namespaces/{release.namespace}/secrets", secret)

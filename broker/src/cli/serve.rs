@@ -10,7 +10,7 @@ use rand::rngs::SysRng;
 use tokio_util::sync::CancellationToken;
 
 use super::load::{Loaded, load};
-use super::{SettingsArgs, logging, signals};
+use super::{SettingsArgs, logging, signals, version};
 use crate::config::listener::SecurityProtocol;
 use crate::config::machine::Machine;
 use crate::config::{LiveConfig, Settings};
@@ -39,6 +39,7 @@ pub(super) fn run(args: &SettingsArgs) -> anyhow::Result<ExitCode> {
     }
     // Resolve the thread count before spawning any threads.
     let config = LiveConfig::new(settings.clone(), machine.clone())?;
+    tracing::info!(version = version::NUMBER, commit = version::commit(), "starting goatQ");
     // The spare threads sleep until num.network.threads is raised.
     let (workers, worker_threads) =
         Workers::start(config.max_network_threads()).context("failed to start the network threads")?;
@@ -133,7 +134,7 @@ fn client_options(security: SecurityProtocol) -> String {
 fn print_banner(node: &RunningNode) {
     let (shared, config) = (node.node(), node.node().config.current());
     let dirs: Vec<_> = config.log.dirs.iter().map(|dir| dir.display().to_string()).collect();
-    println!("goatq {}: node {} of cluster {}", env!("CARGO_PKG_VERSION"), shared.id(), shared.image().cluster_id);
+    println!("goatq {}: node {} of cluster {}", version::NUMBER, shared.id(), shared.image().cluster_id);
     for (name, address) in node.addresses() {
         println!("  kafka    {name}://{address}");
     }

@@ -37,7 +37,7 @@ impl Layout {
     }
 
     /// Returns the layout of a tiered manifest's pages. It differs from this one only for an unusual cluster id: release
-    /// 65933ad escaped a page's key twice, and stores and mixed clusters depend on that.
+    /// 0.2 escaped a page's key twice, and stores and mixed clusters depend on that.
     pub(crate) fn pages(&self) -> Self {
         Self { root: self.root.as_ref().replace(".segment", ".manifest").into() }
     }

@@ -37,7 +37,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("protocol/security", &["goatq-protocol"]),
     ("storage", &["goatq-protocol"]),
     ("controller", &["goatq-protocol", "goatq-storage"]),
-    ("broker", &["goatq-protocol", "goatq-security", "goatq-storage", "goatq-controller"]),
+    ("broker", &["goatq-protocol", "goatq-security", "goatq-storage", "goatq-controller", "goatq-commit"]),
     ("integration", &["goatq-protocol", "goatq-security", "goatq-controller", "goatq-launcher", "goatq-traffic"]),
     ("integration/differential", &["goatq-protocol", "goatq-launcher"]),
     ("integration/rust-launcher", &[]),

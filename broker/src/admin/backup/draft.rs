@@ -17,7 +17,7 @@ use super::{failed, new_id};
 use crate::admin::Result;
 use crate::objects::Key;
 
-/// Release 65933ad finds no manifest in this document, and so refuses to prune.
+/// Release 0.2 finds no manifest in this document, and so refuses to prune.
 #[derive(Serialize)]
 struct RootDocument<'a> {
     root: &'a Root,
