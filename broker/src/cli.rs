@@ -3,37 +3,21 @@
 //! With no subcommand it starts a node. The defaults need no config file: it listens on `127.0.0.1:9092` and stores
 //! data in `./goatq-data`.
 
-#[macro_use]
-mod output;
-
-mod acl;
-mod backup;
-mod cluster;
 mod config;
-mod connect;
 mod dev;
 mod dump;
-mod exit;
-mod group;
 mod load;
 mod logging;
-mod mirror;
-mod parse;
-mod progress;
-mod prompt;
-mod queue;
-mod quota;
+mod recover;
 mod serve;
-mod signals;
-mod table;
-mod topic;
-mod user;
 mod version;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, CommandFactory, Parser, Subcommand};
+use goatq_admin::commands::exit::format_error_chain;
+use goatq_admin::commands::{acl, backup, cluster, connect, group, mirror, output, queue, quota, signals, topic, user};
 
 /// A log broker that speaks the Kafka protocol.
 #[derive(Debug, Parser)]
@@ -99,7 +83,7 @@ enum Command {
     /// Inspect and manage a running cluster.
     Cluster {
         #[command(subcommand)]
-        command: cluster::ClusterCommand,
+        command: ClusterCommand,
     },
     /// Inspect log files.
     Log {
@@ -113,6 +97,14 @@ enum Command {
     },
     /// Print the version and the commit.
     Version,
+}
+
+#[derive(Debug, Subcommand)]
+enum ClusterCommand {
+    #[command(flatten)]
+    Remote(cluster::ClusterCommand),
+    /// Rebuild a lost metadata quorum from this stopped node. Takes the node's own configuration.
+    Recover(recover::Recover),
 }
 
 #[derive(Debug, Subcommand)]
@@ -187,7 +179,8 @@ pub fn main() -> ExitCode {
         Some(Command::Backup(arguments)) => backup::run(&arguments),
         Some(Command::Mirror(remote)) => remote.run(mirror::run),
         Some(Command::Quota(remote)) => remote.run(quota::run),
-        Some(Command::Cluster { command }) => cluster::run(&command),
+        Some(Command::Cluster { command: ClusterCommand::Remote(command) }) => cluster::run(&command),
+        Some(Command::Cluster { command: ClusterCommand::Recover(arguments) }) => recover::run(&arguments),
         Some(Command::Config { command: ConfigCommand::List { markdown: false } }) => config::explain(None),
         Some(Command::Config { command: ConfigCommand::List { markdown: true } }) => {
             config::print_markdown();
@@ -213,45 +206,12 @@ pub fn main() -> ExitCode {
     })
 }
 
-/// Formats an error and its causes, skipping causes the message already includes.
-fn format_error_chain(error: &anyhow::Error) -> String {
-    let mut text = String::new();
-    for cause in error.chain().map(ToString::to_string) {
-        if text.contains(&cause) {
-            continue;
-        }
-        if !text.is_empty() {
-            // Start a multi-line cause on its own line.
-            text.push_str(if cause.contains('\n') { ":\n" } else { ": " });
-        }
-        text.push_str(&cause);
-    }
-    text
-}
-
 #[cfg(test)]
 mod tests {
-    use anyhow::Context;
-
     use super::*;
 
     #[test]
     fn cli_definition_is_valid() {
         Cli::command().debug_assert();
-    }
-
-    #[test]
-    fn error_chain_omits_repeated_causes() {
-        #[derive(Debug, thiserror::Error)]
-        #[error("cannot open: {source}")]
-        struct Outer {
-            source: std::io::Error,
-        }
-        let error = || Outer { source: std::io::Error::other("no disk") };
-        assert_eq!(format_error_chain(&anyhow::Error::new(error())), "cannot open: no disk");
-        let with_context = Err::<(), _>(error()).context("start").unwrap_err();
-        assert_eq!(format_error_chain(&with_context), "start: cannot open: no disk");
-        let several = Err::<(), _>(anyhow::anyhow!("one\ntwo")).context("not usable").unwrap_err();
-        assert_eq!(format_error_chain(&several), "not usable:\none\ntwo");
     }
 }

@@ -1,12 +1,7 @@
-//! Paths of the last release, kept so that programs written against it still compile.
+//! What exists only so that programs written against a release still compile.
 //!
-//! Old names inside a module that still exists are `#[doc(hidden)]` items of that module.
+//! Old method names must stay in the crate of their type, which has a `compat` module for them.
 
-pub use crate::runtime::clock;
-pub use crate::runtime::purgatory;
-pub use crate::runtime::threads;
-pub use crate::server::assembly;
-pub use crate::server::http;
-pub use crate::telemetry::health;
-pub use crate::telemetry::loggers;
-pub use crate::telemetry::metrics;
+pub mod balance;
+pub mod pace;
+pub(crate) mod paths;

@@ -1,53 +1,25 @@
-//! The broker: network, APIs, partitions, replication and coordinators.
+//! A goatQ node, and the `goatq` command.
 //!
-//! Each module imports only those below it in this list.
-//!
-//! - [`cli`]: the `goatq` command.
-//! - [`server`]: starts and stops a node, and serves metrics and health over HTTP.
-//! - `admin`: administrative operations as a Kafka client, for the command line and the console.
-//! - [`api`]: one handler per Kafka API.
-//! - [`node`]: the state that handlers use.
-//! - `mirror`: copies of other clusters' topics.
-//! - `share`: share partitions and share sessions.
-//! - `coordinator`: the group, transaction and share coordinators.
-//! - `replica`: fetching from leaders, ISR changes, repair, moves, retention, compaction and uploads.
-//! - `cluster`: metadata, broker registration and connections to other nodes.
-//! - [`partition`]: local partitions and log directories.
-//! - `remote`: the part of a tiered partition that is in the object store.
-//! - [`fetch`]: fetch sessions and read planning.
-//! - [`net`]: listeners, connections and framing.
-//! - [`config`]: configuration keys, sources and typed views.
-//! - [`security`]: TLS, SASL, ACLs and quotas.
-//! - [`replication`]: the leader and follower state machines.
-//! - [`telemetry`]: metrics, log levels and health state.
-//! - `objects`: the object store client and formats, for tiered storage and backups.
-//! - [`runtime`]: threads, time and memory budgets.
-//!
-//! See `docs/architecture.md` for an overview.
+//! [`server::assembly::RunningNode`] starts a node inside a program, and [`cli::main`] runs the command line. The other
+//! modules re-export items of the internal crates, which `README.md` lists. See `docs/internals/architecture.md` for an
+//! overview.
 
-mod admin;
-pub mod api;
+// The `print!` family that does not panic on a closed pipe.
+#[macro_use]
+extern crate goatq_admin;
+
 pub mod cli;
-mod cluster;
 mod compat;
-pub mod config;
-pub(crate) mod coordinator;
-pub mod fetch;
-mod mirror;
-pub mod net;
-pub mod node;
-mod objects;
-pub mod partition;
-mod remote;
-mod replica;
-pub mod replication;
-pub mod runtime;
-pub mod security;
 pub mod server;
-pub(crate) mod share;
-pub mod telemetry;
+#[cfg(test)]
+mod tests;
 
+pub use compat::paths::{api, config, fetch, net, node, partition, replication, runtime, security, telemetry};
 #[doc(hidden)]
-pub use admin::backup::simulated::BackupCommand;
+pub use goatq_admin::backup::simulated::BackupCommand;
 #[doc(hidden)]
-pub use compat::*;
+pub use runtime::{clock, purgatory, threads};
+#[doc(hidden)]
+pub use server::{assembly, http};
+#[doc(hidden)]
+pub use telemetry::{health, loggers, metrics};

@@ -27,7 +27,7 @@ use crate::image::MetadataImage;
 
 mod rebalance;
 mod repair;
-mod schedule;
+pub(crate) mod schedule;
 mod settings;
 mod state;
 #[cfg(test)]

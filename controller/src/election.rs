@@ -342,19 +342,3 @@ mod tests;
 pub use self::ElectionType as Wanted;
 #[doc(hidden)]
 pub use self::RestartState as Returning;
-#[doc(hidden)]
-impl Reassigned {
-    pub fn back(partition: &PartitionImage) -> Self {
-        Self::cancelled(partition)
-    }
-}
-#[doc(hidden)]
-impl<'a> Change<'a> {
-    pub fn gone(self, replica: i32, alive: impl Fn(i32) -> bool) -> Self {
-        self.offline(replica, alive)
-    }
-
-    pub fn leads_anew(&self) -> bool {
-        self.bumps_leader_epoch()
-    }
-}

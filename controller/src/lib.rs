@@ -10,7 +10,7 @@
 //! - [`planted`]: defects that simulations must find.
 //!
 //! Everything except `raft` and `service` is pure: it does no I/O, spawns no tasks and takes time and randomness as
-//! arguments. `docs/controller.md` describes the design.
+//! arguments. `docs/internals/controller.md` describes the design.
 //!
 //! An `async fn` compiles in each crate that polls it. Large ones return or await a `BoxFuture`, so that they and
 //! openraft's generics compile once, in this crate.
@@ -18,6 +18,7 @@
 mod addresses;
 pub mod balance;
 pub mod clocks;
+mod compat;
 pub mod decide;
 pub mod election;
 pub mod entropy;

@@ -269,33 +269,3 @@ impl LostNodes {
 // Names of the last release.
 #[doc(hidden)]
 pub use self::HeartbeatOutcome as HeartbeatAnswer;
-#[doc(hidden)]
-impl BrokerHeartbeat {
-    pub fn directories_news(&self, broker: &BrokerImage) -> Option<ReportDirectories> {
-        self.directory_changes(broker)
-    }
-}
-#[doc(hidden)]
-impl BrokerSessions {
-    pub fn heard(&mut self, id: i32, epoch: i64, applied: i64, now: Duration) {
-        self.record_heartbeat(id, epoch, applied, now)
-    }
-
-    pub fn gave_up(&mut self, (id, epoch): (i32, i64), index: i64, local_applied: i64) -> Result<(), Vec<i32>> {
-        self.check_handover((id, epoch), index, local_applied)
-    }
-
-    pub fn next_end(&self) -> Option<Duration> {
-        self.next_expiry()
-    }
-}
-#[doc(hidden)]
-impl LostNodes {
-    pub fn heard(&mut self, id: i32) {
-        self.record_contact(id)
-    }
-
-    pub fn unheard(&self) -> impl Iterator<Item = i32> + '_ {
-        self.suspected()
-    }
-}

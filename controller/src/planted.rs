@@ -139,15 +139,3 @@ impl Planted {
         match self {}
     }
 }
-
-// Names of the last release.
-#[doc(hidden)]
-impl Planted {
-    pub fn cuts_to_high_watermark(self) -> bool {
-        self.truncates_to_high_watermark()
-    }
-
-    pub fn obeys_the_deposed(self) -> bool {
-        self.accepts_stale_controller()
-    }
-}

@@ -179,7 +179,7 @@ def test_promtool_objects_only_to_the_documented_names(cluster):
 
 def test_alerts_use_existing_metrics(cluster):
     assert "SUCCESS" in run("promtool", "check", "rules", ALERTS)
-    sources = "".join(path.read_text() for path in (CHART / "../broker/src").rglob("*.rs"))
+    sources = "".join(path.read_text() for path in (CHART / "../broker").glob("**/src/**/*.rs"))
     for name in re.findall(r"(\w+)\{job", ALERTS.read_text()):
         # This cluster has no TLS, no mirror and no backup.
         if name.startswith(("goatq_tls_", "goatq_mirror_", "goatq_backup_")):

@@ -6,7 +6,7 @@ macro_rules! error_codes {
     ($($(#[doc = $doc:literal])* $code:literal $variant:ident $name:literal $retriable:ident;)*) => {
         /// An error code of the protocol, -1 to 136.
         ///
-        /// `NONE` is the default. Only the handlers of `broker/src/api` translate errors into codes.
+        /// `NONE` is the default. Only the handlers of `broker/crates/api/src` translate errors into codes.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
         #[repr(i16)]
         pub enum ErrorCode {

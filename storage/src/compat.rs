@@ -1,6 +1,136 @@
-//! Paths of the last release, kept so that programs written against it still compile.
+//! Paths and method names of earlier releases, kept so that programs written against them still compile.
 //!
-//! Old names inside a module that still exists are `#[doc(hidden)]` items of that module.
+//! The old name of a type stays beside the type, because it must be in the same module.
+
+use std::io;
+use std::sync::Arc;
+
+use goatq_protocol::Uuid;
+
+use crate::commit::group_commit::GroupCommit;
+use crate::error::LogError;
+use crate::health::{DirHealth, Reserve};
+use crate::io::Space;
+use crate::io::direct::AlignedBuffer;
+use crate::io::sim::SimDisk;
+use crate::log::Log;
+use crate::log::recovery::repair::SegmentRepair;
+use crate::log_dir::error::LogDirError;
+use crate::log_dir::future::FutureLog;
+use crate::log_dir::{LogDir, LogRequest, OpenLogError};
 
 pub use crate::commit::group_commit;
 pub use crate::commit::journal;
+
+#[doc(hidden)]
+impl GroupCommit {
+    pub async fn write_late(&self) -> usize {
+        self.write_deferred().await
+    }
+
+    pub async fn turn(&self) -> usize {
+        self.commit_round().await
+    }
+}
+
+#[doc(hidden)]
+impl Reserve {
+    pub fn room(&self, space: Space, had_space: bool) -> bool {
+        self.leaves_space(space, had_space)
+    }
+}
+
+#[doc(hidden)]
+impl DirHealth {
+    pub fn give_up(&self, reason: &str) {
+        self.fail_until_restart(reason)
+    }
+
+    pub fn has_room(&self) -> bool {
+        self.has_space()
+    }
+
+    pub fn has_room_for(&self, bytes: u64) -> bool {
+        self.has_space_for(bytes)
+    }
+}
+
+#[doc(hidden)]
+impl AlignedBuffer {
+    pub fn room(&self) -> usize {
+        self.capacity()
+    }
+}
+
+#[doc(hidden)]
+impl SimDisk {
+    pub fn heal(&self) {
+        self.clear_faults()
+    }
+
+    pub fn planned(&self) -> usize {
+        self.pending_faults()
+    }
+
+    pub fn go_on(&self) {
+        self.resume()
+    }
+
+    pub fn set_hasty(&self, path_part: &str) {
+        self.set_early_ack(path_part)
+    }
+}
+
+#[doc(hidden)]
+impl Log {
+    pub fn is_written_late(&self) -> bool {
+        self.has_write_in_flight()
+    }
+
+    pub fn unproven_bytes(&self) -> u64 {
+        self.uncheckpointed_bytes()
+    }
+
+    pub fn heal(self: &Arc<Self>, base_offset: i64, now_ms: i64) -> Result<Option<SegmentRepair>, LogError> {
+        self.begin_repair(base_offset, now_ms)
+    }
+}
+
+#[doc(hidden)]
+impl LogDir {
+    pub fn lives(&self) -> &[Uuid] {
+        self.incarnations()
+    }
+
+    pub fn begin_life(&self, incarnation_id: Uuid) -> Result<(), LogDirError> {
+        self.record_incarnation(incarnation_id)
+    }
+
+    pub fn take_over(
+        &self,
+        future: &FutureLog,
+        moves: u64,
+        request: LogRequest,
+        now_ms: i64,
+    ) -> Result<Arc<Log>, OpenLogError> {
+        self.promote_future(future, moves, request, now_ms)
+    }
+
+    pub fn remember_arrivals(&self) -> io::Result<()> {
+        self.write_checkpoint_files()
+    }
+}
+
+#[doc(hidden)]
+impl LogDirError {
+    pub fn may_pass(&self) -> bool {
+        self.is_transient()
+    }
+}
+
+#[doc(hidden)]
+impl OpenLogError {
+    pub fn may_pass(&self) -> bool {
+        self.is_transient()
+    }
+}

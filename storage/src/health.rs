@@ -245,25 +245,3 @@ impl DirHealth {
         self.wake.notified().await;
     }
 }
-
-// Names of the last release.
-#[doc(hidden)]
-impl Reserve {
-    pub fn room(&self, space: Space, had_space: bool) -> bool {
-        self.leaves_space(space, had_space)
-    }
-}
-#[doc(hidden)]
-impl DirHealth {
-    pub fn give_up(&self, reason: &str) {
-        self.fail_until_restart(reason)
-    }
-
-    pub fn has_room(&self) -> bool {
-        self.has_space()
-    }
-
-    pub fn has_room_for(&self, bytes: u64) -> bool {
-        self.has_space_for(bytes)
-    }
-}

@@ -7,7 +7,7 @@
 //! - [`commit::journal`]: makes the small appends of many logs durable with one write.
 //! - [`log_dir`]: a directory of partition logs, with its lock, identity, health and checkpoints.
 //!
-//! See `docs/storage.md` for the byte formats, the crash model and the invariants.
+//! See `docs/internals/storage.md` for the byte formats, the crash model and the invariants.
 
 mod cache;
 pub mod commit;
@@ -21,6 +21,7 @@ pub mod log;
 pub mod log_dir;
 mod producer;
 mod segment;
+pub mod transaction;
 mod types;
 
 #[doc(hidden)]

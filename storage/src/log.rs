@@ -13,7 +13,7 @@ pub(crate) mod cleanup;
 mod epochs;
 mod files;
 mod read;
-mod recovery;
+pub(crate) mod recovery;
 pub(crate) mod resources;
 mod state;
 mod write;
@@ -408,9 +408,3 @@ impl Drop for Log {
 pub use self::CompactionPause as Uncompacted;
 #[doc(hidden)]
 pub use self::SegmentRepair as Healing;
-#[doc(hidden)]
-impl Log {
-    pub fn is_written_late(&self) -> bool {
-        self.has_write_in_flight()
-    }
-}

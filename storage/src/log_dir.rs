@@ -43,8 +43,8 @@ use crate::log::{Log, LogResources};
 mod backlog;
 mod clean_shutdown;
 mod deletion;
-mod error;
-mod future;
+pub(crate) mod error;
+pub(crate) mod future;
 mod incarnations;
 mod logs;
 mod meta_properties;
@@ -430,18 +430,6 @@ fn find_partitions(
     let mut found: Vec<FoundPartition> = found.into_iter().flatten().collect();
     found.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
     found
-}
-
-// Names of the last release.
-#[doc(hidden)]
-impl LogDir {
-    pub fn lives(&self) -> &[Uuid] {
-        self.incarnations()
-    }
-
-    pub fn begin_life(&self, incarnation_id: Uuid) -> Result<(), LogDirError> {
-        self.record_incarnation(incarnation_id)
-    }
 }
 
 #[doc(hidden)]

@@ -5,14 +5,14 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::bail;
+use goatq_config::describe::documentation;
+use goatq_config::key::{Key, Kind, Scope, Status, Valid};
+use goatq_config::settings::unknown::ZOOKEEPER;
+use goatq_config::validator::CLUSTER_WIDE_ONLY;
+use goatq_config::{overrides, table};
 
 use super::SettingsArgs;
 use super::load::{Loaded, diagnose, reject};
-use crate::config::describe::documentation;
-use crate::config::key::{Key, Kind, Scope, Status, Valid};
-use crate::config::settings::unknown::ZOOKEEPER;
-use crate::config::validator::CLUSTER_WIDE_ONLY;
-use crate::config::{overrides, table};
 use crate::server::assembly::dry_run;
 
 /// Validates the configuration and prints its errors or its settings.

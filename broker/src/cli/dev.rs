@@ -11,16 +11,17 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use clap::{Args, value_parser};
+use goatq_admin::commands::connect::ClientArgs;
+use goatq_admin::commands::parse;
+use goatq_admin::commands::progress::{POLL_INTERVAL, poll};
+use goatq_admin::commands::table::{Table, count};
+use goatq_runtime::clock::{Clock, SystemClock};
 use rustix::process::{Signal, getpid, kill_process};
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep};
 
-use super::connect::ClientArgs;
-use super::progress::{POLL_INTERVAL, poll};
-use super::table::{Table, count};
-use super::{SettingsArgs, parse, serve};
-use crate::runtime::clock::{Clock, SystemClock};
+use super::{SettingsArgs, serve};
 
 const CLUSTER_ID: &str = "goatq-dev-cluster-000w";
 const DEFAULT_PORT: u16 = 9092;

@@ -4,14 +4,14 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow, ensure};
+use goatq_config::check::list_items;
+use goatq_config::machine::Machine;
+use goatq_config::settings::sources::{Sources, mounted_file};
+use goatq_config::settings::{ConfigErrors, Entry, Origin, Problem, properties, yaml};
+use goatq_config::{LiveConfig, Settings};
 use goatq_security::providers;
 
 use super::SettingsArgs;
-use crate::config::check::list_items;
-use crate::config::machine::Machine;
-use crate::config::settings::sources::{Sources, mounted_file};
-use crate::config::settings::{ConfigErrors, Entry, Origin, Problem, properties, yaml};
-use crate::config::{LiveConfig, Settings};
 
 /// Settings, and any warnings about them.
 #[derive(Debug)]

@@ -5,21 +5,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use goatq_admin::commands::signals;
+use goatq_config::listener::SecurityProtocol;
+use goatq_config::machine::Machine;
+use goatq_config::{LiveConfig, Settings};
+use goatq_net::Transport;
+use goatq_runtime::clock::SystemClock;
+use goatq_runtime::telemetry::loggers::Loggers;
+use goatq_runtime::threads::offload::Offload;
+use goatq_runtime::threads::workers::Workers;
 use rand::TryRng;
 use rand::rngs::SysRng;
 use tokio_util::sync::CancellationToken;
 
 use super::load::{Loaded, load};
-use super::{SettingsArgs, logging, signals, version};
-use crate::config::listener::SecurityProtocol;
-use crate::config::machine::Machine;
-use crate::config::{LiveConfig, Settings};
-use crate::net::Transport;
-use crate::runtime::clock::SystemClock;
-use crate::runtime::threads::offload::Offload;
-use crate::runtime::threads::workers::Workers;
+use super::{SettingsArgs, logging, version};
 use crate::server::assembly::{NodeOptions, RunningNode};
-use crate::telemetry::loggers::Loggers;
 
 /// How long a signal waits for a step of the start that cannot be interrupted, such as the recovery of logs.
 const START_STEP_TIMEOUT: Duration = Duration::from_secs(10);

@@ -7,7 +7,7 @@ mod cluster;
 mod coordinators;
 mod descriptors;
 mod disks;
-mod dry_run;
+pub(crate) mod dry_run;
 pub mod error;
 mod format_marker;
 mod http;
@@ -32,23 +32,22 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use goatq_storage::log_dir::LogDir;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
-
-use crate::cluster::lifecycle::{Registration, controlled_shutdown};
-use crate::cluster::restarts::StopTurn;
-use crate::node::Node;
-use crate::objects::Bucket;
-use crate::partition::LastAppend;
-use crate::replica::tasks::high_watermarks::checkpoint;
-use crate::telemetry::health::{Health, Phase};
 pub(crate) use dry_run::dry_run;
 pub use error::StartError;
+use goatq_cluster::lifecycle::{Registration, controlled_shutdown};
+use goatq_cluster::replica::tasks::high_watermarks::checkpoint;
+use goatq_cluster::restarts::StopTurn;
+use goatq_node::Node;
+use goatq_objects::Bucket;
+use goatq_partition::LastAppend;
+use goatq_runtime::telemetry::health::{Health, Phase};
+use goatq_storage::log_dir::LogDir;
 use listeners::Servers;
 pub use recovery::recover_quorum;
 pub(crate) use recovery::recover_without;
 pub use start::NodeOptions;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
 /// How long shutdown waits for in-flight requests.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);

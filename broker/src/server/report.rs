@@ -5,11 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use goatq_controller::service::BrokerReport;
+use goatq_node::Node;
 use goatq_protocol::Uuid;
 use goatq_storage::log_dir::LogDir;
 use tokio_util::sync::CancellationToken;
-
-use crate::node::Node;
 
 /// Bounds on the report interval, which is otherwise half of `balancer.interval.ms`.
 const MAX_INTERVAL: Duration = Duration::from_secs(60);

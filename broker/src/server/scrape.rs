@@ -18,15 +18,14 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use goatq_controller::image::{MetadataImage, PartitionImage, TopicImage};
+use goatq_node::Node;
+use goatq_partition::Partition;
+use goatq_runtime::telemetry::metrics::encode::{Metric, shorten_label};
+use goatq_runtime::telemetry::metrics::lag::history::LagHistory;
+use goatq_runtime::telemetry::metrics::lag::{GroupSnapshot, GroupSource};
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
-
-use crate::node::Node;
-use crate::partition::Partition;
-use crate::telemetry::metrics::encode::{Metric, shorten_label};
-use crate::telemetry::metrics::lag::history::LagHistory;
-use crate::telemetry::metrics::lag::{GroupSnapshot, GroupSource};
 
 /// Maximum number of partitions with their own series; further ones count only toward the totals.
 const MAX_PARTITIONS: usize = 10_000;

@@ -118,17 +118,3 @@ impl BalanceSchedule {
     /// Maximum delay before the balancer reacts to a metadata change.
     pub const ACTIVE_INTERVAL: Duration = ACTIVE_INTERVAL;
 }
-
-// Names of the last release.
-#[doc(hidden)]
-impl BalanceSchedule {
-    pub fn look(&mut self, image: &MetadataImage, settings: &BalanceSettings, now: Duration) -> DueWork {
-        self.poll(image, settings, now)
-    }
-
-    pub fn wake(&self, settings: &BalanceSettings, now: Duration) -> Duration {
-        self.next_wakeup(settings, now)
-    }
-
-    pub const PACE: Duration = Self::ACTIVE_INTERVAL;
-}

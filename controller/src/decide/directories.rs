@@ -131,11 +131,3 @@ impl Command for AssignDirectories {
         Decision { records, response: Ok(()) }
     }
 }
-
-// Names of the last release.
-#[doc(hidden)]
-impl ReportDirectories {
-    pub fn is_news(&self, broker: &BrokerImage) -> bool {
-        self.differs_from(broker)
-    }
-}

@@ -73,11 +73,3 @@ impl Command for ReportLosses {
         Decision { records, response: Ok(()) }
     }
 }
-
-// Names of the last release.
-#[doc(hidden)]
-impl ShortReplica {
-    pub fn returning(&self) -> RestartState {
-        self.restart_state()
-    }
-}

@@ -1,6 +1,7 @@
 //! Annotations: small facts that features keep in the metadata, each under a subject and a key.
 //!
-//! docs/controller.md lists the subjects. The feature that owns a subject bounds its keys and removes obsolete ones.
+//! docs/internals/controller.md lists the subjects. The feature that owns a subject bounds its keys and removes
+//! obsolete ones.
 
 use super::ordered::OrderedMap;
 

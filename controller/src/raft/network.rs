@@ -376,9 +376,3 @@ impl RaftNetworkV2<MetadataRaft> for Peer {
 // Names of the last release.
 #[doc(hidden)]
 pub use self::CallResponse as CallAnswer;
-#[doc(hidden)]
-impl LeaderCall {
-    pub fn is_of_life(&self) -> bool {
-        self.is_heartbeat()
-    }
-}

@@ -68,7 +68,7 @@ impl LeaderRequest for LogDiverged {
              stops and keeps its data. Do not empty its log directories: they may hold the only copy of some records. To \
              join the running cluster with its partitions, move only __cluster_metadata-0 and .goatq-metadata from its \
              metadata.log.dir to a safe place, and start it. To continue from this node's history instead, see \
-             \"Diverged histories\" in docs/recovery.md"
+             \"Diverged histories\" in docs/operate/recovery.md"
         ))))
     }
 }

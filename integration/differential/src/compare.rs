@@ -1,4 +1,4 @@
-//! Compares two responses. `docs/kafka-differences.md` states these rules for readers; keep the two in step.
+//! Compares two responses. `docs/reference/kafka-differences.md` states these rules for readers; keep the two in step.
 
 use goatq_protocol::{ApiKey, ErrorCode};
 

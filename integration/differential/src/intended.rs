@@ -1,4 +1,4 @@
-//! The list of intended differences: the table rows of `docs/kafka-differences.md`.
+//! The list of intended differences: the table rows of `docs/reference/kafka-differences.md`.
 
 use std::ops::RangeInclusive;
 

@@ -1,8 +1,8 @@
 //! Differential testing: sends the same seeded request sequences to goatQ and Apache Kafka and compares the responses.
 //!
 //! A scenario is a function that draws requests from a [`Sequence`]. It sees only Kafka's responses and Kafka's ids;
-//! the sequence translates ids for goatQ and records every difference. `docs/kafka-differences.md` lists the intended
-//! ones.
+//! the sequence translates ids for goatQ and records every difference. `docs/reference/kafka-differences.md` lists the
+//! intended ones.
 
 #![allow(clippy::disallowed_methods, reason = "drives real processes in real time")]
 

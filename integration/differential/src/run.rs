@@ -24,7 +24,7 @@ const MAX_FAILURES: u32 = 20;
 const COVERAGE_REQUESTS: u64 = 50_000;
 
 /// Sends the same seeded request sequences to goatQ and Apache Kafka, and fails on any difference that
-/// docs/kafka-differences.md does not list.
+/// docs/reference/kafka-differences.md does not list.
 #[derive(Debug, clap::Parser)]
 pub struct Options {
     /// The goatQ binary to start, or the IP:PORT of a node that --keep left running.
@@ -183,7 +183,7 @@ impl Run {
         let unmatched: Vec<_> =
             self.intended.iter().map(|row| row.line).filter(|line| !report.matched_rows.contains(line)).collect();
         if options.scenario.is_empty() && !unmatched.is_empty() {
-            println!("\nnote: the differences on lines {unmatched:?} of docs/kafka-differences.md did not occur");
+            println!("\nnote: the differences on lines {unmatched:?} of kafka-differences.md did not occur");
         }
         let passed = report.findings() == 0 && never_sent.is_empty() && not_served.is_empty();
         println!(

@@ -110,7 +110,8 @@ fn generate_traffic(node: &Node) -> BaseConsumer {
 
 /// Starts a node with a TLS listener, an object store, a backup and a mirror of `source`, for their metrics.
 fn start_standby(source: &Node) -> Node {
-    let key_store = concat!("ssl.keystore.location=", env!("CARGO_MANIFEST_DIR"), "/../broker/testdata/localhost.pem");
+    let key_store =
+        concat!("ssl.keystore.location=", env!("CARGO_MANIFEST_DIR"), "/../broker/crates/net/testdata/localhost.pem");
     let node =
         Node::start_with_listener(Some("SSL://127.0.0.1:0"), &[key_store, "remote.log.storage.system.enable=true"])
             .unwrap();

@@ -37,7 +37,6 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("protocol/security", &["goatq-protocol"]),
     ("storage", &["goatq-protocol"]),
     ("controller", &["goatq-protocol", "goatq-storage"]),
-    ("broker", &["goatq-protocol", "goatq-security", "goatq-storage", "goatq-controller", "goatq-commit"]),
     ("integration", &["goatq-protocol", "goatq-security", "goatq-controller", "goatq-launcher", "goatq-traffic"]),
     ("integration/differential", &["goatq-protocol", "goatq-launcher"]),
     ("integration/rust-launcher", &[]),
@@ -46,6 +45,25 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("integration/traffic", &["goatq-protocol"]),
     ("perf", &["goatq-protocol", "goatq-security"]),
 ];
+
+/// The broker's crates, each with the others that it may use (broker/README.md). It may also use what those use.
+const BROKER_CRATES: &[(&str, &[&str])] = &[
+    ("commit", &[]),
+    ("runtime", &[]),
+    ("objects", &[]),
+    ("rpc", &["runtime"]),
+    ("auth", &["runtime"]),
+    ("config", &["auth", "objects"]),
+    ("net", &["config"]),
+    ("partition", &["config"]),
+    ("cluster", &["partition", "net", "rpc"]),
+    ("coordinator", &["config", "rpc"]),
+    ("node", &["cluster", "coordinator"]),
+    ("api", &["node"]),
+    ("admin", &["net", "rpc"]),
+    ("broker", &["api", "admin", "commit"]),
+];
+const MAX_BROKER_CRATE_LINES: usize = 20_000;
 
 /// Modules of pure logic: synchronous, with no clock, randomness, files, sockets or tasks.
 const PURE: &[&str] = &[
@@ -67,42 +85,22 @@ const PURE: &[&str] = &[
     "controller/src/readiness.rs",
     "controller/src/silence.rs",
     "controller/src/stops.rs",
-    "broker/src/coordinator/group/classic",
-    "broker/src/coordinator/group/classic.rs",
-    "broker/src/coordinator/group/consumer",
-    "broker/src/coordinator/group/consumer.rs",
-    "broker/src/coordinator/group/context.rs",
-    "broker/src/coordinator/group/error.rs",
-    "broker/src/coordinator/group/offsets.rs",
-    "broker/src/coordinator/group/records",
-    "broker/src/coordinator/group/records.rs",
-    "broker/src/coordinator/group/request",
-    "broker/src/coordinator/group/request.rs",
-    "broker/src/coordinator/group/rules.rs",
-    "broker/src/coordinator/group/shard",
-    "broker/src/coordinator/group/shard.rs",
-    "broker/src/coordinator/group/share",
-    "broker/src/coordinator/group/share.rs",
-    "broker/src/coordinator/group/state",
-    "broker/src/coordinator/group/state.rs",
-    "broker/src/coordinator/group/streams",
-    "broker/src/coordinator/group/streams.rs",
-    "broker/src/coordinator/group/uncommitted.rs",
-    "broker/src/fetch/session.rs",
-    "broker/src/fetch/planner.rs",
-    "broker/src/replica/fetcher/session.rs",
-    "broker/src/replica/tiering/ledger.rs",
-    "broker/src/replication",
-    "broker/src/share/scheduler",
-    "broker/src/mirror/boundary.rs",
-    "broker/src/mirror/cursor.rs",
-    "broker/src/admin/backup/cut.rs",
-    "broker/src/partition/validate.rs",
-    "broker/src/partition/queue/message_ids.rs",
-    "broker/src/cluster/probes/targets.rs",
-    "broker/src/cluster/quorum/backoff.rs",
-    "broker/src/cluster/quorum/identity.rs",
-    "broker/src/cluster/restarts/returns.rs",
+    "broker/crates/coordinator/src/group",
+    "broker/crates/partition/src/fetch/session.rs",
+    "broker/crates/partition/src/fetch/planner.rs",
+    "broker/crates/cluster/src/replica/fetcher/session.rs",
+    "broker/crates/cluster/src/replica/tiering/ledger.rs",
+    "broker/crates/partition/src/replication",
+    "broker/crates/node/src/share/scheduler",
+    "broker/crates/node/src/mirror/boundary.rs",
+    "broker/crates/node/src/mirror/cursor.rs",
+    "broker/crates/admin/src/admin/backup/cut.rs",
+    "broker/crates/partition/src/partition/validate.rs",
+    "broker/crates/partition/src/partition/queue/message_ids.rs",
+    "broker/crates/cluster/src/cluster/probes/targets.rs",
+    "broker/crates/cluster/src/cluster/quorum/backoff.rs",
+    "broker/crates/cluster/src/cluster/quorum/identity.rs",
+    "broker/crates/cluster/src/cluster/restarts/returns.rs",
 ];
 const IMPURE: &[&str] =
     &["tokio::", "std::fs::", "std::net::", "Instant::now", "SystemTime", "rand::", "std::thread", "std::env"];
@@ -113,12 +111,16 @@ const UNFINISHED: &[&str] = &["TODO", "FIXME", "XXX", "todo!(", "unimplemented!(
 
 /// The top-level modules of a crate, highest first. A module may import only those that follow it.
 const LAYERS: &[(&str, &str)] = &[
+    ("broker/src/", "main lib compat cli server"),
+    ("broker/crates/admin/src/", "lib commands admin"),
+    ("broker/crates/node/src/", "lib node mirror share coordinators"),
+    ("broker/crates/cluster/src/", "lib replica cluster"),
+    ("broker/crates/partition/src/", "lib compat partition remote fetch replication"),
+    ("broker/crates/runtime/src/", "lib compat telemetry runtime"),
     (
-        "broker/src/",
-        "main lib compat cli server admin api node mirror share coordinator replica cluster partition remote fetch \
-         net config security replication telemetry objects runtime",
+        "storage/src/",
+        "lib compat log_dir log commit producer segment cache transaction layout health io types config error",
     ),
-    ("storage/src/", "lib compat log_dir log commit producer segment cache layout health io types config error"),
 ];
 
 const THIS_FILE: &str = "integration/tidy/tests/tidy.rs";
@@ -203,6 +205,31 @@ fn crate_dependencies_point_one_way() {
         problems.extend(used.filter(|name| !allowed.contains(name)).map(|name| format!("{folder} uses {name}")));
     }
     assert_no_problems(problems, "dependencies that violate the crate order:");
+}
+
+fn may_use(user: &str, used: &str) -> bool {
+    let (_, direct) = BROKER_CRATES.iter().find(|(name, _)| *name == user).expect("a listed crate");
+    direct.iter().any(|name| *name == used || may_use(name, used))
+}
+
+/// The compiler checks imports against the manifests, and this test checks the manifests.
+#[test]
+fn broker_crates_are_layered_and_small() {
+    let folders = std::fs::read_dir(root().join("broker/crates")).unwrap();
+    assert_eq!(folders.count() + 1, BROKER_CRATES.len(), "list each crate in BROKER_CRATES");
+    let (sources, mut problems) = (sources(), Vec::new());
+    for (name, _) in BROKER_CRATES {
+        let folder = if *name == "broker" { "broker".to_owned() } else { format!("broker/crates/{name}") };
+        let manifest = std::fs::read_to_string(root().join(&folder).join("Cargo.toml")).unwrap();
+        let used = manifest.lines().filter_map(|line| line.strip_prefix("goatq-")?.split(['.', ' ', '=']).next());
+        let is_allowed =
+            |used: &str| ["protocol", "security", "storage", "controller"].contains(&used) || may_use(name, used);
+        problems.extend(used.filter(|used| !is_allowed(used)).map(|used| format!("{name} uses {used}")));
+        let own = sources.iter().filter(|(file, _)| file.starts_with(&format!("{folder}/src/")));
+        let lines: usize = own.map(|(_, text)| text.lines().count()).sum();
+        problems.extend((lines > MAX_BROKER_CRATE_LINES).then(|| format!("{name} has {lines} lines")));
+    }
+    assert_no_problems(problems, "crates that are too large or violate the order in broker/README.md:");
 }
 
 /// Returns the top-level modules that `code` names, in a file `depth` modules below the crate root.
@@ -360,7 +387,7 @@ fn unsafe_code_is_confined_and_explained() {
             let allowed =
                 ["uring", "syscall"].iter().any(|module| name.starts_with(&format!("storage/src/io/{module}")));
             let allowed = allowed || name == "protocol/security/src/sasl/gssapi/credential.rs";
-            let allowed = allowed || name == "broker/src/runtime/threads/sockets.rs";
+            let allowed = allowed || name == "broker/crates/runtime/src/runtime/threads/sockets.rs";
             if !allowed || !explained {
                 problems.push(format!("{name}:{}: {}", number + 1, line.trim()));
             }

@@ -123,14 +123,6 @@ impl Deref for AlignedBuffer {
     }
 }
 
-// Names of the last release.
-#[doc(hidden)]
-impl AlignedBuffer {
-    pub fn room(&self) -> usize {
-        self.capacity()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -614,23 +614,3 @@ impl Drop for SimLock {
         }
     }
 }
-
-// Names of the last release.
-#[doc(hidden)]
-impl SimDisk {
-    pub fn heal(&self) {
-        self.clear_faults()
-    }
-
-    pub fn planned(&self) -> usize {
-        self.pending_faults()
-    }
-
-    pub fn go_on(&self) {
-        self.resume()
-    }
-
-    pub fn set_hasty(&self, path_part: &str) {
-        self.set_early_ack(path_part)
-    }
-}

@@ -15,7 +15,7 @@ pub(super) mod checkpoint;
 pub(super) mod loss;
 pub(super) mod open;
 pub(super) mod recycled;
-pub(super) mod repair;
+pub(crate) mod repair;
 pub(super) mod replay;
 
 use std::{collections::BTreeMap, sync::Arc};

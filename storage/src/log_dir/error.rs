@@ -98,11 +98,3 @@ impl LogDirError {
         matches!(self, Self::Io { source, .. } if is_resource_exhausted(source))
     }
 }
-
-// Names of the last release.
-#[doc(hidden)]
-impl LogDirError {
-    pub fn may_pass(&self) -> bool {
-        self.is_transient()
-    }
-}

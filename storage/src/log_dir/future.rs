@@ -151,21 +151,3 @@ impl LogDir {
         self.checkpoints.write()
     }
 }
-
-// Names of the last release.
-#[doc(hidden)]
-impl LogDir {
-    pub fn take_over(
-        &self,
-        future: &FutureLog,
-        moves: u64,
-        request: LogRequest,
-        now_ms: i64,
-    ) -> Result<Arc<Log>, OpenLogError> {
-        self.promote_future(future, moves, request, now_ms)
-    }
-
-    pub fn remember_arrivals(&self) -> io::Result<()> {
-        self.write_checkpoint_files()
-    }
-}

@@ -450,11 +450,3 @@ fn moved_starts(logs: &[Arc<Log>]) -> Vec<(Arc<Log>, i64)> {
     let moved = logs.iter().filter(|log| log.saved_start_offset() < log.log_start_offset());
     moved.map(|log| (log.clone(), log.log_start_offset())).collect()
 }
-
-// Names of the last release.
-#[doc(hidden)]
-impl OpenLogError {
-    pub fn may_pass(&self) -> bool {
-        self.is_transient()
-    }
-}

@@ -7,14 +7,14 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use goatq_runtime::clock::{Clock, SystemClock};
+use goatq_runtime::telemetry::loggers::targets::logger_of;
 use parking_lot::Mutex;
 use tracing::callsite::Identifier;
 use tracing::{Event, Level, Metadata, Subscriber};
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
-
-use crate::runtime::clock::{Clock, SystemClock};
 
 /// A statement may log this many lines at once, and then one per [`LINE_INTERVAL`].
 const BURST_LINES: u32 = 200;
@@ -93,7 +93,7 @@ fn report(statements: &Mutex<Statements>) {
         all.map(|(statement, allowance)| (*statement, std::mem::take(&mut allowance.suppressed))).collect()
     };
     for (statement, suppressed) in counts.into_iter().filter(|(_, suppressed)| *suppressed > 0) {
-        let (logger, line) = (statement.target(), statement.line());
+        let (logger, line) = (logger_of(statement.target()), statement.line());
         tracing::warn!(logger, line, suppressed, "suppressed lines of a log statement that repeats too often");
     }
 }

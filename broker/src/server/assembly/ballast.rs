@@ -8,12 +8,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use goatq_config::BrokerConfig;
+use goatq_runtime::threads::offload::Offload;
 use goatq_storage::health::Reserve;
 use goatq_storage::io::{Disk, OpenMode, Space};
 use goatq_storage::log_dir::LogDir;
-
-use crate::config::BrokerConfig;
-use crate::runtime::threads::offload::Offload;
 
 const FILE_NAME: &str = ".goatq-ballast";
 /// The journal holds up to this much that a replay must write to the segments.

@@ -3,25 +3,25 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use goatq_cluster::inter_broker::InterBrokerClient;
+use goatq_cluster::lost::LostBrokers;
+use goatq_cluster::metadata::applied::AppliedMetadata;
+use goatq_config::group::streams::StreamsSettings;
 use goatq_controller::Controller;
+use goatq_node::coordinators::group::{GroupCoordinator, GroupParts};
+use goatq_node::coordinators::placement;
+use goatq_node::coordinators::producer_ids::ProducerIds;
+use goatq_node::coordinators::share::{ShareCoordinator, ShareParts};
+use goatq_node::coordinators::txn::markers::Markers;
+use goatq_node::coordinators::txn::{TxnCoordinator, TxnParts};
+use goatq_node::share::dead_letters::DeadLetters;
+use goatq_node::share::{Shares, SharesParts};
+use goatq_partition::PartitionRegistry;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
 use super::replication;
 use super::start::StartupContext;
-use crate::cluster::inter_broker::InterBrokerClient;
-use crate::cluster::lost::LostBrokers;
-use crate::cluster::metadata::applied::AppliedMetadata;
-use crate::config::group::streams::StreamsSettings;
-use crate::coordinator::group::{GroupCoordinator, GroupParts};
-use crate::coordinator::placement;
-use crate::coordinator::producer_ids::ProducerIds;
-use crate::coordinator::share::{ShareCoordinator, ShareParts};
-use crate::coordinator::txn::markers::Markers;
-use crate::coordinator::txn::{TxnCoordinator, TxnParts};
-use crate::partition::PartitionRegistry;
-use crate::share::dead_letters::DeadLetters;
-use crate::share::{Shares, SharesParts};
 
 /// How long a transaction marker may take to commit before the sender gets a timeout.
 const MARKER_TIMEOUT: Duration = Duration::from_secs(5);

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use goatq_runtime::telemetry::health::Problem;
+use goatq_runtime::threads::offload::Offload;
 use goatq_storage::io::is_resource_exhausted;
 
 use super::start::StartupContext;
-use crate::runtime::threads::offload::Offload;
 use crate::server::scrape::process::{max_files, open_files};
-use crate::telemetry::health::Problem;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 /// The share of the limit above which the problem begins, as in the alert `GoatQFileDescriptorsLow`.

@@ -3,18 +3,18 @@
 
 use std::sync::Arc;
 
+use goatq_cluster::replica::resign::Resigner;
+use goatq_cluster::replica::stall::{SAMPLE_INTERVAL, StallWatch};
+use goatq_node::Node;
+use goatq_runtime::telemetry::health::Problem;
+use goatq_runtime::threads::background::Background;
+use goatq_runtime::threads::offload::Offload;
+use goatq_runtime::threads::workers::Workers;
 use goatq_storage::log_dir::LogDir;
 
 use super::ballast;
 use super::start::StartupContext;
 use super::storage::OpenDirs;
-use crate::node::Node;
-use crate::replica::resign::Resigner;
-use crate::replica::stall::{SAMPLE_INTERVAL, StallWatch};
-use crate::runtime::threads::background::Background;
-use crate::runtime::threads::offload::Offload;
-use crate::runtime::threads::workers::Workers;
-use crate::telemetry::health::Problem;
 
 /// Starts watching, and returns the thread that does it.
 pub(super) fn start(starting: &StartupContext, dirs: &OpenDirs, workers: &Arc<Workers>) -> Background {

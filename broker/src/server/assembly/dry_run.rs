@@ -5,14 +5,14 @@ use std::io;
 use std::net::{ToSocketAddrs, UdpSocket};
 use std::path::Path;
 
+use goatq_auth::tls::TlsError;
+use goatq_config::LiveConfig;
+use goatq_config::settings::Problem;
+use goatq_net::certificates;
 use rustix::fs::{Access, access};
 
 use super::preflight;
 use super::storage::configured_or_known_cluster;
-use crate::config::LiveConfig;
-use crate::config::settings::Problem;
-use crate::net::certificates;
-use crate::security::tls::TlsError;
 
 /// Returns the reasons why a node with this configuration would not start on this host. Blocks.
 pub(crate) fn dry_run(live: LiveConfig) -> Vec<Problem> {

@@ -2,16 +2,15 @@
 
 use std::io;
 
+use goatq_auth::tls::TlsError;
+use goatq_cluster::lifecycle::RegisterFailure;
+use goatq_config::settings::ConfigErrors;
 use goatq_controller::decide::brokers::RegisterBrokerError;
 use goatq_controller::raft::admission::Refusal;
 use goatq_controller::service::SubmitError;
+use goatq_net::server::BindError;
 use goatq_protocol::Uuid;
 use goatq_storage::log_dir::LogDirError;
-
-use crate::cluster::lifecycle::RegisterFailure;
-use crate::config::settings::ConfigErrors;
-use crate::net::server::BindError;
-use crate::security::tls::TlsError;
 
 /// The reason a node failed to start.
 #[derive(Debug, thiserror::Error)]

@@ -7,11 +7,10 @@ use std::sync::Arc;
 
 use goatq_controller::format::{BASE_FORMAT_LEVEL, check_supported};
 use goatq_controller::image::SharedImage;
+use goatq_runtime::threads::offload::Offload;
 use goatq_storage::io::{Disk, read_small_file, replace_file};
 use goatq_storage::log_dir::LogDir;
 use tokio::sync::watch;
-
-use crate::runtime::threads::offload::Offload;
 
 const FILE_NAME: &str = ".goatq-format";
 const MAX_BYTES: usize = 64;

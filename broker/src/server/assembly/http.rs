@@ -4,22 +4,22 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use goatq_cluster::inter_broker::InterBrokerClient;
+use goatq_cluster::lost::LostBrokers;
+use goatq_config::http::{HTTP_LISTENER, HttpConfig};
+use goatq_node::Node;
+use goatq_runtime::telemetry::health::Health;
+use goatq_runtime::telemetry::metrics::activity::{INTERVAL_MS, Reading};
+use goatq_runtime::threads::background::Background;
+use goatq_runtime::threads::offload::Offload;
 use tokio_util::sync::CancellationToken;
 
 use super::error::StartError;
 use super::replication::peers;
 use super::start::StartupContext;
-use crate::cluster::inter_broker::InterBrokerClient;
-use crate::cluster::lost::LostBrokers;
-use crate::config::http::{HTTP_LISTENER, HttpConfig};
-use crate::node::Node;
-use crate::runtime::threads::background::Background;
-use crate::runtime::threads::offload::Offload;
 use crate::server::console::Console;
 use crate::server::http::login::Authenticator;
 use crate::server::http::{Access, HttpServer, HttpState, NodeServices};
-use crate::telemetry::health::Health;
-use crate::telemetry::metrics::activity::{INTERVAL_MS, Reading};
 
 /// How long a broker may work on a forwarded request.
 const FORWARD_WAIT: Duration = Duration::from_secs(30);

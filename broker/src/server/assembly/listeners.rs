@@ -5,20 +5,21 @@ use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::Arc;
 
+use goatq_api::Dispatcher;
+use goatq_config::BrokerConfig;
+use goatq_config::listener::Listener;
+use goatq_net::handshakes::Handshakes;
+use goatq_net::policy::ListenerPolicy;
+use goatq_net::server::{BoundListeners, ListenerSecurity, Server};
+use goatq_node::Node;
+use goatq_runtime::telemetry::metrics::idle::IdleCollector;
+use goatq_runtime::threads::workers::Workers;
+
 use super::cluster::PeerServers;
 use super::error::StartError;
 use super::network::{limits, net_config, sockets};
 use super::start::StartupContext;
-use crate::api::Dispatcher;
-use crate::config::BrokerConfig;
-use crate::config::listener::Listener;
-use crate::net::handshakes::Handshakes;
-use crate::net::policy::ListenerPolicy;
-use crate::net::server::{BoundListeners, ListenerSecurity, Server};
-use crate::node::Node;
-use crate::runtime::threads::workers::Workers;
 use crate::server::scrape::leaders::LeaderWatermarks;
-use crate::telemetry::metrics::idle::IdleCollector;
 
 fn resolve(listener: &Listener) -> Result<SocketAddr, StartError> {
     let host = if listener.host.is_empty() { "::" } else { &listener.host };

@@ -2,19 +2,19 @@
 
 use std::sync::Arc;
 
+use goatq_auth::owners::Owners;
+use goatq_cluster::auto_create::AutoCreate;
+use goatq_cluster::inter_broker::InterBrokerClient;
+use goatq_cluster::lost::LostBrokers;
+use goatq_cluster::metadata::applied::AppliedMetadata;
 use goatq_controller::Controller;
+use goatq_node::coordinators::group::GroupCoordinator;
+use goatq_node::mirror::{Links, Mirrors, PEER_WAIT};
+use goatq_partition::PartitionRegistry;
+use goatq_partition::directories::Directories;
 
 use super::replication;
 use super::start::StartupContext;
-use crate::cluster::auto_create::AutoCreate;
-use crate::cluster::inter_broker::InterBrokerClient;
-use crate::cluster::lost::LostBrokers;
-use crate::cluster::metadata::applied::AppliedMetadata;
-use crate::coordinator::group::GroupCoordinator;
-use crate::mirror::{Links, Mirrors, PEER_WAIT};
-use crate::partition::PartitionRegistry;
-use crate::partition::directories::Directories;
-use crate::security::owners::Owners;
 
 pub(super) fn start(
     starting: &StartupContext,

@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use crate::config::LiveConfig;
-use crate::config::broker::NetworkConfig;
-use crate::net::connection::ConnectionConfig;
-use crate::net::deadlines::DeadlineConfig;
-use crate::net::limits::LimitConfig;
-use crate::net::server::NetConfig;
-use crate::net::transport::SocketConfig;
-use crate::runtime::budget::MemoryBudget;
-use crate::security::quotas::ClientQuotas;
+use goatq_auth::quotas::ClientQuotas;
+use goatq_config::LiveConfig;
+use goatq_config::broker::NetworkConfig;
+use goatq_net::connection::ConnectionConfig;
+use goatq_net::deadlines::DeadlineConfig;
+use goatq_net::limits::LimitConfig;
+use goatq_net::server::NetConfig;
+use goatq_net::transport::SocketConfig;
+use goatq_runtime::budget::MemoryBudget;
 
 /// Returns the connection limits, all of which can be updated dynamically.
 pub(super) fn limits(config: &NetworkConfig) -> LimitConfig {

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use goatq_config::BrokerConfig;
 use goatq_controller::raft::quorum_state::FILE_NAME as QUORUM_STATE;
 use goatq_storage::io::{Disk, Entry};
 use goatq_storage::log_dir::{CLUSTER_METADATA_DIR, LogDir, LogDirError, parse_partition_dir};
@@ -13,7 +14,6 @@ use goatq_storage::log_dir::{CLUSTER_METADATA_DIR, LogDir, LogDirError, parse_pa
 use super::error::StartError;
 use super::format_marker;
 use super::storage::{configured_or_known_cluster, is_disk_failure, paths};
-use crate::config::BrokerConfig;
 
 /// Every directory that a goatQ node has used holds a file with this prefix.
 const OWN_FILE_PREFIX: &str = ".goatq-";
@@ -101,7 +101,7 @@ fn check_not_kafkas(disk: &dyn Disk, config: &BrokerConfig) -> Result<(), String
         Some(dir) => Err(format!(
             "{} looks like a data directory of Apache Kafka, whose metadata goatQ cannot read. Nothing in it was changed. \
              Start goatQ on empty directories, and copy the running Kafka cluster with `goatq mirror`, which keeps \
-             offsets: see docs/migration.md",
+             offsets: see docs/start/migration.md",
             dir.path.display()
         )),
         None => Ok(()),

@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
+use goatq_auth::owners::Owners;
+use goatq_cluster::auto_create::AutoCreate;
+use goatq_cluster::inter_broker::InterBrokerClient;
+use goatq_cluster::lost::LostBrokers;
+use goatq_cluster::metadata::applied::AppliedMetadata;
 use goatq_controller::Controller;
+use goatq_node::share::dead_letters::{COMMIT_TIMEOUT, DeadLetterParts, DeadLetters};
+use goatq_partition::PartitionRegistry;
 
 use super::replication;
 use super::start::StartupContext;
-use crate::cluster::auto_create::AutoCreate;
-use crate::cluster::inter_broker::InterBrokerClient;
-use crate::cluster::lost::LostBrokers;
-use crate::cluster::metadata::applied::AppliedMetadata;
-use crate::partition::PartitionRegistry;
-use crate::security::owners::Owners;
-use crate::share::dead_letters::{COMMIT_TIMEOUT, DeadLetterParts, DeadLetters};
 
 pub(super) fn dead_letters(
     starting: &StartupContext,

@@ -5,10 +5,15 @@ use std::fmt::Write;
 use std::sync::Arc;
 
 use anyhow::{Context, bail, ensure};
+use goatq_cluster::dialer::NodeDialer;
+use goatq_cluster::quorum::transport::Peers;
+use goatq_config::LiveConfig;
 use goatq_controller::entropy::Entropy;
 use goatq_controller::image::{ConfigResource, MetadataImage};
 use goatq_controller::recovery::{LocalReplica, PartitionOutcome, PeerState, RecoveryPlan, Survivor};
+use goatq_partition::directories::recovery_thread_count;
 use goatq_protocol::Uuid;
+use goatq_runtime::threads::commit::run_commits;
 use goatq_storage::commit::group_commit::NoListener;
 use goatq_storage::log_dir::{CLUSTER_METADATA_DIR, LastShutdown, LogRequest};
 use tokio_util::task::TaskTracker;
@@ -16,11 +21,6 @@ use tokio_util::task::TaskTracker;
 use super::cluster::{cluster_config, identity, metadata_storage};
 use super::storage::{OpenDirs, open_dirs};
 use super::{NodeOptions, preflight};
-use crate::cluster::dialer::NodeDialer;
-use crate::cluster::quorum::transport::Peers;
-use crate::config::LiveConfig;
-use crate::partition::directories::recovery_thread_count;
-use crate::runtime::threads::commit::run_commits;
 
 type LocalReplicas = BTreeMap<(Uuid, i32), LocalReplica>;
 
@@ -166,7 +166,7 @@ fn check_silent_brokers(survivor: &Survivor, peers: &BTreeMap<i32, PeerState>, a
         silent.is_empty(),
         "broker {silent} does not respond and may have newer metadata than this node, whose log ends at offset {}. The \
          recovered cluster would refuse such a broker. Start it and repeat this command. If it is lost or cannot be \
-         probed, see docs/recovery.md and add --without {silent}",
+         probed, see docs/operate/recovery.md and add --without {silent}",
         survivor.log_end().1
     );
     Ok(())

@@ -3,27 +3,27 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use goatq_cluster::dialer::NodeDialer;
+use goatq_cluster::lost::LostBrokers;
+use goatq_cluster::metadata::applied::AppliedMetadata;
+use goatq_cluster::peers::{PeerConfig, Peers, TcpPeers};
+use goatq_cluster::replica::fetcher::{FetcherConfig, FetcherParts, ReplicaFetchers};
+use goatq_cluster::replica::in_sync::IsrUpdater;
+use goatq_cluster::replica::moves::Mover;
+use goatq_cluster::replica::repair::SegmentRepairer;
+use goatq_cluster::{fencing, probes};
+use goatq_config::{BrokerConfig, LiveConfig};
 use goatq_controller::decide::directories::PlacedReplica;
 use goatq_controller::entropy::Entropy;
+use goatq_node::Node;
+use goatq_partition::{Corruption, PartitionContext, PartitionProposal};
+use goatq_runtime::threads::workers::Workers;
+use goatq_runtime::throttle::Throttles;
 use parking_lot::Mutex;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
 use tokio_util::sync::CancellationToken;
 
 use super::start::StartupContext;
-use crate::cluster::dialer::NodeDialer;
-use crate::cluster::lost::LostBrokers;
-use crate::cluster::metadata::applied::AppliedMetadata;
-use crate::cluster::peers::{PeerConfig, Peers, TcpPeers};
-use crate::cluster::{fencing, probes};
-use crate::config::{BrokerConfig, LiveConfig};
-use crate::node::Node;
-use crate::partition::{Corruption, PartitionContext, PartitionProposal};
-use crate::replica::fetcher::{FetcherConfig, FetcherParts, ReplicaFetchers};
-use crate::replica::in_sync::IsrUpdater;
-use crate::replica::moves::Mover;
-use crate::replica::repair::SegmentRepairer;
-use crate::replication::throttle::Throttles;
-use crate::runtime::threads::workers::Workers;
 
 /// How long a leader may stay silent beyond the requested wait before the connection is replaced. After an outage, TCP
 /// backoff can stall an old connection for as long again, whereas a new one sends immediately. A longer

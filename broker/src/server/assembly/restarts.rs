@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
+use goatq_cluster::restarts::{StopTurn, hold_readiness};
 use goatq_controller::Controller;
+use goatq_node::Node;
+use goatq_runtime::telemetry::health::Phase;
 use goatq_storage::log_dir::LastShutdown;
 
 use super::cluster::PeerServers;
 use super::start::StartupContext;
 use super::storage::OpenDirs;
-use crate::cluster::restarts::{StopTurn, hold_readiness};
-use crate::node::Node;
-use crate::telemetry::health::Phase;
 
 /// Must run before the node enters [`Phase::Serving`]. Returns the wait for a turn to stop, if the broker has one.
 pub(super) fn start(starting: &StartupContext, node: &Node) -> Option<StopTurn> {

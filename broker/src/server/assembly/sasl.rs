@@ -5,22 +5,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aws_lc_rs::digest;
+use goatq_auth::Secret;
+use goatq_auth::scram::{Credential, Hash};
+use goatq_auth::users::{Users, resource, store_credential};
+use goatq_config::LiveConfig;
+use goatq_config::settings::{ConfigErrors, Problem};
 use goatq_controller::decide::configs::IncrementalAlterConfigs;
 use goatq_controller::decide::tokens::RemoveExpiredTokens;
 use goatq_controller::service::SubmitError;
+use goatq_node::Node;
+use goatq_runtime::telemetry::health::Phase;
+use goatq_runtime::threads::offload::Offload;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
 use super::error::StartError;
 use super::start::StartupContext;
-use crate::config::LiveConfig;
-use crate::config::settings::{ConfigErrors, Problem};
-use crate::node::Node;
-use crate::runtime::threads::offload::Offload;
-use crate::security::Secret;
-use crate::security::scram::{Credential, Hash};
-use crate::security::users::{Users, resource, store_credential};
-use crate::telemetry::health::Phase;
 
 /// The pause between two attempts to create a user. Each attempt also backs off within itself.
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);

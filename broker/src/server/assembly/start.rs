@@ -7,11 +7,50 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use goatq_auth::audit::AuditLog;
+use goatq_auth::authorizer::Authorizer;
+use goatq_auth::quotas::ClientQuotas;
+use goatq_cluster::auto_create::AutoCreate;
+use goatq_cluster::clocks::{self, ClockMetrics};
+use goatq_cluster::dialer::NodeDialer;
+use goatq_cluster::lifecycle::{
+    DetectedLoss, Registration, catch_up, clear_loss_markers, drain_losses, report_directories, report_later_losses,
+    report_losses, send_heartbeats, wait_unfenced,
+};
+use goatq_cluster::lost::LostBrokers;
+use goatq_cluster::metadata::applied::AppliedMetadata;
+use goatq_cluster::metadata::apply::{Applier, ApplyParts};
+use goatq_cluster::replica::tasks::{self, TaskParts};
+use goatq_cluster::unclean_election::UncleanElections;
+use goatq_config::machine::Machine;
+use goatq_config::settings::{ConfigErrors, Settings};
+use goatq_config::{BrokerConfig, LiveConfig};
 use goatq_controller::Controller;
 use goatq_controller::decide::directories::PlacedReplica;
 use goatq_controller::entropy::Entropy;
 use goatq_controller::image::SharedImage;
 use goatq_controller::planted::Planted;
+use goatq_net::Transport;
+use goatq_net::certificates::Certificates;
+use goatq_net::sasl::SaslServer;
+use goatq_node::Node;
+use goatq_objects::Bucket;
+use goatq_partition::directories::{Directories, recovery_thread_count};
+use goatq_partition::fetch::session::SessionConfig;
+use goatq_partition::fetch::{FetchLimits, FetchState};
+use goatq_partition::remote::RemoteStore;
+use goatq_partition::{Corruption, PartitionProposal, PartitionRegistry};
+use goatq_runtime::clock::Clock;
+use goatq_runtime::clock::checked::CheckedClock;
+use goatq_runtime::purgatory::Purgatory;
+use goatq_runtime::telemetry::health::{Health, Phase};
+use goatq_runtime::telemetry::loggers::Loggers;
+use goatq_runtime::telemetry::metrics::Metrics;
+use goatq_runtime::threads::background::Background;
+use goatq_runtime::threads::commit::run_commits;
+use goatq_runtime::threads::offload::Offload;
+use goatq_runtime::threads::workers::Workers;
+use goatq_runtime::throttle::Throttles;
 use goatq_storage::io::Disk;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -19,58 +58,16 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::RunningNode;
 use super::cluster::{join, registration as registration_of, serve_peers, start_controller};
 use super::coordinators::{self, Coordinators};
 use super::error::StartError;
 use super::http::start_http;
 use super::listeners::{Addresses, bind, serve};
 use super::network::client_quotas;
-use super::sasl;
 use super::storage::{OpenDirs, configured_or_known_cluster, open_dirs};
-use super::{format_marker, preflight, replication, restarts};
-use crate::cluster::auto_create::AutoCreate;
-use crate::cluster::clocks::{self, ClockMetrics};
-use crate::cluster::dialer::NodeDialer;
-use crate::cluster::lifecycle::{
-    DetectedLoss, Registration, catch_up, clear_loss_markers, drain_losses, report_directories, report_later_losses,
-    report_losses, send_heartbeats, wait_unfenced,
-};
-use crate::cluster::lost::LostBrokers;
-use crate::cluster::metadata::applied::AppliedMetadata;
-use crate::cluster::metadata::apply::{Applier, ApplyParts};
-use crate::cluster::unclean_election::UncleanElections;
-use crate::config::machine::Machine;
-use crate::config::settings::{ConfigErrors, Settings};
-use crate::config::{BrokerConfig, LiveConfig};
-use crate::fetch::session::SessionConfig;
-use crate::fetch::{FetchLimits, FetchState};
-use crate::net::Transport;
-use crate::net::certificates::Certificates;
-use crate::net::sasl::SaslServer;
-use crate::node::Node;
-use crate::objects::Bucket;
-use crate::partition::directories::{Directories, recovery_thread_count};
-use crate::partition::{Corruption, PartitionProposal, PartitionRegistry};
-use crate::remote::RemoteStore;
-use crate::replica::tasks;
-use crate::replica::tasks::TaskParts;
-use crate::replication::throttle::Throttles;
-use crate::runtime::clock::Clock;
-use crate::runtime::clock::checked::CheckedClock;
-use crate::runtime::purgatory::Purgatory;
-use crate::runtime::threads::background::Background;
-use crate::runtime::threads::commit::run_commits;
-use crate::runtime::threads::offload::Offload;
-use crate::runtime::threads::workers::Workers;
-use crate::security::audit::AuditLog;
-use crate::security::authorizer::Authorizer;
-use crate::security::quotas::ClientQuotas;
+use super::{RunningNode, format_marker, preflight, replication, restarts, sasl};
 use crate::server::report;
 use crate::server::scrape::StateCollector;
-use crate::telemetry::health::{Health, Phase};
-use crate::telemetry::loggers::Loggers;
-use crate::telemetry::metrics::Metrics;
 
 /// Maximum number of producer and coordinator writes waiting for commit at once.
 const MAX_COMMIT_WAITERS: usize = 1_000_000;

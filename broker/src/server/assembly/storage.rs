@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use goatq_config::BrokerConfig;
 use goatq_controller::decide::brokers::IncarnationHistory;
 use goatq_controller::entropy::Entropy;
 use goatq_storage::commit::journal::JournalLimits;
@@ -10,8 +11,6 @@ use goatq_storage::config::CacheLimits;
 use goatq_storage::health::Reserve;
 use goatq_storage::io::Disk;
 use goatq_storage::log_dir::{LastShutdown, LogDir, LogDirConfig, LogDirError};
-
-use crate::config::BrokerConfig;
 
 /// The node's open log directories.
 #[derive(Clone)]

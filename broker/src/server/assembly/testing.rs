@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
+use goatq_config::Settings;
+use goatq_config::machine::Machine;
+use goatq_config::settings::{Entry, Origin};
+use goatq_net::Transport;
+use goatq_runtime::clock::{Clock, SystemClock};
+use goatq_runtime::telemetry::loggers::Loggers;
+use goatq_runtime::threads::offload::Offload;
+use goatq_runtime::threads::workers::Workers;
 use goatq_storage::io::Disk;
 
 use super::{NodeOptions, RunningNode};
-use crate::config::Settings;
-use crate::config::machine::Machine;
-use crate::config::settings::{Entry, Origin};
-use crate::net::Transport;
-use crate::runtime::clock::{Clock, SystemClock};
-use crate::runtime::threads::offload::Offload;
-use crate::runtime::threads::workers::Workers;
-use crate::telemetry::loggers::Loggers;
 
 /// Starts a node with these settings and HTTP disabled, and waits until it is serving.
 pub(crate) async fn started(settings: &[(&str, &str)], disk: Arc<dyn Disk>) -> RunningNode {

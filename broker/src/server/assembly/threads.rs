@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use crate::config::LiveConfig;
-use crate::runtime::threads::workers::Workers;
+use goatq_config::LiveConfig;
+use goatq_runtime::threads::workers::Workers;
 
 /// Keeps the number of network threads in use and their tuning in step with `config`.
 pub(super) fn follow_config(config: Arc<LiveConfig>, workers: Arc<Workers>) -> impl Future<Output = ()> {

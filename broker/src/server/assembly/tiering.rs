@@ -2,19 +2,19 @@
 
 use std::sync::Arc;
 
+use goatq_cluster::metadata::applied::AppliedMetadata;
+use goatq_cluster::replica::tiering::{DiskIdentity, Tiering, TieringState};
+use goatq_config::LiveConfig;
 use goatq_controller::Controller;
 use goatq_controller::entropy::Entropy;
+use goatq_objects::Bucket;
+use goatq_partition::PartitionRegistry;
+use goatq_partition::directories::Directories;
+use goatq_partition::remote::RemoteStore;
+use goatq_runtime::threads::background::Background;
+use goatq_runtime::threads::offload::Offload;
 
 use super::start::StartupContext;
-use crate::cluster::metadata::applied::AppliedMetadata;
-use crate::config::LiveConfig;
-use crate::objects::Bucket;
-use crate::partition::PartitionRegistry;
-use crate::partition::directories::Directories;
-use crate::remote::RemoteStore;
-use crate::replica::tiering::{DiskIdentity, Tiering, TieringState};
-use crate::runtime::threads::background::Background;
-use crate::runtime::threads::offload::Offload;
 
 /// `bucket` replaces the configured store.
 pub(super) fn store(

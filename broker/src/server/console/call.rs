@@ -7,11 +7,11 @@ use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use goatq_admin::{Admin, ErrorKind};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::connector::UserConnector;
-use crate::admin::{Admin, ErrorKind};
 use crate::server::http::error::{HttpError, Result};
 
 pub(super) struct Call {
@@ -43,6 +43,6 @@ pub(super) fn invalid(message: impl Into<String>) -> HttpError {
     HttpError::new(ErrorKind::Invalid, message)
 }
 
-pub(super) fn json(result: crate::admin::Result<impl Serialize>) -> Result<Response> {
+pub(super) fn json(result: goatq_admin::Result<impl Serialize>) -> Result<Response> {
     Ok(Json(result?).into_response())
 }

@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use goatq_admin::cluster::Broker;
+use goatq_admin::{Connection, Connector};
+use goatq_api::forward;
+use goatq_cluster::inter_broker::InterBrokerClient;
+use goatq_node::Node;
 use goatq_protocol::frame::PREFIX_LEN;
+use goatq_rpc::forward::{ForwardRequest, ForwardResponse, VERSION};
 use parking_lot::Mutex;
-
-use crate::admin::cluster::Broker;
-use crate::admin::{Connection, Connector};
-use crate::api::forward::{self, ForwardRequest, ForwardResponse};
-use crate::cluster::inter_broker::InterBrokerClient;
-use crate::node::Node;
 
 /// What is muted when a user exceeds a quota, as a Kafka connection would be. Record traffic is separate so that
 /// exceeding a byte rate does not lock the user out of the other pages.
@@ -39,7 +39,7 @@ impl Relay {
     }
 
     async fn send(&self, broker: i32, request: &ForwardRequest) -> io::Result<ForwardResponse> {
-        let response = self.brokers.send(broker, request, forward::VERSION).await.map_err(io::Error::other)?;
+        let response = self.brokers.send(broker, request, VERSION).await.map_err(io::Error::other)?;
         if response.error_code != 0 {
             return Err(io::Error::other(
                 "this node may not forward requests; it needs ClusterAction and the brokers' inter.broker.listener.name",

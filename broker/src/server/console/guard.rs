@@ -4,8 +4,8 @@ use std::net::IpAddr;
 
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, Method, StatusCode};
+use goatq_admin::ErrorKind;
 
-use crate::admin::ErrorKind;
 use crate::server::http::error::{HttpError, Result};
 
 /// Returns a header, or an empty string if it is not ASCII.

@@ -6,13 +6,13 @@ use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
+use goatq_admin::consume::{ConsumedRecord, Cursor, FetchLimits};
+use goatq_admin::offsets::Position;
+use goatq_admin::produce::NewRecord;
 use regex::bytes::{Regex, RegexBuilder};
 use serde::{Deserialize, Serialize};
 
 use super::call::{Call, invalid, json};
-use crate::admin::consume::{ConsumedRecord, Cursor, FetchLimits};
-use crate::admin::offsets::Position;
-use crate::admin::produce::NewRecord;
 use crate::server::http::error::Result;
 
 const DEFAULT_RECORDS: usize = 100;

@@ -1,17 +1,17 @@
-//! The routes of the JSON API, which docs/console-api.md describes.
+//! The routes of the JSON API, which docs/reference/console-api.md describes.
 
 use axum::response::Response;
+use goatq_admin::ErrorKind;
+use goatq_admin::acls::AclFilter;
+use goatq_admin::configs::Resource;
+use goatq_admin::offsets::Position;
+use goatq_admin::reset::TopicSelection;
+use goatq_admin::users::ScramMechanism;
 use goatq_protocol::Uuid;
 use serde::Deserialize;
 
 use super::call::{Call, invalid, json};
 use super::{API_PREFIX, records, summaries};
-use crate::admin::ErrorKind;
-use crate::admin::acls::AclFilter;
-use crate::admin::configs::Resource;
-use crate::admin::offsets::Position;
-use crate::admin::reset::TopicSelection;
-use crate::admin::users::ScramMechanism;
 use crate::server::http::error::{HttpError, Result};
 
 /// The iteration counts that brokers accept. They are checked here because this node does the hashing.

@@ -4,13 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use goatq_admin::cluster::Broker;
+use goatq_admin::groups::{Group, GroupListing};
+use goatq_admin::{Admin, AdminError, ErrorKind, Result, Target, check};
+use goatq_rpc::describe_activity::{DescribeActivityRequest, VERSION};
+use goatq_runtime::telemetry::metrics::activity::Activity;
 use serde::Serialize;
-
-use crate::admin::cluster::Broker;
-use crate::admin::groups::{Group, GroupListing};
-use crate::admin::{Admin, AdminError, ErrorKind, Result, Target, check};
-use crate::api::describe_activity::{DescribeActivityRequest, VERSION};
-use crate::telemetry::metrics::activity::Activity;
 
 /// How long one broker may delay the charts.
 const ACTIVITY_TIMEOUT: Duration = Duration::from_secs(3);

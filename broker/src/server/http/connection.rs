@@ -12,13 +12,12 @@ use axum::extract::connect_info::Connected;
 use axum::serve::{IncomingStream, Listener};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, MaybeDone};
+use goatq_net::certificates::ListenerTls;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, Sleep};
 use tokio_rustls::TlsAcceptor;
-
-use crate::net::certificates::ListenerTls;
 
 /// Maximum concurrent connections; further ones wait to be accepted.
 const MAX_CONNECTIONS: usize = 64;
@@ -169,8 +168,9 @@ impl AsyncWrite for BoundedStream {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use tokio::io::AsyncReadExt;
+
+    use super::*;
 
     #[tokio::test]
     async fn idle_connection_times_out_and_frees_its_slot() {

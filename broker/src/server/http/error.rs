@@ -5,10 +5,9 @@ use std::time::Duration;
 use axum::Json;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use goatq_admin::{AdminError, ErrorKind};
 use goatq_protocol::ErrorCode;
 use serde_json::json;
-
-use crate::admin::{AdminError, ErrorKind};
 
 pub(in crate::server) type Result<T> = std::result::Result<T, HttpError>;
 

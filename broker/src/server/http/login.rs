@@ -7,7 +7,14 @@ use aws_lc_rs::hmac;
 use axum::http::{HeaderMap, header};
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use goatq_admin::ErrorKind;
+use goatq_api::forward::may_describe_cluster;
+use goatq_auth::audit::Actor;
+use goatq_auth::login::Login;
+use goatq_auth::users;
+use goatq_config::http::{HTTP_LISTENER, HttpConfig};
 use goatq_controller::image::{MetadataImage, SecurityProtocol};
+use goatq_node::Node;
 use goatq_protocol::ErrorCode;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
@@ -17,13 +24,6 @@ use serde::{Deserialize, Serialize};
 use super::connection::Peer;
 use super::error::{HttpError, Result};
 use super::sessions::{Key, Session, Sessions};
-use crate::admin::ErrorKind;
-use crate::api::forward::may_describe_cluster;
-use crate::config::http::{HTTP_LISTENER, HttpConfig};
-use crate::node::Node;
-use crate::security::audit::Actor;
-use crate::security::login::Login;
-use crate::security::users;
 
 const COOKIE_LIFETIME: Duration = Duration::from_secs(8 * 3600);
 /// How long a verified `Authorization` header is remembered, so that scrapes neither hash nor audit a login each time.

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use goatq_controller::decide::backups::backup_series;
+use goatq_runtime::telemetry::metrics::encode::Metric;
 use prometheus_client::encoding::DescriptorEncoder;
 
 use super::View;
-use crate::telemetry::metrics::encode::Metric;
 
 impl View {
     pub(super) fn backups(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {

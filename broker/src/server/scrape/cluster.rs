@@ -6,10 +6,10 @@
 use std::fmt;
 
 use goatq_controller::image::BrokerImage;
+use goatq_runtime::telemetry::metrics::encode::Metric;
 use prometheus_client::encoding::DescriptorEncoder;
 
 use super::{MAX_PARTITIONS, View, count};
-use crate::telemetry::metrics::encode::Metric;
 
 impl View {
     pub(super) fn cluster(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {

@@ -4,11 +4,11 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use goatq_partition::Partition;
+use goatq_runtime::telemetry::metrics::encode::Metric;
 use prometheus_client::encoding::DescriptorEncoder;
 
 use super::{View, count};
-use crate::partition::Partition;
-use crate::telemetry::metrics::encode::Metric;
 
 impl View {
     pub(super) fn deleted_topics(

@@ -8,12 +8,12 @@ use std::fmt;
 use std::ops::Range;
 use std::time::Duration;
 
+use goatq_runtime::telemetry::metrics::encode::Metric;
+use goatq_runtime::telemetry::metrics::lag::GroupSnapshot;
+use goatq_runtime::telemetry::metrics::lag::history::{LagHistory, PartitionKey};
 use prometheus_client::encoding::DescriptorEncoder;
 
 use super::{View, count, gauges};
-use crate::telemetry::metrics::encode::Metric;
-use crate::telemetry::metrics::lag::GroupSnapshot;
-use crate::telemetry::metrics::lag::history::{LagHistory, PartitionKey};
 
 /// Maximum groups per scrape.
 pub(super) const MAX_GROUPS: usize = 5_000;

@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join, join_all};
 use goatq_controller::image::MetadataImage;
+use goatq_node::Node;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::list_offsets::{
     EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
 };
+use goatq_runtime::telemetry::metrics::lag::GroupSource;
+use goatq_runtime::telemetry::metrics::lag::history::PartitionKey;
+use goatq_runtime::telemetry::metrics::lag::remote::{ReadableOffsets, WatermarkSource};
 
 use super::groups::MAX_GROUPS;
-use crate::node::Node;
-use crate::telemetry::metrics::lag::GroupSource;
-use crate::telemetry::metrics::lag::history::PartitionKey;
-use crate::telemetry::metrics::lag::remote::{ReadableOffsets, WatermarkSource};
 
 /// How long a scrape waits for leaders; well below Prometheus's default scrape timeout of 10 s.
 const TIMEOUT: Duration = Duration::from_secs(2);

@@ -2,11 +2,11 @@
 
 use std::fmt;
 
+use goatq_rpc::mirror::MirrorState;
+use goatq_runtime::telemetry::metrics::encode::Metric;
 use prometheus_client::encoding::DescriptorEncoder;
 
 use super::{View, count};
-use crate::mirror::wire::MirrorState;
-use crate::telemetry::metrics::encode::Metric;
 
 impl View {
     pub(super) fn mirrors(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {

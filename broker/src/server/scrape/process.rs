@@ -1,15 +1,14 @@
 //! Prometheus's standard process metrics and Kafka's disk I/O gauges. Those that need `/proc` are omitted without it.
 
-use std::fmt;
 use std::fs::{metadata, read_dir, read_to_string};
-use std::io;
+use std::{fmt, io};
 
+use goatq_runtime::telemetry::metrics::encode::Metric;
 use prometheus_client::encoding::DescriptorEncoder;
 use rustix::process::{Resource, getrlimit};
 use rustix::time::{ClockId, clock_gettime};
 
 use super::count;
-use crate::telemetry::metrics::encode::Metric;
 
 /// The unit of times in `/proc`.
 const TICKS_PER_SECOND: i64 = 100;

@@ -2,11 +2,11 @@
 
 use std::fmt;
 
+use goatq_rpc::describe_queues::QueuePartition;
+use goatq_runtime::telemetry::metrics::encode::{Metric, shorten_label};
 use prometheus_client::encoding::DescriptorEncoder;
 
 use super::{MAX_PARTITIONS, View, by_partition};
-use crate::share::stats::QueuePartition;
-use crate::telemetry::metrics::encode::{Metric, shorten_label};
 
 /// A name, a help text and a value.
 type Gauge = (&'static str, &'static str, fn(&QueuePartition) -> f64);

@@ -5,10 +5,10 @@ use std::fmt;
 use std::time::Duration;
 
 use goatq_controller::service::CommitTotals;
+use goatq_runtime::telemetry::metrics::encode::Metric;
 use prometheus_client::encoding::DescriptorEncoder;
 
 use super::View;
-use crate::telemetry::metrics::encode::Metric;
 
 /// Rates and averages cover at least this time, which is Kafka's default sample window.
 const WINDOW: Duration = Duration::from_secs(30);

@@ -4,11 +4,11 @@ use std::fmt;
 use std::path::Path;
 
 use goatq_controller::format::LATEST_FORMAT_LEVEL;
+use goatq_partition::Partition;
+use goatq_runtime::telemetry::metrics::encode::Metric;
 use prometheus_client::encoding::DescriptorEncoder;
 
 use super::{View, by_partition, count, gauges};
-use crate::partition::Partition;
-use crate::telemetry::metrics::encode::Metric;
 
 impl View {
     pub(super) fn storage(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {

@@ -2,10 +2,10 @@
 
 use std::fmt;
 
+use goatq_runtime::telemetry::metrics::encode::Metric;
 use prometheus_client::encoding::DescriptorEncoder;
 
 use super::{MAX_PARTITIONS, View, count, gauges};
-use crate::telemetry::metrics::encode::Metric;
 
 impl View {
     pub(super) fn waiting(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {

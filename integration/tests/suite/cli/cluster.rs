@@ -1,4 +1,4 @@
-//! `goatq cluster`: the procedures of docs/operations.md.
+//! `goatq cluster`: the procedures of docs/operate/operations.md.
 
 use std::process::Stdio;
 

@@ -79,7 +79,7 @@ fn check_finds_what_would_stop_the_node_on_this_host() {
     let plain = "listeners=PLAINTEXT://127.0.0.1:0";
     for (text, cause) in [
         (format!("{plain}\nprocess.roles=broker\ncontroller.quorum.voters=2@localhost:1"), "must be set in a multi"),
-        (format!("{plain}\nlog.dirs=kafka"), "docs/migration.md"),
+        (format!("{plain}\nlog.dirs=kafka"), "docs/start/migration.md"),
         ("listeners=SSL://127.0.0.1:0\nssl.keystore.location=absent.p12".to_owned(), "absent.p12"),
         (
             "listeners=SASL_PLAINTEXT://127.0.0.1:0\njava.security.auth.login.config=absent.conf".to_owned(),

@@ -1,5 +1,5 @@
 //! Every path on which a broker copies, moves, reveals or revives records for a user, with the rights that it needs.
-//! docs/authorization.md has the same list.
+//! docs/operate/authorization.md has the same list.
 //!
 //! A new private request, topic config or group config fails this test until it is in [`PATHS`] or [`NO_RECORDS`].
 
@@ -17,7 +17,7 @@ use bed::{Attempt, Bed, Cluster};
 /// In all texts, `@` stands for the name, which is also that of the path's user, topic and group.
 struct Path {
     name: &'static str,
-    /// The handlers of private requests, and the configs, that lead onto this path.
+    /// The private requests and the configs, that lead onto this path.
     covers: &'static str,
     /// Rights that the user always has.
     given: &'static [&'static str],
@@ -112,7 +112,7 @@ const PATHS: &[Path] = &[
     },
     Path {
         name: "subscription",
-        covers: "share.auto.offset.reset queue.filter describe_queues",
+        covers: "share.auto.offset.reset queue.filter DescribeQueues",
         given: &["Read --group @", "Describe --topic @"],
         setup: &[RECORD, "cluster config set --group @ share.auto.offset.reset=earliest queue.filter=!draft"],
         needs: &["Read --topic @"],
@@ -128,7 +128,7 @@ const PATHS: &[Path] = &[
     },
     Path {
         name: "undelete",
-        covers: "undelete",
+        covers: "Undelete",
         given: &["Describe --topic @"],
         setup: &[RECORD, "topic delete @"],
         needs: &["Delete --topic @", "Create --topic @", "Write --topic @"],
@@ -144,7 +144,7 @@ const PATHS: &[Path] = &[
     },
     Path {
         name: "backup",
-        covers: "backup",
+        covers: "Backup",
         given: &["Describe --topic @", "Read --topic __consumer_offsets", "Describe --group *"],
         setup: &[RECORD],
         needs: &["Alter --cluster", "Read --topic @"],
@@ -160,7 +160,7 @@ const PATHS: &[Path] = &[
     },
     Path {
         name: "mirror-creation",
-        covers: "mirror",
+        covers: "Mirror",
         given: &[],
         setup: &[SOURCE_RECORD],
         needs: &["Alter --cluster", "Create --topic @", "Write --topic @"],
@@ -208,7 +208,7 @@ const PATHS: &[Path] = &[
     },
     Path {
         name: "console",
-        covers: "forward",
+        covers: "Forward",
         given: &["Describe --topic @"],
         setup: &[RECORD],
         needs: &["Read --topic @"],
@@ -216,7 +216,7 @@ const PATHS: &[Path] = &[
     },
     Path {
         name: "replication",
-        covers: "fetch_ahead",
+        covers: "FetchAhead",
         given: &["Read --topic @"],
         setup: &[RECORD],
         needs: &["ClusterAction --cluster"],
@@ -224,7 +224,7 @@ const PATHS: &[Path] = &[
     },
     Path {
         name: "dead-letters-of-a-broker",
-        covers: "write_dead_letters",
+        covers: "WriteDeadLetters",
         given: &["Write --topic dlq.@"],
         setup: &[QUEUE],
         needs: &["ClusterAction --cluster"],
@@ -234,7 +234,7 @@ const PATHS: &[Path] = &[
 
 /// The private requests and configs that neither send records to another place nor show their content.
 const NO_RECORDS: &str = "
-    describe_activity describe_tiering list_share_partitions queue_state tiered_store
+    DescribeActivity DescribeTiering ListSharePartitions QueueState TieredStore
 
     cleanup.policy compression.gzip.level compression.lz4.level compression.type compression.zstd.level
     delete.retention.ms durability file.delete.delay.ms flush.messages flush.ms follower.replication.throttled.replicas
@@ -279,9 +279,9 @@ fn each_path_needs_its_rights_and_no_others() {
 
 #[test]
 fn every_private_request_and_every_topic_or_group_config_is_listed() {
-    let table = include_str!("../../../../broker/src/api/private.rs");
-    let arms = table.split("=> |").skip(1).map(|arm| arm.split("::handle").next().unwrap());
-    let requests = arms.map(|arm| arm.rsplit(|c: char| c != '_' && !c.is_ascii_alphanumeric()).next().unwrap());
+    // A test of the requests' table keeps this page complete.
+    let table = include_str!("../../../../docs/reference/private-requests.md");
+    let requests = table.lines().filter(|row| row.starts_with("| 10")).map(|row| row.split(" | ").nth(1).unwrap());
     let output = Command::new(binary().unwrap()).args(["config", "list", "--markdown"]).output().unwrap();
     let page = String::from_utf8(output.stdout).unwrap();
     let is_supported = |section: &&str| ["Topic configs\n", "Group configs\n"].iter().any(|it| section.starts_with(it));

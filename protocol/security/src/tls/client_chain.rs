@@ -1,4 +1,5 @@
-//! Judges a client's certificate chain as Java's PKIX trust manager does. docs/tls.md lists the differences.
+//! Judges a client's certificate chain as Java's PKIX trust manager does. docs/reference/compatibility.md lists the
+//! differences.
 //!
 //! webpki builds the path and checks signatures, validity, the issuers' basic constraints and critical extensions. It
 //! applies the rules of the web to a few extensions, and has no setting for that. It therefore gets copies in which

@@ -153,11 +153,3 @@ impl super::Shared {
         }
     }
 }
-
-// Names of the last release.
-#[doc(hidden)]
-impl GroupCommit {
-    pub async fn write_late(&self) -> usize {
-        self.write_deferred().await
-    }
-}

@@ -186,11 +186,3 @@ impl GroupCommit {
 fn offers(logs: &[DirtyLog]) -> Vec<Offer<'_>> {
     logs.iter().map(|dirty_log| Offer { owner: dirty_log.slot.id, staged: &dirty_log.batch.staged }).collect()
 }
-
-// Names of the last release.
-#[doc(hidden)]
-impl GroupCommit {
-    pub async fn turn(&self) -> usize {
-        self.commit_round().await
-    }
-}

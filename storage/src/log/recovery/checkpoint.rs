@@ -222,11 +222,3 @@ fn plan(state: &mut State) -> io::Result<CheckpointPlan> {
         bytes: state.uncheckpointed_bytes,
     })
 }
-
-// Names of the last release.
-#[doc(hidden)]
-impl Log {
-    pub fn unproven_bytes(&self) -> u64 {
-        self.uncheckpointed_bytes()
-    }
-}

@@ -192,11 +192,3 @@ impl Drop for SegmentRepair {
         self.log.repairing.0.store(false, Ordering::Release);
     }
 }
-
-// Names of the last release.
-#[doc(hidden)]
-impl Log {
-    pub fn heal(self: &Arc<Self>, base_offset: i64, now_ms: i64) -> Result<Option<SegmentRepair>, LogError> {
-        self.begin_repair(base_offset, now_ms)
-    }
-}

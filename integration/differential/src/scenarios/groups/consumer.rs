@@ -78,7 +78,8 @@ impl Member {
                 (request.rebalance_timeout_ms, request.rack_id, request.server_assignor) = (-1, None, None);
             }
         } else if request.subscribed_topic_names == Some(Vec::new()) {
-            // Kafka may apply a new member's empty subscription to the whole group; see docs/kafka-differences.md.
+            // Kafka may apply a new member's empty subscription to the whole group; see
+            // docs/reference/kafka-differences.md.
             request.subscribed_topic_names = Some(vec![seq.name("one")]);
         }
         let rejoins = request.member_epoch == 0 && epoch > 0 && request.instance_id.is_some();

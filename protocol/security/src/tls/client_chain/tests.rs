@@ -5,7 +5,7 @@ use rustls::pki_types::pem::PemObject;
 
 use super::*;
 
-/// The chains that goatQ judges differently, as docs/tls.md says.
+/// The chains that goatQ judges differently, as docs/reference/compatibility.md says.
 const DIFFERENCES: [&str; 5] = [
     "a DNS name outside the root's constraint",
     "a critical policy constraint",

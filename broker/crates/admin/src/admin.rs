@@ -1,0 +1,51 @@
+//! Administrative operations as a Kafka client, shared by the command line and the console.
+//!
+//! Every operation consists of Kafka requests, so the brokers authorize, throttle and audit it. Operations on many
+//! partitions or groups send a few requests per broker. The caller supplies the connections through a [`Connector`].
+
+pub mod acls;
+pub mod backup;
+mod client;
+pub mod cluster;
+pub mod configs;
+pub mod consume;
+pub(crate) mod doctor;
+pub(crate) mod elections;
+mod error;
+mod format;
+pub mod groups;
+mod mirrors;
+pub mod offsets;
+pub(crate) mod placement;
+pub mod produce;
+pub(crate) mod queue_summaries;
+pub(crate) mod queues;
+pub(crate) mod quotas;
+pub(crate) mod redrive;
+pub mod reset;
+pub(crate) mod survey;
+mod tiering;
+pub mod topics;
+pub(crate) mod transactions;
+mod undelete;
+pub mod users;
+
+pub use client::Admin;
+pub use client::Connection;
+pub use client::Connector;
+pub(crate) use client::TIMEOUT_MS;
+pub use client::Target;
+pub use error::AdminError;
+pub use error::ErrorKind;
+pub use error::Result;
+pub use error::check;
+
+/// Converts Kafka's -1 for "unknown" to `None`.
+fn known(number: i64) -> Option<i64> {
+    (number >= 0).then_some(number)
+}
+
+/// Returns the result for the only item of a request.
+fn single<T>(results: Vec<T>) -> Result<T> {
+    results.into_iter().next().ok_or_else(|| AdminError::new(ErrorKind::Failed, "the broker's response has no result"))
+}

@@ -1,0 +1,21 @@
+//! The subcommands of `goatq` that connect to a cluster, and what they share: arguments, output and exit codes.
+
+#[macro_use]
+pub mod output;
+
+pub mod acl;
+pub mod backup;
+pub mod cluster;
+pub mod connect;
+pub mod exit;
+pub mod group;
+pub mod mirror;
+pub mod parse;
+pub mod progress;
+mod prompt;
+pub mod queue;
+pub mod quota;
+pub mod signals;
+pub mod table;
+pub mod topic;
+pub mod user;

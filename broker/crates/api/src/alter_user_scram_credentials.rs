@@ -1,0 +1,99 @@
+//! AlterUserScramCredentials (key 51, version 0; KIP-554): creates, updates and deletes SCRAM credentials.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytestring::ByteString;
+use goatq_auth::scram::{Credential, Hash, ITERATIONS};
+use goatq_auth::users::{credential, resource, store_credential};
+use goatq_controller::decide::configs::{ConfigChange, ConfigOperation, IncrementalAlterConfigs};
+use goatq_controller::image::{AclOperation, MetadataImage};
+use goatq_protocol::ErrorCode;
+use goatq_protocol::message::alter_user_scram_credentials::{
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, AlteredScramUser, ScramCredentialDeletion,
+    ScramCredentialUpsertion,
+};
+
+use super::RequestContext;
+use super::common::config_resource::outcome;
+use super::common::submit::{WireError, refusal, submit_authorized};
+
+type Change = Result<ConfigChange, WireError>;
+
+pub(crate) async fn handle(
+    cx: &RequestContext,
+    request: AlterUserScramCredentialsRequest,
+) -> AlterUserScramCredentialsResponse {
+    let image = cx.node.image();
+    let deletions = request.deletions.iter().map(|old| (&old.name, old.mechanism, delete(&image, old)));
+    let upsertions = request.upsertions.iter().map(|new| (&new.name, new.mechanism, set(new)));
+    let mut seen = BTreeSet::new();
+    let mut users: BTreeMap<ByteString, Result<Vec<ConfigChange>, WireError>> = BTreeMap::new();
+    for (user, mechanism, change) in deletions.chain(upsertions) {
+        let change = match seen.insert((user, mechanism)) {
+            true => cx.check_cluster(AclOperation::Alter).map_err(refusal).and(change),
+            false => {
+                reject(ErrorCode::DuplicateResource, "A user credential cannot be altered twice in the same request.")
+            }
+        };
+        let changes = users.entry(user.clone()).or_insert(Ok(Vec::new()));
+        match (changes.as_mut(), change) {
+            (Ok(changes), Ok(change)) => changes.push(change),
+            (Ok(_), Err(error)) => *changes = Err(error),
+            (Err(_), _) => {}
+        }
+    }
+    let requested = users.iter().filter_map(|(user, changes)| Some((resource(user), changes.clone().ok()?))).collect();
+    let result = submit_authorized(
+        cx,
+        AclOperation::Alter,
+        IncrementalAlterConfigs { resources: requested, validate_only: false },
+        0,
+    )
+    .await;
+    let results = users.into_iter().map(|(user, changes)| {
+        let error = changes.as_ref().err().cloned().or_else(|| outcome(&result, &resource(&user)));
+        for change in changes.iter().flatten().filter(|_| error.is_none()) {
+            cx.log_change("altered SCRAM credential", &user, format_args!("{:?} {}", change.operation, change.key));
+        }
+        AlteredScramUser {
+            error_code: error.as_ref().map_or(ErrorCode::None, |(code, _)| *code).code(),
+            error_message: error.map(|(_, message)| message),
+            user,
+        }
+    });
+    AlterUserScramCredentialsResponse { throttle_time_ms: 0, results: results.collect() }
+}
+
+fn reject(code: ErrorCode, message: impl Into<ByteString>) -> Change {
+    Err((code, message.into()))
+}
+
+fn hash(user: &str, mechanism: i8) -> Result<Hash, WireError> {
+    if user.is_empty() {
+        return Err((ErrorCode::UnacceptableCredential, "Username must not be empty.".into()));
+    }
+    let unknown = || (ErrorCode::UnsupportedSaslMechanism, "Unknown SCRAM mechanism.".into());
+    Hash::from_id(mechanism).ok_or_else(unknown)
+}
+
+fn delete(image: &MetadataImage, old: &ScramCredentialDeletion) -> Change {
+    let hash = hash(&old.name, old.mechanism)?;
+    if credential(image, hash, &old.name).is_none() {
+        return reject(ErrorCode::ResourceNotFound, "The user has no such credential.");
+    }
+    Ok(ConfigChange { key: hash.mechanism().into(), operation: ConfigOperation::Delete, value: None })
+}
+
+fn set(new: &ScramCredentialUpsertion) -> Change {
+    let hash = hash(&new.name, new.mechanism)?;
+    if !ITERATIONS.contains(&new.iterations) {
+        let (min, max) = ITERATIONS.into_inner();
+        return reject(ErrorCode::UnacceptableCredential, format!("Iterations must be between {min} and {max}."));
+    }
+    // Any client could compute the proof for an empty key.
+    if new.salted_password.is_empty() {
+        return reject(ErrorCode::UnacceptableCredential, "The salted password must not be empty.");
+    }
+    let credential = Credential::from_salted(hash, &new.salted_password, new.salt.to_vec(), new.iterations);
+    Ok(store_credential(hash, &credential))
+}

@@ -1,0 +1,129 @@
+//! Backup, a private request. Its operations read and write credentials, so all need ALTER on the cluster.
+
+mod holds;
+mod rights;
+mod settings;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+use goatq_config::internal_topic::InternalTopic;
+use goatq_controller::decide::backups::backup_series;
+use goatq_controller::format::ANNOTATIONS_LEVEL;
+use goatq_controller::image::AclOperation;
+use goatq_net::Outcome;
+use goatq_node::Node;
+use goatq_protocol::Uuid;
+use goatq_protocol::wire::Versioned;
+use goatq_rpc::backup::{BackupCall, BackupRequest, BackupResponse, ClusterDescription, Settled, VERSION};
+use goatq_rpc::mirror::{MirrorError, MirrorResponse};
+
+use super::RequestContext;
+
+/// How long one request pauses compaction.
+const COMPACTION_PAUSE: Duration = Duration::from_secs(20);
+/// Enough for about 100,000 topics.
+const MAX_JSON_BYTES: usize = 16 << 20;
+
+pub(super) async fn handle(cx: RequestContext, body: Bytes) -> Outcome {
+    let mut records = Bytes::new();
+    let outcome = respond(&cx, body, &mut records).await.unwrap_or_else(|error| MirrorResponse::new::<()>(&Err(error)));
+    cx.reply(&BackupResponse { outcome, records })
+}
+
+async fn respond(cx: &RequestContext, body: Bytes, records: &mut Bytes) -> Result<MirrorResponse, MirrorError> {
+    cx.check_cluster(AclOperation::Alter)
+        .map_err(|code| MirrorError::new(code, "Backups and restores need the Alter permission on the cluster."))?;
+    // The parser's message is dropped because it may quote a credential.
+    let invalid = || MirrorError::invalid("Invalid backup request. Use the goatq command of the broker's release.");
+    let request = BackupRequest::from_bytes(body, VERSION).map_err(|_| invalid())?;
+    if request.json.len() > MAX_JSON_BYTES {
+        return Err(MirrorError::invalid(format!(
+            "The request has {} bytes of metadata; the limit is {MAX_JSON_BYTES}. Restore fewer topics at a time.",
+            request.json.len()
+        )));
+    }
+    let (node, mirrors) = (&*cx.node, &cx.node.mirrors);
+    let call = serde_json::from_slice(&request.json).map_err(|_| invalid())?;
+    rights::check(cx, &call)?;
+    Ok(match call {
+        BackupCall::PauseCompaction => {
+            node.partitions.pause_compaction(node.clock.monotonic() + COMPACTION_PAUSE);
+            MirrorResponse::new(&Ok(node.clock.wall_ms()))
+        }
+        BackupCall::Hold { backup, partitions } => {
+            holds::hold(node, backup, partitions.as_ref());
+            MirrorResponse::new(&Ok(node.clock.wall_ms()))
+        }
+        BackupCall::ReadHeld(read) => {
+            let held = Box::pin(holds::read(cx, read)).await?;
+            MirrorResponse::new(&Ok(held.map(|held| *records = held).is_some()))
+        }
+        BackupCall::LastCompaction { topic_id, partition } => {
+            MirrorResponse::new(&Ok(holds::replica(cx, topic_id, partition)?.last_compaction_ms()))
+        }
+        BackupCall::Settle { time_ms } => MirrorResponse::new(&settle(node, time_ms).await),
+        BackupCall::Describe { applied_index } => {
+            mirrors.wait_applied(applied_index).await?;
+            cx.log_change("exported metadata for a backup", &node.image().cluster_id, "with SCRAM credentials");
+            MirrorResponse::new(&Ok(describe(node)))
+        }
+        BackupCall::Series { applied_index } => {
+            MirrorResponse::new(&mirrors.wait_applied(applied_index).await.map(|()| series(node)))
+        }
+        BackupCall::Record(record) => MirrorResponse::new(&Ok(node.submit(record).await?)),
+        BackupCall::PreviewAccess(settings) => {
+            MirrorResponse::new(&Ok(settings::missing(node, settings, 0).0.access_changes()))
+        }
+        BackupCall::Begin(restore) => {
+            let begun = Box::pin(mirrors.begin_restore(&restore)).await?;
+            if !restore.validate_only {
+                cx.log_change("began restore", &restore.name, format_args!("topics={}", restore.topics.len()));
+            }
+            MirrorResponse::new(&Ok(begun))
+        }
+        BackupCall::Append(append) => MirrorResponse::new(&mirrors.append_restored(append, &request.records).await),
+        BackupCall::Finish { name, topics, settings } => {
+            let details = format!("configs={} acls={}", settings.configs.len(), settings.acls.len());
+            let warnings = Box::pin(settings::import(cx, settings, topics.len())).await?;
+            cx.log_change("restored settings", &name, details);
+            Box::pin(mirrors.finish_restore(&name, topics)).await?;
+            MirrorResponse::new(&Ok(warnings))
+        }
+    })
+}
+
+fn describe(node: &Node) -> ClusterDescription {
+    let (image, topics) = (node.image(), node.mirrors.describe_topics());
+    let described: BTreeSet<_> = topics.iter().map(|topic| topic.id).collect();
+    let restoring =
+        image.topics.iter().filter(|it| !described.contains(&it.id) && image.topics.mirrors().is_read_only(it.id));
+    ClusterDescription {
+        restoring: restoring.map(|topic| topic.name.to_string()).collect(),
+        last_backups: backup_series(&image).filter_map(|(_, it)| Some((it.location, it.completed_ms?))).collect(),
+        topics,
+        topic_defaults: node.mirrors.topic_defaults(),
+        settings: settings::export(node),
+    }
+}
+
+fn series(node: &Node) -> Option<BTreeMap<Uuid, i64>> {
+    let image = node.image();
+    let announced = backup_series(&image).map(|(id, series)| (id, series.announced_ms));
+    (image.features.format_level() >= ANNOTATIONS_LEVEL).then(|| announced.collect())
+}
+
+async fn settle(node: &Node, time_ms: i64) -> Result<Settled, MirrorError> {
+    let pending = |reason: String| MirrorError::unavailable(format!("broker {}: {reason}", node.id));
+    let behind_ms = time_ms.saturating_sub(node.clock.wall_ms());
+    if behind_ms >= 0 {
+        return Err(pending(format!("its clock is {behind_ms} ms behind another broker's; synchronize the clocks")));
+    }
+    let shards = node.txns.completed_by(time_ms).await;
+    let shards = shards.map_err(|error| pending(format!("transaction markers are not written yet: {error}")))?;
+    let image = node.image();
+    let states = image.topics.by_name(InternalTopic::TransactionState.name());
+    let shard_count = states.map_or(0, |topic| topic.partitions.len());
+    Ok(Settled { shards, shard_count, applied_index: image.applied_index })
+}

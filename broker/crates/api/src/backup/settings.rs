@@ -1,0 +1,111 @@
+//! Exports and imports users, quotas, ACLs, and the configs of groups and the cluster. An import overwrites nothing.
+
+use goatq_config::validator::TableValidator;
+use goatq_controller::decide::ConfigValidator;
+use goatq_controller::decide::acls::CreateAcls;
+use goatq_controller::decide::configs::{ConfigChange, ConfigOperation, IncrementalAlterConfigs};
+use goatq_controller::image::{ConfigKind, ConfigResource};
+use goatq_node::Node;
+use goatq_node::mirror::restore::limit_min_isr;
+use goatq_rpc::backup::Settings;
+use goatq_rpc::mirror::MirrorError;
+
+use crate::RequestContext;
+use crate::common::partition_error::is_internal;
+
+/// Resources or ACLs per request to the controller.
+const PER_REQUEST: usize = 200;
+
+fn is_portable(resource: &ConfigResource) -> bool {
+    !matches!(resource.kind, ConfigKind::Topic | ConfigKind::Broker) || *resource == ConfigResource::all_brokers()
+}
+
+pub(super) fn export(node: &Node) -> Settings {
+    let (image, validator) = (node.image(), TableValidator::new(node.config.clone()));
+    let configs = image.configs.iter().filter(|(resource, _)| is_portable(resource)).map(|(resource, values)| {
+        let mut values = values.clone();
+        values.retain(|key, _| resource.kind == ConfigKind::ScramUser || !validator.is_sensitive(resource.kind, key));
+        (resource.clone(), values)
+    });
+    Settings { configs: configs.collect(), acls: image.acls.iter().cloned().collect() }
+}
+
+/// Returns the settings that the cluster lacks, and a warning for everything else that differs.
+pub(super) fn missing(node: &Node, mut settings: Settings, restored_topics: usize) -> (Settings, Vec<String>) {
+    let image = node.image();
+    let (mut warnings, mut resources) = (Vec::new(), Vec::new());
+    for (resource, mut values) in settings.configs.into_iter().filter(|(resource, _)| is_portable(resource)) {
+        let is_cluster = resource.kind == ConfigKind::Broker;
+        if is_cluster {
+            limit_min_isr(&mut values, image.brokers.len());
+        }
+        if let Some(current) = image.config(&resource) {
+            values.retain(|key, value| current.get(key) != Some(value));
+            // A second mechanism would let a user's old password back in.
+            let is_kept = |key: &String| resource.kind == ConfigKind::ScramUser || current.contains_key(key);
+            if values.keys().any(is_kept) {
+                warnings.push(format!("{}: kept this cluster's settings where they differ", label(&resource)));
+            }
+            values.retain(|key, _| !is_kept(key));
+        }
+        if values.is_empty() {
+            continue;
+        }
+        if is_cluster && image.topics.iter().filter(|topic| !is_internal(&topic.name)).count() > restored_topics {
+            warnings.push(format!("left out the cluster-wide configs, which would affect other topics: {values:?}"));
+            continue;
+        }
+        resources.push((resource, values));
+    }
+    if !settings.acls.is_empty() && node.access.is_none() {
+        warnings.push("the ACLs have no effect until this cluster sets authorizer.class.name".to_owned());
+    }
+    settings.acls.retain(|acl| !image.acls.contains(acl));
+    (Settings { configs: resources, acls: settings.acls }, warnings)
+}
+
+/// Writes each change to the audit log. Returns a warning for everything that it leaves out.
+pub(super) async fn import(
+    cx: &RequestContext,
+    settings: Settings,
+    restored_topics: usize,
+) -> Result<Vec<String>, MirrorError> {
+    let (settings, mut warnings) = missing(&cx.node, settings, restored_topics);
+    let set = |(key, value): (&String, &String)| ConfigChange {
+        key: key.as_str().into(),
+        operation: ConfigOperation::Set,
+        value: Some(value.as_str().into()),
+    };
+    for configs in settings.configs.chunks(PER_REQUEST) {
+        let resources = configs.iter().map(|(resource, values)| (resource.clone(), values.iter().map(set).collect()));
+        let command = IncrementalAlterConfigs { resources: resources.collect(), validate_only: false };
+        for (resource, result) in cx.node.submit(command).await?.resources {
+            let values = configs.iter().filter(|(known, _)| *known == resource).flat_map(|(_, values)| values);
+            match result {
+                Ok(()) => values.for_each(|(key, value)| log_restored(cx, &resource, key, value)),
+                Err(error) => warnings.push(format!("{}: not restored: {error}", label(&resource))),
+            }
+        }
+    }
+    for acls in settings.acls.chunks(PER_REQUEST) {
+        cx.node.submit(CreateAcls { acls: acls.to_vec() }).await?.map_err(MirrorError::invalid)?;
+        acls.iter().for_each(|acl| cx.log_acl_change("created ACL", acl));
+    }
+    Ok(warnings)
+}
+
+/// Logs a change as the Kafka API for it does.
+fn log_restored(cx: &RequestContext, resource: &ConfigResource, key: &str, value: &str) {
+    match resource.kind {
+        ConfigKind::ScramUser => cx.log_change("altered SCRAM credential", &resource.name, format_args!("Set {key}")),
+        ConfigKind::ClientQuota => cx.log_change("set client quota", &resource.name, format_args!("{key}={value}")),
+        _ => cx.log_config_change(resource, ConfigOperation::Set, key, Some(value)),
+    }
+}
+
+fn label(resource: &ConfigResource) -> String {
+    match resource.kind {
+        ConfigKind::Broker => "cluster-wide configs".to_owned(),
+        kind => format!("{kind} {}", resource.name),
+    }
+}

@@ -1,0 +1,70 @@
+//! Writes each successful administrative change to the audit log.
+//!
+//! The node that received the request writes the line. A request that times out is not logged, although it may still
+//! take effect.
+
+use std::fmt::Display;
+
+use goatq_config::key::Kind;
+use goatq_config::overrides;
+use goatq_config::table::{group_key, topic_key};
+use goatq_controller::decide::configs::ConfigOperation;
+use goatq_controller::image::{Acl, ConfigKind, ConfigResource};
+
+use crate::RequestContext;
+
+impl RequestContext {
+    /// Logs that the client performed `action` on `resource`. No argument may contain a secret.
+    pub(crate) fn log_change(&self, action: &'static str, resource: impl Display, details: impl Display) {
+        self.node.audit.change(self.connection.actor(), action, resource, details);
+    }
+
+    /// Logs a change to one config key. Hides the values of passwords and of unknown keys.
+    pub(crate) fn log_config_change(
+        &self,
+        target: &ConfigResource,
+        operation: ConfigOperation,
+        key: &str,
+        value: Option<&str>,
+    ) {
+        let resource = format_args!("{:?}:{}", target.kind, target.name);
+        match value.filter(|_| operation != ConfigOperation::Delete) {
+            Some(value) => {
+                let value = if is_sensitive(target.kind, key) { "[hidden]" } else { value };
+                self.log_change("altered config", resource, format_args!("{operation:?} {key}={value}"));
+            }
+            None => self.log_change("altered config", resource, format_args!("{operation:?} {key}")),
+        }
+    }
+
+    /// Logs a created or deleted ACL.
+    pub(crate) fn log_acl_change(&self, action: &'static str, acl: &Acl) {
+        let Acl { resource_type, resource_name, pattern_type, principal, host, operation, allows } = acl;
+        let permission = if *allows { "Allow" } else { "Deny" };
+        let resource = format_args!("{resource_type:?}:{pattern_type:?}:{resource_name}");
+        self.log_change(action, resource, format_args!("{permission} {operation:?} for {principal} from {host}"));
+    }
+}
+
+fn is_sensitive(kind: ConfigKind, key: &str) -> bool {
+    let definition = match kind {
+        ConfigKind::Topic => topic_key(key),
+        ConfigKind::Group => group_key(key),
+        ConfigKind::Broker => overrides::definition(key),
+        _ => None,
+    };
+    definition.is_none_or(|definition| definition.kind == Kind::Password)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn passwords_and_unknown_keys_are_sensitive() {
+        for key in ["sasl.jaas.config", "ssl.keystore.key", "listener.name.a.ssl.keystore.key", "plugin.token"] {
+            assert!(is_sensitive(ConfigKind::Broker, key), "{key}");
+        }
+        assert!(!is_sensitive(ConfigKind::Broker, "log.retention.ms"));
+    }
+}

@@ -1,0 +1,147 @@
+//! DeleteRecords (key 21, versions 0-2): advances the log start offset (KIP-107). The records count as deleted, and the
+//! broker responds, once every replica on a live broker has the new offset on disk.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use goatq_cluster::replica::in_sync::broker_status;
+use goatq_cluster::replica::tiering::TierError;
+use goatq_controller::image::AclOperation;
+use goatq_partition::Partition;
+use goatq_protocol::ErrorCode;
+use goatq_protocol::message::delete_records::{
+    DeleteRecordsPartition, DeleteRecordsPartitionResult, DeleteRecordsRequest, DeleteRecordsResponse,
+    DeleteRecordsTopicResult,
+};
+use goatq_runtime::purgatory::Signal;
+use goatq_runtime::telemetry::log_limiter::log_limited;
+use goatq_storage::error::LogError;
+use tokio::time::Instant;
+
+use super::RequestContext;
+use super::common::partition_error::{find_leader_partition, is_internal, leader_code};
+
+/// Offset that stands for the high watermark.
+const HIGH_WATERMARK: i64 = -1;
+/// How often to recheck replica liveness, which bounds the wait for a broker that has died.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// A partition whose records below `offset` are being deleted.
+struct Deleted {
+    partition: Arc<Partition>,
+    offset: i64,
+    /// For a tiered partition, the leader epoch in which the manifest still has to record the offset.
+    tiered_epoch: Option<i32>,
+}
+
+pub(crate) async fn handle(cx: &RequestContext, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
+    let deadline = Instant::now() + Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+    // Delete locally from every partition before waiting for any followers.
+    let pending: Vec<_> = request
+        .topics
+        .into_iter()
+        .map(|topic| {
+            let partitions: Vec<_> = topic
+                .partitions
+                .iter()
+                .map(|requested| (requested.partition_index, delete(cx, &topic.name, requested)))
+                .collect();
+            (topic.name, partitions)
+        })
+        .collect();
+    let mut topics = Vec::with_capacity(pending.len());
+    for (name, pending) in pending {
+        let mut partitions = Vec::with_capacity(pending.len());
+        for (partition_index, deleted) in pending {
+            let (low_watermark, error) = match deleted {
+                Ok(deleted) => complete(cx, &deleted, deadline).await,
+                Err(error) => (-1, error),
+            };
+            partitions.push(DeleteRecordsPartitionResult { partition_index, low_watermark, error_code: error.code() });
+        }
+        topics.push(DeleteRecordsTopicResult { name, partitions });
+    }
+    DeleteRecordsResponse { topics, ..DeleteRecordsResponse::default() }
+}
+
+fn delete(cx: &RequestContext, topic: &str, requested: &DeleteRecordsPartition) -> Result<Deleted, ErrorCode> {
+    cx.check_topic(AclOperation::Delete, topic)?;
+    if is_internal(topic) && cx.node.image().topics.by_name(topic).is_some() {
+        return Err(ErrorCode::InvalidTopicException);
+    }
+    let partition = find_leader_partition(cx, topic, requested.partition_index, -1)?;
+    let config = partition.config();
+    if (config.compact && !config.delete) || partition.is_mirrored() {
+        return Err(ErrorCode::PolicyViolation);
+    }
+    let tiered_epoch = partition.is_tiered().then(|| partition.leader_epoch());
+    partition.check_leader(-1).map_err(leader_code)?;
+    let high_watermark = partition.high_watermark();
+    let offset = if requested.offset == HIGH_WATERMARK { high_watermark } else { requested.offset };
+    if offset < 0 || offset > high_watermark {
+        return Err(ErrorCode::OffsetOutOfRange);
+    }
+    cx.log_change("deleted records", topic, format_args!("partition={} before_offset={offset}", partition.index()));
+    if tiered_epoch.is_some() {
+        return Ok(Deleted { partition, offset, tiered_epoch });
+    }
+    partition.log().advance_start_offset(offset, high_watermark).map_err(|error| match error {
+        LogError::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
+        error => {
+            log_limited!(partition.log_limiter, error, ?partition, %error, "DeleteRecords failed to advance the log start offset; returning KAFKA_STORAGE_ERROR");
+            ErrorCode::KafkaStorageError
+        }
+    })?;
+    partition.nudge_readers();
+    Ok(Deleted { partition, offset, tiered_epoch })
+}
+
+/// Completes a deletion, and returns the low watermark.
+async fn complete(cx: &RequestContext, deleted: &Deleted, deadline: Instant) -> (i64, ErrorCode) {
+    let Deleted { partition, offset, tiered_epoch } = deleted;
+    if let Some(leader_epoch) = tiered_epoch {
+        match Box::pin(cx.node.tiering.change(partition, *leader_epoch, *offset, None)).await {
+            Ok(()) => {}
+            Err(TierError::Rejected(_)) => return (-1, ErrorCode::NotLeaderOrFollower),
+            Err(_) => return (-1, ErrorCode::RequestTimedOut),
+        }
+    } else if let Some(dir) = cx.node.directories.of(partition.topic(), partition.index()).cloned() {
+        let log = partition.log();
+        let saved = cx.node.offload.run(move || dir.save_start_offset(log.name())).await;
+        if let Err(error) = saved {
+            log_limited!(partition.log_limiter, warn, ?partition, %error, "DeleteRecords failed to save the log start offset; a crash may bring the records back");
+            if partition.log().saved_start_offset() < *offset {
+                return (-1, ErrorCode::KafkaStorageError);
+            }
+        }
+    }
+    wait_for_low_watermark(cx, deleted, deadline).await
+}
+
+/// Waits until the low watermark reaches the requested offset or the deadline passes, then returns the low watermark.
+async fn wait_for_low_watermark(cx: &RequestContext, deleted: &Deleted, deadline: Instant) -> (i64, ErrorCode) {
+    let Deleted { partition, offset, .. } = deleted;
+    loop {
+        // Register before checking, so that an update in between is not missed.
+        let signal = Signal::default();
+        let _watch = partition.watch_log_starts(&signal);
+        let image = cx.node.image();
+        let replicas = image.topics.by_id(&partition.topic_id()).and_then(|topic| topic.partition(partition.index()));
+        let is_lost = |node| replicas.is_some_and(|replicas| replicas.is_lost(node));
+        let is_alive = |node| !is_lost(node) && broker_status(&image, node).is_some_and(|standing| standing.may_join);
+        let Some(low_watermark) = partition.low_watermark(is_alive) else {
+            return (-1, ErrorCode::NotLeaderOrFollower);
+        };
+        if low_watermark >= *offset {
+            return (low_watermark, ErrorCode::None);
+        }
+        let now = Instant::now();
+        if now >= deadline {
+            return (low_watermark, ErrorCode::RequestTimedOut);
+        }
+        if cx.connection.timer.limit(deadline.min(now + POLL_INTERVAL), signal.woken()).await.is_none() {
+            // A fetch that was in flight during the deletion may have given the follower the old log start offset.
+            partition.nudge_readers();
+        }
+    }
+}

@@ -1,0 +1,33 @@
+//! DescribeActivity, a private request: a broker's recent throughput and latency, and its
+//! current problems.
+
+use goatq_controller::image::AclOperation;
+use goatq_protocol::ErrorCode;
+use goatq_rpc::describe_activity::{DescribeActivityResponse, NodeHealth};
+use goatq_runtime::telemetry::metrics::activity::Activity;
+use serde::Serialize;
+
+use super::RequestContext;
+
+#[derive(Serialize)]
+struct Body<'a> {
+    #[serde(flatten)]
+    activity: &'a Activity,
+    #[serde(flatten)]
+    health: NodeHealth,
+}
+
+fn encode(cx: &RequestContext) -> Result<Vec<u8>, ErrorCode> {
+    let node = &cx.node;
+    let (metadata_offset, checks) = (node.image().applied_index, node.health.problems_by_check());
+    let health = NodeHealth { node_id: node.id, metadata_offset, checks };
+    serde_json::to_vec(&Body { activity: &node.metrics.activity.lock(), health })
+        .map_err(|_| ErrorCode::UnknownServerError)
+}
+
+pub(super) fn handle(cx: &RequestContext) -> DescribeActivityResponse {
+    match cx.check_cluster(AclOperation::Describe).and_then(|()| encode(cx)) {
+        Ok(activity) => DescribeActivityResponse { activity: activity.into(), ..Default::default() },
+        Err(error) => DescribeActivityResponse { error_code: error.code(), ..Default::default() },
+    }
+}

@@ -1,0 +1,128 @@
+//! DescribeLogDirs (key 35, versions 1-5).
+//!
+//! KIP-113, KIP-827 (volume size, version 4), KIP-1066 (cordoned directories, version 5). As in Kafka, the metadata log
+//! is not listed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
+
+use bytestring::ByteString;
+use goatq_controller::image::AclOperation;
+use goatq_controller::topic_name::is_hidden;
+use goatq_partition::PartitionRegistry;
+use goatq_partition::directories::{Directories, normalize_path};
+use goatq_protocol::ErrorCode;
+use goatq_protocol::message::describe_log_dirs::{
+    DescribableLogDirTopic, DescribeLogDirsPartition, DescribeLogDirsRequest, DescribeLogDirsResponse,
+    DescribeLogDirsResult, DescribeLogDirsTopic,
+};
+use goatq_storage::log::Log;
+use goatq_storage::log_dir::{LogDir, parse_partition_dir};
+
+use super::RequestContext;
+
+/// The requested partitions; `None` selects all.
+struct PartitionFilter(Option<BTreeSet<(ByteString, i32)>>);
+
+impl PartitionFilter {
+    fn new(topics: Option<Vec<DescribableLogDirTopic>>) -> Self {
+        let partitions = |topic: DescribableLogDirTopic| {
+            let name = topic.topic;
+            topic.partitions.into_iter().map(move |index| (name.clone(), index))
+        };
+        Self(topics.map(|topics| topics.into_iter().flat_map(partitions).collect()))
+    }
+
+    fn contains(&self, topic: &ByteString, index: i32) -> bool {
+        self.0.as_ref().is_none_or(|requested| requested.contains(&(topic.clone(), index)))
+    }
+}
+
+/// Lists a directory's replicas. Lag is measured against the high watermark for current logs, and against the current
+/// log's end offset for future logs.
+fn topics(cx: &DescribeContext, dir_index: usize, dir: &LogDir) -> Vec<DescribeLogDirsTopic> {
+    let mut topics: BTreeMap<ByteString, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
+    let mut add = |topic: ByteString, index: i32, log: &Log, end: i64, is_future_key: bool| {
+        let partition = DescribeLogDirsPartition {
+            partition_index: index,
+            partition_size: i64::try_from(log.size()).unwrap_or(i64::MAX),
+            offset_lag: end.saturating_sub(log.log_end_offset()).max(0),
+            is_future_key,
+        };
+        topics.entry(topic).or_default().push(partition);
+    };
+    for log in dir.logs() {
+        if dir.health().stall().is_stalled() && log.is_locked_for(std::time::Duration::ZERO) {
+            continue;
+        }
+        let Some((topic, index)) = parse_partition_dir(log.name()).filter(|(topic, _)| !is_hidden(topic)) else {
+            continue;
+        };
+        let topic = ByteString::from(topic);
+        if cx.requested.contains(&topic, index) {
+            let end = cx.partitions.get(&topic, index).map_or(0, |partition| partition.high_watermark());
+            add(topic, index, &log, end, false);
+        }
+    }
+    for ((topic, index), copy) in cx.directories.future_logs().into_iter().filter(|(_, copy)| copy.to == dir_index) {
+        if cx.requested.contains(&topic, index) {
+            let end = cx.partitions.get(&topic, index).map_or(0, |partition| partition.log_end_offset());
+            add(topic, index, &copy.log, end, true);
+        }
+    }
+    topics.into_iter().map(|(name, partitions)| DescribeLogDirsTopic { name, partitions }).collect()
+}
+
+/// The inputs needed to build the response.
+struct DescribeContext {
+    directories: Arc<Directories>,
+    partitions: Arc<PartitionRegistry>,
+    requested: PartitionFilter,
+}
+
+fn describe(cx: &DescribeContext, dir_index: usize, dir: &LogDir) -> DescribeLogDirsResult {
+    let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
+    let is_stalled = dir.health().stall().is_stalled();
+    let space = if is_stalled { dir.health().last_space() } else { dir.disk().space(dir.path()).ok() };
+    let failed = dir.health().is_poisoned();
+    DescribeLogDirsResult {
+        error_code: if failed { ErrorCode::KafkaStorageError } else { ErrorCode::None }.code(),
+        log_dir: absolute_path(dir.path()),
+        topics: if failed { Vec::new() } else { topics(cx, dir_index, dir) },
+        total_bytes: space.map_or(-1, |space| bytes(space.total)),
+        usable_bytes: space.map_or(-1, |space| bytes(space.available)),
+        is_cordoned: cx.directories.is_cordoned(dir.path()),
+    }
+}
+
+/// Returns the absolute path, as Kafka does, because tools compare it with user input.
+fn absolute_path(path: &Path) -> ByteString {
+    normalize_path(path).to_string_lossy().into_owned().into()
+}
+
+/// Describes a directory that could not be opened.
+fn offline(path: &Path) -> DescribeLogDirsResult {
+    DescribeLogDirsResult {
+        error_code: ErrorCode::KafkaStorageError.code(),
+        log_dir: absolute_path(path),
+        total_bytes: -1,
+        usable_bytes: -1,
+        ..DescribeLogDirsResult::default()
+    }
+}
+
+pub(crate) async fn handle(cx: &RequestContext, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
+    if let Err(error) = cx.check_cluster(AclOperation::Describe) {
+        return DescribeLogDirsResponse { error_code: error.code(), ..Default::default() };
+    }
+    let (directories, partitions) = (cx.node.directories.clone(), cx.node.partitions.clone());
+    let context = DescribeContext { directories, partitions, requested: PartitionFilter::new(request.topics) };
+    let work = move || {
+        let open = context.directories.open().iter().enumerate();
+        let open = open.map(|(dir_index, dir)| describe(&context, dir_index, dir));
+        open.chain(context.directories.failed().iter().map(|path| offline(path))).collect()
+    };
+    let results = cx.node.offload.run(work).await;
+    DescribeLogDirsResponse { throttle_time_ms: 0, error_code: ErrorCode::None.code(), results }
+}

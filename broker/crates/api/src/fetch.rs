@@ -1,0 +1,168 @@
+//! Fetch (key 1, versions 4-18): reads record batches.
+//!
+//! KIP-74 (size limits), KIP-98 (isolation), KIP-227 (sessions, version 7), KIP-320 (leader epochs, 9), KIP-595
+//! (divergence, 12), KIP-516 (topic ids, 13), KIP-903 (follower broker epochs, 15), KIP-951 (leader hints, 16), KIP-1166
+//! (follower high watermarks, 18; valid for one request). The wait for data is capped at [`MAX_WAIT`].
+//!
+//! Followers read up to the log end offset, and their fetch offset acknowledges everything below it. A follower fetch
+//! from a broker that is not a replica is rejected. Consumers may read from a follower, up to the follower's high
+//! watermark. With `replica.selector.class`, the leader redirects them to a replica in their rack (KIP-392).
+
+mod follower;
+mod load;
+mod rack;
+mod read;
+mod response;
+
+use std::time::Duration;
+
+use bytestring::ByteString;
+use goatq_auth::quotas::QuotaType;
+use goatq_cluster::replica::in_sync::LAG_CHECKS;
+use goatq_net::{Outcome, Reply};
+use goatq_partition::fetch::planner::Isolation;
+use goatq_partition::fetch::session::{
+    FINAL_EPOCH, NO_SESSION, PartitionKey, Position, SessionError, SessionRequest, TopicKey,
+};
+use goatq_protocol::ErrorCode;
+use goatq_protocol::message::fetch::{FetchRequest, FetchResponse};
+use goatq_rpc::fetch_ahead::SyncingPartition;
+
+use super::RequestContext;
+use follower::FollowerReport;
+use read::{FetchOperation, FetchParams, Follower};
+
+/// First version with fetch sessions.
+const SESSIONS_VERSION: i16 = 7;
+/// First version in which consumers send their rack and may fetch from followers (KIP-392).
+const RACK_ID_VERSION: i16 = 11;
+/// First version that identifies topics by id.
+const TOPIC_ID_VERSION: i16 = 13;
+/// First version that carries the replica id in `replica_state`.
+const REPLICA_STATE_VERSION: i16 = 15;
+/// Upper bound on `max_wait_ms`. A client that wants to wait longer fetches again.
+const MAX_WAIT: Duration = Duration::from_secs(300);
+
+pub(crate) async fn handle(cx: &RequestContext, request: FetchRequest) -> Outcome {
+    serve(cx, request, &[]).await
+}
+
+/// Serves a fetch. `syncing` lists the partitions for which a follower acknowledges less than its fetch offset.
+pub(super) async fn serve(cx: &RequestContext, request: FetchRequest, syncing: &[SyncingPartition]) -> Outcome {
+    let (replica_id, replica_epoch) = match cx.api_version {
+        REPLICA_STATE_VERSION.. => (request.replica_state.replica_id, request.replica_state.replica_epoch),
+        _ => (request.replica_id, -1),
+    };
+    let allowance = || if replica_id < 0 { cx.fetch_allowance() } else { i32::MAX };
+    let request = FetchRequest { max_bytes: request.max_bytes.min(allowance()), ..request };
+    let max_bytes = usize::try_from(request.max_bytes).unwrap_or(0).min(cx.node.fetch.max_bytes);
+    let params = FetchParams {
+        min_bytes: usize::try_from(request.min_bytes).unwrap_or(0).min(max_bytes),
+        max_bytes: request.max_bytes,
+        max_wait: Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)).min(MAX_WAIT),
+        isolation: isolation(replica_id, request.isolation_level),
+        follower: (replica_id >= 0).then_some(Follower { node: replica_id, broker_epoch: replica_epoch }),
+        any_replica: replica_id < 0 && cx.api_version >= RACK_ID_VERSION,
+    };
+    let now = cx.node.clock.monotonic();
+    let rack = client_rack(cx, params, &request);
+    let report = params.follower.map(|_| FollowerReport::new(&request, syncing)).unwrap_or_default();
+    if params.follower.is_some() {
+        // Keeps the followers of idle partitions from appearing to lag when the next record arrives.
+        let interval = cx.node.config.current().replication.max_lag / LAG_CHECKS;
+        cx.node.fetch.wake_all_every(interval, request.session_id, now);
+    }
+    let session = match cx.node.fetch.begin(session_request(cx.api_version, replica_id, params.isolation, request), now)
+    {
+        Ok(session) => session,
+        Err(error) => return session_error_reply(cx, error),
+    };
+    let kind = session.kind;
+    let mut operation = FetchOperation::new(cx, params, rack, report, session);
+    operation.wait_for_min_bytes().await;
+    operation.refresh_high_watermarks();
+    // Other connections may have used up the quota during the wait.
+    if allowance() == 0 {
+        operation.withhold_records();
+    }
+    let (results, watch, charge) = operation.load().await;
+    let finished = cx.node.fetch.finish(kind, &response::summarize(&results), watch, cx.node.clock.monotonic());
+    match finished {
+        Ok(finished) => {
+            // Follower fetches are never marked cold, because a lagging replica must catch up quickly.
+            let cold = params.follower.is_none() && results.iter().any(|(_, result)| result.records.is_from_disk());
+            let throttle_time_ms = match params.follower {
+                Some(_) => 0,
+                None => cx.record_quota_usage(QuotaType::Consumed, || {
+                    results.iter().map(|(_, result)| result.records.len()).sum()
+                }),
+            };
+            let (response, files) = response::response(cx, results, &finished);
+            let response = FetchResponse { throttle_time_ms, ..response };
+            match cx.reply_with_files(&response, files, charge) {
+                Outcome::Reply(reply) => Outcome::Reply(Reply { cold, ..reply }),
+                other => other,
+            }
+        }
+        Err(error) => session_error_reply(cx, error),
+    }
+}
+
+/// Returns the consumer's rack if rack-aware replica selection applies to this request.
+fn client_rack(cx: &RequestContext, params: FetchParams, request: &FetchRequest) -> Option<ByteString> {
+    let is_rack_aware =
+        params.any_replica && !request.rack_id.is_empty() && cx.node.config.current().replication.rack_aware;
+    is_rack_aware.then(|| request.rack_id.clone())
+}
+
+fn isolation(replica_id: i32, level: i8) -> Isolation {
+    match level {
+        _ if replica_id >= 0 => Isolation::LogEnd,
+        1 => Isolation::LastStableOffset,
+        _ => Isolation::HighWatermark,
+    }
+}
+
+fn session_error_reply(cx: &RequestContext, error: SessionError) -> Outcome {
+    let code = match error {
+        SessionError::NotFound => ErrorCode::FetchSessionIdNotFound,
+        SessionError::InvalidEpoch => ErrorCode::InvalidFetchSessionEpoch,
+        SessionError::TopicIdMismatch => ErrorCode::FetchSessionTopicIdError,
+    };
+    cx.reply(&FetchResponse { error_code: code.code(), session_id: NO_SESSION, ..FetchResponse::default() })
+}
+
+fn session_request(version: i16, replica_id: i32, isolation: Isolation, request: FetchRequest) -> SessionRequest {
+    let uses_ids = version >= TOPIC_ID_VERSION;
+    let key = |id, name: &str| if uses_ids { TopicKey::Id(id) } else { TopicKey::Name(name.into()) };
+    let mut partitions = Vec::new();
+    for topic in request.topics {
+        let topic_key = key(topic.topic_id, &topic.topic);
+        partitions.extend(topic.partitions.iter().map(|partition| {
+            let position = Position {
+                fetch_offset: partition.fetch_offset,
+                max_bytes: partition.partition_max_bytes,
+                current_leader_epoch: partition.current_leader_epoch,
+                last_fetched_epoch: partition.last_fetched_epoch,
+                log_start_offset: partition.log_start_offset,
+            };
+            (PartitionKey { topic: topic_key.clone(), partition: partition.partition }, position)
+        }));
+    }
+    let mut forgotten = Vec::new();
+    for topic in request.forgotten_topics_data {
+        let topic_key = key(topic.topic_id, &topic.topic);
+        let keys = topic.partitions.iter();
+        forgotten.extend(keys.map(|partition| PartitionKey { topic: topic_key.clone(), partition: *partition }));
+    }
+    let has_session = version >= SESSIONS_VERSION;
+    SessionRequest {
+        id: if has_session { request.session_id } else { NO_SESSION },
+        epoch: if has_session { request.session_epoch } else { FINAL_EPOCH },
+        uses_ids,
+        privileged: replica_id >= 0,
+        isolation,
+        partitions,
+        forgotten,
+    }
+}

@@ -1,0 +1,351 @@
+//! Loads a fetch's records within the response memory budget.
+//!
+//! Recently produced records are already in memory. Records in the page cache are returned as file ranges for the
+//! connection to send zero-copy, except that small ranges are copied, which is cheaper than one system call each.
+//! Everything else is read from disk.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use goatq_node::Node;
+use goatq_partition::fetch::batches::next_offset_after;
+use goatq_partition::fetch::planner::Isolation;
+use goatq_partition::fetch::session::{Kind, SessionPartition};
+use goatq_partition::{Partition, PartitionRead, PartitionReadError};
+use goatq_protocol::ErrorCode;
+use goatq_runtime::budget::{Charge, MemoryBudget};
+use goatq_runtime::purgatory::Watch;
+use goatq_runtime::telemetry::log_limiter::log_limited;
+use goatq_storage::log::{AbortedTxn, FileRange, Located, LogSlice};
+use tokio::time::Instant;
+
+use super::read::{FetchOperation, Target};
+use super::response::PartitionResult;
+use crate::common::partition_error::report_read_error;
+
+/// Minimum time a response waits for memory when the budget is exhausted.
+const MEMORY_WAIT: Duration = Duration::from_millis(500);
+
+/// File ranges up to this size are copied into the response.
+const MAX_COPY_BYTES: u64 = 8 << 10;
+
+/// Maximum bytes one response reads from disk, unless its first batch is larger. Catch-up consumers get smaller
+/// responses, leaving the disk and memory to other clients while they process each one.
+const MAX_DISK_READ_BYTES: usize = 1 << 20;
+
+/// Records of one partition.
+#[derive(Debug)]
+pub(super) enum FetchedRecords {
+    Memory(Vec<Bytes>),
+    File(FileRange),
+    /// Read from disk into memory.
+    Disk(Vec<Bytes>),
+}
+
+impl Default for FetchedRecords {
+    fn default() -> Self {
+        Self::Memory(Vec::new())
+    }
+}
+
+impl FetchedRecords {
+    pub(super) fn len(&self) -> u64 {
+        match self {
+            Self::Memory(chunks) | Self::Disk(chunks) => chunks.iter().map(|chunk| chunk.len() as u64).sum(),
+            Self::File(range) => range.len(),
+        }
+    }
+
+    pub(super) fn is_from_disk(&self) -> bool {
+        matches!(self, Self::Disk(_))
+    }
+}
+
+/// The location of a partition's records.
+enum Source {
+    Memory(Vec<Bytes>),
+    /// A file range and the exclusive end offset of its records.
+    File(FileRange, i64),
+    /// A file range small enough to copy.
+    Copy(FileRange, i64),
+    Cold(LogSlice),
+}
+
+impl Source {
+    const EMPTY: Self = Self::Memory(Vec::new());
+
+    /// Returns the bytes of memory the records occupy until they are sent.
+    fn memory_bytes(&self) -> usize {
+        match self {
+            Self::Memory(chunks) => chunks.iter().map(Bytes::len).sum(),
+            Self::File(..) => 0,
+            Self::Copy(range, _) => usize::try_from(range.len()).unwrap_or(usize::MAX),
+            Self::Cold(slice) => slice.max_len(),
+        }
+    }
+}
+
+impl FetchOperation<'_> {
+    /// Leaves all records out of the response. Offsets and errors remain.
+    pub(super) fn withhold_records(&mut self) {
+        for read in self.targets.iter_mut().flat_map(|target| &mut target.read) {
+            read.slice = None;
+        }
+    }
+
+    /// Locates the records and loads those that cannot be sent in place. Also returns their charge against the response
+    /// memory budget.
+    pub(super) async fn load(self) -> (Vec<(SessionPartition, PartitionResult)>, Watch, Option<Charge>) {
+        let Self { cx, params, deadline, targets, mut watch, kind, report, .. } = self;
+        let mut sources = Vec::with_capacity(targets.len());
+        let mut parts = Vec::with_capacity(targets.len());
+        let mut cold = 0;
+        for target in targets {
+            // In this order, because an ISR change after the check must fire the watch.
+            let watched = kind != Kind::Sessionless
+                && target.is_idle(cx, params.isolation, &mut watch)
+                && params.follower.is_none_or(|follower| target.is_caught_up(follower));
+            let Target { requested, partition, mut read, diverging, preferred_replica, .. } = target;
+            let log_start = match (&partition, &read) {
+                // A follower that has fallen out of range resumes from the local start offset.
+                (Ok(partition), Err(ErrorCode::OffsetOutOfRange)) if params.follower.is_some() => {
+                    let local_start = partition.local_start_offset();
+                    if partition.has_moved(requested.position.fetch_offset) {
+                        read = Err(ErrorCode::OffsetMovedToTieredStorage);
+                    }
+                    local_start.max(partition.log_start_offset())
+                }
+                _ => -1,
+            };
+            // Records sent to a follower are always verified, even when they come from the page cache.
+            let verified = params.follower.is_some();
+            let read_options = (requested.position.fetch_offset, verified);
+            let (part, mut source) = locate(partition, read, read_options, diverging, watched).await;
+            if let Source::Cold(slice) = &source {
+                let before = cold;
+                cold += slice.max_len();
+                if before > 0 && cold > MAX_DISK_READ_BYTES {
+                    source = Source::EMPTY;
+                }
+            }
+            parts.push((requested, log_start, preferred_replica, part));
+            sources.push(source);
+        }
+        let charge = reserve_memory(&cx.node.fetch.budget, deadline, &mut sources).await;
+        copy_small_ranges(&mut sources);
+        let mut results = Vec::with_capacity(parts.len());
+        for ((requested, log_start_offset, preferred_replica, part), source) in parts.into_iter().zip(sources) {
+            let result = match part {
+                Ok(part) => {
+                    let awaited =
+                        report.awaited_high_watermark(&part.partition).is_some_and(|goal| part.high_watermark >= goal);
+                    PartitionResult {
+                        preferred_replica,
+                        awaited,
+                        ..part.into_result(&cx.node, source, params.isolation).await
+                    }
+                }
+                Err(error) => PartitionResult { log_start_offset, ..PartitionResult::failed(error) },
+            };
+            results.push((requested, result));
+        }
+        (results, watch, charge)
+    }
+}
+
+/// Records bytes sent to a follower in the metrics and the replication throttle.
+fn record_replicated_bytes(node: &Node, partition: &Partition, bytes: u64) {
+    let counts = &node.metrics.replication;
+    counts.bytes_out.add(bytes);
+    if partition.is_moving() {
+        counts.reassignment_bytes_out.add(bytes);
+    }
+    if bytes > 0 && partition.config().leader_throttled.has(partition.index(), node.id) {
+        node.throttles.leader().record(bytes, node.clock.monotonic());
+    }
+}
+
+/// A partition whose read succeeded.
+struct LocatedPartition {
+    partition: Arc<Partition>,
+    fetch_offset: i64,
+    watched: bool,
+    diverging: Option<(i32, i64)>,
+    high_watermark: i64,
+    last_stable_offset: i64,
+    log_start_offset: i64,
+}
+
+async fn locate(
+    partition: Result<Arc<Partition>, ErrorCode>,
+    read: Result<PartitionRead, ErrorCode>,
+    (fetch_offset, verified): (i64, bool),
+    diverging: Option<(i32, i64)>,
+    watched: bool,
+) -> (Result<LocatedPartition, ErrorCode>, Source) {
+    let (partition, read) = match (partition, read) {
+        (Ok(partition), Ok(read)) => (partition, read),
+        (Err(error), _) | (_, Err(error)) => return (Err(error), Source::EMPTY),
+    };
+    let PartitionRead { high_watermark, last_stable_offset, log_start_offset, slice, .. } = read;
+    let part = LocatedPartition {
+        partition,
+        fetch_offset,
+        watched,
+        diverging,
+        high_watermark,
+        last_stable_offset,
+        log_start_offset,
+    };
+    let source = match slice.map(|slice| if verified { Err(slice) } else { Ok(slice.locate()) }) {
+        None => Source::EMPTY,
+        Some(Err(slice)) => match slice.in_memory() {
+            Some(chunks) => Source::Memory(chunks.to_vec()),
+            None => Source::Cold(slice),
+        },
+        Some(Ok(located)) => match located.await {
+            Ok(Located::Memory(chunks)) => Source::Memory(chunks),
+            Ok(Located::Cached { range, end_offset }) if range.len() <= MAX_COPY_BYTES => {
+                Source::Copy(range, end_offset)
+            }
+            Ok(Located::Cached { range, end_offset }) => Source::File(range, end_offset),
+            Ok(Located::Cold(slice)) => Source::Cold(slice),
+            Err(error) => return (Err(part.record_failure(&error.into())), Source::EMPTY),
+        },
+    };
+    (Ok(part), source)
+}
+
+/// Reserves memory for the records from the response budget. If only some is available, the response shrinks. If none
+/// becomes available in time, it keeps only the records sent directly from files.
+async fn reserve_memory(budget: &MemoryBudget, deadline: Instant, sources: &mut [Source]) -> Option<Charge> {
+    let (mut total, mut first) = (0_usize, 0);
+    for memory_bytes in sources.iter().map(Source::memory_bytes) {
+        total += memory_bytes;
+        if first == 0 {
+            first = memory_bytes;
+        }
+    }
+    if total == 0 {
+        return None;
+    }
+    let reserved = match budget.try_charge_between(first, total) {
+        Some(reserved) => Some(reserved),
+        None => {
+            let deadline = deadline.max(Instant::now() + MEMORY_WAIT);
+            tokio::time::timeout_at(deadline, budget.charge(first)).await.ok().map(|charge| (first, charge))
+        }
+    };
+    let granted = reserved.as_ref().map_or(0, |(bytes, _)| *bytes);
+    if granted < total {
+        trim_to_budget(sources, granted, reserved.is_some());
+    }
+    reserved.map(|(_, charge)| charge)
+}
+
+/// Keeps the first source that needs memory, plus as many others as fit in `bytes`.
+fn trim_to_budget(sources: &mut [Source], bytes: usize, mut first: bool) {
+    let mut remaining = bytes;
+    for source in sources {
+        let memory_bytes = source.memory_bytes();
+        if memory_bytes == 0 {
+            continue;
+        }
+        if first || memory_bytes <= remaining {
+            remaining = remaining.saturating_sub(memory_bytes);
+            first = false;
+        } else {
+            *source = Source::EMPTY;
+        }
+    }
+}
+
+/// Copies the small file ranges into one buffer. A range that has left the page cache remains a file range.
+fn copy_small_ranges(sources: &mut [Source]) {
+    let small = |source: &Source| if let Source::Copy(range, _) = source { range.len() } else { 0 };
+    let total: u64 = sources.iter().map(small).sum();
+    if total == 0 {
+        return;
+    }
+    let mut buffer = Vec::with_capacity(usize::try_from(total).unwrap_or(0));
+    let copied: Vec<bool> = sources
+        .iter()
+        .map(|source| match source {
+            Source::Copy(range, _) => range.copy_cached(&mut buffer).unwrap_or(false),
+            _ => false,
+        })
+        .collect();
+    let mut rest = Bytes::from(buffer);
+    for (source, copied) in sources.iter_mut().zip(copied) {
+        if let Source::Copy(range, end_offset) = source {
+            *source = match usize::try_from(range.len()) {
+                Ok(len) if copied => Source::Memory(vec![rest.split_to(len)]),
+                _ => Source::File(range.clone(), *end_offset),
+            };
+        }
+    }
+}
+
+impl LocatedPartition {
+    async fn into_result(self, node: &Node, source: Source, isolation: Isolation) -> PartitionResult {
+        match self.load(source, isolation).await {
+            Ok((records, aborted)) => {
+                let counts = self.partition.counts();
+                counts.fetch_requests.add(1);
+                match isolation {
+                    Isolation::LogEnd => record_replicated_bytes(node, &self.partition, records.len()),
+                    _ => counts.bytes_out.add(records.len()),
+                }
+                PartitionResult {
+                    error: ErrorCode::None,
+                    high_watermark: self.high_watermark,
+                    last_stable_offset: self.last_stable_offset,
+                    log_start_offset: self.log_start_offset,
+                    diverging: self.diverging,
+                    preferred_replica: None,
+                    aborted,
+                    records,
+                    watched: self.watched,
+                    awaited: false,
+                }
+            }
+            Err(error) => PartitionResult::failed(self.record_failure(&error)),
+        }
+    }
+
+    async fn load(
+        &self,
+        source: Source,
+        isolation: Isolation,
+    ) -> Result<(FetchedRecords, Option<Vec<AbortedTxn>>), PartitionReadError> {
+        let (records, end) = match source {
+            Source::File(range, end) | Source::Copy(range, end) => (FetchedRecords::File(range), Some(end)),
+            Source::Memory(chunks) => (FetchedRecords::Memory(chunks), None),
+            Source::Cold(slice) => (FetchedRecords::Disk(slice.load().await?), None),
+        };
+        if isolation != Isolation::LastStableOffset {
+            return Ok((records, None));
+        }
+        let end = match &records {
+            FetchedRecords::Memory(chunks) | FetchedRecords::Disk(chunks) => next_offset_after(chunks),
+            FetchedRecords::File(_) => end,
+        };
+        let aborted = match end {
+            Some(end) => self.partition.aborted_transactions(self.fetch_offset, end).await?,
+            None => Vec::new(),
+        };
+        Ok((records, Some(aborted)))
+    }
+
+    /// Logs and counts a read failure, and returns the error code for the client.
+    fn record_failure(&self, error: &PartitionReadError) -> ErrorCode {
+        let (partition, offset) = (&self.partition, self.fetch_offset);
+        // Retention may have deleted the records since they were located, which is not a fault.
+        if !matches!(error, PartitionReadError::OutOfRange { .. }) {
+            log_limited!(partition.log_limiter, error, ?partition, offset, %error, "failed to load records for Fetch; returning an error for the partition");
+        }
+        partition.counts().failed_fetch_requests.add(1);
+        report_read_error(partition, error)
+    }
+}

@@ -1,0 +1,106 @@
+//! Forward, a private request: runs a console user's request, like Kafka's Envelope.
+//!
+//! The request is dispatched with the user's principal and address, so it is authorized, throttled and audited as if
+//! the user had connected. The sender vouches for both. It must use the inter-broker listener and have ClusterAction.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use goatq_auth::login::Login;
+use goatq_controller::image::AclOperation;
+use goatq_net::{Chunk, CloseReason, ConnectionInfo, Outcome, Service, Started};
+use goatq_node::Node;
+use goatq_protocol::frame::PREFIX_LEN;
+use goatq_protocol::header::RequestHeader;
+use goatq_protocol::wire::Versioned;
+use goatq_protocol::{ApiKey, ErrorCode};
+use goatq_rpc::forward::{ForwardRequest, ForwardResponse, VERSION};
+
+use super::{Dispatcher, RequestContext};
+
+pub(super) async fn handle(cx: RequestContext, body: Bytes) -> Outcome {
+    let is_inter_broker = cx.connection.listener == cx.node.config.current().network.inter_broker_listener;
+    if cx.check_cluster(AclOperation::ClusterAction).is_err() || !is_inter_broker {
+        let error_code = ErrorCode::ClusterAuthorizationFailed.code();
+        return cx.reply(&ForwardResponse { error_code, ..Default::default() });
+    }
+    let result = match ForwardRequest::from_bytes(body, VERSION) {
+        Ok(request) => dispatch(&cx.node, request).await,
+        Err(error) => Err(io::Error::other(error)),
+    };
+    match result {
+        Ok(response) => cx.reply(&response),
+        Err(error) => Outcome::Close(CloseReason::InvalidRequest(format!("forwarded request: {error}"))),
+    }
+}
+
+/// Runs the user's request on this broker.
+pub async fn dispatch(node: &Arc<Node>, request: ForwardRequest) -> io::Result<ForwardResponse> {
+    let (header, _) = RequestHeader::decode(request.frame.clone()).map_err(io::Error::other)?;
+    if !is_forwardable(&header) {
+        return Err(io::Error::other(format!("{} cannot be forwarded", header.api_key)));
+    }
+    let peer = request.peer.parse().map_err(io::Error::other)?;
+    let connection = connection(node, &request.principal, peer, &request.listener);
+    let outcome = match Dispatcher::new(node.clone()).call(&connection, request.frame) {
+        Started::Done(outcome) => outcome,
+        Started::Running(running) | Started::Alone(running) => running.await,
+    };
+    let reply = match outcome {
+        Outcome::Reply(reply) => reply,
+        Outcome::NoReply => return Err(io::Error::other("the request has no response")),
+        Outcome::Close(reason) => return Err(io::Error::other(reason.to_string())),
+    };
+    let mut chunks = Vec::new();
+    for chunk in reply.chunks {
+        chunks.push(match chunk {
+            Chunk::Memory(bytes) => bytes,
+            Chunk::File(range) => range.load().await?,
+        });
+    }
+    Ok(ForwardResponse {
+        user_throttle_ms: i64::try_from(connection.rest.take().unwrap_or_default().as_millis()).unwrap_or(i64::MAX),
+        frame: Bytes::from(chunks.concat()).slice(PREFIX_LEN..),
+        ..Default::default()
+    })
+}
+
+/// Returns whether an HTTP client may describe the cluster, and audits a denial.
+pub fn may_describe_cluster(node: Arc<Node>, principal: &str, peer: SocketAddr, listener: &str) -> bool {
+    let connection = connection(&node, principal, peer, listener);
+    let cx = RequestContext { node, connection, api_version: 0, correlation_id: 0, client_id: None, size: 0 };
+    cx.check_cluster(AclOperation::Describe).is_ok()
+}
+
+/// Excludes nesting, APIs that belong to a connection, and APIs that would hand the user's credentials to the sender.
+fn is_forwardable(header: &RequestHeader) -> bool {
+    match header.api_key {
+        ApiKey::Envelope => header.api_version != VERSION,
+        ApiKey::SaslHandshake
+        | ApiKey::SaslAuthenticate
+        | ApiKey::ShareFetch
+        | ApiKey::CreateDelegationToken
+        | ApiKey::RenewDelegationToken
+        | ApiKey::ExpireDelegationToken
+        | ApiKey::DescribeDelegationToken => false,
+        _ => true,
+    }
+}
+
+fn connection(node: &Node, principal: &str, peer: SocketAddr, listener: &str) -> Arc<ConnectionInfo> {
+    let network = &node.config.current().network;
+    let is_known = network.listeners.iter().any(|known| known.name == listener);
+    let login = Login::of_certificate(principal.strip_prefix("User:").unwrap_or(principal));
+    Arc::new(ConnectionInfo {
+        id: ConnectionInfo::FORWARDED_ID,
+        listener: if is_known { listener } else { &network.inter_broker_listener }.to_owned(),
+        peer,
+        login,
+        node: Default::default(),
+        timer: Default::default(),
+        keepsake: Default::default(),
+        rest: Default::default(),
+    })
+}

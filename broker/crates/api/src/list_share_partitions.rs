@@ -1,0 +1,21 @@
+//! ListSharePartitions, a private request: a share coordinator tells a broker which share
+//! partitions that broker leads.
+
+use bytes::Bytes;
+use goatq_controller::image::AclOperation;
+use goatq_protocol::ErrorCode;
+use goatq_protocol::wire::Versioned;
+use goatq_rpc::list_share_partitions::{ListSharePartitionsRequest, ListSharePartitionsResponse, VERSION};
+
+use super::RequestContext;
+
+pub(super) fn handle(cx: &RequestContext, body: Bytes) -> ListSharePartitionsResponse {
+    let decode = |()| ListSharePartitionsRequest::from_bytes(body, VERSION).map_err(|_| ErrorCode::InvalidRequest);
+    match cx.check_cluster(AclOperation::ClusterAction).and_then(decode) {
+        Ok(request) => ListSharePartitionsResponse {
+            partitions: cx.node.share_states.list_local(request.leader),
+            ..Default::default()
+        },
+        Err(error) => ListSharePartitionsResponse { error_code: error.code(), ..Default::default() },
+    }
+}

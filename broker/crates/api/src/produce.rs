@@ -1,0 +1,557 @@
+//! Produce (key 0, versions 3-13): appends record batches.
+//!
+//! KIP-98 (v2 batches), KIP-467 (per-record errors, version 8), KIP-951 (leader hints, 10), KIP-516 (topic ids, 13).
+//! Versions 0-2 are advertised but rejected, as in Kafka (KAFKA-18659). No client can produce to internal topics,
+//! whereas Kafka allows the client id `__admin_client`.
+//!
+//! The handler has two stages. The first appends without waiting, in the order the connection's requests were read. (A
+//! transaction's first batch in a partition is appended only after the coordinator confirms it; see `transaction`.) The
+//! second waits until the records are durable locally (`acks=1`) or on all in-sync replicas (`acks=all`). Unlike in
+//! Kafka, `acks=1` means the records are on the leader's disk.
+
+mod offload;
+mod pipeline;
+mod transaction;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytestring::ByteString;
+use futures_util::FutureExt;
+use goatq_auth::quotas::QuotaType;
+use goatq_controller::image::AclOperation;
+use goatq_net::{CloseReason, Outcome};
+use goatq_partition::validate::{RefusalKind, ValidationMode};
+use goatq_partition::{AppendError, Appended, ClientAppend, Partition, TopicPartitions};
+use goatq_protocol::ErrorCode;
+use goatq_protocol::message::produce::{
+    BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceData, PartitionProduceResponse,
+    ProduceRequest, ProduceResponse, TopicProduceData, TopicProduceResponse,
+};
+use goatq_protocol::record::BatchHeader;
+use goatq_protocol::wire::Records;
+use goatq_runtime::telemetry::metrics::topics::TopicCounts;
+use goatq_storage::transaction::ProducerEpoch;
+use tokio::time::Instant;
+
+use self::pipeline::{NotAppended, Refusals, SequencedBatch, TopicKey};
+use super::common::partition_error::{MIRRORED, append_code, commit_code, is_internal, leader_hint, not_hosted_code};
+use super::{RequestContext, Stage};
+
+/// Maximum time a request waits for a leadership handover to complete.
+const HANDOVER_TIMEOUT: Duration = Duration::from_millis(200);
+/// First version whose responses include the current leader's endpoint.
+const LEADER_HINTS_VERSION: i16 = 10;
+/// First version that identifies topics by id.
+const TOPIC_ID_VERSION: i16 = 13;
+/// Most invalid records that a response names. Its partitions get equal shares, but at least one each.
+const MAX_RECORD_ERRORS: usize = 100_000;
+/// The error message of a batch that would overtake a refused one.
+const FOLLOWS_REFUSED: &str = "the producer's previous batch for this partition was refused; retry both in order";
+
+/// Which replicas must have the records before the broker responds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Acks {
+    None,
+    Leader,
+    AllInSync,
+}
+
+impl Acks {
+    fn from_wire(acks: i16) -> Option<Self> {
+        match acks {
+            0 => Some(Self::None),
+            1 => Some(Self::Leader),
+            -1 => Some(Self::AllInSync),
+            _ => None,
+        }
+    }
+
+    fn append_options(self, cx: &RequestContext) -> ClientAppend {
+        let all_in_sync = self == Self::AllInSync;
+        ClientAppend { version: cx.api_version, all_in_sync, admission: None, pace: ValidationMode::InPassing }
+    }
+}
+
+/// An append awaiting acknowledgement: its position in the response and its last offset.
+struct PendingAck {
+    topic: usize,
+    partition: usize,
+    log: Arc<Partition>,
+    last_offset: i64,
+    leader_epoch: i32,
+}
+
+impl PendingAck {
+    fn new((topic, partition): (usize, usize), log: Arc<Partition>, appended: &Appended) -> Self {
+        let Appended { last_offset, leader_epoch, .. } = *appended;
+        Self { topic, partition, log, last_offset, leader_epoch }
+    }
+
+    /// Returns whether the append already satisfies `acks`.
+    fn is_satisfied(&self, acks: Acks) -> bool {
+        match acks {
+            Acks::AllInSync => self.log.is_committed(self.last_offset, self.leader_epoch),
+            Acks::Leader | Acks::None => self.log.is_durable(self.last_offset, self.leader_epoch),
+        }
+    }
+}
+
+/// A partition that rejects appends while it hands over leadership. The response is delayed until clients can find the
+/// new leader.
+struct PendingHandover {
+    log: Arc<Partition>,
+    leader_epoch: i32,
+}
+
+/// A transaction's first batch in a partition, which the coordinator must confirm before it is appended.
+struct UnverifiedAppend {
+    /// Topic and partition position in the response.
+    response_index: (usize, usize),
+    log: Arc<Partition>,
+    records: Option<Records>,
+    producer: ProducerEpoch,
+    sequence: i32,
+    now_ms: i64,
+}
+
+/// Records too expensive to validate on the network thread.
+struct OffloadedAppend {
+    /// Topic and partition position in the response.
+    response_index: (usize, usize),
+    log: Arc<Partition>,
+    records: Option<Records>,
+    /// [`ValidationMode::Thorough`] if the batch is known to be too large for this thread.
+    pace: ValidationMode,
+}
+
+/// Why a partition's records were not appended.
+struct Failure {
+    error: ErrorCode,
+    message: Option<ByteString>,
+    records: Vec<(i32, String)>,
+}
+
+impl Failure {
+    /// Keeps this partition's share of [`MAX_RECORD_ERRORS`].
+    fn limit_records(mut self, partitions: impl FnOnce() -> usize) -> Self {
+        if self.records.len() > 1 {
+            self.records.truncate((MAX_RECORD_ERRORS / partitions().max(1)).max(1));
+            self.records.shrink_to_fit();
+        }
+        self
+    }
+}
+
+impl From<ErrorCode> for Failure {
+    fn from(error: ErrorCode) -> Self {
+        Self { error, message: None, records: Vec::new() }
+    }
+}
+
+impl From<AppendError> for Failure {
+    fn from(error: AppendError) -> Self {
+        let (code, message) = (append_code(&error), error.to_string());
+        let records = match error {
+            AppendError::Refused(refusal) => refusal.records,
+            _ => Vec::new(),
+        };
+        Self { error: code, message: Some(shorten(message).into()), records }
+    }
+}
+
+pub(crate) fn start(cx: RequestContext, request: ProduceRequest) -> Stage<impl Future<Output = Outcome>> {
+    let acks = Acks::from_wire(request.acks).ok_or(ErrorCode::InvalidRequiredAcks);
+    let acks = match transaction::check(&cx, &request).and(acks) {
+        Ok(acks) => acks,
+        Err(error) => {
+            let responses: Vec<_> = request.topic_data.into_iter().map(|topic| reject_topic(topic, error)).collect();
+            if acks == Ok(Acks::None) {
+                return Stage::Completed(complete_without_acks(&cx, responses));
+            }
+            return Stage::Completed(cx.reply(&ProduceResponse { responses, ..ProduceResponse::default() }));
+        }
+    };
+    let throttle_time_ms = cx.record_quota_usage(QuotaType::Produced, || cx.size);
+    let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+    let transaction = request.transactional_id;
+    let now_ms = cx.node.clock.wall_ms();
+    let mut append = AppendStage {
+        cx: &cx,
+        acks,
+        now_ms,
+        partitions: request.topic_data.iter().map(|topic| topic.partition_data.len()).sum(),
+        cost: 0,
+        refusals: Refusals::of(&cx.connection),
+        not_appended: Vec::new(),
+        pending: Vec::new(),
+        handovers: Vec::new(),
+        unverified: Vec::new(),
+        offloaded: Vec::new(),
+    };
+    let topics = request.topic_data.into_iter().enumerate();
+    let mut responses: Vec<_> = topics.map(|(position, topic)| append.topic(position, topic)).collect();
+    let AppendStage { mut pending, handovers, mut unverified, offloaded, cost, not_appended, .. } = append;
+    let blocks_connection = !unverified.is_empty() || !offloaded.is_empty();
+    if !blocks_connection {
+        pipeline::record_refusals(&cx.connection, &not_appended, &responses);
+    }
+    // If this uses up the budget, the connection yields before it reads its next request.
+    offload::charge(cost).now_or_never();
+    if acks == Acks::None && !blocks_connection {
+        return Stage::Completed(complete_without_acks(&cx, responses));
+    }
+    // Appends that need no fsync may already be complete.
+    pending.retain(|pending| !pending.is_satisfied(acks));
+    if pending.is_empty() && handovers.is_empty() && !blocks_connection {
+        return Stage::Completed(build_reply(&cx, throttle_time_ms, responses));
+    }
+    let deadline = Instant::now() + timeout;
+    let completion = async move {
+        pending.extend(append_remaining(&cx, acks, offloaded, now_ms, &mut unverified, &mut responses).await);
+        if let Some(id) = transaction.filter(|_| !unverified.is_empty()) {
+            pending.extend(transaction::verify_and_append(&cx, &id, acks, unverified, &mut responses).await);
+        }
+        if blocks_connection {
+            pipeline::record_refusals(&cx.connection, &not_appended, &responses);
+        }
+        if acks == Acks::None {
+            return complete_without_acks(&cx, responses);
+        }
+        wait_for_acks(&cx, acks, pending, deadline, &mut responses).await;
+        let handover_deadline = deadline.min(Instant::now() + HANDOVER_TIMEOUT);
+        for PendingHandover { log, leader_epoch } in handovers {
+            let _ = cx.connection.timer.limit(handover_deadline, log.until_handed_over(leader_epoch)).await;
+        }
+        build_reply(&cx, throttle_time_ms, responses)
+    };
+    // Later requests on the connection may come from the same producer, and must not overtake a deferred append.
+    if blocks_connection { Stage::Exclusive(completion) } else { Stage::Waiting(completion) }
+}
+
+/// Appends the batches that the first stage offloaded, and moves those that begin a transaction to `unverified`.
+/// Returns the acknowledgements to wait for.
+async fn append_remaining(
+    cx: &RequestContext,
+    acks: Acks,
+    offloaded: Vec<OffloadedAppend>,
+    now_ms: i64,
+    unverified: &mut Vec<UnverifiedAppend>,
+    responses: &mut [TopicProduceResponse],
+) -> Vec<PendingAck> {
+    let mut pending = Vec::new();
+    for OffloadedAppend { response_index, log, records, pace } in offloaded {
+        let options = ClientAppend { pace, ..acks.append_options(cx) };
+        match offload::append_later(cx, &log, records.clone(), options, now_ms).await {
+            Err(AppendError::NotInTransaction { producer, sequence }) => {
+                unverified.push(UnverifiedAppend { response_index, log, records, producer, sequence, now_ms });
+            }
+            appended => {
+                pending.extend(record_append_result(responses, response_index, log, appended.map_err(Into::into)))
+            }
+        }
+    }
+    pending
+}
+
+fn build_reply(cx: &RequestContext, throttle_time_ms: i32, mut responses: Vec<TopicProduceResponse>) -> Outcome {
+    let node_endpoints =
+        if cx.api_version >= LEADER_HINTS_VERSION { add_leader_hints(cx, &mut responses) } else { Vec::new() };
+    cx.reply(&ProduceResponse { responses, throttle_time_ms, node_endpoints })
+}
+
+/// State of the first stage, which appends the records.
+struct AppendStage<'a> {
+    cx: &'a RequestContext,
+    acks: Acks,
+    now_ms: i64,
+    /// Partitions in the request.
+    partitions: usize,
+    /// The [`offload::cost`] of the batches validated so far.
+    cost: usize,
+    refusals: Option<Refusals>,
+    not_appended: Vec<NotAppended>,
+    pending: Vec<PendingAck>,
+    handovers: Vec<PendingHandover>,
+    unverified: Vec<UnverifiedAppend>,
+    offloaded: Vec<OffloadedAppend>,
+}
+
+impl AppendStage<'_> {
+    fn topic(&mut self, position: usize, topic: TopicProduceData) -> TopicProduceResponse {
+        let (found, key) = (self.find(&topic), TopicKey::of(&topic));
+        let by_id = self.cx.api_version >= TOPIC_ID_VERSION;
+        // The topic may exist although this node has no replica of it.
+        let image = (by_id && found.is_none()).then(|| self.cx.node.image());
+        let elsewhere = image.as_ref().and_then(|image| image.topics.by_id(&topic.topic_id));
+        let name: &str = elsewhere.map_or(&topic.name, |known| &known.name);
+        let name = found.as_ref().map_or(name, |found| found.name());
+        let allowed = match by_id && name.is_empty() {
+            true => Err(ErrorCode::UnknownTopicId),
+            false => self.cx.check_topic(AclOperation::Write, name),
+        };
+        let mut responses = Vec::with_capacity(topic.partition_data.len());
+        for data in topic.partition_data {
+            let (index, batch) = (data.index, SequencedBatch::of(key, &data));
+            let response_index = (position, responses.len());
+            let appended = allowed.map_err(Failure::from);
+            let appended = appended.and_then(|()| self.partition(name, found.as_deref(), response_index, data, batch));
+            let response = match appended {
+                Ok((log, appended)) => {
+                    let response = success(index, &appended);
+                    self.pending.push(PendingAck::new(response_index, log, &appended));
+                    response
+                }
+                Err(failure) => {
+                    self.not_appended.extend(batch.map(|batch| NotAppended { response_index, batch }));
+                    failed(index, failure.limit_records(|| self.partitions))
+                }
+            };
+            responses.push(response);
+        }
+        TopicProduceResponse { topic_id: topic.topic_id, name: topic.name, partition_responses: responses }
+    }
+
+    fn find(&self, topic: &TopicProduceData) -> Option<Arc<TopicPartitions>> {
+        match self.cx.api_version {
+            TOPIC_ID_VERSION.. => self.cx.node.partitions.topic_by_id(topic.topic_id),
+            _ => self.cx.node.partitions.topic(&topic.name),
+        }
+    }
+
+    fn partition(
+        &mut self,
+        name: &str,
+        found: Option<&TopicPartitions>,
+        response_index: (usize, usize),
+        data: PartitionProduceData,
+        batch: Option<SequencedBatch>,
+    ) -> Result<(Arc<Partition>, Appended), Failure> {
+        let Some(partition) = found.and_then(|found| found.get(data.index)) else {
+            return Err(not_hosted_code(&self.cx.node.image(), name, data.index).into());
+        };
+        if is_internal(name) {
+            return Err(ErrorCode::InvalidTopicException.into());
+        }
+        if partition.is_mirrored() && partition.is_leader() {
+            return Err(Failure { message: Some(MIRRORED.into()), ..ErrorCode::PolicyViolation.into() });
+        }
+        partition.counts().produce_requests.add(1);
+        if let Some(error) = batch.and_then(|batch| self.refusals.as_ref()?.take(batch)) {
+            let leader_epoch = partition.leader_epoch();
+            if partition.is_handing_over(leader_epoch) {
+                self.handovers.push(PendingHandover { log: Arc::clone(partition), leader_epoch });
+            }
+            return Err(Failure { message: Some(FOLLOWS_REFUSED.into()), ..error.into() });
+        }
+        let cost = offload::cost(partition, data.records.as_ref());
+        if cost > 0 && self.cost >= offload::FIRST_STAGE_COST {
+            self.offloaded.push(OffloadedAppend {
+                response_index,
+                log: Arc::clone(partition),
+                records: data.records,
+                pace: ValidationMode::InPassing,
+            });
+            // The second stage replaces this result.
+            return Err(ErrorCode::RequestTimedOut.into());
+        }
+        self.cost += cost;
+        // Keep the records in case the append is deferred.
+        let retry_records = data.records.clone();
+        match append(partition, data.records, self.acks.append_options(self.cx), self.now_ms) {
+            Ok(appended) => Ok((Arc::clone(partition), appended)),
+            Err(error @ AppendError::HandsOver { leader_epoch }) => {
+                self.handovers.push(PendingHandover { log: Arc::clone(partition), leader_epoch });
+                Err(error.into())
+            }
+            Err(error) if needs_offload(&error) => {
+                self.offloaded.push(OffloadedAppend {
+                    response_index,
+                    log: Arc::clone(partition),
+                    records: retry_records,
+                    pace: ValidationMode::Thorough,
+                });
+                Err(error.into())
+            }
+            Err(error @ AppendError::NotInTransaction { producer, sequence }) => {
+                self.unverified.push(UnverifiedAppend {
+                    response_index,
+                    log: Arc::clone(partition),
+                    records: retry_records,
+                    producer,
+                    sequence,
+                    now_ms: self.now_ms,
+                });
+                Err(error.into())
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+}
+
+/// Returns the header of a partition's batch. Decoded records are one chunk. The append refuses a malformed header and
+/// a second batch.
+fn batch_header(records: Option<&Records>) -> Option<BatchHeader> {
+    BatchHeader::parse(records?.chunks().first()?).ok()
+}
+
+/// Appends one partition's records and counts failures in the metrics.
+fn append(
+    partition: &Partition,
+    records: Option<Records>,
+    append_options: ClientAppend,
+    now_ms: i64,
+) -> Result<Appended, AppendError> {
+    let size = records.as_ref().map_or(0, Records::len);
+    let appended = partition.append_client(records, append_options, now_ms);
+    appended.inspect_err(|error| count_failure(partition.counts(), error, size))
+}
+
+fn needs_offload(error: &AppendError) -> bool {
+    matches!(error, AppendError::Refused(refusal) if refusal.kind == RefusalKind::TakesLong)
+}
+
+/// Stores a deferred append's result in the response. Returns the acknowledgement to wait for, if any.
+fn record_append_result(
+    responses: &mut [TopicProduceResponse],
+    response_index: (usize, usize),
+    log: Arc<Partition>,
+    appended: Result<Appended, Failure>,
+) -> Option<PendingAck> {
+    let partitions = || responses.iter().map(|topic| topic.partition_responses.len()).sum();
+    let appended = appended.map_err(|failure| failure.limit_records(partitions));
+    let response = responses.get_mut(response_index.0)?.partition_responses.get_mut(response_index.1)?;
+    match appended {
+        Ok(appended) => {
+            *response = success(response.index, &appended);
+            Some(PendingAck::new(response_index, log, &appended))
+        }
+        Err(failure) => {
+            *response = failed(response.index, failure);
+            None
+        }
+    }
+}
+
+fn count_failure(counts: &TopicCounts, error: &AppendError, size: usize) {
+    match error {
+        // Not a failure: the append is retried on an offload thread.
+        error if needs_offload(error) => {}
+        AppendError::Refused(refusal) => {
+            counts.bytes_rejected.add(size as u64);
+            match refusal.kind {
+                RefusalKind::Corrupt => counts.invalid_crc.add(1),
+                RefusalKind::Magic => counts.invalid_magic.add(1),
+                RefusalKind::Invalid => counts.invalid_offset_or_sequence.add(1),
+                RefusalKind::Compression | RefusalKind::TooLarge | RefusalKind::Timestamp | RefusalKind::TakesLong => {}
+            }
+        }
+        // Not a failure: the append is retried once the coordinator confirms it.
+        AppendError::NotInTransaction { .. } => {}
+        _ => counts.failed_produce_requests.add(1),
+    }
+}
+
+/// Runs the second stage: waits for every partition to satisfy `acks`, or for the request to time out.
+async fn wait_for_acks(
+    cx: &RequestContext,
+    acks: Acks,
+    pending: Vec<PendingAck>,
+    deadline: Instant,
+    responses: &mut [TopicProduceResponse],
+) {
+    for PendingAck { topic, partition, log, last_offset, leader_epoch } in pending {
+        let committed = async {
+            match acks {
+                Acks::AllInSync => log.wait_acknowledged(true, last_offset, leader_epoch).await,
+                Acks::Leader | Acks::None => log.wait_acknowledged(false, last_offset, leader_epoch).await,
+            }
+        };
+        let error = match cx.connection.timer.limit(deadline, committed).await {
+            Some(Ok(())) if acks == Acks::AllInSync && log.has_too_few_in_sync() => {
+                ErrorCode::NotEnoughReplicasAfterAppend
+            }
+            Some(Ok(())) => continue,
+            Some(Err(error)) => commit_code(error),
+            None => ErrorCode::RequestTimedOut,
+        };
+        let response = responses.get_mut(topic).and_then(|topic| topic.partition_responses.get_mut(partition));
+        if let Some(response) = response {
+            *response = failed(response.index, error.into());
+        }
+    }
+}
+
+/// Completes an `acks=0` request. There is no response, so the only way to signal an error is to close the connection.
+fn complete_without_acks(cx: &RequestContext, responses: Vec<TopicProduceResponse>) -> Outcome {
+    let mut partitions =
+        responses.iter().flat_map(|topic| topic.partition_responses.iter().map(move |partition| (topic, partition)));
+    let Some((topic, failed)) = partitions.find(|(_, partition)| partition.error_code != 0) else {
+        return Outcome::NoReply;
+    };
+    let error = ErrorCode::from_code(failed.error_code).unwrap_or(ErrorCode::UnknownServerError);
+    let reason = format!("{}-{}: {}", topic.name, failed.index, error.name());
+    let unsent = ProduceResponse { responses, ..ProduceResponse::default() };
+    cx.node.metrics.requests.record_error_codes(&unsent, cx.api_version);
+    Outcome::Close(CloseReason::UnacknowledgedProduceFailed(reason))
+}
+
+fn add_leader_hints(cx: &RequestContext, responses: &mut [TopicProduceResponse]) -> Vec<NodeEndpoint> {
+    let mut endpoints: Vec<NodeEndpoint> = Vec::new();
+    for topic in responses {
+        for partition in &mut topic.partition_responses {
+            if partition.error_code != ErrorCode::NotLeaderOrFollower.code() {
+                continue;
+            }
+            let image = cx.node.image();
+            let name = image.topics.by_id(&topic.topic_id).map_or(&topic.name, |topic| &topic.name);
+            let Some(hint) = leader_hint(cx, name, partition.index) else { continue };
+            partition.current_leader = LeaderIdAndEpoch { leader_id: hint.leader_id, leader_epoch: hint.leader_epoch };
+            if endpoints.iter().all(|endpoint| endpoint.node_id != hint.leader_id) {
+                let node_id = hint.leader_id;
+                endpoints.push(NodeEndpoint { node_id, host: hint.host, port: hint.port, rack: hint.rack });
+            }
+        }
+    }
+    endpoints
+}
+
+fn reject_topic(topic: TopicProduceData, error: ErrorCode) -> TopicProduceResponse {
+    let partitions = topic.partition_data.iter().map(|data| failed(data.index, error.into()));
+    TopicProduceResponse { topic_id: topic.topic_id, partition_responses: partitions.collect(), name: topic.name }
+}
+
+fn success(index: i32, appended: &Appended) -> PartitionProduceResponse {
+    PartitionProduceResponse {
+        index,
+        base_offset: appended.base_offset,
+        log_append_time_ms: appended.log_append_time_ms,
+        log_start_offset: appended.log_start_offset,
+        ..PartitionProduceResponse::default()
+    }
+}
+
+fn failed(index: i32, failure: Failure) -> PartitionProduceResponse {
+    let records = failure.records.into_iter().map(|(batch_index, message)| BatchIndexAndErrorMessage {
+        batch_index,
+        batch_index_error_message: Some(message.into()),
+    });
+    PartitionProduceResponse {
+        index,
+        error_code: failure.error.code(),
+        base_offset: -1,
+        record_errors: records.collect(),
+        error_message: failure.message,
+        ..PartitionProduceResponse::default()
+    }
+}
+
+/// Truncates an error message, since some quote client input of arbitrary length.
+fn shorten(mut message: String) -> String {
+    const LIMIT: usize = 1000;
+    if message.len() > LIMIT {
+        let end = (0..=LIMIT).rev().find(|position| message.is_char_boundary(*position)).unwrap_or(0);
+        message.truncate(end);
+    }
+    message
+}

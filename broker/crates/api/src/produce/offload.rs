@@ -1,0 +1,88 @@
+//! Keeps decompression from stalling the other connections of a network thread.
+//!
+//! The first stage of Produce validates up to [`FIRST_STAGE_COST`] of a request's compressed batches. Later batches
+//! take turns with other connections. A batch that exceeds the limits of [`ValidationMode::InPassing`] moves to a
+//! blocking thread, and so does one that waits for a new leader to load its partition's message ids.
+
+use std::sync::Arc;
+
+use goatq_config::topic::TopicCompression;
+use goatq_partition::validate::ValidationMode;
+use goatq_partition::{AppendError, Appended, ClientAppend, Partition};
+use goatq_protocol::record::Compression;
+use goatq_protocol::wire::Records;
+use tokio::sync::oneshot;
+use tokio::task::JoinError;
+
+use super::super::RequestContext;
+use super::{append, batch_header, needs_offload};
+
+/// The [`cost`] after which a request's remaining compressed batches wait. Covers the Java client's default request
+/// size.
+pub(super) const FIRST_STAGE_COST: usize = 1280;
+
+/// Returns the size of a batch in started KiB if validating it runs a codec, and otherwise 0.
+pub(super) fn cost(partition: &Partition, records: Option<&Records>) -> usize {
+    let header = batch_header(records);
+    let runs_codec = header.is_some_and(|header| header.compression() != Ok(Compression::None))
+        || matches!(partition.config().compression, TopicCompression::Fixed { codec: 1.., .. });
+    if runs_codec { records.map_or(0, Records::len).div_ceil(1024) } else { 0 }
+}
+
+/// Charges a cost to the connection's task, which yields once its scheduling budget is used up.
+pub(super) async fn charge(cost: usize) {
+    for _ in 0..cost {
+        tokio::task::coop::consume_budget().await;
+    }
+}
+
+/// Appends a batch after the first stage: on this thread if `how.pace` and the batch allow, else on a blocking one.
+pub(super) async fn append_later(
+    cx: &RequestContext,
+    log: &Arc<Partition>,
+    records: Option<Records>,
+    options: ClientAppend,
+    now_ms: i64,
+) -> Result<Appended, AppendError> {
+    if options.pace == ValidationMode::InPassing {
+        charge(cost(log, records.as_ref())).await;
+        match append(log, records.clone(), options, now_ms) {
+            Err(error) if needs_offload(&error) => {}
+            appended => return appended,
+        }
+    }
+    append_offloaded(cx, log, records, options, now_ms).await
+}
+
+/// Appends a batch on a blocking thread.
+async fn append_offloaded(
+    cx: &RequestContext,
+    log: &Arc<Partition>,
+    records: Option<Records>,
+    options: ClientAppend,
+    now_ms: i64,
+) -> Result<Appended, AppendError> {
+    let (log, options) = (Arc::clone(log), ClientAppend { pace: ValidationMode::Thorough, ..options });
+    let (decompression_lock, offload) = (Arc::clone(&cx.node.decompression_lock), cx.node.offload);
+    // Run in a separate task: a connection polls a request only after it has sent the earlier responses, and it may
+    // close. Other connections wait for the slot.
+    let (mut cancel, _cancel_on_drop) = oneshot::channel::<()>();
+    let work = tokio::spawn(async move {
+        if let Err(error) = log.load_message_ids(offload, now_ms).await {
+            return Some(Err(AppendError::Log(std::io::Error::other(error).into())));
+        }
+        let _slot = tokio::select! {
+            slot = decompression_lock.0.acquire() => slot,
+            () = cancel.closed() => return None,
+        };
+        Some(offload.run(move || append(&log, records, options, now_ms)).await)
+    });
+    match work.await.map_err(JoinError::try_into_panic) {
+        // The leader epoch or the config changed after the message ids were loaded. The producer retries.
+        Ok(Some(Err(error))) if needs_offload(&error) => Err(AppendError::NotLeader),
+        Ok(Some(appended)) => appended,
+        Err(Ok(panic)) => std::panic::resume_unwind(panic),
+        // The connection has closed or the node is shutting down, so this future is not polled again.
+        Ok(None) | Err(Err(_)) => std::future::pending().await,
+    }
+}

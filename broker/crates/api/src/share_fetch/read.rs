@@ -1,0 +1,313 @@
+//! Finds, waits for and acquires records for a share group member.
+
+mod queues;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use bytestring::ByteString;
+use futures_util::future::join_all;
+use goatq_config::group::ShareRules;
+use goatq_controller::image::AclOperation;
+use goatq_coordinator::share::state::ShareKey;
+use goatq_node::share::Loaded;
+use goatq_node::share::loaded::{FetchGuard, LoadedSharePartition};
+use goatq_node::share::partition::AcquireRequest;
+use goatq_node::share::readable::readable;
+use goatq_partition::fetch::batches::{slice, spans};
+use goatq_partition::fetch::planner::{Isolation, Planner};
+use goatq_partition::{Partition, PartitionReadError};
+use goatq_protocol::message::share_fetch::AcquiredRecords;
+use goatq_protocol::{ErrorCode, Uuid};
+use goatq_runtime::budget::Charge;
+use goatq_runtime::purgatory::{Signal, Watcher};
+use goatq_runtime::telemetry::log_limiter::log_limited;
+use goatq_storage::log::LogSlice;
+use tokio::time::Instant;
+
+use super::super::RequestContext;
+use crate::common::partition_error::{find_leader_partition, report_read_error};
+use crate::common::share_state_error::to_wire_error;
+use crate::common::submit::WireError;
+
+/// Maximum bytes per partition read, unless the first batch is larger.
+const MAX_READ_BYTES: usize = 1 << 20;
+/// Minimum time a response waits for memory when the budget is exhausted.
+const MEMORY_WAIT: Duration = Duration::from_millis(500);
+
+/// Request-level fetch parameters.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct ShareFetchParams<'a> {
+    pub(super) group: &'a ByteString,
+    pub(super) member: &'a ByteString,
+    pub(super) rules: ShareRules,
+    pub(super) max_wait: Duration,
+    pub(super) min_bytes: usize,
+    pub(super) max_bytes: i32,
+    pub(super) max_records: i64,
+    pub(super) batch_size: i64,
+    /// Treats `max_records` as a strict limit, even if that splits a batch.
+    pub(super) strict_limit: bool,
+}
+
+/// Record batches, and the offset ranges in them that the member acquired.
+type AcquiredBatches = (Vec<Bytes>, Vec<AcquiredRecords>);
+
+/// The fetch result for one partition.
+pub(super) struct PartitionResult {
+    pub(super) topic: Uuid,
+    pub(super) partition: i32,
+    pub(super) outcome: Result<AcquiredBatches, WireError>,
+}
+
+/// A partition with records available. Holds the share partition's fetch lock.
+struct Candidate<'a> {
+    share_partition: &'a Arc<LoadedSharePartition>,
+    partition: Arc<Partition>,
+    offset: i64,
+    slice: LogSlice,
+    _fetch_lock: FetchGuard<'a>,
+}
+
+impl Candidate<'_> {
+    /// Returns whether waiting would not add to the read. A remote read returns one chunk at most.
+    fn is_full(&self) -> bool {
+        self.slice.is_partial()
+            || self.slice.max_len() >= MAX_READ_BYTES
+            || self.offset < self.partition.local_start_offset()
+    }
+}
+
+/// A share fetch in progress.
+pub(super) struct Reader<'a> {
+    pub(super) cx: &'a RequestContext,
+    pub(super) params: ShareFetchParams<'a>,
+}
+
+type Partitions = Vec<(Uuid, i32)>;
+type Opened = Vec<((Uuid, i32), Result<(Arc<Partition>, Loaded), WireError>)>;
+
+impl Reader<'_> {
+    /// Polls until the member has acquired enough records, an error occurs or the wait expires.
+    pub(super) async fn run(&self, partitions: Partitions) -> (Vec<PartitionResult>, Option<Charge>) {
+        if partitions.is_empty() || self.params.max_records <= 0 || self.params.max_bytes <= 0 {
+            let failed = partitions.into_iter().filter_map(|(topic, partition)| {
+                Some(PartitionResult { topic, partition, outcome: Err(self.find(topic, partition).err()?) })
+            });
+            return (failed.collect(), None);
+        }
+        let deadline = Instant::now() + self.params.max_wait;
+        let (lookahead_deadline, mut ends) = (deadline.min(Instant::now() + queues::LOOKAHEAD_WAIT), None);
+        loop {
+            let opened = self.open(&partitions).await;
+            let is_last = Instant::now() >= deadline || self.cx.node.fetch.stopping.is_cancelled();
+            let signal = Signal::default();
+            // Register watches before polling, so that records arriving in between are not missed.
+            let watches = self.register_watches(&opened, &signal);
+            let has_queues = opened.iter().any(|(_, opened)| matches!(opened, Ok((_, Loaded::Queue(_)))));
+            let looks_ahead = has_queues && Instant::now() < lookahead_deadline;
+            let ends: &[i64] = if looks_ahead { ends.get_or_insert_with(|| self.queue_ends(&opened)) } else { &[] };
+            // A response has the records of queues or of plain partitions. The session's rotation gives each its turn.
+            let queues_first = has_queues && !matches!(opened[0].1, Ok((_, Loaded::Plain(_))));
+            if queues_first && let Some(read) = self.read_queues(&opened, ends, deadline).await {
+                return read;
+            }
+            let (candidates, mut found) = self.poll_partitions(&opened);
+            let bytes: usize = candidates.iter().map(|open_partition| open_partition.slice.max_len()).sum();
+            if has_queues
+                && !queues_first
+                && bytes < self.params.min_bytes.max(1)
+                && let Some(read) = self.read_queues(&opened, ends, deadline).await
+            {
+                return read;
+            }
+            let is_full = candidates.iter().any(Candidate::is_full);
+            if bytes >= self.params.min_bytes.max(1) || is_full || is_last || !found.is_empty() {
+                let (acquired, charge) = self.acquire(candidates, deadline).await;
+                found.extend(acquired);
+                if !found.is_empty() || is_last {
+                    return (found, charge);
+                }
+                if bytes > 0 {
+                    // The batches had nothing deliverable, or another member acquired them first. Later records may
+                    // already be available.
+                    continue;
+                }
+            } else {
+                drop(candidates);
+            }
+            self.wait(&opened, &signal, if looks_ahead { lookahead_deadline } else { deadline }).await;
+            drop(watches);
+        }
+    }
+
+    async fn open(&self, partitions: &Partitions) -> Opened {
+        let open =
+            async |&(topic, partition): &(Uuid, i32)| ((topic, partition), self.open_partition(topic, partition).await);
+        join_all(partitions.iter().map(open)).await
+    }
+
+    /// Finds a partition that this node leads and the client may read.
+    fn find(&self, topic: Uuid, index: i32) -> Result<Arc<Partition>, WireError> {
+        let wire = |code: ErrorCode| (code, ByteString::from_static(code.name()));
+        let image = self.cx.node.image();
+        let name = &image.topics.by_id(&topic).ok_or_else(|| wire(ErrorCode::UnknownTopicId))?.name;
+        self.cx.check_topic(AclOperation::Read, name).map_err(wire)?;
+        find_leader_partition(self.cx, name, index, -1).map_err(wire)
+    }
+
+    async fn open_partition(&self, topic: Uuid, index: i32) -> Result<(Arc<Partition>, Loaded), WireError> {
+        let partition = self.find(topic, index)?;
+        let key = ShareKey { group: self.params.group.clone(), topic, partition: index };
+        let share_partition =
+            self.cx.node.shares.get_or_load(key, &partition, &self.params.rules).await.map_err(to_wire_error)?;
+        Ok((partition, share_partition))
+    }
+
+    fn isolation(&self) -> Isolation {
+        if self.params.rules.read_committed { Isolation::LastStableOffset } else { Isolation::HighWatermark }
+    }
+
+    /// Registers watches that fire when more records may be available.
+    fn register_watches(&self, opened: &Opened, signal: &Signal) -> Vec<Watcher> {
+        let waiting = &self.cx.node.fetch.purgatory;
+        let mut watches = Vec::new();
+        for (partition, share_partition) in opened.iter().filter_map(|(_, opened)| opened.as_ref().ok()) {
+            let gate = match self.isolation() {
+                Isolation::LastStableOffset => partition.last_stable_gate(),
+                _ => partition.high_watermark_gate(),
+            };
+            let gates = match share_partition {
+                Loaded::Plain(plain) => [Some(gate), Some(plain.availability())],
+                Loaded::Queue(queue) => [None, Some(queue.availability())],
+            };
+            for gate in gates.into_iter().flatten() {
+                watches.extend(gate.wait_for(gate.reached() + 1, signal, waiting));
+            }
+        }
+        watches
+    }
+
+    /// Waits until a watch fires, an acquisition lock expires or the deadline passes.
+    async fn wait(&self, opened: &Opened, signal: &Signal, deadline: Instant) {
+        let share_partitions = opened.iter().filter_map(|(_, opened)| opened.as_ref().ok());
+        let now = self.cx.node.clock.monotonic();
+        let expiry = share_partitions.filter_map(|(_, share_partition)| share_partition.plain()?.next_expiry()).min();
+        let until = expiry.map_or(deadline, |expiry| deadline.min(Instant::now() + expiry.saturating_sub(now)));
+        tokio::select! {
+            _ = self.cx.connection.timer.limit(until, signal.woken()) => {}
+            () = self.cx.node.fetch.stopping.cancelled() => {}
+        }
+    }
+
+    /// Returns the partitions with records to read, and the errors of those that failed.
+    fn poll_partitions<'a>(&self, opened: &'a Opened) -> (Vec<Candidate<'a>>, Vec<PartitionResult>) {
+        let mut planner = Planner::new(self.params.max_bytes, self.cx.node.fetch.max_bytes);
+        let (mut candidates, mut found) = (Vec::new(), Vec::new());
+        for ((topic, index), opened) in opened {
+            let mut fail =
+                |error| found.push(PartitionResult { topic: *topic, partition: *index, outcome: Err(error) });
+            let (partition, share_partition) = match opened {
+                Ok((partition, Loaded::Plain(plain))) => (partition, plain),
+                Ok((_, Loaded::Queue(_))) => continue,
+                Err(error) => {
+                    fail(error.clone());
+                    continue;
+                }
+            };
+            let Some(bounds) = planner.next_read(i32::try_from(MAX_READ_BYTES).unwrap_or(i32::MAX)) else { break };
+            // If another member holds the fetch lock, it wakes this request on release.
+            let Some(fetch_lock) = share_partition.try_lock_fetch() else { continue };
+            let Some(offset) = share_partition.next_offset(&self.cx.node.shares, &self.params.rules) else { continue };
+            match partition.read(offset, Some(bounds), self.isolation()) {
+                Ok(read) => {
+                    if let Some(slice) = read.slice {
+                        planner.on_read(slice.max_len());
+                        candidates.push(Candidate {
+                            share_partition,
+                            partition: partition.clone(),
+                            offset,
+                            slice,
+                            _fetch_lock: fetch_lock,
+                        });
+                    }
+                }
+                // Retention deleted the records first. Poll again from the new log start offset.
+                Err(PartitionReadError::OutOfRange { .. }) => share_partition.notify(),
+                Err(error) => {
+                    log_limited!(partition.log_limiter, error, ?partition, offset, %error, "failed to read the log for ShareFetch; returning an error for the partition");
+                    let code = report_read_error(partition, &error);
+                    fail((code, code.name().into()));
+                }
+            }
+        }
+        (candidates, found)
+    }
+
+    /// Loads the candidates' batches and acquires the available records for the member.
+    async fn acquire(
+        &self,
+        candidates: Vec<Candidate<'_>>,
+        deadline: Instant,
+    ) -> (Vec<PartitionResult>, Option<Charge>) {
+        let bytes: usize = candidates.iter().map(|open_partition| open_partition.slice.max_len()).sum();
+        if bytes == 0 {
+            return (Vec::new(), None);
+        }
+        let memory_deadline = deadline.max(Instant::now() + MEMORY_WAIT);
+        let charge = tokio::time::timeout_at(memory_deadline, self.cx.node.fetch.budget.charge(bytes)).await;
+        let Ok(charge) = charge else { return (Vec::new(), None) };
+        let (mut found, mut remaining) = (Vec::new(), self.params.max_records);
+        for open_partition in candidates {
+            if remaining <= 0 {
+                break;
+            }
+            let (topic, partition) = (open_partition.partition.topic_id(), open_partition.partition.index());
+            let outcome = self.acquire_partition(open_partition, remaining).await;
+            if outcome.as_ref().is_ok_and(|(_, acquired)| acquired.is_empty()) {
+                continue;
+            }
+            let acquired = outcome.iter().flat_map(|(_, acquired)| acquired);
+            remaining -= acquired.map(|run| run.last_offset - run.first_offset + 1).sum::<i64>();
+            found.push(PartitionResult { topic, partition, outcome });
+        }
+        (found, Some(charge))
+    }
+
+    async fn acquire_partition(
+        &self,
+        open_partition: Candidate<'_>,
+        records: i64,
+    ) -> Result<AcquiredBatches, WireError> {
+        let Candidate { share_partition, partition, offset, slice: log_slice, _fetch_lock } = open_partition;
+        let failed = |error: PartitionReadError| load_error(&partition, &error);
+        let chunks = log_slice.load().await.map_err(|error| failed(error.into()))?;
+        let spans = spans(&chunks);
+        let found = readable(&partition, self.params.rules.read_committed, offset, &spans).await.map_err(failed)?;
+        let ShareFetchParams { member, strict_limit, batch_size, ref rules, .. } = self.params;
+        let request = AcquireRequest { member, records, exact: strict_limit, batch_size, from: offset, found: &found };
+        let ranges = share_partition.acquire(&self.cx.node.shares, &request, rules);
+        let (Some(first), Some(last)) = (ranges.first(), ranges.last()) else { return Ok((Vec::new(), Vec::new())) };
+        let records = slice(&chunks, &spans, first.first, last.last);
+        self.count(&partition, &records, ranges.iter().map(|run| run.last - run.first + 1).sum());
+        let acquired = ranges.into_iter().map(|run| AcquiredRecords {
+            first_offset: run.first,
+            last_offset: run.last,
+            delivery_count: run.value,
+        });
+        Ok((records, acquired.collect()))
+    }
+
+    fn count(&self, partition: &Partition, batches: &[Bytes], records: i64) {
+        partition.counts().fetch_requests.add(1);
+        partition.counts().bytes_out.add(batches.iter().map(|chunk| chunk.len() as u64).sum());
+        self.cx.node.shares.metrics.acquired.add(u64::try_from(records).unwrap_or(0));
+    }
+}
+
+fn load_error(partition: &Partition, error: &PartitionReadError) -> WireError {
+    log_limited!(partition.log_limiter, error, ?partition, %error, "failed to load records for ShareFetch; returning an error for the partition");
+    let code = report_read_error(partition, error);
+    (code, ByteString::from_static(code.name()))
+}

@@ -1,0 +1,90 @@
+//! Acquires records from queues. A queue chooses the records first and reads them afterwards. It treats `max_records`
+//! as a strict limit and does not wait for `min_bytes`.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use goatq_node::share::Loaded;
+use goatq_node::share::scheduler::{Allowance, Grant};
+use goatq_partition::PartitionReadError;
+use goatq_protocol::message::share_fetch::AcquiredRecords;
+use goatq_runtime::budget::Charge;
+use tokio::time::Instant;
+
+use super::{MEMORY_WAIT, Opened, PartitionResult, Reader, load_error};
+
+/// Maximum bytes per response, unless the first record is larger.
+const MAX_BYTES: usize = 4 << 20;
+/// How long a fetch lets queues read records that were already in the log, and may have a higher priority.
+pub(super) const LOOKAHEAD_WAIT: Duration = Duration::from_millis(250);
+
+impl Reader<'_> {
+    /// Returns the end offset of each queue that the group may see now.
+    pub(super) fn queue_ends(&self, opened: &Opened) -> Vec<i64> {
+        let ends = opened.iter().map(|(_, opened)| match opened {
+            Ok((partition, Loaded::Queue(_))) => partition.end_for(self.isolation()),
+            _ => 0,
+        });
+        ends.collect()
+    }
+
+    /// Acquires and loads records, except from queues that are still looking ahead to their entry in `ends`. Returns
+    /// `None` if no queue has a result. Otherwise the results include the partitions that failed to open.
+    pub(super) async fn read_queues(
+        &self,
+        opened: &Opened,
+        ends: &[i64],
+        deadline: Instant,
+    ) -> Option<(Vec<PartitionResult>, Option<Charge>)> {
+        let max_bytes = usize::try_from(self.params.max_bytes).unwrap_or(0).min(self.cx.node.fetch.max_bytes);
+        let mut allowance =
+            Allowance { records: self.params.max_records, max_bytes: max_bytes.min(MAX_BYTES), used_bytes: 0 };
+        let mut acquisitions = Vec::new();
+        for (index, (_, opened)) in opened.iter().enumerate() {
+            if let Ok((partition, Loaded::Queue(queue))) = opened
+                && !ends.get(index).is_some_and(|end| queue.is_looking_ahead(*end))
+                && let Some(acquisition) = queue.acquire(self.params.member, &mut allowance)
+            {
+                acquisitions.push((partition, acquisition));
+            }
+        }
+        if acquisitions.is_empty() {
+            return None;
+        }
+        let charging = self.cx.node.fetch.budget.charge(allowance.used_bytes);
+        let charge = tokio::time::timeout_at(deadline.max(Instant::now() + MEMORY_WAIT), charging).await.ok()?;
+        let mut loading = Vec::new();
+        for (_, acquisition) in &mut acquisitions {
+            loading.push(acquisition.load());
+        }
+        let loaded = join_all(loading).await;
+        let mut results = Vec::new();
+        for ((partition, acquisition), loaded) in acquisitions.into_iter().zip(loaded) {
+            let outcome = match loaded.map(|batches| (batches, acquisition.confirm())) {
+                Ok((batches, grants)) if !grants.is_empty() => {
+                    self.count(partition, &batches, grants.len() as i64);
+                    Ok((batches, self.ranges(&grants)))
+                }
+                // The queue is about to notice that the records were deleted, or that its leadership has ended.
+                Ok(_) | Err(PartitionReadError::OutOfRange { .. }) => Ok((Vec::new(), Vec::new())),
+                Err(error) => Err(load_error(partition, &error)),
+            };
+            results.push(PartitionResult { topic: partition.topic_id(), partition: partition.index(), outcome });
+        }
+        results.extend(opened.iter().filter_map(|&((topic, partition), ref opened)| {
+            Some(PartitionResult { topic, partition, outcome: Err(opened.as_ref().err()?.clone()) })
+        }));
+        Some((results, Some(charge)))
+    }
+
+    fn ranges(&self, grants: &[Grant]) -> Vec<AcquiredRecords> {
+        let runs = grants.chunk_by(|one, next| one.offset + 1 == next.offset && one.deliveries == next.deliveries);
+        let runs = runs.flat_map(|run| run.chunks(usize::try_from(self.params.batch_size).unwrap_or(0).max(1)));
+        let range = |run: &[Grant]| AcquiredRecords {
+            first_offset: run[0].offset,
+            last_offset: run[run.len() - 1].offset,
+            delivery_count: run[0].deliveries,
+        };
+        runs.map(range).collect()
+    }
+}

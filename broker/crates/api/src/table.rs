@@ -1,0 +1,243 @@
+//! The API table: the keys and versions this broker supports, and their handlers.
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use goatq_net::{CloseReason, Outcome, Started};
+use goatq_protocol::ApiKey;
+use goatq_protocol::wire::{VersionRange, Versioned};
+use goatq_rpc::PrivateApi;
+
+use super::{RequestContext, Stage, Stopwatch};
+
+/// Decodes a request body and starts handling it.
+pub(crate) type Handler = fn(RequestContext, Bytes) -> Started;
+
+/// One API.
+pub(crate) struct Api {
+    /// The API key.
+    pub(crate) key: ApiKey,
+    /// Supported versions.
+    pub(crate) versions: VersionRange,
+    /// Whether a request may start while earlier ones on the connection are still in flight.
+    pub(crate) pipelined: bool,
+    pub(crate) handle: Handler,
+}
+
+/// APIs that Kafka's tools send directly to a controller (`--bootstrap-controller`).
+const CONTROLLER_APIS: [ApiKey; 19] = [
+    ApiKey::SaslHandshake,
+    ApiKey::SaslAuthenticate,
+    ApiKey::ApiVersions,
+    ApiKey::DescribeAcls,
+    ApiKey::CreateAcls,
+    ApiKey::DeleteAcls,
+    ApiKey::DescribeConfigs,
+    ApiKey::ElectLeaders,
+    ApiKey::IncrementalAlterConfigs,
+    ApiKey::AlterPartitionReassignments,
+    ApiKey::ListPartitionReassignments,
+    ApiKey::AlterClientQuotas,
+    ApiKey::DescribeQuorum,
+    ApiKey::UpdateFeatures,
+    ApiKey::DescribeCluster,
+    ApiKey::UnregisterBroker,
+    ApiKey::AddRaftVoter,
+    ApiKey::RemoveRaftVoter,
+    ApiKey::UnregisterController,
+];
+
+impl Api {
+    /// Returns whether controller listeners also serve this API.
+    pub(crate) fn is_on_controllers(&self) -> bool {
+        CONTROLLER_APIS.contains(&self.key)
+    }
+
+    /// Returns the versions that ApiVersions advertises. Produce starts at 0 although 0 to 2 were removed: otherwise
+    /// librdkafka before 2.8 assumes a broker older than 0.8 and gives up (KAFKA-18659).
+    pub(crate) fn advertised(&self) -> VersionRange {
+        let min = if self.key == ApiKey::Produce { 0 } else { self.versions.min };
+        VersionRange::new(min, self.versions.max)
+    }
+}
+
+/// Decodes a request body. A malformed body closes the connection.
+fn decode<M: Versioned>(body: Bytes, version: i16) -> Result<M, Outcome> {
+    M::from_bytes(body, version).map_err(|error| Outcome::Close(CloseReason::InvalidRequest(error.to_string())))
+}
+
+/// Builds the table from the handler modules. Each entry has one of three kinds:
+///
+/// - `plain`: the module exports `handle(&RequestContext, XRequest) -> XResponse`.
+/// - `whole`: `handle` builds the [`Outcome`] itself, because it may have memory to account for.
+/// - `staged`: the module exports `start(RequestContext, XRequest) -> Stage`, which creates a future only if the
+///   request has to wait.
+macro_rules! apis {
+    (@reply plain $cx:ident, $response:expr) => { $cx.throttled_reply($response) };
+    (@reply whole $cx:ident, $response:expr) => { $response };
+    (@handle $key:ident $module:ident staged) => {
+        |cx, body| {
+            let watch = Stopwatch::start(&cx, ApiKey::$key);
+            let stage = match decode(body, cx.api_version) {
+                Ok(request) => super::$module::start(cx, request),
+                Err(close) => return Started::Done(close),
+            };
+            match stage {
+                Stage::Completed(outcome) => {
+                    watch.record_completed();
+                    Started::Done(outcome)
+                }
+                Stage::Waiting(rest) => Started::Running(watch.waiting(rest).boxed()),
+                Stage::Exclusive(rest) => Started::Alone(watch.waiting(rest).boxed()),
+            }
+        }
+    };
+    (@handle $key:ident $module:ident $kind:ident) => {
+        |cx, body| {
+            let watch = Stopwatch::start(&cx, ApiKey::$key);
+            let handler_future = async move {
+                let request = match decode(body, cx.api_version) {
+                    Ok(request) => request,
+                    Err(close) => return close,
+                };
+                apis!(@reply $kind cx, super::$module::handle(&cx, request).await)
+            };
+            Started::Running(watch.run(handler_future).boxed())
+        }
+    };
+    ($($key:ident => $module:ident $kind:ident $(, pipelined = $pipelined:literal)?;)*) => {
+        static APIS: &[Api] = &[$(Api {
+            key: ApiKey::$key,
+            versions: ApiKey::$key.stable_versions(),
+            pipelined: false $(|| $pipelined)?,
+            handle: apis!(@handle $key $module $kind),
+        },)*];
+    };
+}
+
+apis! {
+    Produce => produce staged, pipelined = true;
+    Fetch => fetch whole;
+    ListOffsets => list_offsets plain;
+    Metadata => metadata plain;
+    OffsetCommit => offset_commit plain;
+    OffsetFetch => offset_fetch plain;
+    FindCoordinator => find_coordinator plain;
+    JoinGroup => join_group plain;
+    Heartbeat => heartbeat plain;
+    LeaveGroup => leave_group plain;
+    SyncGroup => sync_group plain;
+    DescribeGroups => describe_groups plain;
+    ListGroups => list_groups plain;
+    SaslHandshake => sasl_handshake plain;
+    ApiVersions => api_versions plain;
+    CreateTopics => create_topics plain;
+    DeleteTopics => delete_topics plain;
+    DeleteRecords => delete_records plain;
+    InitProducerId => init_producer_id plain;
+    OffsetForLeaderEpoch => offset_for_leader_epoch plain;
+    AddPartitionsToTxn => add_partitions_to_txn plain;
+    AddOffsetsToTxn => add_offsets_to_txn plain;
+    EndTxn => end_txn plain;
+    WriteTxnMarkers => write_txn_markers plain;
+    TxnOffsetCommit => txn_offset_commit plain;
+    DescribeAcls => describe_acls plain;
+    CreateAcls => create_acls plain;
+    DeleteAcls => delete_acls plain;
+    DescribeConfigs => describe_configs plain;
+    AlterConfigs => alter_configs plain;
+    AlterReplicaLogDirs => alter_replica_log_dirs plain;
+    DescribeLogDirs => describe_log_dirs plain;
+    SaslAuthenticate => sasl_authenticate plain;
+    CreatePartitions => create_partitions plain;
+    CreateDelegationToken => create_delegation_token plain;
+    RenewDelegationToken => renew_delegation_token plain;
+    ExpireDelegationToken => expire_delegation_token plain;
+    DescribeDelegationToken => describe_delegation_token plain;
+    DeleteGroups => delete_groups plain;
+    ElectLeaders => elect_leaders plain;
+    IncrementalAlterConfigs => incremental_alter_configs plain;
+    AlterPartitionReassignments => alter_partition_reassignments plain;
+    ListPartitionReassignments => list_partition_reassignments plain;
+    OffsetDelete => offset_delete plain;
+    DescribeClientQuotas => describe_client_quotas plain;
+    AlterClientQuotas => alter_client_quotas plain;
+    DescribeUserScramCredentials => describe_user_scram_credentials plain;
+    AlterUserScramCredentials => alter_user_scram_credentials plain;
+    DescribeQuorum => describe_quorum plain;
+    UpdateFeatures => update_features plain;
+    DescribeCluster => describe_cluster plain;
+    DescribeProducers => describe_producers plain;
+    UnregisterBroker => unregister_broker plain;
+    DescribeTransactions => describe_transactions plain;
+    ListTransactions => list_transactions plain;
+    ConsumerGroupHeartbeat => consumer_group_heartbeat plain;
+    ConsumerGroupDescribe => consumer_group_describe plain;
+    GetTelemetrySubscriptions => get_telemetry_subscriptions plain;
+    PushTelemetry => push_telemetry plain;
+    ListConfigResources => list_config_resources plain;
+    DescribeTopicPartitions => describe_topic_partitions plain;
+    ShareGroupHeartbeat => share_group_heartbeat plain;
+    ShareGroupDescribe => share_group_describe plain;
+    ShareFetch => share_fetch whole;
+    ShareAcknowledge => share_acknowledge plain;
+    AddRaftVoter => add_raft_voter plain;
+    RemoveRaftVoter => remove_raft_voter plain;
+    InitializeShareGroupState => initialize_share_group_state plain;
+    ReadShareGroupState => read_share_group_state plain;
+    WriteShareGroupState => write_share_group_state plain;
+    DeleteShareGroupState => delete_share_group_state plain;
+    ReadShareGroupStateSummary => read_share_group_state_summary plain;
+    StreamsGroupHeartbeat => streams_group_heartbeat plain;
+    StreamsGroupDescribe => streams_group_describe plain;
+    DescribeShareGroupOffsets => describe_share_group_offsets plain;
+    AlterShareGroupOffsets => alter_share_group_offsets plain;
+    DeleteShareGroupOffsets => delete_share_group_offsets plain;
+    StreamsGroupTopologyDescriptionUpdate => streams_group_topology_description_update plain;
+    UnregisterController => unregister_controller plain;
+}
+
+/// Returns the handler of one of goatQ's own requests.
+pub(super) fn private(api: PrivateApi) -> Handler {
+    match api {
+        PrivateApi::Mirror => |cx, body| Started::Running(super::mirror::handle(cx, body).boxed()),
+        PrivateApi::Forward => |cx, body| Started::Running(super::forward::handle(cx, body).boxed()),
+        PrivateApi::DescribeActivity => |cx, _| Started::Done(cx.reply(&super::describe_activity::handle(&cx))),
+        PrivateApi::Undelete => |cx, body| Started::Running(super::undelete::handle(cx, body).boxed()),
+        PrivateApi::DescribeQueues => |cx, body| Started::Alone(super::describe_queues::handle(cx, body).boxed()),
+        PrivateApi::QueueState => |cx, body| Started::Running(super::queue_state::handle(cx, body).boxed()),
+        PrivateApi::WriteDeadLetters => {
+            |cx, body| Started::Running(super::write_dead_letters::handle(cx, body).boxed())
+        }
+        PrivateApi::DescribeTiering => |cx, _| Started::Done(cx.reply(&super::describe_tiering::handle(&cx))),
+        PrivateApi::Backup => |cx, body| Started::Running(super::backup::handle(cx, body).boxed()),
+        PrivateApi::FetchAhead => |cx, body| Started::Running(super::fetch_ahead::handle(cx, body).boxed()),
+        PrivateApi::ListSharePartitions => {
+            |cx, body| Started::Done(cx.reply(&super::list_share_partitions::handle(&cx, body)))
+        }
+        PrivateApi::TieredStore => |cx, body| Started::Running(super::tiered_store::handle(cx, body).boxed()),
+    }
+}
+
+/// Returns all of Kafka's APIs, sorted by key.
+pub(crate) fn all() -> &'static [Api] {
+    APIS
+}
+
+/// Returns the API with this key, if supported.
+pub(crate) fn find(key: i16) -> Option<&'static Api> {
+    let index = APIS.binary_search_by_key(&key, |api| api.key.code()).ok()?;
+    APIS.get(index)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn table_is_sorted_and_matches_api_scopes() {
+        assert!(APIS.is_sorted_by(|a, b| a.key < b.key));
+        assert!(APIS.iter().all(|api| api.key.scope().on_broker()));
+        assert!(APIS.iter().all(|api| !api.is_on_controllers() || api.key.scope().on_controller()));
+        assert!(APIS.iter().all(|api| api.pipelined == (api.key == ApiKey::Produce)));
+    }
+}

@@ -1,0 +1,176 @@
+//! Authorizes the records that a broker copies after a request has ended: dead letters and mirrored records.
+//!
+//! The user who set up the copying is its owner, and needs the rights that copying by hand would need. The current ACLs
+//! decide, so a revocation stops the copying. docs/operate/authorization.md has the rules.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use goatq_controller::decide::owners::{DEAD_LETTER_OWNERS, MIRROR_OWNERS};
+use goatq_controller::image::AclOperation::{self, AlterConfigs, Create, Read, Write};
+use goatq_controller::image::MetadataImage;
+use goatq_controller::image::ResourceType::{Cluster, Group, Topic};
+use goatq_controller::record::MirrorRecord;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+use super::audit::{Actor, AuditLog};
+use super::authorizer::{Authorizer, CLUSTER, PrincipalContext};
+
+/// A user, with the connection that it used. The metadata stores it as JSON.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Owner {
+    principal: String,
+    peer: SocketAddr,
+    listener: String,
+}
+
+impl Owner {
+    pub fn encode(Actor { principal, peer, listener }: Actor<'_>) -> String {
+        serde_json::json!(Self { principal: principal.to_owned(), peer, listener: listener.to_owned() }).to_string()
+    }
+
+    fn find(image: &MetadataImage, subject: &str, key: &str) -> Option<Self> {
+        serde_json::from_str(image.annotations().get(subject, key)?).ok()
+    }
+}
+
+/// A missing right: one sentence for the cause, and one for the remedy.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct Denial(String);
+
+/// The way that a group's dead letters take.
+#[derive(Debug, Clone, Copy)]
+pub struct DeadLetterRoute<'a> {
+    pub group: &'a str,
+    pub source: &'a str,
+    pub target: &'a str,
+    /// Whether the letters hold the records.
+    pub copies: bool,
+    /// Whether the broker would create the target.
+    pub creates: bool,
+}
+
+impl DeadLetterRoute<'_> {
+    fn rights(&self) -> impl Iterator<Item = (AclOperation, &str)> {
+        [(Read, self.source), (Write, self.target)].into_iter().chain(self.creates.then_some((Create, self.target)))
+    }
+}
+
+/// The verdicts on dead letters for one metadata image, by group and source topic. At most one for each queue.
+#[derive(Default)]
+struct Verdicts {
+    applied_index: i64,
+    by_queue: BTreeMap<(String, String), Result<(), Denial>>,
+}
+
+/// Checks the rights of owners.
+pub struct Owners {
+    /// `None` allows everything.
+    authorizer: Option<Arc<Authorizer>>,
+    audit: Arc<AuditLog>,
+    verdicts: Mutex<Verdicts>,
+}
+
+impl Owners {
+    pub fn new(authorizer: Option<Arc<Authorizer>>, audit: Arc<AuditLog>) -> Self {
+        Self { authorizer, audit, verdicts: Mutex::default() }
+    }
+
+    /// Checks that a mirror may create or write a topic. A mirror without an owner may.
+    pub fn check_mirror(&self, image: &MetadataImage, mirror: &MirrorRecord, topic: &str) -> Result<(), Denial> {
+        let Some(acls) = &self.authorizer else { return Ok(()) };
+        let Some(owner) = Owner::find(image, MIRROR_OWNERS, &mirror.id.to_string()) else { return Ok(()) };
+        let creation = image.topics.by_name(topic).is_none().then_some(Create);
+        let Some(operation) = creation.into_iter().chain([Write]).find(|it| !self.owner_may(acls, &owner, *it, topic))
+        else {
+            return Ok(());
+        };
+        Err(Denial(format!(
+            "{}, who created the mirror, lacks {operation:?} on topic {topic}. Grant it, or run `goatq mirror create \
+             --replace` as a user who has it",
+            owner.principal
+        )))
+    }
+
+    /// Checks that dead letters may take a route, which must be the one that `image` gives the group.
+    pub fn check_dead_letters(&self, image: &MetadataImage, route: DeadLetterRoute<'_>) -> Result<(), Denial> {
+        let Some(acls) = &self.authorizer else { return Ok(()) };
+        let mut verdicts = self.verdicts.lock();
+        if verdicts.applied_index != image.applied_index {
+            *verdicts = Verdicts { applied_index: image.applied_index, ..Verdicts::default() };
+        }
+        let judge = || {
+            match Owner::find(image, DEAD_LETTER_OWNERS, route.group) {
+                Some(owner) => self.check_owner(acls, &owner, route),
+                None => check_possible_owners(acls, route),
+            }?;
+            if route.copies { check_readers(acls, route) } else { Ok(()) }
+        };
+        verdicts.by_queue.entry((route.group.to_owned(), route.source.to_owned())).or_insert_with(judge).clone()
+    }
+
+    fn check_owner(&self, acls: &Authorizer, owner: &Owner, route: DeadLetterRoute<'_>) -> Result<(), Denial> {
+        match route.rights().find(|(operation, topic)| !self.owner_may(acls, owner, *operation, topic)) {
+            None => Ok(()),
+            Some((operation, topic)) => Err(Denial(format!(
+                "{}, who set the dead-letter topic, lacks {operation:?} on topic {topic}. Grant it, or set the \
+                 dead-letter topic again as a user who has it",
+                owner.principal
+            ))),
+        }
+    }
+
+    /// Writes a denial to the audit log.
+    fn owner_may(&self, acls: &Authorizer, owner: &Owner, operation: AclOperation, topic: &str) -> bool {
+        let Owner { principal, peer, listener } = owner;
+        let user = PrincipalContext { principal, address: peer.ip().to_canonical() };
+        let is_allowed = acls.is_super_user(principal, listener) || may(acls, user, operation, topic);
+        if !is_allowed {
+            let actor = Actor { principal, peer: *peer, listener };
+            self.audit.denied(actor, format_args!("{operation:?}"), format_args!("Topic:{topic}"));
+        }
+        is_allowed
+    }
+}
+
+fn may(acls: &Authorizer, user: PrincipalContext<'_>, operation: AclOperation, topic: &str) -> bool {
+    acls.allows(user, operation, Topic, topic) || operation == Create && acls.allows(user, Create, Cluster, CLUSTER)
+}
+
+/// Without a stored owner, any user who may configure the group can have set the route.
+fn check_possible_owners(acls: &Authorizer, route: DeadLetterRoute<'_>) -> Result<(), Denial> {
+    let DeadLetterRoute { group, source, target, .. } = route;
+    for (operation, topic) in route.rights() {
+        let lacks = |user: PrincipalContext<'_>| {
+            acls.allows(user, AlterConfigs, Group, group) && !may(acls, user, operation, topic)
+        };
+        if let Some(user) = acls.find_user(&[(Group, group), (Topic, source), (Topic, target)], lacks) {
+            return Err(Denial(format!(
+                "{user} may alter the group's configs, but lacks {operation:?} on topic {topic}. Grant it, or set the \
+                 dead-letter topic again at format level 3, which records who set it"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// A user who can make records fail, and can read their dead letters, can read the source that way.
+fn check_readers(acls: &Authorizer, route: DeadLetterRoute<'_>) -> Result<(), Denial> {
+    let DeadLetterRoute { group, source, target, .. } = route;
+    let gains = |user: PrincipalContext<'_>| {
+        let controls = [(Read, Group, group), (AlterConfigs, Group, group), (AlterConfigs, Topic, source)];
+        may(acls, user, Read, target)
+            && !may(acls, user, Read, source)
+            && controls.into_iter().any(|(operation, kind, name)| acls.allows(user, operation, kind, name))
+    };
+    match acls.find_user(&[(Group, group), (Topic, source), (Topic, target)], gains) {
+        None => Ok(()),
+        Some(user) => Err(Denial(format!(
+            "{user} may join or configure the queue and read {target}, but lacks Read on topic {source}. Grant it, or \
+             revoke Read on {target}"
+        ))),
+    }
+}

@@ -1,0 +1,84 @@
+//! Unclean leader elections for topics with `unclean.leader.election.enable=true`. The active controller runs them.
+
+use std::time::Duration;
+
+use bytestring::ByteString;
+use goatq_config::LiveConfig;
+use goatq_controller::Controller;
+use goatq_controller::decide::elect_leaders::{ElectLeaders, ElectedLeaders, Election};
+use goatq_controller::decide::{Command, Context, Decision};
+use goatq_controller::election::{ElectionType, elect};
+use goatq_controller::image::{ConfigResource, MetadataImage, NO_LEADER, PartitionImage};
+
+const KEY: &str = "unclean.leader.election.enable";
+
+/// Minimum time between two scans of the partitions.
+const SCAN_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Elects a leader for every leaderless partition whose topic allows data loss.
+#[derive(Clone, Copy)]
+pub struct UncleanElections {
+    node_id: i32,
+    /// This node's static value of [`KEY`].
+    enabled_by_default: bool,
+}
+
+fn is_true(value: &str) -> bool {
+    value.trim().eq_ignore_ascii_case("true")
+}
+
+impl UncleanElections {
+    pub fn new(config: &LiveConfig) -> Self {
+        let enabled_by_default = config.settings().get(KEY).is_some_and(is_true);
+        Self { node_id: config.current().identity.node_id, enabled_by_default }
+    }
+
+    /// Returns the partitions that need an election, allow it and have a live replica.
+    fn due(self, image: &MetadataImage) -> Vec<(ByteString, Vec<i32>)> {
+        let value = |resource| image.configs.value(&resource, KEY).map(is_true);
+        let default = value(ConfigResource::broker(self.node_id)).or(value(ConfigResource::all_brokers()));
+        let is_electable = |partition: &PartitionImage| {
+            !partition.has_leader()
+                && elect(partition, |id| image.brokers.may_lead(id), ElectionType::Unclean).leader != NO_LEADER
+        };
+        let mut due = Vec::new();
+        for topic in image.topics.iter() {
+            if value(ConfigResource::topic(&*topic.name)).or(default).unwrap_or(self.enabled_by_default) {
+                let indexes = (0..topic.partition_count()).filter(|i| topic.partition(*i).is_some_and(is_electable));
+                due.push((topic.name.clone(), indexes.collect::<Vec<_>>()));
+            }
+        }
+        due.retain(|(_, indexes)| !indexes.is_empty());
+        due
+    }
+
+    /// Runs the elections whenever this node is the active controller, until the controller stops.
+    pub async fn run(self, controller: Controller) {
+        let mut images = controller.watch();
+        loop {
+            let image = images.borrow_and_update().clone();
+            if self.due(&image).is_empty() {
+                if images.changed().await.is_err() {
+                    return;
+                }
+            } else if controller.status().leader == Some(self.node_id) {
+                // The next scan retries whatever fails here.
+                for (topic, partition, result) in controller.submit_here(self).await.unwrap_or_default() {
+                    let Some(elected) = result.ok().filter(|elected| elected.is_unclean) else { continue };
+                    tracing::warn!(%topic, partition, leader = elected.leader, lost_from = ?elected.at_risk,
+                        "unclean leader election ({KEY}=true): acknowledged records that the new leader lacks are lost");
+                }
+            }
+            tokio::time::sleep(SCAN_INTERVAL).await;
+        }
+    }
+}
+
+impl Command for UncleanElections {
+    type Response = ElectedLeaders;
+
+    /// Reads the config again, so that no election follows a change that turned it off.
+    fn decide(self, cx: &mut Context<'_>) -> Decision<ElectedLeaders> {
+        ElectLeaders { election: Election::Unclean, partitions: Some(self.due(cx.image)) }.decide(cx)
+    }
+}

@@ -1,0 +1,10 @@
+//! Background work on local replicas: fetching from leaders, ISR changes, repair, moves, retention and compaction.
+
+pub mod fetcher;
+pub mod in_sync;
+pub mod moves;
+pub mod repair;
+pub mod resign;
+pub mod stall;
+pub mod tasks;
+pub mod tiering;

@@ -1,0 +1,450 @@
+//! Replica fetchers, which keep this node's follower replicas caught up with their leaders.
+//!
+//! Each leader broker has up to `num.replica.fetchers` fetchers, which are spread over the network threads. A fetcher has
+//! one connection, one session and one request in flight. It sends the next request when the whole response is appended
+//! *and durable*, because fetch offsets acknowledge those records (invariant 1). While the leader has a backlog, it
+//! [fetches ahead](goatq_rpc::fetch_ahead) by one response instead. Memory use per fetcher is thus two responses, each of
+//! `replica.fetch.response.max.bytes` plus one batch.
+//!
+//! A request delayed at the leader does not include partitions assigned after it was sent. Producers are waiting on
+//! those partitions, so the fetcher reconnects instead of waiting for the response.
+//!
+//! A partition whose directory cannot store records is fetched with a limit of 0 bytes, which takes it out of the ISR.
+//!
+//! [`goatq_partition::replication::follower`] decides what to fetch and how to handle responses; [`crate::cluster::peers`]
+//! connects to leaders.
+
+mod active;
+pub mod assignment;
+mod declining;
+mod flow;
+mod response;
+mod session;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use goatq_config::LiveConfig;
+use goatq_partition::replication::follower::FetchPosition;
+use goatq_partition::{Partition, PartitionRegistry};
+use goatq_protocol::ErrorCode;
+use goatq_protocol::message::fetch::{
+    FetchPartition, FetchRequest, FetchResponse, FetchTopic, ForgottenTopic, ReplicaState,
+};
+use goatq_protocol::wire::Records;
+use goatq_rpc::fetch_ahead::{self, SyncingPartition};
+use goatq_runtime::backoff::ExponentialBackoff;
+use goatq_runtime::clock::Clock;
+use goatq_runtime::telemetry::log_limiter::{SharedLogLimiter, log_limited};
+use goatq_runtime::telemetry::metrics::replication::ReplicationCounts;
+use goatq_runtime::threads::offload::Offload;
+use goatq_runtime::threads::workers::Workers;
+use goatq_runtime::throttle::Throttles;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use crate::cluster::metadata::applied::AppliedMetadata;
+use crate::cluster::peers::{LeaderConnection, PeerError, Peers};
+use active::ActivePartitions;
+pub use assignment::ReplicaFetchers;
+use flow::{BUSY_INTERVAL, Flow};
+use session::{FetchSession, PartitionId, SessionDelta};
+
+/// Initial backoff after a connection failure or a rejected request; doubles up to `replica.fetch.backoff.ms`.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
+/// Minimum age of a connection before it is dropped to pick up new partitions. Limits reconnects when many partitions
+/// are assigned one by one.
+const MIN_CONNECTION_AGE: Duration = Duration::from_millis(100);
+/// Minimum sleep when there is nothing to fetch.
+const MIN_BACKOFF: Duration = Duration::from_millis(5);
+
+/// Replica fetcher settings.
+#[derive(Debug, Clone)]
+pub struct FetcherConfig {
+    /// `node.id`.
+    pub node_id: i32,
+    /// `replica.fetch.wait.max.ms`.
+    pub max_wait: Duration,
+    /// `replica.fetch.min.bytes`.
+    pub min_bytes: i32,
+    /// `replica.fetch.max.bytes`, for each partition.
+    pub partition_bytes: i32,
+    /// `replica.fetch.response.max.bytes`.
+    pub response_bytes: i32,
+    /// `replica.fetch.backoff.ms`.
+    pub max_backoff: Duration,
+}
+
+/// Dependencies of the fetchers.
+#[derive(Clone)]
+pub struct FetcherParts {
+    pub config: FetcherConfig,
+    pub live_config: Arc<LiveConfig>,
+    pub workers: Arc<Workers>,
+    pub partitions: Arc<PartitionRegistry>,
+    pub applied: AppliedMetadata,
+    pub peers: Arc<dyn Peers>,
+    pub clock: Arc<dyn Clock>,
+    /// Runs log truncation, which blocks.
+    pub offload: Offload,
+    pub throttles: Arc<Throttles>,
+    pub counts: Arc<ReplicationCounts>,
+}
+
+/// The partitions assigned to one fetcher.
+pub type Followed = BTreeMap<PartitionId, Arc<Partition>>;
+
+/// How long a fetcher waits for appended records to become durable. Partitions that take longer are marked as stalled
+/// and no longer hold up the others.
+const DURABILITY_TIMEOUT: Duration = Duration::from_secs(2);
+/// For this long after a stall, the fetcher waits only [`STALL_CHECK_INTERVAL`] for the disk.
+const SHORT_WAIT_PERIOD: Duration = Duration::from_secs(30);
+/// How often stalled partitions are checked.
+const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The outcome of one fetch round.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Round {
+    /// A response arrived, or there was nothing to fetch.
+    Completed,
+    /// The request was abandoned because there are new partitions to fetch.
+    Abandoned,
+    /// The leader rejected the whole request.
+    Rejected,
+}
+
+type Positions = BTreeMap<PartitionId, FetchPosition>;
+
+/// Fetches from one leader.
+pub struct LeaderFetcher {
+    parts: FetcherParts,
+    leader: i32,
+    partitions: watch::Receiver<Arc<Followed>>,
+    session: FetchSession,
+    flow: Flow,
+    /// Set by a round that got a response.
+    active: Option<ActivePartitions>,
+    /// Whether the next request may be sent before the last response is durable.
+    may_fetch_ahead: bool,
+    /// Partitions whose disk is very slow or full.
+    stalled: BTreeSet<PartitionId>,
+    /// Set after a durability wait times out. Until this time, such waits use the short timeout.
+    pub short_wait_until: Option<Instant>,
+    /// Partitions that the session fetches with a limit of 0 bytes.
+    declining: BTreeSet<PartitionId>,
+    next_stall_notice: Duration,
+    log_limiter: SharedLogLimiter,
+}
+
+impl LeaderFetcher {
+    pub fn new(parts: FetcherParts, leader: i32, partitions: watch::Receiver<Arc<Followed>>) -> Self {
+        Self {
+            parts,
+            leader,
+            partitions,
+            session: FetchSession::default(),
+            flow: Flow::default(),
+            active: None,
+            may_fetch_ahead: false,
+            stalled: BTreeSet::new(),
+            short_wait_until: None,
+            declining: BTreeSet::new(),
+            next_stall_notice: Duration::ZERO,
+            log_limiter: SharedLogLimiter::default(),
+        }
+    }
+
+    pub async fn run(mut self) {
+        let mut backoff = ExponentialBackoff::new(INITIAL_BACKOFF, self.parts.config.max_backoff.max(INITIAL_BACKOFF));
+        loop {
+            match self.parts.peers.connect(self.leader).await {
+                Ok(mut connection) => {
+                    // Keep the session id so that the leader closes the old session.
+                    self.session.reset();
+                    let keep_until = Instant::now() + MIN_CONNECTION_AGE;
+                    let error = loop {
+                        match self.round(connection.as_mut(), keep_until).await {
+                            Ok(Round::Completed) => backoff.reset(),
+                            Ok(Round::Rejected) => sleep(backoff.next_delay()).await,
+                            Ok(Round::Abandoned) => break None,
+                            Err(error) => break Some(error),
+                        }
+                    };
+                    match error {
+                        Some(error) => {
+                            log_limited!(self.log_limiter, info, leader = self.leader, %error, "replica fetcher lost its connection to the leader; reconnecting");
+                        }
+                        None => continue,
+                    }
+                }
+                Err(error) => {
+                    tracing::debug!(leader = self.leader, %error, "replica fetcher failed to connect to the leader; retrying")
+                }
+            }
+            sleep(backoff.next_delay()).await;
+        }
+    }
+
+    /// Sends one request and processes the response.
+    pub async fn round(
+        &mut self,
+        connection: &mut dyn LeaderConnection,
+        keep_until: Instant,
+    ) -> Result<Round, PeerError> {
+        let followed = self.partitions.borrow_and_update().clone();
+        self.stalled.retain(|key| followed.get(key).is_some_and(|partition| partition.has_undurable()));
+        let active = self.active_partitions(&followed);
+        let visited = active.partitions();
+        self.wait_durable(visited).await;
+        let now = self.parts.clock.monotonic();
+        let (mut fetch_positions, syncing) = self.fetch_positions(visited, now);
+        self.add_stall_notices(visited, &mut fetch_positions, now);
+        self.may_fetch_ahead = false;
+        if fetch_positions.is_empty() && active.is_all() {
+            // All partitions are backing off; a new assignment may end that early.
+            let resumes = followed.values().filter_map(|partition| partition.fetch_paused_until());
+            let resumes = resumes.filter(|at| *at > now).min();
+            let backoff = self.cap_wait(resumes.map_or(self.parts.config.max_backoff, |at| at.saturating_sub(now)));
+            let _ = tokio::time::timeout(backoff.max(MIN_BACKOFF), changed(&mut self.partitions)).await;
+            return Ok(Round::Completed);
+        }
+        // A request delayed at the leader holds up partitions whose backoff expires in the meantime. There are none if
+        // all partitions are in the request.
+        let resumes = if fetch_positions.len() == visited.len() {
+            None
+        } else {
+            visited.values().filter_map(|partition| partition.fetch_paused_until()).filter(|at| *at > now).min()
+        };
+        let max_wait = resumes.map_or(self.parts.config.max_wait, |at| self.parts.config.max_wait.min(at - now));
+        let (awaited, wait_limit) = self.awaited_high_watermarks(visited, &fetch_positions);
+        // A fetch ahead must not wait at the leader, because the acknowledgement has to follow it.
+        let max_wait = if syncing.is_empty() { self.cap_wait(max_wait.min(wait_limit)) } else { Duration::ZERO };
+        awaited.keys().for_each(|key| self.session.resend(*key));
+        self.update_declining(&followed, &fetch_positions);
+        let mut revisit = active.unfinished(&fetch_positions);
+        revisit.extend(syncing.iter().map(|it| (it.topic_id, it.partition)));
+        revisit.extend(with_unreported_start(visited, &fetch_positions));
+        let delta = match active.is_all() {
+            true => self.session.next_request(fetch_positions),
+            false => self.session.update(visited.keys().copied(), fetch_positions),
+        };
+        let request = self.request(delta, &awaited, max_wait);
+        let response = tokio::select! {
+            response = connection.fetch(request, syncing) => response?,
+            () = self.new_partitions(keep_until) => return Ok(Round::Abandoned),
+        };
+        match ErrorCode::from_code(response.error_code) {
+            Some(ErrorCode::None) => {
+                self.session.on_response(response.session_id);
+                for topic in &response.responses {
+                    revisit.extend(topic.partitions.iter().map(|data| (topic.topic_id, data.partition_index)));
+                }
+                self.active = Some(active.narrow_to(revisit));
+                self.process_response(&followed, response).await;
+            }
+            code => {
+                tracing::debug!(
+                    leader = self.leader,
+                    ?code,
+                    "leader rejected the fetch session; retrying with a new session"
+                );
+                self.session.reset();
+                return Ok(Round::Rejected);
+            }
+        }
+        Ok(Round::Completed)
+    }
+
+    /// Chooses the partitions of a round. A new session and an exceeded throttle concern all of them.
+    fn active_partitions(&mut self, followed: &Arc<Followed>) -> ActivePartitions {
+        let now = self.parts.clock.monotonic();
+        let needs_all = self.session.is_new() || self.parts.throttles.follower().is_exceeded(now);
+        ActivePartitions::for_round(self.active.take().filter(|_| !needs_all), followed, now)
+    }
+
+    /// Returns the positions to fetch now and those that are not durable yet. Skips partitions that exceed the
+    /// replication throttle.
+    fn fetch_positions(&self, followed: &Followed, now: Duration) -> (Positions, Vec<SyncingPartition>) {
+        let exceeded = self.parts.throttles.follower().is_exceeded(now);
+        let is_held_back =
+            |partition: &Partition| exceeded && self.is_throttled(partition) && partition.lag() != Some(0);
+        let unthrottled = followed.iter().filter(|(_, partition)| !is_held_back(partition));
+        let mut syncing = Vec::new();
+        let positions = unthrottled.filter_map(|(key, partition)| {
+            if let Some(position) = partition.next_fetch(now) {
+                return Some((*key, position));
+            }
+            let (position, durable_end) = partition.fetch_ahead(&self.ahead_of(*key, partition)?, now)?;
+            syncing.push(SyncingPartition { topic_id: key.0, partition: key.1, durable_end });
+            Some((*key, position))
+        });
+        (positions.collect(), syncing)
+    }
+
+    /// Returns a partition's position in the last request, if the next request may fetch ahead of its response.
+    fn ahead_of(&self, key: PartitionId, partition: &Partition) -> Option<FetchPosition> {
+        self.session.requested(key).filter(|last| self.may_fetch_ahead && last.leader_epoch == partition.leader_epoch())
+    }
+
+    /// Returns the high watermarks whose advance the leader must send at once (KIP-1166), and how long the others may
+    /// wait. From a busy leader, that takes a round trip of its own only for partitions with consumers on this node.
+    fn awaited_high_watermarks(
+        &self,
+        followed: &Followed,
+        positions: &Positions,
+    ) -> (BTreeMap<PartitionId, i64>, Duration) {
+        let (mut awaited, mut wait_limit) = (BTreeMap::new(), Duration::MAX);
+        for (key, position) in positions {
+            let Some(partition) = followed.get(key).filter(|it| it.high_watermark() < position.offset) else {
+                continue;
+            };
+            if self.flow.is_busy() && !partition.has_follower_reads() {
+                wait_limit = BUSY_INTERVAL;
+            } else {
+                awaited.insert(*key, partition.high_watermark());
+            }
+        }
+        (awaited, wait_limit)
+    }
+
+    fn is_throttled(&self, partition: &Partition) -> bool {
+        partition.config().follower_throttled.has(partition.index(), self.parts.config.node_id)
+    }
+
+    /// Records bytes received from the leader in the metrics and the throttle.
+    fn record_bytes_in(&self, partition: &Partition, bytes: usize, now: Duration) {
+        let (counts, bytes) = (&self.parts.counts, u64::try_from(bytes).unwrap_or(u64::MAX));
+        counts.bytes_in.add(bytes);
+        if partition.is_arriving() {
+            counts.reassignment_bytes_in.add(bytes);
+        }
+        if bytes > 0 && self.is_throttled(partition) {
+            self.parts.throttles.follower().record(bytes, now);
+        }
+    }
+
+    /// Completes when a fetchable partition, at its current leader epoch, is missing from the in-flight request.
+    async fn new_partitions(&self, keep_until: Instant) {
+        let mut partitions = self.partitions.clone();
+        loop {
+            changed(&mut partitions).await;
+            let followed = partitions.borrow_and_update().clone();
+            let now = self.parts.clock.monotonic();
+            let is_new = |(key, partition): (&PartitionId, &Arc<Partition>)| {
+                let requested = self.session.requested(*key).map(|requested| requested.leader_epoch);
+                let is_syncing = || partition.has_undurable() && !self.stalled.contains(key);
+                let is_fetchable = || is_syncing() || partition.next_fetch(now).is_some();
+                requested != Some(partition.leader_epoch()) && is_fetchable()
+            };
+            if followed.iter().any(is_new) {
+                return sleep_until(keep_until).await;
+            }
+        }
+    }
+
+    /// Builds a request. `max_wait` is how long the leader may wait for data.
+    fn request(&self, delta: SessionDelta, awaited: &BTreeMap<PartitionId, i64>, max_wait: Duration) -> FetchRequest {
+        let config = &self.parts.config;
+        let image = self.parts.applied.image();
+        let replica_epoch = image.brokers.get(config.node_id).map_or(-1, |broker| broker.epoch);
+        let mut request = FetchRequest {
+            replica_state: ReplicaState { replica_id: config.node_id, replica_epoch },
+            max_wait_ms: i32::try_from(max_wait.as_micros().div_ceil(1000)).unwrap_or(i32::MAX),
+            min_bytes: config.min_bytes,
+            max_bytes: config.response_bytes,
+            session_id: delta.id,
+            session_epoch: delta.epoch,
+            ..FetchRequest::default()
+        };
+        for ((topic_id, partition), position) in delta.partitions {
+            if request.topics.last().is_none_or(|topic| topic.topic_id != topic_id) {
+                request.topics.push(FetchTopic { topic_id, ..FetchTopic::default() });
+            }
+            let declines = self.declining.contains(&(topic_id, partition));
+            let partition = FetchPartition {
+                partition,
+                current_leader_epoch: position.leader_epoch,
+                fetch_offset: position.offset,
+                last_fetched_epoch: position.last_epoch,
+                log_start_offset: position.log_start,
+                partition_max_bytes: if declines { 0 } else { config.partition_bytes.max(1) },
+                high_watermark: awaited.get(&(topic_id, partition)).copied().unwrap_or(i64::MAX),
+                ..FetchPartition::default()
+            };
+            if let Some(topic) = request.topics.last_mut() {
+                topic.partitions.push(partition);
+            }
+        }
+        for (topic_id, partition) in delta.forgotten {
+            let forgotten = ForgottenTopic { topic_id, partitions: vec![partition], ..ForgottenTopic::default() };
+            request.forgotten_topics_data.push(forgotten);
+        }
+        request
+    }
+
+    /// Appends the records in a response.
+    async fn process_response(&mut self, followed: &Followed, response: FetchResponse) {
+        let clocks = (self.parts.clock.monotonic(), self.parts.clock.wall_ms());
+        let mut total_bytes = 0;
+        for topic in response.responses {
+            for data in topic.partitions {
+                let key = (topic.topic_id, data.partition_index);
+                let (Some(partition), Some(requested)) = (followed.get(&key), self.session.requested(key)) else {
+                    continue;
+                };
+                let bytes = data.records.as_ref().map_or(0, Records::len);
+                total_bytes += bytes;
+                self.record_bytes_in(partition, bytes, clocks.0);
+                response::apply(partition, requested, data, clocks, self.parts.offload).await;
+            }
+        }
+        self.flow.on_response(total_bytes, usize::try_from(self.parts.config.partition_bytes).unwrap_or(0), clocks.0);
+        self.may_fetch_ahead =
+            self.flow.has_backlog() && self.parts.applied.image().features.format_level() >= fetch_ahead::FORMAT_LEVEL;
+    }
+
+    /// Waits until the records that hold up the next fetch are durable, including those fetched from earlier leaders.
+    /// Marks partitions that take too long as stalled.
+    async fn wait_durable(&mut self, followed: &Followed) {
+        let undurable =
+            followed.iter().filter(|(key, partition)| !self.stalled.contains(key) && partition.has_undurable());
+        let goal = |key, partition| self.ahead_of(key, partition).map_or(i64::MAX, |last| last.offset);
+        let (keys, waits): (Vec<_>, Vec<_>) =
+            undurable.map(|(key, partition)| (*key, partition.wait_durable_below(goal(*key, partition)))).unzip();
+        let short_wait = self.short_wait_until.is_some_and(|until| Instant::now() < until);
+        let wait_timeout = if short_wait { STALL_CHECK_INTERVAL } else { DURABILITY_TIMEOUT };
+        if tokio::time::timeout(wait_timeout, join_all(waits)).await.is_err() {
+            let still_undurable =
+                |key: &PartitionId| followed.get(key).is_some_and(|partition| partition.has_undurable());
+            self.stalled.extend(keys.into_iter().filter(still_undurable));
+            if !short_wait {
+                self.short_wait_until = Some(Instant::now() + SHORT_WAIT_PERIOD);
+                tracing::warn!(
+                    leader = self.leader,
+                    stalled = self.stalled.len(),
+                    "follower replicas stalled: disk is very slow or full; other partitions keep replicating"
+                );
+            }
+        }
+    }
+
+    /// Shortens a wait while partitions are stalled, so that they resume fetching promptly.
+    fn cap_wait(&self, time: Duration) -> Duration {
+        if self.stalled.is_empty() { time } else { time.min(STALL_CHECK_INTERVAL) }
+    }
+}
+
+/// Waits for a new assignment. Never completes if the sender is dropped, because the manager then cancels this fetcher.
+async fn changed(partitions: &mut watch::Receiver<Arc<Followed>>) {
+    if partitions.changed().await.is_err() {
+        std::future::pending::<()>().await;
+    }
+}
+
+/// Returns the partitions whose log start offset is beyond the saved one, which they report.
+fn with_unreported_start(followed: &Followed, positions: &Positions) -> impl Iterator<Item = PartitionId> {
+    let start = |key| followed.get(key).map_or(0, |partition| partition.log().log_start_offset());
+    positions.iter().filter(move |(key, position)| position.log_start < start(*key)).map(|(key, _)| *key)
+}

@@ -1,0 +1,36 @@
+//! Tells the leader which partitions cannot store records; see `replication/leader/declining.rs`.
+
+use std::time::Duration;
+
+use goatq_partition::replication::follower::FetchPosition;
+
+use super::{Followed, LeaderFetcher, Positions};
+
+/// How often a stalled partition says so. The leader responds at once, with `OFFSET_OUT_OF_RANGE`.
+const NOTICE_INTERVAL: Duration = Duration::from_secs(1);
+
+impl LeaderFetcher {
+    /// Notes which partitions of a request cannot store records, and has the session send their new limits.
+    pub(super) fn update_declining(&mut self, followed: &Followed, positions: &Positions) {
+        self.declining.retain(|key| followed.contains_key(key));
+        for (key, partition) in positions.keys().filter_map(|key| followed.get_key_value(key)) {
+            let changed = if partition.can_store() { self.declining.remove(key) } else { self.declining.insert(*key) };
+            if changed {
+                self.session.resend(*key);
+            }
+        }
+    }
+
+    /// Adds the partitions that have no position because their disk hangs, with an offset that acknowledges nothing.
+    pub(super) fn add_stall_notices(&mut self, visited: &Followed, positions: &mut Positions, now: Duration) {
+        if now < self.next_stall_notice {
+            return;
+        }
+        for (key, partition) in visited.iter().filter(|(_, partition)| partition.is_stalled()) {
+            let notice =
+                FetchPosition { leader_epoch: partition.leader_epoch(), offset: -1, last_epoch: -1, log_start: -1 };
+            positions.entry(*key).or_insert(notice);
+            self.next_stall_notice = now + NOTICE_INTERVAL;
+        }
+    }
+}

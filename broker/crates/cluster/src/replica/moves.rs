@@ -1,0 +1,308 @@
+//! Moves replicas between the log directories of this node (KIP-113).
+//!
+//! [`Directories`] holds the requested moves and this module executes them. A future log in the destination directory
+//! copies the current log until it has caught up, then replaces it while appends are blocked. A crash leaves one of the
+//! two intact (see `goatq_storage::log_dir`), and an interrupted move restarts. Compaction is paused during a move,
+//! because a copy that mixes data from before and after a compaction could resurrect deleted records.
+
+mod rule;
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use goatq_controller::decide::directories::PlacedReplica;
+use goatq_controller::entropy::Entropy;
+use goatq_partition::directories::{Directories, ReplicaName};
+use goatq_partition::{Partition, PartitionRegistry, Replica};
+use goatq_protocol::record::{BatchError, split};
+use goatq_runtime::clock::Clock;
+use goatq_runtime::threads::offload::Offload;
+use goatq_runtime::throttle::Throttles;
+use goatq_storage::commit::group_commit::NoListener;
+use goatq_storage::error::{AppendError, LogError, ReadError};
+use goatq_storage::log::{AppendOptions, Log, Origin};
+use goatq_storage::log_dir::{FutureLog, LogDir, LogRequest, OpenLogError};
+use parking_lot::Mutex;
+use tokio::sync::mpsc::UnboundedSender;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+use rule::Step;
+
+/// Bytes copied per step.
+const CHUNK_BYTES: usize = 1 << 20;
+/// The future log replaces the current log once less than this remains to be copied.
+const CAUGHT_UP_BYTES: usize = 256 << 10;
+/// Sync after copying this many bytes, to keep the final sync short.
+const SYNC_AFTER: usize = 32 << 20;
+/// Maximum number of chunks copied while appends are blocked.
+const MAX_FINAL_CHUNKS: usize = 64;
+/// How long a throttled move waits before checking the throttle again.
+const THROTTLE_BACKOFF: Duration = Duration::from_millis(50);
+/// Backoff before a failed move is retried.
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
+
+/// Why a move failed.
+#[derive(Debug, thiserror::Error)]
+enum MoveError {
+    #[error("this node no longer has the replica")]
+    Gone,
+    #[error("the source or destination log directory has failed")]
+    Failed,
+    #[error("not enough free space in the destination directory")]
+    OutOfSpace,
+    #[error("the future log cannot keep up with appends")]
+    Behind,
+    #[error("nothing to copy from offset {0}")]
+    Gap(i64),
+    #[error("corrupt batch: {0}")]
+    Batch(#[from] BatchError),
+    #[error(transparent)]
+    Open(#[from] OpenLogError),
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    #[error(transparent)]
+    Append(#[from] AppendError),
+    #[error(transparent)]
+    Log(#[from] LogError),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+/// The background task that moves replicas between log directories.
+pub struct Mover {
+    pub directories: Arc<Directories>,
+    pub partitions: Arc<PartitionRegistry>,
+    pub throttles: Arc<Throttles>,
+    pub clock: Arc<dyn Clock>,
+    pub offload: Offload,
+    /// Receives the new directory of each moved replica.
+    pub misplaced: UnboundedSender<PlacedReplica>,
+    pub entropy: Mutex<Entropy>,
+    /// Maximum concurrent moves.
+    pub max_concurrent: usize,
+}
+
+/// A move in progress.
+struct Move {
+    name: ReplicaName,
+    partition: Arc<Partition>,
+    to: usize,
+    dir: Arc<LogDir>,
+    future: FutureLog,
+}
+
+impl Mover {
+    /// Runs until cancelled.
+    pub async fn run(self, cancel: CancellationToken) {
+        let this = Arc::new(self);
+        let mut in_progress = FuturesUnordered::new();
+        let mut busy: Vec<ReplicaName> = Vec::new();
+        loop {
+            while busy.len() < this.max_concurrent {
+                let Some((name, to)) = this.directories.next_move(&busy) else { break };
+                busy.push(name.clone());
+                in_progress.push(this.clone().execute(name, to));
+            }
+            tokio::select! {
+                () = cancel.cancelled() => return,
+                () = this.directories.moves_changed() => {}
+                Some(done) = in_progress.next() => busy.retain(|name| *name != done),
+            }
+        }
+    }
+
+    async fn execute(self: Arc<Self>, name: ReplicaName, to: usize) -> ReplicaName {
+        let moved = self.clone().attempt(&name, to).await;
+        self.directories.unregister_future_log(&name);
+        let (topic, partition) = (&*name.0, name.1);
+        match moved {
+            Ok(true) => tracing::info!(topic, partition, "moved replica to another log directory"),
+            Ok(false) => tracing::info!(topic, partition, "replica move between log directories was cancelled"),
+            Err(error @ (MoveError::Gone | MoveError::Failed | MoveError::OutOfSpace)) => {
+                tracing::warn!(topic, partition, %error, "replica move between log directories failed; giving up");
+                self.directories.clear_move_request(&name, to);
+            }
+            Err(error) => {
+                tracing::warn!(topic, partition, %error, "replica move between log directories failed; retrying");
+                sleep(RETRY_BACKOFF).await;
+            }
+        }
+        name
+    }
+
+    /// Attempts a move. Returns true if it completed and false if it was cancelled.
+    async fn attempt(self: Arc<Self>, name: &ReplicaName, to: usize) -> Result<bool, MoveError> {
+        let partition = self.partitions.get(&name.0, name.1).ok_or(MoveError::Gone)?;
+        let dir = self.directories.open().get(to).cloned().ok_or(MoveError::Failed)?;
+        if dir.health().is_poisoned() || partition.is_failed() {
+            return Err(MoveError::Failed);
+        }
+        let log = partition.log();
+        let (destination, bytes, replica) = (dir.clone(), log.size(), name.clone());
+        let has_space = move || {
+            // Clean up after an attempt that a restart interrupted.
+            destination.remove_futures(&replica.0, replica.1)?;
+            io::Result::Ok(destination.health().has_space_for(bytes))
+        };
+        if !self.offload.run(has_space).await? {
+            return Err(MoveError::OutOfSpace);
+        }
+        let _compaction_pause = self.offload.run(move || log.hold_compaction()).await;
+        let (destination, request) = (dir.clone(), request(&partition));
+        let (unique, now_ms) = (self.entropy.lock().uuid(), self.clock.wall_ms());
+        let future = self.offload.run(move || destination.begin_future(request, unique, now_ms)).await?;
+        self.directories.register_future_log(name, to, future.log().clone());
+        let moving = Arc::new(Move { name: name.clone(), partition, to, dir, future });
+        let moved = self.copy(&moving).await;
+        if !matches!(moved, Ok(true)) {
+            let discarded = self.offload.run(move || moving.dir.discard_future(&moving.future)).await;
+            if let Err(error) = discarded {
+                tracing::warn!(%error, "failed to remove the future log of an abandoned replica move");
+            }
+        }
+        moved
+    }
+
+    async fn copy(self: &Arc<Self>, moving: &Arc<Move>) -> Result<bool, MoveError> {
+        let mut unsynced = 0;
+        loop {
+            if !self.directories.is_move_requested(&moving.name, moving.to) {
+                return Ok(false);
+            }
+            if moving.dir.health().is_poisoned() || moving.partition.is_failed() {
+                return Err(MoveError::Failed);
+            }
+            if !moving.dir.health().has_space() {
+                return Err(MoveError::OutOfSpace);
+            }
+            if self.throttles.moves().is_exceeded(self.clock.monotonic()) {
+                sleep(THROTTLE_BACKOFF).await;
+                continue;
+            }
+            let log = moving.partition.log();
+            let step = rule::next(&Replica(&log), &Replica(moving.future.log()));
+            let mut copied = None;
+            if let Step::Copy(from) = step {
+                let chunks = log.read(from, CHUNK_BYTES, log.log_end_offset(), true)?.load().await?;
+                copied = Some(concat_chunks(chunks));
+            }
+            let bytes = copied.as_ref().map_or(0, Bytes::len);
+            self.throttles.moves().record(bytes as u64, self.clock.monotonic());
+            unsynced += bytes;
+            let nearly_caught_up = !matches!(step, Step::StartOver(_) | Step::Truncate(_)) && bytes < CAUGHT_UP_BYTES;
+            let sync = nearly_caught_up || unsynced > SYNC_AFTER;
+            let (work, now_ms) = (moving.clone(), self.clock.wall_ms());
+            let advance = move || {
+                advance(work.future.log(), step, copied, now_ms)?;
+                if sync { work.future.log().checkpoint(now_ms).map(drop) } else { Ok(()) }.map_err(MoveError::from)
+            };
+            self.offload.run(advance).await?;
+            unsynced = if sync { 0 } else { unsynced };
+            if nearly_caught_up && self.finish(moving).await? {
+                return Ok(true);
+            }
+        }
+    }
+
+    /// Replaces the current log with the future log. Returns false if more was appended than can be copied while
+    /// appends are blocked.
+    async fn finish(self: &Arc<Self>, moving: &Arc<Move>) -> Result<bool, MoveError> {
+        let (this, work) = (self.clone(), moving.clone());
+        let replace = move || work.partition.replace_log(|log| this.replace(&work, log));
+        match self.offload.run(replace).await {
+            None => return Err(MoveError::Gone),
+            Some(Err(MoveError::Behind)) => return Ok(false),
+            Some(replaced) => replaced?,
+        }
+        let dir = moving.dir.clone();
+        if let Err(error) = self.offload.run(move || dir.write_checkpoint_files()).await {
+            tracing::warn!(dir = %moving.dir.path().display(), %error, "failed to write checkpoint files after a replica move");
+        }
+        let placed = PlacedReplica {
+            topic_id: moving.partition.topic_id(),
+            partition: moving.partition.index(),
+            directory: moving.dir.directory_id(),
+            anew: false,
+        };
+        // The receiver is gone during shutdown; the next startup reports the directory.
+        self.misplaced.send(placed).ok();
+        Ok(true)
+    }
+
+    /// Copies the remaining records, promotes the future log and deletes the original. Appends must be blocked.
+    fn replace(&self, moving: &Move, log: &Arc<Log>) -> Result<Arc<Log>, MoveError> {
+        let (topic, partition) = (&*moving.name.0, moving.name.1);
+        let copy = moving.future.log();
+        let now_ms = self.clock.wall_ms();
+        let mut chunks = 0;
+        loop {
+            let step = rule::next(&Replica(log), &Replica(copy));
+            let records = match step {
+                Step::Complete => break,
+                Step::StartOver(_) | Step::Truncate(_) => return Err(MoveError::Behind),
+                Step::Copy(_) if chunks == MAX_FINAL_CHUNKS => return Err(MoveError::Behind),
+                Step::Copy(from) => concat_chunks(log.read(from, CHUNK_BYTES, log.log_end_offset(), true)?.load_now()?),
+            };
+            advance(copy, step, Some(records), now_ms)?;
+            chunks += 1;
+        }
+        if log.log_start_offset() > copy.log_start_offset() {
+            copy.advance_start_offset(log.log_start_offset(), log.log_end_offset())?;
+        }
+        let source = self.directories.dir_of(&moving.name).ok_or(MoveError::Gone)?;
+        let moves = source.moves(topic, partition).saturating_add(1);
+        let promoted = moving.dir.promote_future(&moving.future, moves, request(&moving.partition), now_ms)?;
+        // Failures of the source directory no longer affect the partition.
+        log.set_listener(Arc::new(NoListener));
+        let mut entropy = self.entropy.lock();
+        if let Err(error) = source.delete_logs(&[(topic, partition)], now_ms, || entropy.uuid()) {
+            let reason = format!("failed to remove {topic}-{partition} after moving it to another directory: {error}");
+            source.health().fail(&reason, error.is_transient());
+        }
+        self.directories.complete_move(&moving.name, moving.to);
+        Ok(promoted)
+    }
+}
+
+/// Builds the request to open a partition's log. The partition attaches its listener later.
+fn request(partition: &Partition) -> LogRequest {
+    LogRequest {
+        topic: partition.topic().to_owned(),
+        partition: partition.index(),
+        topic_id: Some(partition.topic_id()),
+        config: partition.config().log.clone(),
+        listener: Arc::new(NoListener),
+    }
+}
+
+fn concat_chunks(chunks: Vec<Bytes>) -> Bytes {
+    let mut all = BytesMut::with_capacity(chunks.iter().map(Bytes::len).sum());
+    chunks.iter().for_each(|chunk| all.extend_from_slice(chunk));
+    all.freeze()
+}
+
+/// Applies a step to the future log. Blocks.
+fn advance(copy: &Log, step: Step, records: Option<Bytes>, now_ms: i64) -> Result<(), MoveError> {
+    let from = match step {
+        Step::StartOver(offset) => return Ok(copy.truncate_fully_and_start_at(offset)?),
+        Step::Truncate(offset) => return Ok(copy.truncate_to(offset)?),
+        Step::Complete => return Ok(()),
+        Step::Copy(from) => from,
+    };
+    let batches = split(&records.unwrap_or_default()).collect::<Result<Vec<_>, _>>()?;
+    let Some(first) = batches.first().map(|batch| batch.header().base_offset) else { return Err(MoveError::Gap(from)) };
+    for batch in &batches {
+        batch.verify_crc()?;
+    }
+    // The log start offset may fall inside a batch.
+    if first < from && copy.log_start_offset() == from {
+        copy.truncate_fully_and_start_at(first)?;
+    }
+    let options = AppendOptions { leader_epoch: -1, origin: Origin::Replication, now_ms };
+    copy.append(batches, options)?;
+    Ok(())
+}

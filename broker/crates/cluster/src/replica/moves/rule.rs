@@ -1,0 +1,168 @@
+//! A pure function that picks the next step for a future log (the copy).
+//!
+//! The source log keeps changing: it grows, its prefix is deleted, and on a follower its tail may be truncated and
+//! rewritten in a later leader epoch. All copies of a partition are identical within an epoch, so the epochs determine
+//! how much of the copy is still valid.
+
+use goatq_partition::replication::follower::ReplicaLog;
+
+/// The next action on the copy.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Step {
+    /// Discard the copy and restart at this offset.
+    StartOver(i64),
+    /// Truncate the copy to this offset.
+    Truncate(i64),
+    /// Copy records starting at this offset.
+    Copy(i64),
+    /// The copy has caught up.
+    Complete,
+}
+
+pub(super) fn next(log: &impl ReplicaLog, copy: &impl ReplicaLog) -> Step {
+    let (start, end) = (log.start(), copy.end());
+    let is_empty = copy.start() == end;
+    if is_empty && end != start || end < start {
+        return Step::StartOver(start);
+    }
+    let common_end = if is_empty { end } else { divergence_offset(log, copy) };
+    match common_end {
+        common_end if common_end >= end && end == log.end() => Step::Complete,
+        common_end if common_end >= end => Step::Copy(end),
+        common_end if common_end > copy.start() => Step::Truncate(common_end),
+        _ => Step::StartOver(start),
+    }
+}
+
+/// Returns the offset at which the copy diverges from the log.
+fn divergence_offset(log: &impl ReplicaLog, copy: &impl ReplicaLog) -> i64 {
+    let Some(epoch) = copy.last_epoch() else { return copy.end().min(log.end()) };
+    // The newest epoch of the log that is not above the copy's last one.
+    let known = log.end_of_epoch(epoch).or_else(|| log.end_of_epoch(log.last_epoch()?));
+    let Some((known, end)) = known else { return i64::MIN };
+    if known == epoch {
+        return end.min(copy.end());
+    }
+    copy.end_of_epoch(known).map_or(i64::MIN, |(_, copied)| end.min(copied))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    /// A log, modelled as the leader epoch of each record.
+    #[derive(Debug, Clone, Default)]
+    struct Model {
+        start: i64,
+        epochs: Vec<i32>,
+    }
+
+    impl Model {
+        fn truncate(&mut self, offset: i64) {
+            self.epochs.truncate(usize::try_from(offset - self.start).unwrap_or(0));
+        }
+
+        fn begin_at(&mut self, offset: i64) {
+            let gone = usize::try_from(offset - self.start).unwrap_or(0).min(self.epochs.len());
+            self.epochs.drain(..gone);
+            self.start = offset;
+        }
+    }
+
+    impl ReplicaLog for Model {
+        fn start(&self) -> i64 {
+            self.start
+        }
+
+        fn end(&self) -> i64 {
+            self.start + i64::try_from(self.epochs.len()).unwrap_or(i64::MAX)
+        }
+
+        fn durable_end(&self) -> i64 {
+            self.end()
+        }
+
+        fn last_epoch(&self) -> Option<i32> {
+            self.epochs.last().copied()
+        }
+
+        fn end_of_epoch(&self, epoch: i32) -> Option<(i32, i64)> {
+            self.last_epoch().filter(|last| epoch <= *last)?;
+            let upto = self.epochs.iter().filter(|known| **known <= epoch).count();
+            let known = upto.checked_sub(1).map_or(epoch, |last| self.epochs[last]);
+            Some((known, self.start + i64::try_from(upto).unwrap_or(i64::MAX)))
+        }
+    }
+
+    #[derive(Debug, Clone)]
+    enum Event {
+        Append(usize),
+        /// A follower's log is truncated and continues in a later epoch.
+        Diverge(usize),
+        Delete(usize),
+        Step,
+    }
+
+    fn event() -> impl Strategy<Value = Event> {
+        prop_oneof![
+            (1..5_usize).prop_map(Event::Append),
+            (0..8_usize).prop_map(Event::Diverge),
+            (0..8_usize).prop_map(Event::Delete),
+            Just(Event::Step),
+            Just(Event::Step),
+        ]
+    }
+
+    /// Applies a step, copying up to `chunk` records. Returns whether there was anything to do.
+    fn apply_step(step: Step, log: &Model, copy: &mut Model, chunk: usize) -> bool {
+        match step {
+            Step::StartOver(offset) => *copy = Model { start: offset, epochs: Vec::new() },
+            Step::Truncate(offset) => {
+                assert!(offset < copy.end());
+                copy.truncate(offset);
+            }
+            Step::Copy(from) => {
+                assert_eq!(from, copy.end());
+                let at = usize::try_from(from - log.start).unwrap();
+                copy.epochs.extend(log.epochs[at..].iter().take(chunk));
+            }
+            Step::Complete => return false,
+        }
+        true
+    }
+
+    proptest! {
+        #[test]
+        fn a_future_log_converges_to_the_current_log(events in prop::collection::vec(event(), 0..60), piece in 1..4_usize) {
+            let (mut log, mut copy, mut epoch) = (Model::default(), Model::default(), 0);
+            for event in events {
+                match event {
+                    Event::Append(count) => log.epochs.extend(std::iter::repeat_n(epoch, count)),
+                    Event::Diverge(lost) => {
+                        let end = log.end() - i64::try_from(lost.min(log.epochs.len())).unwrap();
+                        log.truncate(end);
+                        epoch += 1;
+                    }
+                    Event::Delete(count) => {
+                        let count = count.min(log.epochs.len());
+                        log.begin_at(log.start + i64::try_from(count).unwrap());
+                    }
+                    Event::Step => {
+                        let step = next(&log, &copy);
+                        apply_step(step, &log, &mut copy, piece);
+                    }
+                }
+            }
+            let mut steps = 0;
+            while apply_step(next(&log, &copy), &log, &mut copy, piece) {
+                steps += 1;
+                prop_assert!(steps < 1_000, "did not converge: {log:?} {copy:?}");
+            }
+            prop_assert!(copy.start <= log.start && copy.end() == log.end());
+            copy.begin_at(log.start);
+            prop_assert_eq!(copy.epochs, log.epochs);
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! Hands the leaderships in a full or stalled log directory to other in-sync replicas.
+//!
+//! The leader proposes an ISR without itself. It cannot rejoin, and so cannot be elected, while it declines records as
+//! a follower. The proposals come from the metadata alone: a hung write may hold the partition's locks, and a log on a
+//! full disk may not exist. The controller rejects a proposal whose partition epoch is stale.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use goatq_config::LiveConfig;
+use goatq_controller::Controller;
+use goatq_controller::decide::alter_partition::{AlterPartition, NewIsr};
+use goatq_controller::image::{ConfigResource, MetadataImage, PartitionImage};
+use goatq_partition::directories::Directories;
+use goatq_partition::replication::leader::UNKNOWN_EPOCH;
+use goatq_partition::{PartitionRegistry, can_store};
+use goatq_protocol::Uuid;
+use goatq_runtime::backoff::ExponentialBackoff;
+use goatq_runtime::telemetry::log_limiter::{SharedLogLimiter, log_limited};
+use tokio::time::{sleep, timeout};
+
+/// How often the directories are checked, and the first delay before a retry.
+const INTERVAL: Duration = Duration::from_millis(500);
+const MAX_BACKOFF: Duration = Duration::from_secs(4);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+const MAX_PARTITIONS_PER_REQUEST: usize = 1_000;
+
+/// The task that gives up leaderships.
+pub struct Resigner {
+    pub node_id: i32,
+    pub controller: Controller,
+    pub config: Arc<LiveConfig>,
+    pub directories: Arc<Directories>,
+    pub partitions: Arc<PartitionRegistry>,
+}
+
+impl Resigner {
+    /// Never returns.
+    pub async fn run(self) {
+        let (mut backoff, log_limiter) = (ExponentialBackoff::new(INTERVAL, MAX_BACKOFF), SharedLogLimiter::default());
+        loop {
+            sleep(backoff.next_delay()).await;
+            self.release_producers();
+            let image = self.controller.image();
+            let proposals = self.proposals(&image);
+            let Some(broker) = image.brokers.get(self.node_id).filter(|_| !proposals.is_empty()) else {
+                backoff.reset();
+                continue;
+            };
+            let partitions = proposals.len();
+            log_limited!(
+                log_limiter,
+                warn,
+                partitions,
+                "a log directory is full or stalled; handing its leaderships to in-sync replicas"
+            );
+            let requests = proposals.chunks(MAX_PARTITIONS_PER_REQUEST).map(|chunk| {
+                let (broker_id, broker_epoch) = (self.node_id, broker.epoch);
+                self.controller.submit(AlterPartition { broker_id, broker_epoch, partitions: chunk.to_vec() })
+            });
+            // The next image shows which proposals took effect.
+            let _ = timeout(REQUEST_TIMEOUT, join_all(requests)).await;
+        }
+    }
+
+    /// Fails the Produce requests that wait for a stalled disk.
+    fn release_producers(&self) {
+        if self.directories.open().iter().any(|dir| dir.health().stall().is_stalled()) {
+            let partitions = self.partitions.all();
+            partitions.iter().filter(|it| it.is_leader() && it.is_stalled()).for_each(|it| it.nudge_producers());
+        }
+    }
+
+    fn proposals(&self, image: &MetadataImage) -> Vec<NewIsr> {
+        let mut proposals = Vec::new();
+        if self.directories.open().iter().all(|dir| can_store(dir.health(), "")) {
+            return proposals;
+        }
+        for topic in image.topics.iter() {
+            let mut min_insync = None;
+            for (index, partition) in (0..).zip(topic.partitions.iter()) {
+                if partition.leader != self.node_id || self.can_store(&topic.name, partition) {
+                    continue;
+                }
+                let min_insync = *min_insync.get_or_insert_with(|| {
+                    self.config.topic(image.config(&ConfigResource::topic(&*topic.name))).min_insync_replicas
+                });
+                let Some(isr) = successors(partition, min_insync, |id| image.brokers.may_lead(id)) else { continue };
+                proposals.push(NewIsr {
+                    topic_id: topic.id,
+                    partition: index,
+                    leader_epoch: partition.leader_epoch,
+                    partition_epoch: partition.partition_epoch,
+                    isr: isr.into_iter().map(|id| (id, UNKNOWN_EPOCH)).collect(),
+                });
+            }
+        }
+        proposals
+    }
+
+    /// Returns whether the local replica's directory takes records or, while it has none, whether any does.
+    fn can_store(&self, topic: &str, partition: &PartitionImage) -> bool {
+        let assigned = partition.directory(self.node_id).unwrap_or(Uuid::ZERO);
+        let dirs = self.directories.open();
+        match self.directories.with_id(assigned) {
+            Some(dir_index) => can_store(dirs[dir_index].health(), topic),
+            None => dirs.iter().any(|dir| can_store(dir.health(), topic)),
+        }
+    }
+}
+
+/// Returns the ISR without the leader, if that could still commit records. Otherwise the leader stays and serves reads.
+fn successors(partition: &PartitionImage, min_insync: usize, may_lead: impl Fn(i32) -> bool) -> Option<Vec<i32>> {
+    let others = partition.isr.iter().copied().filter(|id| *id != partition.leader);
+    let others: Vec<i32> = others.filter(|id| may_lead(*id) && !partition.is_lost(*id)).collect();
+    (others.len() >= min_insync.min(partition.replicas.len()).max(1)).then_some(others)
+}

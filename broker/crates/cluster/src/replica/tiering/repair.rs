@@ -1,0 +1,44 @@
+//! Writes a lost or damaged object again: a segment from the local log, and a page from the objects that it listed.
+
+use goatq_controller::record::RemoteEntry;
+use goatq_objects::SegmentWriter;
+use goatq_partition::remote::{RemoteLog, is_gap};
+
+use super::{ReplicaTask, Result, Tiering};
+
+impl Tiering {
+    /// Returns whether this node had what the repair needs.
+    pub(super) async fn repair(&self, task: &ReplicaTask, remote: &RemoteLog, entry: &RemoteEntry) -> Result<bool> {
+        if entry.level > 0 {
+            return Ok(remote.rebuild_page(*entry, self.has_claims()).await?);
+        }
+        let partition = &task.partition;
+        let offsets = entry.base_offset.max(partition.log_start_offset())..entry.end_offset;
+        // After an unclean election, a follower may have other records at these offsets until it truncates.
+        let has_diverged =
+            remote.epoch_at(offsets.end - 1).is_some_and(|epoch| partition.epoch_at(offsets.end - 1) != Some(epoch));
+        let has_records =
+            partition.local_start_offset() <= offsets.start && offsets.end <= partition.last_stable_offset();
+        // Older releases do not look for replacements.
+        if !has_records || has_diverged || offsets.is_empty() || !self.has_claims() {
+            return Ok(false);
+        }
+        let _permit = self.state.uploads.acquire().await;
+        let (log, state) = self.segment_state(task, &offsets).await?;
+        let (bucket, key) = (self.store.bucket()?, remote.next_replacement(entry, self.random()).await?);
+        let mut writer = SegmentWriter::new(bucket, key.clone());
+        let copied = self.copy(task, &log, offsets.clone(), &mut writer).await;
+        let is_same = is_gap(entry)
+            || offsets.start > entry.base_offset
+            || writer.data_bytes() == entry.end_position.abs_diff(entry.base_position);
+        if copied.is_err() || !is_same {
+            writer.abort().await;
+            return copied.map(|()| false);
+        }
+        // A replacement that fails here stays. Another replica may rely on it, and the next repair deletes it if it is bad.
+        let summary = writer.finish(state).await?;
+        remote.open_one(entry, Some(&key)).await?.verify().await?;
+        self.store.copies.bytes.add(summary.seal.size);
+        Ok(true)
+    }
+}

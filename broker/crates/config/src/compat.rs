@@ -1,0 +1,14 @@
+//! Method names of earlier releases, kept so that programs written against them still compile.
+
+use crate::broker::QuorumConfig;
+
+#[doc(hidden)]
+impl QuorumConfig {
+    pub fn votes_alone(&self, node_id: i32) -> bool {
+        self.is_sole_voter(node_id)
+    }
+
+    pub fn is_closed(&self, node_id: i32) -> bool {
+        self.is_standalone(node_id)
+    }
+}

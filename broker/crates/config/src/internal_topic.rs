@@ -1,0 +1,30 @@
+//! The topics that store the broker's own state.
+
+/// A topic that stores the broker's own state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum InternalTopic {
+    /// `__consumer_offsets`.
+    ConsumerOffsets,
+    /// `__transaction_state`.
+    TransactionState,
+    /// `__share_group_state`.
+    ShareGroupState,
+}
+
+impl InternalTopic {
+    /// Returns the topic name.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::ConsumerOffsets => "__consumer_offsets",
+            Self::TransactionState => "__transaction_state",
+            Self::ShareGroupState => "__share_group_state",
+        }
+    }
+
+    /// Looks up an internal topic by name.
+    pub fn from_name(name: &str) -> Option<Self> {
+        [Self::ConsumerOffsets, Self::TransactionState, Self::ShareGroupState]
+            .into_iter()
+            .find(|topic| topic.name() == name)
+    }
+}

@@ -1,0 +1,50 @@
+//! Configuration: the key table, the value sources and typed views of the result.
+//!
+//! Names and defaults follow Kafka. Precedence for a broker key, highest first: per-broker dynamic, cluster-wide
+//! dynamic, static (file, environment, `--set`), built-in default. A topic override takes precedence over all of these.
+//!
+//! This crate is internal to `goatq-broker`. Its items change between releases.
+
+#![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
+
+pub mod broker;
+mod build;
+pub mod check;
+pub mod client_metrics;
+mod clocks;
+mod compat;
+pub mod describe;
+pub mod group;
+pub mod http;
+mod inter_node;
+pub mod internal_topic;
+pub mod iso_duration;
+pub mod key;
+pub mod layers;
+pub mod listener;
+pub mod live;
+pub mod machine;
+pub mod overrides;
+pub mod queue;
+mod quorum;
+mod restarts;
+mod rules;
+pub mod safeguards;
+mod sasl;
+pub mod security;
+pub mod settings;
+mod silence;
+pub mod table;
+pub mod throttled;
+pub mod tiering;
+pub mod topic;
+pub mod validator;
+
+pub use broker::BrokerConfig;
+pub use group::GroupSettings;
+pub use live::LiveConfig;
+pub use settings::Settings;
+pub use topic::TopicConfig;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,196 @@
+//! A running node's configuration: static settings plus dynamic configs.
+
+mod diagnose;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use parking_lot::RwLock;
+use tokio::sync::watch;
+
+use super::build::{ConfigBuilder, listener_hosts_are_loopback};
+use super::key::Status;
+use super::layers::{Dynamic, Layers};
+use super::machine::Machine;
+use super::settings::{ConfigErrors, Problem, Settings};
+use super::{BrokerConfig, GroupSettings, TopicConfig, rules, table, tiering};
+
+/// The current [`BrokerConfig`], replaced as a whole when a dynamic key changes.
+#[derive(Debug)]
+pub struct LiveConfig {
+    settings: Settings,
+    machine: Machine,
+    current: RwLock<Current>,
+    changes: watch::Sender<()>,
+}
+
+#[derive(Debug)]
+struct Current {
+    dynamic: Arc<Dynamic>,
+    config: Arc<BrokerConfig>,
+    /// Settings for groups with no overrides.
+    groups: GroupSettings,
+}
+
+impl Current {
+    fn new(settings: &Settings, dynamic: Dynamic, config: Arc<BrokerConfig>) -> Self {
+        let groups = GroupSettings::build(&BTreeMap::new(), &Layers { settings, dynamic: &dynamic });
+        Self { dynamic: Arc::new(dynamic), config, groups }
+    }
+}
+
+/// Sets the defaults that depend on the machine or on other settings. Each needs a rule in `table/automatic.rs`.
+fn derive_defaults(settings: &mut Settings, machine: &Machine) {
+    if let Some(id) = settings.get("broker.id").filter(|id| !id.trim().starts_with('-')) {
+        settings.derive("node.id", id.to_owned());
+    }
+    settings.derive("num.network.threads", machine.cores.to_string());
+    if settings.get(tiering::URL).is_some() {
+        settings.derive(tiering::SYSTEM_ENABLE, "true".to_owned());
+    }
+    let listeners = settings.get("listeners").or(settings.default_of("listeners")).unwrap_or_default();
+    let names = settings.get("controller.listener.names").or(settings.default_of("controller.listener.names"));
+    let controllers: Vec<_> = super::check::list_items(names.unwrap_or_default()).collect();
+    let for_clients: Vec<_> = super::check::list_items(listeners)
+        .filter(|item| item.split_once("://").is_none_or(|(name, _)| !controllers.contains(&name)))
+        .collect();
+    // On an exposed listener, a typo in any remote client should not create a topic.
+    if !listener_hosts_are_loopback(&for_clients.join(",")) {
+        settings.derive("auto.create.topics.enable", "false".to_owned());
+    }
+}
+
+fn build(settings: &Settings, dynamic: &Dynamic, machine: &Machine) -> Result<BrokerConfig, ConfigErrors> {
+    let layers = Layers { settings, dynamic };
+    let problem = |key: &str, message: String| Problem {
+        key: key.to_owned(),
+        origin: settings.origin(key).cloned(),
+        what: message,
+    };
+    let config = ConfigBuilder::new(&layers, machine)
+        .all()
+        .map_err(|error| ConfigErrors(vec![problem(&error.key, error.to_string())]))?;
+    let violations = rules::violations(&layers, &config);
+    if violations.is_empty() {
+        return Ok(config);
+    }
+    Err(ConfigErrors(violations.into_iter().map(|(key, message)| problem(key, message)).collect()))
+}
+
+fn warn_about_ignored_keys(before: &Dynamic, after: &Dynamic) {
+    for (before, after) in [(&before.cluster, &after.cluster), (&before.broker, &after.broker)] {
+        let changed = after.keys().filter(|name| before.get(*name) != after.get(*name));
+        for key in changed.filter_map(|name| table::broker_key(name)).filter(|key| key.status == Status::Inert) {
+            tracing::warn!(key = key.name, "dynamic config {} has no effect. {}", key.name, key.doc);
+        }
+    }
+}
+
+impl LiveConfig {
+    /// Builds the initial configuration, with no dynamic configs.
+    ///
+    /// # Errors
+    /// Returns every violated cross-key constraint.
+    pub fn new(mut settings: Settings, machine: Machine) -> Result<Self, ConfigErrors> {
+        derive_defaults(&mut settings, &machine);
+        let config = Arc::new(build(&settings, &Dynamic::default(), &machine)?);
+        Ok(Self::of(settings, machine, config))
+    }
+
+    fn of(settings: Settings, machine: Machine, config: Arc<BrokerConfig>) -> Self {
+        let current = RwLock::new(Current::new(&settings, Dynamic::default(), config));
+        Self { settings, machine, current, changes: watch::Sender::new(()) }
+    }
+
+    /// Returns the static settings.
+    pub fn settings(&self) -> &Settings {
+        &self.settings
+    }
+
+    pub fn machine(&self) -> &Machine {
+        &self.machine
+    }
+
+    /// Returns the current snapshot. This is cheap, so take one per operation rather than caching it.
+    pub fn current(&self) -> Arc<BrokerConfig> {
+        self.current.read().config.clone()
+    }
+
+    /// Returns `deleted.topic.retention.ms`.
+    pub fn deleted_topic_retention_ms(&self) -> i64 {
+        self.with_layers(|layers| layers.get("deleted.topic.retention.ms")).unwrap_or(0)
+    }
+
+    /// Returns how long an undeleted topic ignores `retention.ms`.
+    pub fn undelete_grace_ms(&self) -> i64 {
+        self.with_layers(|layers| layers.get("undeleted.topic.grace.ms")).unwrap_or(0)
+    }
+
+    /// Returns the number of network threads that the node starts, which limits a dynamic `num.network.threads`.
+    pub fn max_network_threads(&self) -> usize {
+        let configured = self.settings.get("num.network.threads").and_then(|count| count.trim().parse().ok());
+        self.machine.cores.max(configured.unwrap_or(1))
+    }
+
+    /// Returns `num.replica.fetchers`.
+    pub fn replica_fetchers(&self) -> u32 {
+        self.with_layers(|layers| layers.get("num.replica.fetchers")).unwrap_or(1).max(1)
+    }
+
+    /// Returns `log.dir.stall.timeout.ms`.
+    pub fn stall_timeout(&self) -> std::time::Duration {
+        std::time::Duration::from_millis(self.with_layers(|layers| layers.get("log.dir.stall.timeout.ms")).unwrap_or(0))
+    }
+
+    /// Returns the dynamic configs.
+    pub fn dynamic(&self) -> Arc<Dynamic> {
+        self.current.read().dynamic.clone()
+    }
+
+    /// Validates dynamic configs without applying them. The caller has already validated each value individually.
+    ///
+    /// # Errors
+    /// Returns the cross-key constraints they would violate.
+    pub fn check(&self, dynamic: &Dynamic) -> Result<(), ConfigErrors> {
+        build(&self.settings, dynamic, &self.machine).map(drop)
+    }
+
+    /// Applies dynamic configs.
+    ///
+    /// # Errors
+    /// Returns the validation errors and keeps the previous values.
+    pub fn apply(&self, mut dynamic: Dynamic) -> Result<Arc<BrokerConfig>, ConfigErrors> {
+        self.settings.references.resolve_dynamic(&mut dynamic).map_err(|problem| ConfigErrors(vec![problem]))?;
+        let config = Arc::new(build(&self.settings, &dynamic, &self.machine)?);
+        warn_about_ignored_keys(&self.dynamic(), &dynamic);
+        *self.current.write() = Current::new(&self.settings, dynamic, config.clone());
+        self.changes.send_replace(());
+        Ok(config)
+    }
+
+    /// Subscribes to dynamic config changes.
+    pub fn changes(&self) -> watch::Receiver<()> {
+        self.changes.subscribe()
+    }
+
+    /// Calls `read` with the current layers.
+    pub fn with_layers<T>(&self, read: impl FnOnce(&Layers<'_>) -> T) -> T {
+        let dynamic = self.dynamic();
+        read(&Layers { settings: &self.settings, dynamic: &dynamic })
+    }
+
+    /// Returns the effective configuration of a group with these overrides.
+    pub fn group(&self, overrides: Option<&BTreeMap<String, String>>) -> GroupSettings {
+        match overrides {
+            None => self.current.read().groups,
+            Some(overrides) => self.with_layers(|layers| GroupSettings::build(overrides, layers)),
+        }
+    }
+
+    /// Returns the effective configuration of a topic with these overrides, given as stored in the metadata image.
+    pub fn topic(&self, overrides: Option<&BTreeMap<String, String>>) -> Arc<TopicConfig> {
+        let none = BTreeMap::new();
+        let overrides = overrides.unwrap_or(&none);
+        Arc::new(self.with_layers(|layers| TopicConfig::build(overrides, layers)))
+    }
+}

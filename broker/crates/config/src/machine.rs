@@ -1,0 +1,118 @@
+//! Detects the host properties that config defaults depend on.
+
+use std::num::NonZeroUsize;
+use std::path::{Path, PathBuf};
+
+/// Host properties that some defaults depend on.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Machine {
+    /// Cores this process may use.
+    pub cores: usize,
+    /// Host or container memory, in bytes.
+    pub memory: u64,
+    /// The process's open file limit.
+    pub open_files: u64,
+    /// The host name, advertised by listeners that bind all interfaces.
+    pub host_name: String,
+}
+
+impl Default for Machine {
+    /// Returns a small machine for tests.
+    fn default() -> Self {
+        Self { cores: 2, memory: 4 << 30, open_files: 1024, host_name: "localhost".to_owned() }
+    }
+}
+
+impl Machine {
+    /// Detects the properties of the current host.
+    pub fn detect() -> Self {
+        let open_files = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
+        let uname = rustix::system::uname();
+        Self {
+            cores: std::thread::available_parallelism().map_or(1, NonZeroUsize::get),
+            memory: memory().unwrap_or(1 << 30),
+            open_files: open_files.unwrap_or(u64::MAX),
+            host_name: uname.nodename().to_string_lossy().into_owned(),
+        }
+    }
+
+    /// Returns the file descriptors that connections may use, and that journals borrow while they do not. The rest are
+    /// for segments, indexes and peer connections.
+    pub fn shared_descriptors(&self) -> usize {
+        usize::try_from(self.open_files).unwrap_or(usize::MAX) / 100 * 75
+    }
+}
+
+/// Returns the minimum of the host's memory and all applicable cgroup limits.
+fn memory() -> Option<u64> {
+    let machine = std::fs::read_to_string("/proc/meminfo").ok().and_then(|text| total_memory(&text));
+    let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    let limits = limit_files(&groups).into_iter();
+    let limits = limits.filter_map(|path| std::fs::read_to_string(path).ok()?.trim().parse().ok());
+    machine.into_iter().chain(limits).min()
+}
+
+/// Returns the cgroup v1 and v2 memory limit files for the groups in `/proc/self/cgroup` and their ancestors. This
+/// includes the root, which in a container is the container's own group.
+fn limit_files(groups: &str) -> Vec<PathBuf> {
+    let mut files =
+        vec![PathBuf::from("/sys/fs/cgroup/memory.max"), PathBuf::from("/sys/fs/cgroup/memory/memory.limit_in_bytes")];
+    for line in groups.lines() {
+        let mut parts = line.splitn(3, ':').skip(1);
+        let (Some(controllers), Some(group)) = (parts.next(), parts.next()) else { continue };
+        let (root, name) = match controllers {
+            "" => ("/sys/fs/cgroup", "memory.max"),
+            some if some.split(',').any(|controller| controller == "memory") => {
+                ("/sys/fs/cgroup/memory", "memory.limit_in_bytes")
+            }
+            _ => continue,
+        };
+        let group = Path::new(group.trim_start_matches('/'));
+        let above = group.ancestors().filter(|group| !group.as_os_str().is_empty());
+        files.extend(above.map(|group| Path::new(root).join(group).join(name)));
+    }
+    // Above `memory.high` the kernel throttles the process and reclaims its memory.
+    let limits = files.iter().filter(|file| file.ends_with("memory.max"));
+    let throttles: Vec<_> = limits.map(|file| file.with_file_name("memory.high")).collect();
+    files.extend(throttles);
+    files
+}
+
+fn total_memory(meminfo: &str) -> Option<u64> {
+    let line = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
+    let kib: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
+    kib.checked_mul(1024)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parses_total_memory_from_meminfo() {
+        assert_eq!(total_memory("MemTotal:       24594968 kB\nMemFree: 1 kB\n"), Some(24_594_968 * 1024));
+        assert_eq!(total_memory("MemTotal: many kB\n"), None);
+        assert_eq!(total_memory(""), None);
+    }
+
+    #[test]
+    fn finds_limit_files_of_the_process_cgroups() {
+        let files_for =
+            |groups| limit_files(groups).split_off(2).iter().map(|path| path.display().to_string()).collect::<Vec<_>>();
+        assert_eq!(
+            files_for("0::/system.slice/goatq.service\n"),
+            [
+                "/sys/fs/cgroup/system.slice/goatq.service/memory.max",
+                "/sys/fs/cgroup/system.slice/memory.max",
+                "/sys/fs/cgroup/memory.high",
+                "/sys/fs/cgroup/system.slice/goatq.service/memory.high",
+                "/sys/fs/cgroup/system.slice/memory.high"
+            ]
+        );
+        assert_eq!(
+            files_for("9:name=systemd:/x\n4:cpu,memory:/jobs\n3:cpuset:/\n0::/\n"),
+            ["/sys/fs/cgroup/memory/jobs/memory.limit_in_bytes", "/sys/fs/cgroup/memory.high"]
+        );
+        assert_eq!(files_for("4:memory:/\nnonsense"), ["/sys/fs/cgroup/memory.high"]);
+    }
+}

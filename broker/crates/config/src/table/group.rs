@@ -1,0 +1,173 @@
+//! Group config keys, and the broker keys that set their defaults and bounds.
+
+use super::{NO_WARMUP, OWN_ASSIGNMENT, STICKY_ONLY};
+use crate::key::Valid::{Any, AtLeast, Between, OneOf, Ratio, ShareStart};
+use crate::key::keys;
+use crate::queue::MAX_DELAY_MS;
+
+keys! { pub(super) KEYS:
+    "consumer.assignment.interval.ms" Int Some("1000"), Medium Cluster AtLeast(0), Inert OWN_ASSIGNMENT;
+    "consumer.heartbeat.interval.ms" Int Some("5000"), Medium Cluster AtLeast(1), Honoured
+        "Heartbeat interval for members of the consumer group.";
+    "consumer.session.timeout.ms" Int Some("45000"), Medium Cluster AtLeast(1), Honoured
+        "A member that sends no heartbeat for this long is removed from the consumer group.";
+    "errors.deadletterqueue.copy.record.enable" Boolean Some("false"), Medium Cluster Any, Honoured
+        "Whether a dead letter has the key, value and headers of its record, besides the record's position.";
+    "errors.deadletterqueue.topic.name" Text Some(""), Medium Cluster Any, Honoured
+        "Topic for the share group's records that are rejected, expire or reach the delivery limit; empty for none.";
+    "queue.fairness.header" Text Some(""), Medium Cluster Any, Honoured
+        "Header whose value names a record's tenant. The share group serves tenants in turn.";
+    "queue.filter" Text Some(""), Medium Cluster Any, Honoured
+        "Comma-separated conditions on headers, such as region=eu, kind!=test, urgent or !draft. The share group \
+         skips records that fail any of them.";
+    "queue.lookahead.records" Int Some("20000"), Low Cluster Between(10, 1_000_000), Honoured
+        "Unfinished records per partition among which priorities, fairness and key order choose. Each takes about 200 \
+         bytes of memory.";
+    "queue.ordering" Text Some("none"), Medium Cluster OneOf(&["none", "key"]), Honoured
+        "With key, the share group receives the records of each key in order, and different keys in parallel.";
+    "queue.retry.backoff.jitter" Double Some("0.2"), Low Cluster Ratio(0.0, 1.0), Honoured
+        "Largest fraction of the retry backoff that the broker adds at random.";
+    "queue.retry.backoff.max.ms" Long Some("900000"), Medium Cluster Between(0, MAX_DELAY_MS), Honoured
+        "Value at which the retry backoff stops growing, before jitter.";
+    "queue.retry.backoff.ms" Long Some("0"), Medium Cluster Between(0, MAX_DELAY_MS), Honoured
+        "Time between a record's first failed delivery and its second delivery; 0 always redelivers at once.";
+    "queue.retry.backoff.multiplier" Double Some("2.0"), Low Cluster Ratio(1.0, 100.0), Honoured
+        "Factor by which the retry backoff grows with each further failed delivery.";
+    "queue.single.active.consumer" Boolean Some("false"), Medium Cluster Any, Honoured
+        "Whether only one member of the share group at a time receives the records of a partition.";
+    "share.assignment.interval.ms" Int Some("1000"), Medium Cluster AtLeast(0), Inert OWN_ASSIGNMENT;
+    "share.auto.offset.reset" Text Some("latest"), Medium Cluster ShareStart, Honoured
+        "The share group's initial position in a partition: latest, earliest, or by_duration:PnDTnHnMn.nS before \
+         the current time. A partition that is added to a topic which the group already reads starts at offset 0.";
+    "share.delivery.count.limit" Int Some("5"), Medium Cluster AtLeast(2), Honoured
+        "Maximum number of delivery attempts before the share group archives a record.";
+    "share.heartbeat.interval.ms" Int Some("5000"), Medium Cluster AtLeast(1), Honoured
+        "Heartbeat interval for members of the share group.";
+    "share.isolation.level" Text Some("read_uncommitted"), Medium Cluster OneOf(&["read_committed", "read_uncommitted"]),
+        Honoured "Isolation level of the share group. With read_committed, transactional records are delivered only after \
+         they commit.";
+    "share.partition.max.record.locks" Int Some("2000"), Medium Cluster AtLeast(100), Honoured
+        "Maximum number of in-flight records per partition for the share group.";
+    "share.record.lock.duration.ms" Int Some("30000"), Medium Cluster AtLeast(1000), Honoured
+        "How long a member holds a record's acquisition lock before the record can be redelivered.";
+    "share.renew.acknowledge.enable" Boolean Some("true"), Medium Cluster Any, Honoured
+        "Whether members of the share group may renew acquisition locks.";
+    "share.session.timeout.ms" Int Some("45000"), Medium Cluster AtLeast(1), Honoured
+        "A member that sends no heartbeat for this long is removed from the share group.";
+    "streams.acceptable.recovery.lag" Long Some("10000"), Medium Cluster AtLeast(0), Inert NO_WARMUP;
+    "streams.assignment.interval.ms" Int Some("1000"), Medium Cluster AtLeast(0), Honoured
+        "Minimum time between two task assignments of a streams group.";
+    "streams.assignor.name" Text Some("sticky"), Medium Cluster OneOf(&["sticky"]), Inert STICKY_ONLY;
+    "streams.heartbeat.interval.ms" Int Some("5000"), Medium Cluster AtLeast(1), Honoured
+        "Heartbeat interval for streams group members.";
+    "streams.initial.rebalance.delay.ms" Int Some("3000"), Medium Cluster AtLeast(0), Honoured
+        "Time that a streams group waits for more members before its first assignment.";
+    "streams.num.standby.replicas" Int Some("0"), Medium Cluster AtLeast(0), Honoured
+        "Number of standby tasks for each stateful task.";
+    "streams.num.warmup.replicas" Int Some("2"), Medium Cluster AtLeast(0), Inert NO_WARMUP;
+    "streams.rack.aware.assignment.tags" List Some(""), Low Cluster Any, Honoured
+        "Client tags whose values should differ between the copies of a task.";
+    "streams.session.timeout.ms" Int Some("45000"), Medium Cluster AtLeast(1), Honoured
+        "Time without a heartbeat after which a member is removed from its streams group.";
+    "streams.task.offset.interval.ms" Int Some("60000"), Medium Cluster AtLeast(1), Honoured
+        "Interval at which streams group members report their changelog offsets.";
+}
+
+/// The broker keys that set a group key's default and bounds.
+pub struct Bounds {
+    /// The group key.
+    pub(crate) group: &'static str,
+    /// The broker key for the default.
+    pub default: &'static str,
+    /// The broker key for the minimum; empty if there is none.
+    pub(crate) min: &'static str,
+    /// The broker key for the maximum; empty if there is none.
+    pub(crate) max: &'static str,
+}
+
+pub(super) const BOUNDS: &[Bounds] = &[
+    Bounds {
+        group: "consumer.heartbeat.interval.ms",
+        default: "group.consumer.heartbeat.interval.ms",
+        min: "group.consumer.min.heartbeat.interval.ms",
+        max: "group.consumer.max.heartbeat.interval.ms",
+    },
+    Bounds {
+        group: "consumer.session.timeout.ms",
+        default: "group.consumer.session.timeout.ms",
+        min: "group.consumer.min.session.timeout.ms",
+        max: "group.consumer.max.session.timeout.ms",
+    },
+    Bounds {
+        group: "share.delivery.count.limit",
+        default: "group.share.delivery.count.limit",
+        min: "group.share.min.delivery.count.limit",
+        max: "group.share.max.delivery.count.limit",
+    },
+    Bounds {
+        group: "share.heartbeat.interval.ms",
+        default: "group.share.heartbeat.interval.ms",
+        min: "group.share.min.heartbeat.interval.ms",
+        max: "group.share.max.heartbeat.interval.ms",
+    },
+    Bounds {
+        group: "share.partition.max.record.locks",
+        default: "group.share.partition.max.record.locks",
+        min: "group.share.min.partition.max.record.locks",
+        max: "group.share.max.partition.max.record.locks",
+    },
+    Bounds {
+        group: "share.record.lock.duration.ms",
+        default: "group.share.record.lock.duration.ms",
+        min: "group.share.min.record.lock.duration.ms",
+        max: "group.share.max.record.lock.duration.ms",
+    },
+    Bounds {
+        group: "share.session.timeout.ms",
+        default: "group.share.session.timeout.ms",
+        min: "group.share.min.session.timeout.ms",
+        max: "group.share.max.session.timeout.ms",
+    },
+    Bounds {
+        group: "streams.assignment.interval.ms",
+        default: "group.streams.assignment.interval.ms",
+        min: "group.streams.min.assignment.interval.ms",
+        max: "group.streams.max.assignment.interval.ms",
+    },
+    Bounds {
+        group: "streams.heartbeat.interval.ms",
+        default: "group.streams.heartbeat.interval.ms",
+        min: "group.streams.min.heartbeat.interval.ms",
+        max: "group.streams.max.heartbeat.interval.ms",
+    },
+    Bounds {
+        group: "streams.initial.rebalance.delay.ms",
+        default: "group.streams.initial.rebalance.delay.ms",
+        min: "",
+        max: "",
+    },
+    Bounds {
+        group: "streams.num.standby.replicas",
+        default: "group.streams.num.standby.replicas",
+        min: "",
+        max: "group.streams.max.standby.replicas",
+    },
+    Bounds {
+        group: "streams.rack.aware.assignment.tags",
+        default: "group.streams.rack.aware.assignment.tags",
+        min: "",
+        max: "",
+    },
+    Bounds {
+        group: "streams.session.timeout.ms",
+        default: "group.streams.session.timeout.ms",
+        min: "group.streams.min.session.timeout.ms",
+        max: "group.streams.max.session.timeout.ms",
+    },
+    Bounds {
+        group: "streams.task.offset.interval.ms",
+        default: "group.streams.task.offset.interval.ms",
+        min: "group.streams.min.task.offset.interval.ms",
+        max: "",
+    },
+];

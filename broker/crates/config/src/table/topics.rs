@@ -1,0 +1,30 @@
+//! Topic creation and deletion.
+
+use super::{NO_JAVA, UNCLEAN_ELECTION};
+use crate::key::Valid::{Any, AtLeast};
+use crate::key::keys;
+
+keys! { pub(super) KEYS:
+    "alter.config.policy.class.name" Class None, Low ReadOnly Any, Refused NO_JAVA;
+    "auto.create.topics.enable" Boolean Some("true"), High ReadOnly Any, Honoured
+        "Whether unknown topics are created with the broker's defaults when a client requests them. Defaults to \
+         false if a client listener is reachable from other machines.";
+    "create.topic.policy.class.name" Class None, Low ReadOnly Any, Refused NO_JAVA;
+    "default.replication.factor" Int Some("1"), Medium ReadOnly Any, Honoured
+        "Default replication factor for new topics. If unset, the number of brokers is used, up to three.";
+    "delete.topic.enable" Boolean Some("true"), High ReadOnly Any, Honoured
+        "Whether topics can be deleted; otherwise DeleteTopics is refused.";
+    "deleted.topic.retention.ms" Long Some("0"), Medium Cluster AtLeast(0), Honoured
+        "How long a deleted topic stays recoverable with `goatq topic undelete`, unless a disk runs short of space. \
+         With 0, a deletion is final.";
+    "max.request.partition.size.limit" Int Some("2000"), Medium ReadOnly AtLeast(1), Honoured
+        "Maximum number of partitions in a DescribeTopicPartitions response.";
+    "min.insync.replicas" Int Some("1"), High Cluster AtLeast(1), Honoured
+        "Minimum number of in-sync replicas that must have an acks=all write. With a smaller ISR, the write is \
+         rejected.";
+    "num.partitions" Int Some("1"), Medium ReadOnly AtLeast(1), Honoured
+        "Default number of partitions for new topics.";
+    "unclean.leader.election.enable" Boolean Some("false"), High Cluster Any, Honoured UNCLEAN_ELECTION;
+    "undeleted.topic.grace.ms" Long Some("3600000"), Low Cluster AtLeast(0), Honoured
+        "How long a topic ignores retention.ms after `goatq topic undelete`, so that there is time to raise it.";
+}

@@ -1,0 +1,107 @@
+//! The state machine for one `__consumer_offsets` partition: its groups, their offsets and the rules that span
+//! protocols.
+//!
+//! This file holds the data. `dispatch` receives every event. `classic`, `consumer`, `share` and `streams` find or
+//! create the group for a request, and `migration` converts a group between protocols. `offsets`, `renames`, `expiry`
+//! and `describe` serve groups of every type.
+
+mod classic;
+mod consumer;
+mod describe;
+mod dispatch;
+mod expiry;
+mod migration;
+mod offsets;
+mod renames;
+mod share;
+mod streams;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytestring::ByteString;
+use goatq_controller::image::MetadataImage;
+use goatq_runtime::telemetry::metrics::coordinator::GroupMetrics;
+
+use super::classic::Group;
+use super::consumer::ConsumerGroup;
+use super::offsets::OffsetStore;
+use super::records::StoredGroup;
+use super::rules::GroupRules;
+use super::share::ShareGroup;
+use super::streams::{StreamsGroup, VolatileStates};
+use super::uncommitted::UncommittedOffsets;
+
+/// The state determined solely by the log: the groups of each type, and offsets.
+pub type Durable = (
+    BTreeMap<ByteString, Option<Arc<StoredGroup>>>,
+    BTreeMap<ByteString, ConsumerGroup>,
+    BTreeMap<ByteString, ShareGroup>,
+    BTreeMap<ByteString, StreamsGroup>,
+    OffsetStore,
+);
+
+/// The groups of one partition. The offsets, the set of groups and each group's `stored` record are durable. Other
+/// classic group state is volatile and is rebuilt from `stored` on load.
+pub struct GroupShard {
+    pub rules: Arc<GroupRules>,
+    metrics: Arc<GroupMetrics>,
+    /// Classic groups. A group id appears in the map of only one group type.
+    pub groups: BTreeMap<ByteString, Group>,
+    pub consumers: BTreeMap<ByteString, ConsumerGroup>,
+    pub shares: BTreeMap<ByteString, ShareGroup>,
+    pub(super) streams: BTreeMap<ByteString, StreamsGroup>,
+    pub(super) streams_volatile: VolatileStates,
+    pub offsets: OffsetStore,
+    pub(super) uncommitted: UncommittedOffsets,
+    /// The newest metadata image attached to any request so far.
+    pub(super) metadata: Arc<MetadataImage>,
+    /// The last group examined by the current expiry scan.
+    pub(super) expiry_cursor: Option<ByteString>,
+}
+
+impl GroupShard {
+    /// Creates an empty shard.
+    pub fn new(rules: Arc<GroupRules>, metrics: Arc<GroupMetrics>) -> Self {
+        Self {
+            rules,
+            metrics,
+            groups: BTreeMap::new(),
+            consumers: BTreeMap::new(),
+            shares: BTreeMap::new(),
+            streams: BTreeMap::new(),
+            streams_volatile: BTreeMap::new(),
+            offsets: OffsetStore::default(),
+            uncommitted: UncommittedOffsets::default(),
+            metadata: Arc::default(),
+            expiry_cursor: None,
+        }
+    }
+
+    /// Returns whether the shard has reached its limit on groups of all types.
+    pub(super) fn is_full(&self) -> bool {
+        self.groups.len() + self.consumers.len() + self.shares.len() + self.streams.len() >= self.rules.max_groups
+    }
+
+    /// Adopts `image` if it is newer than the current one. Requests can arrive out of order.
+    pub(super) fn update_metadata(&mut self, image: &Arc<MetadataImage>) {
+        if image.changed_index > self.metadata.changed_index {
+            self.metadata = image.clone();
+        }
+    }
+
+    /// Returns only the durable state, for comparison with a replay of the log.
+    pub fn durable(&self) -> Durable {
+        let groups = self.groups.iter().map(|(id, group)| (id.clone(), group.stored.clone())).collect();
+        let consumers = self.consumers.iter().map(|(id, group)| (id.clone(), group.durable())).collect();
+        let shares = self.shares.iter().map(|(id, group)| (id.clone(), group.durable())).collect();
+        (groups, consumers, shares, self.streams.clone(), self.offsets.clone())
+    }
+
+    pub(super) fn has_group(&self, id: &ByteString) -> bool {
+        self.groups.contains_key(id)
+            || self.consumers.contains_key(id)
+            || self.shares.contains_key(id)
+            || self.streams.contains_key(id)
+    }
+}

@@ -1,0 +1,189 @@
+//! Streams groups (KIP-1071): the coordinator assigns the tasks of a Kafka Streams topology.
+//!
+//! The first member supplies the topology (`topology`), which yields tasks once its topics exist (`topics`). Each
+//! change of members, topics or settings bumps the group epoch. A heartbeat then computes the target assignment
+//! (`assignor`), and each member moves toward it with its own heartbeats (`reconcile`).
+//!
+//! Invariants, counting tasks whose revocation is not yet acknowledged:
+//! 1. A task is active on at most one member.
+//! 2. The members of one process hold a task at most once, because they share a state directory.
+
+mod assignor;
+mod describe;
+mod endpoints;
+mod heartbeat;
+mod leave;
+mod offsets;
+mod reconcile;
+#[cfg(test)]
+mod tests;
+mod topics;
+pub mod topology;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytestring::ByteString;
+use goatq_protocol::message::streams_group_heartbeat::{EndpointToPartitions, TaskOffset};
+use goatq_protocol::message::streams_group_topology_description_update::TopologyDescription;
+use goatq_protocol::wire::Versioned;
+
+use super::error::GroupError;
+use super::records::streams::Change;
+pub use super::request::streams as request;
+use super::state::streams::{CurrentAssignment, GroupMetadata, MemberMetadata, TargetMetadata, Tasks, Topology};
+use crate::own::own_bytes;
+use topics::ResolvedTopology;
+
+/// The group epoch and assignment epoch of a new group.
+const FIRST_EPOCH: i32 = 1;
+/// The epoch of a static member that has left temporarily.
+pub const STATIC_LEAVE_EPOCH: i32 = -2;
+
+/// The durable state of a streams group. It changes only through [`StreamsGroup::replay`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StreamsGroup {
+    metadata: GroupMetadata,
+    topology: Arc<Topology>,
+    members: BTreeMap<ByteString, Arc<MemberMetadata>>,
+    target_metadata: TargetMetadata,
+    targets: BTreeMap<ByteString, Arc<Tasks>>,
+    assignments: BTreeMap<ByteString, Arc<CurrentAssignment>>,
+}
+
+/// The state of a group that is not in the log. It lasts while the group has members on this coordinator.
+#[derive(Debug, Default)]
+pub(super) struct VolatileState {
+    /// The end of the initial rebalance delay.
+    assign_after: Duration,
+    /// The member that requested the shutdown of the application.
+    shutdown_requester: Option<ByteString>,
+    /// The topology as resolved at a metadata index.
+    resolved: Option<(i64, Arc<ResolvedTopology>)>,
+    /// Cleared whenever the group changes.
+    endpoints: Option<Arc<Endpoints>>,
+    task_offsets: BTreeMap<ByteString, ReportedOffsets>,
+    description: Option<TopologyDescription>,
+    /// When the coordinator may next request the description from a member.
+    request_description_after: Duration,
+}
+
+/// The volatile state of a shard's streams groups, by group id.
+pub(super) type VolatileStates = BTreeMap<ByteString, VolatileState>;
+
+impl VolatileState {
+    /// Discards the cached endpoints after a change of the group.
+    pub(super) fn clear_endpoints(&mut self) {
+        self.endpoints = None;
+    }
+}
+
+#[derive(Debug, Default)]
+struct Endpoints {
+    /// A checksum of the entries, or 0 without any. Members only echo it, and it stays valid on another coordinator.
+    epoch: i32,
+    entries: Vec<EndpointToPartitions>,
+}
+
+/// The changelog positions that a member last reported, including those of state that it only has on disk.
+#[derive(Debug, Clone, Default)]
+struct ReportedOffsets {
+    restored: Vec<TaskOffset>,
+    end: Vec<TaskOffset>,
+}
+
+impl Default for StreamsGroup {
+    fn default() -> Self {
+        Self {
+            metadata: GroupMetadata { epoch: FIRST_EPOCH, ..GroupMetadata::default() },
+            topology: Arc::default(),
+            members: BTreeMap::new(),
+            target_metadata: TargetMetadata { assignment_epoch: FIRST_EPOCH, assignment_timestamp: 0 },
+            targets: BTreeMap::new(),
+            assignments: BTreeMap::new(),
+        }
+    }
+}
+
+impl StreamsGroup {
+    /// Applies a log record.
+    pub(super) fn replay(&mut self, change: Change) {
+        fn set<V>(map: &mut BTreeMap<ByteString, V>, id: ByteString, value: Option<V>) {
+            match value {
+                Some(value) => map.insert(id, value),
+                None => map.remove(&id),
+            };
+        }
+        match change {
+            Change::Metadata(value) => self.metadata = value.unwrap_or_else(|| Self::default().metadata),
+            Change::Topology(value) => self.topology = value.unwrap_or_default(),
+            Change::TargetMetadata(value) => {
+                self.target_metadata = value.unwrap_or_else(|| Self::default().target_metadata);
+            }
+            Change::Member(id, value) => set(&mut self.members, id, value),
+            Change::Target(id, value) => set(&mut self.targets, id, value),
+            Change::Assignment(id, value) => set(&mut self.assignments, id, value),
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.members.is_empty()
+    }
+
+    /// Returns whether no member runs. A static member stays in the group after it has left.
+    fn have_all_left(&self) -> bool {
+        self.members.keys().all(|id| self.assignment(id).epoch == STATIC_LEAVE_EPOCH)
+    }
+
+    pub(super) fn member_count(&self) -> usize {
+        self.members.len()
+    }
+
+    /// Returns Kafka's name for the group's state.
+    pub(super) fn state(&self) -> &'static str {
+        let assignment_epoch = self.target_metadata.assignment_epoch;
+        if self.is_empty() {
+            "Empty"
+        } else if self.metadata.validated_topology_epoch != self.topology.epoch {
+            "NotReady"
+        } else if self.metadata.epoch > assignment_epoch {
+            "Assigning"
+        } else if self.members.keys().all(|id| self.assignment(id).is_reconciled_to(assignment_epoch)) {
+            "Stable"
+        } else {
+            "Reconciling"
+        }
+    }
+
+    /// Returns the tombstones that delete the group, which must be empty.
+    pub(super) fn tombstones(&self) -> Vec<Change> {
+        let ids: BTreeSet<&ByteString> = self.targets.keys().chain(self.assignments.keys()).collect();
+        let parts = ids.into_iter().flat_map(member_tombstones);
+        parts.chain([Change::TargetMetadata(None), Change::Topology(None), Change::Metadata(None)]).collect()
+    }
+
+    fn assignment(&self, member: &str) -> Arc<CurrentAssignment> {
+        self.assignments.get(member).cloned().unwrap_or_default()
+    }
+
+    fn target(&self, member: &str) -> Arc<Tasks> {
+        self.targets.get(member).cloned().unwrap_or_default()
+    }
+
+    /// Returns the id of the member with this instance id.
+    fn static_member(&self, instance: &ByteString) -> Option<&ByteString> {
+        self.members.iter().find(|(_, member)| member.instance_id.as_ref() == Some(instance)).map(|(id, _)| id)
+    }
+}
+
+/// Returns the tombstones that delete a member.
+fn member_tombstones(id: &ByteString) -> [Change; 3] {
+    [Change::Assignment(id.clone(), None), Change::Target(id.clone(), None), Change::Member(id.clone(), None)]
+}
+
+/// Copies a message into its own allocation, so that it does not keep a request buffer alive.
+fn deep_copy_message<M: Versioned>(message: &M) -> Result<M, GroupError> {
+    let bytes = message.to_bytes(0).map_err(|_| GroupError::Unexpected)?;
+    M::from_bytes(own_bytes(&bytes), 0).map_err(|_| GroupError::Unexpected)
+}

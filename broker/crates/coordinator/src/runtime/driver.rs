@@ -1,0 +1,118 @@
+//! The per-shard task, which loads the shard and then waits for its commits and timers.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use goatq_runtime::backoff::ExponentialBackoff;
+use goatq_runtime::clock::Clock;
+
+use super::load::{self, LoadError, Loaded};
+use super::load_tracker::LoadGuard;
+use super::log::{CoordinatorLog, WriteError};
+use super::machine::StateMachine;
+use super::shard::{LeadershipLost, ShardCore, ShardLimits, Wakeup};
+use super::{MakeMachine, Shard, now};
+
+/// Initial backoff after a failed log read. It doubles up to [`MAX_BACKOFF`].
+const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(30);
+
+pub(super) struct Driver<M: StateMachine> {
+    pub(super) name: &'static str,
+    pub(super) shard: Arc<Shard<M>>,
+    pub(super) log: Arc<dyn CoordinatorLog>,
+    pub(super) clock: Arc<dyn Clock>,
+    pub(super) limits: ShardLimits,
+    pub(super) make: MakeMachine<M>,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum DriveError {
+    #[error("stopped: {0}")]
+    Log(#[from] WriteError),
+    #[error("lost partition leadership")]
+    Lost,
+}
+
+impl From<LeadershipLost> for DriveError {
+    fn from(_: LeadershipLost) -> Self {
+        Self::Lost
+    }
+}
+
+impl<M: StateMachine> Driver<M> {
+    /// Runs until the shard is closed. Closes it if the log fails or leadership is lost.
+    pub(super) async fn run(self, loading: LoadGuard) {
+        let cancel = self.shard.cancel.clone();
+        let ended = cancel.run_until_cancelled(self.drive(loading)).await;
+        let (name, partition, epoch) = (self.name, self.shard.partition, self.shard.epoch);
+        match ended {
+            None => tracing::debug!(name, partition, epoch, "unloaded coordinator partition"),
+            Some(error) => {
+                tracing::warn!(name, partition, epoch, %error, "coordinator partition stopped; its requests fail with NOT_COORDINATOR until the next leader \
+             election")
+            }
+        }
+        self.shard.close();
+    }
+
+    async fn drive(&self, loading: LoadGuard) -> DriveError {
+        match self.try_drive(loading).await {
+            Ok(never) => match never {},
+            Err(error) => error,
+        }
+    }
+
+    /// Replays the log, retrying read errors because a corrupt segment may be repaired.
+    async fn load(&self) -> Result<(M, Loaded), WriteError> {
+        let (name, partition, epoch) = (self.name, self.shard.partition, self.shard.epoch);
+        let mut backoff = ExponentialBackoff::new(INITIAL_BACKOFF, MAX_BACKOFF);
+        loop {
+            let empty = (self.make)(partition, epoch);
+            match load::load(empty, &*self.log, self.limits.load_bytes).await {
+                Ok(loaded) => return Ok(loaded),
+                Err(LoadError::Log(error)) => return Err(error),
+                Err(LoadError::Read(error)) => {
+                    tracing::warn!(name, partition, epoch, %error, "failed to load coordinator partition; retrying");
+                }
+            }
+            tokio::time::sleep(backoff.next_delay()).await;
+        }
+    }
+
+    async fn try_drive(&self, loading: LoadGuard) -> Result<std::convert::Infallible, DriveError> {
+        let started = self.clock.monotonic();
+        let (machine, loaded) = self.load().await?;
+        let took_ms = u64::try_from(self.clock.monotonic().saturating_sub(started).as_millis()).unwrap_or(u64::MAX);
+        let (name, partition, epoch) = (self.name, self.shard.partition, self.shard.epoch);
+        let (records, corrupt) = (loaded.records, loaded.corrupt);
+        tracing::debug!(name, partition, epoch, records, corrupt, took_ms, "loaded coordinator partition");
+        loading.done(&loaded);
+        let core = ShardCore::new(machine, self.log.clone(), self.limits, loaded.end);
+        self.shard.activate(core, now(&*self.clock))?;
+        loop {
+            let wakeup = self.shard.tick(now(&*self.clock))?;
+            self.wait(wakeup).await?;
+        }
+    }
+
+    async fn wait(&self, wakeup: Wakeup) -> Result<(), WriteError> {
+        let sleep = async {
+            match wakeup.deadline {
+                Some(at) => tokio::time::sleep(at.saturating_sub(self.clock.monotonic())).await,
+                None => std::future::pending().await,
+            }
+        };
+        let committed = async {
+            match wakeup.commit {
+                Some(end) => self.log.committed(end).await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            () = self.shard.wake.notified() => Ok(()),
+            () = sleep => Ok(()),
+            result = committed => result,
+        }
+    }
+}

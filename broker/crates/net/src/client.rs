@@ -1,0 +1,123 @@
+//! An outgoing Kafka connection with one request in flight, for inter-broker requests and the CLI.
+
+use std::io::{self, IoSlice};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Buf, Bytes, BytesMut};
+use goatq_protocol::client::{ClientCodec, ResponseError, response_length};
+use goatq_protocol::frame::PREFIX_LEN;
+use goatq_protocol::wire::{EncodeError, Request};
+use goatq_security::client::{ClientSecurity, RequestChannel};
+use tokio::time::{Instant, timeout};
+
+use super::transport::{SaslSession, Stream};
+
+const INITIAL_BUFFER_BYTES: usize = 16 << 10;
+/// How much a length prefix alone may allocate. A fetch response of the default size fits, so it is never copied.
+const MAX_PREALLOCATED_BYTES: usize = 16 << 20;
+/// The share of a SASL session's lifetime after which the client authenticates again.
+const RENEWAL_POINT: f64 = 0.8;
+
+/// Why a request got no valid response.
+#[derive(Debug, thiserror::Error)]
+pub enum ClientError {
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error("the request timed out")]
+    Timeout,
+    #[error(transparent)]
+    Response(#[from] ResponseError),
+    #[error(transparent)]
+    Encode(#[from] EncodeError),
+}
+
+/// A connection to a broker.
+pub struct Client {
+    pub stream: Stream,
+    pub codec: ClientCodec,
+    /// How long the broker may send nothing while a response is due.
+    pub read_timeout: Duration,
+    pub max_response_bytes: usize,
+}
+
+impl Client {
+    /// Sends a request and waits for its response. The connection is unusable after an error or cancellation.
+    pub async fn call<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response, ClientError> {
+        self.renew_session().await?;
+        self.exchange(request, version).await
+    }
+
+    async fn renew_session(&mut self) -> io::Result<()> {
+        if let Some(session) = self.stream.sasl_session.take_if(|session| session.renew_at <= Instant::now()) {
+            self.authenticate(&session.security, &session.host).await?;
+        }
+        Ok(())
+    }
+
+    /// Runs the SASL exchange, if `security` has one. Later calls repeat it before the session expires (KIP-368).
+    pub(super) async fn authenticate(&mut self, security: &Arc<ClientSecurity>, host: &str) -> io::Result<()> {
+        let started = Instant::now();
+        let lifetime = Box::pin(security.authenticate(self, host)).await?;
+        let renew_at = lifetime.and_then(|lifetime| started.checked_add(lifetime.mul_f64(RENEWAL_POINT)));
+        self.stream.sasl_session = renew_at
+            .map(|renew_at| Box::new(SaslSession { security: Arc::clone(security), host: host.to_owned(), renew_at }));
+        Ok(())
+    }
+
+    async fn exchange<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response, ClientError> {
+        let chunks = self.codec.encode(request, version)?;
+        self.write_frame(chunks).await?;
+        let frame = self.read_frame().await?;
+        Ok(self.codec.decode(frame, version)?)
+    }
+
+    /// Like [`Client::call`], for an encoded request. Returns the response frame without its length prefix.
+    pub async fn call_encoded(&mut self, request: Vec<Bytes>) -> Result<Bytes, ClientError> {
+        self.renew_session().await?;
+        self.write_frame(request).await?;
+        self.read_frame().await
+    }
+
+    async fn write_frame(&mut self, chunks: Vec<Bytes>) -> io::Result<()> {
+        let (_, mut writer) = self.stream.split();
+        for mut chunk in chunks {
+            while !chunk.is_empty() {
+                match writer.write(&[IoSlice::new(&chunk)]).await? {
+                    0 => return Err(io::ErrorKind::WriteZero.into()),
+                    written => chunk.advance(written),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn read_frame(&mut self) -> Result<Bytes, ClientError> {
+        let mut buffer = BytesMut::with_capacity(INITIAL_BUFFER_BYTES);
+        self.fill(&mut buffer, PREFIX_LEN).await?;
+        let length = response_length(buffer.get_i32().to_be_bytes(), self.max_response_bytes)?;
+        self.fill(&mut buffer, length).await?;
+        Ok(buffer.split_to(length).freeze())
+    }
+
+    async fn fill(&mut self, buffer: &mut BytesMut, length: usize) -> Result<(), ClientError> {
+        let (mut reader, _) = self.stream.split();
+        while buffer.len() < length {
+            buffer.reserve((length - buffer.len()).min(buffer.len().max(MAX_PREALLOCATED_BYTES)));
+            let read = timeout(self.read_timeout, reader.read(buffer)).await.map_err(|_| ClientError::Timeout)?;
+            if read? == 0 {
+                return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
+            }
+        }
+        Ok(())
+    }
+}
+
+impl RequestChannel for Client {
+    async fn round_trip<R: Request + Sync>(&mut self, request: &R, version: i16) -> io::Result<R::Response> {
+        self.exchange(request, version).await.map_err(|error| match error {
+            ClientError::Io(error) => error,
+            error => io::Error::other(error),
+        })
+    }
+}

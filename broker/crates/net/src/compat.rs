@@ -1,0 +1,24 @@
+//! Method names of earlier releases, kept so that programs written against them still compile.
+
+use std::time::Duration;
+
+use crate::frames::Frames;
+use crate::info::ThrottleTime;
+
+#[doc(hidden)]
+impl Frames {
+    pub fn make_room(&mut self, capacity: usize) {
+        self.preallocate(capacity)
+    }
+
+    pub fn wanted(&self) -> usize {
+        self.required_capacity()
+    }
+}
+
+#[doc(hidden)]
+impl ThrottleTime {
+    pub fn ask(&self, time: Duration) {
+        self.request(time)
+    }
+}

@@ -1,0 +1,467 @@
+//! One connection: reads requests and writes responses in order.
+//!
+//! Produce is pipelined: a request is appended when read and acknowledged when its records are durable, and the next
+//! frame is read in the meantime. Every other request waits for all earlier ones and runs exclusively, as in Kafka. The
+//! memory a peer can pin is bounded: one partial frame charged to the request budget,
+//! [`ConnectionConfig::max_in_flight`] requests, and [`ConnectionConfig::max_unread`] bytes of responses plus one
+//! response.
+
+use std::collections::VecDeque;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use goatq_runtime::budget::{Charge, MemoryBudget};
+use goatq_runtime::telemetry::metrics::network::NetworkMetrics;
+use goatq_runtime::threads::activity::{Activity, PendingAck};
+use goatq_runtime::threads::tuning::Tuning;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::close::CloseReason;
+use super::deadlines::{DeadlineConfig, Deadlines, Observation};
+use super::frames::Frames;
+use super::info::ConnectionInfo;
+use super::outbox::Outbox;
+use super::service::{Outcome, Service, Started};
+use super::transport::{ReadSide, Stream};
+
+/// How often a connection with a partial frame or unread responses checks its deadlines.
+const BUSY_TICK: Duration = Duration::from_millis(500);
+/// How often an idle connection checks its deadlines.
+const IDLE_TICK: Duration = Duration::from_secs(15);
+
+/// Limits of one connection.
+#[derive(Debug, Clone)]
+pub struct ConnectionConfig {
+    /// `socket.request.max.bytes`.
+    pub max_frame: usize,
+    /// Maximum requests in flight.
+    pub max_in_flight: usize,
+    /// Bytes of unsent responses above which no more requests are read or started.
+    pub max_unread: usize,
+    /// Timeouts.
+    pub deadlines: DeadlineConfig,
+}
+
+impl Default for ConnectionConfig {
+    fn default() -> Self {
+        Self {
+            max_frame: 100 * 1024 * 1024,
+            max_in_flight: 128,
+            max_unread: 256 * 1024,
+            deadlines: DeadlineConfig::default(),
+        }
+    }
+}
+
+/// State shared by all connections of a listener.
+pub(super) struct Shared {
+    pub(super) config: ConnectionConfig,
+    pub(super) service: Arc<dyn Service>,
+    pub(super) budget: MemoryBudget,
+    /// A fallback budget for large non-pipelined requests. Produce requests waiting for replication may hold the entire
+    /// main budget, and they cannot complete until follower fetches get through.
+    pub(super) reserve: MemoryBudget,
+    pub(super) metrics: Arc<NetworkMetrics>,
+    pub(super) tuning: Arc<Tuning>,
+    /// Cancelled to stop reading requests.
+    pub(super) drain: CancellationToken,
+}
+
+/// A request that was started.
+struct InFlight {
+    progress: Progress,
+    /// Held until the request completes.
+    _charge: Option<Charge>,
+    _counted: InFlightGuard,
+    _pending_ack: Option<PendingAck>,
+}
+
+/// Counts a request in the in-flight metric until dropped.
+struct InFlightGuard(Arc<NetworkMetrics>);
+
+impl InFlightGuard {
+    fn new(metrics: &Arc<NetworkMetrics>) -> Self {
+        metrics.requests_in_flight.add(1);
+        Self(Arc::clone(metrics))
+    }
+}
+
+impl Drop for InFlightGuard {
+    fn drop(&mut self) {
+        self.0.requests_in_flight.add(-1);
+    }
+}
+
+enum Progress {
+    Running(BoxFuture<'static, Outcome>),
+    Done(Option<Outcome>),
+}
+
+/// A complete frame that cannot start yet.
+struct PendingFrame {
+    frame: Bytes,
+    charge: Option<Charge>,
+}
+
+struct Reader {
+    frames: Frames,
+    /// The charge for the partial frame, once it outgrows the first read.
+    charge: Option<Charge>,
+    /// Whether the charge comes from the reserve budget.
+    uses_reserve: bool,
+    /// Whether reading is blocked on the request budget. That time does not count against the peer.
+    waiting: bool,
+    eof: bool,
+}
+
+/// A connection's state without its socket.
+pub(super) struct Connection {
+    info: Arc<ConnectionInfo>,
+    shared: Arc<Shared>,
+    activity: Arc<Activity>,
+    reader: Reader,
+    in_flight: VecDeque<InFlight>,
+    held: Option<PendingFrame>,
+    /// Whether new requests must wait for the last in-flight request to complete.
+    exclusive: bool,
+    outbox: Outbox,
+    requests: u64,
+    /// Set to stop reading; the connection closes once all started requests have been responded to.
+    closing: Option<CloseReason>,
+    started: Instant,
+    deadlines: Deadlines,
+    /// The connection is muted until this time because the client exceeded its quota.
+    throttled_until: Option<Instant>,
+}
+
+impl Connection {
+    /// Creates the state for a new connection.
+    pub(super) fn new(info: Arc<ConnectionInfo>, shared: Arc<Shared>, activity: Arc<Activity>) -> Self {
+        let frames = Frames::new(info.login.max_request_size(shared.config.max_frame));
+        let deadlines = Deadlines::new(shared.config.deadlines.clone(), Duration::ZERO);
+        Self {
+            info,
+            shared,
+            activity,
+            reader: Reader { frames, charge: None, uses_reserve: false, waiting: false, eof: false },
+            in_flight: VecDeque::new(),
+            held: None,
+            exclusive: false,
+            outbox: Outbox::default(),
+            requests: 0,
+            closing: None,
+            started: Instant::now(),
+            deadlines,
+            throttled_until: None,
+        }
+    }
+
+    /// Serves the connection over `stream` until it closes.
+    pub(super) async fn serve(mut self: Box<Self>, mut stream: Stream) -> CloseReason {
+        let reason = self.run(&mut stream).await;
+        if self.outbox.is_empty() {
+            // Ignore errors: the peer may already have disconnected.
+            let _ = stream.split().1.shut_down().await;
+        }
+        reason
+    }
+
+    async fn run(&mut self, stream: &mut Stream) -> CloseReason {
+        let shared = Arc::clone(&self.shared);
+        let (mut read, mut write) = stream.split();
+        let mut drained = pin!(shared.drain.cancelled());
+        let mut tick = pin!(tokio::time::sleep(self.tick_period()));
+        let mut tick_is_short = self.is_busy();
+        let mut gathered = false;
+        loop {
+            self.start_requests();
+            if let Some(reason) = self.finished() {
+                return reason;
+            }
+            if !gathered && !self.outbox.is_empty() && self.activity.is_saturated() {
+                gathered = true;
+                match self.gather(&mut read).await {
+                    Ok(true) => continue,
+                    Ok(false) => {}
+                    Err(error) => return error.into(),
+                }
+            }
+            if !tick_is_short && self.is_busy() {
+                tick.as_mut().reset(Instant::now() + self.tick_period());
+                tick_is_short = true;
+            }
+            let may_pop = self.outbox.bytes() < self.shared.config.max_unread;
+            let uncharged = self.held.as_ref().filter(|held| held.charge.is_none()).map(|held| held.frame.len());
+            let may_read = self.may_read();
+            let throttled_until = self.throttled_until;
+            tokio::select! {
+                biased;
+                outcome = next_outcome(&mut self.in_flight), if may_pop && !self.in_flight.is_empty() => {
+                    self.on_outcome(outcome);
+                }
+                written = self.outbox.write(&mut write), if !self.outbox.is_empty() => {
+                    match written {
+                        Ok(_) => gathered = false,
+                        Err(error) => return error.into(),
+                    }
+                }
+                charge = shared.budget.charge(uncharged.unwrap_or(0)), if uncharged.is_some() => {
+                    if let Some(held) = &mut self.held {
+                        held.charge = Some(charge);
+                    }
+                }
+                filled = self.reader.fill(&mut read, &shared), if may_read => {
+                    if let Err(error) = filled {
+                        return error.into();
+                    }
+                }
+                () = wait_for_throttle(throttled_until), if throttled_until.is_some() => self.throttled_until = None,
+                () = &mut drained, if self.closing.is_none() => self.closing = Some(CloseReason::Shutdown),
+                () = &mut tick => {
+                    if let Some(reason) = self.deadlines.on_tick(self.observe(), self.started.elapsed()) {
+                        return reason;
+                    }
+                    if !self.is_busy() {
+                        self.reader.release();
+                    }
+                    tick_is_short = self.is_busy();
+                    tick.as_mut().reset(Instant::now() + self.tick_period());
+                }
+            }
+        }
+    }
+
+    /// Yields to the thread's other connections, then reads any new requests so that their responses share a write with
+    /// the queued ones. Returns whether anything was read.
+    async fn gather(&mut self, read: &mut ReadSide<'_>) -> std::io::Result<bool> {
+        tokio::task::yield_now().await;
+        if !self.may_read() {
+            return Ok(false);
+        }
+        self.reader.fill(read, &self.shared).now_or_never().transpose().map(|filled| filled.is_some())
+    }
+
+    fn is_busy(&self) -> bool {
+        self.reader.frames.pending() > 0 || !self.outbox.is_empty()
+    }
+
+    fn tick_period(&self) -> Duration {
+        let deadlines = &self.shared.config.deadlines;
+        if self.is_busy() {
+            BUSY_TICK.min(deadlines.frame / 4).min(deadlines.stalled / 4)
+        } else {
+            IDLE_TICK.min(deadlines.idle / 4)
+        }
+        .max(Duration::from_millis(1))
+    }
+
+    fn observe(&self) -> Observation {
+        Observation {
+            requests: self.requests,
+            in_flight: !self.in_flight.is_empty() || self.held.is_some(),
+            written: self.outbox.written(),
+            unread: !self.outbox.is_empty(),
+            frame: if self.may_read() && !self.reader.waiting { self.reader.frames.pending() } else { 0 },
+            proved: self.info.login.is_done(),
+        }
+    }
+
+    /// Returns whether another request may start.
+    fn may_start(&self) -> bool {
+        !self.exclusive
+            && self.throttled_until.is_none()
+            && self.in_flight.len() < self.shared.config.max_in_flight
+            && self.outbox.bytes() < self.shared.config.max_unread
+    }
+
+    fn may_read(&self) -> bool {
+        self.closing.is_none() && !self.reader.eof && self.held.is_none() && self.may_start()
+    }
+
+    /// Returns the close reason once all started requests have completed and their responses are written.
+    fn finished(&mut self) -> Option<CloseReason> {
+        if !self.in_flight.is_empty() || self.held.is_some() || !self.outbox.is_empty() {
+            return None;
+        }
+        if self.closing.is_some() {
+            return self.closing.take();
+        }
+        self.reader.eof.then_some(CloseReason::PeerClosed)
+    }
+
+    /// Starts buffered requests as far as ordering and limits allow.
+    fn start_requests(&mut self) {
+        while self.may_start() {
+            // The previous frame may have advanced authentication.
+            self.reader.frames.allow(self.info.login.max_request_size(self.shared.config.max_frame));
+            self.reader.frames.set_raw_tokens(self.info.login.expects_raw_token());
+            let held = match self.held.take() {
+                Some(held) => held,
+                None if self.closing.is_some() => return,
+                None => match self.reader.next_frame() {
+                    Ok(Some(held)) => held,
+                    Ok(None) => return,
+                    Err(reason) => {
+                        self.closing = Some(reason);
+                        return;
+                    }
+                },
+            };
+            let pipelined = self.shared.service.is_pipelined(&held.frame);
+            if !pipelined && !self.in_flight.is_empty() {
+                self.held = Some(held);
+                return;
+            }
+            let charge = held.charge.or_else(|| self.shared.budget.try_charge(held.frame.len()));
+            // Produce requests waiting for replication may hold the entire budget, so follower fetches and other
+            // non-pipelined requests do not wait for it here.
+            if charge.is_none() && pipelined {
+                self.held = Some(PendingFrame { frame: held.frame, charge });
+                return;
+            }
+            self.start(held.frame, charge, pipelined);
+        }
+    }
+
+    fn start(&mut self, frame: Bytes, charge: Option<Charge>, pipelined: bool) {
+        self.requests += 1;
+        self.activity.record_request(frame.len());
+        let (polled, exclusive) = match self.shared.service.call(&self.info, frame) {
+            Started::Done(outcome) => (Ok(outcome), false),
+            Started::Running(future) => (first_poll(future), !pipelined),
+            Started::Alone(future) => (first_poll(future), true),
+        };
+        let progress = match polled {
+            Ok(outcome) if self.in_flight.is_empty() => return self.respond(outcome),
+            Ok(outcome) => Progress::Done(Some(outcome)),
+            Err(future) => {
+                self.exclusive = exclusive;
+                Progress::Running(future)
+            }
+        };
+        // Waiting for the response would admit a whole pipeline of requests beyond the quota.
+        self.apply_throttle();
+        // Only pipelined requests count as waiting; others may be waiting for data that has not been sent yet.
+        let wait = (pipelined && matches!(progress, Progress::Running(_))).then(|| self.activity.pending_ack());
+        let counted = InFlightGuard::new(&self.shared.metrics);
+        self.in_flight.push_back(InFlight { progress, _charge: charge, _counted: counted, _pending_ack: wait });
+    }
+
+    fn on_outcome(&mut self, outcome: Outcome) {
+        self.in_flight.pop_front();
+        // An exclusive request is always the last one in flight.
+        self.exclusive &= !self.in_flight.is_empty();
+        self.respond(outcome);
+    }
+
+    /// Mutes the connection for the throttle time that a handler has set, if any.
+    fn apply_throttle(&mut self) {
+        self.throttled_until = self.info.rest.take().map(|time| Instant::now() + time).max(self.throttled_until);
+    }
+
+    fn respond(&mut self, outcome: Outcome) {
+        self.apply_throttle();
+        if self.info.login.has_failed() {
+            self.closing = Some(CloseReason::InvalidRequest("SASL authentication failed".to_owned()));
+        }
+        match outcome {
+            Outcome::Reply(reply) => {
+                if reply.cold
+                    && let Some(rate) = self.shared.tuning.catch_up_rate()
+                {
+                    self.outbox.limit_cold(&reply, rate);
+                }
+                self.outbox.push(reply);
+            }
+            Outcome::NoReply => {}
+            Outcome::Close(reason) => {
+                self.in_flight.clear();
+                self.held = None;
+                self.closing = Some(reason);
+            }
+        }
+    }
+}
+
+/// Sleeps until the given time, or forever. Lazy, so an unthrottled connection sets no timer.
+async fn wait_for_throttle(until: Option<Instant>) {
+    match until {
+        Some(until) => tokio::time::sleep_until(until).await,
+        None => std::future::pending().await,
+    }
+}
+
+/// Polls once to run the work that must happen in arrival order. A pending future is polled again, with a real waker,
+/// when its request reaches the head of the queue.
+fn first_poll(mut future: BoxFuture<'static, Outcome>) -> Result<Outcome, BoxFuture<'static, Outcome>> {
+    (&mut future).now_or_never().ok_or(future)
+}
+
+/// Waits for the outcome of the oldest in-flight request. Cancel-safe: the request keeps its progress.
+async fn next_outcome(in_flight: &mut VecDeque<InFlight>) -> Outcome {
+    match in_flight.front_mut().map(|first| &mut first.progress) {
+        Some(Progress::Running(future)) => future.await,
+        Some(Progress::Done(outcome)) => outcome.take().unwrap_or(Outcome::NoReply),
+        None => std::future::pending().await,
+    }
+}
+
+impl Reader {
+    /// Charges the buffer space that a read may need, then reads once. Cancel-safe.
+    async fn fill(&mut self, side: &mut ReadSide<'_>, shared: &Shared) -> std::io::Result<()> {
+        let needed = self.frames.required_capacity();
+        if self.frames.announced().is_ok_and(|size| size.is_some_and(|size| size > Frames::FIRST_READ)) {
+            self.waiting = true;
+            self.charge_buffer(needed, shared).await;
+            self.waiting = false;
+        }
+        if self.frames.is_released() {
+            side.readable().await?;
+            // Preallocate so that one read gets the whole frame. If the budget is short, start with a small buffer.
+            if let Some(capacity) = self.frames.ahead()
+                && let Some(charge) = shared.budget.try_charge(capacity)
+            {
+                (self.charge, self.uses_reserve) = (Some(charge), false);
+                self.frames.preallocate(capacity);
+            }
+        }
+        if side.read(self.frames.buffer_for_read()).await? == 0 {
+            self.eof = true;
+        }
+        Ok(())
+    }
+
+    async fn charge_buffer(&mut self, needed: usize, shared: &Shared) {
+        self.uses_reserve &= self.charge.is_some();
+        let more = needed.saturating_sub(self.charge.as_ref().map_or(0, Charge::bytes));
+        let is_unpipelined = self.frames.beginning().is_some_and(|prefix| !shared.service.is_pipelined(prefix));
+        if is_unpipelined && !self.uses_reserve {
+            match (shared.budget.try_charge(more), &mut self.charge) {
+                (Some(more), Some(charge)) => charge.add(more),
+                (Some(all), none) => *none = Some(all),
+                (None, _) => (self.charge, self.uses_reserve) = (Some(shared.reserve.charge(needed).await), true),
+            }
+            return;
+        }
+        let budget = if self.uses_reserve { &shared.reserve } else { &shared.budget };
+        match &mut self.charge {
+            Some(charge) => budget.grow(charge, more).await,
+            None => self.charge = Some(budget.charge(needed).await),
+        }
+    }
+
+    /// Frees the buffer and the charge kept for future frames.
+    fn release(&mut self) {
+        self.frames.release();
+        self.charge = None;
+    }
+
+    fn next_frame(&mut self) -> Result<Option<PendingFrame>, CloseReason> {
+        Ok(self.frames.next_frame()?.map(|frame| PendingFrame { frame, charge: self.charge.take() }))
+    }
+}

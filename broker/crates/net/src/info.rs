@@ -1,0 +1,88 @@
+//! Per-connection state that request handlers can access.
+
+use std::any::Any;
+use std::fmt;
+use std::net::SocketAddr;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use goatq_auth::audit::Actor;
+use goatq_auth::login::Login;
+use goatq_config::http::HTTP_LISTENER;
+
+use super::timer::LazyTimer;
+
+/// A connection's peer, listener and authentication state.
+#[derive(Debug)]
+pub struct ConnectionInfo {
+    /// Connection id, unique within this process.
+    pub id: u64,
+    /// Name of the listener that accepted the connection, e.g. `PLAINTEXT`.
+    pub listener: String,
+    /// Address of the peer.
+    pub peer: SocketAddr,
+    /// The peer's authentication state.
+    pub login: Login,
+    /// The peer's node id, once it has authenticated as a cluster member.
+    pub node: OnceLock<i32>,
+    /// The timer for this connection's delayed requests.
+    pub timer: LazyTimer,
+    /// Values that are dropped when the connection closes.
+    pub keepsake: DisconnectGuard,
+    /// The pending throttle time.
+    pub rest: ThrottleTime,
+}
+
+impl ConnectionInfo {
+    /// The id for a request of an HTTP client. Its `listener` only selects endpoints, and grants nothing.
+    pub const FORWARDED_ID: u64 = u64::MAX;
+
+    /// Identifies the peer for the audit log.
+    pub fn actor(&self) -> Actor<'_> {
+        let listener = if self.id == Self::FORWARDED_ID { HTTP_LISTENER } else { &self.listener };
+        Actor { principal: self.login.principal(), peer: self.peer, listener }
+    }
+}
+
+/// How long to mute a connection, starting with its next response.
+#[derive(Debug, Default)]
+pub struct ThrottleTime(AtomicU64);
+
+impl ThrottleTime {
+    /// Requests a throttle time; the longest request wins.
+    pub fn request(&self, time: Duration) {
+        self.0.fetch_max(u64::try_from(time.as_millis()).unwrap_or(u64::MAX), Ordering::Relaxed);
+    }
+
+    /// Takes the pending throttle time, if any.
+    pub fn take(&self) -> Option<Duration> {
+        let is_pending = self.0.load(Ordering::Relaxed) > 0;
+        is_pending.then(|| Duration::from_millis(self.0.swap(0, Ordering::Relaxed)))
+    }
+}
+
+/// Holds one value per type until the connection closes, so that its `Drop` can react to the disconnect.
+#[derive(Default)]
+pub struct DisconnectGuard(parking_lot::Mutex<Vec<Box<dyn Any + Send + Sync>>>);
+
+impl DisconnectGuard {
+    /// Stores the result of `make`, unless a value of its type is already stored.
+    pub fn keep<T: Any + Send + Sync>(&self, make: impl FnOnce() -> T) {
+        let mut values = self.0.lock();
+        if !values.iter().any(|value| value.is::<T>()) {
+            values.push(Box::new(make()));
+        }
+    }
+
+    /// Returns a copy of the stored value of this type.
+    pub fn get<T: Any + Clone>(&self) -> Option<T> {
+        self.0.lock().iter().find_map(|value| value.downcast_ref().cloned())
+    }
+}
+
+impl fmt::Debug for DisconnectGuard {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(if self.0.lock().is_empty() { "DisconnectGuard" } else { "DisconnectGuard(..)" })
+    }
+}

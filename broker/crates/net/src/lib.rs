@@ -1,0 +1,33 @@
+//! Listeners, connections and framing. This layer is independent of the APIs: a [`Service`] handles the frames.
+//!
+//! This crate is internal to `goatq-broker`. Its items change between releases.
+
+#![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
+
+pub mod certificates;
+pub mod client;
+pub mod close;
+mod compat;
+pub mod connection;
+pub mod deadlines;
+pub mod dialer;
+pub mod frames;
+pub mod handshakes;
+pub mod info;
+pub mod limits;
+pub mod outbox;
+pub mod policy;
+pub mod sasl;
+pub mod server;
+pub mod service;
+pub mod timer;
+pub mod transport;
+
+pub use close::CloseReason;
+pub use connection::ConnectionConfig;
+pub use deadlines::DeadlineConfig;
+pub use info::{ConnectionInfo, DisconnectGuard};
+pub use limits::LimitConfig;
+pub use server::{BindError, BoundListeners, ListenerSecurity, NetConfig, Server};
+pub use service::{Chunk, Outcome, Reply, Service, Started};
+pub use transport::{SocketConfig, Transport};

@@ -1,0 +1,200 @@
+//! Copies SCRAM users, quotas and group configs from a goatQ source, if the operator asked for them.
+//!
+//! The mirror changes a resource only if it is absent or still has the values that the mirror gave it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use aws_lc_rs::digest;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use goatq_controller::decide::mirrors::{MirrorChange, SettingChange, copied_settings};
+use goatq_controller::image::{ConfigKind, ConfigResource, MetadataImage};
+use goatq_controller::record::MirrorRecord;
+use goatq_protocol::Uuid;
+use goatq_rpc::mirror::{COPY_PROPERTY, Exported, MirrorCall, MirrorError};
+use serde::Serialize;
+
+use super::Mirrors;
+use super::access::{AccessChange, Copied};
+use super::boundary::Boundary;
+use super::link::Link;
+use super::source::SourceMetadata;
+
+/// The words of [`COPY_PROPERTY`].
+const KINDS: [(&str, ConfigKind); 3] =
+    [("users", ConfigKind::ScramUser), ("quotas", ConfigKind::ClientQuota), ("group-configs", ConfigKind::Group)];
+const RESOURCES_PER_REQUEST: usize = 100;
+
+type Values = BTreeMap<String, String>;
+
+/// Returns the kinds of settings that a mirror copies, each with its word.
+pub(crate) fn selected(mirror: &MirrorRecord) -> Vec<(&'static str, ConfigKind)> {
+    let words = mirror.properties.iter().find(|entry| entry.key == COPY_PROPERTY).map_or("", |entry| &entry.value);
+    KINDS.into_iter().filter(|(word, _)| words.split(',').any(|given| given == *word)).collect()
+}
+
+pub fn kinds(mirror: &MirrorRecord) -> Vec<ConfigKind> {
+    selected(mirror).into_iter().map(|(_, kind)| kind).collect()
+}
+
+fn digest_of(value: &impl Serialize) -> String {
+    BASE64.encode(digest::digest(&digest::SHA256, &serde_json::to_vec(value).unwrap_or_default()))
+}
+
+/// Responds to [`MirrorCall::Export`].
+pub fn export(image: &MetadataImage, kinds: &[ConfigKind], known: &str) -> Exported {
+    let is_included = |kind| kinds.contains(&kind) && KINDS.iter().any(|(_, portable)| *portable == kind);
+    let configs: Vec<_> = image.configs.iter().filter(|(resource, _)| is_included(resource.kind)).collect();
+    let digest = digest_of(&configs);
+    let configs = configs.into_iter().map(|(resource, values)| (resource.clone(), values.clone()));
+    Exported { applied_index: image.applied_index, configs: (digest != known).then(|| configs.collect()), digest }
+}
+
+/// What this cluster should have, for some kinds of resources.
+pub(super) struct Wanted {
+    kinds: Vec<ConfigKind>,
+    values: BTreeMap<ConfigResource, Values>,
+}
+
+impl Wanted {
+    pub(super) fn nothing() -> Self {
+        Self { kinds: KINDS.map(|(_, kind)| kind).to_vec(), values: BTreeMap::new() }
+    }
+}
+
+#[derive(Default)]
+pub(super) struct SettingsPlan {
+    pub(super) changes: Vec<SettingChange>,
+    pub(super) notes: Vec<String>,
+}
+
+/// Describes a change without a user's credentials. Returns `None` if only the mark changes.
+pub(super) fn describe(change: &SettingChange) -> Option<AccessChange> {
+    let SettingChange { resource, before, after, .. } = change;
+    let (action, values) = match () {
+        () if before == after => return None,
+        () if before.is_empty() => ("created", after),
+        () if after.is_empty() => ("deleted", before),
+        () => ("altered", after),
+    };
+    let is_user = resource.kind == ConfigKind::ScramUser;
+    let values = values.iter().map(|(key, value)| if is_user { key.clone() } else { format!("{key}={value}") });
+    Some(AccessChange { action, resource: resource.to_string(), details: values.collect::<Vec<_>>().join(" ") })
+}
+
+/// Names the copied resources that remain after the `changes`.
+pub(super) fn kept(image: &MetadataImage, mirror_id: Uuid, changes: &[SettingChange]) -> Vec<String> {
+    let deleted: BTreeSet<_> = changes.iter().filter(|it| it.after.is_empty()).map(|it| &it.resource).collect();
+    let copied = copied_settings(image, mirror_id).into_keys();
+    copied.filter(|it| !deleted.contains(it) && image.config(it).is_some()).map(|it| it.to_string()).collect()
+}
+
+/// Reads the source's settings, or confirms that the last ones are current.
+async fn read(link: &Link, source: &SourceMetadata) -> Result<Wanted, MirrorError> {
+    let (kinds, last) = (kinds(&link.mirror), link.exported.lock().clone());
+    let known = last.as_ref().map(|last| last.digest.clone()).unwrap_or_default();
+    let exported: Exported =
+        link.source.call(&source.origin, &MirrorCall::Export { kinds: kinds.clone(), known }).await?;
+    let current = match last {
+        Some(last) if exported.configs.is_none() => last,
+        // Its settings could bring back a deleted user.
+        Some(last) if exported.applied_index < last.applied_index => {
+            return Err(MirrorError::unavailable("a broker of the source has stale metadata"));
+        }
+        _ => link.exported.lock().insert(Arc::new(exported)).clone(),
+    };
+    let is_selected = |resource: &ConfigResource| {
+        kinds.contains(&resource.kind) && (resource.kind != ConfigKind::Group || link.groups.matches(&resource.name))
+    };
+    let values = current.configs.iter().flatten().filter(|(resource, _)| is_selected(resource)).cloned().collect();
+    Ok(Wanted { kinds, values })
+}
+
+impl Mirrors {
+    /// Returns why the mirror must not change a resource, if it must not.
+    fn reason_to_keep(&self, boundary: &Boundary, resource: &ConfigResource, exists: bool) -> Option<&'static str> {
+        if resource.kind == ConfigKind::Group {
+            return boundary.groups.promoted.contains(resource.name.as_str()).then_some("it reads a promoted topic");
+        } else if resource.kind != ConfigKind::ScramUser {
+            return None;
+        }
+        let principal = format!("User:{}", resource.name);
+        let (is_super, allows_everyone) = self.config.with_layers(|layers| {
+            let is_super = layers.value("super.users").unwrap_or_default().split(';').any(|it| it.trim() == principal);
+            (is_super, layers.flag("allow.everyone.if.no.acl.found").unwrap_or(false))
+        });
+        if !exists {
+            return is_super.then_some("it would be a super user of this cluster");
+        }
+        let is_open = allows_everyone || self.config.current().security.access.is_none();
+        let serves = boundary.serves(&principal) || is_open && !boundary.topics.promoted.is_empty();
+        serves.then_some("it has access to a promoted topic")
+    }
+
+    pub(super) fn plan_settings(
+        &self,
+        image: &MetadataImage,
+        mirror_id: Uuid,
+        boundary: &Boundary,
+        wanted: &Wanted,
+    ) -> SettingsPlan {
+        let (marks, mut plan) = (copied_settings(image, mirror_id), SettingsPlan::default());
+        let copied = marks.keys().filter(|it| wanted.kinds.contains(&it.kind) && !wanted.values.contains_key(*it));
+        for resource in wanted.values.keys().chain(copied) {
+            let local = image.config(resource).cloned().unwrap_or_default();
+            let source = wanted.values.get(resource).cloned().unwrap_or_default();
+            let is_copy = marks.get(resource).map_or(local.is_empty(), |mark| *mark == digest_of(&local));
+            if !is_copy && source.is_empty() {
+                plan.changes.push(SettingChange::new(resource.clone(), local.clone(), local, None));
+            } else if local != source {
+                let reason = if is_copy {
+                    self.reason_to_keep(boundary, resource, !local.is_empty())
+                } else {
+                    Some("an operator or another mirror has set or deleted it in this cluster")
+                };
+                match reason {
+                    Some(reason) => plan.notes.push(format!("{resource} does not follow the source: {reason}")),
+                    None => {
+                        let mark = (!source.is_empty()).then(|| digest_of(&source));
+                        plan.changes.push(SettingChange::new(resource.clone(), local, source, mark));
+                    }
+                }
+            }
+        }
+        plan
+    }
+
+    /// Compares the selected settings with the source's.
+    pub(super) async fn survey_settings(
+        &self,
+        link: &Link,
+        source: &SourceMetadata,
+    ) -> Result<SettingsPlan, MirrorError> {
+        let (image, id, kinds) = (self.applied.image(), link.mirror.id, kinds(&link.mirror));
+        let mut plan = SettingsPlan::default();
+        if !kinds.is_empty() {
+            let wanted = read(link, source).await?;
+            plan = self.plan_settings(&image, id, &Boundary::default(), &wanted);
+            if !plan.changes.is_empty() {
+                plan = self.plan_settings(&image, id, &self.boundary(link, source, &image).await?, &wanted);
+            }
+        }
+        let left = copied_settings(&image, id).into_keys().filter(|resource| !kinds.contains(&resource.kind));
+        plan.notes
+            .extend(left.map(|resource| format!("{resource} was copied earlier and no longer follows the source")));
+        Ok(plan)
+    }
+
+    pub(super) async fn copy_settings(&self, link: &Link, source: &SourceMetadata) -> Result<Copied, MirrorError> {
+        let SettingsPlan { changes, notes } = self.survey_settings(link, source).await?;
+        let mut problems = Vec::new();
+        for changes in changes.chunks(RESOURCES_PER_REQUEST) {
+            problems.extend(self.change(link.mirror.id, MirrorChange::Settings(changes.to_vec())).await?);
+            let (image, none) = (self.applied.image(), Values::new());
+            let applied = changes.iter().filter(|it| *image.config(&it.resource).unwrap_or(&none) == it.after);
+            applied.filter_map(describe).for_each(|change| self.audit(link, &change));
+        }
+        Ok(Copied { problems, notes })
+    }
+}

@@ -1,0 +1,13 @@
+//! The figures of share partitions.
+
+/// The state of one share partition on its leader.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct QueueStats {
+    /// Unfinished records, including those in flight and delayed.
+    pub depth: i64,
+    pub in_flight: i64,
+    pub delayed: i64,
+    pub(crate) dead_lettered: i64,
+    /// Since when the oldest unfinished record has been due.
+    pub(crate) oldest_ms: Option<i64>,
+}

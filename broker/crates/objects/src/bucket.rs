@@ -1,0 +1,159 @@
+//! The object store client, with a deadline for every request.
+
+use std::fmt;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::StreamExt;
+use futures_util::stream::{BoxStream, try_unfold};
+use object_store::{ObjectStore, ObjectStoreExt};
+
+use super::settings::Secrets;
+use super::{Key, ObjectError, Result, StoreSettings, directory};
+
+/// The default deadline of a request, retries included.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// An object in a listing.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Listed {
+    pub key: Key,
+    pub size: u64,
+    /// By the store's clock.
+    pub modified_ms: i64,
+}
+
+/// An object store. A write that has returned is durable.
+#[derive(Clone)]
+pub struct Bucket {
+    pub(super) store: Arc<dyn ObjectStore>,
+    /// The root of a local store.
+    directory: Option<Arc<Path>>,
+    secrets: Arc<Secrets>,
+    timeout: Duration,
+}
+
+impl Bucket {
+    /// Creates the client, and a local store's directory. Sends no request.
+    pub fn open(settings: &StoreSettings) -> Result<Self> {
+        settings.build()
+    }
+
+    pub fn new(store: Arc<dyn ObjectStore>) -> Self {
+        Self { store, directory: None, secrets: Arc::default(), timeout: TIMEOUT }
+    }
+
+    pub(super) fn local(store: Arc<dyn ObjectStore>, root: PathBuf) -> Self {
+        Self { directory: Some(root.into()), ..Self::new(store) }
+    }
+
+    pub(super) fn cloud(store: Arc<dyn ObjectStore>, secrets: Secrets) -> Self {
+        Self { secrets: Arc::new(secrets), ..Self::new(store) }
+    }
+
+    pub fn with_timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
+    }
+
+    /// Runs one request of the store.
+    pub(super) async fn request<T>(
+        &self,
+        key: &Key,
+        request: impl Future<Output = object_store::Result<T>>,
+    ) -> Result<T> {
+        let reason = match tokio::time::timeout(self.timeout, request).await {
+            Ok(Ok(value)) => return Ok(value),
+            Ok(Err(error)) => {
+                let reason = self.secrets.describe(&error);
+                let lacks_bucket = ["NoSuchBucket", "ContainerNotFound"].iter().any(|code| reason.contains(code));
+                if matches!(error, object_store::Error::NotFound { .. }) && !lacks_bucket {
+                    return Err(ObjectError::NotFound { key: key.to_string() });
+                }
+                reason
+            }
+            Err(_) => format!("no response within {:?}", self.timeout),
+        };
+        Err(ObjectError::Unavailable { key: key.to_string(), reason })
+    }
+
+    /// Creates or replaces an object atomically.
+    pub async fn put(&self, key: &Key, bytes: Bytes) -> Result<()> {
+        self.request(key, self.store.put(key, bytes.into())).await.map(drop)
+    }
+
+    /// Reads a whole object of at most `max_bytes`.
+    pub async fn get(&self, key: &Key, max_bytes: u64) -> Result<Bytes> {
+        let found = self.request(key, self.store.get(key)).await?;
+        if found.meta.size > max_bytes {
+            let reason = format!("it has {} bytes; the limit is {max_bytes}", found.meta.size);
+            return Err(ObjectError::corrupt(key, reason));
+        }
+        self.request(key, found.bytes()).await
+    }
+
+    /// Reads exactly `range`.
+    pub(crate) async fn get_range(&self, key: &Key, range: Range<u64>) -> Result<Bytes> {
+        let truncated = || ObjectError::corrupt(key, format!("it ends before byte {}", range.end));
+        match self.request(key, self.store.get_range(key, range.clone())).await {
+            Ok(bytes) if range.start + bytes.len() as u64 != range.end => Err(truncated()),
+            // The client has no error of its own for a range that starts after the object's end.
+            Err(ObjectError::Unavailable { reason, .. })
+                if reason.to_ascii_lowercase().contains("range")
+                    && self.request(key, self.store.head(key)).await.is_ok_and(|found| found.size < range.end) =>
+            {
+                Err(truncated())
+            }
+            result => result,
+        }
+    }
+
+    /// Returns the size of an object, if it exists.
+    pub async fn size(&self, key: &Key) -> Result<Option<u64>> {
+        match self.request(key, self.store.head(key)).await {
+            Err(ObjectError::NotFound { .. }) => Ok(None),
+            result => result.map(|object| Some(object.size)),
+        }
+    }
+
+    /// Deletes an object, if it exists.
+    pub async fn delete(&self, key: &Key) -> Result<()> {
+        match self.request(key, self.store.delete(key)).await {
+            Err(ObjectError::NotFound { .. }) => Ok(()),
+            result => result,
+        }
+    }
+
+    /// Lists all objects below `prefix`, in any order. The stream ends after an error.
+    pub fn list(&self, prefix: &Key) -> BoxStream<'static, Result<Listed>> {
+        let objects = match &self.directory {
+            Some(root) => directory::list(root.clone(), prefix.clone()),
+            None => self.store.list(Some(prefix)),
+        };
+        let start = (self.clone(), prefix.clone(), objects);
+        try_unfold(start, |(bucket, prefix, mut objects)| async move {
+            let next = bucket.request(&prefix, async { objects.next().await.transpose() }).await?;
+            Ok(next.map(|object| {
+                let modified_ms = object.last_modified.timestamp_millis();
+                (Listed { key: object.location, size: object.size, modified_ms }, (bucket, prefix, objects))
+            }))
+        })
+        .boxed()
+    }
+
+    /// Returns the sorted names of the folders directly below `prefix`. Those of a local store may be empty.
+    pub async fn folders(&self, prefix: &Key) -> Result<Vec<String>> {
+        let found = self.request(prefix, self.store.list_with_delimiter(Some(prefix))).await?;
+        let mut names: Vec<_> = found.common_prefixes.iter().filter_map(Key::filename).map(str::to_owned).collect();
+        names.sort();
+        Ok(names)
+    }
+}
+
+impl fmt::Debug for Bucket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Bucket({})", self.store)
+    }
+}

@@ -1,0 +1,65 @@
+//! Method names of earlier releases, kept so that programs written against them still compile.
+
+use std::time::Duration;
+
+use goatq_storage::error::LogError;
+
+use crate::fetch::FetchState;
+use crate::partition::Partition;
+use crate::replication::follower::{FetchPosition, FetchRejection, Follower, ReplicaLog, Step};
+use crate::replication::leader::{Effects, IsrProposal, IsrResponse, Leader};
+
+#[doc(hidden)]
+impl FetchState {
+    pub fn places(&self) -> usize {
+        self.watcher_count()
+    }
+
+    pub fn looks(&self) -> u64 {
+        self.partition_polls()
+    }
+}
+
+#[doc(hidden)]
+impl Partition {
+    pub fn report_damage(&self, segment: i64) -> bool {
+        self.report_corruption(segment)
+    }
+
+    pub fn lead_on_after_all(&self) {
+        self.cancel_handover()
+    }
+
+    pub fn on_isr_answer(&self, proposal: &IsrProposal, response: IsrResponse) {
+        self.on_isr_response(proposal, response)
+    }
+
+    pub fn on_leader_objection(
+        &self,
+        requested: &FetchPosition,
+        rejection: FetchRejection,
+        now: Duration,
+    ) -> Result<(), LogError> {
+        self.on_fetch_rejected(requested, rejection, now)
+    }
+}
+
+#[doc(hidden)]
+impl Follower {
+    pub fn on_objection(
+        &mut self,
+        requested: &FetchPosition,
+        rejection: FetchRejection,
+        log: &impl ReplicaLog,
+        now: Duration,
+    ) -> Step {
+        self.on_rejection(requested, rejection, log, now)
+    }
+}
+
+#[doc(hidden)]
+impl Leader {
+    pub fn on_isr_answer(&mut self, sent: &IsrProposal, response: IsrResponse) -> Effects {
+        self.on_isr_response(sent, response)
+    }
+}

@@ -1,0 +1,126 @@
+//! Fetch state shared across requests: sessions, read limits and the memory budget. The handler is `api/fetch.rs`.
+
+pub mod batches;
+pub mod planner;
+pub mod session;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use goatq_runtime::budget::MemoryBudget;
+use goatq_runtime::purgatory::{Purgatory, Watch};
+use parking_lot::Mutex;
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+use tokio_util::sync::CancellationToken;
+
+use session::{
+    FetchContext, Finished, Kind, ReadSummary, SessionCache, SessionConfig, SessionError, SessionPartition,
+    SessionRequest, SessionStats, Watches,
+};
+
+/// Maximum number of partition watchers for all fetches on a node. Half covers the partitions of all sessions, which
+/// keep their watchers between requests; the other half covers delayed sessionless fetches.
+const MAX_WATCHERS: usize = 1_000_000;
+
+/// Per-node Fetch limits.
+#[derive(Debug, Clone)]
+pub struct FetchLimits {
+    /// `fetch.max.bytes`.
+    pub max_bytes: usize,
+    /// Memory for responses that clients have not read yet, across all connections.
+    pub response_memory: usize,
+    /// Fetch session limits.
+    pub sessions: SessionConfig,
+}
+
+/// State shared by all fetches on a node.
+#[derive(Debug)]
+pub struct FetchState {
+    /// `fetch.max.bytes`.
+    pub max_bytes: usize,
+    /// Charged for records from when they are loaded until they are written to the socket.
+    pub budget: MemoryBudget,
+    /// The purgatory for delayed fetches.
+    pub purgatory: Arc<Purgatory>,
+    /// Cancelled at shutdown, which completes delayed fetches with the data available.
+    pub stopping: CancellationToken,
+    sessions: Mutex<Sessions>,
+    partition_polls: AtomicU64,
+}
+
+#[derive(Debug)]
+struct Sessions {
+    cache: SessionCache<Watch>,
+    random: StdRng,
+}
+
+impl FetchState {
+    /// Creates the state with no sessions. `seed` is used to generate unguessable session ids.
+    pub fn new(limits: FetchLimits, seed: [u8; 32]) -> Self {
+        let sessions = Sessions { cache: SessionCache::new(limits.sessions), random: StdRng::from_seed(seed) };
+        Self {
+            max_bytes: limits.max_bytes,
+            budget: MemoryBudget::new(limits.response_memory),
+            purgatory: Purgatory::new(MAX_WATCHERS),
+            stopping: CancellationToken::new(),
+            sessions: Mutex::new(sessions),
+            partition_polls: AtomicU64::new(0),
+        }
+    }
+
+    /// Returns session statistics for metrics.
+    pub fn sessions(&self) -> SessionStats {
+        self.sessions.lock().cache.stats()
+    }
+
+    /// Returns the number of partition watchers held by delayed fetches and sessions.
+    pub fn watcher_count(&self) -> usize {
+        self.purgatory.watchers()
+    }
+
+    /// Returns the number of partition polls by all fetches since startup.
+    pub fn partition_polls(&self) -> u64 {
+        self.partition_polls.load(Ordering::Relaxed)
+    }
+
+    /// Adds to the partition poll count.
+    pub fn record_polls(&self, partitions: u64) {
+        self.partition_polls.fetch_add(partitions, Ordering::Relaxed);
+    }
+
+    pub fn begin(&self, request: SessionRequest, now: Duration) -> Result<FetchContext<Watch>, SessionError> {
+        self.sessions.lock().cache.begin(request, now)
+    }
+
+    pub fn wake_all_every(&self, interval: Duration, session_id: i32, now: Duration) {
+        self.sessions.lock().cache.wake_all_every(interval, session_id, now);
+    }
+
+    pub fn wake(&self, kind: Kind, indexes: Vec<u64>) -> Option<Vec<SessionPartition>> {
+        self.sessions.lock().cache.wake(kind, indexes)
+    }
+
+    pub fn finish(
+        &self,
+        kind: Kind,
+        results: &[(&SessionPartition, ReadSummary)],
+        watch: Watch,
+        now: Duration,
+    ) -> Result<Finished, SessionError> {
+        let mut sessions = self.sessions.lock();
+        let Sessions { cache, random } = &mut *sessions;
+        cache.finish(kind, results, watch, now, || random.random())
+    }
+}
+
+impl Watches for Watch {
+    fn take_woken(&mut self) -> Vec<u64> {
+        Watch::take_woken(self)
+    }
+
+    fn leave(&mut self, index: u64) {
+        Watch::leave(self, index);
+    }
+}

@@ -1,0 +1,235 @@
+//! Appends, and waiting for them to become durable or committed.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use goatq_protocol::record::{Batch, split};
+use goatq_protocol::wire::Records;
+use goatq_runtime::purgatory::{OffsetGate, Signal};
+use goatq_storage::log::{AppendOptions, Origin};
+use goatq_storage::transaction::VerificationGuard;
+
+use super::validate::{ValidationMode, single_batch, validate};
+use super::{AppendError, CommitError, InternalAppendError, Partition};
+use crate::replication::leader::Leader;
+
+/// The result of an append.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Appended {
+    /// Offset of the first record of the batch.
+    pub base_offset: i64,
+    /// Offset of the last record of the batch.
+    pub last_offset: i64,
+    /// The broker's time in milliseconds if the topic uses `LogAppendTime`, else -1.
+    pub log_append_time_ms: i64,
+    /// First offset of the log at the time of the append.
+    pub log_start_offset: i64,
+    /// The leader epoch of the append, needed to wait for it.
+    pub leader_epoch: i32,
+}
+
+/// Options for a client append.
+#[derive(Debug, Clone, Copy)]
+pub struct ClientAppend {
+    /// The Produce request version.
+    pub version: i16,
+    /// Whether the request uses `acks=all`, which enforces `min.insync.replicas`.
+    pub all_in_sync: bool,
+    /// Permission to begin a transaction on this partition.
+    pub admission: Option<VerificationGuard>,
+    /// How much time validation may take.
+    pub pace: ValidationMode,
+}
+
+impl Partition {
+    /// Appends the records of a Produce request, the first of produce's two stages. Synchronous. The append may be
+    /// acknowledged once [`Self::wait_durable`] (`acks=1`) or [`Self::wait_committed`] (`acks=all`) succeeds.
+    ///
+    /// # Errors
+    /// See [`AppendError`]. Nothing is appended on error.
+    pub fn append_client(
+        &self,
+        records: Option<Records>,
+        options: ClientAppend,
+        now_ms: i64,
+    ) -> Result<Appended, AppendError> {
+        let ClientAppend { version, all_in_sync, admission, pace } = options;
+        let config = self.config();
+        let batch = single_batch(records, version)?;
+        self.check_not_stalled()?;
+        if all_in_sync {
+            self.check_in_sync()?;
+        }
+        self.check_transaction(batch.header(), admission)?;
+        let accepted = validate(batch, &config, pace, now_ms)?;
+        let header = *accepted.batch.header();
+        let bytes = accepted.batch.size() as u64;
+        // Check again under the lock: a transaction marker may have been written in the meantime.
+        let permit = || self.check_transaction(&header, admission);
+        let appended = match self.queue_config() {
+            Some(queue) => self.append_to_queue(accepted.batch, &queue, now_ms, permit)?,
+            None => self.append(accepted.batch, Origin::Client, now_ms, permit)?,
+        };
+        self.counts.messages_in.add(u64::try_from(header.record_count).unwrap_or(0));
+        self.counts.bytes_in.add(bytes);
+        if accepted.converted {
+            self.counts.produce_conversions.add(1);
+        }
+        Ok(appended)
+    }
+
+    fn check_in_sync(&self) -> Result<(), AppendError> {
+        let leader = self.leader.lock();
+        let Some(leader) = leader.as_ref() else { return Err(AppendError::NotLeader) };
+        let (in_sync, required) = (leader.in_sync(), leader.needed_in_sync());
+        if in_sync < required { Err(AppendError::NotEnoughReplicas { in_sync, wanted: required }) } else { Ok(()) }
+    }
+
+    /// Appends a batch. `permit` runs under the leader lock, which excludes other appends.
+    pub(super) fn append(
+        &self,
+        batch: Batch,
+        origin: Origin,
+        now_ms: i64,
+        permit: impl FnOnce() -> Result<(), AppendError>,
+    ) -> Result<Appended, AppendError> {
+        self.check_not_stalled()?;
+        let leader = self.leader.lock();
+        let Some(state) = leader.as_ref().filter(|_| !self.is_mirrored()) else { return Err(AppendError::NotLeader) };
+        let (epoch, alone) = (state.epoch(), state.is_alone());
+        if origin == Origin::Client && self.is_handing_over(epoch) {
+            return Err(AppendError::HandsOver { leader_epoch: epoch });
+        }
+        permit()?;
+        if origin == Origin::Client {
+            self.check_first_gap(batch.header(), epoch)?;
+        }
+        let appended = self.log().append(vec![batch], AppendOptions { leader_epoch: epoch, origin, now_ms })?;
+        if !alone {
+            self.log_end.advance(self.log().log_end_offset());
+        }
+        drop(leader);
+        // A log that does not sync treats the append as durable at once and sends no notification.
+        if self.log().durable_end() > appended.last_offset {
+            self.on_durable();
+        }
+        Ok(Appended {
+            base_offset: appended.base_offset,
+            last_offset: appended.last_offset,
+            log_append_time_ms: appended.log_append_time_ms,
+            log_start_offset: self.start_with_remote(appended.log_start_offset),
+            leader_epoch: epoch,
+        })
+    }
+
+    /// Appends one batch built by a local coordinator, assigning its offsets and epoch. With an `admission`, the batch
+    /// may begin a transaction. Synchronous; the records are committed once [`Self::wait_committed`] succeeds.
+    ///
+    /// # Errors
+    /// See [`InternalAppendError`]. Nothing is appended on error.
+    pub fn append_internal(
+        &self,
+        batch: Bytes,
+        admission: Option<VerificationGuard>,
+        now_ms: i64,
+    ) -> Result<Appended, InternalAppendError> {
+        let mut batches = split(&batch);
+        let (Some(Ok(batch)), None) = (batches.next(), batches.next()) else {
+            return Err(InternalAppendError::Invalid("expected exactly one batch".to_owned()));
+        };
+        let limit = self.config().max_message_bytes;
+        if batch.size() > limit {
+            let message = format!("batch of {} bytes exceeds the limit of {limit}", batch.size());
+            return Err(InternalAppendError::Invalid(message));
+        }
+        self.check_not_stalled()?;
+        // Records that cannot be committed would pile up, both in the log and in the coordinator's state.
+        self.check_in_sync()?;
+        let header = *batch.header();
+        Ok(self.append(batch, Origin::Coordinator, now_ms, || self.check_transaction(&header, admission))?)
+    }
+
+    /// Waits until the record at `offset`, which was appended in `leader_epoch`, is committed (high watermark >
+    /// `offset`). Cancel-safe.
+    ///
+    /// # Errors
+    /// See [`CommitError`].
+    pub async fn wait_committed(&self, offset: i64, leader_epoch: i32) -> Result<(), CommitError> {
+        self.wait_at_gate(&self.high_watermark, offset, leader_epoch, || false).await
+    }
+
+    /// Waits until the record at `offset`, which was appended in `leader_epoch`, is on this node's disk. Cancel-safe.
+    ///
+    /// # Errors
+    /// See [`CommitError`].
+    pub async fn wait_durable(&self, offset: i64, leader_epoch: i32) -> Result<(), CommitError> {
+        self.wait_at_gate(&self.durable, offset, leader_epoch, || false).await
+    }
+
+    /// Like [`Self::wait_committed`] with `all_in_sync`, else like [`Self::wait_durable`], but also fails when the disk
+    /// of a replicated partition stalls. The producer must then look for the new leader, of which this node may not
+    /// learn before the disk is back.
+    pub async fn wait_acknowledged(
+        &self,
+        all_in_sync: bool,
+        offset: i64,
+        leader_epoch: i32,
+    ) -> Result<(), CommitError> {
+        let gate = if all_in_sync { &self.high_watermark } else { &self.durable };
+        self.wait_at_gate(gate, offset, leader_epoch, || self.is_replicated() && self.is_stalled()).await
+    }
+
+    /// Wakes the callers of [`Self::wait_acknowledged`], without taking the partition's locks.
+    pub fn nudge_producers(&self) {
+        self.high_watermark.nudge();
+        self.durable.nudge();
+    }
+
+    /// Returns whether the record appended at `offset` in `leader_epoch` is committed.
+    pub fn is_committed(&self, offset: i64, leader_epoch: i32) -> bool {
+        self.high_watermark.reached() > offset && self.leads_in(leader_epoch)
+    }
+
+    /// Returns whether the record appended at `offset` in `leader_epoch` is on the local disk, or is treated as if it
+    /// were.
+    pub fn is_durable(&self, offset: i64, leader_epoch: i32) -> bool {
+        self.durable.reached() > offset && self.leads_in(leader_epoch)
+    }
+
+    /// Returns whether the ISR has become too small for earlier `acks=all` appends.
+    pub fn has_too_few_in_sync(&self) -> bool {
+        self.leader.lock().as_ref().is_some_and(Leader::has_too_few)
+    }
+
+    async fn wait_at_gate(
+        &self,
+        gate: &Arc<OffsetGate>,
+        offset: i64,
+        leader_epoch: i32,
+        gives_up: impl Fn() -> bool,
+    ) -> Result<(), CommitError> {
+        let target = offset.saturating_add(1);
+        let signal = Signal::default();
+        while let Some(_watcher) = gate.wait_for(target, &signal, &self.context.commits) {
+            // The waiter is registered, so an epoch change after this check wakes it.
+            if !self.leads_in(leader_epoch) {
+                return Err(CommitError::NotLeader);
+            }
+            if gives_up() {
+                return Err(CommitError::Storage);
+            }
+            signal.woken().await;
+        }
+        // Check the offset before the epoch: an offset reached in a later epoch may hold a different record.
+        let reached = gate.reached() >= target;
+        match reached && self.leads_in(leader_epoch) {
+            true => Ok(()),
+            false if self.is_failed() => Err(CommitError::Storage),
+            false => Err(CommitError::NotLeader),
+        }
+    }
+
+    fn leads_in(&self, leader_epoch: i32) -> bool {
+        self.is_leader() && self.leader_epoch() == leader_epoch
+    }
+}

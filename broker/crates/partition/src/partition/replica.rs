@@ -1,0 +1,305 @@
+//! The follower side of a partition: what to fetch and how to apply the leader's responses.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use goatq_protocol::record::{Batch, split};
+use goatq_protocol::wire::Records;
+use goatq_storage::error::LogError;
+use goatq_storage::log::{AppendOptions, Log, Origin};
+
+use super::{Partition, ReplicaAppendError};
+use crate::replication::follower::{
+    BatchSpan, FetchPosition, FetchRejection, Follower, Halt, Progress, ReplicaLog, Step,
+};
+
+/// Adapts a log for the replication state machines.
+pub struct Replica<'a>(pub &'a Log);
+
+impl ReplicaLog for Replica<'_> {
+    fn start(&self) -> i64 {
+        self.0.log_start_offset()
+    }
+
+    fn end(&self) -> i64 {
+        self.0.log_end_offset()
+    }
+
+    fn durable_end(&self) -> i64 {
+        self.0.durable_end()
+    }
+
+    fn last_epoch(&self) -> Option<i32> {
+        self.0.latest_epoch()
+    }
+
+    fn end_of_epoch(&self, epoch: i32) -> Option<(i32, i64)> {
+        self.0.end_offset_for_epoch(epoch)
+    }
+}
+
+/// The records and offsets in a leader's fetch response.
+#[derive(Debug, Clone, Default)]
+pub struct LeaderRecords {
+    /// Whole batches.
+    pub records: Records,
+    /// The leader's high watermark.
+    pub high_watermark: i64,
+    /// First offset of the leader's log.
+    pub log_start: i64,
+}
+
+impl Partition {
+    /// Returns the next fetch position. Returns `None` if this node is not a follower, is backing off after an error,
+    /// or has records that are not durable yet.
+    pub fn next_fetch(&self, now: Duration) -> Option<FetchPosition> {
+        if self.is_failed() || self.is_blocked() {
+            return None;
+        }
+        let log = self.log();
+        let position = self.follower.lock().as_ref()?.next_fetch(&Replica(&log), now)?;
+        // The leader responds to DeleteRecords when all replicas report the new offset.
+        Some(FetchPosition { log_start: log.saved_start_offset(), ..position })
+    }
+
+    /// Returns the position and the durable end offset for a fetch during a sync. See [`Follower::fetch_ahead`].
+    pub fn fetch_ahead(&self, previous: &FetchPosition, now: Duration) -> Option<(FetchPosition, i64)> {
+        if self.is_failed() || !self.can_store() {
+            return None;
+        }
+        let log = self.log();
+        let (position, durable_end) = self.follower.lock().as_ref()?.fetch_ahead(previous, &Replica(&log), now)?;
+        Some((FetchPosition { log_start: log.saved_start_offset(), ..position }, durable_end))
+    }
+
+    /// Records that a consumer fetches from this follower.
+    pub fn record_follower_read(&self) {
+        self.has_follower_reads.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns whether a consumer has fetched from this follower in the current leader epoch.
+    pub fn has_follower_reads(&self) -> bool {
+        self.has_follower_reads.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether this follower cannot fetch because records it appended, possibly from an earlier leader, are not
+    /// durable yet.
+    pub fn has_undurable(&self) -> bool {
+        let log = self.log();
+        !self.is_failed() && !self.is_leader() && log.durable_end() < log.log_end_offset()
+    }
+
+    /// Returns the number of committed records that this follower lacks, or `None` if it is not following a leader.
+    pub fn lag(&self) -> Option<i64> {
+        let follows = !self.is_leader() && self.leader().0 >= 0;
+        let known = self.leaders_high_watermark.load(Ordering::Relaxed);
+        follows.then(|| known.saturating_sub(self.log().log_end_offset()).max(0))
+    }
+
+    /// Returns when this follower's error backoff ends, if it is backing off.
+    pub fn fetch_paused_until(&self) -> Option<Duration> {
+        if self.is_blocked() {
+            return None;
+        }
+        self.follower.lock().as_ref().and_then(Follower::paused_until)
+    }
+
+    /// Appends the leader's records and adopts its high watermark and log start offset. Ignores responses to stale
+    /// requests.
+    ///
+    /// # Errors
+    /// See [`ReplicaAppendError`]. Corrupt data is never appended, and the fetch is retried after a backoff.
+    pub fn on_leader_records(
+        &self,
+        requested: &FetchPosition,
+        response: LeaderRecords,
+        now: Duration,
+        now_ms: i64,
+    ) -> Result<(), ReplicaAppendError> {
+        self.leaders_high_watermark.store(response.high_watermark, Ordering::Relaxed);
+        // The request predates the shortage, or the leader is of a release that always sends one batch.
+        let drops_records = !response.records.is_empty() && !self.can_store();
+        let batches = if drops_records { Ok(Vec::new()) } else { verified_batches(response.records) };
+        let mut guard = self.follower.lock();
+        let Some(follower) = guard.as_mut() else { return Ok(()) };
+        let appended = batches.and_then(|batches| self.append_replicated(follower, requested, batches, now_ms));
+        if matches!(appended, Ok(false)) {
+            return Ok(());
+        }
+        if (appended.is_err() || drops_records) && !self.refetches_without_pause() {
+            // The next fetch would bring the same records again.
+            follower.on_failure(now);
+        }
+        appended?;
+        let Progress { high_watermark, log_start } =
+            follower.on_appended(response.high_watermark, response.log_start, &Replica(&self.log()));
+        if let Some(start) = log_start {
+            self.log().advance_start_offset(start, follower.high_watermark())?;
+        }
+        self.publish(high_watermark);
+        drop(guard);
+        self.on_durable();
+        Ok(())
+    }
+
+    /// Appends the batches. Returns false if the response is stale.
+    fn append_replicated(
+        &self,
+        follower: &mut Follower,
+        requested: &FetchPosition,
+        mut batches: Vec<Batch>,
+        now_ms: i64,
+    ) -> Result<bool, ReplicaAppendError> {
+        let spans: Vec<BatchSpan> = batches.iter().map(span).collect();
+        let Step::Append(range) = follower.on_records(requested, &spans, &Replica(&self.log())) else {
+            return Ok(false);
+        };
+        batches.truncate(range.end);
+        batches.drain(..range.start.min(batches.len()));
+        self.align_log_start(batches.first())?;
+        if !batches.is_empty() {
+            let options = AppendOptions { leader_epoch: requested.leader_epoch, origin: Origin::Replication, now_ms };
+            self.log().append(batches, options)?;
+        }
+        Ok(true)
+    }
+
+    /// Restarts an empty log at the base offset of the first batch. The leader's log start offset may fall inside a
+    /// batch, which it can only send whole. The deleted records are dropped here too when the follower adopts that
+    /// offset.
+    fn align_log_start(&self, first: Option<&Batch>) -> Result<(), LogError> {
+        let (start, end) = (self.log().log_start_offset(), self.log().log_end_offset());
+        let base = first.map(|batch| batch.header().base_offset).filter(|base| (0..end).contains(base));
+        match base {
+            Some(base) if start == end => self.log().truncate_fully_and_start_at(base),
+            _ => Ok(()),
+        }
+    }
+
+    /// Handles an error or a diverging epoch from the leader. Blocks if the log must be truncated.
+    ///
+    /// # Errors
+    /// Fails if the truncation fails; the fetch is retried after a backoff.
+    pub fn on_fetch_rejected(
+        &self,
+        requested: &FetchPosition,
+        rejection: FetchRejection,
+        now: Duration,
+    ) -> Result<(), LogError> {
+        let mut guard = self.follower.lock();
+        let Some(follower) = guard.as_mut() else { return Ok(()) };
+        let log = self.log();
+        let _work = log.health().stall().begin_work();
+        let step = follower.on_rejection(requested, rejection, &Replica(&self.log()), now);
+        if let Step::Truncate(offset) | Step::CutAfterUnclean { offset, .. } | Step::StartOver(offset) = step {
+            self.save_before_truncation(offset);
+        }
+        let truncated = match step {
+            Step::Truncate(offset) => {
+                tracing::info!(partition = ?self, offset, end = self.log().log_end_offset(), "follower log diverged; truncating to match the leader");
+                self.log().truncate_to(offset)
+            }
+            Step::CutAfterUnclean { offset, high_watermark } => self.truncate_after_unclean(offset, high_watermark),
+            Step::StartOver(offset) => {
+                tracing::info!(partition = ?self, offset, "fully truncating the follower log and restarting from the leader's offset");
+                self.log().truncate_fully_and_start_at(offset)
+            }
+            Step::Stop(halt) => {
+                self.halt(halt);
+                return Ok(());
+            }
+            Step::Nothing | Step::Append(_) => return Ok(()),
+        };
+        if let Err(error) = truncated {
+            follower.on_failure(now);
+            return Err(error);
+        }
+        self.publish(Some(follower.high_watermark()));
+        // Hold the lock that publishes durability, so that the offset from before the truncation cannot be republished.
+        let leader = self.leader.lock();
+        self.durable.restart(self.log().durable_end());
+        drop(leader);
+        Ok(())
+    }
+
+    /// Keeps a copy of the records that the leader lacks. A failure does not keep the replica out of the ISR.
+    pub(super) fn save_before_truncation(&self, offset: i64) {
+        match self.log().save_before_truncation(offset) {
+            Ok(None) => {}
+            Ok(Some(file)) => {
+                tracing::info!(partition = ?self, file = %file.display(), "saved records before truncating them")
+            }
+            Err(error) => {
+                tracing::warn!(partition = ?self, offset, %error, "cannot save records before truncating them")
+            }
+        }
+    }
+
+    /// Truncates records that an uncleanly elected leader lacks. Logs the whole amount, because some may have been
+    /// acknowledged and a replica that was killed does not always know which.
+    fn truncate_after_unclean(&self, offset: i64, high_watermark: i64) -> Result<(), LogError> {
+        let (start, end) = (self.log().log_start_offset(), self.log().log_end_offset());
+        let lost = end.saturating_sub(offset.max(start));
+        let bytes = self.log().size();
+        if offset < high_watermark {
+            self.log().give_up_committed(offset)?;
+        }
+        tracing::warn!(
+            partition = ?self, from = offset, committed = high_watermark, end, lost,
+            "unclean leader election: truncating records that the new leader lacks; acknowledged data may be \
+             lost"
+        );
+        match offset < start {
+            true => self.log().truncate_fully_and_start_at(offset),
+            false => self.log().truncate_to(offset),
+        }?;
+        self.context.counts.lost_records.add(u64::try_from(lost).unwrap_or(0));
+        tracing::warn!(partition = ?self, bytes = bytes.saturating_sub(self.log().size()), "truncated log after unclean leader election");
+        if offset < high_watermark {
+            self.high_watermark.restart(offset);
+            self.last_stable.restart(self.log().last_stable_offset(offset));
+        }
+        self.nudge_readers();
+        Ok(())
+    }
+
+    /// Waits until the whole log is durable, or the partition fails or closes. Cancel-safe.
+    pub async fn wait_all_durable(&self) {
+        self.wait_durable_below(i64::MAX).await;
+    }
+
+    /// Like [`Self::wait_all_durable`], for the records below `offset`.
+    pub async fn wait_durable_below(&self, offset: i64) {
+        self.durable.pass(offset.min(self.log().log_end_offset()), &self.context.commits).await;
+    }
+
+    /// Stops all reads and writes, because continuing would lose committed records (invariant 2).
+    fn halt(&self, halt: Halt) {
+        tracing::error!(partition = ?self, %halt, "partition halted on this node: the leader lacks committed records; refusing to truncate below the high \
+         watermark");
+        self.failed.store(true, Ordering::Release);
+        for gate in self.gates() {
+            gate.close();
+        }
+    }
+}
+
+fn span(batch: &Batch) -> BatchSpan {
+    let header = batch.header();
+    BatchSpan {
+        base_offset: header.base_offset,
+        next_offset: header.next_offset(),
+        epoch: header.partition_leader_epoch,
+    }
+}
+
+/// Splits records into batches and verifies their CRCs.
+fn verified_batches(records: Records) -> Result<Vec<Batch>, ReplicaAppendError> {
+    let mut batches = Vec::new();
+    for batch in split(&records.into_bytes()) {
+        let batch = batch.map_err(|error| ReplicaAppendError::Corrupt(error.to_string()))?;
+        batch.verify_crc().map_err(|error| ReplicaAppendError::Corrupt(error.to_string()))?;
+        batches.push(batch);
+    }
+    Ok(batches)
+}

@@ -1,0 +1,269 @@
+//! Reads remote records by offset, through the cache and with read-ahead.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use goatq_controller::record::RemoteEntry;
+use goatq_objects::{ObjectError, SegmentReader};
+use goatq_protocol::Uuid;
+use goatq_protocol::record::split;
+use goatq_storage::log::AbortedTxn;
+use tokio::time::{Instant, sleep};
+
+use super::cache::{Load, PartId};
+use super::{RemoteLog, RemoteStore, Result, is_damage};
+use crate::fetch::planner::ReadBounds;
+
+/// One range request reads the blocks that start within one stretch of this size.
+const CHUNK_BYTES: u64 = 4 << 20;
+/// Chunks that are loaded ahead of a reader.
+const READ_AHEAD: usize = 3;
+/// Most reads that wait for the store. Further fetches get no remote records until some complete.
+const MAX_PENDING: usize = 1024;
+/// Delay before a fetch learns of a failure. Consumers retry at once.
+const FAILURE_DELAY: Duration = Duration::from_millis(200);
+/// How long a failure waits for its fetch.
+const FAILURE_TTL: Duration = Duration::from_secs(10);
+/// Delay of a second wake-up, for a fetch that had not begun to wait at the first.
+const REPEAT_WAKE_DELAY: Duration = Duration::from_millis(10);
+/// How long a missing or corrupt object is reported after the last read of it.
+const DAMAGE_TTL: Duration = Duration::from_secs(24 * 3600);
+
+/// A topic id and a partition index.
+type PartitionId = (Uuid, i32);
+type Failure = (Instant, ObjectError);
+
+/// The reads that fetches have started, and their failures.
+#[derive(Default)]
+pub(super) struct PendingReads {
+    /// By offset. `None` while the read runs.
+    reads: BTreeMap<(PartitionId, i64), Option<Failure>>,
+    /// The offset in each partition at which a read last found a missing or corrupt object.
+    damage: BTreeMap<PartitionId, (i64, Failure)>,
+}
+
+impl PendingReads {
+    pub(super) fn expire(&mut self) {
+        self.reads.retain(|_, failure| failure.as_ref().is_none_or(|(at, _)| at.elapsed() < FAILURE_TTL));
+        self.damage.retain(|_, (_, (at, _))| at.elapsed() < DAMAGE_TTL);
+    }
+
+    fn complete(&mut self, (partition, offset): (PartitionId, i64), error: Option<ObjectError>) {
+        let was_damaged = self.damage.get(&partition).is_some_and(|(damaged, _)| *damaged == offset);
+        let Some(error) = error else {
+            self.reads.remove(&(partition, offset));
+            if was_damaged {
+                self.damage.remove(&partition);
+            }
+            return;
+        };
+        if is_damage(&error) {
+            self.damage.insert(partition, (offset, (Instant::now(), error.clone())));
+        }
+        self.reads.insert((partition, offset), Some((Instant::now(), error)));
+    }
+}
+
+/// Selects whole batches that end at or below `upper_bound`, starting with the one that contains `offset`.
+#[derive(Debug, Clone, Copy)]
+pub struct RemoteRead {
+    pub offset: i64,
+    pub(crate) upper_bound: i64,
+    pub bounds: ReadBounds,
+}
+
+/// The verified batches of consecutive blocks.
+pub(super) struct Chunk {
+    batches: Bytes,
+    /// Whether a reader has started the loads of the next chunks.
+    has_read_ahead: AtomicBool,
+}
+
+/// The chunk that holds an offset.
+pub(super) struct Location {
+    id: PartId,
+    footer: Arc<SegmentReader>,
+    blocks: Range<usize>,
+    bytes: u64,
+    /// Position in the chunk of the offset's block.
+    skip: usize,
+    next_offset: i64,
+}
+
+impl Location {
+    pub(super) fn of_block(segment: Uuid, footer: Arc<SegmentReader>, block: usize) -> Self {
+        let all = footer.blocks();
+        let start = all[block].position / CHUNK_BYTES * CHUNK_BYTES;
+        let index_at = |position| all.partition_point(|block| block.position < position);
+        let blocks = index_at(start)..index_at(start + CHUNK_BYTES);
+        let (first, last) = (&all[blocks.start], &all[blocks.end - 1]);
+        Self {
+            id: (segment, blocks.start),
+            bytes: last.position + u64::from(last.bytes) - first.position,
+            skip: (all[block].position - first.position) as usize,
+            next_offset: last.next_offset,
+            blocks,
+            footer,
+        }
+    }
+
+    fn load(&self, store: &Arc<RemoteStore>) -> Load<Chunk> {
+        let (store, footer, blocks, bytes) = (store.clone(), self.footer.clone(), self.blocks.clone(), self.bytes);
+        let footer_id = (self.id.0, 0);
+        Box::pin(async move {
+            store.fetches.throttle(bytes).await;
+            // The object may have been replaced.
+            let batches = footer.read(blocks).await.inspect_err(|_| store.footers.forget(footer_id))?;
+            store.fetches.bytes.add(bytes);
+            Ok(Chunk { batches, has_read_ahead: AtomicBool::new(false) })
+        })
+    }
+
+    async fn chunk(&self, store: &Arc<RemoteStore>) -> Result<Arc<Chunk>> {
+        store.chunks.get(self.id, self.bytes, || self.load(store)).await
+    }
+
+    /// Returns the batches from the block to the end of the chunk, for a reader that will not return.
+    pub(super) async fn read_once(&self, store: &Arc<RemoteStore>) -> Result<Bytes> {
+        let chunk = self.chunk(store).await?;
+        store.chunks.release(self.id);
+        Ok(chunk.batches.slice(self.skip..))
+    }
+}
+
+impl RemoteLog {
+    fn partition_id(&self) -> PartitionId {
+        (self.manifest.topic_id, self.manifest.partition_id)
+    }
+
+    async fn locate(&self, mut offset: i64) -> Result<Option<Location>> {
+        while let Some(segment) = self.segment_at(offset).await? {
+            let footer = self.footer(&segment).await?;
+            if let Some(block) = footer.block_at_offset(offset) {
+                return Ok(Some(Location::of_block(segment.id, footer, block)));
+            }
+            offset = segment.end_offset;
+        }
+        Ok(None)
+    }
+
+    async fn chunk_at(&self, offset: i64) -> Result<Option<(Arc<Chunk>, Location)>> {
+        let Some(location) = self.locate(offset).await? else { return Ok(None) };
+        Ok(Some((location.chunk(&self.store).await?, location)))
+    }
+
+    /// Reads batches of one chunk. Returns `None` if the remote log has no record at or after the offset.
+    pub async fn read(self: &Arc<Self>, read: RemoteRead) -> Result<Option<Bytes>> {
+        let Some((chunk, location)) = self.chunk_at(read.offset).await? else { return Ok(None) };
+        if !chunk.has_read_ahead.swap(true, Ordering::Relaxed) {
+            self.store.background.spawn(self.clone().read_ahead(location.next_offset));
+        }
+        let batches = chunk.batches.slice(location.skip..);
+        let selected = select(&batches, read);
+        if selected.end == batches.len() {
+            self.store.chunks.release(location.id);
+        }
+        // A slice would keep the whole chunk in memory for as long as a slow client takes.
+        Ok(Some(Bytes::copy_from_slice(&batches[selected])))
+    }
+
+    async fn read_ahead(self: Arc<Self>, mut offset: i64) {
+        for _ in 0..READ_AHEAD {
+            let Ok(Some(next)) = self.locate(offset).await else { return };
+            if !self.store.chunks.prefetch(next.id, next.bytes, || next.load(&self.store)) {
+                return;
+            }
+            offset = next.next_offset;
+        }
+    }
+
+    /// Like [`Self::read`], but never waits. If the records are not cached, returns no bytes, loads them, and calls
+    /// `wake` when the next call will return them or an error.
+    pub(crate) fn try_read(
+        self: &Arc<Self>,
+        read: RemoteRead,
+        wake: impl Fn() + Send + 'static,
+    ) -> Result<Option<Bytes>> {
+        let key = (self.partition_id(), read.offset);
+        let mut pending = self.store.pending.lock();
+        match pending.reads.get(&key).cloned() {
+            Some(None) => return Ok(Some(Bytes::new())),
+            Some(Some((_, error))) => {
+                pending.reads.remove(&key);
+                return Err(error);
+            }
+            None => drop(pending),
+        }
+        if let Some(Ok(batches)) = self.read(read).now_or_never() {
+            return Ok(batches);
+        }
+        let mut pending = self.store.pending.lock();
+        if pending.reads.len() < MAX_PENDING && pending.reads.insert(key, None) != Some(None) {
+            self.store.background.spawn(self.clone().load_for_fetch(read.offset, wake));
+        }
+        Ok(Some(Bytes::new()))
+    }
+
+    async fn load_for_fetch(self: Arc<Self>, offset: i64, wake: impl Fn()) {
+        let mut error = self.chunk_at(offset).await.err();
+        if let Some(first) = &error {
+            self.store.count_error(first);
+            sleep(FAILURE_DELAY).await;
+            // Damage in transit must not stop a consumer, and neither must a replacement.
+            if is_damage(first) {
+                error = self.chunk_at(offset).await.err();
+            }
+        }
+        self.store.pending.lock().complete((self.partition_id(), offset), error);
+        wake();
+        sleep(REPEAT_WAKE_DELAY).await;
+        wake();
+    }
+
+    /// Returns the offset and the error of the last fetch that found a missing or corrupt object.
+    pub fn damage(&self) -> Option<(i64, ObjectError)> {
+        let (offset, (_, error)) = self.store.pending.lock().damage.get(&self.partition_id())?.clone();
+        (self.manifest.start_offset..self.manifest.end_offset()).contains(&offset).then_some((offset, error))
+    }
+
+    /// Forgets what fetches have found in a segment that is whole again.
+    pub fn clear_damage(&self, entry: &RemoteEntry) {
+        let (damage, offsets) = (&mut self.store.pending.lock().damage, entry.base_offset..entry.end_offset);
+        if entry.level == 0 && damage.get(&self.partition_id()).is_some_and(|(offset, _)| offsets.contains(offset)) {
+            damage.remove(&self.partition_id());
+        }
+    }
+
+    /// Returns the aborted transactions with remote records in `from..to`. One that spans segments is repeated.
+    pub async fn aborted_transactions(&self, from: i64, to: i64) -> Result<Vec<AbortedTxn>> {
+        let (mut aborted, mut next) = (Vec::new(), from);
+        while let Some(segment) = self.find(next, |entry| entry.base_offset < to).await? {
+            let footer = self.footer(&segment).await?;
+            aborted
+                .extend(footer.state().aborted.iter().filter(|txn| txn.last_offset >= from && txn.first_offset < to));
+            next = segment.end_offset;
+        }
+        Ok(aborted)
+    }
+}
+
+/// Returns the positions of the batches that a read selects.
+fn select(batches: &Bytes, RemoteRead { offset, upper_bound, bounds }: RemoteRead) -> Range<usize> {
+    let mut selected = 0..0;
+    for batch in split(batches).map_while(std::result::Result::ok) {
+        let next_offset = batch.header().next_offset();
+        let fits = selected.len() + batch.size() <= bounds.max_bytes || (selected.is_empty() && bounds.min_one_batch);
+        if next_offset <= offset {
+            selected.start += batch.size();
+        } else if next_offset > upper_bound || !fits {
+            break;
+        }
+        selected.end += batch.size();
+    }
+    selected
+}

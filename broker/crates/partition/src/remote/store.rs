@@ -1,0 +1,117 @@
+//! A node's connection to the object store, with its caches, throttles and counters.
+
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use goatq_config::tiering::TieringConfig;
+use goatq_controller::record::RemoteEntry;
+use goatq_objects::{Bucket, ObjectError, SegmentReader, StoreSettings};
+use goatq_runtime::telemetry::metrics::topics::Count;
+use goatq_runtime::threads::background::Background;
+use goatq_runtime::throttle::{Throttle, ThrottleConfig};
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep};
+
+use super::Result;
+use super::cache::Cache;
+use super::read::{Chunk, PendingReads};
+
+/// How long records wait in the cache for the next fetch of their consumer.
+const CHUNK_HOLD: Duration = Duration::from_secs(1);
+/// How often a throttled transfer checks the rate.
+const THROTTLE_BACKOFF: Duration = Duration::from_millis(50);
+
+/// The traffic in one direction, and its limit.
+pub struct Transfers {
+    pub bytes: Count,
+    throttle: Mutex<Throttle>,
+    since: Instant,
+}
+
+impl Transfers {
+    fn new(config: ThrottleConfig) -> Self {
+        Self { bytes: Count::default(), throttle: Mutex::new(Throttle::new(config)), since: Instant::now() }
+    }
+
+    /// Waits until the rate is within its limit, and charges `bytes` to it.
+    pub async fn throttle(&self, bytes: u64) {
+        while self.throttle.lock().is_exceeded(self.since.elapsed()) {
+            sleep(THROTTLE_BACKOFF).await;
+        }
+        self.throttle.lock().record(bytes, self.since.elapsed());
+    }
+}
+
+/// What all tiered partitions of a node share. A node without a store has one too, on which every request fails.
+pub struct RemoteStore {
+    settings: std::result::Result<StoreSettings, String>,
+    /// Opened on first use, so that a missing mount does not keep the node from starting.
+    bucket: OnceLock<Bucket>,
+    pub background: Background,
+    pub copies: Transfers,
+    pub fetches: Transfers,
+    pub errors: Count,
+    pub corrupt_objects: Count,
+    pub deleted_objects: Count,
+    pub checked_bytes: Count,
+    pub repaired_objects: Count,
+    pub(super) pages: Cache<Vec<RemoteEntry>>,
+    pub(super) footers: Cache<SegmentReader>,
+    pub(super) chunks: Cache<Chunk>,
+    pub(super) pending: Mutex<PendingReads>,
+}
+
+impl RemoteStore {
+    /// `bucket` replaces the configured store.
+    pub fn new(config: TieringConfig, bucket: Option<Bucket>, background: Background) -> Self {
+        let share = config.cache_bytes / 16;
+        Self {
+            settings: config.store,
+            bucket: bucket.map_or_else(OnceLock::new, OnceLock::from),
+            copies: Transfers::new(config.copy_throttle),
+            fetches: Transfers::new(config.fetch_throttle),
+            errors: Count::default(),
+            corrupt_objects: Count::default(),
+            deleted_objects: Count::default(),
+            checked_bytes: Count::default(),
+            repaired_objects: Count::default(),
+            pages: Cache::new(share, Duration::ZERO, &background),
+            footers: Cache::new(3 * share, Duration::ZERO, &background),
+            chunks: Cache::new(12 * share, CHUNK_HOLD, &background),
+            pending: Mutex::default(),
+            background,
+        }
+    }
+
+    pub fn is_configured(&self) -> bool {
+        self.settings.is_ok()
+    }
+
+    /// Returns the client. Call it only from a task of [`Self::background`], because opening it may block.
+    pub fn bucket(&self) -> Result<&Bucket> {
+        if let Some(bucket) = self.bucket.get() {
+            return Ok(bucket);
+        }
+        let opened = Bucket::open(self.settings.as_ref().map_err(|reason| ObjectError::Settings(reason.clone()))?)?;
+        Ok(self.bucket.get_or_init(|| opened))
+    }
+
+    pub fn count_error(&self, error: &ObjectError) {
+        self.errors.add(1);
+        self.corrupt_objects.add(u64::from(matches!(error, ObjectError::Corrupt { .. })));
+    }
+
+    /// Applies dynamic configs and frees what no reader has used lately.
+    pub fn maintain(&self, config: &TieringConfig) {
+        self.copies.throttle.lock().set_rate(config.copy_throttle.rate);
+        self.fetches.throttle.lock().set_rate(config.fetch_throttle.rate);
+        self.pages.drop_idle();
+        self.footers.drop_idle();
+        self.chunks.drop_idle();
+        self.pending.lock().expire();
+    }
+
+    pub fn cache_bytes(&self) -> u64 {
+        self.pages.bytes() + self.footers.bytes() + self.chunks.bytes()
+    }
+}

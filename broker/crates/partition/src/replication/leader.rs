@@ -1,0 +1,479 @@
+//! The leader state machine: tracks the replicas and derives the high watermark and the ISR.
+//!
+//! **High watermark.** The minimum durable end offset over the *maximal* ISR: the committed ISR plus any replica that
+//! this leader has proposed to add, which the controller may already have accepted (KIP-497). It never decreases
+//! (invariant 3). It does not advance while the ISR is smaller than `min.insync.replicas`, so the last in-sync replicas
+//! still have all committed records (KIP-966). It also waits for replicas that keep up and are about to join, which
+//! otherwise never could. With `durability=page-cache` the log reports appends as durable immediately; nothing differs
+//! here.
+//!
+//! **ISR.** A replica leaves if it has not caught up within `replica.lag.time.max.ms`. It joins once it has reached
+//! both the high watermark and the start of this leader's epoch, provided that it is not fenced, not shutting down, and
+//! fetched with its current broker epoch (KIP-903). Both changes are proposals, which the controller decides; see
+//! `isr.rs`.
+//!
+//! A single slow replica leaves sooner if enough others remain: a leader or follower is removed if it takes a quarter
+//! of the lag time to sync what all other ISR members have. If it is the leader, one of the others takes over. The high
+//! watermark does not wait for a joining replica that needs more than a fifteenth of the lag time to catch up;
+//! otherwise a replica removed for a slow disk would still delay commits.
+//!
+//! The state lives for one leader epoch. A deposed leader drops it, which fails all its waiters.
+
+mod declining;
+mod isr;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::follower::ReplicaLog;
+pub use isr::{IsrProposal, IsrResponse};
+use isr::{IsrState, Pending};
+
+/// Returns whether a fetcher at `offset`, whose last record has `last_epoch`, has diverged from the local log
+/// (KIP-320). `epoch` is the latest local epoch not above `last_epoch`, and `end_offset` is its end.
+pub fn has_diverged(offset: i64, last_epoch: i32, (epoch, end_offset): (i32, i64)) -> bool {
+    epoch < last_epoch || end_offset < offset
+}
+
+/// Sentinel for a replica that has not reported its broker epoch.
+pub const UNKNOWN_EPOCH: i64 = -1;
+
+/// A broker's state in the metadata.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct BrokerStatus {
+    /// The broker epoch.
+    pub epoch: i64,
+    /// Whether the broker is neither fenced nor in controlled shutdown.
+    pub may_join: bool,
+}
+
+/// The initial state of a leader.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LeaderStart {
+    /// This node.
+    pub node: i32,
+    /// The leader epoch.
+    pub epoch: i32,
+    /// The log end offset, at which the new epoch starts.
+    pub log_end: i64,
+    /// The end offset of the durable records.
+    pub durable_end: i64,
+    /// The last known high watermark, which must not exceed the log end offset.
+    pub high_watermark: i64,
+    /// `min.insync.replicas`.
+    pub min_insync: usize,
+    /// `replica.lag.time.max.ms`.
+    pub max_lag: Duration,
+}
+
+/// A partition's replicas and ISR, as decided by the controller.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Replicas<'a> {
+    /// Incremented on every change to the partition.
+    pub partition_epoch: i32,
+    /// All replicas.
+    pub replicas: &'a [i32],
+    /// The in-sync replicas.
+    pub isr: &'a [i32],
+}
+
+/// A fetch from a follower.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FollowerFetch {
+    /// The follower.
+    pub node: i32,
+    /// The follower's broker epoch, or -1 if not sent.
+    pub broker_epoch: i64,
+    /// The end offset of the records that the follower acknowledges as durable.
+    pub offset: i64,
+    /// The follower's log start offset, or -1 if not sent.
+    pub log_start: i64,
+}
+
+/// Why a follower's fetch is rejected.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum FollowerRefusal {
+    /// The broker is not in this leader's replica list.
+    #[error("the fetching broker is not a replica of the partition")]
+    NotAReplica,
+    /// The broker has registered again since it sent the fetch (KIP-903).
+    #[error("the fetch has a stale broker epoch")]
+    StaleBroker,
+}
+
+/// The effects of an event, which the caller must apply.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[must_use = "the high watermark must be published and the proposal must be sent"]
+pub struct Effects {
+    /// The new high watermark, if it moved.
+    pub high_watermark: Option<i64>,
+    /// A proposal to send to the controller. Pass the response to [`Leader::on_isr_response`].
+    pub proposal: Option<IsrProposal>,
+}
+
+impl Effects {
+    fn moved(high_watermark: Option<i64>) -> Self {
+        Self { high_watermark, proposal: None }
+    }
+}
+
+/// A snapshot of a follower's progress.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FollowerState {
+    /// The broker.
+    pub node: i32,
+    /// The follower's acknowledged end offset.
+    pub end: i64,
+    /// When the follower was last caught up, if ever.
+    pub caught_up: Option<Duration>,
+}
+
+/// The leader's state for one follower.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+struct Follower {
+    /// The acknowledged end offset; `None` before the first fetch in this epoch.
+    end: Option<i64>,
+    /// The follower's log start offset, or -1 if unknown.
+    log_start: i64,
+    broker_epoch: i64,
+    /// The time of the last fetch and the leader's log end offset at that time. If the next fetch reaches that offset,
+    /// the follower was caught up as of then.
+    fetched: Duration,
+    fetched_log_end: i64,
+    /// When the follower was last caught up, if ever.
+    caught_up: Option<Duration>,
+    /// Whether the follower is outside the ISR but keeping up, so that the high watermark waits for it.
+    joining: bool,
+    /// Whether the follower has said that it cannot store records; see `declining.rs`.
+    declines: bool,
+}
+
+impl Follower {
+    const fn unknown(caught_up: Option<Duration>) -> Self {
+        Self {
+            end: None,
+            log_start: -1,
+            broker_epoch: UNKNOWN_EPOCH,
+            fetched: Duration::ZERO,
+            fetched_log_end: i64::MAX,
+            caught_up,
+            joining: false,
+            declines: false,
+        }
+    }
+
+    fn on_fetch(&mut self, fetch_offset: i64, fetch: FollowerFetch, log_end: i64, now: Duration) {
+        if fetch_offset >= log_end {
+            self.caught_up = self.caught_up.max(Some(now));
+        } else if fetch_offset >= self.fetched_log_end {
+            self.caught_up = self.caught_up.max(Some(self.fetched));
+        }
+        (self.end, self.broker_epoch) = (Some(fetch.offset), fetch.broker_epoch);
+        self.log_start = fetch.log_start;
+        (self.fetched, self.fetched_log_end) = (now, log_end);
+    }
+
+    /// Returns whether the follower is at the log end or was caught up within `max_lag`.
+    fn keeps_up(&self, log_end: i64, max_lag: Duration, now: Duration) -> bool {
+        self.end == Some(log_end) || self.caught_up.is_some_and(|at| now.saturating_sub(at) <= max_lag)
+    }
+
+    /// Returns whether the follower has the registered broker epoch and may join the ISR.
+    fn is_eligible(&self, status: Option<BrokerStatus>) -> bool {
+        !self.declines && status.is_some_and(|status| status.may_join && status.epoch == self.broker_epoch)
+    }
+}
+
+/// The state of one leader in one epoch.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct Leader {
+    node: i32,
+    epoch: i32,
+    epoch_start: i64,
+    durable_end: i64,
+    high_watermark: i64,
+    min_insync: usize,
+    max_lag: Duration,
+    followers: BTreeMap<i32, Follower>,
+    isr: IsrState,
+    /// The replica that alone held back the high watermark at the last check.
+    straggler: Option<Straggler>,
+}
+
+/// An ISR member that has not synced the records that all other members have.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+struct Straggler {
+    node: i32,
+    /// The offset that the other members had synced.
+    target_offset: i64,
+    since: Duration,
+}
+
+/// A straggler leaves the ISR after `replica.lag.time.max.ms` divided by this.
+const STRAGGLER_LAG_DIVISOR: u32 = 4;
+/// The high watermark waits for a joining replica only if it catches up within `replica.lag.time.max.ms` divided by
+/// this.
+const JOIN_LAG_DIVISOR: u32 = 15;
+
+impl Leader {
+    /// Becomes the leader of `replicas`, whose end offsets are unknown until they fetch.
+    pub fn new(start: LeaderStart, replicas: Replicas<'_>, now: Duration) -> (Self, Effects) {
+        let mut leader = Self {
+            node: start.node,
+            epoch: start.epoch,
+            epoch_start: start.log_end,
+            durable_end: start.durable_end,
+            high_watermark: start.high_watermark,
+            min_insync: start.min_insync,
+            max_lag: start.max_lag,
+            followers: BTreeMap::new(),
+            isr: IsrState::new(replicas.partition_epoch, replicas.isr),
+            straggler: None,
+        };
+        leader.set_followers(replicas, now);
+        let moved = leader.advance();
+        (leader, Effects::moved(moved))
+    }
+
+    /// Returns the leader epoch.
+    pub fn epoch(&self) -> i32 {
+        self.epoch
+    }
+
+    /// Returns the start offset of this epoch: the log end offset when this node became leader.
+    pub fn epoch_start(&self) -> i64 {
+        self.epoch_start
+    }
+
+    /// Returns the high watermark.
+    pub fn high_watermark(&self) -> i64 {
+        self.high_watermark
+    }
+
+    /// Returns whether the partition has no followers.
+    pub fn is_alone(&self) -> bool {
+        self.followers.is_empty()
+    }
+
+    /// Returns the size of the committed ISR, including the leader.
+    pub fn in_sync(&self) -> usize {
+        self.isr.committed().len()
+    }
+
+    /// Returns the committed ISR.
+    pub fn isr(&self) -> &[i32] {
+        self.isr.committed()
+    }
+
+    /// Returns the in-sync followers that have acknowledged all records below `offset`.
+    pub fn followers_with(&self, offset: i64) -> impl Iterator<Item = FollowerState> + '_ {
+        let in_sync = self.followers.iter().filter(|(id, _)| self.isr().contains(id));
+        in_sync.filter_map(move |(id, follower)| {
+            let end = follower.end.filter(|end| *end >= offset)?;
+            Some(FollowerState { node: *id, end, caught_up: follower.caught_up })
+        })
+    }
+
+    /// Returns the log start offset that a follower last reported.
+    pub fn log_start_of(&self, node: i32) -> Option<i64> {
+        self.followers.get(&node).map(|follower| follower.log_start)
+    }
+
+    /// Returns the minimum of the leader's `log_start` and the log start offsets of followers on live brokers
+    /// (KIP-107).
+    pub fn low_watermark(&self, log_start: i64, is_alive: impl Fn(i32) -> bool) -> i64 {
+        let others = self.followers.iter().filter(|(id, _)| is_alive(**id));
+        others.map(|(_, follower)| follower.log_start).fold(log_start, i64::min)
+    }
+
+    /// Returns the ISR size that `acks=all` requires: `min.insync.replicas`, capped at the replica count so that a
+    /// topic with fewer replicas stays writable.
+    pub fn needed_in_sync(&self) -> usize {
+        self.min_insync.min(1 + self.followers.len())
+    }
+
+    /// Returns whether even the maximal ISR is below the required size, that is, it has shrunk since the append.
+    pub fn has_too_few(&self) -> bool {
+        self.isr.maximal_len() < self.needed_in_sync()
+    }
+
+    /// Returns the latest epoch not above `epoch`, with its end offset. The leader's own epoch starts at its election,
+    /// even before its first record. Returns `None` for an unknown epoch.
+    pub fn end_of_epoch(&self, epoch: i32, log: &impl ReplicaLog) -> Option<(i32, i64)> {
+        if epoch == self.epoch {
+            return Some((epoch, log.end()));
+        }
+        if epoch < 0 || epoch > self.epoch {
+            return None;
+        }
+        match log.last_epoch() {
+            Some(last) if last >= epoch => log.end_of_epoch(epoch),
+            Some(last) => Some((last, self.epoch_start)),
+            None => Some((epoch, self.epoch_start)),
+        }
+    }
+
+    /// Applies a replica or ISR change within the same leader epoch. Ignores stale partition epochs.
+    pub fn on_replicas(&mut self, replicas: Replicas<'_>, now: Duration) -> Effects {
+        if self.isr.on_committed(replicas.partition_epoch, replicas.isr) {
+            self.set_followers(replicas, now);
+        }
+        Effects::moved(self.advance())
+    }
+
+    fn set_followers(&mut self, replicas: Replicas<'_>, now: Duration) {
+        let old = std::mem::take(&mut self.followers);
+        for id in replicas.replicas.iter().filter(|id| **id != self.node) {
+            let in_sync = replicas.isr.contains(id);
+            let mut follower = old.get(id).copied().unwrap_or(Follower::unknown(in_sync.then_some(now)));
+            follower.joining &= !in_sync;
+            self.followers.insert(*id, follower);
+        }
+    }
+
+    /// Applies a change of `min.insync.replicas`.
+    pub fn on_min_insync(&mut self, min_insync: usize) -> Effects {
+        self.min_insync = min_insync;
+        Effects::moved(self.advance())
+    }
+
+    /// Records the leader's durable end offset. Returns the high watermark if it advanced.
+    pub fn on_durable(&mut self, durable_end: i64) -> Option<i64> {
+        self.durable_end = self.durable_end.max(durable_end);
+        self.advance()
+    }
+
+    /// Handles a follower fetch. The caller must have checked that the follower's log is a prefix of the leader's
+    /// (KIP-320): no diverging epoch, and an offset within the log, which ends at `log_end`.
+    ///
+    /// # Errors
+    /// See [`FollowerRefusal`]. The state is unchanged on error.
+    pub fn on_fetch(
+        &mut self,
+        fetch: FollowerFetch,
+        log_end: i64,
+        status: Option<BrokerStatus>,
+        now: Duration,
+    ) -> Result<Effects, FollowerRefusal> {
+        self.on_fetch_from(fetch.offset, fetch, log_end, status, now)
+    }
+
+    /// Like [`Self::on_fetch`], for a fetch offset that may be above the acknowledged one. It counts only for the lag:
+    /// under steady load, the acknowledgements of a follower that fetches ahead always trail by one response.
+    pub(crate) fn on_fetch_from(
+        &mut self,
+        fetch_offset: i64,
+        fetch: FollowerFetch,
+        log_end: i64,
+        status: Option<BrokerStatus>,
+        now: Duration,
+    ) -> Result<Effects, FollowerRefusal> {
+        let follower = self.followers.get_mut(&fetch.node).ok_or(FollowerRefusal::NotAReplica)?;
+        if fetch.broker_epoch != UNKNOWN_EPOCH && status.is_some_and(|known| known.epoch > fetch.broker_epoch) {
+            return Err(FollowerRefusal::StaleBroker);
+        }
+        follower.on_fetch(fetch_offset, fetch, log_end, now);
+        let outside = !self.isr.contains(fetch.node);
+        let eligible = follower.is_eligible(status);
+        follower.joining = outside && eligible && follower.keeps_up(log_end, self.max_lag / JOIN_LAG_DIVISOR, now);
+        let high_watermark = self.advance();
+        let caught_up = fetch.offset >= self.high_watermark && fetch.offset >= self.epoch_start;
+        let joins = outside && eligible && caught_up && !self.isr.is_pending();
+        let proposal = joins.then(|| {
+            let mut isr = self.isr.committed().to_vec();
+            isr.push(fetch.node);
+            self.propose(&isr, Some(fetch.node))
+        });
+        let proposal = proposal.or_else(|| self.remove_declining(fetch.node));
+        Ok(Effects { high_watermark, proposal })
+    }
+
+    /// Proposes removing lagging replicas from the ISR. Call several times per `replica.lag.time.max.ms`.
+    pub fn on_tick(&mut self, log_end: i64, status: impl Fn(i32) -> Option<BrokerStatus>, now: Duration) -> Effects {
+        for (id, follower) in &mut self.followers {
+            let waited_for =
+                follower.is_eligible(status(*id)) && follower.keeps_up(log_end, self.max_lag / JOIN_LAG_DIVISOR, now);
+            follower.joining &= waited_for;
+        }
+        let lags = |id: &i32| {
+            let follower = self.followers.get(id);
+            follower.is_some_and(|follower| !follower.keeps_up(log_end, self.max_lag, now))
+        };
+        let (mut removed, mut remaining): (Vec<i32>, Vec<i32>) = self.isr.committed().iter().partition(|id| lags(id));
+        let straggler = self.find_straggler(&remaining, now);
+        let others_can_lead =
+            |straggler: &i32| remaining.iter().all(|id| id == straggler || self.may_lead(*id, status(*id)));
+        if let Some(straggler) = straggler.filter(others_can_lead) {
+            removed.extend(remaining.extract_if(.., |id| *id == straggler));
+        }
+        let proposal = (!removed.is_empty() && !self.isr.is_pending()).then(|| self.propose(&remaining, None));
+        Effects { high_watermark: self.advance(), proposal }
+    }
+
+    /// Returns the ISR member that has trailed all others for too long, if enough others would remain.
+    fn find_straggler(&mut self, in_sync: &[i32], now: Duration) -> Option<i32> {
+        let mut ends: Vec<(i64, i32)> = in_sync.iter().map(|id| (self.synced(*id), *id)).collect();
+        ends.sort_unstable();
+        let [(end, node), (target_offset, _), ..] = ends[..] else {
+            self.straggler = None;
+            return None;
+        };
+        let alone = end < target_offset && ends.len() > self.needed_in_sync();
+        match self.straggler.filter(|straggler| alone && straggler.node == node && straggler.target_offset > end) {
+            Some(straggler) => {
+                (now.saturating_sub(straggler.since) >= self.max_lag / STRAGGLER_LAG_DIVISOR).then_some(node)
+            }
+            None => {
+                self.straggler = alone.then_some(Straggler { node, target_offset, since: now });
+                None
+            }
+        }
+    }
+
+    /// Returns a replica's known durable end offset.
+    fn synced(&self, id: i32) -> i64 {
+        if id == self.node {
+            return self.durable_end;
+        }
+        self.followers.get(&id).and_then(|follower| follower.end).unwrap_or(-1)
+    }
+
+    /// Returns whether a replica is eligible to lead, as far as this node knows.
+    fn may_lead(&self, id: i32, status: Option<BrokerStatus>) -> bool {
+        id == self.node || self.followers.get(&id).is_some_and(|follower| follower.is_eligible(status))
+    }
+
+    fn propose(&mut self, isr: &[i32], added: Option<i32>) -> IsrProposal {
+        let epoch = |id: &i32| self.followers.get(id).map_or(UNKNOWN_EPOCH, |follower| follower.broker_epoch);
+        let isr = isr.iter().map(|id| (*id, epoch(id))).collect();
+        self.isr.propose(self.epoch, Pending { isr, added, attempt: 1 })
+    }
+
+    /// Handles the controller's response to a proposal, or its timeout.
+    pub fn on_isr_response(&mut self, sent: &IsrProposal, response: IsrResponse) -> Effects {
+        if sent.leader_epoch != self.epoch {
+            return Effects::default();
+        }
+        let proposal = self.isr.on_response(self.epoch, sent, response);
+        for (id, follower) in &mut self.followers {
+            follower.joining &= !self.isr.contains(*id);
+        }
+        Effects { high_watermark: self.advance(), proposal }
+    }
+
+    fn advance(&mut self) -> Option<i64> {
+        if self.isr.committed().len() < self.needed_in_sync() {
+            return None;
+        }
+        let counts = |id: &i32, follower: &Follower| follower.joining || self.isr.may_contain(*id);
+        let counted = self.followers.iter().filter(|(id, follower)| counts(id, follower));
+        let end = counted.map(|(_, follower)| follower.end.unwrap_or(-1)).fold(self.durable_end, i64::min);
+        (end > self.high_watermark).then(|| {
+            self.high_watermark = end;
+            end
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,70 @@
+//! Followers that decline records, because their disk is full or has stalled.
+//!
+//! Such a follower fetches with a limit of 0 bytes. It still learns the high watermark and the log start offset, which
+//! lets it delete records. It cannot join the ISR, and leaves it at once if `min.insync.replicas` others remain.
+//!
+//! A follower that cannot sync its log must acknowledge nothing, so it declines with the offset -1.
+
+use super::{Effects, IsrProposal, Leader};
+
+impl Leader {
+    /// Records whether the fetch that is handled next declines records.
+    pub(crate) fn set_declines(&mut self, node: i32, declines: bool) {
+        if let Some(follower) = self.followers.get_mut(&node) {
+            follower.declines = declines;
+        }
+    }
+
+    /// Handles a fetch that declines records and has no position.
+    pub fn on_stalled_follower(&mut self, node: i32) -> Effects {
+        self.set_declines(node, true);
+        Effects { high_watermark: None, proposal: self.remove_declining(node) }
+    }
+
+    /// Proposes an ISR without the declining followers, if `node` is one of them and enough replicas remain.
+    pub(super) fn remove_declining(&mut self, node: i32) -> Option<IsrProposal> {
+        let declines = |id: &i32| self.followers.get(id).is_some_and(|follower| follower.declines);
+        if !declines(&node) || !self.isr.contains(node) || self.isr.is_pending() {
+            return None;
+        }
+        let remaining: Vec<i32> = self.isr.committed().iter().copied().filter(|id| !declines(id)).collect();
+        (remaining.len() >= self.needed_in_sync()).then(|| self.propose(&remaining, None))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::super::{BrokerStatus, FollowerFetch, LeaderStart, Replicas};
+    use super::*;
+
+    fn leader(isr: &[i32]) -> Leader {
+        let max_lag = Duration::from_secs(30);
+        let start =
+            LeaderStart { node: 1, epoch: 1, log_end: 9, durable_end: 9, high_watermark: 9, min_insync: 2, max_lag };
+        Leader::new(start, Replicas { partition_epoch: 0, replicas: &[1, 2, 3], isr }, Duration::ZERO).0
+    }
+
+    /// Returns the ISR that the leader proposes after a fetch at its log end.
+    fn fetch(leader: &mut Leader, node: i32, declines: bool) -> Option<Vec<i32>> {
+        leader.set_declines(node, declines);
+        let fetch = FollowerFetch { node, broker_epoch: 5, offset: 9, log_start: 0 };
+        let effects = leader.on_fetch(fetch, 9, Some(BrokerStatus { epoch: 5, may_join: true }), Duration::ZERO);
+        effects.unwrap().proposal.map(|proposal| proposal.isr.iter().map(|(id, _)| *id).collect())
+    }
+
+    #[test]
+    fn a_declining_follower_leaves_the_isr_only_if_enough_replicas_remain() {
+        assert_eq!(fetch(&mut leader(&[1, 2, 3]), 3, false), None);
+        assert_eq!(fetch(&mut leader(&[1, 2, 3]), 3, true), Some(vec![1, 2]));
+        assert_eq!(fetch(&mut leader(&[1, 3]), 3, true), None);
+    }
+
+    #[test]
+    fn a_follower_that_has_every_record_joins_only_once_it_takes_more() {
+        let mut leader = leader(&[1, 2]);
+        assert_eq!(fetch(&mut leader, 3, true), None);
+        assert_eq!(fetch(&mut leader, 3, false), Some(vec![1, 2, 3]));
+    }
+}

@@ -1,0 +1,122 @@
+//! Backup: the operations of `goatq backup`, as JSON. Those that hold credentials have no `Debug`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use goatq_controller::decide::backups::RecordBackup;
+use goatq_controller::image::{Acl, ConfigKind, ConfigResource};
+use goatq_protocol::Uuid;
+use goatq_protocol::wire::Message;
+use serde::{Deserialize, Serialize};
+
+use super::mirror::MirrorResponse;
+use super::restore::{Append, BeginRestore, TopicDescription};
+
+/// The private version of Envelope.
+pub const VERSION: i16 = 10_008;
+
+#[derive(Clone, Message)]
+#[message(key = Envelope, versions = "10008", flexible = "10008+")]
+pub struct BackupRequest {
+    /// A [`BackupCall`].
+    pub json: Bytes,
+    /// The batches of [`BackupCall::Append`].
+    pub records: Bytes,
+}
+
+#[derive(Clone, Message)]
+#[message(key = Envelope, versions = "10008", flexible = "10008+")]
+pub struct BackupResponse {
+    pub outcome: MirrorResponse,
+    /// The batches of [`BackupCall::ReadHeld`].
+    #[field(tag = 0)]
+    pub records: Bytes,
+}
+
+/// Partition indexes by topic id.
+pub type HeldPartitions = BTreeMap<Uuid, BTreeSet<i32>>;
+
+/// An operation. Repeating one is harmless.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum BackupCall {
+    /// Keeps this broker from starting a compaction for a few seconds. Returns its wall-clock time.
+    PauseCompaction,
+    /// Holds this broker's replicas of these partitions, or of all, and releases the rest. Returns its wall-clock time.
+    Hold { backup: Uuid, partitions: Option<HeldPartitions> },
+    /// Returns whether the leader holds the offset, and the batches from it on.
+    ReadHeld(ReadHeld),
+    /// Returns when this broker last began to compact the partition, if it has since it started.
+    LastCompaction { topic_id: Uuid, partition: i32 },
+    /// Fails until this broker has completed every transaction that it decides by that time. Returns [`Settled`].
+    Settle { time_ms: i64 },
+    /// Returns a [`ClusterDescription`], once the metadata is applied up to the index.
+    Describe { applied_index: i64 },
+    /// Returns the announced time of each series of backups, or nothing below format level 3.
+    Series { applied_index: i64 },
+    /// Returns nothing.
+    Record(RecordBackup),
+    /// Returns the [`Settings::access_changes`] that [`Self::Finish`] would make.
+    PreviewAccess(Settings),
+    /// Creates read-only topics. Returns [`super::restore::Begun`].
+    Begin(BeginRestore),
+    /// Returns the partition's end offset, once it is committed.
+    Append(Append),
+    /// Adds the settings and makes the topics writable, in leader epochs above the given ones. Returns warnings.
+    Finish { name: String, topics: Vec<(Uuid, Vec<i32>)>, settings: Settings },
+}
+
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub struct ReadHeld {
+    pub backup: Uuid,
+    pub topic_id: Uuid,
+    pub partition: i32,
+    pub offset: i64,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Settled {
+    /// The partitions of `__transaction_state` that this broker coordinates.
+    pub shards: Vec<i32>,
+    pub shard_count: usize,
+    pub applied_index: i64,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct ClusterDescription {
+    /// The users' topics and `__consumer_offsets`.
+    pub topics: Vec<TopicDescription>,
+    /// The defaults that decide which records a topic accepts and keeps.
+    pub topic_defaults: BTreeMap<String, String>,
+    pub settings: Settings,
+    /// The topics of unfinished restores, which `topics` lacks.
+    #[serde(default)]
+    pub restoring: Vec<String>,
+    /// The locations of earlier backups, each with the time of a complete one.
+    #[serde(default)]
+    pub last_backups: Vec<(String, i64)>,
+}
+
+/// The metadata that belongs to no topic or single broker. Manifests store it in this form.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct Settings {
+    /// Includes SCRAM credentials and quotas.
+    pub configs: Vec<(ConfigResource, BTreeMap<String, String>)>,
+    pub acls: Vec<Acl>,
+}
+
+impl Settings {
+    pub fn users(&self) -> usize {
+        self.configs.iter().filter(|(resource, _)| resource.kind == ConfigKind::ScramUser).count()
+    }
+
+    /// Describes each user, quota and ACL, without a secret.
+    pub fn access_changes(&self) -> Vec<String> {
+        let configs = self.configs.iter().filter_map(|(resource, values)| match resource.kind {
+            ConfigKind::ScramUser => Some(format!("create user {}", resource.name)),
+            ConfigKind::ClientQuota => Some(format!("set quota {}: {values:?}", resource.name)),
+            _ => None,
+        });
+        configs.chain(self.acls.iter().map(|acl| format!("create ACL: {acl}"))).collect()
+    }
+}

@@ -1,0 +1,84 @@
+//! goatQ's own requests, for operations that Kafka has no API for.
+//!
+//! Each one is a version of Envelope (key 58), from 10000 on. ApiVersions does not list them, and Kafka's brokers do not
+//! serve them. Each has a module here, a handler in the API table and a row in `docs/reference/private-requests.md`.
+//!
+//! This crate is internal to `goatq-broker`. Its items change between releases.
+
+#![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
+
+pub mod backup;
+pub mod describe_activity;
+pub mod describe_queues;
+pub mod describe_tiering;
+pub mod fetch_ahead;
+pub mod forward;
+pub mod list_share_partitions;
+pub mod mirror;
+pub mod queue_state;
+pub mod restore;
+pub mod tiered_store;
+pub mod undelete;
+pub mod write_dead_letters;
+
+macro_rules! private_apis {
+    ($($name:ident => $module:ident;)*) => {
+        /// A private request.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub enum PrivateApi {
+            $($name,)*
+        }
+
+        impl PrivateApi {
+            const ALL: &[(i16, Self)] = &[$(($module::VERSION, Self::$name),)*];
+        }
+    };
+}
+
+private_apis! {
+    Mirror => mirror;
+    Forward => forward;
+    DescribeActivity => describe_activity;
+    Undelete => undelete;
+    DescribeQueues => describe_queues;
+    QueueState => queue_state;
+    WriteDeadLetters => write_dead_letters;
+    DescribeTiering => describe_tiering;
+    Backup => backup;
+    FetchAhead => fetch_ahead;
+    ListSharePartitions => list_share_partitions;
+    TieredStore => tiered_store;
+}
+
+impl PrivateApi {
+    /// Returns the request that this version of Envelope carries.
+    pub fn from_version(version: i16) -> Option<Self> {
+        Self::ALL.iter().find(|(known, _)| *known == version).map(|(_, api)| *api)
+    }
+
+    /// Returns whether brokers send it to each other. Forward counts against the quotas of the user that it names.
+    pub fn is_inter_broker(self) -> bool {
+        use PrivateApi::{FetchAhead, Forward, ListSharePartitions, Mirror, QueueState, WriteDeadLetters};
+        matches!(self, FetchAhead | Forward | ListSharePartitions | Mirror | QueueState | WriteDeadLetters)
+    }
+
+    /// Returns whether it reads or writes the partitions that the broker believes it leads.
+    pub fn acts_on_partitions(self) -> bool {
+        matches!(self, Self::Backup | Self::FetchAhead | Self::QueueState | Self::WriteDeadLetters)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn versions_are_unique_and_documented() {
+        assert!(PrivateApi::ALL.is_sorted_by(|a, b| a.0 < b.0));
+        let page = include_str!("../../../../docs/reference/private-requests.md");
+        let rows = page.lines().filter(|line| line.starts_with("| 10"));
+        let documented: Vec<_> = rows.map(|row| row.split('|').skip(1).take(2).collect::<String>()).collect();
+        let defined: Vec<_> = PrivateApi::ALL.iter().map(|(version, api)| format!(" {version}  {api:?} ")).collect();
+        assert_eq!(documented, defined);
+    }
+}

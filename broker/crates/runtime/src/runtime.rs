@@ -1,0 +1,10 @@
+//! Threads, time, memory budgets and other building blocks that depend on no other part of the broker.
+
+pub mod backoff;
+pub mod budget;
+pub mod clock;
+pub mod purgatory;
+pub mod re2;
+pub mod script_args;
+pub mod threads;
+pub mod throttle;

@@ -1,0 +1,60 @@
+//! The broker's only source of time.
+//!
+//! Timeouts, leases and rate limits use [`Clock::monotonic`]. [`Clock::wall_ms`] is only for record timestamps,
+//! retention and the due and expiry times of queues. Tests and the simulator inject their own clock.
+
+pub mod checked;
+
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+/// A source of time, shared by all parts of a node.
+pub trait Clock: Send + Sync + 'static {
+    /// Returns the time since an arbitrary origin. Never goes backwards, even if the system time is changed.
+    fn monotonic(&self) -> Duration;
+
+    /// Milliseconds since 1970-01-01 UTC; may jump in both directions.
+    fn wall_ms(&self) -> i64;
+
+    /// Returns the wall time if it may decide that data is old enough to delete. On a node in a cluster, that requires
+    /// that most other nodes' clocks agree.
+    fn deletion_ms(&self) -> Option<i64> {
+        Some(self.wall_ms())
+    }
+
+    /// Returns false on a node that has started and has yet to compare its clock with the others'.
+    fn is_compared(&self) -> bool {
+        true
+    }
+}
+
+/// The machine's clocks.
+#[derive(Debug, Clone, Copy)]
+pub struct SystemClock {
+    start: Instant,
+}
+
+impl SystemClock {
+    /// Creates a clock whose monotonic time starts now.
+    #[expect(clippy::disallowed_methods, reason = "this is the wrapper that the lint directs other code to use")]
+    pub fn new() -> Self {
+        Self { start: Instant::now() }
+    }
+}
+
+impl Default for SystemClock {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl Clock for SystemClock {
+    fn monotonic(&self) -> Duration {
+        self.start.elapsed()
+    }
+
+    #[expect(clippy::disallowed_methods, reason = "this is the wrapper that the lint directs other code to use")]
+    fn wall_ms(&self) -> i64 {
+        let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
+    }
+}

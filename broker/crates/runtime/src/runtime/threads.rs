@@ -1,0 +1,15 @@
+//! Threads and scheduling.
+//!
+//! - [`workers`]: the network threads that serve connections.
+//! - `activity`: what a network thread is doing, for batching.
+//! - `commit`: the group commit threads.
+//! - `tuning`: optional delays and rate limits.
+//! - [`offload`]: blocking work.
+
+pub mod activity;
+pub mod background;
+pub mod commit;
+pub mod offload;
+pub mod sockets;
+pub mod tuning;
+pub mod workers;

@@ -1,0 +1,63 @@
+//! A runtime for bulk work that must delay neither connections nor group commit.
+
+use std::io;
+
+use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::sync::oneshot;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+/// Starts a thread that runs until `cancel`, and returns its runtime.
+pub fn start_thread(name: &str, cancel: CancellationToken) -> io::Result<Handle> {
+    let runtime = Builder::new_current_thread().enable_all().thread_name(name).build()?;
+    let handle = runtime.handle().clone();
+    // The runtime follows once the thread exists: a failed spawn would drop it, which panics in async code.
+    let (sender, receiver) = oneshot::channel::<Runtime>();
+    let run = move || receiver.blocking_recv().map(|runtime| runtime.block_on(cancel.cancelled()));
+    let spawned = std::thread::Builder::new().name(name.to_owned()).spawn(run);
+    if let Err(runtime) = sender.send(runtime) {
+        runtime.shutdown_background();
+    }
+    spawned.map(|_| handle)
+}
+
+/// Runs tasks until the node stops.
+#[derive(Debug, Clone)]
+pub struct Background {
+    handle: Handle,
+    tracker: TaskTracker,
+    cancel: CancellationToken,
+}
+
+impl Background {
+    /// Uses the caller's runtime.
+    pub fn current(tracker: TaskTracker, cancel: CancellationToken) -> Self {
+        Self { handle: Handle::current(), tracker, cancel }
+    }
+
+    /// Moves later tasks to a thread of their own, if the process can start one.
+    pub fn on_thread(mut self, name: &str) -> Self {
+        match start_thread(name, self.cancel.clone()) {
+            Ok(handle) => self.handle = handle,
+            Err(error) => tracing::warn!(name, %error, "cannot start a thread; its tasks run on the main thread"),
+        }
+        self
+    }
+
+    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.tracker.spawn_on(self.cancel.clone().run_until_cancelled_owned(task), &self.handle);
+    }
+
+    /// Starts a task and returns a future of its result, which never completes if the node stops first.
+    pub fn run<F>(&self, task: F) -> impl Future<Output = F::Output> + Send + use<F>
+    where
+        F: Future<Output: Send> + Send + 'static,
+    {
+        let (sender, receiver) = oneshot::channel();
+        self.spawn(async move { drop(sender.send(task.await)) });
+        async move {
+            let Ok(result) = receiver.await else { return std::future::pending().await };
+            result
+        }
+    }
+}

@@ -1,0 +1,38 @@
+//! The settings that trade latency for CPU time or disk operations. All are off by default.
+
+use std::num::NonZeroU64;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+/// The current values, shared by all threads of a node. Zero turns a setting off.
+#[derive(Debug, Default)]
+pub struct Tuning {
+    /// `network.thread.linger.us`.
+    pub linger_us: AtomicU64,
+    /// `log.group.commit.interval.us`.
+    pub commit_interval_us: AtomicU64,
+    /// `fetch.catchup.max.bytes.per.second`.
+    pub catch_up_rate: AtomicU64,
+}
+
+impl Tuning {
+    pub(super) fn linger(&self) -> Duration {
+        Duration::from_micros(self.linger_us.load(Ordering::Relaxed))
+    }
+
+    pub(super) fn commit_interval(&self) -> Duration {
+        Duration::from_micros(self.commit_interval_us.load(Ordering::Relaxed))
+    }
+
+    pub fn catch_up_rate(&self) -> Option<NonZeroU64> {
+        NonZeroU64::new(self.catch_up_rate.load(Ordering::Relaxed))
+    }
+}
+
+/// Blocks the thread for a configured delay.
+pub(super) fn sleep(delay: Duration) {
+    if !delay.is_zero() {
+        #[expect(clippy::disallowed_methods, reason = "tokio's timers only have millisecond resolution")]
+        std::thread::sleep(delay);
+    }
+}

@@ -1,0 +1,57 @@
+//! Translates between logger names and log targets.
+//!
+//! A log statement's target is its module path, which starts with the name of its crate. Operators see and set logger
+//! names instead. These start with `goatq_broker`, and stay the same when a module moves to another crate.
+
+/// The logger of each module outside `goatq-broker`.
+const LOGGERS: &[(&str, &str)] = &[
+    ("goatq_admin::admin", "goatq_broker::admin"),
+    ("goatq_admin::commands", "goatq_broker::cli"),
+    ("goatq_api", "goatq_broker::api"),
+    ("goatq_auth", "goatq_broker::security"),
+    ("goatq_cluster::cluster", "goatq_broker::cluster"),
+    ("goatq_cluster::replica", "goatq_broker::replica"),
+    ("goatq_config", "goatq_broker::config"),
+    ("goatq_coordinator", "goatq_broker::coordinator"),
+    ("goatq_net", "goatq_broker::net"),
+    ("goatq_node::coordinators", "goatq_broker::coordinator"),
+    ("goatq_node::mirror", "goatq_broker::mirror"),
+    ("goatq_node::node", "goatq_broker::node"),
+    ("goatq_node::share", "goatq_broker::share"),
+    ("goatq_objects", "goatq_broker::objects"),
+    ("goatq_partition::fetch", "goatq_broker::fetch"),
+    ("goatq_partition::partition", "goatq_broker::partition"),
+    ("goatq_partition::remote", "goatq_broker::remote"),
+    ("goatq_partition::replication", "goatq_broker::replication"),
+    ("goatq_rpc", "goatq_broker::rpc"),
+    ("goatq_runtime::runtime", "goatq_broker::runtime"),
+    ("goatq_runtime::telemetry", "goatq_broker::telemetry"),
+];
+
+/// Replaces the leading modules `from` of a path by `to`.
+fn rebase(path: &str, from: &str, to: &str) -> Option<String> {
+    let rest = path.strip_prefix(from).filter(|rest| rest.is_empty() || rest.starts_with("::"))?;
+    Some(format!("{to}{rest}"))
+}
+
+/// Returns the logger name of a target.
+pub fn logger_of(target: &str) -> String {
+    LOGGERS.iter().find_map(|(module, logger)| rebase(target, module, logger)).unwrap_or_else(|| target.to_owned())
+}
+
+/// Extends filter directives such as `info,goatq_broker::net=debug` to the targets of the loggers that they name.
+pub fn with_targets(directives: &str) -> String {
+    let mut named: Vec<_> =
+        directives.split(',').map(|it| it.split_at(it.find(['=', '[']).unwrap_or(it.len()))).collect();
+    // Of two directives for one target the later applies, and that must be the one with the longer name.
+    named.sort_by_key(|(name, _)| name.len());
+    let mut extended = directives.to_owned();
+    for (name, rest) in named.into_iter().filter(|(name, _)| !name.is_empty()) {
+        for (module, logger) in LOGGERS {
+            let target =
+                if logger.starts_with(name) { Some((*module).to_owned()) } else { rebase(name, logger, module) };
+            extended.extend(target.map(|target| format!(",{target}{rest}")));
+        }
+    }
+    extended
+}

@@ -1,0 +1,9 @@
+//! Tests of the inner crates that need a whole node in the same process.
+
+mod clocks;
+mod directories;
+mod fetcher;
+mod moves;
+mod purge;
+mod reconcile;
+mod status;

@@ -1,0 +1,34 @@
+//! What `goatq cluster status` reports about a running node.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use goatq_admin::commands::cluster::status::problems;
+use goatq_admin::commands::connect::ClientArgs;
+use goatq_storage::io::sim::SimDisk;
+use tokio::time::timeout;
+
+use crate::server::assembly::testing::started;
+
+#[tokio::test]
+async fn status_and_health_report_a_full_disk_until_space_is_freed() {
+    let disk = SimDisk::new(1);
+    let settings = [("node.id", "1"), ("log.dirs", "/data"), ("listeners", "PLAINTEXT://127.0.0.1:0")];
+    let node = started(&settings, Arc::new(disk.clone())).await;
+    let admin = ClientArgs::local(node.addresses()["PLAINTEXT"].port()).connect().await.unwrap();
+    for (capacity, expected) in [(disk.used() + (64 << 10), 1), (1 << 40, 0)] {
+        disk.set_capacity(capacity);
+        let noticed = async {
+            while node.health().problems().len() != expected {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        };
+        timeout(Duration::from_secs(60), noticed).await.unwrap();
+        let survey = admin.survey().await.unwrap();
+        for problems in [node.health().problems(), problems(&admin, &survey).await] {
+            assert_eq!(problems.len(), expected, "{problems:?}");
+            assert!(problems.iter().all(|text| text.contains("disk full") && text.contains("/data")), "{problems:?}");
+        }
+    }
+    node.shutdown().await;
+}

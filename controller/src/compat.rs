@@ -1,0 +1,109 @@
+//! Method names of earlier releases, kept so that programs written against them still compile.
+
+use std::time::Duration;
+
+use crate::balance::BalanceSettings;
+use crate::balance::schedule::{BalanceSchedule, DueWork};
+use crate::decide::directories::ReportDirectories;
+use crate::decide::losses::ShortReplica;
+use crate::election::{Change, Reassigned, RestartState};
+use crate::image::{BrokerImage, MetadataImage, PartitionImage};
+use crate::liveness::{BrokerHeartbeat, BrokerSessions, LostNodes};
+use crate::planted::Planted;
+use crate::raft::network::LeaderCall;
+
+#[doc(hidden)]
+impl BalanceSchedule {
+    pub fn look(&mut self, image: &MetadataImage, settings: &BalanceSettings, now: Duration) -> DueWork {
+        self.poll(image, settings, now)
+    }
+
+    pub fn wake(&self, settings: &BalanceSettings, now: Duration) -> Duration {
+        self.next_wakeup(settings, now)
+    }
+
+    pub const PACE: Duration = Self::ACTIVE_INTERVAL;
+}
+
+#[doc(hidden)]
+impl ReportDirectories {
+    pub fn is_news(&self, broker: &BrokerImage) -> bool {
+        self.differs_from(broker)
+    }
+}
+
+#[doc(hidden)]
+impl ShortReplica {
+    pub fn returning(&self) -> RestartState {
+        self.restart_state()
+    }
+}
+
+#[doc(hidden)]
+impl Reassigned {
+    pub fn back(partition: &PartitionImage) -> Self {
+        Self::cancelled(partition)
+    }
+}
+
+#[doc(hidden)]
+impl<'a> Change<'a> {
+    pub fn gone(self, replica: i32, alive: impl Fn(i32) -> bool) -> Self {
+        self.offline(replica, alive)
+    }
+
+    pub fn leads_anew(&self) -> bool {
+        self.bumps_leader_epoch()
+    }
+}
+
+#[doc(hidden)]
+impl BrokerHeartbeat {
+    pub fn directories_news(&self, broker: &BrokerImage) -> Option<ReportDirectories> {
+        self.directory_changes(broker)
+    }
+}
+
+#[doc(hidden)]
+impl BrokerSessions {
+    pub fn heard(&mut self, id: i32, epoch: i64, applied: i64, now: Duration) {
+        self.record_heartbeat(id, epoch, applied, now)
+    }
+
+    pub fn gave_up(&mut self, (id, epoch): (i32, i64), index: i64, local_applied: i64) -> Result<(), Vec<i32>> {
+        self.check_handover((id, epoch), index, local_applied)
+    }
+
+    pub fn next_end(&self) -> Option<Duration> {
+        self.next_expiry()
+    }
+}
+
+#[doc(hidden)]
+impl LostNodes {
+    pub fn heard(&mut self, id: i32) {
+        self.record_contact(id)
+    }
+
+    pub fn unheard(&self) -> impl Iterator<Item = i32> + '_ {
+        self.suspected()
+    }
+}
+
+#[doc(hidden)]
+impl Planted {
+    pub fn cuts_to_high_watermark(self) -> bool {
+        self.truncates_to_high_watermark()
+    }
+
+    pub fn obeys_the_deposed(self) -> bool {
+        self.accepts_stale_controller()
+    }
+}
+
+#[doc(hidden)]
+impl LeaderCall {
+    pub fn is_of_life(&self) -> bool {
+        self.is_heartbeat()
+    }
+}
