@@ -6,6 +6,7 @@ from collections import Counter
 from concurrent.futures import wait
 from pathlib import Path
 
+import pytest
 from confluent_kafka.admin import (
     AdminClient,
     AlterConfigOpType,
@@ -125,7 +126,8 @@ class Cluster:
         for change in created, UserScramCredentialDeletion("ada", mechanism):
             self.admin.alter_user_scram_credentials([change])["ada"].result()
         earlier = [snapshots(node) for node in self.nodes]
-        for _ in range(2 * SNAPSHOT_INTERVAL // WRITERS):
+        # A busy controller batches the changes of a round into one entry.
+        for _ in range(2 * SNAPSHOT_INTERVAL):
             if all(snapshots(node) - known for node, known in zip(self.nodes, earlier)):
                 return
             self.append_metadata_entries()
@@ -178,6 +180,7 @@ def upgrade_and_raise(cluster: Cluster, load: Load) -> None:
     load.wait_for_progress()
 
 
+@pytest.mark.timeout(3600)
 def test_rolling_upgrade(folder: Path) -> None:
     cluster, load = Cluster(folder, goatq_binary("GOATQ_OLD"), goatq_binary()), None
     try:

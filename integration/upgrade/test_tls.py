@@ -212,6 +212,7 @@ def secured(folder: Path, size: int) -> Iterator[Cluster]:
             node.kill()
 
 
+@pytest.mark.timeout(1800)
 def test_move_to_mutual_tls_and_rotation(folder: Path) -> None:
     with secured(folder, VOTERS + 1) as cluster:
         new = Authority(folder / "second")
