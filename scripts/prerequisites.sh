@@ -57,9 +57,9 @@ require_fault_tools() {
   require iptables ip:iproute2 unshare:util-linux losetup:mount mkfs.ext4:e2fsprogs mkfs.xfs:xfsprogs
 }
 
-# install_prebuilt PREFIX PACKAGE: installs a conda-forge package. Returns non-zero if the caller must build it instead.
+# install_prebuilt PREFIX PACKAGE...: installs from conda-forge. Returns non-zero if the caller must build instead.
 install_prebuilt() {
-  has micromamba && micromamba create --yes --quiet --prefix "$1" --override-channels --channel conda-forge "$2" >&2
+  has micromamba && micromamba create --yes --quiet --prefix "$1" --override-channels --channel conda-forge "${@:2}" >&2
 }
 
 require_java() { require javac:default-jdk-headless mvn:maven; }

@@ -1,201 +1,227 @@
-"""Installs, scales and upgrades releases under load. Each pod's log is in pytest's temporary directory."""
+"""Installs, rolls, scales and upgrades releases under load, in the cluster that `testbed.cluster` starts."""
 
-import itertools
 import json
 import os
+import socket
 import ssl
-from contextlib import ExitStack
+from collections.abc import Iterator
+from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic
+from confluent_kafka.admin import AdminClient, ClusterMetadata, ConfigResource, NewTopic
 
-from testbed import CHART, VALUES, CommandError, run, wait_until
-from testbed.containers import build_image
-from testbed.control_plane import HOST_IP, ControlPlane
+from testbed import CHART, GUEST_IP, VALUES, CommandError, Object, registry, run, wait_until
 from testbed.load import TOPIC, Load
-from testbed.nodes import Nodes
+from testbed.quorum import QuorumProbe
 from testbed.release import Release
 
-OLD_CHART = Path(os.environ["OLD_CHART"])
-FEW_PARTITIONS = r"--set=config.offsets\.topic\.num\.partitions=5"
-NAMESPACES = (f"test-{number}" for number in itertools.count())
+GUEST_VALUES = CHART / "tests/guest/values"
+SLOW = f"--values={GUEST_VALUES}/slow.yaml"
+PRODUCTION = (
+    f"--values={CHART}/values-production.yaml",
+    f"--values={GUEST_VALUES}/scaled-down.yaml",
+    f"--values={GUEST_VALUES}/provisioned.yaml",
+    SLOW,
+)
+# Shortens the rolls whose acknowledgement delay is not a target.
+NO_DNS_WAIT = "rollingRestart.dnsCacheSeconds=0"
+# Shortens the Job that runs after each upgrade.
+PROVISIONED = "provisioning.enabled=false"
+# A quorum that waits for DNS caches to expire is away for longer than this, in seconds.
+LONGEST_QUORUM_GAP = 25
 
 
-@pytest.fixture(scope="session")
-def nodes(tmp_path_factory):
-    work = tmp_path_factory.mktemp("kubernetes")
-    print(f"logs are in {work}")
-    binaries = {"goatq:0.3.0": os.environ["GOATQ"], "goatq:a26beba": os.environ["GOATQ_OLD"]}
-    with ExitStack() as cleanup:
-        yield Nodes(
-            ControlPlane(work, cleanup), {name: build_image(work, name, path) for name, path in binaries.items()}
-        )
+def metadata(client: Object) -> ClusterMetadata:
+    return AdminClient(client).list_topics(timeout=120)
 
 
-@pytest.fixture
-def release(nodes):
-    release = Release(nodes, next(NAMESPACES))
-    yield release
-    release.stop()
-
-
-def metadata(client):
-    return AdminClient(client).list_topics(timeout=60)
-
-
-def create_topic(client):
+def create_topic(client: Object) -> None:
     admin = AdminClient(client)
-    admin.create_topics([NewTopic(TOPIC, 6)])[TOPIC].result()
+    admin.create_topics([NewTopic(TOPIC, 3)], request_timeout=120)[TOPIC].result()
 
 
-def topic_config(client, key):
+def topic_config(client: Object, key: str) -> str:
     admin, topic = AdminClient(client), ConfigResource("topic", TOPIC)
-    return admin.describe_configs([topic])[topic].result()[key].value
+    return str(admin.describe_configs([topic])[topic].result()[key].value)
 
 
-def wait_for_replicas_on(client, brokers):
-    def is_spread():
-        partitions = metadata(client).topics[TOPIC].partitions.values()
+def wait_for_replicas_on(client: Object, brokers: set[int]) -> None:
+    admin = AdminClient(client)
+
+    def is_spread() -> bool:
+        partitions = admin.list_topics(TOPIC, timeout=120).topics[TOPIC].partitions.values()
         in_sync = all(len(partition.isrs) == len(partition.replicas) == 3 for partition in partitions)
         return in_sync and {broker for partition in partitions for broker in partition.replicas} == brokers
 
-    wait_until(f"three replicas of each partition are in sync on {brokers}", is_spread)
+    wait_until(f"three replicas of each partition are in sync on {brokers}", is_spread, interval=2)
 
 
-def test_secure_cluster_grows_shrinks_and_rolls(release):
-    wait_until("the service account exists", lambda: release.kubectl("get", "serviceaccount/default"))
-    with pytest.raises(CommandError, match="violates PodSecurity"):
-        release.kubectl("run", "unrestricted", "--image=goatq:0.3.0", "--dry-run=server")
+def status(release: Release) -> Object:
+    return dict(json.loads(release.goatq("cluster status --json --wait=1m")))
+
+
+def roll(release: Release, client: Object, *settings: str) -> None:
+    """Upgrades a release whose pools have three pods. Every pod must be replaced while the quorum keeps committing."""
+    before, history = release.pods.existing(), release.pods.availability
+    start = len(history)
+    with QuorumProbe(client, list(metadata(client).brokers)) as quorum:
+        release.upgrade(*settings)
+    print(f"the quorum committed {len(quorum.commits) - 2} probes, at most {quorum.longest_gap():.1f} s apart")
+    assert not release.pods.uids() & {pod.uid for pod in before.values()}
+    for pool in {pod.pool for pod in before.values()}:
+        assert min(available[pool] for available in history[start:]) == 2, f"two pods of {pool} were not ready"
+    assert quorum.longest_gap() < LONGEST_QUORUM_GAP
+
+
+@dataclass
+class Production:
+    release: Release
+    admin: Object
+    load: Load
+
+
+@pytest.fixture(scope="class")
+def production() -> Iterator[Production]:
+    """Three dedicated controllers and three brokers with TLS, SCRAM and ACLs. A provisioned user writes and reads."""
     password = 'a "quoted", $(ODD) \\ password'
-    secret = {"metadata": {"name": "billing-login"}, "stringData": {"password": password}}
-    release.api.request("POST", f"/api/v1/namespaces/{release.namespace}/secrets", secret)
-    release.install("-f", VALUES / "secure.yaml")
-    admin, billing = release.login("admin"), release.login("billing", password)
-    assert set(metadata(admin).topics) == {TOPIC, "private"}
-    assert set(metadata(billing).topics) == {TOPIC}
-    assert topic_config(admin, "min.insync.replicas") == "2"
-    assert topic_config(admin, "retention.ms") == "86400000"
-    with pytest.raises(CommandError, match="(?i)authentication"):
-        release.goatq("topic list -X sasl.password=wrong")
-    load = Load(billing)
-    load.checkpoint("install with TLS and SCRAM")
-
-    first = release.running()
-    release.upgrade("broker.replicaCount=2")
-    wait_for_replicas_on(admin, {0, 1, 2, 100, 101})
-    load.checkpoint("grow to 5")
-
-    release.upgrade("broker.replicaCount=1")
-    assert all(101 not in partition.replicas for partition in metadata(admin).topics[TOPIC].partitions.values())
-    assert {node["id"] for node in json.loads(release.goatq("cluster status --json"))["nodes"]} == {0, 1, 2, 100}
-    wait_for_replicas_on(admin, {0, 1, 2, 100})
-    load.checkpoint("shrink to 4")
-
-    address = (HOST_IP, 30000)
-    certificate = ssl.get_server_certificate(address)
-    release.upgrade(f"tls.autoGenerated.extraSans={{{HOST_IP},kafka.example}}")
-    wait_until("the node serves the new certificate", lambda: ssl.get_server_certificate(address) != certificate)
-    before = release.running()
-    assert first.items() <= before.items(), "scaling or a new certificate restarted a controller"
-
-    release.upgrade(r"config.log\.retention\.hours=48")
-    assert not before.items() & release.running().items()
-    load.checkpoint("roll")
-
-    release.upgrade("broker.replicaCount=2")
-    wait_for_replicas_on(admin, {0, 1, 2, 100, 101})
-    load.checkpoint("grow again onto the retained volume")
-    release.helm("test")
-    load.finish()
-    outside = billing | {"bootstrap.servers": f"{HOST_IP}:30000"}
-    assert {broker.port for broker in metadata(outside).brokers.values()} == {30000, 30001, 30002, 30100, 30101}
-    load.verify(outside)
+    with Release("production") as release:
+        release.kubectl("create", "secret", "generic", "billing-login", f"--from-literal=password={password}")
+        release.install(*PRODUCTION)
+        with Load(release.login("billing", password)) as load:
+            load.checkpoint("install the production values")
+            yield Production(release, release.login("admin"), load)
 
 
-def test_upgrade_from_the_last_release(release):
-    cluster = r"--set=controller.replicaCount=3,config.cluster\.id=x8gk-Cp2Qr2Y1mQmHcQf0w"
-    release.install(cluster, "--set=image.tag=a26beba", FEW_PARTITIONS, chart=OLD_CHART)
-    create_topic(release.plaintext)
-    load = Load(release.plaintext)
-    load.checkpoint("install a26beba")
-    release.upgrade("image.tag=")
-    assert topic_config(release.plaintext, "min.insync.replicas") == "1"
-    load.checkpoint("upgrade")
-    release.helm("rollback")
-    release.wait_for_rollout()
-    load.checkpoint("roll back")
-    release.upgrade("image.tag=", "broker.replicaCount=1")
-    assert "Raised" in release.goatq("cluster upgrade")
-    load.checkpoint("upgrade, add a broker and raise the format level")
-    load.finish()
-    load.verify(release.plaintext)
+class TestProduction:
+    """The tests share one release and leave it as they found it. The records are compared after the last."""
 
-    secure = ("listeners.client.protocol=SASL_SSL", "listeners.controller.protocol=SASL_SSL")
-    for change in (["controller.replicaCount=5"], ["controller.controllerOnly=true"], ["broker.minId=50"], secure):
-        with pytest.raises(CommandError, match="cannot change"):
-            release.upgrade(*change)
-    release.stop()
-    release.upgrade(*secure)
-    load.verify(release.login("user1"))
+    def test_install(self, production: Production) -> None:
+        release, admin, billing = production.release, production.admin, production.load.client
+        with pytest.raises(CommandError, match="violates PodSecurity"):
+            release.kubectl("run", "unrestricted", "--image=goatq", "--dry-run=server")
+        assert metadata(admin).cluster_id == release.secret("goatq-kraft", "cluster-id")
+        assert set(metadata(admin).topics) - {"__consumer_offsets"} == {TOPIC, "private"}
+        assert set(metadata(billing).topics) == {TOPIC}
+        assert topic_config(admin, "min.insync.replicas") == "2"
+        assert topic_config(admin, "retention.ms") == "86400000"
+        with pytest.raises(CommandError, match="(?i)authentication"):
+            release.goatq("topic list -X sasl.password=wrong")
+        outside = metadata(billing | {"bootstrap.servers": f"{GUEST_IP}:30100"}).brokers.values()
+        assert {f"{each.host}:{each.port}" for each in outside} == {f"{GUEST_IP}:{30100 + n}" for n in range(3)}
+        release.helm("test")
+        production.load.checkpoint("helm test")
 
+    def test_delete_one_pod(self, production: Production) -> None:
+        for name in ("goatq-broker-101", "goatq-1"):
+            production.release.replace(name)
+            seconds = production.release.pods.existing()[name].seconds_to_ready()
+            production.load.checkpoint(f"delete {name}")
+            print(f"TARGET 10 s: {name} was ready {seconds:.0f} s after its start")
 
-def test_single_node_of_the_last_release_keeps_its_id_and_grows(release):
-    release.install("--set=image.tag=a26beba", chart=OLD_CHART)
-    cluster_id = metadata(release.plaintext).cluster_id
-    release.upgrade()
-    release.upgrade("image.tag=")
-    with pytest.raises(CommandError, match="set clusterId"):
-        release.upgrade("broker.replicaCount=1")
-    assert cluster_id in release.goatq("cluster status")
-    release.upgrade("broker.replicaCount=1", f"clusterId={cluster_id}")
-    release.helm("test")
-    release.upgrade("broker.replicaCount=0")
-    release.helm("test")
+    def test_roll(self, production: Production) -> None:
+        production.load.checkpoint("before the roll")
+        roll(production.release, production.admin, r"config.log\.retention\.hours=48", PROVISIONED)
+        slowest = production.load.checkpoint("roll")
+        print(f"TARGET 2 s: the roll delayed an acknowledgement by at most {slowest:.1f} s")
 
+    def test_delete_all_pods(self, production: Production) -> None:
+        production.release.replace(*production.release.pods.existing())
+        production.load.checkpoint("delete all pods")
 
-def test_production_values_survive_a_refused_drain_and_a_reinstall(release):
-    values = ("-f", CHART / "values-production.yaml", FEW_PARTITIONS)
-    release.install(*values)
-    admin = release.login("admin")
-    assert metadata(admin).cluster_id == release.secret("goatq-kraft", "cluster-id")
-    create_topic(admin)
-    load = Load(admin)
-    load.checkpoint("install the production values")
-    before = release.running()
-    with pytest.raises(CommandError, match="pre-upgrade hooks failed"):
-        release.upgrade("broker.replicaCount=2", "provisioning.waitTimeout=10s")
-    assert release.running() == before
-    release.goatq("cluster drain 102 --undo")
-    release.upgrade("http.tls=true", "console.enabled=true")
-    load.checkpoint("roll")
-    load.finish()
-    release.helm("uninstall")
-    wait_until("the nodes have stopped", lambda: not release.running())
-    old_password = release.secret("goatq-user-passwords", "inter-broker-password")
-    release.install(*values, "--set=sasl.interbroker.password=changed")
-    load.verify(admin)
-    with pytest.raises(CommandError, match="(?i)authentication"):
-        release.goatq(f"topic list -X sasl.password={old_password}")
+    def test_scale_brokers(self, production: Production) -> None:
+        release, admin = production.release, production.admin
+        before, address = release.pods.uids(), (GUEST_IP, 30100)
+        certificate = ssl.get_server_certificate(address)
+        release.upgrade(
+            "broker.replicaCount=4", PROVISIONED, f"tls.autoGenerated.extraSans={{{GUEST_IP},kafka.example}}"
+        )
+        release.goatq("cluster balance --yes --wait=1m")
+        wait_for_replicas_on(admin, {100, 101, 102, 103})
+        production.load.checkpoint("grow to four brokers")
+        release.upgrade("broker.replicaCount=3")
+        assert all(103 not in partition.replicas for partition in metadata(admin).topics[TOPIC].partitions.values())
+        assert {node["id"] for node in status(release)["nodes"]} == {0, 1, 2, 100, 101, 102}
+        wait_for_replicas_on(admin, {100, 101, 102})
+        production.load.checkpoint("drain and remove the fourth")
+        wait_until("the certificate is new", lambda: ssl.get_server_certificate(address) != certificate, interval=5)
+        assert release.pods.uids() == before, "scaling or a new certificate restarted a pod"
 
 
-def test_five_controllers_with_mutual_tls_from_a_secret(release, tmp_path):
-    ca, ca_key, certificate, key = (tmp_path / name for name in ("ca.crt", "ca.key", "tls.crt", "tls.key"))
-    request = ("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes")
-    names = f"subjectAltName=DNS:goatq.{release.namespace}.svc,DNS:*.goatq-headless.{release.namespace}.svc"
-    signing = ("-CA", ca, "-CAkey", ca_key, "-addext", names, "-addext", "basicConstraints=CA:FALSE")
-    run(*request, "-subj", "/CN=ca", "-out", ca, "-keyout", ca_key)
-    run(*request, "-subj", "/CN=nodes", "-out", certificate, "-keyout", key, *signing)
-    release.kubectl("create", "secret", "generic", "own", *(f"--from-file={file}" for file in (ca, certificate, key)))
-    passwords = ("--from-literal=password-user1=secret", "--from-literal=cluster-id=x8gk-Cp2Qr2Y1mQmHcQf0w")
-    release.kubectl("create", "secret", "generic", "logins", *passwords)
-    release.install("-f", VALUES / "own-secrets.yaml")
-    release.helm("test")
-    login = {
-        "security.protocol": "SASL_SSL",
-        "sasl.mechanism": "PLAIN",
-        "sasl.username": "user1",
-        "sasl.password": "secret",
-    }
-    cluster = metadata(release.plaintext | login | {"ssl.ca.location": str(ca)})
-    assert (cluster.cluster_id, len(cluster.brokers)) == ("x8gk-Cp2Qr2Y1mQmHcQf0w", 5)
+def test_grow_from_one_controller_to_three() -> None:
+    with Release("grow") as release:
+        release.install(SLOW, f"--set={NO_DNS_WAIT}")
+        create_topic(release.plaintext)
+        with Load(release.plaintext) as load:
+            load.checkpoint("install one node")
+            with pytest.raises(CommandError, match="autoJoin"):
+                release.upgrade("controller.replicaCount=3")
+            release.upgrade("controller.autoJoin=true")
+            load.checkpoint("turn on auto-join")
+            release.upgrade("controller.replicaCount=3")
+            assert status(release)["quorum"]["voters"] == [0, 1, 2]
+            load.checkpoint("grow to three controllers")
+
+
+def test_turn_on_tls_and_sasl_between_nodes() -> None:
+    with Release("secure") as release:
+        client = release.plaintext
+        release.install(SLOW, f"--set=controller.replicaCount=3,{NO_DNS_WAIT}")
+        create_topic(client)
+        with Load(client) as load:
+            load.checkpoint("install three plaintext nodes")
+            for change in (
+                "controller.controllerOnly=true",
+                "listeners.client.protocol=SASL_SSL",
+                "listenerMigration.step=use",
+            ):
+                with pytest.raises(CommandError, match="cannot change"):
+                    release.upgrade(change, "broker.replicaCount=1")
+            for step in ("open", "use", "close"):
+                roll(release, client, f"listenerMigration.step={step}")
+                load.checkpoint(f"listener migration: {step}")
+            wait_for_replicas_on(client, {0, 1, 2})
+        for name, pod in release.pods.existing().items():
+            with pytest.raises(ConnectionRefusedError):
+                socket.create_connection((pod.manifest["status"]["podIP"], 9093), timeout=60)
+            log = release.kubectl("logs", name)
+            for listener in ("SECURE_CONTROLLER", "SECURE_INTERNAL"):
+                assert f'"listener":"{listener}","mechanism":"SCRAM-SHA-512"' in log
+
+
+def test_upgrade_from_65933ad() -> None:
+    old_chart = Path(os.environ["OLD_CHART"])
+    registry.push_goatq("65933ad", os.environ["GOATQ_OLD"], old_chart)
+    with Release("upgrade") as release:
+        client = release.plaintext
+        release.install(SLOW, "--set=controller.replicaCount=3,image.tag=65933ad", chart=old_chart)
+        create_topic(client)
+        with Load(client) as load:
+            load.checkpoint("install 65933ad")
+            release.upgrade("image.tag=", NO_DNS_WAIT)
+            pods = release.pods.existing().values()
+            assert {pod.manifest["spec"]["containers"][0]["image"] for pod in pods} == {f"goatq:{registry.CURRENT_TAG}"}
+            assert metadata(client).cluster_id == release.secret("goatq-kraft", "cluster-id")
+            assert topic_config(client, "min.insync.replicas") == "2"
+            load.checkpoint("upgrade")
+            assert "Raised" in release.goatq("cluster upgrade --wait=1m")
+            load.checkpoint("raise the format level")
+
+
+def test_mutual_tls_from_own_secrets(tmp_path: Path) -> None:
+    with Release("own-secrets") as release:
+        ca, ca_key, certificate, key = (tmp_path / name for name in ("ca.crt", "ca.key", "tls.crt", "tls.key"))
+        request = ("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes")
+        names = f"subjectAltName=DNS:goatq.{release.namespace}.svc,DNS:*.goatq-headless.{release.namespace}.svc"
+        signing = ("-CA", ca, "-CAkey", ca_key, "-addext", names, "-addext", "basicConstraints=CA:FALSE")
+        run(*request, "-subj", "/CN=ca", "-out", ca, "-keyout", ca_key)
+        run(*request, "-subj", "/CN=nodes", "-out", certificate, "-keyout", key, *signing)
+        files = (f"--from-file={file}" for file in (ca, certificate, key))
+        release.kubectl("create", "secret", "generic", "own", *files)
+        logins = ("--from-literal=password-user1=secret", "--from-literal=cluster-id=x8gk-Cp2Qr2Y1mQmHcQf0w")
+        release.kubectl("create", "secret", "generic", "logins", *logins)
+        release.install(f"--values={VALUES}/own-secrets.yaml", SLOW)
+        login = {"sasl.mechanism": "PLAIN", "sasl.username": "user1", "sasl.password": "secret"}
+        cluster = metadata(release.plaintext | login | {"security.protocol": "SASL_SSL", "ssl.ca.location": str(ca)})
+        assert cluster.cluster_id == "x8gk-Cp2Qr2Y1mQmHcQf0w"
+        assert len(cluster.brokers) == 5

@@ -11,6 +11,8 @@ import yaml
 
 CHART = Path(__file__).resolve().parents[2]
 VALUES = CHART / "tests/values"
+# The two ends of the link to the Kubernetes guest. The files in tests/guest repeat them.
+HOST_IP, GUEST_IP = "10.88.0.1", "10.88.0.2"
 
 Object = dict[str, Any]
 T = TypeVar("T")
@@ -28,7 +30,7 @@ def run(*command: object, stdin: str = "", env: dict[str, str] | None = None) ->
     return result.stdout
 
 
-def wait_until(description: str, probe: Callable[[], T | None], seconds: float = 300) -> T:
+def wait_until(description: str, probe: Callable[[], T | None], seconds: float = 300, interval: float = 0.5) -> T:
     """Polls until the probe returns a true value. Failed connections and commands count as false."""
     deadline, last = time.monotonic() + seconds, None
     while time.monotonic() < deadline:
@@ -37,7 +39,7 @@ def wait_until(description: str, probe: Callable[[], T | None], seconds: float =
                 return result
         except (OSError, CommandError) as error:
             last = error
-        time.sleep(0.5)
+        time.sleep(interval)
     raise TimeoutError(f"waited {seconds} s until {description}") from last
 
 

@@ -3,7 +3,7 @@
 import threading
 import time
 from collections.abc import Iterable
-from typing import Any
+from typing import Any, Self
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
 
@@ -11,9 +11,14 @@ from . import Object, wait_until
 
 TOPIC = "orders"
 GROUP = "billing"
+FEW_FETCHES = {"fetch.min.bytes": 100_000, "fetch.wait.max.ms": 2000}
 
 # Values by partition and offset.
 Records = dict[tuple[int, int], bytes]
+
+
+def record_value(number: int) -> bytes:
+    return b"%0200d" % number
 
 
 def by_position(messages: Iterable[Any]) -> Records:
@@ -21,12 +26,11 @@ def by_position(messages: Iterable[Any]) -> Records:
 
 
 class Load(threading.Thread):
-    """Writes up to 200 records a second."""
+    """Writes ten records a second. On leaving its `with` block, it compares what was written and read."""
 
     def __init__(self, client: Object) -> None:
         super().__init__(daemon=True)
-        # A connection attempt to a deleted pod gets no response, and librdkafka waits 30 seconds for it by default.
-        self.client = client | {"socket.connection.setup.timeout.ms": 3000}
+        self.client = client
         self.sent = 0
         # Partition and offset by value. librdkafka gives no offset if it infers success from a later batch's response.
         self.acknowledged: dict[bytes, tuple[int, int | None]] = {}
@@ -34,15 +38,28 @@ class Load(threading.Thread):
         self.errors: list[str] = []
         self.slowest = 0.0
         self.stopped = threading.Event()
+
+    def __enter__(self) -> Self:
         self.start()
+        return self
+
+    def __exit__(self, error: object, *_: object) -> None:
+        self.stopped.set()
+        if not error:
+            self.join()
+            assert len(self.acknowledged) == self.sent, self.errors[:1]
+            self.compare(self.consumed)
+            self.verify(self.client)
 
     def run(self) -> None:
-        producer = Producer(self.client | {"enable.idempotence": True, "on_delivery": self.on_delivery})
-        consumer = Consumer(self.client | {"group.id": GROUP, "auto.offset.reset": "earliest"})
+        delivery = {"enable.idempotence": True, "message.timeout.ms": 900_000, "on_delivery": self.on_delivery}
+        producer = Producer(self.client | delivery)
+        consumer = Consumer(self.client | {"group.id": GROUP, "auto.offset.reset": "earliest", **FEW_FETCHES})
         consumer.subscribe([TOPIC])
-        while not self.stopped.wait(0.1):
-            for _ in range(20):
-                producer.produce(TOPIC, key=str(self.sent), value=f"{self.sent:0200}")
+        while not self.stopped.wait(1):
+            # librdkafka spins while a partition has five requests in flight.
+            for _ in range(10 if len(producer) < 30 else 0):
+                producer.produce(TOPIC, key=str(self.sent), value=record_value(self.sent))
                 self.sent += 1
             producer.poll(0)
             self.consumed |= by_position(consumer.consume(10_000, 0))
@@ -62,19 +79,20 @@ class Load(threading.Thread):
             records |= by_position(consumer.consume(10_000, 0.5))
         consumer.close()
 
-    def checkpoint(self, step: str) -> None:
-        """Waits until records written after the step have been read."""
-        target = self.sent + 200
-        wait_until(f"records flow after: {step}", lambda: self.errors or len(self.consumed) >= target)
-        assert not self.errors, self.errors[0]
-        print(f"{step}: {len(self.acknowledged)} records acknowledged, the slowest in {self.slowest:.1f} s")
-        self.slowest = 0
+    def read_and_acknowledged(self) -> set[bytes]:
+        return set(self.consumed.copy().values()) & self.acknowledged.copy().keys()
 
-    def finish(self) -> None:
-        self.stopped.set()
-        self.join()
-        assert len(self.acknowledged) == self.sent, self.errors[:1]
-        self.compare(self.consumed)
+    def checkpoint(self, step: str) -> float:
+        """Waits until records written after the step have been read. Returns its longest acknowledgement delay."""
+        target = self.sent + 20
+        written = {record_value(number) for number in range(target)}
+        wait_until(f"records flow after: {step}", lambda: self.errors or written <= self.read_and_acknowledged())
+        assert not self.errors, self.errors[0]
+        print(
+            f"{time.strftime('%T')} {step}: {len(self.acknowledged)} records acknowledged, the slowest in {self.slowest:.1f} s"
+        )
+        slowest, self.slowest = self.slowest, 0
+        return slowest
 
     def compare(self, records: Records) -> None:
         missing = [self.acknowledged[value] for value in self.acknowledged.keys() - records.values()]

@@ -1,22 +1,52 @@
 """A Helm release named goatq, in a namespace of its own that enforces Pod Security `restricted`."""
 
 import base64
+import os
+import secrets
 from pathlib import Path
+from typing import Self
 
-from . import CHART, Object, run, wait_until
-from .nodes import Nodes
-from .pod import Pod
+from . import CHART, CommandError, Object, run, wait_until
+from .api import Api
+from .pods import Pods
+
+# The longest that one step may take on a busy machine, in seconds.
+TIMEOUT = 900
 
 
 class Release:
-    def __init__(self, nodes: Nodes, namespace: str) -> None:
-        self.nodes, self.api, self.namespace = nodes, nodes.api, namespace
+    def __init__(self, name: str) -> None:
+        self.api, self.namespace = Api(), f"{name}-{secrets.token_hex(2)}"
         labels = {"pod-security.kubernetes.io/enforce": "restricted"}
-        self.api.request("POST", "/api/v1/namespaces", {"metadata": {"name": namespace, "labels": labels}})
-        self.plaintext = {"bootstrap.servers": f"goatq.{namespace}.svc:9092", "log_level": 2}
+        self.api.create("/api/v1/namespaces", {"metadata": {"name": self.namespace, "labels": labels}})
+        self.pods = Pods(self.api, self.namespace)
+        self.plaintext = {
+            "bootstrap.servers": f"goatq.{self.namespace}.svc:9092",
+            "log_level": 2,
+            # A connection attempt to a deleted pod gets no response, and librdkafka waits 30 seconds by default.
+            "socket.connection.setup.timeout.ms": 10_000,
+        }
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        """Saves the logs, and frees the guest's CPU for the next release."""
+        faults = list(self.pods.faults)
+        logs = Path(os.environ["TESTBED"], self.namespace)
+        logs.mkdir()
+        self.pods.save_logs(logs)
+        (logs / "events.log").write_text(self.kubectl("events"))
+        self.kubectl("delete", "statefulsets,jobs", "--all")
+        self.kubectl("delete", "pods", "--all", "--now")
+        assert not faults, faults
 
     def helm(self, command: str, *arguments: object) -> str:
-        return run("helm", command, "goatq", "--namespace", self.namespace, *arguments)
+        try:
+            return run("helm", command, "goatq", "--namespace", self.namespace, f"--timeout={TIMEOUT}s", *arguments)
+        except CommandError as error:
+            error.add_note(self.kubectl("get", "pods"))
+            raise
 
     def kubectl(self, *arguments: object) -> str:
         return run("kubectl", "--namespace", self.namespace, *arguments)
@@ -26,39 +56,34 @@ class Release:
         self.wait_for_rollout()
 
     def upgrade(self, *settings: str) -> None:
-        self.helm("upgrade", CHART, "--reuse-values", *(f"--set={setting}" for setting in settings))
+        self.helm("upgrade", CHART, "--reuse-values", "--wait", *(f"--set={setting}" for setting in settings))
         self.wait_for_rollout()
 
     def wait_for_rollout(self) -> None:
-        def is_done(pool: Object) -> bool:
-            counts = {pool["status"].get(key, 0) for key in ("replicas", "readyReplicas", "updatedReplicas")}
-            is_current = pool["status"].get("observedGeneration") == pool["metadata"]["generation"]
-            return bool(is_current) and counts == {pool["spec"]["replicas"]}
+        def is_done() -> bool:
+            assert not self.pods.faults, self.pods.faults
+            pods = self.pods.existing().values()
+            pools = self.api.items(f"/apis/apps/v1/namespaces/{self.namespace}/statefulsets")
+            return all(map(is_rolled_out, pools)) and all(pod.is_available for pod in pods)
 
-        path = f"/apis/apps/v1/namespaces/{self.namespace}/statefulsets"
-        wait_until("all pods are updated and ready", lambda: self.faults() or all(map(is_done, self.api.items(path))))
-        assert not self.faults(), self.faults()
+        wait_until("all pods are updated and ready", is_done, TIMEOUT)
 
-    def stop(self) -> None:
-        self.kubectl("scale", "statefulset", "--all", "--replicas=0")
-        wait_until("the nodes have stopped", lambda: not self.running())
+    def replace(self, *names: str) -> None:
+        """Deletes pods, and waits until their successors are ready."""
+        old = {self.pods.existing()[name].uid for name in names}
+        self.kubectl("delete", "pod", "--wait=false", *names)
 
-    def pods(self) -> list[Pod]:
-        """Returns every pod that has run here, oldest first."""
-        return [pod for pod in list(self.nodes.pods.values()) if pod.namespace == self.namespace]
+        def are_replaced() -> bool:
+            return not old & self.pods.uids() and self.pods.existing().keys() >= set(names)
 
-    def running(self) -> dict[str, Pod]:
-        return {pod.name: pod for pod in self.pods() if pod.is_alive() and pod.spec["restartPolicy"] == "Always"}
-
-    def faults(self) -> list[str]:
-        """Returns the nodes' failures. A failed hook fails its Helm command."""
-        return [fault for pod in self.pods() if pod.spec["restartPolicy"] == "Always" for fault in pod.faults]
+        wait_until("new pods exist", are_replaced, TIMEOUT)
+        self.wait_for_rollout()
 
     def goatq(self, command: str) -> str:
-        return self.running()["goatq-0"].execute("goatq", *command.split())
+        return self.kubectl("exec", "goatq-0", "--", "goatq", *command.split())
 
     def secret(self, name: str, key: str) -> str:
-        data = self.api.request("GET", f"/api/v1/namespaces/{self.namespace}/secrets/{name}")["data"]
+        data = self.api.get(f"/api/v1/namespaces/{self.namespace}/secrets/{name}")["data"]
         return base64.b64decode(data[key]).decode()
 
     def login(self, user: str, password: str = "") -> Object:
@@ -69,3 +94,9 @@ class Release:
             "sasl.username": user,
             "sasl.password": password or self.secret("goatq-user-passwords", f"password-{user}"),
         }
+
+
+def is_rolled_out(pool: Object) -> bool:
+    counts = {pool["status"].get(key, 0) for key in ("replicas", "readyReplicas", "updatedReplicas")}
+    is_current = pool["status"].get("observedGeneration") == pool["metadata"]["generation"]
+    return bool(is_current) and counts == {pool["spec"]["replicas"]}

@@ -1,0 +1,107 @@
+"""Records what happens to the nodes' pods in a namespace."""
+
+import json
+import threading
+import urllib.error
+from collections import Counter
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import datetime
+from pathlib import Path
+
+from . import Object
+from .api import Api
+
+
+@dataclass(frozen=True)
+class Pod:
+    """The state of a pod, as the API server last reported it."""
+
+    manifest: Object
+    deleted: bool = False
+
+    @property
+    def name(self) -> str:
+        return str(self.manifest["metadata"]["name"])
+
+    @property
+    def uid(self) -> str:
+        return str(self.manifest["metadata"]["uid"])
+
+    @property
+    def pool(self) -> str:
+        return str(self.manifest["metadata"]["ownerReferences"][0]["name"])
+
+    @property
+    def container(self) -> Object:
+        return dict(self.manifest["status"].get("containerStatuses", [{"state": {}, "restartCount": 0}])[0])
+
+    @property
+    def ready_since(self) -> datetime | None:
+        conditions = self.manifest["status"].get("conditions", [])
+        times = [
+            each["lastTransitionTime"] for each in conditions if (each["type"], each["status"]) == ("Ready", "True")
+        ]
+        return datetime.fromisoformat(times[0]) if times and not self.deleted else None
+
+    @property
+    def is_available(self) -> bool:
+        return bool(self.ready_since) and "deletionTimestamp" not in self.manifest["metadata"]
+
+    def seconds_to_ready(self) -> float:
+        """From the container's start. The kubelet reports whole seconds."""
+        assert self.ready_since
+        return (
+            self.ready_since - datetime.fromisoformat(self.container["state"]["running"]["startedAt"])
+        ).total_seconds()
+
+    def fault(self) -> str | None:
+        """A node must neither restart nor need a SIGKILL."""
+        if self.container["restartCount"]:
+            return f"{self.name} restarted: {self.container.get('lastState')}"
+        ended = self.container["state"].get("terminated", {})
+        # The kubelet makes up a status for a container that it never started or has already removed.
+        if ended.get("exitCode") and ended.get("reason") != "ContainerStatusUnknown":
+            return f"{self.name} did not stop cleanly: {ended}"
+        return None
+
+
+class Pods:
+    def __init__(self, api: Api, namespace: str) -> None:
+        self.api, self.namespace = api, namespace
+        self.by_uid: dict[str, Pod] = {}
+        self.faults: list[str] = []
+        # The number of available pods in each pool, after each change.
+        self.availability: list[Counter[str]] = []
+        threading.Thread(target=self.watch, daemon=True).start()
+
+    def watch(self) -> None:
+        try:
+            for line in self.api.lines(f"/api/v1/namespaces/{self.namespace}/pods?watch&timeoutSeconds=86400"):
+                event = json.loads(line)
+                self.record(Pod(event["object"], deleted=event["type"] == "DELETED"))
+        finally:
+            self.faults.append("the watch of the pods has ended")
+
+    def record(self, pod: Pod) -> None:
+        if pod.manifest["spec"]["restartPolicy"] != "Always":
+            # A failed hook fails its Helm command.
+            return
+        self.by_uid = self.by_uid | {pod.uid: pod}
+        self.availability.append(Counter(each.pool for each in self.by_uid.values() if each.is_available))
+        if fault := pod.fault():
+            self.faults.append(fault)
+
+    def save_logs(self, directory: Path) -> None:
+        """Saves the log of every pod that has run here, numbered in the order of their creation."""
+        for number, pod in enumerate(self.by_uid.values()):
+            kept = f"/api/v1/nodes/guest/proxy/logs/kept/pods/{self.namespace}_{pod.name}_{pod.uid}/goatq/0.log"
+            # A pod that never started has no log.
+            with suppress(urllib.error.HTTPError):
+                (directory / f"{number:02}-{pod.name}.log").write_bytes(b"".join(self.api.lines(kept)))
+
+    def existing(self) -> dict[str, Pod]:
+        return {pod.name: pod for pod in self.by_uid.values() if not pod.deleted}
+
+    def uids(self) -> set[str]:
+        return {pod.uid for pod in self.existing().values()}

@@ -1,0 +1,52 @@
+"""Checks that the metadata quorum keeps committing."""
+
+import itertools
+import threading
+import time
+from concurrent.futures import Future
+from typing import Self
+
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
+
+from . import Object, wait_until
+
+INTERVAL = 3
+
+
+class QuorumProbe(threading.Thread):
+    """Changes a harmless config through each broker in turn, so that one stopped broker does not hide the quorum."""
+
+    def __init__(self, client: Object, brokers: list[int]) -> None:
+        super().__init__(daemon=True)
+        self.admin, self.brokers = AdminClient(client), brokers
+        self.commits: list[float] = []
+        self.stopped = threading.Event()
+
+    def __enter__(self) -> Self:
+        self.start()
+        wait_until("the quorum commits", lambda: len(self.commits) >= len(self.brokers))
+        self.commits = self.commits[-1:]
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.stopped.set()
+        self.join()
+        self.commits.append(time.monotonic())
+
+    def run(self) -> None:
+        for value, broker in enumerate(itertools.cycle(self.brokers), start=20_000):
+            entry = ConfigEntry("log.cleaner.backoff.ms", str(value), incremental_operation=AlterConfigOpType.SET)
+            resource = ConfigResource("broker", str(broker), incremental_configs=[entry])
+            self.admin.incremental_alter_configs([resource], request_timeout=30)[resource].add_done_callback(
+                self.record
+            )
+            if self.stopped.wait(INTERVAL):
+                return
+
+    def record(self, result: Future[None]) -> None:
+        if not result.exception() and not self.stopped.is_set():
+            self.commits.append(time.monotonic())
+
+    def longest_gap(self) -> float:
+        """Returns the longest time between two commits, in seconds."""
+        return max(later - earlier for earlier, later in itertools.pairwise(self.commits))
