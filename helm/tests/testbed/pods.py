@@ -4,7 +4,6 @@ import json
 import threading
 import urllib.error
 from collections import Counter
-from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
@@ -96,9 +95,10 @@ class Pods:
         """Saves the log of every pod that has run here, numbered in the order of their creation."""
         for number, pod in enumerate(self.by_uid.values()):
             kept = f"/api/v1/nodes/guest/proxy/logs/kept/pods/{self.namespace}_{pod.name}_{pod.uid}/goatq/0.log"
-            # A pod that never started has no log.
-            with suppress(urllib.error.HTTPError):
+            try:
                 (directory / f"{number:02}-{pod.name}.log").write_bytes(b"".join(self.api.lines(kept)))
+            except urllib.error.HTTPError as error:
+                print(f"no log of {pod.name}: {error}")
 
     def existing(self) -> dict[str, Pod]:
         return {pod.name: pod for pod in self.by_uid.values() if not pod.deleted}

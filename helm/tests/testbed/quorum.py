@@ -34,17 +34,23 @@ class QuorumProbe(threading.Thread):
         self.commits.append(time.monotonic())
 
     def run(self) -> None:
+        latest: dict[int, Future[None]] = {}
         for value, broker in enumerate(itertools.cycle(self.brokers), start=20_000):
-            entry = ConfigEntry("log.cleaner.backoff.ms", str(value), incremental_operation=AlterConfigOpType.SET)
-            resource = ConfigResource("broker", str(broker), incremental_configs=[entry])
-            self.admin.incremental_alter_configs([resource], request_timeout=30)[resource].add_done_callback(
-                self.record
-            )
+            # One request per broker at a time, or a slow broker would fall further and further behind.
+            if broker not in latest or latest[broker].done():
+                entry = ConfigEntry("log.cleaner.backoff.ms", str(value), incremental_operation=AlterConfigOpType.SET)
+                resource = ConfigResource("broker", str(broker), incremental_configs=[entry])
+                latest[broker] = self.admin.incremental_alter_configs([resource], request_timeout=60)[resource]
+                latest[broker].add_done_callback(self.record)
             if self.stopped.wait(INTERVAL):
                 return
 
     def record(self, result: Future[None]) -> None:
-        if not result.exception() and not self.stopped.is_set():
+        if self.stopped.is_set():
+            return
+        if error := result.exception():
+            print(f"{time.strftime('%T')} a probe of the quorum failed: {error}")
+        else:
             self.commits.append(time.monotonic())
 
     def longest_gap(self) -> float:
