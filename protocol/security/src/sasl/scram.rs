@@ -10,6 +10,9 @@ use parking_lot::Mutex;
 
 use super::SaslError;
 
+/// The number of salted passwords that a client keeps.
+const MAX_SALTS: usize = 32;
+
 /// The iteration counts that Kafka stores. The upper bound limits the work that a broker can demand.
 const ITERATIONS: RangeInclusive<u32> = 4_096..=16_384;
 
@@ -18,8 +21,8 @@ pub(super) struct ScramUser {
     name: String,
     password: String,
     is_token: bool,
-    /// The latest salt and iteration count, and the password salted with them.
-    salted: Mutex<Option<(Vec<u8>, NonZeroU32, hmac::Key)>>,
+    /// The latest salts and iteration counts, and the password salted with each. Every node may have its own salt.
+    salted: Mutex<Vec<(Vec<u8>, NonZeroU32, hmac::Key)>>,
 }
 
 fn rejected(reason: &str) -> SaslError {
@@ -70,15 +73,15 @@ impl ScramUser {
     }
 
     fn salted_password(&self, salt: Vec<u8>, iterations: NonZeroU32) -> hmac::Key {
-        if let Some((cached_salt, cached_iterations, key)) = &*self.salted.lock()
-            && (cached_salt, *cached_iterations) == (&salt, iterations)
-        {
+        if let Some((.., key)) = self.salted.lock().iter().find(|known| (&known.0, known.1) == (&salt, iterations)) {
             return key.clone();
         }
         let mut salted = vec![0; self.algorithms.0.digest_algorithm().output_len()];
         pbkdf2::derive(self.algorithms.1, iterations, &salt, self.password.as_bytes(), &mut salted);
         let key = hmac::Key::new(self.algorithms.0, &salted);
-        *self.salted.lock() = Some((salt, iterations, key.clone()));
+        let mut known = self.salted.lock();
+        known.truncate(MAX_SALTS - 1);
+        known.insert(0, (salt, iterations, key.clone()));
         key
     }
 }
@@ -105,6 +108,8 @@ mod tests {
         assert!(last.ends_with(",p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ="));
         assert_eq!(verify(&expected, b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4="), Ok(()));
         assert!(verify(&expected, b"").is_err());
+        assert_eq!(user.prove(NONCE, SERVER_FIRST.as_bytes()).unwrap(), (last, expected));
+        assert_eq!(user.salted.lock().len(), 2, "one for each salt");
     }
 
     #[test]
