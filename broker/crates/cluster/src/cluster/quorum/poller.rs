@@ -25,7 +25,7 @@ use super::transport::Peers;
 const REFRESH_INTERVAL: Duration = Duration::from_millis(250);
 /// The pause after a failed Poll. The lane backs off further, and fails Polls without sending them meanwhile.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
-/// Timeout of a Poll whose response may be a large log entry or a snapshot chunk.
+/// Minimum timeout of a Poll whose response may be a large log entry or a snapshot chunk.
 const LOG_TIMEOUT: Duration = Duration::from_secs(10);
 
 struct Poller {
@@ -64,7 +64,7 @@ impl Poller {
         let (lane, queue) = mpsc::channel(1);
         tokio::spawn(Lane { target, shared: self.shared.clone(), queue, failure_log: FailureLog::default() }.run());
         let directory_id = self.shared.own.directory_id;
-        let deadline = if is_for_log { LOG_TIMEOUT } else { MAX_WAIT + self.shared.overdue };
+        let deadline = (MAX_WAIT + self.shared.overdue).max(if is_for_log { LOG_TIMEOUT } else { Duration::ZERO });
         let mut outcome = None;
         loop {
             let (response, error) = match outcome.take().unwrap_or_else(|| Err("no request was received".to_owned())) {
