@@ -1,5 +1,5 @@
 # `helm upgrade --reuse-values` replaces values.yaml with that of the installed chart, and templates cannot read
-# values.yaml. So this file repeats the non-empty defaults added since release a26beba. A test compares the two.
+# values.yaml. So this file repeats the non-empty defaults added since release 0.1. A test compares the two.
 controller:
   podAntiAffinityPreset: soft
   startupProbe: { enabled: true, initialDelaySeconds: 0, periodSeconds: 1, timeoutSeconds: 10, failureThreshold: 600 }

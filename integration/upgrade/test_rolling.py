@@ -36,7 +36,7 @@ def snapshots(node: Node) -> set[Path]:
 
 
 def gauge(node: Node, name: str) -> int:
-    """Returns a format level. Release a26beba has no such gauges, and supports level 1."""
+    """Returns a format level. Release 0.1 has no such gauges, and supports level 1."""
     found = re.search(rf"^{name} (\d+)", node.get("/metrics"), re.MULTILINE)
     return int(found[1]) if found else 1
 

@@ -1,4 +1,4 @@
-# The defaults of release a26beba, which `helm upgrade --reuse-values` puts in place of values.yaml.
+# The defaults of release 0.1, which `helm upgrade --reuse-values` puts in place of values.yaml.
 controller:
   replicaCount: 1
   persistence:

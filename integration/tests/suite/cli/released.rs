@@ -1,4 +1,4 @@
-//! A queue, recoverable topics, tiered data and backups that release 65933ad left after kill -9.
+//! A queue, recoverable topics, tiered data and backups that release 0.2 left after kill -9.
 //!
 //! `integration/queues/fixture.py` wrote the archive. Each record's value is its offset.
 

@@ -1,4 +1,4 @@
-//! The format level, and a directory that release a26beba left after kill -9 (`integration/upgrade/make_fixture.py`).
+//! The format level, and a directory that release 0.1 left after kill -9 (`integration/upgrade/make_fixture.py`).
 
 use std::process::Command;
 
