@@ -57,7 +57,8 @@ fn api_page_is_current() {
     let listeners = [node.address(), address].map(advertised_versions);
     let mut page = "# Kafka API reference\n\n\
         The versions that goatQ advertises in ApiVersions. As in Kafka, Produce is advertised from version 0 for the sake\n\
-        of old librdkafka releases, but versions 0 to 2 are rejected.\n\n\
+        of old librdkafka releases, but versions 0 to 2 are rejected. Broker listeners also serve goatQ's\n\
+        [private requests](private-requests.md) under key 58.\n\n\
         | Key | API | Broker listeners | Controller listeners |\n|---|---|---|---|\n"
         .to_owned();
     for key in ApiKey::ALL {
