@@ -85,7 +85,7 @@ def command(guest: Path, work: Path, tap: str) -> str:
         (work / name).symlink_to(guest / name)
     # Emulation works everywhere; on some virtual machines /dev/kvm opens but the guest hangs.
     return (
-        "qemu-system-x86_64 -accel tcg,thread=multi -cpu Westmere -smp 1 -m 6G -nodefaults -display none -no-reboot"
+        "qemu-system-x86_64 -accel tcg,thread=multi -cpu Westmere -smp 2 -m 6G -nodefaults -display none -no-reboot"
         f" -serial file:guest.log -kernel kernel -initrd initrd -append '{KERNEL_OPTIONS}'"
         " -drive file=disk,format=raw,if=virtio,cache=unsafe,snapshot=on"
         f" -netdev tap,id=net,ifname={tap},script=no,downscript=no -device virtio-net-pci,netdev=net,romfile="

@@ -10,7 +10,7 @@ from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, C
 
 from . import Object, wait_until
 
-INTERVAL = 3
+INTERVAL = 2
 
 
 class QuorumProbe(threading.Thread):
