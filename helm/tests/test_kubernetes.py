@@ -220,8 +220,8 @@ def test_mutual_tls_from_own_secrets(tmp_path: Path) -> None:
         release.kubectl("create", "secret", "generic", "own", *files)
         logins = ("--from-literal=password-user1=secret", "--from-literal=cluster-id=x8gk-Cp2Qr2Y1mQmHcQf0w")
         release.kubectl("create", "secret", "generic", "logins", *logins)
-        release.install(f"--values={VALUES}/own-secrets.yaml", SLOW, "--set=controller.replicaCount=3")
+        release.install(f"--values={VALUES}/own-secrets.yaml", SLOW)
         login = {"sasl.mechanism": "PLAIN", "sasl.username": "user1", "sasl.password": "secret"}
         cluster = metadata(release.plaintext | login | {"security.protocol": "SASL_SSL", "ssl.ca.location": str(ca)})
         assert cluster.cluster_id == "x8gk-Cp2Qr2Y1mQmHcQf0w"
-        assert len(cluster.brokers) == 3
+        assert len(cluster.brokers) == 5

@@ -75,12 +75,14 @@ class Pods:
         threading.Thread(target=self.watch, daemon=True).start()
 
     def watch(self) -> None:
+        # Without a resource version, the watch fails while the API server's cache of pods lags behind etcd.
+        path, line = f"/api/v1/namespaces/{self.namespace}/pods?watch&resourceVersion=0&timeoutSeconds=86400", b""
         try:
-            for line in self.api.lines(f"/api/v1/namespaces/{self.namespace}/pods?watch&timeoutSeconds=86400"):
+            for line in self.api.lines(path):
                 event = json.loads(line)
                 self.record(Pod(event["object"], deleted=event["type"] == "DELETED"))
         finally:
-            self.faults.append("the watch of the pods has ended")
+            self.faults.append(f"the watch of the pods has ended after {line!r}")
 
     def record(self, pod: Pod) -> None:
         if pod.manifest["spec"]["restartPolicy"] != "Always":

@@ -30,8 +30,11 @@ class Release:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(self, *_: object) -> None:
+    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         """Saves the logs, and frees the guest's CPU for the next release."""
+        if error:
+            # pytest reports it only at the end of a long run.
+            print(repr(error))
         faults = list(self.pods.faults)
         logs = Path(os.environ["TESTBED"], self.namespace)
         logs.mkdir()
