@@ -147,6 +147,40 @@ class TestProduction:
         wait_until("the certificate is new", lambda: ssl.get_server_certificate(address) != certificate, interval=5)
         assert release.pods.uids() == before, "scaling or a new certificate restarted a pod"
 
+    def test_grow_onto_a_kept_volume(self, production: Production) -> None:
+        production.release.upgrade("broker.replicaCount=4")
+        production.release.goatq("cluster balance --yes --wait=1m")
+        wait_for_replicas_on(production.admin, {100, 101, 102, 103})
+        production.release.upgrade("broker.replicaCount=3")
+        production.load.checkpoint("grow onto the fourth broker's volume, and shrink")
+
+    def test_refused_drain(self, production: Production) -> None:
+        release = production.release
+        before = release.pods.uids()
+        with pytest.raises(CommandError, match="pre-upgrade hooks failed"):
+            release.upgrade("broker.replicaCount=2", "provisioning.waitTimeout=1m")
+        assert release.pods.uids() == before
+        release.goatq("cluster drain 102 --undo")
+        production.load.checkpoint("refuse a drain")
+
+
+def test_https_probes_and_a_reinstall() -> None:
+    values = (SLOW, "--set=listeners.client.protocol=SASL_SSL,broker.replicaCount=1", f"--set={NO_DNS_WAIT}")
+    with Release("reinstall") as release:
+        release.install(*values)
+        admin = release.login("admin")
+        create_topic(admin)
+        with Load(admin) as load:
+            release.upgrade("http.tls=true", "console.enabled=true")
+            load.checkpoint("turn on HTTPS")
+        release.helm("uninstall")
+        release.wait_until_stopped()
+        old_password = release.secret("goatq-user-passwords", "inter-broker-password")
+        release.install(*values, "--set=sasl.interbroker.password=changed")
+        load.verify(admin)
+        with pytest.raises(CommandError, match="(?i)authentication"):
+            release.goatq(f"topic list -X sasl.password={old_password}")
+
 
 def test_grow_from_one_controller_to_three() -> None:
     with Release("grow") as release:
@@ -189,7 +223,7 @@ def test_turn_on_tls_and_sasl_between_nodes() -> None:
                 assert f'"listener":"{listener}","mechanism":"SCRAM-SHA-512"' in log
 
 
-def test_upgrade_from_65933ad() -> None:
+def test_upgrade_from_the_last_release() -> None:
     old_chart = Path(os.environ["OLD_CHART"])
     registry.push_goatq("65933ad", os.environ["GOATQ_OLD"], old_chart)
     with Release("upgrade") as release:
@@ -204,8 +238,19 @@ def test_upgrade_from_65933ad() -> None:
             assert metadata(client).cluster_id == release.secret("goatq-kraft", "cluster-id")
             assert topic_config(client, "min.insync.replicas") == "2"
             load.checkpoint("upgrade")
+            release.helm("rollback")
+            release.wait_for_rollout()
+            load.checkpoint("roll back")
+            release.upgrade("image.tag=", NO_DNS_WAIT)
             assert "Raised" in release.goatq("cluster upgrade --wait=1m")
             load.checkpoint("raise the format level")
+        secure = ("listeners.client.protocol=SASL_SSL", "listeners.controller.protocol=SASL_SSL")
+        for change in (["controller.replicaCount=5"], secure):
+            with pytest.raises(CommandError, match="cannot change"):
+                release.upgrade(*change)
+        release.stop()
+        release.upgrade(*secure)
+        load.verify(release.login("user1"))
 
 
 def test_mutual_tls_from_own_secrets(tmp_path: Path) -> None:

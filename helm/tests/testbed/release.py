@@ -82,6 +82,13 @@ class Release:
         wait_until("new pods exist", are_replaced, TIMEOUT)
         self.wait_for_rollout()
 
+    def stop(self) -> None:
+        self.kubectl("scale", "statefulset", "--all", "--replicas=0")
+        self.wait_until_stopped()
+
+    def wait_until_stopped(self) -> None:
+        wait_until("the nodes have stopped", lambda: not self.pods.existing(), TIMEOUT)
+
     def goatq(self, command: str) -> str:
         return self.kubectl("exec", "goatq-0", "--", "goatq", *command.split())
 
