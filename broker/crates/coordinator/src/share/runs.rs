@@ -32,6 +32,7 @@ impl<T: Clone + PartialEq> FromIterator<Run<T>> for Runs<T> {
 
 impl<T: Clone + PartialEq> Runs<T> {
     /// Returns the number of ranges.
+    #[expect(clippy::len_without_is_empty, reason = "callers compare it with a limit")]
     pub fn len(&self) -> usize {
         self.runs.len()
     }

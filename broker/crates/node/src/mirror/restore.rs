@@ -113,7 +113,7 @@ impl Mirrors {
             return Err(MirrorChangeError::FormatLevel.into());
         }
         topic_name::check(&restore.name).map_err(MirrorError::invalid)?;
-        check_size(&restore)?;
+        check_size(restore)?;
         let (missing, warnings) = self.plan_restore(restore)?;
         for chunk in creation_chunks(&missing) {
             let topics = chunk.iter().map(|(topic, _)| topic.clone()).collect();
