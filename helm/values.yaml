@@ -39,7 +39,7 @@ controller:
   initContainers: []
   sidecars: []
   # The first two ask /healthz, which also responds while a node recovers its logs or waits for a quorum. The third asks
-  # /readyz, and paces a rolling restart. Each also takes successThreshold.
+  # /readyz, and paces a rolling restart. It also takes successThreshold.
   startupProbe: { enabled: true, initialDelaySeconds: 0, periodSeconds: 1, timeoutSeconds: 10, failureThreshold: 600 }
   livenessProbe: { enabled: true, initialDelaySeconds: 0, periodSeconds: 10, timeoutSeconds: 10, failureThreshold: 12 }
   readinessProbe: { enabled: true, initialDelaySeconds: 0, periodSeconds: 2, timeoutSeconds: 10, failureThreshold: 5 }

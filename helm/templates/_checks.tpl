@@ -10,6 +10,23 @@
     {{- fail (printf "several nodes need %s.persistence: a restarted pod would lose its data" $role) }}
   {{- end }}
 {{- end }}
+{{- range $key, $value := dict "controlled.shutdown.max.wait.ms" "maxWaitSeconds" "controlled.shutdown.dns.cache.ms" "dnsCacheSeconds" }}
+  {{- if hasKey ($.Values.config | default dict) $key }}
+    {{- fail (printf "set rollingRestart.%s instead of config %s; the pods' grace period depends on it" $value $key) }}
+  {{- end }}
+{{- end }}
+{{- with .Values.rollingRestart }}
+  {{- if and .maxWaitSeconds (lt (int .maxWaitSeconds) (int .dnsCacheSeconds)) }}
+    {{- fail "rollingRestart.maxWaitSeconds must be 0 or at least dnsCacheSeconds; otherwise brokers stop before their turn" }}
+  {{- end }}
+{{- end }}
+{{- range $role, $pool := $plan.pools }}
+  {{- range $probe := list "startupProbe" "livenessProbe" }}
+    {{- if gt (dig $probe "successThreshold" 1 $pool.values | int) 1 }}
+      {{- fail (printf "Kubernetes requires %s.%s.successThreshold to be 1" $role $probe) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
 {{- if and $plan.pools.broker.ids .Values.existingConfigmap (not .Values.broker.existingConfigmap) }}
   {{- fail "existingConfigmap configures only the controllers; set broker.existingConfigmap too" }}
 {{- end }}
