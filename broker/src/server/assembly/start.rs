@@ -305,6 +305,7 @@ async fn start_broker_lifecycle(
 }
 
 /// How [`enter_cluster`] ended.
+#[expect(clippy::large_enum_variant, reason = "a node has one, and only while it starts")]
 enum Entered {
     /// With a registration if the node is a broker.
     Member(Option<Registration>),
