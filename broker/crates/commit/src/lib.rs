@@ -55,6 +55,8 @@ fn from_git(package: &Path) -> Option<Commit> {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::disallowed_methods, reason = "the tests prepare real repositories")]
+
     use std::fs;
 
     use super::*;

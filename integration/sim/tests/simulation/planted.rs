@@ -16,13 +16,13 @@ fn every_defect_is_found() {
 /// Starts the search at a seed that has found the defect before, to save time.
 fn first_seed(defect: &str) -> &'static str {
     match defect {
-        "delete-unknown-logs" | "foreign-clean-up" => "2",
+        "delete-unknown-logs" => "2",
         "form-without-proof" | "forget-queue-locks" => "3",
         "truncation-to-high-watermark" | "retry-storm" => "4",
-        "incomplete-backup" => "7",
-        "stale-controller" => "15",
-        "isr-without-epoch" => "31",
-        "unreachable-controller" => "20",
+        "foreign-clean-up" => "6",
+        "stale-controller" | "unreachable-controller" => "20",
+        "incomplete-backup" => "32",
+        "isr-without-epoch" => "57",
         _ => "1",
     }
 }
