@@ -1,8 +1,8 @@
 //! The addresses from which other nodes have recently connected.
 //!
 //! A replaced pod keeps its name and gets a new address, which DNS caches hide for a while. The node connects to the
-//! voters at once, so they learn the address, and their beacons pass it on. An address is only a hint: whoever connects
-//! to it must check which node responds.
+//! voters at once, so they learn the address, and their beacons pass it on. An address is only a hint: a node that
+//! connects to it must check which node responds.
 
 use core::net::IpAddr;
 use std::{collections::BTreeMap, time::Duration};

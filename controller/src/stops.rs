@@ -1,4 +1,4 @@
-//! Lets brokers that were told to stop take turns, so that no partition loses two replicas at once.
+//! Lets stopping brokers take turns, so that no partition loses two replicas at once.
 //!
 //! A broker keeps serving, and asks the active controller until it gets its turn. The controller keeps the turns in
 //! memory: a broker that has its turn leaves the ISRs at once, and a later controller sees that in the metadata.

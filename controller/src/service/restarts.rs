@@ -18,8 +18,8 @@ use crate::{
 /// A voter counts as running for this many election timeouts after it has responded to the leader.
 const RUNNING_FOR_TIMEOUTS: u32 = 5;
 
-/// The addresses from which other nodes have connected in the last minute. Clones share them. Whoever connects to such
-/// an address must check which node responds.
+/// The addresses from which other nodes have connected in the last minute. Clones share them. A node that connects to
+/// such an address must check which node responds.
 #[derive(Clone, Debug)]
 pub struct RecentAddresses {
     addresses: Arc<Mutex<Addresses>>,

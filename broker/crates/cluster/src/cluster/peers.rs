@@ -58,7 +58,7 @@ pub trait Peers: Send + Sync + 'static {
 /// A connection to one leader.
 pub trait LeaderConnection: Send {
     /// Sends a fetch and waits for the response. The connection is unusable after an error or if the future is dropped.
-    /// With `syncing` partitions, it is a [fetch ahead](ahead).
+    /// With `syncing` partitions, it is a [fetch ahead](fetch_ahead).
     fn fetch(
         &mut self,
         request: FetchRequest,
