@@ -47,7 +47,8 @@ fn a_node_that_runs_out_of_descriptors_is_named() {
     cli.ok("cluster wait --wait 1m");
     let open = || std::fs::read_dir(format!("/proc/{}/fd", node.pid().unwrap())).unwrap().count();
     let connections: Vec<_> = (0..LIMIT / 2).map(|_| TcpStream::connect(node.address()).unwrap()).collect();
-    wait_until("the connections are accepted", || Ok((open() > connections.len()).then_some(()))).unwrap();
+    // The node accepts in order, so it has accepted them all when it responds on a later connection.
+    cli.ok("cluster wait --wait 1m");
     let limit = Some(open() as u64 * 6 / 5);
     let pid = rustix::process::Pid::from_raw(node.pid().unwrap().cast_signed());
     let limit = rustix::process::Rlimit { current: limit, maximum: limit };
