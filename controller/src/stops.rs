@@ -24,6 +24,8 @@ pub(crate) struct RequestStop {
     pub(crate) epoch: i64,
     /// The brokers that restarted so recently that clients may not reach them yet.
     pub(crate) returned: BTreeSet<i32>,
+    /// The brokers that are starting, or that stopped well before the sender's signal. They are expected back.
+    pub(crate) down: BTreeSet<i32>,
 }
 
 /// Holds at most one entry per serving broker.
@@ -52,14 +54,13 @@ impl StopTurns {
         }
         self.granted.retain(|id, (epoch, at)| serving.get(id) == Some(epoch) && now < *at + TURN_LIFETIME);
         self.waiting.retain(|(it, at)| serving.get(&it.id) == Some(&it.epoch) && now < *at + REQUEST_LIFETIME);
-        // If the whole cluster is stopping, no broker would return.
         let is_stopping = |id: &i32| self.granted.contains_key(id) || self.waiting.iter().any(|(it, _)| it.id == *id);
         let all_stop = serving.keys().all(is_stopping);
         let mut awaited = BTreeSet::new();
         for (request, at) in std::mem::take(&mut self.waiting) {
-            let is_free = all_stop || self.granted.contains_key(&request.id);
-            let missing = if is_free { BTreeSet::new() } else { self.missing_replicas(&request, partitions) };
-            if missing.is_empty() {
+            let missing = self.missing_replicas(&request, partitions);
+            let none_returns = all_stop && missing.is_disjoint(&request.down);
+            if missing.is_empty() || none_returns || self.granted.contains_key(&request.id) {
                 self.granted.insert(request.id, (request.epoch, now));
                 continue;
             }
@@ -91,6 +92,11 @@ mod tests {
 
     /// Brokers 1 to 3 share a partition, and broker 4 has none. Returns whom broker `id` waits for.
     fn ask(turns: &mut StopTurns, id: i32, isr: &[i32], returned: &[i32]) -> Vec<i32> {
+        let returned = returned.iter().copied().collect();
+        send(turns, RequestStop { id, epoch: 7, returned, down: BTreeSet::new() }, isr)
+    }
+
+    fn send(turns: &mut StopTurns, request: RequestStop, isr: &[i32]) -> Vec<i32> {
         let partition = PartitionImage {
             leader: isr[0],
             leader_epoch: 0,
@@ -105,7 +111,6 @@ mod tests {
             removing_replicas: Vec::new(),
         };
         let serving = isr.iter().chain(&[4]).map(|id| (*id, 7)).collect();
-        let request = RequestStop { id, epoch: 7, returned: returned.iter().copied().collect() };
         turns.ask(request, &serving, &[&partition], Duration::ZERO).into_iter().collect()
     }
 
@@ -129,5 +134,15 @@ mod tests {
         assert!(ask(turns, 4, &[2, 3], &[]).is_empty(), "it shares no partition");
         assert!(ask(turns, 3, &[2, 3], &[]).is_empty());
         assert!(ask(turns, 2, &[2, 3], &[]).is_empty());
+    }
+
+    #[test]
+    fn the_last_brokers_wait_for_one_that_was_already_down() {
+        let turns = &mut StopTurns::default();
+        let request = |id| RequestStop { id, epoch: 7, returned: BTreeSet::new(), down: [1].into() };
+        assert!(send(turns, request(4), &[2, 3]).is_empty(), "it shares no partition");
+        for id in [2, 3, 2] {
+            assert_eq!(send(turns, request(id), &[2, 3]), [1]);
+        }
     }
 }

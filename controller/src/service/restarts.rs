@@ -75,7 +75,8 @@ impl Controller {
     }
 
     /// Asks whether a broker may stop now. Returns the other replicas of its partitions that it should wait for, among
-    /// them those in `returned`. An empty set is the broker's turn, which it must use at once.
+    /// them those in `returned`. An empty set is the broker's turn, which it must use at once. If all serving
+    /// brokers ask, they wait only where a replica is in `down`.
     ///
     /// # Errors
     /// Fails if no leader responds, or with [`SubmitError::Defect`] if the leader's release lacks the request.
@@ -84,8 +85,9 @@ impl Controller {
         id: i32,
         epoch: i64,
         returned: BTreeSet<i32>,
+        down: BTreeSet<i32>,
     ) -> Result<BTreeSet<i32>, SubmitError> {
-        self.call(RequestStop { id, epoch, returned }).await
+        self.call(RequestStop { id, epoch, returned, down }).await
     }
 
     /// Returns what this node lacks before another may stop: current metadata, its vote, or a voter that reaches it.

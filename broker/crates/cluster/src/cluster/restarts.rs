@@ -65,7 +65,8 @@ impl StopTurn {
 
     fn observe(&self) {
         let image = self.controller.image();
-        self.returns.lock().observe(image.brokers.iter().map(|it| (it.id, it.epoch)), self.origin.elapsed());
+        let brokers = image.brokers.iter().map(|it| (it.id, it.epoch, !it.fenced && !it.in_controlled_shutdown));
+        self.returns.lock().observe(brokers, self.origin.elapsed());
     }
 
     /// Returns when the broker may stop, or when waiting longer cannot help.
@@ -78,10 +79,12 @@ impl StopTurn {
 
     async fn ask_until_granted(&self, id: i32, epoch: i64) -> Result<(), &'static str> {
         let (mut backoff, mut logged) = (ExponentialBackoff::new(BACKOFF, MAX_BACKOFF), None);
+        let signalled = self.origin.elapsed();
         loop {
             self.observe();
             let returned = self.returns.lock().recent(self.origin.elapsed());
-            match timeout(REQUEST_TIMEOUT, self.controller.request_stop(id, epoch, returned)).await {
+            let down = self.returns.lock().down_before(signalled);
+            match timeout(REQUEST_TIMEOUT, self.controller.request_stop(id, epoch, returned, down)).await {
                 Ok(Ok(brokers)) if brokers.is_empty() => return Ok(()),
                 Ok(Ok(brokers)) if logged.as_ref() != Some(&brokers) => {
                     tracing::info!(
