@@ -168,16 +168,16 @@ def test_https_probes_and_a_reinstall() -> None:
     values = (SLOW, "--set=listeners.client.protocol=SASL_SSL,broker.replicaCount=1", f"--set={NO_DNS_WAIT}")
     with Release("reinstall") as release:
         release.install(*values)
-        admin = release.login("admin")
-        create_topic(admin)
-        with Load(admin) as load:
+        client = release.login("user1")
+        create_topic(client)
+        with Load(client) as load:
             release.upgrade("http.tls=true", "console.enabled=true")
             load.checkpoint("turn on HTTPS")
         release.helm("uninstall")
         release.wait_until_stopped()
         old_password = release.secret("goatq-user-passwords", "inter-broker-password")
         release.install(*values, "--set=sasl.interbroker.password=changed")
-        load.verify(admin)
+        load.verify(client)
         with pytest.raises(CommandError, match="(?i)authentication"):
             release.goatq(f"topic list -X sasl.password={old_password}")
 

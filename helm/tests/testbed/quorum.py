@@ -32,6 +32,8 @@ class QuorumProbe(threading.Thread):
         self.stopped.set()
         self.join()
         self.commits.append(time.monotonic())
+        # A late callback must not drop the last reference: librdkafka aborts if its own thread destroys a client.
+        del self.admin
 
     def run(self) -> None:
         latest: dict[int, Future[None]] = {}
