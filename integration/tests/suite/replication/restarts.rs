@@ -29,11 +29,30 @@ fn a_broker_serves_until_the_other_replica_is_back_unless_all_are_stopping() {
     await_log(cluster.node(2), r#""message":"stopped""#, 1);
     assert!(cluster.node(2).terminate().unwrap().success());
     assert!(!cluster.node(2).log().contains("stopping although"));
-    await_isr_size(&cluster.nodes, 2);
+    cluster.node(2).restart().unwrap();
+    await_isr_size(&cluster.nodes, 3);
 
-    cluster.node(1).signal(Signal::TERM).unwrap();
+    (1..=2).for_each(|id| cluster.node(id).signal(Signal::TERM).unwrap());
     assert!(cluster.node(3).terminate().unwrap().success());
     await_log(cluster.node(1), r#""message":"stopped""#, 2);
+}
+
+#[test]
+fn the_last_brokers_serve_until_one_that_was_down_is_back() {
+    let mut cluster = cluster(&["controlled.shutdown.max.wait.ms=600000"]);
+    assert!(cluster.node(1).terminate().unwrap().success());
+    // Brokers that stop within ten seconds count as one stop.
+    let stopped = tokio::time::Instant::now();
+    wait_until("the stop is over", || Ok((stopped.elapsed().as_secs() >= 13).then_some(()))).unwrap();
+    for id in 2..=3 {
+        cluster.node(id).signal(Signal::TERM).unwrap();
+        await_log(cluster.node(id), "serving until these brokers are in sync", 1);
+    }
+    (2..=3).for_each(|id| await_readyz(cluster.node(id), "200 OK"));
+    cluster.node(1).restart().unwrap();
+    let logs = || cluster.nodes[1].log() + &cluster.nodes[2].log();
+    wait_until("one has stopped", || Ok(logs().contains(r#""message":"stopped""#).then_some(()))).unwrap();
+    assert!(!logs().contains("stopping although"));
 }
 
 #[test]
