@@ -2,7 +2,7 @@
 //!
 //! | Implementation | Asynchronous calls run | Used |
 //! |---|---|---|
-//! | [`uring::UringDisk`] | in an io_uring, driven by one thread | when the kernel allows io_uring |
+//! | [`uring::UringDisk`] | in io_uring rings, each driven by one thread | when the kernel allows io_uring |
 //! | [`blocking::BlockingDisk`] | on a small thread pool | when it does not (most containers) |
 //! | [`sim::SimDisk`] | in memory when polled, driven by a seed | in tests and simulation |
 //!
@@ -145,6 +145,12 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// Locks a file exclusively, creating it if it is missing. Returns `WouldBlock` if this or another process already
     /// holds the lock.
     fn lock_file(&self, path: &Path) -> io::Result<Box<dyn FileLock>>;
+
+    /// Runs a long-lived future on this thread. A disk may let the thread drive the operations that the future starts,
+    /// so no other thread may wait for one of those while it holds a lock that the future needs.
+    fn block_on(&self, future: Pin<&mut dyn Future<Output = ()>>) {
+        block_on::block_on(future);
+    }
 }
 
 /// Returns an ID that is unique to this handle while it is alive. Two handles on the same file have different IDs.
@@ -244,9 +250,18 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
     }
 }
 
-/// Thread count of the [`blocking::BlockingDisk`] that [`default_disk`] creates: enough to keep one device busy with
-/// syncs and cold reads.
+/// Threads of the default [`blocking::BlockingDisk`] for each of [`lanes`]: enough to keep one device busy with syncs
+/// and cold reads.
 const BLOCKING_THREADS: usize = 8;
+
+/// Returns how many copies of a shared thread or lock suit this many cores: one for every four, and at most eight.
+pub fn lanes(cores: usize) -> usize {
+    (cores / 4).clamp(1, 8)
+}
+
+fn cores() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
+}
 
 /// Returns the best disk available: io_uring or, if that is denied (as in most container runtimes), a thread pool. Logs
 /// a warning when it falls back.
@@ -260,7 +275,7 @@ pub fn default_disk() -> Arc<dyn Disk> {
                 "io_uring is not available; syncs and cold reads run on threads instead. To allow it, give the container a \
                  seccomp profile with io_uring_setup, io_uring_enter and io_uring_register, and set kernel.io_uring_disabled=0"
             );
-            Arc::new(blocking::BlockingDisk::new(BLOCKING_THREADS))
+            Arc::new(blocking::BlockingDisk::new(BLOCKING_THREADS * lanes(cores())))
         }
     }
 }
@@ -268,7 +283,7 @@ pub fn default_disk() -> Arc<dyn Disk> {
 /// Returns the thread-pool disk: only Linux has io_uring.
 #[cfg(not(target_os = "linux"))]
 pub fn default_disk() -> Arc<dyn Disk> {
-    Arc::new(blocking::BlockingDisk::new(BLOCKING_THREADS))
+    Arc::new(blocking::BlockingDisk::new(BLOCKING_THREADS * lanes(cores())))
 }
 
 /// Returns whether an error was caused by the process's or the system's open file limit. That is not a disk failure:

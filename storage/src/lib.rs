@@ -21,6 +21,7 @@ pub mod log;
 pub mod log_dir;
 mod producer;
 mod segment;
+pub mod timed_mutex;
 pub mod transaction;
 mod types;
 

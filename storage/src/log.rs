@@ -48,6 +48,7 @@ use crate::commit::group_commit::{DirtyMark, DurableListener, GroupCommit};
 use crate::config::LogConfig;
 use crate::error::{AppendError, LogError, OpenError, ReadError};
 use crate::health::DirHealth;
+use crate::segment::reader::Range;
 use read::slice::Hints;
 pub use resources::LogResources;
 use state::State;
@@ -256,13 +257,23 @@ impl Log {
         upper_bound: i64,
         min_one_batch: bool,
     ) -> Result<LogSlice, ReadError> {
-        self.plan_read(offset, max_bytes, upper_bound, min_one_batch, |state| state.start)
+        self.plan_read(Range { offset, upper_bound, max_bytes, min_one_batch }, true, |state| state.start)
+    }
+
+    /// Like [`Self::read`] with `min_one_batch`, for background work: the tail cache does not grow for it.
+    pub fn read_in_background(
+        self: &Arc<Self>,
+        offset: i64,
+        max_bytes: usize,
+        upper_bound: i64,
+    ) -> Result<LogSlice, ReadError> {
+        self.plan_read(Range { offset, upper_bound, max_bytes, min_one_batch: true }, false, |state| state.start)
     }
 
     /// Like [`Self::read`] with `min_one_batch`, but also reads below the log start offset, until [`Self::retain`] has
     /// deleted the segment.
     pub fn read_deleted(self: &Arc<Self>, offset: i64, max_bytes: usize, upper: i64) -> Result<LogSlice, ReadError> {
-        self.plan_read(offset, max_bytes, upper, true, |state| {
+        self.plan_read(Range { offset, upper_bound: upper, max_bytes, min_one_batch: true }, true, |state| {
             state.segments().next().map_or(state.start, |first| first.base_offset.min(state.start))
         })
     }
@@ -355,7 +366,7 @@ impl Log {
     pub(crate) fn trim_tail(&self) {
         if let Some(mut state) = self.state.try_lock() {
             let pinned = state.pinned();
-            state.tail.drop_below(self.resources.tails.floor(), pinned);
+            state.tail.trim(&self.resources.tails, pinned);
         }
     }
 

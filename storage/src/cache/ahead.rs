@@ -1,27 +1,33 @@
-//! Read-ahead for catch-up consumers: while a consumer processes one chunk, the next is read from disk.
+//! Cold reads for catch-up consumers, in *windows* of up to 1 MiB that all readers of a directory share.
 //!
-//! All logs of a directory share a small number of prefetches, one per sequential reader. When all are in use, other
-//! readers read on demand. An unclaimed prefetch expires after some seconds.
+//! While a consumer processes one window, the next is read from disk. A window stays for as long as another reader of
+//! the segment is behind it, so consumers that catch up together read the disk once. Windows are bounded in number and
+//! expire after some seconds.
 
 use std::{
     fmt,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicU64, AtomicUsize, Ordering},
     },
-    task::{Context, Waker},
 };
 
 use bytes::Bytes;
+use futures_util::future::{BoxFuture, FutureExt, Shared};
+use goatq_protocol::record::BatchHeader;
 use parking_lot::Mutex;
 
-use super::direct_reads::{DirectReads, MAX_READ_BYTES};
-use crate::io::{DiskFile, IoFuture};
+use super::direct_reads::{BUFFER_BYTES, DirectReads, MAX_READ_BYTES};
+use crate::io::DiskFile;
 
-/// The maximum number of prefetches held at once.
-const MAX_PREFETCHES: usize = 16;
-/// How long an unclaimed prefetch is kept.
-const PREFETCH_TIMEOUT_MS: i64 = 10_000;
+/// The smallest limit on the number of windows.
+const MIN_WINDOWS: usize = 16;
+/// Windows that no reader has taken yet, for each lane. Writes queue behind them at the disk.
+const PREFETCHES: usize = 16;
+/// Buffers for responses that are being sent from a window that is gone.
+const SPARE_BUFFERS: usize = 16;
+/// How long a window is kept.
+const WINDOW_TIMEOUT_MS: i64 = 10_000;
 /// The minimum read size. A consumer that fetches less finds the remainder in the page cache.
 const MIN_READ_BYTES: usize = 256 << 10;
 
@@ -38,15 +44,24 @@ pub(crate) struct NextRead<'a> {
     /// The reader's maximum bytes per fetch.
     pub(crate) max_bytes: usize,
     /// The position up to which the file has been read with direct I/O. Direct I/O halves the cost for a single reader.
-    /// A second reader goes through the page cache, so that later ones find the data in memory.
+    /// A second reader that finds no window goes through the page cache, so that later ones find the data in memory.
     pub(crate) direct_read_end: &'a AtomicU64,
 }
 
-/// An in-flight read of a file range.
+/// The data from a reader's position to the end of a window.
 pub(crate) struct PendingRead {
     /// The expected length. The result is shorter if the file ends early.
     pub(crate) len: usize,
-    pub(crate) bytes: IoFuture<Bytes>,
+    skip: usize,
+    window: Shared<BoxFuture<'static, Bytes>>,
+}
+
+impl PendingRead {
+    /// Returns no bytes if the read failed. The caller's own read then reports the error.
+    pub(crate) async fn bytes(self) -> Bytes {
+        let bytes = self.window.await;
+        bytes.slice(self.skip.min(bytes.len())..)
+    }
 }
 
 impl NextRead<'_> {
@@ -58,108 +73,160 @@ impl NextRead<'_> {
     }
 }
 
-struct Prefetch {
+struct Window {
     content_id: u64,
     position: u64,
+    len: usize,
     first_batch_len: Option<u64>,
-    /// The wall-clock time at which `expire` first saw this prefetch.
+    /// Otherwise the page cache has the data too.
+    is_direct: bool,
+    is_taken: bool,
+    /// The wall-clock time at which `expire` first saw this window.
     seen_ms: Option<i64>,
-    pending: PendingRead,
+    bytes: Shared<BoxFuture<'static, Bytes>>,
 }
 
-/// The prefetches of one log directory.
-#[derive(Default)]
+impl Window {
+    /// Returns the size of the batch at a position, if the window is known to hold all of it.
+    fn whole_batch_len(&self, position: u64) -> Option<u64> {
+        let rest = self.bytes.peek()?.get(usize::try_from(position.checked_sub(self.position)?).ok()?..)?;
+        BatchHeader::parse(rest).ok().map(|header| header.size()).filter(|len| *len <= rest.len()).map(|len| len as u64)
+    }
+
+    fn serves(&self, content_id: u64, position: u64) -> bool {
+        self.content_id == content_id && (self.position == position || self.whole_batch_len(position).is_some())
+    }
+
+    fn read_from(&self, position: u64) -> PendingRead {
+        let skip = (position - self.position) as usize;
+        PendingRead { len: self.len - skip, skip, window: self.bytes.clone() }
+    }
+}
+
+/// The windows of one log directory.
 pub(crate) struct ReadAhead {
-    prefetches: Mutex<Vec<Prefetch>>,
+    /// Oldest first.
+    windows: Mutex<Vec<Window>>,
+    max_windows: usize,
+    lanes: AtomicUsize,
     direct_reads: Arc<DirectReads>,
 }
 
 impl fmt::Debug for ReadAhead {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ReadAhead").field("prefetches", &self.prefetches.lock().len()).finish()
+        f.debug_struct("ReadAhead").field("windows", &self.windows.lock().len()).finish()
     }
 }
 
 impl ReadAhead {
-    /// Starts a prefetch, unless the data is cached or already being prefetched, or the limit is reached.
+    /// Keeps windows of about `bytes` in all.
+    pub(crate) fn new(bytes: u64) -> Self {
+        let max_windows = ((bytes / BUFFER_BYTES as u64).min(1024) as usize).max(MIN_WINDOWS);
+        let direct_reads = Arc::new(DirectReads::new(max_windows + SPARE_BUFFERS));
+        Self { windows: Mutex::default(), max_windows, lanes: AtomicUsize::new(1), direct_reads }
+    }
+
+    /// Multiplies the limits on prefetches.
+    pub(crate) fn set_lanes(&self, lanes: usize) {
+        self.lanes.store(lanes, Ordering::Relaxed);
+    }
+
+    /// Starts a prefetch, unless the data is cached or already in a window, or a limit is reached.
     pub(crate) fn start(&self, next: &NextRead<'_>) {
-        let (content_id, position) = (next.content_id, next.position);
-        let mut prefetches = self.prefetches.lock();
-        if prefetches.len() >= MAX_PREFETCHES
-            || prefetches.iter().any(|prefetch| (prefetch.content_id, prefetch.position) == (content_id, position))
+        let (mut windows, lanes) = (self.windows.lock(), self.lanes.load(Ordering::Relaxed));
+        let prefetches = windows.iter().filter(|window| !window.is_taken).count();
+        if windows.iter().any(|window| window.serves(next.content_id, next.position))
+            || prefetches >= self.max_windows.min(PREFETCHES * lanes)
         {
             return;
         }
-        let Some(mut pending) = self.read(next) else { return };
         // The first poll submits the read. It then runs in the background and holds its result until the next poll.
-        let polled = pending.bytes.as_mut().poll(&mut Context::from_waker(Waker::noop()));
-        if polled.is_pending() {
-            prefetches.push(Prefetch {
-                content_id,
-                position,
-                first_batch_len: next.first_batch_len,
-                seen_ms: None,
-                pending,
-            });
+        if let Some(window) = self.open(next).filter(|window| window.bytes.clone().now_or_never().is_none()) {
+            self.keep(&mut windows, window);
         }
     }
 
-    /// Creates a read for the next range. Returns `None` if the range is empty or in the page cache.
+    /// Returns the window for the next range, or starts one. Returns `None` if the range is empty or in the page cache.
     pub(crate) fn read(&self, next: &NextRead<'_>) -> Option<PendingRead> {
-        let remaining = usize::try_from(next.end.saturating_sub(next.position)).unwrap_or(usize::MAX);
+        let mut windows = self.windows.lock();
+        if let Some(window) = windows.iter_mut().rfind(|window| window.serves(next.content_id, next.position)) {
+            window.is_taken = true;
+            return Some(window.read_from(next.position));
+        }
+        let window = Window { is_taken: true, ..self.open(next)? };
+        let read = window.read_from(next.position);
+        self.keep(&mut windows, window);
+        Some(read)
+    }
+
+    fn open(&self, next: &NextRead<'_>) -> Option<Window> {
+        let &NextRead { content_id, position, first_batch_len, .. } = next;
+        let remaining = usize::try_from(next.end.saturating_sub(position)).unwrap_or(usize::MAX);
         let len = next.max_bytes.clamp(MIN_READ_BYTES, MAX_READ_BYTES).min(remaining);
-        if len == 0 || next.file.is_cached(next.position, len as u64) {
+        if len == 0 || next.file.is_cached(position, len as u64) {
             return None;
         }
-        let bytes = match next.claim_direct_read(len) {
-            true => self.direct_reads.read(&next.file, next.position, len),
-            false => next.file.read(next.position, len),
+        let is_direct = next.claim_direct_read(len);
+        let read =
+            if is_direct { self.direct_reads.read(&next.file, position, len) } else { next.file.read(position, len) };
+        let bytes = read.map(Result::unwrap_or_default).boxed().shared();
+        Some(Window { content_id, position, len, first_batch_len, is_direct, is_taken: false, seen_ms: None, bytes })
+    }
+
+    /// Adds a window. At the limit it replaces the oldest that a reader has taken, or is not kept.
+    fn keep(&self, windows: &mut Vec<Window>, window: Window) {
+        if windows.len() >= self.max_windows {
+            let Some(oldest) = windows.iter().position(|window| window.is_taken) else { return };
+            windows.remove(oldest);
+        }
+        windows.push(window);
+    }
+
+    /// Drops the windows of a file that have been read and that none of its readers, at `positions`, will reach soon.
+    pub(crate) fn release(&self, content_id: u64, positions: &[u64]) {
+        let reach = (self.max_windows * BUFFER_BYTES) as u64;
+        let is_needed = |window: &Window, position: u64| match window.position.checked_sub(position) {
+            Some(distance) => distance < reach,
+            None => window.serves(content_id, position),
         };
-        Some(PendingRead { len, bytes })
-    }
-
-    /// Returns whether a prefetch starts at this file position.
-    pub(crate) fn has(&self, content_id: u64, position: u64) -> bool {
-        self.prefetches.lock().iter().any(|prefetch| (prefetch.content_id, prefetch.position) == (content_id, position))
-    }
-
-    /// Returns the size of the first batch of the prefetch at this position, if known.
-    pub(crate) fn first_batch_len(&self, content_id: u64, position: u64) -> Option<u64> {
-        let prefetches = self.prefetches.lock();
-        prefetches
-            .iter()
-            .find(|prefetch| (prefetch.content_id, prefetch.position) == (content_id, position))?
-            .first_batch_len
-    }
-
-    /// Takes the completed or in-flight prefetch at this file position.
-    pub(crate) fn take(&self, content_id: u64, position: u64) -> Option<PendingRead> {
-        let mut prefetches = self.prefetches.lock();
-        let found = prefetches
-            .iter()
-            .position(|prefetch| (prefetch.content_id, prefetch.position) == (content_id, position))?;
-        Some(prefetches.swap_remove(found).pending)
-    }
-
-    /// Drops expired prefetches. Called about once a second.
-    pub(crate) fn expire(&self, now_ms: i64) {
-        self.direct_reads.trim();
-        self.prefetches.lock().retain_mut(|prefetch| {
-            let seen_ms = *prefetch.seen_ms.get_or_insert(now_ms);
-            (0..PREFETCH_TIMEOUT_MS).contains(&now_ms.saturating_sub(seen_ms))
+        self.windows.lock().retain(|window| {
+            window.content_id != content_id
+                || !window.is_taken
+                || (window.is_direct && positions.iter().any(|position| is_needed(window, *position)))
         });
     }
 
-    /// Returns the number of prefetches held.
+    /// Returns whether a window has the batch at this file position.
+    pub(crate) fn has(&self, content_id: u64, position: u64) -> bool {
+        self.windows.lock().iter().any(|window| window.serves(content_id, position))
+    }
+
+    /// Returns the size of the batch at this position, if a window has it and the size is known.
+    pub(crate) fn first_batch_len(&self, content_id: u64, position: u64) -> Option<u64> {
+        let windows = self.windows.lock();
+        let window = windows.iter().rfind(|window| window.serves(content_id, position))?;
+        window.whole_batch_len(position).or(window.first_batch_len)
+    }
+
+    /// Drops expired windows. Called about once a second.
+    pub(crate) fn expire(&self, now_ms: i64) {
+        self.direct_reads.trim();
+        self.windows.lock().retain_mut(|window| {
+            let seen_ms = *window.seen_ms.get_or_insert(now_ms);
+            (0..WINDOW_TIMEOUT_MS).contains(&now_ms.saturating_sub(seen_ms))
+        });
+    }
+
+    /// Returns the number of windows held.
     #[cfg(test)]
     pub(crate) fn len(&self) -> usize {
-        self.prefetches.lock().len()
+        self.windows.lock().len()
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::{io::IoSlice, task::Poll};
+    use std::io::IoSlice;
 
     use super::*;
     use crate::io::block_on::block_on;
@@ -191,7 +258,7 @@ mod tests {
         let file = disk.open("/file".as_ref(), OpenMode::Create).unwrap();
         let content: Vec<u8> = (0..1_000_000_u32).map(|at| (at % 251) as u8).collect();
         file.write_at(&[IoSlice::new(&content)], 0).unwrap();
-        let ahead = ReadAhead::default();
+        let ahead = ReadAhead::new(0);
         let start = |position| ahead.start(&next(&file, position, 1_000, &DIRECT_READ_END));
         start(0);
         assert_eq!(ahead.len(), 0, "cached data is not prefetched");
@@ -202,21 +269,43 @@ mod tests {
             start(position * 100);
         }
         start(1_000_000);
-        assert_eq!(ahead.len(), MAX_PREFETCHES);
-        assert!(ahead.has(1, 0) && !ahead.has(1, 3_900), "the prefetch limit is reached");
-        assert!(ahead.take(2, 0).is_none(), "another file");
-        let mut read = ahead.take(1, 0).unwrap().bytes;
-        assert!(ahead.take(1, 0).is_none(), "taken");
-        assert!(matches!(read.as_mut().poll(&mut Context::from_waker(Waker::noop())), Poll::Pending));
+        assert_eq!(ahead.len(), PREFETCHES);
+        assert!(ahead.has(1, 0) && !ahead.has(1, 3_900), "the limit is reached");
+        assert!(!ahead.has(2, 0), "another file");
+        let take = |position| ahead.read(&next(&file, position, 1_000, &DIRECT_READ_END)).unwrap().bytes();
+        assert!(take(0).now_or_never().is_none());
+        ahead.release(1, &[]);
+        assert!(!ahead.has(1, 0), "taken");
         disk.set_slowness(0);
-        let taken = ahead.take(1, 100).unwrap().bytes;
-        assert_eq!(block_on(taken).unwrap(), content[100..100 + MIN_READ_BYTES]);
+        assert_eq!(block_on(take(100)), content[100..100 + MIN_READ_BYTES]);
         let left = ahead.len();
         ahead.expire(5_000);
         ahead.expire(14_999);
         assert_eq!(ahead.len(), left);
         ahead.expire(15_000);
         assert_eq!(ahead.len(), 0, "unclaimed prefetches expire");
+    }
+
+    #[test]
+    fn a_window_waits_for_a_reader_that_is_behind() {
+        static DIRECT_READ_END: AtomicU64 = AtomicU64::new(0);
+        let disk = SimDisk::new(7);
+        let file = disk.open("/file".as_ref(), OpenMode::Create).unwrap();
+        // Batches of 1,000 bytes, with only their length and magic byte set.
+        let mut batch = [0; 1000];
+        batch[8..12].copy_from_slice(&988_i32.to_be_bytes());
+        batch[16] = 2;
+        file.write_at(&[IoSlice::new(&batch.repeat(1000))], 0).unwrap();
+        disk.set_uncached(100);
+        let ahead = ReadAhead::new(0);
+        let read = |at| block_on(ahead.read(&next(&file, at, 300_500, &DIRECT_READ_END)).unwrap().bytes());
+        let first = read(100_000);
+        ahead.release(1, &[400_000, 0]);
+        assert_eq!(read(250_000).as_ptr(), first[150_000..].as_ptr(), "the second reader joins within the window");
+        assert_eq!(ahead.first_batch_len(1, 399_000), Some(1000));
+        assert!(!ahead.has(1, 400_000), "the window has only half of that batch");
+        ahead.release(1, &[400_000, 400_000]);
+        assert_eq!(ahead.len(), 0);
     }
 
     #[test]

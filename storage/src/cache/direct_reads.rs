@@ -8,13 +8,10 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use crate::io::{AlignedBuffer, BufferPool, DiskFile, IoFuture, direct::ALIGNMENT};
 
 /// The size of each buffer.
-const BUFFER_BYTES: usize = 1 << 20;
+pub(super) const BUFFER_BYTES: usize = 1 << 20;
 
 /// The maximum read length, leaving space for an unaligned start and end.
 pub(crate) const MAX_READ_BYTES: usize = BUFFER_BYTES - ALIGNMENT;
-
-/// The maximum number of buffers in use. If slow clients hold them all, other reads go through the page cache.
-const MAX_BUFFERS: usize = 16;
 
 /// The direct I/O read buffers of one log directory.
 #[derive(Debug)]
@@ -45,16 +42,12 @@ impl Drop for PooledBuffer {
     }
 }
 
-impl Default for DirectReads {
-    fn default() -> Self {
-        DirectReads {
-            pool: BufferPool::new(BUFFER_BYTES, 2, MAX_BUFFERS),
-            permits: Arc::new(Semaphore::new(MAX_BUFFERS)),
-        }
-    }
-}
-
 impl DirectReads {
+    /// Allows this many buffers in use. If slow clients hold them all, other reads go through the page cache.
+    pub(super) fn new(buffers: usize) -> Self {
+        DirectReads { pool: BufferPool::new(BUFFER_BYTES, 2, buffers), permits: Arc::new(Semaphore::new(buffers)) }
+    }
+
     /// Reads up to [`MAX_READ_BYTES`] bytes, with direct I/O if it is supported and a buffer is free. The result is
     /// short only at the end of the file.
     pub(crate) fn read(self: &Arc<Self>, file: &Arc<dyn DiskFile>, position: u64, len: usize) -> IoFuture<Bytes> {

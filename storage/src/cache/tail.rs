@@ -2,10 +2,12 @@
 //! buffers that producers sent, without file I/O.
 //!
 //! All logs of a directory share one budget. Each cached batch is stamped with its position in the stream of all
-//! appended bytes ([`TailBudget`]). A batch that falls more than the budget behind the head of that stream is evicted,
-//! either by its own log on the next append or read, or by a sweep over all logs that runs after every quarter of the
-//! budget. The cache therefore holds at most 5/4 of the budget, and buffers that arrived together (and may share an
-//! allocation) are evicted together.
+//! appended bytes ([`TailBudget`]). A batch that falls too far behind the head of that stream is evicted, either by
+//! its own log on the next append or read, or by a sweep over all logs. Buffers that arrived together (and may share an
+//! allocation) are therefore evicted together.
+//!
+//! Every log may use the stream's last 64 MiB. Only a log with a lagging reader may use the whole budget, and only for
+//! ten seconds after an append, so a large budget costs no memory on an idle node or with caught-up consumers.
 //!
 //! A log without readers caches nothing. It frees buffers as soon as they are written, so that the next request reuses
 //! memory that is still in the CPU cache. The first read is served from the file. After that the log caches its
@@ -17,6 +19,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use super::depth::TailSizer;
 
@@ -24,33 +27,64 @@ use super::depth::TailSizer;
 /// buffer.
 const COPY_BYTES: usize = 4096;
 
-/// A log is assumed to have no tailing reader once this many bytes have been appended since its last read.
+/// A log is assumed to have no tailing reader once this many bytes, and more than its readers lag, have been appended
+/// since its last read.
 const UNREAD_BYTES: u64 = 4 << 20;
 
 /// Approximate bookkeeping overhead of a cached batch, in bytes.
 const OVERHEAD: u64 = 160;
+
+/// The part of the budget that needs no lagging reader and never expires.
+const BASE_BYTES: u64 = 64 << 20;
+
+/// Beyond the base, a batch is evicted after this many calls of [`TailBudget::tick`].
+const MAX_AGE_TICKS: usize = 10;
 
 /// The memory budget shared by all tail caches of a directory, tracked as a position in the stream of appended bytes.
 #[derive(Debug)]
 pub(crate) struct TailBudget {
     limit: u64,
     front: AtomicU64,
+    /// The front at each of the last ticks.
+    fronts: Mutex<VecDeque<u64>>,
+    /// Batches up to this stamp are too old.
+    expired: AtomicU64,
 }
 
 impl TailBudget {
     pub(crate) fn new(limit: u64) -> TailBudget {
-        TailBudget { limit, front: AtomicU64::new(0) }
+        TailBudget { limit, front: AtomicU64::new(0), fronts: Mutex::default(), expired: AtomicU64::new(0) }
     }
 
-    /// Returns the stamp up to which batches must be evicted.
-    pub(crate) fn floor(&self) -> u64 {
-        self.front.load(Ordering::Relaxed).saturating_sub(self.limit)
+    fn base(&self) -> u64 {
+        self.limit.min(BASE_BYTES)
+    }
+
+    fn front(&self) -> u64 {
+        self.front.load(Ordering::Relaxed)
+    }
+
+    /// Returns the stamp up to which a log's batches must be evicted.
+    fn floor(&self, is_lagging: bool) -> u64 {
+        let front = self.front();
+        let deepest = front.saturating_sub(self.limit).max(self.expired.load(Ordering::Relaxed));
+        front.saturating_sub(self.base()).min(if is_lagging { deepest } else { u64::MAX })
+    }
+
+    /// Ages the cached batches. Called about once a second. Returns whether a sweep of all tail caches is due.
+    pub(crate) fn tick(&self) -> bool {
+        let (before, mut fronts) = (self.floor(true), self.fronts.lock());
+        fronts.push_back(self.front());
+        if fronts.len() > MAX_AGE_TICKS {
+            self.expired.store(fronts.pop_front().unwrap_or(0), Ordering::Relaxed);
+        }
+        self.floor(true) > before
     }
 
     /// Charges `cost` bytes to the budget. Returns their stamp and whether a sweep of all tail caches is due.
     fn charge(&self, cost: u64) -> (u64, bool) {
         let before = self.front.fetch_add(cost, Ordering::Relaxed);
-        let quarter = (self.limit / 4).max(1);
+        let quarter = (self.base() / 4).max(1);
         let after = before + cost;
         (after, before / quarter != after / quarter)
     }
@@ -92,6 +126,8 @@ pub(crate) struct Tail {
     /// Total bytes appended, including the per-batch overhead.
     appended_bytes: u64,
     depth: TailSizer,
+    /// The log counts as having a lagging reader until the stream of all appends reaches this stamp.
+    lagging_until: u64,
 }
 
 impl Tail {
@@ -101,7 +137,7 @@ impl Tail {
     }
 
     fn is_unread(&self) -> bool {
-        self.unread > UNREAD_BYTES
+        self.unread > UNREAD_BYTES.max(self.depth.target_bytes())
     }
 
     /// Caches a newly appended batch, given its first and last offset, if it fits the budget and the log has a reader.
@@ -130,12 +166,16 @@ impl Tail {
             appended_bytes: self.appended_bytes,
             chunks,
         });
-        self.drop_below(budget.floor(), pinned);
+        self.trim(budget, pinned);
         sweep
     }
 
     /// Evicts the batches below offset `pinned` that are over budget or that no reader needs.
-    pub(crate) fn drop_below(&mut self, floor: u64, pinned: i64) {
+    pub(crate) fn trim(&mut self, budget: &TailBudget, pinned: i64) {
+        self.drop_below(budget.floor(budget.front() < self.lagging_until), pinned);
+    }
+
+    fn drop_below(&mut self, floor: u64, pinned: i64) {
         let floor = if self.is_unread() { u64::MAX } else { floor };
         let needed = self.appended_bytes.saturating_sub(self.depth.target_bytes());
         let is_evictable = |cached: &CachedBatch| {
@@ -202,8 +242,17 @@ impl Tail {
         })
     }
 
+    /// Records a cache hit. A reader that is about to fall behind the base of the budget counts as lagging.
+    pub(crate) fn record_hit(&mut self, budget: &TailBudget, offset: i64) {
+        let first = self.batches.get(self.batches.partition_point(|cached| cached.last_offset < offset));
+        if first.is_some_and(|first| first.stamp + budget.base() / 2 < budget.front()) {
+            self.lagging_until = budget.front().saturating_add(budget.limit);
+        }
+    }
+
     /// Records a cache miss. If the budget could cover that reader's lag, the cache keeps that much from now on.
     pub(crate) fn record_miss(&mut self, budget: &TailBudget, offset: i64) {
+        self.lagging_until = budget.front().saturating_add(budget.limit);
         let (Some(first), Some(last)) = (self.batches.front(), self.batches.back()) else { return };
         let span = |from: i64| last.last_offset.saturating_sub(from).max(1).unsigned_abs();
         let cached_bytes = self.appended_bytes - first.appended_bytes;
@@ -262,7 +311,7 @@ mod tests {
         }
         assert!(busy.len() <= 20, "{}", busy.len());
         assert!((7..=9).contains(&sweeps), "expected one sweep per quarter of the budget, got {sweeps}");
-        idle.drop_below(budget.floor(), i64::MAX);
+        idle.trim(&budget, i64::MAX);
         assert_eq!(idle.len(), 0);
         busy.push(&budget, (40, 40), batch(200_000), i64::MAX);
         assert_eq!(busy.len(), 0, "a batch larger than the budget is not cached and evicts the earlier ones");
@@ -276,7 +325,7 @@ mod tests {
         for at in 0..20 {
             unread.push(&budget, (at, at), batch(1 << 20), i64::MAX);
         }
-        quiet.drop_below(budget.floor(), i64::MAX);
+        quiet.trim(&budget, i64::MAX);
         assert_eq!((quiet.len(), unread.len()), (0, 0), "the batches may share a request buffer");
     }
 
@@ -294,15 +343,15 @@ mod tests {
         assert!(tail.read(0, SIZE, 3, true, i64::MAX).is_some());
         (3..6).for_each(|at| push(&mut tail, at, i64::MAX));
         assert_eq!(tail.len(), 4, "twice the reader's lag, or the minimum depth");
-        push(&mut tail, 6, i64::MAX);
+        (6..8).for_each(|at| push(&mut tail, at, i64::MAX));
         assert_eq!(tail.len(), 0);
-        push(&mut tail, 7, 7);
+        push(&mut tail, 8, 8);
         assert_eq!(tail.len(), 1, "an unwritten batch is pinned");
         tail.drop_below(0, i64::MAX);
         assert_eq!(tail.len(), 0);
         tail.record_read();
-        push(&mut tail, 8, i64::MAX);
-        assert_eq!(tail.read(8, SIZE * 2, 9, false, i64::MAX).map(|(_, len)| len), Some(SIZE + 61));
+        push(&mut tail, 9, i64::MAX);
+        assert_eq!(tail.read(9, SIZE * 2, 10, false, i64::MAX).map(|(_, len)| len), Some(SIZE + 61));
     }
 
     #[test]
@@ -325,6 +374,25 @@ mod tests {
     }
 
     #[test]
+    fn only_lagging_readers_use_a_large_budget_and_only_for_a_while() {
+        let (budget, megabyte) = (TailBudget::new(1 << 30), batch(1 << 20));
+        let [mut lagging, mut caught_up, mut bulk] = [(); 3].map(|()| Tail::default());
+        for tail in [&mut lagging, &mut caught_up] {
+            tail.push(&budget, (5, 5), batch(5000), i64::MAX);
+        }
+        lagging.record_miss(&budget, 4);
+        (0..100).for_each(|at| _ = bulk.push(&budget, (at, at), megabyte.clone(), i64::MAX));
+        let kept = |tail: &mut Tail| {
+            tail.trim(&budget, i64::MAX);
+            tail.len()
+        };
+        assert!((0..MAX_AGE_TICKS).all(|_| !budget.tick()));
+        assert_eq!((kept(&mut lagging), kept(&mut caught_up)), (1, 0));
+        assert!(budget.tick() && !budget.tick());
+        assert_eq!(kept(&mut lagging), 0);
+    }
+
+    #[test]
     fn unwritten_batches_stay_pinned() {
         let budget = TailBudget::new(10_000);
         let mut tail = Tail::default();
@@ -336,7 +404,7 @@ mod tests {
         assert_eq!(tail.len(), 10, "only batches below the pinned offset are evicted");
         assert!(tail.read(9, 1 << 20, 1000, true, 10).is_none());
         assert_eq!(tail.read(10, 10, 1000, true, 10).unwrap().1, 3061, "an offset in a gap between batches");
-        tail.drop_below(budget.floor(), 100);
+        tail.trim(&budget, 100);
         assert_eq!(tail.len(), 1);
     }
 }

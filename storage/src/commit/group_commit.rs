@@ -31,12 +31,12 @@ use futures_util::{
     future::{Either, join3, select},
     pin_mut,
 };
-use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::journal::{Journal, JournalStats, StagedWrite};
 use crate::health::DirHealth;
 use crate::io::{DirectMode, DiskFile};
+use crate::timed_mutex::{HoldTime, TimedMutex};
 
 mod blocks;
 mod deferred;
@@ -48,6 +48,9 @@ mod tests;
 pub use blocks::BlockWrite;
 use blocks::Buffers;
 use file_commit::FileCommits;
+
+/// How long the directories' queues of dirty logs have been locked.
+pub static QUEUE_HOLD_TIME: HoldTime = HoldTime::zero();
 
 /// The work that makes a log durable up to `end`.
 #[derive(Clone, Debug)]
@@ -135,6 +138,9 @@ pub trait Pacing: Send {
     /// Waits until the next round may start. Called when there is work to commit; appends that arrive during the wait
     /// join the round.
     fn rest(&mut self) -> impl Future<Output = ()> + Send;
+
+    /// Reports that the round after the last rest has written its journal frame.
+    fn frame_written(&mut self) {}
 }
 
 /// Runs commit rounds back to back.
@@ -180,6 +186,11 @@ impl DirtyMark {
     /// Returns the directory-wide counter of staged bytes. Each log adds and subtracts its own.
     pub(crate) fn staged(&self) -> &Arc<AtomicU64> {
         &self.shared.staged
+    }
+
+    /// Adds to [`GroupCommit::arrived_bytes`].
+    pub(crate) fn record_arrival(&self, bytes: u64) {
+        self.shared.arrived.fetch_add(bytes, Ordering::Relaxed);
     }
 
     /// Returns whether the directory's staged bytes have reached the soft limit.
@@ -266,7 +277,7 @@ struct Queue {
 }
 
 struct Shared {
-    queue: Mutex<Queue>,
+    queue: TimedMutex<Queue>,
     health: Arc<DirHealth>,
     journal: Option<Arc<Journal>>,
     /// Wakes the loop that frees journal slots, whenever data is offered to the journal.
@@ -275,6 +286,7 @@ struct Shared {
     write_scheduled: Notify,
     file_commits: FileCommits,
     staged: Arc<AtomicU64>,
+    arrived: AtomicU64,
     /// A log was dropped with data that only the journal holds.
     orphaned: AtomicBool,
     next_history: AtomicU64,
@@ -343,13 +355,14 @@ impl GroupCommit {
     fn with(health: Arc<DirHealth>, journal: Option<Arc<Journal>>) -> GroupCommit {
         GroupCommit {
             shared: Arc::new(Shared {
-                queue: Mutex::default(),
+                queue: TimedMutex::new(Queue::default(), &QUEUE_HOLD_TIME),
                 health,
                 journal,
                 journal_offered: Notify::new(),
                 write_scheduled: Notify::new(),
                 file_commits: FileCommits::default(),
                 staged: Arc::default(),
+                arrived: AtomicU64::new(0),
                 orphaned: AtomicBool::new(false),
                 next_history: AtomicU64::new(0),
                 rounds: AtomicU64::new(0),
@@ -400,6 +413,11 @@ impl GroupCommit {
         journal.invalidate(names, self.shared.begin_history())
     }
 
+    /// Returns the bytes that have been staged since start-up.
+    pub fn arrived_bytes(&self) -> u64 {
+        self.shared.arrived.load(Ordering::Relaxed)
+    }
+
     /// Returns the cumulative counters.
     pub fn stats(&self) -> CommitStats {
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
@@ -434,7 +452,9 @@ impl GroupCommit {
             };
             if has_work {
                 pacing.rest().await;
-                self.commit_round_pipelined().await;
+                if self.commit_round_pipelined().await {
+                    pacing.frame_written();
+                }
             } else if closed && self.shared.file_commits.is_idle() {
                 return;
             } else {

@@ -7,6 +7,7 @@ use std::{
     ops::Range,
     os::fd::{AsFd, BorrowedFd},
     path::Path,
+    pin::Pin,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -103,6 +104,16 @@ pub trait Driver: Send + Sync + std::fmt::Debug + 'static {
 
     /// Syncs a file or directory.
     fn sync(&self, file: Arc<OpenFile>, kind: SyncKind) -> IoFuture<()>;
+
+    /// See [`Disk::block_on`].
+    fn block_on(&self, future: Pin<&mut dyn Future<Output = ()>>) {
+        super::block_on::block_on(future);
+    }
+
+    /// Waits for an operation that only this thread can complete. Returns `None` if there is none.
+    fn complete_own(&self, _timeout: Duration) -> Option<io::Result<()>> {
+        None
+    }
 }
 
 /// A real disk: the file systems of this machine.
@@ -226,6 +237,10 @@ impl<D: Driver> Disk for OsDisk<D> {
     fn lock_file(&self, path: &Path) -> io::Result<Box<dyn FileLock>> {
         let open = || self.fd_reserve.open(|| options(OpenMode::Create).open(path));
         Ok(Box::new(lock::OsLock::take(path, open)?))
+    }
+
+    fn block_on(&self, future: Pin<&mut dyn Future<Output = ()>>) {
+        self.driver.block_on(future);
     }
 }
 

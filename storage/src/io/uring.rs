@@ -1,21 +1,28 @@
 //! The io_uring disk. The syncs of a commit round are submitted together and run concurrently in the kernel, and cold
 //! reads occupy no thread.
 //!
-//! One thread owns the ring. With a single issuer the kernel needs no locks for it, and no operation is cancelled
-//! because its submitting thread exited. Callers put operations in an inbox and signal an eventfd that the ring polls.
-//! The thread submits the whole inbox with one system call and returns results through one-shot channels. Buffered
-//! writes bypass the ring: ext4 would hand each to a kernel worker, so `pwritev` on the caller's thread is cheaper.
+//! Every ring has one owning thread. With a single issuer the kernel needs no locks for it, and no operation is
+//! cancelled because its submitting thread exited. A thread in [`Disk::block_on`](super::Disk::block_on) has a ring of
+//! its own. Other threads put operations in the inbox of a shared ring and signal an eventfd that it polls. Its thread
+//! submits the whole inbox with one system call and returns results through one-shot channels. Buffered writes bypass
+//! the rings: ext4 would hand each to a kernel worker, so `pwritev` on the caller's thread is cheaper.
 //!
 //! Operations own their buffers and descriptors until the kernel is done with them, even if the caller drops the
-//! future. Dropping the disk waits for in-flight operations and stops the thread.
+//! future. Dropping the disk waits for in-flight operations and stops the threads.
 
 use std::{
     fmt,
     future::Future,
     io,
     os::fd::OwnedFd,
-    sync::{Arc, mpsc},
+    pin::Pin,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+        mpsc,
+    },
     thread::{self, JoinHandle},
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -31,21 +38,47 @@ use super::{
     },
 };
 
+mod own;
 mod ring;
 
 use ring::{Operation, Ring};
 
-/// Maximum number of in-flight operations. Further ones wait for a slot.
+/// Maximum number of in-flight operations in one ring. Further ones wait for a slot.
 pub const MAX_IN_FLIGHT: u32 = 256;
 
 /// A disk backed by io_uring; see the module documentation.
 pub type UringDisk = OsDisk<RingDriver>;
 
 impl UringDisk {
-    /// Sets up a ring and its thread. Fails where the kernel has no io_uring or the container forbids it (`ENOSYS`,
-    /// `EPERM`).
+    /// Sets up a shared ring for every four cores. Fails where the kernel has no io_uring or the container forbids it
+    /// (`ENOSYS`, `EPERM`).
     pub fn open() -> io::Result<UringDisk> {
-        let wake = Arc::new(rustix::event::eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?);
+        let first = SharedRing::start()?;
+        // A limit on threads or locked memory only leaves fewer rings.
+        let more = (1..super::lanes(super::cores())).map_while(|_| SharedRing::start().ok());
+        let rings = std::iter::once(first).chain(more).collect();
+        Ok(OsDisk::with(RingDriver { rings, next: AtomicUsize::new(0) }))
+    }
+}
+
+fn new_eventfd() -> io::Result<Arc<OwnedFd>> {
+    Ok(Arc::new(rustix::event::eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?))
+}
+
+fn signal(eventfd: &OwnedFd) -> io::Result<()> {
+    super::os::retry(|| rustix::io::write(eventfd, &1u64.to_ne_bytes())).map(drop)
+}
+
+/// A ring and the thread that drives it for other threads.
+struct SharedRing {
+    handle: RingHandle,
+    slots: Arc<Semaphore>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl SharedRing {
+    fn start() -> io::Result<SharedRing> {
+        let wake = new_eventfd()?;
         let inbox = Arc::new(Mutex::new(Inbox::default()));
         let (report, started) = mpsc::channel();
         let thread = thread::Builder::new().name("disk-ring".to_owned()).stack_size(128 << 10).spawn({
@@ -64,21 +97,20 @@ impl UringDisk {
         })?;
         started.recv().map_err(io::Error::other)??;
         let slots = Arc::new(Semaphore::new(MAX_IN_FLIGHT as usize));
-        Ok(OsDisk::with(RingDriver { handle: RingHandle { inbox, wake }, slots, thread: Some(thread) }))
+        Ok(SharedRing { handle: RingHandle { inbox, wake }, slots, thread: Some(thread) })
     }
 }
 
 /// The driver of [`UringDisk`].
 pub struct RingDriver {
-    handle: RingHandle,
-    slots: Arc<Semaphore>,
-    thread: Option<JoinHandle<()>>,
+    /// They take turns.
+    rings: Vec<SharedRing>,
+    next: AtomicUsize,
 }
 
 impl fmt::Debug for RingDriver {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let free = self.slots.available_permits();
-        f.debug_struct("RingDriver").field("in_flight", &(MAX_IN_FLIGHT as usize - free)).finish()
+        f.debug_struct("RingDriver").field("rings", &self.rings.len()).finish()
     }
 }
 
@@ -112,12 +144,7 @@ impl RingHandle {
             inbox.operations.len() == 1
         };
         // The thread drains the whole inbox, so only the first submitter needs to wake it.
-        if first { self.wake_thread() } else { Ok(()) }
-    }
-
-    fn wake_thread(&self) -> io::Result<()> {
-        super::os::retry(|| rustix::io::write(&self.wake, &1u64.to_ne_bytes()))?;
-        Ok(())
+        if first { signal(&self.wake) } else { Ok(()) }
     }
 }
 
@@ -130,11 +157,12 @@ pub(super) struct Pending {
 
 impl RingDriver {
     fn run(&self, operation: Operation) -> impl Future<Output = io::Result<Operation>> + Send + 'static {
-        let (handle, slots) = (self.handle.clone(), self.slots.clone());
+        let shared = &self.rings[self.next.fetch_add(1, Ordering::Relaxed) % self.rings.len()];
+        let (handle, slots) = (shared.handle.clone(), shared.slots.clone());
         async move {
-            let slot = slots.acquire_owned().await.map_err(io::Error::other)?;
+            let slot = own::slots().unwrap_or(slots).acquire_owned().await.map_err(io::Error::other)?;
             let (reply, result) = oneshot::channel();
-            handle.submit(Pending { operation, reply, slot })?;
+            own::submit(Pending { operation, reply, slot }).map_or(Ok(()), |pending| handle.submit(pending))?;
             result.await.map_err(io::Error::other)?
         }
     }
@@ -178,12 +206,20 @@ impl Driver for RingDriver {
         let operation = self.run(Operation::Sync { file, kind });
         Box::pin(async move { operation.await.map(|_| ()) })
     }
+
+    fn block_on(&self, future: Pin<&mut dyn Future<Output = ()>>) {
+        own::run(future);
+    }
+
+    fn complete_own(&self, timeout: Duration) -> Option<io::Result<()>> {
+        own::wait_for_operation(Some(timeout))
+    }
 }
 
-impl Drop for RingDriver {
+impl Drop for SharedRing {
     fn drop(&mut self) {
         self.handle.inbox.lock().closing = true;
-        if self.handle.wake_thread().is_err() {
+        if signal(&self.handle.wake).is_err() {
             return;
         }
         if let Some(thread) = self.thread.take() {
@@ -199,7 +235,7 @@ impl Drop for RingDriver {
 fn drive(mut ring: Ring, inbox: &Mutex<Inbox>) {
     let mut completed = Vec::new();
     loop {
-        let woken = match ring.wait(&mut completed) {
+        let woken = match ring.wait(&mut completed, None) {
             Ok(woken) => woken,
             Err(error) => return fail_all(ring, inbox, &error),
         };

@@ -13,11 +13,15 @@ use crate::cache::blocks::BlockCache;
 use crate::cache::files::FileCache;
 use crate::cache::reads::{ReadCounters, ReadCounts};
 use crate::cache::tail::TailBudget;
-use crate::{config::CacheLimits, io::Disk, log::Log};
+use crate::{
+    config::CacheLimits,
+    io::{Disk, lanes},
+    log::Log,
+};
 
-/// The maximum number of concurrent cold reads, excluding read-ahead. Enough to keep the disk busy without delaying
+/// The concurrent cold reads for each of [`lanes`], excluding read-ahead. Enough to keep a disk busy without delaying
 /// writes for long.
-const MAX_COLD_READS: usize = 2;
+const COLD_READS: usize = 2;
 
 /// The disk and bounded caches shared by the logs of one directory.
 #[derive(Debug)]
@@ -32,6 +36,7 @@ pub struct LogResources {
     pub(crate) writeback_lock: Mutex<()>,
     /// Set once the disk has rejected direct I/O for segments.
     direct_io_unsupported: AtomicBool,
+    may_extend: AtomicBool,
     logs: Mutex<Vec<Weak<Log>>>,
 }
 
@@ -42,13 +47,30 @@ impl LogResources {
             files: FileCache::new(disk, limits.open_files),
             blocks: BlockCache::new(limits.index_bytes),
             tails: TailBudget::new(limits.tail_bytes),
-            ahead: ReadAhead::default(),
-            cold: Semaphore::new(MAX_COLD_READS),
+            ahead: ReadAhead::new(limits.tail_bytes / 8),
+            cold: Semaphore::new(COLD_READS),
             reads: ReadCounters::default(),
             writeback_lock: Mutex::default(),
             direct_io_unsupported: AtomicBool::new(false),
+            may_extend: AtomicBool::new(false),
             logs: Mutex::default(),
         })
+    }
+
+    /// Allows as many reads from disk at a time as suit this many cores. Call it once.
+    pub fn scale_to(&self, cores: usize) {
+        self.cold.add_permits(COLD_READS * (lanes(cores) - 1));
+        self.ahead.set_lanes(lanes(cores));
+    }
+
+    /// Lets logs extend their active segments ahead of direct writes. After a crash, releases before 0.3 take more than
+    /// a block of zeros for corruption.
+    pub fn allow_extension(&self) {
+        self.may_extend.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn may_extend(&self) -> bool {
+        self.may_extend.load(Ordering::Relaxed)
     }
 
     /// Returns the disk.

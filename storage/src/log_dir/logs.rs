@@ -317,6 +317,9 @@ impl LogDir {
         let Some(_running) = self.maintenance.try_lock() else { return Ok(()) };
         let _work = self.health.stall().begin_work();
         self.resources.ahead.expire(now_ms);
+        if self.resources.tails.tick() {
+            self.resources.sweep_tails();
+        }
         self.prepare_journal();
         self.commit.maintain();
         self.health.check_space()?;

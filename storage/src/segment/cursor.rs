@@ -16,6 +16,14 @@ pub(crate) const FULL_SCAN_WINDOW: usize = 256 << 10;
 /// Position within a batch at which the CRC coverage starts.
 const CRC_START: u64 = 21;
 
+/// Position of the magic byte within a batch.
+const MAGIC_AT: u64 = 16;
+
+/// The most zeros that count as padding: an extension, and the write that it was made for.
+const MAX_PADDING_BYTES: u64 = 2 * super::MAX_EXTENSION_BYTES + ZEROS.len() as u64;
+
+const ZEROS: [u8; 4096] = [0; 4096];
+
 const HEADER_LEN: u64 = BATCH_HEADER_LEN as u64;
 
 /// The header and position of a batch in a segment.
@@ -199,17 +207,23 @@ impl Cursor {
         self.in_window(at, at + len).ok_or_else(|| invalid(at, "the file is shorter than expected"))
     }
 
-    /// Returns whether the remaining bytes are zero padding up to a multiple of `block`.
+    /// Returns whether the remaining bytes are zero padding up to a multiple of `block`: the rest of a block, or an
+    /// extension for a write, which is no larger than `MAX_PADDING_BYTES`.
     pub(crate) async fn is_at_padding(&mut self, block: u64) -> io::Result<bool> {
         let left = self.end.saturating_sub(self.position);
-        if left >= block || !self.end.is_multiple_of(block) {
+        if left > MAX_PADDING_BYTES || !self.end.is_multiple_of(block) {
             return Ok(false);
         }
-        match self.fill(self.position, left).await {
-            Ok(bytes) => Ok(bytes.iter().all(|byte| *byte == 0)),
-            Err(ScanError::Invalid { .. }) => Ok(false),
-            Err(ScanError::Io(error)) => Err(error),
+        let mut at = self.position;
+        while at < self.end {
+            let len = (self.end - at).min(ZEROS.len() as u64);
+            match self.fill(at, len).await {
+                Ok(bytes) if bytes[..] == ZEROS[..bytes.len()] => at += len,
+                Ok(_) | Err(ScanError::Invalid { .. }) => return Ok(false),
+                Err(ScanError::Io(error)) => return Err(error),
+            }
         }
+        Ok(true)
     }
 
     /// Searches byte by byte for the next valid batch after corrupt data, and positions the cursor before it. Returns
@@ -237,6 +251,9 @@ impl Cursor {
                 }
             }
             at += 1;
+            // No batch has the magic byte 0, so long runs of zeros are skipped at once.
+            let rest = self.in_window(at + MAGIC_AT, self.window_at + self.window.len() as u64).unwrap_or_default();
+            at += rest.iter().take_while(|byte| **byte == 0).count() as u64;
         }
         Ok(false)
     }

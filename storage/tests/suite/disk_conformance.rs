@@ -24,6 +24,12 @@ fn uring_disk() {
 }
 
 #[test]
+fn uring_disk_with_a_ring_of_the_thread() {
+    let (disk, dir) = (UringDisk::open().expect("io_uring is available"), tempfile::tempdir().unwrap());
+    disk.block_on(std::pin::pin!(async { conformance::all(&disk, dir.path()).await.unwrap() }));
+}
+
+#[test]
 fn default_disk_of_this_machine() {
     run(&*default_disk(), tempfile::tempdir().unwrap().path());
 }

@@ -75,7 +75,11 @@ fn open(disk: &SimDisk, journal: JournalLimits) -> Arc<LogDir> {
         recovery_threads: 1,
         journal,
     };
-    LogDir::open(Arc::new(disk.clone()), Path::new(DIR), config).unwrap()
+    let dir = LogDir::open(Arc::new(disk.clone()), Path::new(DIR), config).unwrap();
+    if journal.slots % 2 == 0 {
+        dir.resources().allow_extension();
+    }
+    dir
 }
 
 fn request(name: &str, topic: &Topic) -> LogRequest {

@@ -4,6 +4,8 @@ use std::{future::Future, io::IoSlice, path::Path, pin::Pin, task::Poll};
 
 use bytes::Bytes;
 
+use parking_lot::Mutex;
+
 use super::*;
 use crate::health::{POISON_MARKER, Reserve};
 use crate::io::sim::{Fault, SimDisk};

@@ -110,6 +110,10 @@ impl<D: Driver> DirectFile for OsDirect<D> {
     }
 
     fn wait_until_idle(&self) -> io::Result<()> {
+        while *self.writes.count.lock() > 0 {
+            let Some(completed) = self.driver.complete_own(WRITE_TIMEOUT) else { break };
+            completed?;
+        }
         self.writes.wait_until_none()
     }
 

@@ -9,6 +9,7 @@ use std::{
     io,
     os::fd::{AsRawFd, OwnedFd},
     sync::Arc,
+    time::Duration,
 };
 
 use io_uring::{IoUring, Probe, opcode, squeue, types};
@@ -88,6 +89,21 @@ impl Ring {
         self.in_flight.is_empty() && !self.listening
     }
 
+    /// Returns whether an operation is in flight.
+    pub(super) fn has_operations(&self) -> bool {
+        !self.in_flight.is_empty()
+    }
+
+    /// Returns whether [`Ring::wait`] can take a timeout.
+    pub(super) fn has_timeouts(&self) -> bool {
+        self.ring.params().is_feature_ext_arg()
+    }
+
+    /// Hands the queued operations to the kernel. An error recurs in [`Ring::wait`], which reports it.
+    pub(super) fn flush(&mut self) {
+        let _ = self.ring.submit();
+    }
+
     /// Queues an operation; the next [`Ring::wait`] submits it.
     pub(super) fn submit(&mut self, mut pending: Pending) {
         let id = self.next_id;
@@ -134,17 +150,26 @@ impl Ring {
         // only after its completion has been read (`wait`), and is leaked if the ring is dropped earlier. The buffer is
         // not read, written or resized meanwhile.
         while unsafe { self.ring.submission().push(entry) }.is_err() {
-            // The submission queue is full, so flush it to the kernel. An error here recurs in `wait`, which reports
-            // it.
-            let _ = self.ring.submit();
+            self.flush();
         }
     }
 
     /// Submits the queued operations, waits for at least one completion and appends all finished operations to
-    /// `completed`. Returns whether the eventfd was signalled.
-    pub(super) fn wait(&mut self, completed: &mut Vec<(Pending, io::Result<usize>)>) -> io::Result<bool> {
-        match self.ring.submit_and_wait(1) {
+    /// `completed`. Returns whether the eventfd was signalled, or `TimedOut`.
+    pub(super) fn wait(
+        &mut self,
+        completed: &mut Vec<(Pending, io::Result<usize>)>,
+        timeout: Option<Duration>,
+    ) -> io::Result<bool> {
+        let waited = match timeout.map(types::Timespec::from) {
+            Some(timeout) => self.ring.submitter().submit_with_args(1, &types::SubmitArgs::new().timespec(&timeout)),
+            None => self.ring.submit_and_wait(1),
+        };
+        match waited {
             Ok(_) => {}
+            Err(error) if Errno::from_io_error(&error) == Some(Errno::TIME) => {
+                return Err(io::ErrorKind::TimedOut.into());
+            }
             // These are transient: a signal, low memory or unread completions. Queued entries stay queued.
             Err(error)
                 if [Errno::INTR, Errno::AGAIN, Errno::BUSY]

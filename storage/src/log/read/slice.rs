@@ -36,6 +36,11 @@ impl Hints {
         found.map(|hint| hint.2)
     }
 
+    /// Returns the positions of the readers of one segment file.
+    fn positions(&self, content_id: u64) -> Vec<u64> {
+        self.entries.lock().1.iter().flatten().filter(|hint| hint.1 == content_id).map(|hint| hint.2).collect()
+    }
+
     /// Stores the next position of the reader that was at offset `from`, replacing its previous hint.
     fn remember(&self, from: i64, hint: Hint) {
         let mut entries = self.entries.lock();
@@ -324,12 +329,11 @@ impl PendingRead {
         };
         let (mut range, mut prepared) = (self.range, None);
         if let Some(position) = hint {
-            let bytes = match ahead.take(content_id, position).or_else(|| ahead.read(&next(position, None))) {
+            let bytes = match ahead.read(&next(position, None)) {
                 Some(prefetch) => {
                     // Anything beyond the read-ahead buffer would need a separate disk read.
                     range.max_bytes = range.max_bytes.min(prefetch.len);
-                    // If the read-ahead failed, the read below hits the same error.
-                    prefetch.bytes.await.unwrap_or_default()
+                    prefetch.bytes().await
                 }
                 None => Bytes::new(),
             };
@@ -346,6 +350,7 @@ impl PendingRead {
         if let Some((offset, position)) = read.next {
             self.remember(offset, position);
             if hint.is_some() {
+                ahead.release(content_id, &self.log.hints.positions(content_id));
                 ahead.start(&next(position, read.next_len));
             }
         }

@@ -4,8 +4,8 @@
 //! memory for that, so each write is a single disk operation. Acknowledged bytes in that block are rewritten unchanged
 //! and sector writes are atomic, so a crash cannot lose them.
 //!
-//! A segment file can therefore end in less than one block of zero padding. The padding is trimmed when the segment is
-//! sealed or the log is closed, and crash recovery recognises it.
+//! A segment file can therefore end in zero padding. A log that commits to its file also extends it ahead of the writes.
+//! The padding is trimmed when the segment is sealed or the log is idle or closed, and crash recovery recognises it.
 
 use std::{io, sync::Arc};
 
@@ -16,6 +16,7 @@ use crate::commit::group_commit::{BlockWrite, WriteScope};
 use crate::io::{DirectFile, DirectMode, OpenMode, is_resource_exhausted};
 use crate::log::Log;
 use crate::log::state::State;
+use crate::segment::{MAX_EXTENSION_BYTES, Segment};
 
 /// A run being written.
 #[derive(Debug)]
@@ -95,7 +96,7 @@ impl Log {
         let mut blocks = Vec::new();
         let mut failed = None;
         for run in runs {
-            let block_write = if failed.is_none() { self.begin_run(state, &run) } else { Ok(None) };
+            let block_write = if failed.is_none() { self.begin_run(state, &run, scope) } else { Ok(None) };
             let block_write = block_write.unwrap_or_else(|error| {
                 failed = Some(error);
                 None
@@ -118,7 +119,7 @@ impl Log {
         }
     }
 
-    fn begin_run(&self, state: &mut State, run: &Run) -> io::Result<Option<BlockWrite>> {
+    fn begin_run(&self, state: &mut State, run: &Run, scope: WriteScope) -> io::Result<Option<BlockWrite>> {
         let partial_block = state.staging.partial_block_before(run);
         let use_direct = run.len >= self.mark.min_direct_bytes().max(BLOCK);
         let direct = if use_direct { self.open_direct(state, run)? } else { None };
@@ -126,6 +127,9 @@ impl Log {
             run.write(&partial_block.unwrap_or_default())?;
             return Ok(None);
         };
+        if scope == WriteScope::All {
+            self.extend_for(state, run)?;
+        }
         if let Some(partial_block) = partial_block {
             let position = run.position - partial_block.len() as u64;
             let chunks = [partial_block].into_iter().chain(run.chunks.iter().cloned()).collect();
@@ -134,6 +138,16 @@ impl Log {
         let position = run.position.next_multiple_of(BLOCK);
         run.write_before(position)?;
         Ok(Some(BlockWrite { file, position, chunks: run.bytes(position, run.end()) }))
+    }
+
+    /// Extends the active segment past a run. A run larger than an extension gains nothing from it.
+    fn extend_for(&self, state: &mut State, run: &Run) -> io::Result<()> {
+        let is_wanted = self.resources.may_extend() && run.len < MAX_EXTENSION_BYTES && self.mark.health().has_space();
+        if !is_wanted || !Arc::ptr_eq(&run.segment, &state.writer.segment) {
+            return Ok(());
+        }
+        state.writer.padded = true;
+        Segment::extend_past(&*run.file, run.end().next_multiple_of(BLOCK), &state.config)
     }
 
     /// Opens the run's segment for direct writes. Returns `None` if they are unavailable.

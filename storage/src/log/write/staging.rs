@@ -215,6 +215,7 @@ impl Log {
             run.chunks.extend(encoded.iter().flatten().filter(|chunk| !chunk.is_empty()).cloned());
             run.charge.add(len);
         }
+        self.mark.record_arrival(len);
         state.changes += 1;
         for batch in batches {
             let position = state.writer.size();

@@ -69,6 +69,26 @@ fn a_long_run_is_durable_with_one_operation_of_whole_blocks() {
 }
 
 #[test]
+fn an_extended_segment_is_trimmed_and_its_zeros_are_no_corruption() {
+    for seed in 0..20 {
+        let config = LogConfig { segment_bytes: 600_000, ..LogConfig::default() };
+        let bench = Bench::with_journal(seed, config, LIMITS, JournalLimits { slots: 3, ..JOURNAL });
+        append(&bench, 10);
+        bench.commit.journal().unwrap().prepare().unwrap();
+        (0..50).for_each(|_| append(&bench, 20_000));
+        let (files, batches) = lengths(&bench);
+        let zeros = files.iter().sum::<u64>() - batches;
+        assert!(zeros > ALIGNMENT as u64 && zeros <= files[1] / 8 + ALIGNMENT as u64, "{files:?}, {batches}");
+        let bench = bench.reopen(if seed == 0 { End::Clean } else { End::Crash }).unwrap();
+        assert_eq!(bench.log.log_end_offset(), 51);
+        assert!(bench.files().iter().all(|(name, _)| !name.contains("loss")));
+        append(&bench, 20_000);
+        let (files, batches) = lengths(&bench.reopen(End::Clean).unwrap());
+        assert_eq!((files.len(), files.iter().sum::<u64>()), (2, batches));
+    }
+}
+
+#[test]
 fn a_clean_shutdown_trims_the_padding() {
     let bench = setup(LogConfig::default());
     append(&bench, 6_000);

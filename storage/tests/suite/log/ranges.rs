@@ -296,3 +296,32 @@ fn batches_larger_than_the_read_ahead_are_returned_whole() {
         assert_eq!(offsets, [offset]);
     }
 }
+
+#[test]
+fn cold_readers_that_share_windows_get_their_own_records_also_after_a_truncation() {
+    let batches = vec![(9_000, 2, 0); 200];
+    let bench = bench(3, &batches, LogConfig::default(), LIMITS);
+    bench.disk.set_uncached(100);
+    let read_to = |readers: &mut [(i64, usize)], end: i64, value_len: &dyn Fn(i64) -> usize| {
+        while readers.iter().any(|(offset, _)| *offset < end) {
+            for (offset, max_bytes) in readers.iter_mut().filter(|(offset, _)| *offset < end) {
+                let (chunks, _) = bytes_of(bench.log.read(*offset, *max_bytes, end, true).unwrap()).unwrap();
+                let found = batches_of(&chunks);
+                assert!(!found.is_empty() && found.iter().map(Batch::size).sum::<usize>() <= *max_bytes);
+                for batch in found {
+                    let expected = sized(*offset, value_len(*offset), 2);
+                    assert_eq!((batch.header().base_offset, batch.header().crc), (*offset, expected.header().crc));
+                    *offset += 2;
+                }
+            }
+        }
+    };
+    // The first reader stays behind, so the windows of the others are kept for it.
+    let mut readers = [(0, 300_000), (20, 1 << 20), (20, 400_000), (100, 50_000)];
+    read_to(&mut readers[..1], 2, &|_| 9_000);
+    read_to(&mut readers[1..], 400, &|_| 9_000);
+    bench.log.truncate_to(200).unwrap();
+    (100..200).for_each(|at| _ = bench.append_as(sized(at * 2, 8_000, 2), Origin::Replication).unwrap());
+    bench.sync();
+    read_to(&mut readers, 400, &|offset| if offset < 200 { 9_000 } else { 8_000 });
+}
