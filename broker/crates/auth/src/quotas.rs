@@ -6,6 +6,7 @@
 
 mod bucket;
 pub mod entity;
+mod meters;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -15,10 +16,15 @@ use std::time::Duration;
 use bytestring::ByteString;
 use goatq_controller::image::MetadataImage;
 use goatq_runtime::throttle::{Throttle, ThrottleConfig};
-use parking_lot::Mutex;
+use goatq_storage::timed_mutex::HoldTime;
+use parking_lot::RwLock;
 
 use bucket::TokenBucket;
 use entity::{Entity, EntityName, parse_ip};
+use meters::Meters;
+
+/// How long the shards of the quota meters have been locked.
+pub static METERS_HOLD_TIME: HoldTime = HoldTime::zero();
 
 /// Clients that are measured one by one. Further clients share one meter per configured quota.
 const MAX_METERS: usize = 10_000;
@@ -28,7 +34,7 @@ const MAX_NAME: usize = 256;
 const NANOS_PER_PERCENT: f64 = 1e7;
 
 /// The kind of traffic that a quota limits.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum QuotaType {
     /// Produce request bytes.
     Produced,
@@ -64,35 +70,27 @@ pub struct ClientQuotas {
     limits_request_time: AtomicBool,
     /// A client may use the mutations of this long at once.
     mutation_burst: Duration,
-    state: Mutex<State>,
+    config: ThrottleConfig,
+    limits: RwLock<Limits>,
+    meters: Meters<Throttle>,
+    buckets: Meters<TokenBucket>,
 }
 
-#[derive(Debug)]
-struct State {
-    config: ThrottleConfig,
-    /// The configured values.
-    limits: BTreeMap<(QuotaType, Entity), f64>,
-    meters: BTreeMap<(QuotaType, Entity), Throttle>,
-    buckets: BTreeMap<(QuotaType, Entity), TokenBucket>,
-    /// When idle meters were last removed.
-    swept: Duration,
-}
+/// The configured values.
+#[derive(Debug, Default)]
+struct Limits(BTreeMap<(QuotaType, Entity), f64>);
 
 impl ClientQuotas {
     /// Creates the state with no quotas. `config` sets the measurement windows.
     pub fn new(config: ThrottleConfig, mutation_burst: Duration) -> Self {
-        let state = State {
-            config,
-            limits: BTreeMap::new(),
-            meters: BTreeMap::new(),
-            buckets: BTreeMap::new(),
-            swept: Duration::ZERO,
-        };
         Self {
             is_set: AtomicBool::new(false),
             limits_request_time: AtomicBool::new(false),
             mutation_burst,
-            state: Mutex::new(state),
+            config,
+            limits: RwLock::default(),
+            meters: Meters::new(config.window, |meter, now| meter.rate(now) > 0),
+            buckets: Meters::new(config.window, |bucket, now| !bucket.is_full(now)),
         }
     }
 
@@ -113,11 +111,11 @@ impl ClientQuotas {
                 }
             }
         }
-        let mut state = self.state.lock();
+        let mut current = self.limits.write();
         self.is_set.store(!limits.is_empty(), Ordering::Relaxed);
         let has_request_quota = limits.keys().any(|(quota_type, _)| *quota_type == QuotaType::RequestTime);
         self.limits_request_time.store(has_request_quota, Ordering::Relaxed);
-        state.limits = limits;
+        *current = Limits(limits);
     }
 
     /// Returns whether any quota is configured.
@@ -132,13 +130,13 @@ impl ClientQuotas {
 
     /// Records traffic of a client, given as principal and client id. Returns its throttle time.
     pub fn record(&self, quota_type: QuotaType, client: (&str, &str), amount: u64, now: Duration) -> Duration {
-        let mut state = self.state.lock();
-        let Some(quota) = state.client_quota(quota_type, client) else { return Duration::ZERO };
+        let Some(quota) = self.limits.read().client_quota(quota_type, client) else { return Duration::ZERO };
         // As in Kafka, one slow request or a pause of the process throttles for at most a window.
-        let longest = if quota_type == QuotaType::RequestTime { state.config.window } else { Duration::MAX };
-        let meter = state.meter(quota, now);
-        meter.record(amount, now);
-        meter.throttle_time(now).min(longest)
+        let longest = if quota_type == QuotaType::RequestTime { self.config.window } else { Duration::MAX };
+        self.with_meter(quota, now, |meter| {
+            meter.record(amount, now);
+            meter.throttle_time(now).min(longest)
+        })
     }
 
     /// Records partition mutations, or refunds a negative number, and returns the throttle time. With `may_reject`,
@@ -150,43 +148,53 @@ impl ClientQuotas {
         may_reject: bool,
         now: Duration,
     ) -> Option<Duration> {
-        let mut state = self.state.lock();
-        let Some(quota) = state.client_quota(QuotaType::Mutations, client) else { return Some(Duration::ZERO) };
-        state.sweep(now);
-        let (rate, key) = (quota.limit, quota.key_in(&state.buckets));
-        let bucket = state.buckets.entry(key).or_default();
-        bucket.take(0.0, rate, now);
-        if may_reject && !bucket.throttle_time(self.mutation_burst).is_zero() {
-            return None;
-        }
-        bucket.take(partitions, rate, now);
-        Some(bucket.throttle_time(self.mutation_burst))
+        let quota = self.limits.read().client_quota(QuotaType::Mutations, client);
+        let Some(quota) = quota else { return Some(Duration::ZERO) };
+        let rate = quota.limit;
+        self.buckets.with(quota, now, TokenBucket::default, |bucket| {
+            bucket.take(0.0, rate, now);
+            if may_reject && !bucket.throttle_time(self.mutation_burst).is_zero() {
+                return None;
+            }
+            bucket.take(partitions, rate, now);
+            Some(bucket.throttle_time(self.mutation_burst))
+        })
     }
 
     /// Records a new connection. If it would exceed the quota, returns the throttle time instead.
     pub fn record_connection(&self, ip: IpAddr, now: Duration) -> Option<Duration> {
-        let mut state = self.are_set().then(|| self.state.lock())?;
-        let (quota, longest) = (state.connection_quota(ip)?, state.config.window);
-        let meter = state.meter(quota, now);
-        let mut with_connection = meter.clone();
-        with_connection.record(1, now);
-        let throttle_time = with_connection.throttle_time(now);
-        // With a single window, even the first connection exceeds any rate.
-        if throttle_time.is_zero() || meter.rate(now) == 0 {
-            *meter = with_connection;
-            return None;
-        }
-        Some(throttle_time.min(longest))
+        let quota = self.are_set().then(|| self.limits.read().connection_quota(ip))??;
+        self.with_meter(quota, now, |meter| {
+            let mut with_connection = meter.clone();
+            with_connection.record(1, now);
+            let throttle_time = with_connection.throttle_time(now);
+            // With a single window, even the first connection exceeds any rate.
+            if throttle_time.is_zero() || meter.rate(now) == 0 {
+                *meter = with_connection;
+                return None;
+            }
+            Some(throttle_time.min(self.config.window))
+        })
     }
 
     /// Bytes that a client can transfer now without being throttled; 0 while it is throttled.
     pub fn allowance(&self, quota_type: QuotaType, client: (&str, &str), now: Duration) -> u64 {
-        let mut state = self.state.lock();
-        state.client_quota(quota_type, client).map_or(u64::MAX, |quota| state.meter(quota, now).allowance(now))
+        let quota = self.limits.read().client_quota(quota_type, client);
+        quota.map_or(u64::MAX, |quota| self.with_meter(quota, now, |meter| meter.allowance(now)))
+    }
+
+    fn with_meter<R>(&self, quota: Quota, now: Duration, action: impl FnOnce(&mut Throttle) -> R) -> R {
+        let unit = if quota.own.0 == QuotaType::RequestTime { NANOS_PER_PERCENT } else { 1.0 };
+        let rate = (quota.limit * unit) as u64;
+        let with_rate = |meter: &mut Throttle| {
+            meter.set_rate(rate);
+            action(meter)
+        };
+        self.meters.with(quota, now, || Throttle::new(self.config), with_rate)
     }
 }
 
-impl State {
+impl Limits {
     /// Finds the most specific quota that matches a client, in Kafka's order of precedence.
     fn quota_of(&self, quota_type: QuotaType, user: &str, client_id: &str) -> Option<(Entity, f64)> {
         let (user, client_id) = (ByteString::from(user), ByteString::from(client_id));
@@ -202,7 +210,7 @@ impl State {
         });
         let of_client = clients.iter().map(|client| Entity { user: None, client_id: Some(client.clone()), ip: None });
         let mut keys = of_user.chain(of_client).map(|entity| (quota_type, entity));
-        keys.find_map(|key| self.limits.get(&key).map(|rate| (key.1, *rate)))
+        keys.find_map(|key| self.0.get(&key).map(|rate| (key.1, *rate)))
     }
 
     /// Returns a client's quota. A default quota has one meter for each name that it applies to.
@@ -220,27 +228,8 @@ impl State {
 
     fn connection_quota(&self, ip: IpAddr) -> Option<Quota> {
         let [own, default] = [Some(ip), None].map(|ip| (QuotaType::Connections, Entity::of_ip(ip)));
-        let ((_, shared), limit) = self.limits.get_key_value(&own).or(self.limits.get_key_value(&default))?;
+        let ((_, shared), limit) = self.0.get_key_value(&own).or(self.0.get_key_value(&default))?;
         Some(Quota { own, shared: shared.clone(), limit: *limit })
-    }
-
-    /// Removes idle meters, at most once per window, so that a client cycling through ids cannot slow down others.
-    fn sweep(&mut self, now: Duration) {
-        let is_full = self.meters.len().max(self.buckets.len()) >= MAX_METERS;
-        if is_full && now.saturating_sub(self.swept) >= self.config.window {
-            self.swept = now;
-            self.meters.retain(|_, meter| meter.rate(now) > 0);
-            self.buckets.retain(|_, bucket| !bucket.is_full(now));
-        }
-    }
-
-    fn meter(&mut self, quota: Quota, now: Duration) -> &mut Throttle {
-        self.sweep(now);
-        let unit = if quota.own.0 == QuotaType::RequestTime { NANOS_PER_PERCENT } else { 1.0 };
-        let (rate, key) = ((quota.limit * unit) as u64, quota.key_in(&self.meters));
-        let meter = self.meters.entry(key).or_insert_with(|| Throttle::new(self.config));
-        meter.set_rate(rate);
-        meter
     }
 }
 
@@ -251,12 +240,6 @@ struct Quota {
     /// The entity that the quota is configured for.
     shared: Entity,
     limit: f64,
-}
-
-impl Quota {
-    fn key_in<T>(self, meters: &BTreeMap<(QuotaType, Entity), T>) -> (QuotaType, Entity) {
-        if meters.len() < MAX_METERS || meters.contains_key(&self.own) { self.own } else { (self.own.0, self.shared) }
-    }
 }
 
 #[cfg(test)]
@@ -278,7 +261,7 @@ mod tests {
             let resource = ConfigResource { kind: ConfigKind::ClientQuota, name: name.into() };
             Entity::from_resource(&resource).expect("an entity")
         };
-        quotas.state.lock().limits =
+        quotas.limits.write().0 =
             limits.iter().map(|(name, rate)| ((quota_type, entity(name)), *rate as f64)).collect();
         quotas.is_set.store(!limits.is_empty(), Ordering::Relaxed);
         quotas
@@ -298,11 +281,11 @@ mod tests {
         ];
         for first in 0..all.len() {
             let quotas = quotas(&all[first..]);
-            let found = quotas.state.lock().quota_of(QuotaType::Produced, "ada", "a").map(|(_, rate)| rate);
+            let found = quotas.limits.read().quota_of(QuotaType::Produced, "ada", "a").map(|(_, rate)| rate);
             assert_eq!(found, Some(all[first].1 as f64));
-            assert_eq!(quotas.state.lock().quota_of(QuotaType::Consumed, "ada", "a"), None);
+            assert_eq!(quotas.limits.read().quota_of(QuotaType::Consumed, "ada", "a"), None);
         }
-        let of_others = quotas(&all).state.lock().quota_of(QuotaType::Produced, "bob", "b").map(|(_, rate)| rate);
+        let of_others = quotas(&all).limits.read().quota_of(QuotaType::Produced, "bob", "b").map(|(_, rate)| rate);
         assert_eq!(of_others, Some(5.0));
     }
 
@@ -367,12 +350,12 @@ mod tests {
         }
         let throttle_time = quotas.record(QuotaType::Produced, ("User:ANONYMOUS", "one more"), 9_000, Duration::ZERO);
         assert_eq!(throttle_time, Duration::from_secs(8));
-        assert_eq!(quotas.state.lock().meters.len(), MAX_METERS + 1);
+        assert_eq!(quotas.meters.len(), MAX_METERS + 1);
         let long = "x".repeat(MAX_NAME + 1);
         let throttle_time = quotas.record(QuotaType::Produced, ("User:ANONYMOUS", &long), 9_000, Duration::ZERO);
         assert_eq!(throttle_time, Duration::from_secs(17), "the shared meter has recorded 27,000 bytes");
         quotas.record(QuotaType::Produced, ("User:ANONYMOUS", "later"), 9_000, Duration::from_mins(1));
-        assert_eq!(quotas.state.lock().meters.len(), 1, "idle meters are removed");
+        assert_eq!(quotas.meters.len(), 1, "idle meters are removed");
     }
 
     #[test]

@@ -6,7 +6,7 @@ use bytestring::ByteString;
 use goatq_controller::image::{ConfigKind, ConfigResource};
 
 /// A user, a client id, both, or an IP address. Stored in the metadata as a config resource.
-#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Entity {
     pub user: Option<EntityName>,
     pub client_id: Option<EntityName>,
@@ -14,7 +14,7 @@ pub struct Entity {
 }
 
 /// A specific name, or the default for names without their own quota.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum EntityName {
     Default,
     Named(ByteString),
