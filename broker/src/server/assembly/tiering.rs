@@ -13,6 +13,7 @@ use goatq_partition::directories::Directories;
 use goatq_partition::remote::RemoteStore;
 use goatq_runtime::threads::background::Background;
 use goatq_runtime::threads::offload::Offload;
+use goatq_storage::io::lanes;
 
 use super::start::StartupContext;
 
@@ -23,9 +24,9 @@ pub(super) fn store(
     background: Background,
     offload: Offload,
 ) -> Arc<RemoteStore> {
-    let config = config.tiering();
+    let (threads, config) = (lanes(config.machine().cores), config.tiering());
     let has_thread = config.store.is_ok() && offload == Offload::Threads;
-    let background = if has_thread { background.on_thread("tiering") } else { background };
+    let background = if has_thread { background.on_threads("tiering", threads) } else { background };
     Arc::new(RemoteStore::new(config, bucket, background))
 }
 

@@ -226,9 +226,10 @@ impl Tiering {
             });
             tasks.insert(key, task.clone());
             let jobs = if leads { &[Job::Upload, Job::Retention, Job::CleanUp][..] } else { &[Job::Restart] };
+            let background = self.store.background.next_thread();
             for job in jobs.iter().chain(&[Job::LocalRetention]) {
                 let backoff = ExponentialBackoff::new(config.retry_backoff, config.max_retry_backoff);
-                self.store.background.spawn(self.clone().repeat(task.clone(), *job, backoff));
+                background.spawn(self.clone().repeat(task.clone(), *job, backoff));
             }
         }
         ended.values().for_each(|task| task.stop.cancel());

@@ -102,7 +102,7 @@ impl RemoteLog {
     /// Like [`Self::open`], through the cache.
     pub(super) async fn footer(&self, segment: &RemoteEntry) -> Result<Arc<SegmentReader>> {
         let bytes = segment.footer_bytes.cast_unsigned().into();
-        self.store.footers.get((segment.id, 0), bytes, || self.open(segment).boxed()).await
+        self.store.footers.get((segment.id, 0, 0), bytes, || self.open(segment).boxed()).await
     }
 
     /// Reads the entries of a page from the store.
@@ -119,12 +119,12 @@ impl RemoteLog {
 
     /// Like [`Self::read_page`], through the cache.
     pub async fn page(&self, page: RemoteEntry) -> Result<Arc<Vec<RemoteEntry>>> {
-        self.store.pages.get((page.id, 0), 0, || self.read_page(page).boxed()).await
+        self.store.pages.get((page.id, 0, 0), 0, || self.read_page(page).boxed()).await
     }
 
     /// Drops a page from the cache, because it may have been rebuilt.
     pub fn forget_page(&self, page: &RemoteEntry) {
-        self.store.pages.forget((page.id, 0));
+        self.store.pages.forget((page.id, 0, 0));
     }
 
     /// If a level of the root is full, writes its oldest entries to a page, reads that back and returns its entry.

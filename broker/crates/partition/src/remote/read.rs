@@ -15,14 +15,14 @@ use goatq_protocol::record::split;
 use goatq_storage::log::AbortedTxn;
 use tokio::time::{Instant, sleep};
 
-use super::cache::{Load, PartId};
+use super::cache::{Load, PartId, READER_TTL};
 use super::{RemoteLog, RemoteStore, Result, is_damage};
 use crate::fetch::planner::ReadBounds;
 
-/// One range request reads the blocks that start within one stretch of this size.
-const CHUNK_BYTES: u64 = 4 << 20;
-/// Chunks that are loaded ahead of a reader.
-const READ_AHEAD: usize = 3;
+/// The most that one range request reads. Many readers get smaller chunks, so that the cache holds two for each.
+const MAX_CHUNK_BYTES: u64 = 4 << 20;
+/// The most chunks that are loaded ahead of a reader.
+const READ_AHEAD: u64 = 3;
 /// Most reads that wait for the store. Further fetches get no remote records until some complete.
 const MAX_PENDING: usize = 1024;
 /// Delay before a fetch learns of a failure. Consumers retry at once.
@@ -45,12 +45,22 @@ pub(super) struct PendingReads {
     reads: BTreeMap<(PartitionId, i64), Option<Failure>>,
     /// The offset in each partition at which a read last found a missing or corrupt object.
     damage: BTreeMap<PartitionId, (i64, Failure)>,
+    /// The next offset of each recent reader, and the time of its last read. At most [`MAX_PENDING`] are counted.
+    readers: BTreeMap<(PartitionId, i64), Instant>,
 }
 
 impl PendingReads {
     pub(super) fn expire(&mut self) {
         self.reads.retain(|_, failure| failure.as_ref().is_none_or(|(at, _)| at.elapsed() < FAILURE_TTL));
         self.damage.retain(|_, (_, (at, _))| at.elapsed() < DAMAGE_TTL);
+        self.readers.retain(|_, at| at.elapsed() < READER_TTL);
+    }
+
+    fn move_reader(&mut self, partition: PartitionId, from: i64, to: i64) {
+        self.readers.remove(&(partition, from));
+        if self.readers.len() < MAX_PENDING {
+            self.readers.insert((partition, to), Instant::now());
+        }
     }
 
     fn complete(&mut self, (partition, offset): (PartitionId, i64), error: Option<ObjectError>) {
@@ -95,15 +105,22 @@ pub(super) struct Location {
     next_offset: i64,
 }
 
+impl RemoteStore {
+    /// Returns the bytes of the cache that each reader can count on.
+    fn reader_share(&self) -> u64 {
+        self.chunks.prefetch_bytes() / self.pending.lock().readers.len().max(1) as u64
+    }
+}
+
 impl Location {
-    pub(super) fn of_block(segment: Uuid, footer: Arc<SegmentReader>, block: usize) -> Self {
+    /// Returns the cached chunk that holds a block, or else a new one that starts with it.
+    pub(super) fn of_block(store: &RemoteStore, segment: Uuid, footer: Arc<SegmentReader>, block: usize) -> Self {
         let all = footer.blocks();
-        let start = all[block].position / CHUNK_BYTES * CHUNK_BYTES;
-        let index_at = |position| all.partition_point(|block| block.position < position);
-        let blocks = index_at(start)..index_at(start + CHUNK_BYTES);
+        let blocks =
+            store.chunks.blocks_for(segment, footer.span(block, (store.reader_share() / 2).min(MAX_CHUNK_BYTES)));
         let (first, last) = (&all[blocks.start], &all[blocks.end - 1]);
         Self {
-            id: (segment, blocks.start),
+            id: (segment, blocks.start, blocks.end),
             bytes: last.position + u64::from(last.bytes) - first.position,
             skip: (all[block].position - first.position) as usize,
             next_offset: last.next_offset,
@@ -114,7 +131,7 @@ impl Location {
 
     fn load(&self, store: &Arc<RemoteStore>) -> Load<Chunk> {
         let (store, footer, blocks, bytes) = (store.clone(), self.footer.clone(), self.blocks.clone(), self.bytes);
-        let footer_id = (self.id.0, 0);
+        let footer_id = (self.id.0, 0, 0);
         Box::pin(async move {
             store.fetches.throttle(bytes).await;
             // The object may have been replaced.
@@ -145,7 +162,7 @@ impl RemoteLog {
         while let Some(segment) = self.segment_at(offset).await? {
             let footer = self.footer(&segment).await?;
             if let Some(block) = footer.block_at_offset(offset) {
-                return Ok(Some(Location::of_block(segment.id, footer, block)));
+                return Ok(Some(Location::of_block(&self.store, segment.id, footer, block)));
             }
             offset = segment.end_offset;
         }
@@ -159,12 +176,14 @@ impl RemoteLog {
 
     /// Reads batches of one chunk. Returns `None` if the remote log has no record at or after the offset.
     pub async fn read(self: &Arc<Self>, read: RemoteRead) -> Result<Option<Bytes>> {
+        self.store.pending.lock().move_reader(self.partition_id(), read.offset, read.offset);
         let Some((chunk, location)) = self.chunk_at(read.offset).await? else { return Ok(None) };
         if !chunk.has_read_ahead.swap(true, Ordering::Relaxed) {
-            self.store.background.spawn(self.clone().read_ahead(location.next_offset));
+            self.store.background.spawn(self.clone().read_ahead(location.next_offset, location.bytes));
         }
         let batches = chunk.batches.slice(location.skip..);
-        let selected = select(&batches, read);
+        let (selected, next_offset) = select(&batches, read);
+        self.store.pending.lock().move_reader(self.partition_id(), read.offset, next_offset);
         if selected.end == batches.len() {
             self.store.chunks.release(location.id);
         }
@@ -172,10 +191,14 @@ impl RemoteLog {
         Ok(Some(Bytes::copy_from_slice(&batches[selected])))
     }
 
-    async fn read_ahead(self: Arc<Self>, mut offset: i64) {
+    /// Loads the chunks from `offset` that fit in the reader's share, of which it already uses `bytes`.
+    async fn read_ahead(self: Arc<Self>, mut offset: i64, mut bytes: u64) {
         for _ in 0..READ_AHEAD {
             let Ok(Some(next)) = self.locate(offset).await else { return };
-            if !self.store.chunks.prefetch(next.id, next.bytes, || next.load(&self.store)) {
+            bytes += next.bytes;
+            if bytes > self.store.reader_share()
+                || !self.store.chunks.prefetch(next.id, next.bytes, || next.load(&self.store))
+            {
                 return;
             }
             offset = next.next_offset;
@@ -252,9 +275,9 @@ impl RemoteLog {
     }
 }
 
-/// Returns the positions of the batches that a read selects.
-fn select(batches: &Bytes, RemoteRead { offset, upper_bound, bounds }: RemoteRead) -> Range<usize> {
-    let mut selected = 0..0;
+/// Returns the positions of the batches that a read selects, and the offset that follows them.
+fn select(batches: &Bytes, RemoteRead { offset, upper_bound, bounds }: RemoteRead) -> (Range<usize>, i64) {
+    let (mut selected, mut end_offset) = (0..0, offset);
     for batch in split(batches).map_while(std::result::Result::ok) {
         let next_offset = batch.header().next_offset();
         let fits = selected.len() + batch.size() <= bounds.max_bytes || (selected.is_empty() && bounds.min_one_batch);
@@ -264,6 +287,7 @@ fn select(batches: &Bytes, RemoteRead { offset, upper_bound, bounds }: RemoteRea
             break;
         }
         selected.end += batch.size();
+        end_offset = end_offset.max(next_offset);
     }
-    selected
+    (selected, end_offset)
 }

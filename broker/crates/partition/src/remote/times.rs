@@ -70,7 +70,8 @@ impl RemoteLog {
         limits: Limits,
         mut visit: impl FnMut(TimestampOffset),
     ) -> Result<()> {
-        let mut batches = Location::of_block(segment.id, footer.clone(), block).read_once(&self.store).await?;
+        let mut batches =
+            Location::of_block(&self.store, segment.id, footer.clone(), block).read_once(&self.store).await?;
         batches.truncate(footer.blocks()[block].bytes as usize);
         let corrupt = |error: BatchError| ObjectError::corrupt(&self.key(segment), error);
         for batch in split(&batches) {

@@ -1,6 +1,8 @@
 //! A runtime for bulk work that must delay neither connections nor group commit.
 
 use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::oneshot;
@@ -25,6 +27,8 @@ pub fn start_thread(name: &str, cancel: CancellationToken) -> io::Result<Handle>
 #[derive(Debug, Clone)]
 pub struct Background {
     handle: Handle,
+    /// All threads, if there are several, and a count of the turns they have taken.
+    lanes: Arc<(Vec<Handle>, AtomicUsize)>,
     tracker: TaskTracker,
     cancel: CancellationToken,
 }
@@ -32,7 +36,7 @@ pub struct Background {
 impl Background {
     /// Uses the caller's runtime.
     pub fn current(tracker: TaskTracker, cancel: CancellationToken) -> Self {
-        Self { handle: Handle::current(), tracker, cancel }
+        Self { handle: Handle::current(), lanes: Arc::default(), tracker, cancel }
     }
 
     /// Moves later tasks to a thread of their own, if the process can start one.
@@ -42,6 +46,21 @@ impl Background {
             Err(error) => tracing::warn!(name, %error, "cannot start a thread; its tasks run on the main thread"),
         }
         self
+    }
+
+    /// Like [`Self::on_thread`], and starts further threads for [`Self::next_thread`], up to `count` in all.
+    pub fn on_threads(self, name: &str, count: usize) -> Self {
+        let first = self.on_thread(name);
+        let others = (1..count).map(|number| first.clone().on_thread(&format!("{name}-{number}")).handle);
+        let lanes = Arc::new((others.chain([first.handle.clone()]).collect(), AtomicUsize::new(0)));
+        Self { lanes, ..first }
+    }
+
+    /// Returns a copy whose tasks all run on the thread that is next in turn.
+    pub fn next_thread(&self) -> Self {
+        let (handles, turns) = &*self.lanes;
+        let handle = handles.get(turns.fetch_add(1, Ordering::Relaxed) % handles.len().max(1));
+        Self { handle: handle.unwrap_or(&self.handle).clone(), ..self.clone() }
     }
 
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
