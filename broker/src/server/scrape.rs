@@ -5,6 +5,7 @@ mod cluster;
 mod deleted;
 mod groups;
 pub(crate) mod leaders;
+mod locks;
 mod mirrors;
 pub(super) mod process;
 mod queues;
@@ -249,6 +250,7 @@ impl Collector for StateCollector {
         view.cluster(&mut encoder)?;
         view.quorum(&mut encoder, &mut self.quorum.lock())?;
         process::encode(&mut encoder)?;
+        locks::encode(&mut encoder)?;
         view.storage(&mut encoder)?;
         view.deleted_topics(&mut encoder, &deleted)?;
         view.topic_gauges(&mut encoder)?;

@@ -14,6 +14,7 @@ use super::layers::{Dynamic, Layers};
 use super::machine::Machine;
 use super::settings::{ConfigErrors, Problem, Settings};
 use super::{BrokerConfig, GroupSettings, TopicConfig, rules, table, tiering};
+use goatq_storage::io::lanes;
 
 /// The current [`BrokerConfig`], replaced as a whole when a dynamic key changes.
 #[derive(Debug)]
@@ -45,6 +46,8 @@ fn derive_defaults(settings: &mut Settings, machine: &Machine) {
         settings.derive("node.id", id.to_owned());
     }
     settings.derive("num.network.threads", machine.cores.to_string());
+    settings.derive("num.replica.fetchers", lanes(machine.cores).to_string());
+    settings.derive("log.tail.cache.bytes", (machine.memory / 8).to_string());
     if settings.get(tiering::URL).is_some() {
         settings.derive(tiering::SYSTEM_ENABLE, "true".to_owned());
     }
@@ -130,6 +133,11 @@ impl LiveConfig {
     pub fn max_network_threads(&self) -> usize {
         let configured = self.settings.get("num.network.threads").and_then(|count| count.trim().parse().ok());
         self.machine.cores.max(configured.unwrap_or(1))
+    }
+
+    /// Returns `log.tail.cache.bytes`.
+    pub fn tail_cache_bytes(&self) -> u64 {
+        self.with_layers(|layers| layers.get("log.tail.cache.bytes")).unwrap_or(0)
     }
 
     /// Returns `num.replica.fetchers`.

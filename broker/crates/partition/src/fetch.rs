@@ -5,24 +5,27 @@ pub mod planner;
 pub mod session;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use goatq_runtime::budget::MemoryBudget;
 use goatq_runtime::purgatory::{Purgatory, Watch};
-use parking_lot::Mutex;
+use goatq_storage::timed_mutex::{HoldTime, TimedGuard, TimedMutex};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio_util::sync::CancellationToken;
 
 use session::{
-    FetchContext, Finished, Kind, ReadSummary, SessionCache, SessionConfig, SessionError, SessionPartition,
+    FetchContext, Finished, Kind, NO_SESSION, ReadSummary, SessionCache, SessionConfig, SessionError, SessionPartition,
     SessionRequest, SessionStats, Watches,
 };
 
 /// Maximum number of partition watchers for all fetches on a node. Half covers the partitions of all sessions, which
 /// keep their watchers between requests; the other half covers delayed sessionless fetches.
 const MAX_WATCHERS: usize = 1_000_000;
+
+/// How long the shards of the session cache have been locked.
+pub static SESSIONS_HOLD_TIME: HoldTime = HoldTime::zero();
 
 /// Per-node Fetch limits.
 #[derive(Debug, Clone)]
@@ -46,7 +49,10 @@ pub struct FetchState {
     pub purgatory: Arc<Purgatory>,
     /// Cancelled at shutdown, which completes delayed fetches with the data available.
     pub stopping: CancellationToken,
-    sessions: Mutex<Sessions>,
+    /// A session's id selects its shard.
+    shards: Vec<TimedMutex<Sessions>>,
+    /// The shards take turns for requests without a session.
+    next_shard: AtomicUsize,
     partition_polls: AtomicU64,
 }
 
@@ -59,20 +65,49 @@ struct Sessions {
 impl FetchState {
     /// Creates the state with no sessions. `seed` is used to generate unguessable session ids.
     pub fn new(limits: FetchLimits, seed: [u8; 32]) -> Self {
-        let sessions = Sessions { cache: SessionCache::new(limits.sessions), random: StdRng::from_seed(seed) };
+        Self::sharded(limits, 1, seed)
+    }
+
+    /// Like [`Self::new`], but divides the sessions and their limits among this many locks.
+    pub fn sharded(limits: FetchLimits, shards: usize, mut seed: [u8; 32]) -> Self {
+        let count = u8::try_from(shards.min(limits.sessions.slots).max(1)).unwrap_or(u8::MAX);
+        let shard = |index| {
+            let (cache, random) = (SessionCache::shard(&limits.sessions, index, count), StdRng::from_seed(seed));
+            seed[0] = seed[0].wrapping_add(1);
+            TimedMutex::new(Sessions { cache, random }, &SESSIONS_HOLD_TIME)
+        };
         Self {
             max_bytes: limits.max_bytes,
             budget: MemoryBudget::new(limits.response_memory),
             purgatory: Purgatory::new(MAX_WATCHERS),
             stopping: CancellationToken::new(),
-            sessions: Mutex::new(sessions),
+            shards: (0..count).map(shard).collect(),
+            next_shard: AtomicUsize::new(0),
             partition_polls: AtomicU64::new(0),
         }
     }
 
     /// Returns session statistics for metrics.
     pub fn sessions(&self) -> SessionStats {
-        self.sessions.lock().cache.stats()
+        self.shards.iter().map(|shard| shard.lock().cache.stats()).fold(SessionStats::default(), |sum, one| {
+            SessionStats {
+                sessions: sum.sessions + one.sessions,
+                partitions: sum.partitions + one.partitions,
+                evictions: sum.evictions + one.evictions,
+            }
+        })
+    }
+
+    fn shard(&self, session_id: i32) -> TimedGuard<'_, Sessions> {
+        let number = match session_id {
+            NO_SESSION => self.next_shard.load(Ordering::Relaxed),
+            id => id.unsigned_abs() as usize,
+        };
+        self.shards[number % self.shards.len()].lock()
+    }
+
+    fn shard_of(&self, kind: Kind) -> TimedGuard<'_, Sessions> {
+        self.shard(if let Kind::Incremental { id, .. } = kind { id } else { NO_SESSION })
     }
 
     /// Returns the number of partition watchers held by delayed fetches and sessions.
@@ -91,15 +126,15 @@ impl FetchState {
     }
 
     pub fn begin(&self, request: SessionRequest, now: Duration) -> Result<FetchContext<Watch>, SessionError> {
-        self.sessions.lock().cache.begin(request, now)
+        self.shard(request.id).cache.begin(request, now)
     }
 
     pub fn wake_all_every(&self, interval: Duration, session_id: i32, now: Duration) {
-        self.sessions.lock().cache.wake_all_every(interval, session_id, now);
+        self.shard(session_id).cache.wake_all_every(interval, session_id, now);
     }
 
     pub fn wake(&self, kind: Kind, indexes: Vec<u64>) -> Option<Vec<SessionPartition>> {
-        self.sessions.lock().cache.wake(kind, indexes)
+        self.shard_of(kind).cache.wake(kind, indexes)
     }
 
     pub fn finish(
@@ -109,7 +144,10 @@ impl FetchState {
         watch: Watch,
         now: Duration,
     ) -> Result<Finished, SessionError> {
-        let mut sessions = self.sessions.lock();
+        if !matches!(kind, Kind::Incremental { .. }) {
+            self.next_shard.fetch_add(1, Ordering::Relaxed);
+        }
+        let mut sessions = self.shard_of(kind);
         let Sessions { cache, random } = &mut *sessions;
         cache.finish(kind, results, watch, now, || random.random())
     }

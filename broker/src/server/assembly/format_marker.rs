@@ -14,6 +14,8 @@ use tokio::sync::watch;
 
 const FILE_NAME: &str = ".goatq-format";
 const MAX_BYTES: usize = 64;
+/// From this level, active segments may end in more than a block of zeros.
+const EXTENSION_LEVEL: i16 = 3;
 
 fn read(disk: &dyn Disk, dir: &Path) -> Option<i16> {
     let content = read_small_file(disk, &dir.join(FILE_NAME), MAX_BYTES).ok()?;
@@ -42,5 +44,7 @@ fn mark(dir: &LogDir, level: i16) {
         && let Err(error) = replace_file(disk, &path.join(FILE_NAME), format!("{level}\n").as_bytes())
     {
         tracing::warn!(dir = %path.display(), %error, "failed to write {FILE_NAME}; the next start retries");
+    } else if level >= EXTENSION_LEVEL {
+        dir.resources().allow_extension();
     }
 }

@@ -54,7 +54,7 @@ pub(crate) async fn recover_without(
     preflight::check(&*options.disk, &config)?;
     let dirs = open_dirs(
         &options.disk,
-        &config,
+        &live,
         recovery_thread_count(&config, options.offload),
         &mut Entropy::from_seed(options.seed),
     )

@@ -51,7 +51,7 @@ use goatq_runtime::threads::commit::run_commits;
 use goatq_runtime::threads::offload::Offload;
 use goatq_runtime::threads::workers::Workers;
 use goatq_runtime::throttle::Throttles;
-use goatq_storage::io::Disk;
+use goatq_storage::io::{Disk, lanes};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::sync::mpsc;
@@ -445,7 +445,11 @@ fn node(
         mirrors: super::mirrors::start(starting, (&controller, &applied), (&partitions, &directories), &groups),
         auto_create: AutoCreate::new(controller.clone(), config.clone(), applied.clone()),
         producer_ids,
-        fetch: FetchState::new(fetch_limits(&initial_config), starting.seed()),
+        fetch: FetchState::sharded(
+            fetch_limits(&initial_config),
+            lanes(starting.config.machine().cores),
+            starting.seed(),
+        ),
         tiering: super::tiering::start(starting, (&controller, &applied), (&partitions, &directories)),
         commit_purgatory: starting.commit_purgatory.clone(),
         clock: starting.clock.clone(),
@@ -503,7 +507,8 @@ async fn open_directories(
         known.ok_or_else(|| StartError::NoClusterId(entropy.uuid()))?;
     }
     let openers = recovery_thread_count(&config, starting.offload);
-    let dirs = starting.offload.run(move || open_dirs(&disk, &config, openers, &mut entropy)).await?;
+    let live = starting.config.clone();
+    let dirs = starting.offload.run(move || open_dirs(&disk, &live, openers, &mut entropy)).await?;
     run_commits(&dirs.all(), workers, &starting.commits);
     Ok(dirs)
 }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use goatq_config::BrokerConfig;
+use goatq_config::{BrokerConfig, LiveConfig};
 use goatq_controller::decide::brokers::IncarnationHistory;
 use goatq_controller::entropy::Entropy;
 use goatq_storage::commit::journal::JournalLimits;
@@ -79,10 +79,11 @@ pub(super) fn configured_or_known_cluster(
 /// Opens all configured directories. A new cluster gets the configured id or a generated one. Blocks.
 pub(super) fn open_dirs(
     disk: &Arc<dyn Disk>,
-    config: &BrokerConfig,
+    live: &LiveConfig,
     recovery_thread_count: usize,
     entropy: &mut Entropy,
 ) -> Result<OpenDirs, LogDirError> {
+    let config = &*live.current();
     let paths = paths(config);
     // Opening a directory fails if its cluster id differs from the configured one.
     let cluster_id = configured_or_known_cluster(&**disk, config)?.unwrap_or_else(|| entropy.uuid().to_string());
@@ -93,7 +94,7 @@ pub(super) fn open_dirs(
         if LogDir::check(&**disk, path, &cluster_id, config.identity.node_id).is_ok() {
             super::ballast::release_if_full(&**disk, path, config);
         }
-        let opened = LogDir::open(disk.clone(), path, dir_config(config, &cluster_id, recovery_thread_count, entropy));
+        let opened = LogDir::open(disk.clone(), path, dir_config(live, &cluster_id, recovery_thread_count, entropy));
         let is_metadata = *path == config.log.metadata_dir;
         let dir = match opened {
             Ok(dir) => dir,
@@ -105,6 +106,7 @@ pub(super) fn open_dirs(
             }
             Err(error) => return Err(error),
         };
+        dir.resources().scale_to(live.machine().cores);
         if is_metadata {
             metadata = Some(dir.clone());
         }
@@ -126,12 +128,13 @@ pub(super) fn is_disk_failure(error: &LogDirError) -> bool {
 }
 
 fn dir_config(
-    config: &BrokerConfig,
+    live: &LiveConfig,
     cluster_id: &str,
     recovery_thread_count: usize,
     entropy: &mut Entropy,
 ) -> LogDirConfig {
-    let caches = CacheLimits::default();
+    let (config, caches) = (live.current(), CacheLimits::default());
+    let tail_bytes = live.tail_cache_bytes() / config.log.dirs.len().max(1) as u64;
     // Most file descriptors are reserved for connections. The directories split the remainder.
     let open_files = caches.open_files.min(config.log.open_files / config.log.dirs.len().max(1));
     let journal = JournalLimits::default();
@@ -140,7 +143,7 @@ fn dir_config(
         node_id: config.identity.node_id,
         fresh_directory_id: entropy.uuid(),
         reserve: Reserve { bytes: config.log.reserve_bytes, percent: config.log.reserve_percent },
-        caches: CacheLimits { open_files: open_files.max(16), ..caches },
+        caches: CacheLimits { open_files: open_files.max(16), tail_bytes, ..caches },
         recovery_threads: recovery_thread_count,
         journal: JournalLimits { files: journal.files.min(open_files.max(64) * 4), ..journal },
     }

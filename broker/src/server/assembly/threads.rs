@@ -30,4 +30,6 @@ fn tune(config: &LiveConfig, workers: &Workers) {
     ] {
         setting.store(config.with_layers(|layers| layers.get(key)).unwrap_or(0), Ordering::Relaxed);
     }
+    let interval: Option<u64> = config.with_layers(|layers| layers.get("log.group.commit.interval.us")).ok();
+    tuning.paces_commits.store(interval.is_none(), Ordering::Relaxed);
 }

@@ -30,8 +30,9 @@ const MEMORY_WAIT: Duration = Duration::from_millis(500);
 /// File ranges up to this size are copied into the response.
 const MAX_COPY_BYTES: u64 = 8 << 10;
 
-/// Maximum bytes one response reads from disk, unless its first batch is larger. Catch-up consumers get smaller
-/// responses, leaving the disk and memory to other clients while they process each one.
+/// Maximum bytes one response to a consumer reads from disk, unless its first batch is larger. Catch-up consumers get
+/// smaller responses, leaving the disk and memory to other clients while they process each one. Followers get all that
+/// they ask for, because producers wait for them.
 const MAX_DISK_READ_BYTES: usize = 1 << 20;
 
 /// Records of one partition.
@@ -125,7 +126,7 @@ impl FetchOperation<'_> {
             if let Source::Cold(slice) = &source {
                 let before = cold;
                 cold += slice.max_len();
-                if before > 0 && cold > MAX_DISK_READ_BYTES {
+                if params.follower.is_none() && before > 0 && cold > MAX_DISK_READ_BYTES {
                     source = Source::EMPTY;
                 }
             }

@@ -46,9 +46,9 @@ keys! { pub(super) KEYS:
         "How often logs are checked against log.flush.interval.ms. Also the default for that key.";
     "log.flush.start.offset.checkpoint.interval.ms" Int Some("60000"), High ReadOnly AtLeast(0),
         Inert OWN_CHECKPOINTS;
-    "log.group.commit.interval.us" Int Some("0"), Low Cluster Between(0, 100_000), Honoured
+    "log.group.commit.interval.us" Int None, Low Cluster Between(0, 100_000), Honoured
         "Minimum microseconds between the group commits of a log directory. Saves disk operations and CPU time, and \
-         adds up to as much produce latency. Durability is unchanged.";
+         adds up to as much produce latency. 0 never waits. Durability is unchanged.";
     "log.index.interval.bytes" Int Some("4096"), Medium Cluster AtLeast(0), Honoured
         "Bytes of records between offset index entries.";
     "log.index.size.max.bytes" Int Some("10485760"), Medium Cluster AtLeast(4), Honoured
@@ -90,6 +90,9 @@ keys! { pub(super) KEYS:
         "Size in bytes at which the active segment rolls.";
     "log.segment.delete.delay.ms" Long Some("60000"), High Cluster AtLeast(0), Honoured
         "How long files of deleted segments and partitions stay on disk before they are removed.";
+    "log.tail.cache.bytes" Long None, Medium ReadOnly AtLeast(0), Honoured
+        "Most memory for recent records, divided among the log directories. Beyond 64 MiB per directory it is used \
+         only while consumers lag. Readers of older records share another eighth of this amount.";
     "max.decompressed.message.bytes" Int Some("2147483639"), Medium Cluster Between(1, 2147483639), Honoured
         "Largest decompressed size of a batch, bytes. The broker decompresses every produced batch to validate it.";
     "message.max.bytes" Int Some("1048588"), High Cluster AtLeast(0), Honoured

@@ -10,6 +10,7 @@ pub mod activity;
 pub mod background;
 pub mod commit;
 pub mod offload;
+mod pacer;
 pub mod sockets;
 pub mod tuning;
 pub mod workers;

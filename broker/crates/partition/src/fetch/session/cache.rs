@@ -38,7 +38,7 @@ pub struct SessionStats {
     pub evictions: u64,
 }
 
-/// All sessions of a node.
+/// All sessions of a node, or one shard of them.
 #[derive(Debug)]
 pub struct SessionCache<W> {
     config: SessionConfig,
@@ -47,12 +47,23 @@ pub struct SessionCache<W> {
     by_last_use: BTreeMap<(Duration, i32), ()>,
     partitions: usize,
     evictions: u64,
+    /// The shard's index and the number of shards. Its session ids leave that index as their remainder.
+    shard: (i32, i32),
 }
 
 impl<W: Watches> SessionCache<W> {
     /// Creates an empty cache.
     pub fn new(config: SessionConfig) -> Self {
-        Self { config, sessions: BTreeMap::new(), by_last_use: BTreeMap::new(), partitions: 0, evictions: 0 }
+        Self::shard(&config, 0, 1)
+    }
+
+    /// Creates one of `count` shards, with its part of the limits.
+    pub(in crate::fetch) fn shard(whole: &SessionConfig, index: u8, count: u8) -> Self {
+        let part =
+            |limit: usize| limit / usize::from(count) + usize::from(usize::from(index) < limit % usize::from(count));
+        let config = SessionConfig { slots: part(whole.slots), max_partitions: part(whole.max_partitions), ..*whole };
+        let shard = (index.into(), count.into());
+        Self { config, sessions: BTreeMap::new(), by_last_use: BTreeMap::new(), partitions: 0, evictions: 0, shard }
     }
 
     /// Returns statistics for metrics.
@@ -174,10 +185,11 @@ impl<W: Watches> SessionCache<W> {
         if size == 0 || !fits || !self.try_free_slot(privileged, size, now) {
             return NO_SESSION;
         }
-        let mut id = fresh_id().checked_abs().unwrap_or(1).max(1);
-        while self.sessions.contains_key(&id) {
+        let ((index, count), random) = (self.shard, fresh_id().checked_abs().unwrap_or(1));
+        let mut id = (random / count * count).checked_add(index).unwrap_or(index);
+        while id == NO_SESSION || self.sessions.contains_key(&id) {
             // The number of iterations is bounded by the number of sessions.
-            id = if id == i32::MAX { 1 } else { id + 1 };
+            id = id.checked_add(count).unwrap_or(index);
         }
         let mut session = Session {
             id,

@@ -361,3 +361,23 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn shards_take_turns_and_find_their_sessions() {
+    use crate::fetch::{FetchLimits, FetchState};
+
+    let sessions = SessionConfig { slots: 10, ..SessionConfig::default() };
+    let state = FetchState::sharded(FetchLimits { max_bytes: 1, response_memory: 1, sessions }, 4, [7; 32]);
+    let fetch = |id, epoch| {
+        let context = state.begin(request(id, epoch, &[("a", 0, 5)]), NOW)?;
+        let results: Vec<_> = context.partitions.iter().map(|partition| (partition, quiet(10))).collect();
+        state.finish(context.kind, &results, context.watch, NOW).map(|finished| finished.session_id)
+    };
+    let ids: Vec<i32> = (0..12).map(|_| fetch(0, 0).unwrap()).filter(|id| *id != NO_SESSION).collect();
+    assert_eq!((ids.len(), state.sessions().sessions), (10, 10), "the shards share the slots");
+    for id in ids {
+        assert_eq!(fetch(id, 1), Ok(id));
+        assert_eq!(fetch(id, FINAL_EPOCH), Ok(NO_SESSION));
+    }
+    assert_eq!(state.sessions(), SessionStats::default());
+}

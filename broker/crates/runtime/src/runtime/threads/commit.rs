@@ -1,13 +1,18 @@
 //! Runs each log directory's group commit on a thread of its own.
 
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
 
-use goatq_storage::commit::group_commit::Pacing;
+use goatq_storage::commit::group_commit::{GroupCommit, Pacing};
 use goatq_storage::log_dir::LogDir;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 
+use super::pacer::Pacer;
 use super::tuning::{Tuning, sleep};
 use super::workers::Workers;
 
@@ -17,10 +22,13 @@ pub fn run_commits(dirs: &[Arc<LogDir>], workers: &Workers, tracker: &TaskTracke
     for (number, dir) in dirs.iter().cloned().enumerate() {
         if workers.are_threads() {
             let (dir, runtime) = (dir.clone(), Handle::current());
-            let pacing = CommitInterval { tuning: workers.tuning().clone(), last_round: Instant::now() };
+            let (pacing, disk) = (ThreadPacing::new(dir.commit(), workers.tuning()), dir.disk().clone());
             let commits = tracker.track_future(async move { dir.run(pacing).await });
-            match std::thread::Builder::new().name(format!("commit-{number}")).spawn(move || runtime.block_on(commits))
-            {
+            let run = move || {
+                let _context = runtime.enter();
+                disk.block_on(pin!(commits));
+            };
+            match std::thread::Builder::new().name(format!("commit-{number}")).spawn(run) {
                 Ok(_) => continue,
                 Err(error) => tracing::warn!(%error, "failed to start a group commit thread; using the main thread"),
             }
@@ -29,15 +37,58 @@ pub fn run_commits(dirs: &[Arc<LogDir>], workers: &Workers, tracker: &TaskTracke
     }
 }
 
-/// Starts rounds at least `log.group.commit.interval.us` apart.
-struct CommitInterval {
+/// Paces the rounds of a thread that may sleep: by [`Pacer`], or by `log.group.commit.interval.us` if that is set.
+struct ThreadPacing {
+    commit: GroupCommit,
     tuning: Arc<Tuning>,
-    last_round: Instant,
+    pacer: Pacer,
+    origin: Instant,
+    /// The bytes that had arrived when the last round started.
+    committed: u64,
 }
 
-impl Pacing for CommitInterval {
-    async fn rest(&mut self) {
-        sleep(self.tuning.commit_interval().saturating_sub(self.last_round.elapsed()));
-        self.last_round = Instant::now();
+impl ThreadPacing {
+    fn new(commit: &GroupCommit, tuning: &Arc<Tuning>) -> Self {
+        let (commit, tuning) = (commit.clone(), tuning.clone());
+        Self { commit, tuning, pacer: Pacer::default(), origin: Instant::now(), committed: 0 }
     }
+
+    fn delay(&self) -> Duration {
+        match self.tuning.commit_interval() {
+            Some(interval) => self.pacer.left_of(interval, self.origin.elapsed()),
+            None => self.pacer.delay(self.commit.arrived_bytes() - self.committed, self.origin.elapsed()),
+        }
+    }
+}
+
+impl Pacing for ThreadPacing {
+    async fn rest(&mut self) {
+        if !self.delay().is_zero() {
+            // The last round's writes to segments start before the thread sleeps.
+            yield_once().await;
+            sleep(self.delay() / 2);
+            let (halfway, rest) = (self.commit.arrived_bytes(), self.delay());
+            if !rest.is_zero() {
+                sleep(rest);
+                self.pacer.on_waited(self.commit.arrived_bytes() > halfway, self.origin.elapsed());
+            }
+        }
+        self.committed = self.commit.arrived_bytes();
+        self.pacer.on_round(self.origin.elapsed());
+    }
+
+    fn frame_written(&mut self) {
+        self.pacer.on_frame(self.origin.elapsed());
+    }
+}
+
+fn yield_once() -> impl Future<Output = ()> {
+    let mut has_yielded = false;
+    poll_fn(move |context| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
 }

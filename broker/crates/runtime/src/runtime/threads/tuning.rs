@@ -1,7 +1,7 @@
-//! The settings that trade latency for CPU time or disk operations. All are off by default.
+//! The settings that trade latency for CPU time or disk operations.
 
 use std::num::NonZeroU64;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 /// The current values, shared by all threads of a node. Zero turns a setting off.
@@ -11,6 +11,8 @@ pub struct Tuning {
     pub linger_us: AtomicU64,
     /// `log.group.commit.interval.us`.
     pub commit_interval_us: AtomicU64,
+    /// That interval is not set, so the commit threads choose it.
+    pub paces_commits: AtomicBool,
     /// `fetch.catchup.max.bytes.per.second`.
     pub catch_up_rate: AtomicU64,
 }
@@ -20,8 +22,9 @@ impl Tuning {
         Duration::from_micros(self.linger_us.load(Ordering::Relaxed))
     }
 
-    pub(super) fn commit_interval(&self) -> Duration {
-        Duration::from_micros(self.commit_interval_us.load(Ordering::Relaxed))
+    pub(super) fn commit_interval(&self) -> Option<Duration> {
+        let interval = Duration::from_micros(self.commit_interval_us.load(Ordering::Relaxed));
+        (!self.paces_commits.load(Ordering::Relaxed)).then_some(interval)
     }
 
     pub fn catch_up_rate(&self) -> Option<NonZeroU64> {

@@ -54,6 +54,12 @@ impl<'a> Metric<'a> {
         self.encoder.encode_counter(&value.as_secs_f64(), None::<&Exemplar<Vec<(String, String)>, u64>>)
     }
 
+    /// Writes one of several samples of a counter of time.
+    pub fn seconds_of(&mut self, labels: Labels<'_>, value: Duration) -> fmt::Result {
+        let none = None::<&Exemplar<Vec<(String, String)>, u64>>;
+        self.encoder.encode_family(&labels)?.encode_counter(&value.as_secs_f64(), none)
+    }
+
     /// Writes one gauge sample.
     pub fn value(&mut self, labels: Labels<'_>, value: f64) -> fmt::Result {
         if labels.is_empty() {
