@@ -138,9 +138,6 @@ pub trait Pacing: Send {
     /// Waits until the next round may start. Called when there is work to commit; appends that arrive during the wait
     /// join the round.
     fn rest(&mut self) -> impl Future<Output = ()> + Send;
-
-    /// Reports that the round after the last rest has written its journal frame.
-    fn frame_written(&mut self) {}
 }
 
 /// Runs commit rounds back to back.
@@ -452,9 +449,7 @@ impl GroupCommit {
             };
             if has_work {
                 pacing.rest().await;
-                if self.commit_round_pipelined().await {
-                    pacing.frame_written();
-                }
+                self.commit_round_pipelined().await;
             } else if closed && self.shared.file_commits.is_idle() {
                 return;
             } else {

@@ -43,14 +43,13 @@ impl GroupCommit {
     }
 
     /// Runs one commit round without waiting for file commits, so the next round can start as soon as the frame is
-    /// written. Returns whether the round had a frame.
-    pub(super) async fn commit_round_pipelined(&self) -> bool {
+    /// written.
+    pub(super) async fn commit_round_pipelined(&self) {
         let _work = self.shared.health.stall().begin_work();
         let Round { journaled, frame, sync_only, to_files } = self.begin_round();
         self.shared.queue_file_commits(to_files);
         let (first, second) = join(self.commit_frame(journaled, frame), self.sync_files(sync_only)).await;
         self.end_round(first + second).await;
-        first > 0
     }
 
     /// Takes the dirty logs and decides how to commit each.

@@ -76,10 +76,6 @@ impl Pacing for ThreadPacing {
         self.committed = self.commit.arrived_bytes();
         self.pacer.on_round(self.origin.elapsed());
     }
-
-    fn frame_written(&mut self) {
-        self.pacer.on_frame(self.origin.elapsed());
-    }
 }
 
 fn yield_once() -> impl Future<Output = ()> {

@@ -2,26 +2,17 @@
 //!
 //! Small appends that keep arriving share one round per millisecond. Clients that wait for their responses stop sending
 //! while a round waits, so the wait gains nothing. Their rounds run back to back.
-//!
-//! Large rounds wait only while frames queue at the disk. Each log then has more bytes in a round, so more of them skip
-//! the journal and are written once.
 
 use std::time::Duration;
 
 /// A round takes a write and a flush. This many fit the 3,000 operations a second of an entry-level cloud SSD.
 const INTERVAL: Duration = Duration::from_millis(1);
-/// A round of this size is limited by bandwidth, not by operations.
+/// A round of this size is limited by bandwidth, not by operations, and never waits.
 const FULL_ROUND_BYTES: u64 = 64 << 10;
 /// While waits gain nothing, one round in this time waits to find out whether that has changed.
 const PROBE_INTERVAL: Duration = Duration::from_millis(50);
 /// The limit of [`Pacer::gain`]. A single round therefore decides nothing.
 const MAX_GAIN: u8 = 8;
-/// A frame has queued at the disk for the time by which it exceeds this multiple of the fastest.
-const SLOW_FACTOR: u32 = 6;
-/// The longest wait of a large round.
-const MAX_QUEUE_TIME: Duration = Duration::from_millis(5);
-/// Each frame contributes this fraction to the average.
-const AVERAGED_FRAMES: u32 = 8;
 
 #[derive(Debug, Default)]
 pub(super) struct Pacer {
@@ -29,22 +20,13 @@ pub(super) struct Pacer {
     /// Rises with each wait during which appends kept arriving, and falls with each other.
     gain: u8,
     next_probe: Duration,
-    fastest_frame: Option<Duration>,
-    frame_ended: Duration,
-    /// The average time for which recent frames queued at the disk.
-    queue_time: Duration,
 }
 
 impl Pacer {
     /// Returns how long a round with this many bytes should wait for more.
     pub(super) fn delay(&self, bytes: u64, now: Duration) -> Duration {
-        if bytes >= FULL_ROUND_BYTES {
-            (self.frame_ended + self.queue_time).saturating_sub(now)
-        } else if self.gain > 0 || now >= self.next_probe {
-            self.left_of(INTERVAL, now)
-        } else {
-            Duration::ZERO
-        }
+        let may_gain = bytes < FULL_ROUND_BYTES && (self.gain > 0 || now >= self.next_probe);
+        if may_gain { self.left_of(INTERVAL, now) } else { Duration::ZERO }
     }
 
     /// Returns the time until `interval` has passed since the last round started.
@@ -60,15 +42,6 @@ impl Pacer {
 
     pub(super) fn on_round(&mut self, now: Duration) {
         self.round_started = now;
-    }
-
-    /// Records that the round's frame is durable.
-    pub(super) fn on_frame(&mut self, now: Duration) {
-        let taken = now.saturating_sub(self.round_started);
-        let fastest = *self.fastest_frame.insert(self.fastest_frame.map_or(taken, |fastest| fastest.min(taken)));
-        let queued = taken.saturating_sub(fastest * SLOW_FACTOR).min(MAX_QUEUE_TIME);
-        self.queue_time = (self.queue_time * (AVERAGED_FRAMES - 1) + queued) / AVERAGED_FRAMES;
-        self.frame_ended = now;
     }
 }
 
@@ -101,22 +74,5 @@ mod tests {
         assert_eq!(rounds(pacer, 3, FULL_ROUND_BYTES, true), 10_000);
         assert!(rounds(pacer, 4, 1000, false) > 9_700, "clients wait for their responses");
         assert!(rounds(pacer, 5, 1000, true) < 1_500);
-    }
-
-    #[test]
-    fn large_rounds_wait_for_as_long_as_frames_queue() {
-        let (mut pacer, mut now) = (Pacer::default(), Duration::ZERO);
-        let mut delay_after = |frames, taken| {
-            for _ in 0..frames {
-                pacer.on_round(now);
-                now += taken;
-                pacer.on_frame(now);
-            }
-            pacer.delay(FULL_ROUND_BYTES, now).as_micros()
-        };
-        assert_eq!((delay_after(1, WRITE), delay_after(100, WRITE * SLOW_FACTOR)), (0, 0));
-        assert_eq!(delay_after(1, Duration::from_secs(5)), 625, "one pause counts little");
-        assert!((1_990..=2_000).contains(&delay_after(100, WRITE * SLOW_FACTOR + Duration::from_millis(2))));
-        assert_eq!(delay_after(100, WRITE), 0);
     }
 }
