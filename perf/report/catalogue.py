@@ -5,11 +5,12 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
+import ceilings
 import mirroring
 import tiered
 from loads import Loads
 from results import Sample
-from servers import Broker, Disk, Goatq, Kafka, Nats, RabbitMQ, Server
+from servers import Broker, Disk, Goatq, Kafka, LimitedGoatq, MeteredGoatq, Nats, PooledGoatq, RabbitMQ, Server
 
 
 @dataclass(frozen=True)
@@ -50,6 +51,16 @@ def brokers(binaries: dict[str, Path], nodes: int = 1) -> list[Broker]:
     return [Kafka("Kafka", nodes), *goatqs(binaries, nodes)]
 
 
+def drivers(binaries: dict[str, Path]) -> list[Broker]:
+    """Each build with io_uring, and with the thread pool."""
+    kinds = {"io_uring": Goatq, "thread pool": PooledGoatq}
+    return [kind(f"{name}, {driver}", 1, binary) for name, binary in binaries.items() for driver, kind in kinds.items()]
+
+
+def on_limited_disks(binaries: dict[str, Path]) -> list[Broker]:
+    return [LimitedGoatq(name, 1, binary) for name, binary in binaries.items()]
+
+
 def mutual_tls_brokers(binaries: dict[str, Path]) -> list[Broker]:
     servers = brokers(binaries, 3)
     for server in servers:
@@ -87,12 +98,17 @@ DISK = [
         rounds_factor=0,
     ),
 ]
+BULK = partial(Loads.produce, records=1_000_000)
+SMALL = partial(Loads.latency, rate=5_000)
+SMALL_MEASURES = (*LATENCY, "cores")
 OFFERED_RATES = {
-    rate: Row("latency", f"{rate:,} records/s, end to end", partial(Loads.latency, rate=rate), LATENCY, warm_up_s)
+    rate: Row(
+        "latency", f"{rate:,} records/s, end to end", partial(Loads.latency, rate=rate), SMALL_MEASURES, warm_up_s
+    )
     for rate, warm_up_s in [(5_000, 18), (25_000, 2), (100_000, 0)]
 }
 ONE_NODE = [
-    Row("produce", "64 KiB batches", partial(Loads.produce, records=1_000_000), (*THROUGHPUT, "RSS MiB"), 22, 9),
+    Row("produce", "64 KiB batches", BULK, (*THROUGHPUT, "RSS MiB"), 22, 9),
     *OFFERED_RATES.values(),
     Row(
         "synced",
@@ -102,6 +118,8 @@ ONE_NODE = [
         2,
     ),
     Row("fetch", "Fetch of recent records", Loads.fetch, THROUGHPUT, 3),
+    Row("lagging", "First read of 1 GiB just written", Loads.first_read, THROUGHPUT, 3),
+    Row("lagging", "Three consumers 512 MiB behind a producer", Loads.lagging, ("MB/s read", "MB/s written"), 3),
     Row("librdkafka", "librdkafka producer, lz4", Loads.librdkafka, THROUGHPUT, 6),
     Row("java", "Java producer", Loads.java_producer, THROUGHPUT, 12),
     Row("transactions", "Java producer, transactions", Loads.transactions, ("commits/s", "CPU ms/commit"), 8),
@@ -109,6 +127,29 @@ ONE_NODE = [
     Row("compaction", "Compaction", Loads.compaction, THROUGHPUT, 5),
     Row("rebalance", "1,000 members join, classic protocol", partial(Loads.rebalance, classic=True), REBALANCE, 8),
     Row("rebalance", "1,000 members join, consumer protocol", partial(Loads.rebalance, classic=False), REBALANCE, 5),
+]
+DRIVERS = [
+    Row("drivers", "64 KiB batches, by driver", BULK, THROUGHPUT, others_warm_up_s=6),
+    Row("drivers", "5,000 records/s, by driver", SMALL, SMALL_MEASURES),
+]
+LIMITED_DISK = [
+    Row("limited", "64 KiB batches, limited disk", partial(Loads.produce, records=400_000), ("MB/s",), 0, 12),
+    Row("limited", "5,000 records/s, limited disk", SMALL, SMALL_MEASURES),
+]
+CEILINGS = [
+    Row(
+        "ceilings",
+        "64 KiB batches, by thread",
+        partial(ceilings.measure, command="produce", batch_bytes="64k", connections=4),
+        ("MB/s", *ceilings.THREAD_MEASURES),
+        others_warm_up_s=6,
+    ),
+    Row(
+        "ceilings",
+        "25,000 records/s, by thread and lock",
+        partial(ceilings.measure, command="end-to-end --sessions", rate=25_000, batch_bytes="64k"),
+        ("produce requests/s", "fetch requests/s", *ceilings.THREAD_MEASURES, *ceilings.LOCK_MEASURES),
+    ),
 ]
 THREE_NODES = [
     Row("replicated", "64 KiB batches, RF 3", partial(Loads.produce, records=300_000), (*THROUGHPUT, "RSS MiB"), 45, 9),
@@ -152,6 +193,7 @@ TIERING = [
         for tenths, title in [(1, "Adding a replica with 0.3 GB remote"), (10, "Adding a replica with 3 GB remote")]
     ),
     Row("tiering", "Remote reads", tiered.remote_reads, ("MB/s", "MB/s of curl", "largest RSS MiB"), rounds_factor=0),
+    Row("tiering", "A slow consumer of 24 partitions", tiered.slow_reads, ("bytes fetched per byte read",), 0, 0, 0),
     Row("tiering", "10 MB/s at the tail, end to end", tiered.tail_latency, ("p99 ms", "p99 ms without tiering")),
 ]
 MIRROR_MEASURES = (
@@ -167,6 +209,9 @@ MIRROR = [Row("mirror", "A backlog of 2 GiB on Kafka", mirroring.copy_backlog, M
 TABLES = [
     Table("streaming", "The disk's sustained rate", lambda _: [Disk("File system")], DISK),
     Table("streaming", "One node", brokers, ONE_NODE),
+    Table("drivers", "With and without io_uring", drivers, DRIVERS),
+    Table("limited", "A disk limited to 125 MB/s and 3,000 writes/s", on_limited_disks, LIMITED_DISK),
+    Table("ceilings", "Threads and locks", lambda binaries: [MeteredGoatq("goatQ", 1, binaries["goatQ"])], CEILINGS),
     Table("streaming", "Three nodes", partial(brokers, nodes=3), THREE_NODES),
     Table("queues", "Work queues", queue_servers, QUEUES),
     Table("plain-share", "Share groups without queue configs", goatqs, PLAIN_SHARE_GROUPS),

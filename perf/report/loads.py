@@ -5,6 +5,7 @@ import json
 import os
 import signal
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
@@ -51,6 +52,7 @@ class Loads:
             "records/s": report["records_per_s"],
             "CPU s/GB": cost["cpu_s_per_gb"],
             "CPU µs/record": cost["cpu_s_per_million_records"],
+            "cores": cost["cpu_s"] / cost["seconds"],
             "RSS MiB": cost["rss_bytes"] / 2**20,
             "peak RSS MiB": cost["peak_rss_bytes"] / 2**20,
             "client cores": report["client"]["cpu_s"] / report["client"]["seconds"],
@@ -99,6 +101,23 @@ class Loads:
         with self.topic(broker) as topic:
             self.measure(broker, "produce", topic=topic, records=self.scaled(100_000), batch_bytes="64k")
             return self.measure(broker, "consume", topic=topic, record_size="1k", duration=max(0.3, self.scale))
+
+    def first_read(self, broker: Broker) -> Sample:
+        records = self.scaled(1 << 20)
+        with self.topic(broker) as topic:
+            self.measure(broker, "produce", topic=topic, records=records, batch_bytes="64k", connections=4)
+            return self.measure(broker, "consume", topic=topic, records=records, record_size="1k")
+
+    def lagging(self, broker: Broker) -> Sample:
+        """Three consumers read a backlog, while a producer writes three quarters as much to their topic."""
+        records = self.scaled(1 << 19)
+        with self.topic(broker) as topic, ThreadPoolExecutor() as pool:
+            produce: dict[str, Any] = {"topic": topic, "batch_bytes": "64k", "connections": 4}
+            self.measure(broker, "produce", records=records, **produce)
+            consume: dict[str, Any] = {"topic": topic, "records": records, "record_size": "1k"}
+            consumers = [pool.submit(self.measure, broker, "consume", **consume) for _ in range(3)]
+            written = self.measure(broker, "produce", records=records * 3 // 4, **produce)
+            return {"MB/s read": sum(each.result()["MB/s"] for each in consumers), "MB/s written": written["MB/s"]}
 
     def latency(self, broker: Broker, rate: int) -> Sample:
         with self.topic(broker) as topic:

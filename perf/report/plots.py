@@ -56,7 +56,7 @@ def draw_bars(axes: Axes, rows: list[Row], series: Series, measure: str) -> None
 def draw(directory: Path, results: Results) -> dict[str, list[str]]:
     """Writes the plots that have data, and returns their Markdown by the title of the table that they follow."""
     matplotlib.rcParams.update({"svg.fonttype": "none", "svg.hashsalt": "goatq", "font.size": 9})
-    writes = [row for row in ONE_NODE + THREE_NODES if row.section != "fetch"]
+    writes = [row for row in ONE_NODE + THREE_NODES if row.section not in ("fetch", "lagging")]
     images: dict[str, list[str]] = {}
     for table, file, caption, draw_panel, candidates, measures in [
         ("One node", "latency", "Latency against throughput", draw_curves, [*OFFERED_RATES.values()], LATENCY),

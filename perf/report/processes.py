@@ -47,13 +47,18 @@ def cpu_seconds(pids: Iterable[int]) -> float:
     return sum(stat_seconds(Path(f"/proc/{pid}/stat").read_text()) for pid in pids)
 
 
-def jit_seconds(pids: Iterable[int]) -> float:
-    """Returns the CPU time of the compiler threads of JVMs."""
+def thread_seconds(pids: Iterable[int], name: str) -> float:
+    """Returns the CPU time of the threads whose name contains `name`."""
     seconds = 0.0
     for pid in pids:
         for thread in Path(f"/proc/{pid}/task").iterdir():
             with suppress(OSError):  # The thread has ended.
                 stat = (thread / "stat").read_text()
-                if "CompilerThre" in stat:
+                if name in stat:
                     seconds += stat_seconds(stat)
     return seconds
+
+
+def jit_seconds(pids: Iterable[int]) -> float:
+    """Returns the CPU time of the compiler threads of JVMs."""
+    return thread_seconds(pids, "CompilerThre")

@@ -2,13 +2,16 @@
 
 import os
 import re
+import shlex
 import socket
+import sys
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 from confluent_kafka.admin import AdminClient
 
+import confined
 from launcher import Cluster, KafkaNode, Node, Process, Settings, reserve_address, reserve_port, write_properties
 from processes import install, output, wait_until
 
@@ -163,16 +166,69 @@ class Broker(Server):
 
 class Goatq(Broker):
     synced = "durability=fsync"
+    has_metrics = False
 
     def __init__(self, name: str, size: int, binary: Path) -> None:
         super().__init__(name, size)
         self.binary = binary
 
     def define(self, settings: Settings) -> Cluster:
-        return Cluster(self.directory, {**settings, "http.listener": ""}, ids=range(self.size), binary=str(self.binary))
+        settings = settings if self.has_metrics else {**settings, "http.listener": ""}
+        return Cluster(self.directory, settings, ids=range(self.size), binary=str(self.binary))
+
+    def metric(self, name: str, label: str = "") -> float:
+        """Returns the sum of the first node's series whose labels match a regular expression."""
+        found = re.finditer(rf"(?m)^{name}\b\S*{label}\S* (?P<value>\S+)$", self.nodes[0].get("/metrics"))
+        return sum(float(match["value"]) for match in found)
 
     def version(self) -> str:
         return output(self.binary, "--version").removeprefix("goatq ")
+
+
+class PooledGoatq(Goatq):
+    """A node that cannot use io_uring, as in most containers."""
+
+    def define(self, settings: Settings) -> Cluster:
+        wrapper = self.directory / "goatq"
+        command = shlex.join([sys.executable, confined.__file__, str(self.binary)])
+        wrapper.write_text(f'#!/bin/sh\nexec {command} "$@"\n')
+        wrapper.chmod(0o755)
+        self.binary = wrapper
+        return super().define(settings)
+
+    def launch(self) -> str:
+        version = super().launch()
+        if "io_uring is not available" not in self.nodes[0].output():
+            raise RuntimeError("the node still uses io_uring")
+        return version
+
+
+class LimitedGoatq(Goatq):
+    """A node on a disk with a limit on bytes and writes a second."""
+
+    cgroup: Path | None = None
+
+    def launch(self) -> str:
+        version = super().launch()
+        self.cgroup = confined.limit_disk(self.pids[0], self.directory)
+        return version
+
+    def stop(self) -> None:
+        super().stop()
+        if self.cgroup:
+            self.cgroup.rmdir()
+
+
+class MeteredGoatq(Goatq):
+    """A node that serves metrics, and measures its clients against quotas that they never reach."""
+
+    has_metrics = True
+
+    def launch(self) -> str:
+        version = super().launch()
+        rates = (f"{side}_byte_rate={10**12}" for side in ("producer", "consumer"))
+        self.cluster.goatq("quota", "set", "--default-client-id", *rates)
+        return version
 
 
 class Kafka(Broker):

@@ -5,6 +5,8 @@ import subprocess
 import time
 from pathlib import Path
 
+from confluent_kafka.admin import NewTopic
+
 from launcher import TIMEOUT_S, Cluster, Settings, check, until
 from loads import Loads
 from results import Sample
@@ -14,12 +16,14 @@ from tiering.topic import MB, PARTITIONS, SETTINGS, Topic
 
 RECORD_BYTES = 1000
 HISTORY_BYTES = 3000 * MB
+FETCHED = "goatq_remote_fetch_bytes_total"
 
 
 class Tiered(Goatq):
     """Needs the network namespace of `integration/run isolated`. The rows share the topic `history`, which grows."""
 
     store: Store | None = None
+    has_metrics = True
 
     def __init__(self, name: str, binary: Path) -> None:
         super().__init__(name, 3, binary)
@@ -102,6 +106,24 @@ def remote_reads(loads: Loads, server: Tiered) -> Sample:
     before = server.raw_rate()
     sample = loads.measure(server, "consume", topic=topic.name, records=records, record_size=RECORD_BYTES)
     return sample | server.largest_rss() | {"MB/s of curl": max(before, server.raw_rate())}
+
+
+def slow_reads(loads: Loads, server: Tiered) -> Sample:
+    """One consumer reads 24 partitions of one node at 20 MB/s, a little from each in turn."""
+    name, partitions, segment = "wide", 24, max(1 << 20, loads.scaled(24 << 20))
+    configs = {"remote.storage.enable": "true", "local.retention.bytes": "0", "segment.bytes": str(segment)}
+    topic = NewTopic(name, partitions, replica_assignment=[[0]] * partitions, config=configs)
+    server.admin.create_topics([topic])[name].result()
+    loads.perf("topic create", bootstrap=server.address(), topic=name)
+    records = partitions * segment // RECORD_BYTES
+    options = {"topic": name, "records": records, "record_size": RECORD_BYTES}
+    loads.measure(server, "produce", **options | {"records": records * 21 // 20}, batch_bytes="64k", acks=1)
+    until("the first segments are remote", lambda: not any(server.nodes[0].data.glob(f"{name}-*/{0:020}.log")))
+    server.cluster.goatq("quota", "set", "--default-client-id", "consumer_byte_rate=20000000")
+    before = server.metric(FETCHED)
+    loads.measure(server, "consume", **options, partition_max_bytes="128k")
+    server.cluster.goatq("quota", "delete", "--default-client-id", "consumer_byte_rate")
+    return {"bytes fetched per byte read": (server.metric(FETCHED) - before) / (records * RECORD_BYTES)}
 
 
 def tail_latency(loads: Loads, server: Tiered) -> Sample:
