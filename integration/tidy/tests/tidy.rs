@@ -119,7 +119,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("broker/crates/runtime/src/", "lib compat telemetry runtime"),
     (
         "storage/src/",
-        "lib compat log_dir log commit producer segment cache transaction layout health io types config error",
+        "lib compat log_dir log commit producer segment cache transaction layout health io timed_mutex types config error",
     ),
 ];
 
