@@ -5,6 +5,7 @@ import subprocess
 import time
 from pathlib import Path
 
+from confluent_kafka import Consumer, TopicPartition
 from confluent_kafka.admin import NewTopic
 
 from launcher import TIMEOUT_S, Cluster, Settings, check, until
@@ -108,20 +109,35 @@ def remote_reads(loads: Loads, server: Tiered) -> Sample:
     return sample | server.largest_rss() | {"MB/s of curl": max(before, server.raw_rate())}
 
 
+def size_of(file: Path) -> int:
+    try:
+        return file.stat().st_size
+    except FileNotFoundError:
+        return 0
+
+
+def read_once(server: Tiered, topic: str, partitions: int, records: int) -> None:
+    consumer = Consumer({"bootstrap.servers": server.address(), "group.id": topic, "fetch.message.max.bytes": 1 << 18})
+    consumer.assign([TopicPartition(topic, partition, 0) for partition in range(partitions)])
+    while records > 0:
+        messages = consumer.consume(min(records, 10_000), TIMEOUT_S)
+        check(bool(messages) and not any(message.error() for message in messages), "the consumer got no records")
+        records -= len(messages)
+    consumer.close()
+
+
 def slow_reads(loads: Loads, server: Tiered) -> Sample:
     """One consumer reads 24 partitions of one node at 20 MB/s, a little from each in turn."""
-    name, partitions, segment = "wide", 24, max(1 << 20, loads.scaled(24 << 20))
-    configs = {"remote.storage.enable": "true", "local.retention.bytes": "0", "segment.bytes": str(segment)}
+    name, partitions, records = "wide", 24, loads.scaled(600_000)
+    configs = {"remote.storage.enable": "true", "local.retention.bytes": "0"}
     topic = NewTopic(name, partitions, replica_assignment=[[0]] * partitions, config=configs)
     server.admin.create_topics([topic])[name].result()
     loads.perf("topic create", bootstrap=server.address(), topic=name)
-    records = partitions * segment // RECORD_BYTES
-    options = {"topic": name, "records": records, "record_size": RECORD_BYTES}
-    loads.measure(server, "produce", **options | {"records": records * 21 // 20}, batch_bytes="64k", acks=1)
-    until("the first segments are remote", lambda: not any(server.nodes[0].data.glob(f"{name}-*/{0:020}.log")))
+    loads.measure(server, "produce", topic=name, records=records, record_size=RECORD_BYTES, batch_bytes="64k", acks=1)
+    until("all records are remote", lambda: not any(map(size_of, server.nodes[0].data.glob(f"{name}-*/*.log"))))
     server.cluster.goatq("quota", "set", "--default-client-id", "consumer_byte_rate=20000000")
     before = server.metric(FETCHED)
-    loads.measure(server, "consume", **options, partition_max_bytes="128k")
+    read_once(server, name, partitions, records)
     server.cluster.goatq("quota", "delete", "--default-client-id", "consumer_byte_rate")
     return {"bytes fetched per byte read": (server.metric(FETCHED) - before) / (records * RECORD_BYTES)}
 

@@ -76,7 +76,7 @@ fn open(disk: &SimDisk, journal: JournalLimits) -> Arc<LogDir> {
         journal,
     };
     let dir = LogDir::open(Arc::new(disk.clone()), Path::new(DIR), config).unwrap();
-    if journal.slots % 2 == 0 {
+    if journal.slots.is_multiple_of(2) {
         dir.resources().allow_extension();
     }
     dir

@@ -112,7 +112,7 @@ impl<V: Send + Sync + 'static> Cache<V> {
         &self,
         id: PartId,
         bytes: u64,
-        (max_held, is_kept): (u64, fn(&Slot<V>, Instant) -> bool),
+        (max_held, is_kept): (u64, impl Fn(&Slot<V>, Instant) -> bool),
         load: &impl Fn() -> Load<V>,
     ) -> Option<Content<V>> {
         let (mut slots, now, bytes) = (self.slots.lock(), Instant::now(), bytes.max(MIN_CHARGE));
