@@ -6,15 +6,13 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use goatq_launcher::Process;
 pub use goatq_launcher::{binary, free_port, free_ports};
 use rustix::process::Signal;
 
 /// Time allowed for a node to open its port or exit.
 const PROCESS_TIMEOUT: Duration = Duration::from_secs(30);
-/// How many ports are tried.
-const PORT_ATTEMPTS: usize = 5;
 
 /// A node process that can be stopped and restarted with the same data and port.
 pub struct Node {
@@ -64,18 +62,8 @@ impl Node {
         let (ports, extra_listener) = (free_ports(2)?, extra_listener.map(str::to_owned));
         let mut node =
             Self { folder, data, port: ports[0], http_port: ports[1], settings, extra_listener, process: None };
-        // Another process may take a port before the node binds it.
-        for _ in 0..PORT_ATTEMPTS {
-            match node.restart() {
-                Err(_) if node.log().contains("in use") => {
-                    let ports = free_ports(2)?;
-                    (node.port, node.http_port) = (ports[0], ports[1]);
-                }
-                started => return started.map(|()| node),
-            }
-            std::fs::remove_file(node.log_path())?;
-        }
-        bail!("failed to bind a free port")
+        node.restart()?;
+        Ok(node)
     }
 
     /// Builds a `goatq` command that is given this node's configuration.

@@ -1,6 +1,5 @@
 //! Three whole nodes, of which one has a clock that the test sets.
 
-use std::net::TcpListener;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
@@ -12,6 +11,7 @@ use goatq_protocol::record::{BatchBuilder, BatchOptions, NewRecord};
 use goatq_runtime::clock::{Clock, SystemClock};
 use goatq_storage::io::sim::SimDisk;
 use goatq_storage::log::{AppendOptions, Origin};
+use tokio::net::TcpSocket;
 use tokio::time::Instant;
 
 use crate::server::assembly::RunningNode;
@@ -41,8 +41,13 @@ async fn until(what: &str, mut is_true: impl FnMut() -> bool) {
 }
 
 async fn start_cluster(clocks: &[Arc<SkewedClock>; 3]) -> Vec<RunningNode> {
-    let sockets = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-    let addresses = sockets.map(|socket| socket.local_addr().unwrap());
+    // A bound socket reserves its port for the node that names it.
+    let sockets = [(); 3].map(|()| TcpSocket::new_v4().unwrap());
+    let addresses = sockets.each_ref().map(|socket| {
+        socket.set_reuseaddr(true).unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        socket.local_addr().unwrap()
+    });
     let voters = &format!("0@{},1@{},2@{}", addresses[0], addresses[1], addresses[2]);
     let start = async |id: u8| {
         let listeners = format!("PLAINTEXT://127.0.0.1:0,CONTROLLER://{}", addresses[usize::from(id)]);

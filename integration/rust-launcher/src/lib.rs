@@ -5,14 +5,15 @@
 #![allow(clippy::disallowed_methods, reason = "a harness of real processes reads files and waits in real time")]
 
 mod binary;
+mod ports;
 mod process;
 
 use std::ffi::OsStr;
-use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;
 use std::process::Command;
 
 pub use binary::binary;
+pub use ports::{free_port, free_ports};
 pub use process::{Process, last_lines};
 
 /// Builds a `goatq` command with these `key=value` settings. It inherits no settings from the test's environment.
@@ -43,21 +44,4 @@ pub fn wrap(wrapper: impl IntoIterator<Item: AsRef<OsStr>>, command: Command) ->
         };
     }
     wrapped
-}
-
-/// Returns distinct ports that were free a moment ago. All stay bound until the last is found.
-///
-/// # Errors
-/// Fails if too few ports are free.
-pub fn free_ports(count: usize) -> anyhow::Result<Vec<u16>> {
-    let held = (0..count).map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0))).collect::<Result<Vec<_>, _>>()?;
-    held.iter().map(|listener| Ok(listener.local_addr()?.port())).collect()
-}
-
-/// Returns one free port.
-///
-/// # Errors
-/// Fails if no port is free.
-pub fn free_port() -> anyhow::Result<u16> {
-    Ok(free_ports(1)?[0])
 }
