@@ -133,32 +133,34 @@ impl ReadAhead {
 
     /// Starts a prefetch, unless the data is cached or already in a window, or a limit is reached.
     pub(crate) fn start(&self, next: &NextRead<'_>) {
-        let (mut windows, lanes) = (self.windows.lock(), self.lanes.load(Ordering::Relaxed));
-        let prefetches = windows.iter().filter(|window| !window.is_taken).count();
+        let max_prefetches = self.max_windows.min(PREFETCHES * self.lanes.load(Ordering::Relaxed));
+        let windows = self.windows.lock();
         if windows.iter().any(|window| window.serves(next.content_id, next.position))
-            || prefetches >= self.max_windows.min(PREFETCHES * lanes)
+            || windows.iter().filter(|window| !window.is_taken).count() >= max_prefetches
         {
             return;
         }
+        drop(windows);
         // The first poll submits the read. It then runs in the background and holds its result until the next poll.
         if let Some(window) = self.open(next).filter(|window| window.bytes.clone().now_or_never().is_none()) {
-            self.keep(&mut windows, window);
+            self.keep(window);
         }
     }
 
     /// Returns the window for the next range, or starts one. Returns `None` if the range is empty or in the page cache.
     pub(crate) fn read(&self, next: &NextRead<'_>) -> Option<PendingRead> {
-        let mut windows = self.windows.lock();
-        if let Some(window) = windows.iter_mut().rfind(|window| window.serves(next.content_id, next.position)) {
+        let serves = |window: &&mut Window| window.serves(next.content_id, next.position);
+        if let Some(window) = self.windows.lock().iter_mut().rfind(serves) {
             window.is_taken = true;
             return Some(window.read_from(next.position));
         }
         let window = Window { is_taken: true, ..self.open(next)? };
         let read = window.read_from(next.position);
-        self.keep(&mut windows, window);
+        self.keep(window);
         Some(read)
     }
 
+    /// Makes system calls, so the windows are not locked. Two readers may therefore open a range at the same time.
     fn open(&self, next: &NextRead<'_>) -> Option<Window> {
         let &NextRead { content_id, position, first_batch_len, .. } = next;
         let remaining = usize::try_from(next.end.saturating_sub(position)).unwrap_or(usize::MAX);
@@ -174,7 +176,8 @@ impl ReadAhead {
     }
 
     /// Adds a window. At the limit it replaces the oldest that a reader has taken, or is not kept.
-    fn keep(&self, windows: &mut Vec<Window>, window: Window) {
+    fn keep(&self, window: Window) {
+        let mut windows = self.windows.lock();
         if windows.len() >= self.max_windows {
             let Some(oldest) = windows.iter().position(|window| window.is_taken) else { return };
             windows.remove(oldest);

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use goatq_config::LiveConfig;
 use goatq_runtime::threads::workers::Workers;
@@ -25,11 +26,10 @@ fn tune(config: &LiveConfig, workers: &Workers) {
     let tuning = workers.tuning();
     for (key, setting) in [
         ("network.thread.linger.us", &tuning.linger_us),
-        ("log.group.commit.interval.us", &tuning.commit_interval_us),
         ("fetch.catchup.max.bytes.per.second", &tuning.catch_up_rate),
     ] {
         setting.store(config.with_layers(|layers| layers.get(key)).unwrap_or(0), Ordering::Relaxed);
     }
     let interval: Option<u64> = config.with_layers(|layers| layers.get("log.group.commit.interval.us")).ok();
-    tuning.paces_commits.store(interval.is_none(), Ordering::Relaxed);
+    *tuning.commit_interval.lock() = interval.map(Duration::from_micros);
 }

@@ -13,5 +13,5 @@ pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
     let mut metric = Metric::counter(encoder, "goatq_lock_hold_seconds", help)?;
     [("commit_queue", &QUEUE_HOLD_TIME), ("fetch_sessions", &SESSIONS_HOLD_TIME), ("quota_meters", &METERS_HOLD_TIME)]
         .into_iter()
-        .try_for_each(|(lock, held)| metric.seconds_of(&[("lock", lock)], held.total()))
+        .try_for_each(|(lock, held)| metric.seconds(&[("lock", lock)], held.total()))
 }

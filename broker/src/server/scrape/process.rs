@@ -31,7 +31,7 @@ pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
         }
     }
     let cpu = clock_gettime(ClockId::ProcessCPUTime).try_into().unwrap_or_default();
-    Metric::counter(encoder, "process_cpu_seconds", "User and system CPU time.")?.seconds(cpu)
+    Metric::counter(encoder, "process_cpu_seconds", "User and system CPU time.")?.seconds(&[], cpu)
 }
 
 /// Returns the number that follows `name` at the start of a line.

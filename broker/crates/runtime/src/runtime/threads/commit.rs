@@ -1,9 +1,7 @@
 //! Runs each log directory's group commit on a thread of its own.
 
-use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
 use goatq_storage::commit::group_commit::{GroupCommit, Pacing};
@@ -54,7 +52,7 @@ impl ThreadPacing {
     }
 
     fn delay(&self) -> Duration {
-        match self.tuning.commit_interval() {
+        match *self.tuning.commit_interval.lock() {
             Some(interval) => self.pacer.left_of(interval, self.origin.elapsed()),
             None => self.pacer.delay(self.commit.arrived_bytes() - self.committed, self.origin.elapsed()),
         }
@@ -65,7 +63,7 @@ impl Pacing for ThreadPacing {
     async fn rest(&mut self) {
         if !self.delay().is_zero() {
             // The last round's writes to segments start before the thread sleeps.
-            yield_once().await;
+            tokio::task::yield_now().await;
             sleep(self.delay() / 2);
             let (halfway, rest) = (self.commit.arrived_bytes(), self.delay());
             if !rest.is_zero() {
@@ -76,15 +74,4 @@ impl Pacing for ThreadPacing {
         self.committed = self.commit.arrived_bytes();
         self.pacer.on_round(self.origin.elapsed());
     }
-}
-
-fn yield_once() -> impl Future<Output = ()> {
-    let mut has_yielded = false;
-    poll_fn(move |context| {
-        if std::mem::replace(&mut has_yielded, true) {
-            return Poll::Ready(());
-        }
-        context.waker().wake_by_ref();
-        Poll::Pending
-    })
 }

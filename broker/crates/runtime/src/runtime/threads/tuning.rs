@@ -1,18 +1,18 @@
 //! The settings that trade latency for CPU time or disk operations.
 
 use std::num::NonZeroU64;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 /// The current values, shared by all threads of a node. Zero turns a setting off.
 #[derive(Debug, Default)]
 pub struct Tuning {
     /// `network.thread.linger.us`.
     pub linger_us: AtomicU64,
-    /// `log.group.commit.interval.us`.
-    pub commit_interval_us: AtomicU64,
-    /// That interval is not set, so the commit threads choose it.
-    pub paces_commits: AtomicBool,
+    /// `log.group.commit.interval.us`. Without it, the commit threads choose the interval.
+    pub commit_interval: Mutex<Option<Duration>>,
     /// `fetch.catchup.max.bytes.per.second`.
     pub catch_up_rate: AtomicU64,
 }
@@ -20,11 +20,6 @@ pub struct Tuning {
 impl Tuning {
     pub(super) fn linger(&self) -> Duration {
         Duration::from_micros(self.linger_us.load(Ordering::Relaxed))
-    }
-
-    pub(super) fn commit_interval(&self) -> Option<Duration> {
-        let interval = Duration::from_micros(self.commit_interval_us.load(Ordering::Relaxed));
-        (!self.paces_commits.load(Ordering::Relaxed)).then_some(interval)
     }
 
     pub fn catch_up_rate(&self) -> Option<NonZeroU64> {

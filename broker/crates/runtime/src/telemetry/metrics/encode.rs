@@ -49,14 +49,12 @@ impl<'a> Metric<'a> {
         self.encoder.encode_family(&labels)?.encode_counter(&value, none)
     }
 
-    /// Writes the only sample of a counter of time.
-    pub fn seconds(&mut self, value: Duration) -> fmt::Result {
-        self.encoder.encode_counter(&value.as_secs_f64(), None::<&Exemplar<Vec<(String, String)>, u64>>)
-    }
-
-    /// Writes one of several samples of a counter of time.
-    pub fn seconds_of(&mut self, labels: Labels<'_>, value: Duration) -> fmt::Result {
+    /// Writes one sample of a counter of time.
+    pub fn seconds(&mut self, labels: Labels<'_>, value: Duration) -> fmt::Result {
         let none = None::<&Exemplar<Vec<(String, String)>, u64>>;
+        if labels.is_empty() {
+            return self.encoder.encode_counter(&value.as_secs_f64(), none);
+        }
         self.encoder.encode_family(&labels)?.encode_counter(&value.as_secs_f64(), none)
     }
 
