@@ -174,6 +174,13 @@ impl DirHealth {
         self.check_space().is_ok_and(|space| space.available.saturating_sub(bytes) > self.reserve.on(space))
     }
 
+    /// Returns whether twice the reserve stays free after adding `bytes`.
+    pub(crate) fn can_spare(&self, bytes: u64) -> bool {
+        self.disk
+            .space(&self.path)
+            .is_ok_and(|space| space.available.saturating_sub(bytes) / 2 >= self.reserve.on(space))
+    }
+
     /// Returns how many bytes must be freed for the free space to be twice the reserve.
     pub fn shortfall(&self) -> u64 {
         self.check_space().map_or(0, |space| self.reserve.on(space).saturating_mul(2).saturating_sub(space.available))

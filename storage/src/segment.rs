@@ -210,10 +210,15 @@ impl Segment {
 
     /// Extends the file with zeros to an eighth beyond position `end`, unless it already reaches `end`. A write within
     /// the file needs neither an exclusive lock nor new blocks. Running out of space is not an error.
-    pub(crate) fn extend_past(file: &dyn DiskFile, end: u64, config: &LogConfig) -> io::Result<()> {
+    pub(crate) fn extend_past(
+        file: &dyn DiskFile,
+        end: u64,
+        config: &LogConfig,
+        can_spare: impl Fn(u64) -> bool,
+    ) -> io::Result<()> {
         let (len, block) = (file.len()?, ALIGNMENT as u64);
         let target = (end + (end / 8).min(MAX_EXTENSION_BYTES)).min(config.segment_limit()) / block * block;
-        if len >= end || target <= end {
+        if len >= end || target <= end || !can_spare(target - len) {
             return Ok(());
         }
         match file.preallocate(target).and_then(|()| file.truncate(target)) {

@@ -142,12 +142,14 @@ impl Log {
 
     /// Extends the active segment past a run. A run larger than an extension gains nothing from it.
     fn extend_for(&self, state: &mut State, run: &Run) -> io::Result<()> {
-        let is_wanted = self.resources.may_extend() && run.len < MAX_EXTENSION_BYTES && self.mark.health().has_space();
+        let is_wanted = self.resources.may_extend() && run.len < MAX_EXTENSION_BYTES;
         if !is_wanted || !Arc::ptr_eq(&run.segment, &state.writer.segment) {
             return Ok(());
         }
         state.writer.padded = true;
-        Segment::extend_past(&*run.file, run.end().next_multiple_of(BLOCK), &state.config)
+        // Zeros in the reserve would take the space of internal topics, and their removal would look like freed space.
+        let can_spare = |bytes| self.mark.health().can_spare(bytes);
+        Segment::extend_past(&*run.file, run.end().next_multiple_of(BLOCK), &state.config, can_spare)
     }
 
     /// Opens the run's segment for direct writes. Returns `None` if they are unavailable.
