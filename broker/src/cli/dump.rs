@@ -125,6 +125,10 @@ mod tests {
         assert!(lines[4].contains(&format!("position: {second} ")) && lines[4].contains("compresscodec: zstd"));
         assert!(lines[5].ends_with("payload: three"));
 
+        for (tail, is_padding) in [(0, true), (1, false)] {
+            let (text, intact) = dump_text("00000000000000000005.log", &[&content[..], &[0; 5000], &[tail]].concat());
+            assert_eq!([intact, text.contains("5001 bytes of zero padding")], [is_padding; 2], "{text}");
+        }
         let last = content.len() - 1;
         content[last] ^= 1;
         let (text, intact) = dump_text("00000000000000000005.log", &content);

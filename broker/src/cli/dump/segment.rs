@@ -15,6 +15,10 @@ pub(super) fn dump(file: &dyn DiskFile, start: i64, records: bool, out: &mut dyn
     let len = file.len()?;
     let (mut position, mut intact) = (0_u64, true);
     while position < len {
+        if is_padding(file, position, len)? {
+            writeln!(out, "{} bytes of zero padding at position {position}", len - position)?;
+            break;
+        }
         let Some(batch) = read_batch(file, position, len)? else {
             writeln!(out, "{} bytes of truncated or corrupt data at position {position}", len - position)?;
             return Ok(false);
@@ -28,6 +32,19 @@ pub(super) fn dump(file: &dyn DiskFile, start: i64, records: bool, out: &mut dyn
         position += batch.size() as u64;
     }
     Ok(intact)
+}
+
+/// Returns whether only zeros follow, as in an active segment that a broker has extended.
+fn is_padding(file: &dyn DiskFile, mut position: u64, len: u64) -> anyhow::Result<bool> {
+    let mut buffer = [0; 4096];
+    while position < len {
+        match file.read_at(&mut buffer, position)? {
+            0 => break,
+            read if buffer[..read].iter().any(|byte| *byte != 0) => return Ok(false),
+            read => position += read as u64,
+        }
+    }
+    Ok(true)
 }
 
 /// Reads the batch at `position`. Returns `None` if there is no complete batch.

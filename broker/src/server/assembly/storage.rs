@@ -134,6 +134,11 @@ fn dir_config(
     entropy: &mut Entropy,
 ) -> LogDirConfig {
     let (config, caches) = (live.current(), CacheLimits::default());
+    if live.tail_cache_bytes() > live.machine().memory / 2 {
+        tracing::warn!(
+            "log.tail.cache.bytes is over half of the memory, so lagging consumers can exhaust it; lower the setting"
+        );
+    }
     let tail_bytes = live.tail_cache_bytes() / config.log.dirs.len().max(1) as u64;
     // Most file descriptors are reserved for connections. The directories split the remainder.
     let open_files = caches.open_files.min(config.log.open_files / config.log.dirs.len().max(1));
