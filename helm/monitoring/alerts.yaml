@@ -144,6 +144,37 @@ groups:
           summary: "Queue {{ $labels.group }} cannot write its dead letters."
           runbook_url: docs/operate/runbook.md#goatqdeadlettersfailing
 
+      # The second term finds a loss before a leader's first scrape.
+      - alert: GoatQQueueJobsLost
+        expr: |
+          sum by (namespace, job, group, topic, outcome) (
+            increase(goatq_queue_records_total{job=~".*goatq.*", outcome=~"lost|discarded"}[30m]) > 0
+            or (
+              goatq_queue_records_total{job=~".*goatq.*", outcome=~"lost|discarded"}
+              unless goatq_queue_records_total{job=~".*goatq.*"} offset 30m
+            )
+          ) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "Queue {{ $labels.group }} has {{ $labels.outcome }} unfinished jobs of {{ $labels.topic }}."
+          runbook_url: docs/operate/runbook.md#goatqqueuejobslost
+
+      - alert: GoatQQueueFull
+        expr: max by (namespace, job, group, topic) (goatq_queue_full{job=~".*goatq.*"}) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Queue {{ $labels.group }} is at its size limit in {{ $labels.topic }}."
+          runbook_url: docs/operate/runbook.md#goatqqueuefull
+
+      - alert: GoatQQueueBlocked
+        expr: max by (namespace, job, group, topic) (goatq_queue_blocked{job=~".*goatq.*"}) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Waiting jobs of queue {{ $labels.group }} hold up all later ones in {{ $labels.topic }}."
+          runbook_url: docs/operate/runbook.md#goatqqueueblocked
+
       - alert: GoatQFileDescriptorsLow
         expr: process_open_fds{job=~".*goatq.*"} / process_max_fds{job=~".*goatq.*"} > 0.8
         for: 5m

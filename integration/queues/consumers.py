@@ -60,6 +60,9 @@ class Worker(ABC):
         return [delivery.value for delivery in self.confirmed[before:]]
 
 
+Clients = dict[str, Callable[[dict[str, str]], Worker]]
+
+
 class Librdkafka(Worker):
     def __init__(self, properties: dict[str, str]) -> None:
         super().__init__()

@@ -50,7 +50,7 @@ def holder_first(workers: list[Worker]) -> list[Worker]:
 
 
 def dead_letters_and_redrive(queue: Queue) -> Steps:
-    queue.command("create", "--max-deliveries=3")
+    queue.command("create", "--max-deliveries=3", "--backoff=0")
     queue.send(Job(value, {"goatq-message-id": value}) for value in ["accept", "reject-1", "release"])
     worker = queue.worker()
     yield
@@ -94,11 +94,13 @@ def queue_delay(queue: Queue) -> Steps:
 def delay_beyond_retention(queue: Queue) -> Steps:
     queue.command("create", "-cretention.ms=600000", "-csegment.ms=1")
     queue.send([Job("deleted", age_s=7200)])
-    until("retention deletes an old record", lambda: queue.cluster.partitions(queue.name)[0]["start_offset"] == 1)
+    worker = queue.worker()
+    equal(worker.take(1), ["deleted"])
+    until("retention deletes a finished record", lambda: queue.cluster.partitions(queue.name)[0]["start_offset"] == 1)
     yield
     queue.send([Job("kept", {"goatq-delay-ms": (3600 + DELAY_S) * 1000}, age_s=3600)])
     yield
-    equal(queue.worker().take(1), ["kept"])
+    equal(worker.take(1), ["kept"])
 
 
 def growing_backoff(queue: Queue) -> Steps:

@@ -1,24 +1,20 @@
 """Runs the scenarios with both clients at once, across each of two faults."""
 
 import re
-import subprocess
 import traceback
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from functools import partial
 from pathlib import Path
 
 import pytest
 from confluent_kafka.admin import AdminClient, NewTopic
 
-import jvm
 from expect import equal, report
-from launcher import Cluster, Process, check
-from queues.consumers import Java, Librdkafka, Worker
+from launcher import Cluster, check
+from queues.consumers import Clients
 from queues.scenarios import SCENARIOS
 from queues.testbed import SETTINGS, Queue
 
-Clients = dict[str, Callable[[dict[str, str]], Worker]]
 # Leads the partitions of all queues, so that one kill hits every scenario.
 LEADER = 1
 
@@ -66,15 +62,6 @@ def run(cluster: Cluster, clients: Clients, fault: Callable[[Cluster], None], pa
         list(pool.map(lambda worker: worker.close(), [worker for queue in queues for worker in queue.workers]))
     report(f"{len(running)} of {len(queues)} scenarios passed across the {fault.__name__}")
     return [queue in running for queue in queues]
-
-
-@pytest.fixture(scope="module")
-def clients(module_folder: Path) -> Iterator[Clients]:
-    class_path = jvm.compile_java(module_folder, [jvm.kafka_jars()], Path(__file__).with_name("RemoteConsumers.java"))
-    command = ["java", "-Xmx512M", *jvm.SMALL, jvm.LOGGING, "-cp", class_path, "RemoteConsumers"]
-    with Process(command, module_folder / "java.log", stdout=subprocess.PIPE) as java:
-        assert java.stdout
-        yield {"java": partial(Java, int(java.stdout.readline())), "librdkafka": Librdkafka}
 
 
 @pytest.mark.parametrize("fault", [full_restart, leader_kill])

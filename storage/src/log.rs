@@ -37,6 +37,7 @@ pub use crate::types::{
     AbortedTxn, AppendOptions, Appended, Checkpoints, Cleanable, CompactOptions, Compacted, OpenOptions, Origin,
     ProducerInfo, Retained, TimestampOffset,
 };
+pub use cleanup::thin::Thinning;
 pub use read::range::FileRange;
 pub use read::slice::{Located, LogSlice};
 pub use recovery::loss::Loss;

@@ -15,7 +15,7 @@ use serde_json::Value;
 use crate::data_safety::support::{copy, delete, metric, wait_ready, while_stopped};
 
 /// Runs a command against a node. Returns whether it succeeded, and all its output.
-fn goatq(node: &Node, words: &str) -> (bool, String) {
+pub(crate) fn goatq(node: &Node, words: &str) -> (bool, String) {
     let output = Command::new(binary().unwrap())
         .args(words.split(' '))
         .args(["--yes", "-b", &node.bootstrap()])

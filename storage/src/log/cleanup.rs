@@ -4,5 +4,6 @@ pub(crate) mod compact;
 pub(super) mod compaction;
 pub(super) mod retention;
 pub(super) mod salvage;
+pub(super) mod thin;
 mod tiering;
 pub(super) mod truncate;

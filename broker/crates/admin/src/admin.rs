@@ -4,6 +4,7 @@
 //! partitions or groups send a few requests per broker. The caller supplies the connections through a [`Connector`].
 
 pub mod acls;
+pub(crate) mod backlog;
 pub mod backup;
 mod client;
 pub mod cluster;

@@ -102,5 +102,6 @@ fn connection(node: &Node, principal: &str, peer: SocketAddr, listener: &str) ->
         timer: Default::default(),
         keepsake: Default::default(),
         rest: Default::default(),
+        departure: Default::default(),
     })
 }

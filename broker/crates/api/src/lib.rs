@@ -72,6 +72,7 @@ pub(crate) mod offset_fetch;
 pub(crate) mod offset_for_leader_epoch;
 pub(crate) mod produce;
 pub(crate) mod push_telemetry;
+mod queue_backlog;
 mod queue_state;
 pub(crate) mod read_share_group_state;
 pub(crate) mod read_share_group_state_summary;

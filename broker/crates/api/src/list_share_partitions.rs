@@ -1,5 +1,5 @@
 //! ListSharePartitions, a private request: a share coordinator tells a broker which share
-//! partitions that broker leads.
+//! partitions that broker leads or follows.
 
 use bytes::Bytes;
 use goatq_controller::image::AclOperation;
@@ -12,10 +12,7 @@ use super::RequestContext;
 pub(super) fn handle(cx: &RequestContext, body: Bytes) -> ListSharePartitionsResponse {
     let decode = |()| ListSharePartitionsRequest::from_bytes(body, VERSION).map_err(|_| ErrorCode::InvalidRequest);
     match cx.check_cluster(AclOperation::ClusterAction).and_then(decode) {
-        Ok(request) => ListSharePartitionsResponse {
-            partitions: cx.node.share_states.list_local(request.leader),
-            ..Default::default()
-        },
+        Ok(request) => cx.node.share_states.list_local(&request),
         Err(error) => ListSharePartitionsResponse { error_code: error.code(), ..Default::default() },
     }
 }

@@ -31,10 +31,11 @@ async fn process(cx: &RequestContext, request: QueueStateRequest) -> Result<Queu
         // The sender has seen the level rise, and this node is about to.
         return Err(ShareStateError::Loading);
     }
-    let QueueStateRequest { group_id, topic_id, partition, leader_epoch, create, change } = request;
+    let QueueStateRequest { group_id, topic_id, partition, leader_epoch, create, change, peek } = request;
     let key = ShareKey { group: group_id, topic: topic_id, partition };
     let request = match change {
         Some(change) => ShareRequest::WriteQueue { key: key.clone(), leader_epoch, change },
+        None if peek => ShareRequest::PeekQueue(key.clone()),
         None => ShareRequest::LoadQueue { key: key.clone(), leader_epoch, create },
     };
     let ShareReply { progress, queue } = cx.node.share_states.call_local(&key, request).await?;

@@ -1,14 +1,14 @@
 //! ShareAcknowledge (79), versions 1-2: acknowledges records acquired by a share group member (KIP-932, KIP-1222).
 
 use goatq_controller::image::AclOperation;
-use goatq_node::share::session::FINAL;
+use goatq_node::share::session::{FINAL, SessionError};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::share_acknowledge::{
     AcknowledgedPartition, AcknowledgedTopic, ShareAcknowledgeRequest, ShareAcknowledgeResponse,
 };
 
 use super::RequestContext;
-use super::common::acknowledgements::{Acknowledger, PartitionAckResult, PartitionAcks, acknowledge};
+use super::common::acknowledgements::{Acknowledger, PartitionAckResult, PartitionAcks, acknowledge, needs_no_session};
 use super::common::group_membership::group_settings;
 use super::common::share_group::{is_valid_member_id, share_groups_enabled};
 use super::common::share_response::{current_leader, lock_timeout_ms, null_group_error, session_error};
@@ -32,7 +32,6 @@ async fn process(cx: &RequestContext, request: ShareAcknowledgeRequest) -> Resul
     if !is_valid_member_id(&member) {
         return Err((ErrorCode::InvalidRequest, "Invalid member id in the request.".into()));
     }
-    cx.node.shares.touch(&group, &member, request.share_session_epoch).map_err(session_error)?;
     let rules = group_settings(cx, &group).share;
     let acknowledgements: Vec<PartitionAcks> = request
         .topics
@@ -42,6 +41,10 @@ async fn process(cx: &RequestContext, request: ShareAcknowledgeRequest) -> Resul
             partitions.map(move |entry| (topic.topic_id, entry.partition_index, entry.acknowledgement_batches))
         })
         .collect();
+    match cx.node.shares.touch(&group, &member, request.share_session_epoch) {
+        Err(SessionError::NotFound) if needs_no_session(cx, &group, &acknowledgements) => {}
+        touched => touched.map_err(session_error)?,
+    }
     let acknowledger = Acknowledger { group: &group, member: &member, renews: request.is_renew_ack, rules };
     let ack_results = acknowledge(cx, &acknowledger, acknowledgements).await;
     if request.share_session_epoch == FINAL {

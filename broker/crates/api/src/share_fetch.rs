@@ -23,7 +23,7 @@ use goatq_protocol::{ErrorCode, Uuid};
 use goatq_runtime::budget::Charge;
 
 use super::RequestContext;
-use super::common::acknowledgements::{Acknowledger, PartitionAckResult, PartitionAcks, acknowledge};
+use super::common::acknowledgements::{Acknowledger, PartitionAckResult, PartitionAcks, acknowledge, needs_no_session};
 use super::common::group_membership::group_settings;
 use super::common::share_group::{is_valid_member_id, share_groups_enabled};
 use super::common::share_response::{current_leader, lock_timeout_ms, null_group_error, session_error};
@@ -70,8 +70,18 @@ async fn process(cx: &RequestContext, mut request: ShareFetchRequest) -> Result<
         forgotten: forgotten.collect(),
     };
     cx.connection.keepsake.keep(|| SessionGuard { shares: cx.node.shares.clone(), connection: cx.connection.id });
+    if cx.node.shares.has_queue(&group) {
+        cx.connection.departure.watch();
+    }
+    let acknowledgements = acknowledgements(&mut request);
     let partitions = match cx.node.shares.open(session_request) {
         Ok(partitions) => partitions,
+        // The client learns of the lost session from its next fetch, which has nothing to lose.
+        Err(SessionError::NotFound)
+            if !acknowledgements.is_empty() && needs_no_session(cx, &group, &acknowledgements) =>
+        {
+            Vec::new()
+        }
         Err(error) => {
             if error == SessionError::TooMany {
                 // Delay the error, or the client would retry in a tight loop.
@@ -91,8 +101,8 @@ async fn process(cx: &RequestContext, mut request: ShareFetchRequest) -> Result<
         max_records: request.max_records.into(),
         batch_size: request.batch_size.into(),
         strict_limit: request.share_acquire_mode == 1,
+        opens_session: request.share_session_epoch == FIRST,
     };
-    let acknowledgements = acknowledgements(&mut request);
     let acknowledger = Acknowledger { group: &group, member: &member, renews: request.is_renew_ack, rules };
     // Lock renewals get an immediate response and fetch nothing.
     let should_fetch = !request.is_renew_ack && request.share_session_epoch != FINAL;
@@ -102,6 +112,9 @@ async fn process(cx: &RequestContext, mut request: ShareFetchRequest) -> Result<
         futures_util::future::join(acknowledge(cx, &acknowledger, acknowledgements), fetching).await;
     if request.share_session_epoch == FINAL {
         cx.node.shares.end(&group, &member);
+    } else if cx.node.shares.has_queue(&group) {
+        // Without its connection, librdkafka discards the acknowledgements of the jobs that it holds.
+        cx.connection.departure.expect_silence(rules.lock);
     }
     Ok((response(cx, fetched, ack_results, lock_timeout_ms(&rules)), charge))
 }

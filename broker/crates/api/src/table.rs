@@ -214,6 +214,7 @@ pub(super) fn private(api: PrivateApi) -> Handler {
         PrivateApi::ListSharePartitions => {
             |cx, body| Started::Done(cx.reply(&super::list_share_partitions::handle(&cx, body)))
         }
+        PrivateApi::QueueBacklog => |cx, body| Started::Running(super::queue_backlog::handle(cx, body).boxed()),
         PrivateApi::TieredStore => |cx, body| Started::Running(super::tiered_store::handle(cx, body).boxed()),
     }
 }

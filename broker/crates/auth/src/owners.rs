@@ -95,6 +95,33 @@ impl Owners {
         )))
     }
 
+    /// Checks that a mirror may set up a queue.
+    pub fn check_mirrored_queue(
+        &self,
+        image: &MetadataImage,
+        mirror: &MirrorRecord,
+        group: &str,
+    ) -> Result<(), Denial> {
+        let Some(acls) = &self.authorizer else { return Ok(()) };
+        let Some(Owner { principal, peer, listener }) = &Owner::find(image, MIRROR_OWNERS, &mirror.id.to_string())
+        else {
+            return Ok(());
+        };
+        let user = PrincipalContext { principal, address: peer.ip().to_canonical() };
+        if acls.is_super_user(principal, listener) || acls.allows(user, AlterConfigs, Group, group) {
+            return Ok(());
+        }
+        self.audit.denied(
+            Actor { principal, peer: *peer, listener },
+            format_args!("AlterConfigs"),
+            format_args!("Group:{group}"),
+        );
+        Err(Denial(format!(
+            "{principal}, who created the mirror, lacks AlterConfigs on the group. Grant it, or run `goatq mirror create \
+             --replace` as a user who has it"
+        )))
+    }
+
     /// Checks that dead letters may take a route, which must be the one that `image` gives the group.
     pub fn check_dead_letters(&self, image: &MetadataImage, route: DeadLetterRoute<'_>) -> Result<(), Denial> {
         let Some(acls) = &self.authorizer else { return Ok(()) };

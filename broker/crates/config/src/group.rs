@@ -7,7 +7,10 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use super::layers::Layers;
+use super::queue::registry;
 use super::{check, table};
+
+const MAX_LOCKS: &str = "share.partition.max.record.locks";
 
 /// Member liveness settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -98,6 +101,12 @@ impl Values<'_> {
     }
 
     fn number<T: TryFrom<i64> + Default>(&self, name: &str) -> T {
+        if let Some((min, max)) = registry::wider_range(name, self.overrides) {
+            let own = self.overrides.get(name).and_then(|text| text.trim().parse::<i64>().ok());
+            if let Some(number) = own.or((name == MAX_LOCKS).then_some(registry::MAX_LOCKS)) {
+                return T::try_from(number.clamp(min, max)).unwrap_or_default();
+            }
+        }
         let number: i64 = self.text(name).parse().unwrap_or_default();
         // Clamp overrides, because the bounds may have changed since they were set. Defaults may be out of bounds.
         let bounded = match table::group_bounds(name).filter(|_| self.overrides.contains_key(name)) {
@@ -119,8 +128,8 @@ impl Values<'_> {
 /// Returns a group's numeric override as it applies, if the broker's bounds limit it.
 pub(super) fn bounded_override(name: &str, overrides: &BTreeMap<String, String>, layers: &Layers<'_>) -> Option<i64> {
     let is_numeric = matches!(table::group_key(name)?.kind, super::key::Kind::Int);
-    (is_numeric && table::group_bounds(name).is_some() && overrides.contains_key(name))
-        .then(|| Values { overrides, layers }.number(name))
+    let is_own = overrides.contains_key(name) || registry::wider_range(name, overrides).is_some();
+    (is_numeric && table::group_bounds(name).is_some() && is_own).then(|| Values { overrides, layers }.number(name))
 }
 
 impl GroupSettings {
@@ -138,7 +147,7 @@ impl GroupSettings {
                 read_committed: values.text("share.isolation.level") == "read_committed",
                 lock: Duration::from_millis(values.number("share.record.lock.duration.ms")),
                 max_deliveries: values.number("share.delivery.count.limit"),
-                max_records: values.number("share.partition.max.record.locks"),
+                max_records: values.number(MAX_LOCKS),
                 renews: values.text("share.renew.acknowledge.enable").eq_ignore_ascii_case("true"),
             },
         }

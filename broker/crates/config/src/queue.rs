@@ -2,6 +2,7 @@
 
 pub mod filter;
 pub mod headers;
+pub mod registry;
 #[cfg(test)]
 mod tests;
 
@@ -13,6 +14,7 @@ use goatq_controller::format::BASE_FORMAT_LEVEL;
 use goatq_controller::image::{ConfigKind, ConfigResource, MetadataImage};
 use goatq_controller::topic_name;
 
+use super::internal_topic::InternalTopic;
 use super::key::Key;
 use super::layers::Layers;
 use super::{TopicConfig, check, table};
@@ -23,6 +25,11 @@ pub(crate) const MAX_DELAY_MS: i64 = 366 * 86_400_000;
 /// The topic config that allows share groups to write dead letters to a topic.
 pub const DEAD_LETTERS_ENABLE: &str = "errors.deadletterqueue.group.enable";
 pub const COPY_RECORD: &str = "errors.deadletterqueue.copy.record.enable";
+/// The format level from which a queue keeps its jobs: its locks are durable, and retention spares its backlog.
+pub const KEEPING_LEVEL: i16 = 3;
+/// The keys that need that level.
+const KEEPING_KEYS: [&str; 6] =
+    ["queue.delay.ms", "queue.max.depth", "queue.overflow", "queue.strict.headers", registry::TOPICS, "queue.ttl.ms"];
 
 type Overrides = BTreeMap<String, String>;
 
@@ -44,6 +51,11 @@ impl Values<'_> {
         self.text(name).parse().unwrap_or_default()
     }
 
+    /// Returns `None` for -1.
+    fn limit(&self, name: &str) -> Option<i64> {
+        Some(self.parse(name)).filter(|number| *number >= 0)
+    }
+
     fn flag(&self, name: &str) -> bool {
         self.text(name).eq_ignore_ascii_case("true")
     }
@@ -60,6 +72,7 @@ pub struct TopicQueue {
     pub deduplication_window_ms: i64,
     /// The window also ends this many offsets before the log end.
     pub deduplication_max_records: i64,
+    pub strict_headers: bool,
 }
 
 impl TopicQueue {
@@ -72,9 +85,20 @@ impl TopicQueue {
         let values = Values(overrides, table::topic_key);
         values.flag("queue.enable").then(|| Self {
             delay_ms: values.parse("queue.delivery.delay.ms"),
-            ttl_ms: Some(values.parse("queue.message.ttl.ms")).filter(|ttl_ms| *ttl_ms >= 0),
+            ttl_ms: values.limit("queue.message.ttl.ms"),
             deduplication_window_ms: values.parse("queue.deduplication.window.ms"),
             deduplication_max_records: values.parse("queue.deduplication.max.records"),
+            strict_headers: values.flag("queue.strict.headers"),
+        })
+    }
+
+    /// Returns the settings as they apply to one group, whose own delay and TTL replace the topic's.
+    pub fn for_group(topic: Option<Self>, group: &GroupQueue) -> Option<Self> {
+        let topic = topic.or(group.delay_ms.or(group.ttl_ms).map(|_| Self::default()))?;
+        Some(Self {
+            delay_ms: group.delay_ms.unwrap_or(topic.delay_ms),
+            ttl_ms: group.ttl_ms.or(topic.ttl_ms),
+            ..topic
         })
     }
 }
@@ -139,6 +163,14 @@ pub struct GroupQueue {
     /// The header whose value names a record's tenant.
     pub fairness_header: Option<String>,
     pub filter: Filter,
+    /// See [`registry`].
+    pub topics: Vec<String>,
+    delay_ms: Option<i64>,
+    ttl_ms: Option<i64>,
+    /// Per partition.
+    pub max_depth: Option<i64>,
+    /// Whether a full queue dead-letters its oldest records. Otherwise it rejects producers.
+    pub sheds_oldest: bool,
 }
 
 impl GroupQueue {
@@ -166,7 +198,17 @@ impl GroupQueue {
             single_active_consumer: values.flag("queue.single.active.consumer"),
             fairness_header: values.name("queue.fairness.header"),
             filter: values.parse("queue.filter"),
+            topics: registry::topics(overrides).map(str::to_owned).collect(),
+            delay_ms: values.limit("queue.delay.ms"),
+            ttl_ms: values.limit("queue.ttl.ms"),
+            max_depth: values.limit("queue.max.depth"),
+            sheds_oldest: values.text("queue.overflow") == "dead-letter",
         }
+    }
+
+    /// Returns whether the group is registered for a topic.
+    pub fn reads(&self, topic: &str) -> bool {
+        self.topics.iter().any(|name| name == topic)
     }
 
     /// Returns whether the group uses no work queue feature.
@@ -209,6 +251,11 @@ pub(super) fn validate(
     };
     if format_level <= BASE_FORMAT_LEVEL {
         Err(format!("{name} needs format level 2; raise it with `goatq cluster upgrade`."))
+    } else if format_level < KEEPING_LEVEL
+        && let Some((name, _)) =
+            values.iter().find(|(name, value)| KEEPING_KEYS.contains(&&***name) && is_set(name, value))
+    {
+        Err(format!("{name} needs format level {KEEPING_LEVEL}; raise it with `goatq cluster upgrade`."))
     } else if kind == ConfigKind::Group {
         validate_group(&Values(values, lookup))
     } else if TopicQueue::build(values).is_none() {
@@ -226,6 +273,12 @@ fn validate_group(values: &Values<'_>) -> Result<(), String> {
             return Err(format!("{DEAD_LETTER_TOPIC}: DLQ topic name must not start with '__'"));
         }
         topic_name::check(&topic).map_err(|error| format!("{DEAD_LETTER_TOPIC}: {error}"))?;
+    }
+    for topic in registry::topics(values.0) {
+        topic_name::check(topic).map_err(|error| format!("{}: {error}", registry::TOPICS))?;
+        if InternalTopic::from_name(topic).is_some() {
+            return Err(format!("{}: {topic} is an internal topic.", registry::TOPICS));
+        }
     }
     values.text("queue.filter").parse::<Filter>().map(drop).map_err(|error| format!("queue.filter: {error}"))
 }

@@ -62,14 +62,22 @@ fn check_group(values: &BTreeMap<String, String>, changed: &[&str], layers: &Lay
         let key = table::group_key(name);
         let key = key.ok_or_else(|| InvalidConfig(format!("Unknown group config name: {name}")))?;
         let value = values.get(*name).map(String::as_str).unwrap_or_default();
+        if let Some((min, max)) = queue::registry::wider_range(name, values) {
+            if value.trim().parse().is_ok_and(|number| (min..=max).contains(&number)) {
+                continue;
+            }
+            return reject(format!("{name} is {value:.40}, but must be a number from {min} to {max} in a queue"));
+        }
         check_value(key, value)?;
         let Some(bounds) = table::group_bounds(name) else { continue };
         let number = value.trim().parse::<i64>().unwrap_or_default();
-        if layers.get(bounds.min).is_ok_and(|min: i64| number < min) {
-            return reject(format!("{name} must be greater than or equal to {}", bounds.min));
+        let remedy =
+            if queue::registry::has_wider_range(name) { "; a queue with queue.topics allows more" } else { "" };
+        if let Some(min) = layers.get(bounds.min).ok().filter(|min: &i64| number < *min) {
+            return reject(format!("{name} must be greater than or equal to {} ({min}){remedy}", bounds.min));
         }
-        if layers.get(bounds.max).is_ok_and(|max: i64| number > max) {
-            return reject(format!("{name} must be less than or equal to {}", bounds.max));
+        if let Some(max) = layers.get(bounds.max).ok().filter(|max: &i64| number > *max) {
+            return reject(format!("{name} must be less than or equal to {} ({max}){remedy}", bounds.max));
         }
     }
     let settings = GroupSettings::build(values, layers);
@@ -182,6 +190,9 @@ impl ConfigValidator for TableValidator {
         self.validate(resource, values, changed)?;
         let inter_broker = &self.config.current().network.inter_broker_listener;
         safeguards::validate(image, inter_broker, resource, values).map_err(InvalidConfig)?;
+        if resource.kind == ConfigKind::Group {
+            queue::registry::check_loop(image, &resource.name, values).map_err(InvalidConfig)?;
+        }
         let level = image.features.format_level();
         self.config.with_layers(|layers| queue::validate(resource.kind, values, layers, level)).map_err(InvalidConfig)
     }

@@ -197,7 +197,7 @@ impl Connection {
             }
             let may_pop = self.outbox.bytes() < self.shared.config.max_unread;
             let uncharged = self.held.as_ref().filter(|held| held.charge.is_none()).map(|held| held.frame.len());
-            let may_read = self.may_read();
+            let may_read = self.may_read() || self.watches_peer();
             let throttled_until = self.throttled_until;
             tokio::select! {
                 biased;
@@ -218,6 +218,9 @@ impl Connection {
                 filled = self.reader.fill(&mut read, &shared), if may_read => {
                     if let Err(error) = filled {
                         return error.into();
+                    }
+                    if self.reader.eof {
+                        self.info.departure.report();
                     }
                 }
                 () = wait_for_throttle(throttled_until), if throttled_until.is_some() => self.throttled_until = None,
@@ -263,7 +266,7 @@ impl Connection {
     fn observe(&self) -> Observation {
         Observation {
             requests: self.requests,
-            in_flight: !self.in_flight.is_empty() || self.held.is_some(),
+            in_flight: !self.in_flight.is_empty() || self.held.is_some() || self.info.departure.is_silence_expected(),
             written: self.outbox.written(),
             unread: !self.outbox.is_empty(),
             frame: if self.may_read() && !self.reader.waiting { self.reader.frames.pending() } else { 0 },
@@ -281,6 +284,11 @@ impl Connection {
 
     fn may_read(&self) -> bool {
         self.closing.is_none() && !self.reader.eof && self.held.is_none() && self.may_start()
+    }
+
+    /// Returns whether to read once during an exclusive request, which shows whether the peer has gone.
+    fn watches_peer(&self) -> bool {
+        self.exclusive && self.info.departure.is_watched() && !self.reader.eof && self.reader.frames.pending() == 0
     }
 
     /// Returns the close reason once all started requests have completed and their responses are written.

@@ -4,12 +4,14 @@ use std::any::Any;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use goatq_auth::audit::Actor;
 use goatq_auth::login::Login;
 use goatq_config::http::HTTP_LISTENER;
+use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use super::timer::LazyTimer;
 
@@ -32,6 +34,8 @@ pub struct ConnectionInfo {
     pub keepsake: DisconnectGuard,
     /// The pending throttle time.
     pub rest: ThrottleTime,
+    /// Lets a waiting request find out that its peer has gone.
+    pub departure: Departure,
 }
 
 impl ConnectionInfo {
@@ -42,6 +46,43 @@ impl ConnectionInfo {
     pub fn actor(&self) -> Actor<'_> {
         let listener = if self.id == Self::FORWARDED_ID { HTTP_LISTENER } else { &self.listener };
         Actor { principal: self.login.principal(), peer: self.peer, listener }
+    }
+}
+
+/// A connection reads nothing while an exclusive request runs, unless it is asked to watch for the end of the stream.
+#[derive(Debug, Default)]
+pub struct Departure {
+    is_watched: AtomicBool,
+    has_happened: AtomicBool,
+    busy_until: Mutex<Option<Instant>>,
+}
+
+impl Departure {
+    /// Watches during this request and all later ones. Call it before the request first waits.
+    pub fn watch(&self) {
+        self.is_watched.store(true, Ordering::Relaxed);
+    }
+
+    /// Notes that the peer has work for this long. The connection is not idle meanwhile, although it has no requests.
+    pub fn expect_silence(&self, duration: Duration) {
+        *self.busy_until.lock() = Instant::now().checked_add(duration);
+    }
+
+    pub(crate) fn is_silence_expected(&self) -> bool {
+        self.busy_until.lock().is_some_and(|until| Instant::now() < until)
+    }
+
+    pub(crate) fn is_watched(&self) -> bool {
+        self.is_watched.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn report(&self) {
+        self.has_happened.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns whether the peer has closed the connection.
+    pub fn has_happened(&self) -> bool {
+        self.has_happened.load(Ordering::Relaxed)
     }
 }
 

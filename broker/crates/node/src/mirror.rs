@@ -1,7 +1,7 @@
 //! Mirrors: read-only copies of another cluster's topics, with the same offsets, until they are promoted.
 //!
 //! The leader of a mirrored partition fetches from the source as a consumer, and its followers replicate as usual. Each
-//! group coordinator copies the offsets of its own groups. One broker copies topics, configs and ACLs.
+//! group coordinator copies the offsets of its own groups and queues. One broker copies topics, configs and ACLs.
 //!
 //! 1. A record in a mirrored log is the source's record at that offset.
 //! 2. Batches carry this cluster's leader epochs, and an epoch starts where its leader's log ended.
@@ -22,6 +22,7 @@ mod gaps;
 mod link;
 mod offsets;
 mod promote;
+mod queues;
 mod readers;
 pub mod restore;
 pub mod safety;
@@ -58,6 +59,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::coordinators::group::GroupCoordinator;
+use crate::share::Shares;
 use goatq_rpc::mirror::{MirrorCall, MirrorError, VERSION};
 use link::Link;
 pub use link::pattern;
@@ -89,6 +91,7 @@ pub struct Mirrors {
     pub partitions: Arc<PartitionRegistry>,
     pub directories: Arc<Directories>,
     pub groups: Arc<GroupCoordinator>,
+    pub shares: Arc<Shares>,
     pub auto_create: AutoCreate,
     pub peers: InterBrokerClient,
     pub transport: Transport,

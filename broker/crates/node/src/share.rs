@@ -7,6 +7,7 @@
 //! - [`loaded`]: a loaded share partition, persisted through the share coordinator.
 //! - [`scheduler`] and [`queue`]: what takes the place of `partition` and `loaded` for a group or topic with queue
 //!   settings. [`load`] chooses between the two.
+//! - [`setup`], [`retention`] and [`snapshots`]: what starts a queue, keeps its jobs, and copies its state.
 //!
 //! `coordinator::group::share` manages membership, and `coordinator::share` stores the durable state.
 
@@ -14,10 +15,13 @@ pub mod dead_letters;
 mod load;
 pub mod loaded;
 pub mod partition;
-pub(crate) mod queue;
+pub mod queue;
 pub mod readable;
+mod retention;
 pub mod scheduler;
 pub mod session;
+pub mod setup;
+mod snapshots;
 pub(crate) mod stats;
 mod survey;
 #[cfg(test)]
@@ -48,7 +52,9 @@ use crate::coordinators::share::ShareCoordinator;
 use dead_letters::DeadLetters;
 pub use load::Loaded;
 use queue::Queue;
+use scheduler::Holder;
 use session::{FIRST, SessionError, Sessions, ShareSessionRequest};
+use setup::QueueSetup;
 
 /// The dependencies of [`Shares`].
 pub struct SharesParts {
@@ -63,6 +69,7 @@ pub struct SharesParts {
     pub cancel: CancellationToken,
     pub metrics: Arc<ShareMetrics>,
     pub dead_letters: DeadLetters,
+    pub setup: QueueSetup,
     pub planted: Option<Planted>,
 }
 
@@ -83,6 +90,7 @@ pub struct Shares {
     pub metrics: Arc<ShareMetrics>,
     pub outcomes: Arc<QueueOutcomes>,
     pub dead_letters: DeadLetters,
+    pub setup: QueueSetup,
     /// Share partitions that are loaded or loading. Bounded by the number that the share coordinator knows.
     partitions: Mutex<BTreeMap<ShareKey, Arc<OnceCell<Loaded>>>>,
     sessions: Mutex<Sessions>,
@@ -106,6 +114,7 @@ impl Shares {
             metrics: parts.metrics,
             outcomes: parts.dead_letters.outcomes.clone(),
             dead_letters: parts.dead_letters,
+            setup: parts.setup,
             partitions: Mutex::default(),
         }
     }
@@ -143,10 +152,23 @@ impl Shares {
                 queue.on_new_session();
             }
             if !partitions.contains(&(key.topic, key.partition)) {
-                queue.call(|scheduler, _| scheduler.deactivate(member));
+                queue.call(|scheduler, _| scheduler.deactivate(Holder::of(member)));
             }
         }
         Ok(partitions)
+    }
+
+    /// Returns whether a member still waits for the fetch that it sent on a connection.
+    pub fn is_waiting(&self, group: &ByteString, member: &ByteString, connection: u64) -> bool {
+        self.sessions.lock().fetches_on(group, member, connection)
+    }
+
+    /// Returns whether this node has loaded a queue of the group.
+    pub fn has_queue(&self, group: &ByteString) -> bool {
+        let first = ShareKey { group: group.clone(), topic: Uuid::ZERO, partition: i32::MIN };
+        let all = self.partitions.lock();
+        let mut own = all.range(first..).take_while(|(key, _)| key.group == *group);
+        own.any(|(_, cell)| matches!(cell.get(), Some(Loaded::Queue(_))))
     }
 
     /// Advances the session for a ShareAcknowledge request.
@@ -156,7 +178,8 @@ impl Shares {
 
     /// Closes a member's session and releases its acquired records.
     pub fn end(self: &Arc<Self>, group: &ByteString, member: &ByteString) {
-        if self.sessions.lock().end(group, member) {
+        // The locks of a queue outlive their session.
+        if self.sessions.lock().end(group, member) || self.has_queue(group) {
             self.release(group, member, true);
         }
     }
@@ -178,7 +201,10 @@ impl Shares {
         for key in self.keys_of(group) {
             match self.get(&key) {
                 Some(Loaded::Plain(plain)) => plain.release(self, member),
-                Some(Loaded::Queue(queue)) => queue.call(|scheduler, now| scheduler.release(member, is_closed, now)),
+                Some(Loaded::Queue(queue)) => queue.call(|scheduler, now| match is_closed {
+                    true => scheduler.on_close(Holder::of(member), now),
+                    false => scheduler.on_disconnect(Holder::of(member), now),
+                }),
                 None => {}
             }
             self.evict_if_unused(&key);

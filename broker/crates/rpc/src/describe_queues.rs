@@ -37,4 +37,28 @@ pub struct QueuePartition {
     pub dead_letter_topic: Option<String>,
     /// Why dead letters cannot be written.
     pub dead_letter_error: Option<String>,
+    /// Whether the backlog is at its size limit.
+    #[serde(default)]
+    pub full: bool,
+    /// Whether waiting records fill the look-ahead, so that later ones cannot be delivered.
+    #[serde(default)]
+    pub blocked: bool,
+    /// The records that were deleted while unfinished, for an hour after the last of them.
+    #[serde(default)]
+    pub lost: u64,
+}
+
+impl QueuePartition {
+    /// Describes what keeps records from entering or leaving the partition, or has taken them.
+    pub fn obstacle(&self) -> Option<String> {
+        let what = match () {
+            () if self.full => "is full; add workers, or raise queue.max.depth or the topic's retention.bytes",
+            () if self.blocked => {
+                "delivers no later records, because waiting ones fill its look-ahead; raise queue.lookahead.records"
+            }
+            () if self.lost > 0 => &format!("lost up to {} unfinished jobs to DeleteRecords or retention", self.lost),
+            () => return None,
+        };
+        Some(format!("partition {}-{} {what}", self.topic, self.partition))
+    }
 }

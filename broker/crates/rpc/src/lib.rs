@@ -15,6 +15,7 @@ pub mod fetch_ahead;
 pub mod forward;
 pub mod list_share_partitions;
 pub mod mirror;
+pub mod queue_backlog;
 pub mod queue_state;
 pub mod restore;
 pub mod tiered_store;
@@ -48,6 +49,7 @@ private_apis! {
     FetchAhead => fetch_ahead;
     ListSharePartitions => list_share_partitions;
     TieredStore => tiered_store;
+    QueueBacklog => queue_backlog;
 }
 
 impl PrivateApi {
@@ -64,7 +66,7 @@ impl PrivateApi {
 
     /// Returns whether it reads or writes the partitions that the broker believes it leads.
     pub fn acts_on_partitions(self) -> bool {
-        matches!(self, Self::Backup | Self::FetchAhead | Self::QueueState | Self::WriteDeadLetters)
+        matches!(self, Self::Backup | Self::FetchAhead | Self::QueueBacklog | Self::QueueState | Self::WriteDeadLetters)
     }
 }
 

@@ -11,6 +11,9 @@ pub const VERSION: i16 = 10_016;
 #[message(key = Envelope, versions = "10016", flexible = "10016+")]
 pub struct ListSharePartitionsRequest {
     pub leader: i32,
+    /// Also lists the partitions of queue topics that the broker only follows. Format level 3.
+    #[field(tag = 0)]
+    pub follows: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Message)]
@@ -18,6 +21,9 @@ pub struct ListSharePartitionsRequest {
 pub struct ListSharePartitionsResponse {
     pub error_code: i16,
     pub partitions: Vec<ListedSharePartition>,
+    /// The partitions of `__share_group_state` that the list covers in full. Only in response to `follows`.
+    #[field(tag = 0)]
+    pub shards: Vec<i32>,
 }
 
 /// A share partition and its stored progress.

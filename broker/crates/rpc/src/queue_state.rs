@@ -22,6 +22,9 @@ pub struct QueueHead {
     pub end_offset: i64,
     /// The number of records that were dead-lettered.
     pub dead_lettered: i64,
+    /// The offset at which the group began, if it skipped earlier records. Format level 3.
+    #[field(tag = 0, default = "0")]
+    pub skipped_end: i64,
 }
 
 /// A page. In a write, empty data deletes it.
@@ -52,6 +55,9 @@ pub struct QueueStateRequest {
     /// Whether a load gives the share partition a head if it has none.
     pub create: bool,
     pub change: Option<QueueChange>,
+    /// Reads the state without fencing the leader. Format level 3.
+    #[field(tag = 0)]
+    pub peek: bool,
 }
 
 /// Only `error_code` is set in the response to a write.

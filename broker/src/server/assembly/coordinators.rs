@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use goatq_cluster::auto_create::AutoCreate;
 use goatq_cluster::inter_broker::InterBrokerClient;
 use goatq_cluster::lost::LostBrokers;
 use goatq_cluster::metadata::applied::AppliedMetadata;
@@ -15,6 +16,7 @@ use goatq_node::coordinators::share::{ShareCoordinator, ShareParts};
 use goatq_node::coordinators::txn::markers::Markers;
 use goatq_node::coordinators::txn::{TxnCoordinator, TxnParts};
 use goatq_node::share::dead_letters::DeadLetters;
+use goatq_node::share::setup::QueueSetup;
 use goatq_node::share::{Shares, SharesParts};
 use goatq_partition::PartitionRegistry;
 use rand::SeedableRng;
@@ -87,7 +89,9 @@ pub(super) fn start(
         cancel: starting.cancel.clone(),
     }));
     let dead_letters = super::queues::dead_letters(starting, controller, partitions, applied);
-    let shares = shares(starting, &share_states, applied, dead_letters);
+    let auto_create = AutoCreate::new(controller.clone(), starting.config.clone(), applied.clone());
+    let setup = QueueSetup { groups: groups.clone(), auto_create, lock: Default::default() };
+    let shares = shares(starting, &share_states, applied, (dead_letters, setup));
     let (tracker, cancel) = (&starting.tracker, &starting.cancel);
     tracker.spawn(placement::follow(groups.clone(), partitions.clone(), applied.watch(), cancel.clone()));
     tracker.spawn(placement::follow(txns.clone(), partitions.clone(), applied.watch(), cancel.clone()));
@@ -100,7 +104,7 @@ fn shares(
     starting: &mut StartupContext,
     coordinator: &Arc<ShareCoordinator>,
     applied: &AppliedMetadata,
-    dead_letters: DeadLetters,
+    (dead_letters, setup): (DeadLetters, QueueSetup),
 ) -> Arc<Shares> {
     Arc::new(Shares::new(SharesParts {
         coordinator: coordinator.clone(),
@@ -114,6 +118,7 @@ fn shares(
         cancel: starting.cancel.clone(),
         metrics: starting.metrics.shares.clone(),
         dead_letters,
+        setup,
         planted: starting.injected_bug,
     }))
 }

@@ -10,6 +10,7 @@ use goatq_cluster::metadata::applied::AppliedMetadata;
 use goatq_controller::Controller;
 use goatq_node::coordinators::group::GroupCoordinator;
 use goatq_node::mirror::{Links, Mirrors, PEER_WAIT};
+use goatq_node::share::Shares;
 use goatq_partition::PartitionRegistry;
 use goatq_partition::directories::Directories;
 
@@ -20,7 +21,7 @@ pub(super) fn start(
     starting: &StartupContext,
     (controller, applied): (&Controller, &AppliedMetadata),
     (partitions, directories): (&Arc<PartitionRegistry>, &Arc<Directories>),
-    groups: &Arc<GroupCoordinator>,
+    (groups, shares): (&Arc<GroupCoordinator>, &Arc<Shares>),
 ) -> Arc<Mirrors> {
     let config = starting.config.current();
     // A connection that closes while idle must not make Metadata report its broker as lost.
@@ -34,6 +35,7 @@ pub(super) fn start(
         partitions: partitions.clone(),
         directories: directories.clone(),
         groups: groups.clone(),
+        shares: shares.clone(),
         auto_create: AutoCreate::new(controller.clone(), starting.config.clone(), applied.clone()),
         peers: InterBrokerClient::new(replication::peers(&config, routing, ("mirror", PEER_WAIT))),
         transport: starting.transport.clone(),

@@ -442,7 +442,12 @@ fn node(
     Arc::new(Node {
         id: initial_config.identity.node_id,
         health: starting.health.clone(),
-        mirrors: super::mirrors::start(starting, (&controller, &applied), (&partitions, &directories), &groups),
+        mirrors: super::mirrors::start(
+            starting,
+            (&controller, &applied),
+            (&partitions, &directories),
+            (&groups, &shares),
+        ),
         auto_create: AutoCreate::new(controller.clone(), config.clone(), applied.clone()),
         producer_ids,
         fetch: FetchState::sharded(

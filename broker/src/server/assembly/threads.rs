@@ -24,10 +24,9 @@ pub(super) fn follow_config(config: Arc<LiveConfig>, workers: Arc<Workers>) -> i
 
 fn tune(config: &LiveConfig, workers: &Workers) {
     let tuning = workers.tuning();
-    for (key, setting) in [
-        ("network.thread.linger.us", &tuning.linger_us),
-        ("fetch.catchup.max.bytes.per.second", &tuning.catch_up_rate),
-    ] {
+    for (key, setting) in
+        [("network.thread.linger.us", &tuning.linger_us), ("fetch.catchup.max.bytes.per.second", &tuning.catch_up_rate)]
+    {
         setting.store(config.with_layers(|layers| layers.get(key)).unwrap_or(0), Ordering::Relaxed);
     }
     let interval: Option<u64> = config.with_layers(|layers| layers.get("log.group.commit.interval.us")).ok();

@@ -11,7 +11,7 @@ use super::{MAX_PARTITIONS, View, by_partition};
 /// A name, a help text and a value.
 type Gauge = (&'static str, &'static str, fn(&QueuePartition) -> f64);
 
-const GAUGES: [Gauge; 5] = [
+const GAUGES: [Gauge; 7] = [
     ("goatq_queue_depth_records", "Unfinished records, including those in flight and delayed.", |row| row.depth as f64),
     ("goatq_queue_in_flight_records", "Records that consumers have acquired.", |row| row.in_flight as f64),
     ("goatq_queue_delayed_records", "Records that wait for a delay or a retry backoff.", |row| row.delayed as f64),
@@ -20,6 +20,10 @@ const GAUGES: [Gauge; 5] = [
     }),
     ("goatq_queue_dead_letters_failing", "1 if the queue cannot write to its dead-letter topic.", |row| {
         row.dead_letter_error.is_some().into()
+    }),
+    ("goatq_queue_full", "1 if the queue is at its size limit.", |row| row.full.into()),
+    ("goatq_queue_blocked", "1 if waiting records fill the look-ahead and hold up all later ones.", |row| {
+        row.blocked.into()
     }),
 ];
 
@@ -42,7 +46,8 @@ impl View {
             .encode(encoder, &rows.iter().map(|row| (row.group.clone(), row.topic.clone())).collect())?;
         let replicas = self.partitions.iter().filter(|partition| partition.queue_config().is_some());
         let replicas: Vec<_> = replicas.take(MAX_PARTITIONS).cloned().collect();
-        let help = "1 if the replica keeps segments past their retention for delayed records or message ids.";
+        let help =
+            "1 if the replica keeps segments past their retention for unfinished or delayed records, or message ids.";
         by_partition(encoder, "goatq_queue_retention_held", help, &replicas, |replica| {
             replica.is_retention_held().into()
         })?;

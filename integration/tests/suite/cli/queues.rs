@@ -42,7 +42,8 @@ fn create_alter_and_describe() {
     cli.shows("queue describe jobs", "jobs 1 3 0 3 2 - ");
     assert!(cli.json("queue describe jobs")["oldest_age_ms"].is_u64());
     cli.shows("queue describe jobs", "queue.retry.backoff.ms group 90000 queue.single.active.consumer group true");
-    cli.shows("queue describe jobs", "queue.message.ttl.ms topic jobs 1209600000 retention.ms topic jobs -1");
+    cli.shows("queue describe jobs", "queue.topics group jobs queue.ttl.ms group 1209600000");
+    cli.shows("queue describe jobs", "retention.ms topic jobs -1");
 
     cli.ok("queue alter jobs --no-dead-letters --deduplication-window 5s --delete-config retention.ms");
     let described = cli.ok("queue describe jobs");
@@ -64,6 +65,12 @@ fn mistakes_name_their_remedy() {
         ("queue create other --filter a==1", "is not a condition"),
         ("queue create other --dead-letter-topic failed", "must start with \"dlq.\""),
         ("queue create other --ordering key -c retention.ms=soon", "retention.ms"),
+        ("queue create dlq.loop --dead-letter-topic dlq.loop", "would return to the queue"),
+        ("queue create other --max-deliveries 0", "from 1 to 32766, or none"),
+        ("queue create other --lock-duration 13h", "is 46800000, but must be a number from 1000 to 43200000"),
+        ("queue create jobs --topic other --if-not-exists", "already exists on topic jobs"),
+        ("queue delete other -y", "there is no queue other"),
+        ("topic produce jobs --value a -H goatq-delay=5", "Header goatq-delay is unknown"),
         ("queue alter jobs", "name a setting"),
         ("queue describe other", "not found"),
         ("queue redrive jobs", "has no dead-letter topic"),
@@ -73,7 +80,82 @@ fn mistakes_name_their_remedy() {
         let output = cli.output(line, b"");
         assert!(!output.status.success() && String::from_utf8_lossy(&output.stderr).contains(message), "{output:?}");
     }
+    // A refused command leaves nothing behind.
+    cli.fails("topic describe dlq.other", 5, "not found");
+    cli.ok("cluster config set --group other queue.ordering=key");
     assert!(cli.ok("queue create other").starts_with("Keeping the group config queue.ordering=key.\nCreated"));
+}
+
+#[test]
+fn a_change_that_would_discard_jobs_says_how_many_and_asks() {
+    let (_node, cli) = start();
+    cli.ok("queue create jobs");
+    cli.ok("queue create audit --topic jobs");
+    cli.pipe("topic produce jobs -H region=eu", numbers(0..3));
+    cli.pipe("topic produce jobs -H region=us", numbers(0..2));
+    cli.fails("queue alter jobs --filter region=EU", 2, "5 of the 5 jobs in queue jobs");
+    cli.fails("queue alter jobs -c queue.message.ttl.ms=0", 2, "5 of the 5 jobs in queue audit, and 5 of");
+    cli.fails("queue alter jobs -c queue.topics=typo", 5, "not found");
+    cli.ok("queue alter audit --delay 1h --ttl 0s");
+    cli.fails("queue alter audit --delay 0s", 2, "5 of the 5 jobs in queue audit");
+    cli.ok("queue alter audit --delete-config queue.ttl.ms,queue.delay.ms");
+    cli.ok("queue alter jobs --filter region --ttl 1h");
+    cli.ok("queue alter jobs --filter region=eu -y");
+    cli.has_figures("jobs", 3, 0);
+    cli.ok("queue alter jobs --ttl 0s -y");
+    cli.has_figures("jobs", 0, 3);
+    cli.has_figures("audit", 5, 0);
+}
+
+#[test]
+fn a_queue_is_created_and_deleted_as_one_thing() {
+    let (_node, cli) = start();
+    cli.pipe("topic produce jobs", "early");
+    cli.ok("queue create jobs --max-deliveries none");
+    cli.ok("topic alter jobs --partitions 2");
+    cli.pipe("topic produce jobs -p 1", "added");
+    cli.has_figures("jobs", 2, 0);
+
+    // A producer creates the topic again, as the queue's.
+    cli.ok("topic delete jobs -y");
+    cli.ok("topic produce jobs --value later -H goatq-delay-ms=86400000");
+    cli.shows("queue list", "jobs jobs 0 1 0 1 0 ");
+
+    cli.ok("queue create audit --topic jobs");
+    cli.ok("queue create dlq.audit --dead-letter-topic dlq.back");
+    cli.fails("queue create dlq.back --dead-letter-topic dlq.audit", 1, "would return to the queue");
+    assert_eq!(cli.json("queue delete dlq.audit -y")["kept_topics"], json!(["dlq.audit", "dlq.back"]));
+    assert_eq!(cli.json("queue delete jobs -y")["kept_topics"], json!(["jobs", "dlq.jobs"]));
+    assert_eq!(cli.json("queue delete audit -y")["deleted_topics"], json!(["jobs"]));
+    assert_eq!(cli.json("queue delete jobs --if-exists")["status"], "absent");
+    assert!(cli.ok("queue create jobs").starts_with("Created queue jobs on the new topic"));
+    cli.has_figures("jobs", 0, 0);
+}
+
+#[test]
+fn a_purge_reaches_past_an_open_transaction() {
+    let (node, cli) = start();
+    cli.ok("queue create jobs");
+    let _open = super::open_transaction(&node, "jobs", "open");
+    cli.pipe("topic produce jobs", numbers(0..3));
+    assert_eq!(cli.json("queue purge jobs -y")["purged"], 4);
+    cli.has_figures("jobs", 0, 0);
+}
+
+#[test]
+fn a_redrive_sends_records_that_the_queue_would_refuse_as_they_are() {
+    let (node, cli) = start();
+    cli.ok("topic create jobs -c max.message.bytes=2000");
+    cli.ok("topic produce jobs --value old -H goatq-priority=high");
+    let producer: BaseProducer = client::config(&node).set("compression.type", "lz4").create().unwrap();
+    producer.send(BaseRecord::<(), _>::to("jobs").payload(&"x".repeat(10_000))).unwrap();
+    producer.flush(client::CLIENT_TIMEOUT).unwrap();
+    cli.ok("queue create jobs --ttl 0s");
+    cli.has_figures("jobs", 0, 2);
+    cli.ok("queue alter jobs --delete-config queue.message.ttl.ms");
+    cli.redrives("jobs", 2);
+    cli.has_figures("jobs", 2, 2);
+    assert_eq!(cli.json("topic consume jobs -o 2 -n 1")["headers"][0]["key"], "invalid-goatq-priority");
 }
 
 #[test]

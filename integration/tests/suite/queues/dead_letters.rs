@@ -26,7 +26,7 @@ fn configure(node: &Node, copies: bool) {
 }
 
 /// Acquires the next record. Returns a function that acknowledges it.
-fn acquire(node: &Node, topic_id: Uuid) -> impl FnOnce(i8) {
+pub(super) fn acquire(node: &Node, topic_id: Uuid) -> impl FnOnce(i8) + use<> {
     let mut peer = Peer::connect(node.address()).unwrap();
     let topics = vec![ShareFetchTopic { topic_id, partitions: vec![ShareFetchPartition::default()] }];
     let fetch = ShareFetchRequest {
@@ -63,7 +63,7 @@ fn letter(record: &str, offset: i64, count: i16, message: &str) -> (i64, String)
     (offset, record.to_owned() + &context.replace(';', " __dlq.errors."))
 }
 
-fn describe(node: &Node) -> serde_json::Value {
+pub(super) fn describe(node: &Node) -> serde_json::Value {
     serde_json::from_str(&succeeds(node, &format!("queue describe {GROUP} --json"))).unwrap()
 }
 

@@ -28,7 +28,7 @@ struct Path {
     attempt: fn(&Bed) -> Attempt,
 }
 
-const QUEUE: &str = "queue create @ --max-deliveries 2";
+const QUEUE: &str = "queue create @ --max-deliveries 2 --backoff 0";
 const CLAIM: &str = "user: cluster config set --group @ errors.deadletterqueue.topic.name=dlq.@";
 const CONFIGURE: &[&str] = &["AlterConfigs --group @"];
 const BOTH_ENDS: &[&str] = &["Read --topic @", "Write --topic dlq.@"];
@@ -56,7 +56,7 @@ const PATHS: &[Path] = &[
     },
     Path {
         name: "expiry",
-        covers: "queue.enable queue.message.ttl.ms",
+        covers: "queue.enable queue.message.ttl.ms queue.ttl.ms queue.max.depth queue.overflow",
         given: CONFIGURE,
         setup: &[QUEUE, CLAIM],
         needs: BOTH_ENDS,
@@ -117,6 +117,22 @@ const PATHS: &[Path] = &[
         setup: &[RECORD, "cluster config set --group @ share.auto.offset.reset=earliest queue.filter=!draft"],
         needs: &["Read --topic @"],
         attempt: subscribe,
+    },
+    Path {
+        name: "registration",
+        covers: "queue.topics",
+        given: CONFIGURE,
+        setup: &[RECORD],
+        needs: &["Read --group @", "Read --topic @"],
+        attempt: |bed| bed.user("cluster config set --group @ queue.topics=@"),
+    },
+    Path {
+        name: "purge",
+        covers: "QueueBacklog",
+        given: &["Describe --group @", "Describe --topic @"],
+        setup: &[QUEUE, RECORD],
+        needs: &["Read --group @", "Read --topic @"],
+        attempt: |bed| bed.user("queue purge @"),
     },
     Path {
         name: "redrive",
@@ -242,10 +258,12 @@ const NO_RECORDS: &str = "
     max.compaction.lag.ms max.decompressed.message.bytes max.message.bytes message.timestamp.after.max.ms
     message.timestamp.before.max.ms message.timestamp.type min.cleanable.dirty.ratio min.compaction.lag.ms
     min.insync.replicas preallocate queue.deduplication.max.records queue.deduplication.window.ms
-    queue.delivery.delay.ms retention.bytes retention.ms segment.bytes segment.index.bytes segment.jitter.ms segment.ms
+    queue.delivery.delay.ms queue.strict.headers
+    retention.bytes retention.ms segment.bytes segment.index.bytes segment.jitter.ms segment.ms
     unclean.leader.election.enable
 
     consumer.heartbeat.interval.ms consumer.session.timeout.ms queue.fairness.header queue.lookahead.records
+    queue.delay.ms
     queue.ordering queue.retry.backoff.jitter queue.retry.backoff.max.ms queue.retry.backoff.ms
     queue.retry.backoff.multiplier queue.single.active.consumer share.heartbeat.interval.ms share.isolation.level
     share.partition.max.record.locks share.renew.acknowledge.enable share.session.timeout.ms
@@ -293,6 +311,16 @@ fn every_private_request_and_every_topic_or_group_config_is_listed() {
     let unlisted = Vec::from_iter(existing.difference(&listed));
     assert!(unlisted.is_empty(), "add a row to PATHS for {unlisted:?}, or list them in NO_RECORDS");
     assert_eq!(listed, existing);
+}
+
+#[test]
+fn a_user_who_cannot_see_every_reader_deletes_a_queue_without_its_topic() {
+    let cluster = Cluster::start(["jobs"].into_iter());
+    let bed = Bed::new(&cluster, "jobs");
+    ["All --group @", "All --topic @"].into_iter().for_each(|right| bed.grant(right));
+    ["queue create @", "queue create hidden --topic @"].into_iter().for_each(|line| bed.prepare(line));
+    assert_eq!(bed.user("queue delete @"), Ok(()));
+    assert_eq!(bed.json("topic describe @").unwrap()["name"], "jobs");
 }
 
 /// As after an upgrade, at format level 2, or after a restore.

@@ -12,7 +12,7 @@ use std::{io, sync::Arc};
 
 use goatq_protocol::record::{Limits, memory_limit};
 
-use super::compact::cleaner::{CleanError, Cleaner, CleanerStats, last_batches};
+use super::compact::cleaner::{CleanError, Cleaner, CleanerStats, Selection, last_batches};
 use super::compact::map::OffsetMap;
 use super::compact::transactions::Transactions;
 use crate::config::LogConfig;
@@ -29,7 +29,7 @@ use crate::segment::writer::{IndexBuilder, SegmentWriter};
 use crate::segment::{Segment, relative};
 
 /// A sealed segment and its end offset.
-type SegmentWithEnd = (Arc<Segment>, i64);
+pub(super) type SegmentWithEnd = (Arc<Segment>, i64);
 
 /// The cleanable segments of a log, split into clean and dirty.
 struct CleanableSegments {
@@ -145,21 +145,7 @@ impl Log {
         let truncated_at = parts.truncated_at;
         let can_continue = |state: &State| self.check_writable(state).is_ok() && state.truncated_at == truncated_at;
         let mut throttle = |bytes| can_continue(&self.state.lock()) && caller_throttle(bytes);
-        let (last_batches, epoch_starts) = {
-            let state = self.state.lock();
-            (last_batches(&state.producers), state.epochs.starts())
-        };
-        let mut cleaner = Cleaner {
-            now_ms,
-            keeps_tombstones,
-            delete_retention_ms: config.delete_retention_ms,
-            limits: Limits { max_decompressed_bytes: config.max_decompressed_bytes },
-            memory_limit: memory_limit(max_message_bytes),
-            last_batches,
-            epoch_starts,
-            throttle: &mut throttle,
-            stats: CleanerStats::default(),
-        };
+        let mut cleaner = Cleaner { keeps_tombstones, ..self.cleaner(now_ms, max_message_bytes, &mut throttle) };
         match self.compact_parts(&config, parts, &mut cleaner, map_bytes, seed) {
             Ok(Some(first_dirty)) => {
                 let mut state = self.state.lock();
@@ -184,6 +170,26 @@ impl Log {
         }
         let CleanerStats { bytes_before, bytes_after, records_before, records_after } = cleaner.stats;
         Ok(Compacted { bytes_before, bytes_after, records_before, records_after, ..done })
+    }
+
+    pub(super) fn cleaner<'a>(
+        &self,
+        now_ms: i64,
+        max_message_bytes: usize,
+        throttle: &'a mut dyn FnMut(u64) -> bool,
+    ) -> Cleaner<'a> {
+        let state = self.state.lock();
+        Cleaner {
+            now_ms,
+            keeps_tombstones: true,
+            delete_retention_ms: state.config.delete_retention_ms,
+            limits: Limits { max_decompressed_bytes: state.config.max_decompressed_bytes },
+            memory_limit: memory_limit(max_message_bytes),
+            last_batches: last_batches(&state.producers),
+            epoch_starts: state.epochs.starts(),
+            throttle,
+            stats: CleanerStats::default(),
+        }
     }
 
     /// Handles a failed read. Corruption makes the log uncleanable, unless the log was truncated or closed meanwhile.
@@ -229,34 +235,40 @@ impl Log {
         let segments = segments.filter(|(segment, _)| segment.base_offset < mapped_to).collect();
         let mut txns = Transactions::default();
         for group in groups(segments, config.segment_limit()) {
-            let end = group.last().map_or(0, |(_, end)| *end);
-            let mut with_txns = Vec::with_capacity(group.len());
-            for (segment, end) in &group {
-                let aborted = self.aborted_in(segment.base_offset, *end)?;
-                with_txns.push((segment.clone(), aborted));
-            }
-            let base_offset = group.first().map_or(0, |(segment, _)| segment.base_offset);
-            let segment = Segment::new(&self.resources.files, &self.dir, base_offset, 0, Suffix::Cleaned);
-            segment.remove().map_err(CleanError::Write)?;
-            let builder = IndexBuilder::new(base_offset, config.index_interval_bytes);
-            let out = SegmentWriter::new(Arc::new(segment), builder, (0, 0), cleaner.now_ms);
-            let written = out.segment.clone();
-            let cleaned = cleaner.clean(&with_txns, end, &map, &mut txns, out);
-            let replaced = match cleaned {
-                Ok(cleaned) => {
-                    self.replace_segments(&group, &cleaned, truncated_at, cleaner.now_ms).map_err(CleanError::Write)?
-                }
-                Err(error) => {
-                    // If the removal fails, the next startup cleans up.
-                    let _ = written.remove();
-                    return Err(error);
-                }
-            };
-            if !replaced {
+            if !self.rewrite(&group, cleaner, (Selection::Latest(&map), &mut txns), truncated_at)? {
                 return Ok(None);
             }
         }
         Ok(Some(mapped_to))
+    }
+
+    /// Replaces a group of segments with one that has the selected records. Returns false if the log changed meanwhile.
+    pub(super) fn rewrite(
+        &self,
+        group: &[SegmentWithEnd],
+        cleaner: &mut Cleaner<'_>,
+        (selection, txns): (Selection<'_>, &mut Transactions),
+        truncated_at: u64,
+    ) -> Result<bool, CleanError> {
+        let end = group.last().map_or(0, |(_, end)| *end);
+        let mut with_txns = Vec::with_capacity(group.len());
+        for (segment, end) in group {
+            let mut aborted = self.aborted_in(segment.base_offset, *end)?;
+            if matches!(selection, Selection::Chosen(_)) {
+                // These go into the new index as they are, and an index lists the markers of its own segment.
+                aborted.retain(|txn| txn.last_offset < *end);
+            }
+            with_txns.push((segment.clone(), aborted));
+        }
+        let base_offset = group.first().map_or(0, |(segment, _)| segment.base_offset);
+        let segment = Segment::new(&self.resources.files, &self.dir, base_offset, 0, Suffix::Cleaned);
+        segment.remove().map_err(CleanError::Write)?;
+        let builder = IndexBuilder::new(base_offset, self.config().index_interval_bytes);
+        let out = SegmentWriter::new(Arc::new(segment), builder, (0, 0), cleaner.now_ms);
+        let written = out.segment.clone();
+        // If the removal fails, the next startup cleans up.
+        let cleaned = cleaner.clean(&with_txns, end, selection, txns, out).inspect_err(|_| drop(written.remove()))?;
+        self.replace_segments(group, &cleaned, truncated_at, cleaner.now_ms).map_err(CleanError::Write)
     }
 
     /// Returns the aborted transactions that overlap an offset range.
@@ -346,7 +358,7 @@ fn inherit_age(group: &[SegmentWithEnd], cleaned: &Segment) {
 }
 
 /// Returns the sealed segments with their end offsets.
-fn sealed_with_ends(state: &State) -> Vec<SegmentWithEnd> {
+pub(super) fn sealed_with_ends(state: &State) -> Vec<SegmentWithEnd> {
     let ends = state.segments().skip(1).map(|segment| segment.base_offset);
     state.sealed.values().cloned().zip(ends).collect()
 }

@@ -37,6 +37,8 @@ pub struct SegmentRepair {
     next_offset: i64,
     /// The change counter at the log's last truncation.
     truncated_at: u64,
+    /// Whether each batch must begin where the last one ended.
+    dense: bool,
     finished: bool,
 }
 
@@ -98,9 +100,9 @@ impl Log {
         let out = SegmentWriter::new(Arc::new(segment), builder, (0, 0), now_ms);
         // No replica serves records below the log start offset.
         let next_offset = base_offset.max(start);
-        let log = self.clone();
+        let (log, dense) = (self.clone(), !self.config().cleanup_policy.compact);
         let segment_repair =
-            SegmentRepair { log, corrupt, end, aborted, out, next_offset, truncated_at, finished: false };
+            SegmentRepair { log, corrupt, end, aborted, out, next_offset, truncated_at, dense, finished: false };
         segment_repair.out.segment.remove().map_err(LogError::Io)?;
         segment_repair.out.segment.log.get_or_create().and_then(|file| file.truncate(0)).map_err(LogError::Io)?;
         Ok(Some(segment_repair))
@@ -111,6 +113,11 @@ impl SegmentRepair {
     /// Returns the next offset to fetch. It equals the [end](Self::end) once all batches have been added.
     pub fn next_offset(&self) -> i64 {
         self.next_offset
+    }
+
+    /// Accepts gaps between batches, for a log that [`Log::thin`] may have rewritten.
+    pub fn allow_gaps(&mut self) {
+        self.dense = false;
     }
 
     /// Returns the segment's end offset.
@@ -124,7 +131,6 @@ impl SegmentRepair {
     /// # Errors
     /// Returns an error if the batches do not continue at the expected offset or cannot be written.
     pub fn add(&mut self, batches: &[Batch]) -> io::Result<()> {
-        let dense = !self.log.config().cleanup_policy.compact;
         let file = self.out.segment.log.get_or_create()?;
         for batch in batches {
             let header = batch.header();
@@ -138,7 +144,7 @@ impl SegmentRepair {
             // The first batch may start below the log start offset.
             let is_first = self.out.size() == 0 && header.base_offset <= self.next_offset;
             let fits = (is_first || header.base_offset >= self.next_offset) && header.next_offset() <= self.end;
-            if !fits || (dense && !is_first && header.base_offset != self.next_offset) {
+            if !fits || (self.dense && !is_first && header.base_offset != self.next_offset) {
                 let (from, to) = (header.base_offset, header.next_offset());
                 let (next, end) = (self.next_offset, self.end);
                 return Err(io::Error::other(format!(

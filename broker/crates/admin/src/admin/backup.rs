@@ -22,6 +22,7 @@ pub(crate) mod maintenance;
 pub(crate) mod manifest;
 mod pages;
 pub(crate) mod prune;
+mod queue_states;
 mod references;
 mod replay;
 pub(crate) mod repository;

@@ -98,6 +98,12 @@ pub(crate) fn value_of<T: std::str::FromStr>(entries: &[ConfigEntry], key: &str)
     entries.iter().find(|entry| entry.name == key)?.value.as_ref()?.parse().ok()
 }
 
+fn operations(changes: &BTreeMap<String, Option<String>>) -> Vec<AlterableConfig> {
+    let operation =
+        |value: &Option<String>| if value.is_some() { ConfigOperation::Set } else { ConfigOperation::Delete };
+    changes.iter().map(|(name, value)| operation(value).on(name, value.as_deref())).collect()
+}
+
 impl Admin {
     pub async fn configs(&self, resource: &Resource) -> Result<Vec<ConfigEntry>> {
         let request = describe_request(std::slice::from_ref(resource), &[]);
@@ -106,12 +112,16 @@ impl Admin {
 
     /// Sets the keys that have a value and deletes the others, in one step.
     pub async fn alter_configs(&self, resource: &Resource, changes: &BTreeMap<String, Option<String>>) -> Result<()> {
-        let mut operations = Vec::new();
-        for (name, value) in changes {
-            let operation = if value.is_some() { ConfigOperation::Set } else { ConfigOperation::Delete };
-            operations.push(operation.on(name, value.as_deref()));
-        }
-        self.apply_config_operations(resource, operations).await
+        self.send_config_operations(resource, operations(changes), false).await
+    }
+
+    /// Checks the changes of [`Self::alter_configs`] without applying them.
+    pub(crate) async fn validate_configs(
+        &self,
+        resource: &Resource,
+        changes: &BTreeMap<String, Option<String>>,
+    ) -> Result<()> {
+        self.send_config_operations(resource, operations(changes), true).await
     }
 
     pub(super) async fn apply_config_operations(
@@ -119,9 +129,18 @@ impl Admin {
         resource: &Resource,
         configs: Vec<AlterableConfig>,
     ) -> Result<()> {
+        self.send_config_operations(resource, configs, false).await
+    }
+
+    async fn send_config_operations(
+        &self,
+        resource: &Resource,
+        configs: Vec<AlterableConfig>,
+        validate_only: bool,
+    ) -> Result<()> {
         let (resource_type, resource_name) = resource.to_wire();
         let resources = vec![AlterConfigsResource { resource_type, resource_name, configs }];
-        let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
+        let request = IncrementalAlterConfigsRequest { resources, validate_only };
         self.call(resource.target(), &request, 1, |response| {
             let result = single(response.responses)?;
             check(result.error_code, result.error_message.as_deref())

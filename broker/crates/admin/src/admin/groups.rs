@@ -8,7 +8,7 @@ use std::fmt;
 
 use futures_util::future::join_all;
 use goatq_protocol::ErrorCode;
-use goatq_protocol::message::{DeleteGroupsRequest, FindCoordinatorRequest, ListGroupsRequest};
+use goatq_protocol::message::{DeleteGroupsRequest, DescribeClusterRequest, FindCoordinatorRequest, ListGroupsRequest};
 use serde::Serialize;
 
 use super::offsets::Offsets;
@@ -223,6 +223,13 @@ impl Admin {
             group.error.take().map_or(Ok(group), Err)
         })
         .await
+    }
+
+    /// Returns whether the user has Describe on the cluster, without which ListGroups leaves groups out.
+    pub(crate) async fn may_list_all_groups(&self) -> Result<bool> {
+        const DESCRIBE: i32 = 1 << 8;
+        let request = DescribeClusterRequest { include_cluster_authorized_operations: true, ..Default::default() };
+        self.call(Target::Any, &request, 0, |response| Ok(response.cluster_authorized_operations & DESCRIBE != 0)).await
     }
 
     /// Deletes a group that has no members, with its offsets.

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::produce::{PartitionProduceData, PartitionProduceResponse, TopicProduceData};
 use goatq_protocol::message::{InitProducerIdRequest, ProduceRequest};
-use goatq_protocol::record::{self, BatchBuilder, BatchOptions, BuildError, RecordHeader, add_sequence};
+use goatq_protocol::record::{self, BatchBuilder, BatchOptions, BuildError, Compression, RecordHeader, add_sequence};
 use serde::Serialize;
 
 use super::error::check_partition;
@@ -39,6 +39,8 @@ pub struct Producer<'a> {
     epoch: i16,
     sequences: BTreeMap<i32, i32>,
     keyless_bytes: usize,
+    /// Whether a record that is too large for the topic is sent again compressed.
+    pub(super) compresses: bool,
 }
 
 /// The unacknowledged records of one partition, as indexes into the caller's records.
@@ -47,6 +49,7 @@ struct Queue {
     indexes: Vec<usize>,
     /// The number of records in the next batch. A retry must repeat a batch exactly for the leader to recognize it.
     batch_length: usize,
+    compression: Compression,
 }
 
 impl Admin {
@@ -63,7 +66,7 @@ impl Admin {
             check(response.error_code, None).map(|()| (response.producer_id, response.producer_epoch))
         });
         let (id, epoch) = assigned.await?;
-        Ok(Producer { admin: self, topic, id, epoch, sequences: BTreeMap::new(), keyless_bytes: 0 })
+        Ok(Producer { admin: self, topic, id, epoch, sequences: BTreeMap::new(), keyless_bytes: 0, compresses: false })
     }
 }
 
@@ -145,6 +148,7 @@ impl Producer<'_> {
 
     fn batch(&self, partition: i32, queue: &Queue, records: &[NewRecord]) -> Result<Bytes, BuildError> {
         let mut builder = BatchBuilder::new(BatchOptions {
+            compression: queue.compression,
             producer_id: self.id,
             producer_epoch: self.epoch,
             base_sequence: self.sequences.get(&partition).copied().unwrap_or(0),
@@ -159,7 +163,7 @@ impl Producer<'_> {
         builder.build()
     }
 
-    /// Removes an acknowledged batch from its queue, or halves a batch that is too large for the topic.
+    /// Removes an acknowledged batch from its queue, or halves or compresses a batch that is too large for the topic.
     fn complete(
         &mut self,
         queue: &mut Queue,
@@ -167,8 +171,12 @@ impl Producer<'_> {
         produced: &mut [Produced],
     ) -> Result<()> {
         let code = ErrorCode::from_code(result.error_code);
-        if queue.batch_length > 1 && matches!(code, Some(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge)) {
+        let is_too_large = matches!(code, Some(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge));
+        if is_too_large && queue.batch_length > 1 {
             queue.batch_length /= 2;
+            return Ok(());
+        } else if is_too_large && self.compresses && queue.compression == Compression::None {
+            queue.compression = Compression::Zstd;
             return Ok(());
         }
         let reason =

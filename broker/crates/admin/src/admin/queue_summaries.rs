@@ -20,7 +20,7 @@ pub struct QueueSummary {
     pub(crate) dead_lettered: i64,
     pub oldest_age_ms: Option<i64>,
     pub(crate) dead_letter_topic: Option<String>,
-    /// Why dead letters are not written, or why the totals are incomplete.
+    /// Why dead letters are not written, records do not move, or the totals are incomplete.
     pub problems: BTreeSet<String>,
 }
 
@@ -51,6 +51,7 @@ impl QueueSummary {
     fn new(group: &Group, partitions: &[QueuePartition]) -> Self {
         let total = |figure: fn(&QueuePartition) -> i64| partitions.iter().map(figure).fold(0, i64::saturating_add);
         let mut problems: BTreeSet<_> = partitions.iter().filter_map(|row| row.dead_letter_error.clone()).collect();
+        problems.extend(partitions.iter().filter_map(QueuePartition::obstacle));
         problems.extend(group.error.as_ref().map(ToString::to_string));
         let (reported, expected) = (partitions.len(), group.offsets.iter().filter_map(|row| row.committed).count());
         if reported < expected {
@@ -81,6 +82,24 @@ impl Admin {
                 Err(AdminError::new(ErrorKind::Conflict, message))
             }
         }
+    }
+
+    /// Waits until a queue has started in every partition of a topic.
+    pub(crate) async fn wait_for_queue(&self, name: &str, topic: &str) -> Result<()> {
+        let expected = self.topic(topic).await?.partitions.len();
+        self.retrying(|| async {
+            let group = self.share_group(name).await.map_err(|error| match error.kind {
+                ErrorKind::NotFound => AdminError::new(ErrorKind::Unreachable, "its group does not exist"),
+                _ => error,
+            })?;
+            let started = group.offsets.iter().filter(|row| row.topic == topic && row.committed.is_some()).count();
+            let message = format!("it runs in {started} of {expected} partitions");
+            (started >= expected).then_some(()).ok_or_else(|| AdminError::new(ErrorKind::Unreachable, message))
+        })
+        .await
+        .map_err(|error| {
+            error.about(format_args!("queue {name} is set up, but has not started; see `goatq cluster doctor`"))
+        })
     }
 
     /// Lists the share groups that the user may describe, sorted by name.

@@ -18,7 +18,7 @@ use serde::Serialize;
 use self::history::History;
 pub(crate) use self::history::Selection;
 use goatq_config::queue::DEAD_LETTER_TOPIC;
-use goatq_config::queue::headers::{self, Header};
+use goatq_config::queue::headers::{self, Header, QueueHeaders};
 
 use super::configs::{Resource, value_of};
 use super::consume::{ConsumedRecord, Cursor, FetchLimits};
@@ -31,8 +31,8 @@ const LIMITS: FetchLimits = FetchLimits { max_records: 1000, max_bytes: 1 << 20,
 /// A record that is this much younger than its dead letter is another one, in a topic that was created again.
 const MAX_CLOCK_ERROR_MS: i64 = 60_000;
 const CONTEXT_PREFIX: &str = "__dlq.errors.";
-/// Keeps the producer's message id, which a redrive replaces.
-const ORIGINAL_MESSAGE_ID: &str = "goatq-original-message-id";
+/// Goes before the name of a header that a queue would refuse.
+const INVALID_PREFIX: &str = "invalid-";
 const MESSAGE_ID_PREFIX: &str = "redrive:";
 
 #[derive(Debug, Clone, Default, Serialize)]
@@ -82,6 +82,11 @@ fn raw_headers(record: &ConsumedRecord) -> impl Iterator<Item = Header<'_>> + Cl
 
 fn header<T: FromStr>(record: &ConsumedRecord, name: &str) -> Option<T> {
     str::from_utf8(headers::last(raw_headers(record), name)?).ok()?.parse().ok()
+}
+
+/// A record from before its topic became a queue can have such headers.
+fn is_invalid(header: Header<'_>) -> bool {
+    headers::misspelled(header.0).is_some() || QueueHeaders::parse([header].into_iter(), 0).malformed.is_some()
 }
 
 impl Admin {
@@ -175,6 +180,8 @@ impl Redrive<'_> {
                     Entry::Occupied(entry) => entry.into_mut(),
                     Entry::Vacant(entry) => entry.insert(self.admin.producer(&topic, false).await?),
                 };
+                // The record's own producer may have compressed it to fit.
+                producer.compresses = true;
                 producer.send(&records).await?;
             }
         }
@@ -216,12 +223,13 @@ impl Redrive<'_> {
 
     /// Builds a record for this group alone, without the old record's delay, expiry and message id.
     fn record(&self, letter: ConsumedRecord, partition: i32, timestamp: i64) -> NewRecord {
-        use headers::{DELAY, DELIVER_AT, EXPIRES_AT, GROUP, MESSAGE_ID, TTL};
+        use headers::{DELAY, DELIVER_AT, EXPIRES_AT, GROUP, MESSAGE_ID, ORIGINAL_MESSAGE_ID, TTL};
         let id = format!("{MESSAGE_ID_PREFIX}{}:{}:{}", self.topic_id, letter.partition, letter.offset);
         let is_original = |id: &Bytes| !id.starts_with(MESSAGE_ID_PREFIX.as_bytes());
         let kept = letter.headers.into_iter().filter_map(|(name, value)| match name.as_str() {
             MESSAGE_ID if value.as_ref().is_some_and(is_original) => Some((ORIGINAL_MESSAGE_ID.to_owned(), value)),
             MESSAGE_ID | GROUP | DELAY | DELIVER_AT | TTL | EXPIRES_AT => None,
+            _ if is_invalid((name.as_bytes(), value.as_deref())) => Some((format!("{INVALID_PREFIX}{name}"), value)),
             _ => (!name.starts_with(CONTEXT_PREFIX)).then_some((name, value)),
         });
         let added = [(MESSAGE_ID, id), (GROUP, self.group.clone())];

@@ -1,12 +1,17 @@
 //! `goatq queue`: work queues. A queue is a share group with the topics that it reads.
 
-mod change;
+mod alter;
+mod configs;
+mod create;
 mod redrive;
+mod remove;
+mod settings;
 
 use std::process::ExitCode;
 
 use clap::Subcommand;
 use jiff::SignedDuration;
+use serde_json::json;
 
 use super::connect::ClientArgs;
 use super::table::{Table, escape, optional};
@@ -16,10 +21,10 @@ use crate::admin::queue_summaries::{QueueDetail, QueueSummary};
 #[derive(Debug, Subcommand)]
 pub enum QueueCommand {
     /// Create a share group, the topic that it reads and a dead-letter topic.
-    Create(change::Create),
+    Create(create::Create),
     /// Change a queue's settings. They also apply to its backlog.
     #[command(alias = "configure")]
-    Alter(change::Alter),
+    Alter(alter::Alter),
     /// List share groups with their depth, and the age of their oldest due record.
     #[command(alias = "ls")]
     List,
@@ -30,6 +35,11 @@ pub enum QueueCommand {
     },
     /// Send dead letters back to their queue, except those that an earlier redrive sent.
     Redrive(redrive::Redrive),
+    /// Discard a queue's waiting records. Its workers can keep running.
+    Purge(remove::Purge),
+    /// Delete a queue with its settings, and its topic unless another group reads it.
+    #[command(alias = "rm")]
+    Delete(remove::Delete),
 }
 
 pub async fn run(admin: &Admin, args: &ClientArgs, command: &QueueCommand) -> anyhow::Result<ExitCode> {
@@ -45,7 +55,13 @@ pub async fn run(admin: &Admin, args: &ClientArgs, command: &QueueCommand) -> an
             args.finish(&queue, || description(&queue))
         }
         QueueCommand::Redrive(command) => command.run(admin, args).await,
+        QueueCommand::Purge(command) => command.run(admin, args).await,
+        QueueCommand::Delete(command) => command.run(admin, args).await,
     }
+}
+
+fn finish(args: &ClientArgs, queue: &str, status: &str, text: &str) -> anyhow::Result<ExitCode> {
+    args.finish(&json!({ "name": queue, "status": status }), || escape(text))
 }
 
 fn age(ms: Option<i64>) -> String {
@@ -86,5 +102,9 @@ fn description(queue: &QueueDetail) -> String {
         configs.row(&[&config.name, &owner, &optional(config.value.as_ref())]);
     }
     let summary = summaries(std::slice::from_ref(&queue.summary));
-    format!("{summary}\n{}\n{}", partitions.or("No partitions."), configs.or("No config is set."))
+    format!(
+        "{summary}\n{}\n{}",
+        partitions.or("No partitions."),
+        configs.or("No config is set, as far as this user may see.")
+    )
 }

@@ -3,6 +3,7 @@
 use bytestring::ByteString;
 use futures_util::future::join_all;
 use goatq_config::group::ShareRules;
+use goatq_config::queue::{GroupQueue, TopicQueue};
 use goatq_controller::image::AclOperation;
 use goatq_coordinator::share::runs::Run;
 use goatq_coordinator::share::state::{DeliveryState, ShareKey};
@@ -38,6 +39,15 @@ pub(crate) type PartitionAcks = (Uuid, i32, Vec<AcknowledgementBatch>);
 /// The acknowledgement result for one partition.
 pub(crate) type PartitionAckResult = (Uuid, i32, Option<WireError>);
 
+/// Returns whether a request whose session is gone may still acknowledge in these topics, because all are queues.
+pub(crate) fn needs_no_session(cx: &RequestContext, group: &str, acknowledgements: &[PartitionAcks]) -> bool {
+    let image = cx.node.image();
+    let is_queue = |topic| image.topics.by_id(topic).is_some_and(|topic| TopicQueue::of(&image, &topic.name).is_some());
+    let has_settings = !GroupQueue::of(&image, group).is_plain();
+    (has_settings || !acknowledgements.is_empty())
+        && acknowledgements.iter().all(|(topic, ..)| has_settings || is_queue(topic))
+}
+
 /// Applies and persists all of a member's acknowledgements.
 pub(crate) async fn acknowledge(
     cx: &RequestContext,
@@ -68,7 +78,14 @@ async fn acknowledge_partition(
     }
     let key = ShareKey { group: acknowledger.group.clone(), topic, partition };
     let local = cx.node.partitions.get_by_id(topic, partition).filter(|partition| partition.is_leader());
-    let Some(share_partition) = local.and_then(|_| cx.node.shares.get(&key)) else {
+    let loaded = match local {
+        // The locks of a queue outlive its leader, so an acknowledgement may be the first request that it gets.
+        Some(local) if cx.node.shares.has_queue_settings(&key.group, &local) => {
+            Some(cx.node.shares.get_or_load(key, &local, &acknowledger.rules).await.map_err(to_wire_error)?)
+        }
+        local => local.and_then(|_| cx.node.shares.get(&key)),
+    };
+    let Some(share_partition) = loaded else {
         let is_leader = known.partition(partition).is_some_and(|known| known.leader == cx.node.id);
         // The share partition is not loaded: no member has fetched it from this broker.
         return Err(wire(if is_leader {

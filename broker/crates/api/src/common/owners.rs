@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use goatq_auth::owners::Owner;
-use goatq_config::queue::{COPY_RECORD, DEAD_LETTER_TOPIC};
+use goatq_config::check::list_items;
+use goatq_config::queue::{COPY_RECORD, DEAD_LETTER_TOPIC, registry};
 use goatq_controller::decide::configs::{AlterConfigsResponse, ConfigChange, ConfigOperation};
 use goatq_controller::decide::owners::{ConfigUpdate, ConfigureWithOwner};
 use goatq_controller::format::ANNOTATIONS_LEVEL;
@@ -36,7 +37,8 @@ impl Claims {
     /// Notes the changes to a resource.
     ///
     /// # Errors
-    /// The changes send records to a topic on which the client lacks Write.
+    /// The changes send records to a topic on which the client lacks Write, or make a queue read one on which it lacks
+    /// Read.
     pub(crate) fn add(
         &mut self,
         cx: &RequestContext,
@@ -52,6 +54,13 @@ impl Claims {
             Some(change.value.as_deref().filter(|_| change.operation == ConfigOperation::Set).unwrap_or_default())
         };
         let image = cx.node.image();
+        let stored = image.configs.value(resource, registry::TOPICS).unwrap_or_default();
+        for topic in list_items(new(registry::TOPICS).unwrap_or_default()) {
+            if list_items(stored).all(|known| known != topic) {
+                cx.require_on_group(AclOperation::Read, &resource.name, "Starting a queue")?;
+                cx.require_on_topic(AclOperation::Read, topic, "Starting a queue")?;
+            }
+        }
         let copies = new(COPY_RECORD).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
         let topic = new(DEAD_LETTER_TOPIC).or(image.configs.value(resource, DEAD_LETTER_TOPIC).filter(|_| copies));
         let topic = topic.map(str::trim).filter(|topic| !topic.is_empty());

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytestring::ByteString;
 use goatq_controller::image::MetadataImage;
-use goatq_partition::queue::OpenTransaction;
+use goatq_partition::queue::{OpenTransaction, QueueFull};
 use goatq_partition::validate::RefusalKind;
 use goatq_partition::{AppendError, CommitError, LeaderError, Partition, PartitionReadError};
 use goatq_protocol::ErrorCode;
@@ -127,6 +127,10 @@ pub(crate) fn append_code(error: &AppendError) -> ErrorCode {
             // As for a concurrent transaction: every producer retries this code.
             LogAppendError::Io(error) if error.get_ref().is_some_and(|cause| cause.is::<OpenTransaction>()) => {
                 ErrorCode::NotEnoughReplicas
+            }
+            // Not retriable, so that the application gets the reason and not a timeout.
+            LogAppendError::Io(error) if error.get_ref().is_some_and(|cause| cause.is::<QueueFull>()) => {
+                ErrorCode::PolicyViolation
             }
             // Retriable, including in the Java client: disk space may be freed, or leadership may move.
             LogAppendError::OutOfSpace | LogAppendError::Behind | LogAppendError::Poisoned | LogAppendError::Io(_) => {

@@ -49,6 +49,7 @@ pub(super) struct ShareFetchParams<'a> {
     pub(super) batch_size: i64,
     /// Treats `max_records` as a strict limit, even if that splits a batch.
     pub(super) strict_limit: bool,
+    pub(super) opens_session: bool,
 }
 
 /// Record batches, and the offset ranges in them that the member acquired.
@@ -99,8 +100,12 @@ impl Reader<'_> {
         }
         let deadline = Instant::now() + self.params.max_wait;
         let (lookahead_deadline, mut ends) = (deadline.min(Instant::now() + queues::LOOKAHEAD_WAIT), None);
+        let mut is_first = self.params.opens_session;
         loop {
             let opened = self.open(&partitions).await;
+            let Some(_idle) = self.wait_in_queues(&opened, std::mem::take(&mut is_first)) else {
+                return (Vec::new(), None);
+            };
             let is_last = Instant::now() >= deadline || self.cx.node.fetch.stopping.is_cancelled();
             let signal = Signal::default();
             // Register watches before polling, so that records arriving in between are not missed.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytestring::ByteString;
 use goatq_config::internal_topic::InternalTopic;
+use goatq_config::queue::registry;
 use goatq_config::{BrokerConfig, LiveConfig};
 use goatq_controller::Controller;
 use goatq_controller::decide::topics::{CreateTopicError, CreateTopics, NewTopic};
@@ -151,7 +152,9 @@ impl AutoCreate {
     /// # Errors
     /// See [`AutoCreateError`]; `api/create_topics` maps it to error codes.
     pub async fn topic(&self, name: &str) -> Result<Uuid, AutoCreateError> {
-        self.topic_with(name, &[]).await
+        // Without these configs, a queue that still names the topic would ignore delays.
+        let has_queue = registry::all(&self.controller.image()).any(|(_, topic)| topic == name);
+        self.topic_with(name, if has_queue { &registry::NEW_TOPIC_CONFIGS } else { &[] }).await
     }
 
     /// Like [`Self::topic`], with config overrides.

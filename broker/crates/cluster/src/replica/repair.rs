@@ -115,6 +115,9 @@ impl SegmentRepairer {
         let (log, now_ms) = (partition.log(), self.clock.wall_ms());
         let started = self.offload.run(move || log.begin_repair(segment, now_ms)).await?;
         let mut repair = started.ok_or(RepairError::NotSealed)?;
+        if partition.queue_config().is_some() {
+            repair.allow_gaps();
+        }
         if repair.end() > partition.high_watermark() {
             return Err(RepairError::NotCommitted);
         }

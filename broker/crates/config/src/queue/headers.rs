@@ -16,6 +16,9 @@ pub(crate) const PRIORITY: &str = "goatq-priority";
 pub const MESSAGE_ID: &str = "goatq-message-id";
 /// The only share group that receives the record.
 pub const GROUP: &str = "goatq-group";
+/// Keeps the producer's message id, which a redrive replaces.
+pub const ORIGINAL_MESSAGE_ID: &str = "goatq-original-message-id";
+const KNOWN: [&str; 8] = [DELAY, DELIVER_AT, TTL, EXPIRES_AT, PRIORITY, MESSAGE_ID, GROUP, ORIGINAL_MESSAGE_ID];
 
 // The context of a dead letter (KIP-1191).
 pub const DLQ_TOPIC: &str = "__dlq.errors.topic";
@@ -35,6 +38,16 @@ pub type Header<'a> = (&'a [u8], Option<&'a [u8]>);
 /// Returns the value of the last header with this name. A null value is empty.
 pub fn last<'a>(headers: impl Iterator<Item = Header<'a>>, name: &str) -> Option<&'a [u8]> {
     headers.filter(|(key, _)| *key == name.as_bytes()).last().map(|(_, value)| value.unwrap_or_default())
+}
+
+/// Returns why a header is refused, if its name looks like that of a queue header but is none.
+pub fn misspelled(name: &[u8]) -> Option<String> {
+    let is_ours =
+        name.get(..6).is_some_and(|start| start[..5].eq_ignore_ascii_case(b"goatq") && b"-_".contains(&start[5]));
+    (is_ours && KNOWN.iter().all(|known| known.as_bytes() != name)).then(|| {
+        let name = name[..name.len().min(40)].escape_ascii();
+        format!("Header {name} is unknown; expected one of {}.", KNOWN.join(", "))
+    })
 }
 
 /// A queue header with an invalid value.
@@ -95,7 +108,9 @@ impl<'a> QueueHeaders<'a> {
         match name {
             DELAY | DELIVER_AT | TTL if self.timestamp_ms < 0 => return Err("a record with a timestamp"),
             DELAY => {
-                self.delay_ms = Some(number(MAX_DELAY_MS).ok_or("whole milliseconds as text, from 0 to 366 days")?)
+                // A delay that was computed from a time in the past is negative.
+                let delay_ms = text.parse::<i64>().ok().filter(|delay_ms| *delay_ms <= MAX_DELAY_MS);
+                self.delay_ms = Some(delay_ms.ok_or("whole milliseconds as text, up to 366 days")?.max(0));
             }
             DELIVER_AT => {
                 let at_ms = Some(time()?).filter(|at_ms| at_ms.saturating_sub(self.timestamp_ms) <= MAX_DELAY_MS);
@@ -139,12 +154,12 @@ pub struct Attributes<'a> {
 }
 
 /// Applies the topic's and the group's settings to a record. Ignores malformed headers, which records from before the
-/// topic opted in may have.
+/// topic opted in may have. `skips` decides about a record that names its only group.
 pub fn attributes<'a>(
     headers: impl Iterator<Item = Header<'a>> + Clone,
     timestamp_ms: i64,
     topic: Option<&TopicQueue>,
-    group_id: &str,
+    skips: impl Fn(&[u8]) -> bool,
     group: &GroupQueue,
 ) -> Attributes<'a> {
     let parsed = QueueHeaders::parse(headers.clone(), timestamp_ms);
@@ -153,6 +168,6 @@ pub fn attributes<'a>(
         expires_ms: topic.and_then(|topic| parsed.expires_ms(topic)),
         priority: topic.map_or(0, |_| parsed.priority),
         tenant: group.fairness_header.as_ref().and_then(|name| last(headers.clone(), name)),
-        filtered: parsed.group.is_some_and(|only| only != group_id.as_bytes()) || !group.filter.matches(headers),
+        filtered: parsed.group.is_some_and(skips) || !group.filter.matches(headers),
     }
 }

@@ -30,7 +30,7 @@ fn headers_replace_the_topic_delay_and_shorten_its_ttl() {
     ];
     for (headers, due, expires) in cases {
         let (due_ms, expires_ms) = (due.map(|due| NOW_MS + due), Some(NOW_MS + expires));
-        let under = |topic| attributes(raw(headers), NOW_MS, topic, "g", &GroupQueue::default());
+        let under = |topic| attributes(raw(headers), NOW_MS, topic, |group| group != b"g", &GroupQueue::default());
         assert_eq!(under(topic.as_ref()), Attributes { due_ms, expires_ms, ..Attributes::default() }, "{headers:?}");
         assert_eq!(under(None), Attributes::default());
     }
@@ -40,7 +40,7 @@ fn headers_replace_the_topic_delay_and_shorten_its_ttl() {
 fn a_malformed_header_is_named() {
     let long = "x".repeat(257);
     let cases: [(_, &[&str]); 6] = [
-        (DELAY, &["", "-1", "1.5", "31622400001", "\0\0\0\x05"]),
+        (DELAY, &["", "1.5", "31622400001", "\0\0\0\x05"]),
         (DELIVER_AT, &["1893456000", "1893456000000000", "2030-01-01T00:00:00"]),
         (TTL, &["-1", "9223372036854775808"]),
         (EXPIRES_AT, &["1893456000", "tomorrow"]),
@@ -51,6 +51,12 @@ fn a_malformed_header_is_named() {
         let error = QueueHeaders::parse(raw(&[(name, value)]), NOW_MS).malformed.expect(value).to_string();
         assert!(error.starts_with(&format!("Header {name} ")), "{error}");
     }
+}
+
+#[test]
+fn a_name_that_only_resembles_a_queue_header_is_misspelled() {
+    let names = ["goatq-delay", "GoatQ-Delay-Ms", "goatq_delay_ms", DELAY, ORIGINAL_MESSAGE_ID, "goatqueue", "goatq"];
+    assert_eq!(names.map(|name| misspelled(name.as_bytes()).is_some()), [true, true, true, false, false, false, false]);
 }
 
 #[test]
@@ -87,6 +93,8 @@ fn validation_names_the_remedy() {
         (ConfigKind::Group, "errors.deadletterqueue.topic.name=__a", 2, "must not start with"),
         (ConfigKind::Group, "errors.deadletterqueue.topic.name=a/b", 2, "Topic name is invalid"),
         (ConfigKind::Group, "queue.filter=a==1", 2, "is not a condition"),
+        (ConfigKind::Group, "queue.topics=jobs", 2, "needs format level 3"),
+        (ConfigKind::Group, "queue.topics=jobs,__consumer_offsets", 3, "internal topic"),
     ] {
         let result = live.with_layers(|layers| validate(kind, &overrides(values), layers, level));
         assert!(format!("{result:?}").contains(expected), "{values}: {result:?}");

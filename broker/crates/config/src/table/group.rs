@@ -15,6 +15,9 @@ keys! { pub(super) KEYS:
         "Whether a dead letter has the key, value and headers of its record, besides the record's position.";
     "errors.deadletterqueue.topic.name" Text Some(""), Medium Cluster Any, Honoured
         "Topic for the share group's records that are rejected, expire or reach the delivery limit; empty for none.";
+    "queue.delay.ms" Long Some("-1"), Medium Cluster Between(-1, MAX_DELAY_MS), Honoured
+        "Time from a record's timestamp until this share group receives it, unless its headers set a delay; -1 for \
+         the topic's queue.delivery.delay.ms.";
     "queue.fairness.header" Text Some(""), Medium Cluster Any, Honoured
         "Header whose value names a record's tenant. The share group serves tenants in turn.";
     "queue.filter" Text Some(""), Medium Cluster Any, Honoured
@@ -23,8 +26,13 @@ keys! { pub(super) KEYS:
     "queue.lookahead.records" Int Some("20000"), Low Cluster Between(10, 1_000_000), Honoured
         "Unfinished records per partition among which priorities, fairness and key order choose. Each takes about 200 \
          bytes of memory.";
+    "queue.max.depth" Long Some("-1"), Medium Cluster AtLeast(-1), Honoured
+        "Number of unfinished records in one partition at which queue.overflow applies; -1 for no limit.";
     "queue.ordering" Text Some("none"), Medium Cluster OneOf(&["none", "key"]), Honoured
         "With key, the share group receives the records of each key in order, and different keys in parallel.";
+    "queue.overflow" Text Some("reject"), Medium Cluster OneOf(&["reject", "dead-letter"]), Honoured
+        "What happens when the backlog reaches queue.max.depth or the topic's retention.bytes: the broker rejects \
+         producers, or dead-letters the oldest records.";
     "queue.retry.backoff.jitter" Double Some("0.2"), Low Cluster Ratio(0.0, 1.0), Honoured
         "Largest fraction of the retry backoff that the broker adds at random.";
     "queue.retry.backoff.max.ms" Long Some("900000"), Medium Cluster Between(0, MAX_DELAY_MS), Honoured
@@ -35,21 +43,30 @@ keys! { pub(super) KEYS:
         "Factor by which the retry backoff grows with each further failed delivery.";
     "queue.single.active.consumer" Boolean Some("false"), Medium Cluster Any, Honoured
         "Whether only one member of the share group at a time receives the records of a partition.";
+    "queue.topics" Text Some(""), Medium Cluster Any, Honoured
+        "Comma-separated topics that the share group reads as a queue, whether or not it has members. Setting it \
+         needs Read on them.";
+    "queue.ttl.ms" Long Some("-1"), Medium Cluster AtLeast(-1), Honoured
+        "Time from when a record is due until it expires for this share group; -1 for the topic's \
+         queue.message.ttl.ms.";
     "share.assignment.interval.ms" Int Some("1000"), Medium Cluster AtLeast(0), Inert OWN_ASSIGNMENT;
     "share.auto.offset.reset" Text Some("latest"), Medium Cluster ShareStart, Honoured
         "The share group's initial position in a partition: latest, earliest, or by_duration:PnDTnHnMn.nS before \
          the current time. A partition that is added to a topic which the group already reads starts at offset 0.";
     "share.delivery.count.limit" Int Some("5"), Medium Cluster AtLeast(2), Honoured
-        "Maximum number of delivery attempts before the share group archives a record.";
+        "Maximum number of delivery attempts before the share group archives a record. With queue.topics, it can be \
+         1, or 32767 for no limit.";
     "share.heartbeat.interval.ms" Int Some("5000"), Medium Cluster AtLeast(1), Honoured
         "Heartbeat interval for members of the share group.";
     "share.isolation.level" Text Some("read_uncommitted"), Medium Cluster OneOf(&["read_committed", "read_uncommitted"]),
         Honoured "Isolation level of the share group. With read_committed, transactional records are delivered only after \
          they commit.";
     "share.partition.max.record.locks" Int Some("2000"), Medium Cluster AtLeast(100), Honoured
-        "Maximum number of in-flight records per partition for the share group.";
+        "Maximum number of in-flight records per partition for the share group. With queue.topics, the default and \
+         the maximum are 100,000.";
     "share.record.lock.duration.ms" Int Some("30000"), Medium Cluster AtLeast(1000), Honoured
-        "How long a member holds a record's acquisition lock before the record can be redelivered.";
+        "How long a member holds a record's acquisition lock before the record can be redelivered. With \
+         queue.topics, it can be 1 second to 12 hours.";
     "share.renew.acknowledge.enable" Boolean Some("true"), Medium Cluster Any, Honoured
         "Whether members of the share group may renew acquisition locks.";
     "share.session.timeout.ms" Int Some("45000"), Medium Cluster AtLeast(1), Honoured

@@ -78,6 +78,8 @@ keys! { pub(super) KEYS:
          The topic's other queue configs need it.";
     "queue.message.ttl.ms" Long Some("-1"), Medium Cluster AtLeast(-1), Honoured
         "Time from when a record is due until it expires for share groups; -1 for no limit.";
+    "queue.strict.headers" Boolean Some("false"), Medium Cluster Any, Honoured
+        "Whether the broker refuses a record with an unknown header whose name starts with goatq- or goatq_.";
     "remote.copy.lag.bytes" Long Some("-1"), Medium Cluster AtLeast(-1), Inert NO_UPLOAD_DELAY;
     "remote.copy.lag.ms" Long Some("0"), Medium Cluster AtLeast(-1), Inert NO_UPLOAD_DELAY;
     "remote.log.copy.disable" Boolean Some("false"), Medium Cluster Any, Honoured

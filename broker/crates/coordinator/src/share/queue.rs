@@ -15,7 +15,7 @@ use crate::own::own_bytes;
 
 /// The number of pages at which a leader stops taking in records.
 pub const MAX_PAGES: usize = 1 << 18;
-const MAX_PAGE_BYTES: usize = 16 << 10;
+const MAX_PAGE_BYTES: usize = 32 << 10;
 
 /// What a shard stores for a queue besides its snapshot.
 ///

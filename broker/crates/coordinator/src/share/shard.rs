@@ -31,6 +31,8 @@ pub enum ShareRequest {
     LoadQueue { key: ShareKey, leader_epoch: i32, create: bool },
     /// A partition leader writes a change of queue state.
     WriteQueue { key: ShareKey, leader_epoch: i32, change: QueueChange },
+    /// Reads the progress and the queue state without fencing.
+    PeekQueue(ShareKey),
     /// Reads the group's progress without fencing.
     ReadSummary(ShareKey),
     /// The group coordinator deletes a share partition.
@@ -101,6 +103,10 @@ impl ShareShard {
             ShareRequest::Write { key, change } => records(&key, [snapshot(known(&key)?.write(&change, now_ms)?)]),
             ShareRequest::WriteQueue { key, leader_epoch, change } => {
                 records(&key, queue(&key).write(known(&key)?, leader_epoch, change, now_ms)?)
+            }
+            ShareRequest::PeekQueue(key) => {
+                reply = ShareReply { queue: queue(&key).clone(), ..known(&key)?.progress.clone().into() };
+                Vec::new()
             }
             ShareRequest::ReadSummary(key) => {
                 reply.progress = self.states.get(&key).map(|known| Box::new(known.progress.clone()));

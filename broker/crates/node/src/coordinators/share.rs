@@ -129,6 +129,15 @@ impl ShareCoordinator {
         Ok((*reply.progress.ok_or(ShareStateError::Unexpected)?, reply.queue))
     }
 
+    /// Reads a share partition's committed state without fencing its leader. Needs format level 3.
+    ///
+    /// # Errors
+    /// See [`ShareStateError`].
+    pub(crate) async fn peek_state(&self, key: ShareKey) -> Result<(ShareProgress, QueueState), ShareStateError> {
+        let reply = self.route(&key.clone(), ShareRequest::PeekQueue(key)).await?;
+        Ok((*reply.progress.ok_or(ShareStateError::Unexpected)?, reply.queue))
+    }
+
     /// Persists a change of queue state from the partition leader.
     ///
     /// # Errors

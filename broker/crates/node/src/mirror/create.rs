@@ -7,10 +7,11 @@ use goatq_config::LiveConfig;
 use goatq_config::internal_topic::InternalTopic;
 use goatq_controller::decide::mirrors::{CreateMirror, MirrorChangeError, literal_acls};
 use goatq_controller::format::ANNOTATIONS_LEVEL;
-use goatq_controller::image::{Acl, ConfigKind, PatternType, ResourceType};
+use goatq_controller::image::{Acl, ConfigKind, ConfigResource, PatternType, ResourceType};
 use goatq_controller::record::MirrorRecord;
 use goatq_controller::topic_name;
 use goatq_protocol::ErrorCode;
+use goatq_protocol::message::list_groups::ListedGroup;
 use goatq_protocol::message::{DescribeClientQuotasRequest, DescribeUserScramCredentialsRequest};
 use goatq_rpc::mirror::{COPY_PROPERTY, MirrorError, Survey};
 use goatq_security::providers::PROVIDERS_KEY;
@@ -115,7 +116,10 @@ impl Mirrors {
             notes.extend(note(&format!("topic config {config}"), topics, "goatQ does not support it"));
         }
         let groups = list_groups(link, source, &mut notes).await;
-        let (shares, groups): (Vec<_>, Vec<_>) = groups.into_iter().map(|(_, group)| group).partition(is_share_group);
+        let queues = self.survey_queues(link, source).await.wanted;
+        let is_left =
+            |it: &ListedGroup| is_share_group(it) && !queues.contains_key(&ConfigResource::group(&*it.group_id));
+        let (shares, groups): (Vec<_>, Vec<_>) = groups.into_iter().map(|(_, group)| group).partition(is_left);
         let shares: Vec<_> = shares.into_iter().map(|group| group.group_id).collect();
         notes.extend(note(
             "share groups",

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytestring::ByteString;
 use goatq_config::internal_topic::InternalTopic;
+use goatq_config::queue::GroupQueue;
 use goatq_coordinator::group::error::GroupError;
 use goatq_coordinator::group::request::{CommitRequest, FetchRequest, FetchedOffset, OffsetToCommit, TopicToCommit};
 use goatq_protocol::message::list_groups::ListedGroup;
@@ -13,10 +14,10 @@ use goatq_protocol::record::NO_LEADER_EPOCH;
 use goatq_protocol::{ErrorCode, Uuid};
 use goatq_rpc::mirror::{CopiedOffsets, EndOffsets, MirrorError};
 
-use super::Mirrors;
 use super::link::Link;
 use super::source::{Address, SourceMetadata, check};
 use super::status::end_offsets;
+use super::{Mirrors, queues};
 
 /// Offsets per commit. With 4 KiB of metadata each, they fit into one batch.
 const OFFSETS_PER_COMMIT: usize = 200;
@@ -94,8 +95,10 @@ impl Mirrors {
             self.auto_create.internal(topic).await.map_err(MirrorError::unavailable)?;
         }
         copied.shards = self.group_shards();
+        let queues = queues::copied(&self.applied.image(), link.mirror.id);
         groups.retain(|(_, group)| {
-            !is_share_group(group) && copied.shards.contains(&self.groups.partition_of(&group.group_id))
+            (!is_share_group(group) || queues.contains(&*group.group_id))
+                && copied.shards.contains(&self.groups.partition_of(&group.group_id))
         });
         if groups.is_empty() {
             return Ok(copied);
@@ -115,19 +118,27 @@ impl Mirrors {
                 ends.remove(&topic.name);
             }
         }
-        for (address, ListedGroup { group_id, group_state, .. }) in groups {
+        for (address, group) in groups {
             let _copying = link.copying_offsets.lock().await;
-            let request =
-                OffsetFetchRequest { group_id: group_id.clone(), topics: None, require_stable, groups: Vec::new() };
-            let mut response = link.source.send(&address, &request, 7).await?;
-            response.topics.retain(|topic| ends.contains_key(&topic.name));
-            if !response.topics.is_empty() && !["", "Empty", "Dead"].contains(&&*group_state) {
+            let (is_read, written) = if is_share_group(&group) {
+                let topics = GroupQueue::of(&self.applied.image(), &group.group_id).topics;
+                let written = Box::pin(self.copy_queue(link, (&address, &group.group_id), &ends)).await;
+                (topics.iter().any(|topic| ends.contains_key(topic.as_str())), written)
+            } else {
+                let group_id = group.group_id.clone();
+                let request = OffsetFetchRequest { group_id, topics: None, require_stable, groups: Vec::new() };
+                let mut response = link.source.send(&address, &request, 7).await?;
+                response.topics.retain(|topic| ends.contains_key(&topic.name));
+                let written = match check(response.error_code, "its offsets") {
+                    Ok(()) => self.write_offsets(&group.group_id, &response.topics, &ends).await,
+                    Err(error) => Err(error),
+                };
+                (!response.topics.is_empty(), written)
+            };
+            let ListedGroup { group_id, group_state, .. } = group;
+            if is_read && !["", "Empty", "Dead"].contains(&&*group_state) {
                 copied.active.push(group_id.clone());
             }
-            let written = match check(response.error_code, "its offsets") {
-                Ok(()) => self.write_offsets(&group_id, &response.topics, &ends).await,
-                Err(error) => Err(error),
-            };
             match written {
                 Ok(changed) => copied.changed.extend(changed.then_some(group_id)),
                 Err(error) => copied.problems.push(format!("group {:.200}: {error}", &*group_id)),

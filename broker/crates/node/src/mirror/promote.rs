@@ -22,7 +22,7 @@ use super::offsets::{is_share_group, list_groups};
 use super::restore::{is_restore, unfinished};
 use super::source::{SourceMetadata, check};
 use super::status::end_offsets;
-use super::{Mirrors, PEER_WAIT, RETRY_BACKOFF, gaps};
+use super::{Mirrors, PEER_WAIT, RETRY_BACKOFF, gaps, queues};
 
 const QUIET_PERIOD: Duration = Duration::from_secs(1);
 /// How long to wait for the leaders, and for the source, after the promotion.
@@ -104,6 +104,8 @@ impl Mirrors {
                 return Ok(Promotion { blockers: shortened(blockers), gaps: attempt.gaps, ..Promotion::default() });
             }
         }
+        let promoted = attempt.partitions.iter().map(|report| &*report.status.topic).collect();
+        attempt.warnings.extend(queues::stranded(&self.applied.image(), mirror.id, &promoted));
         let topics = attempt.source_epochs();
         let count = topics.len();
         if !options.dry_run {
@@ -155,6 +157,7 @@ impl Attempt<'_> {
 
     async fn accept_as_is(&mut self) {
         self.select().await;
+        self.warnings.extend(self.mirrors.gather(self.link.mirror.id).await.notes);
         self.warnings.extend(self.partitions.iter().filter_map(|report| match report.status.lag {
             _ if report.status.state == MirrorState::Stopped => Some(about(report, report.status.message.as_deref()?)),
             Some(0) => None,
@@ -186,7 +189,9 @@ impl Attempt<'_> {
                 .iter()
                 .map(|group| format!("group {group} has members on the source; their later commits are not copied")),
         );
-        let groups = list_groups(self.link, &source, &mut self.warnings).await;
+        let mut groups = list_groups(self.link, &source, &mut self.warnings).await;
+        let queues = queues::copied(&self.mirrors.applied.image(), self.link.mirror.id);
+        groups.retain(|(_, group)| !queues.contains(&*group.group_id));
         self.warnings.extend(groups.iter().filter(|(_, group)| is_share_group(group)).map(|(_, group)| {
             format!(
                 "share group {}: its position is not copied; start it with `goatq queue create NAME --from POSITION`",

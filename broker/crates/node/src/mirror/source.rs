@@ -231,20 +231,30 @@ impl Source {
         Ok(found_offsets(self.send(address, &offsets_request(partitions, timestamp), LIST_OFFSETS_VERSION).await?))
     }
 
-    /// Makes one of goatQ's own calls. Kafka closes the connection on it.
+    /// Sends one of goatQ's own requests. Kafka closes the connection on it.
+    pub(super) async fn send_private<R: Request>(
+        &self,
+        address: &Address,
+        request: &R,
+        version: i16,
+    ) -> Result<R::Response, MirrorError> {
+        let idle = self.idle.lock().get_mut(address).and_then(Vec::pop);
+        let mut connection = match idle {
+            Some(connection) => connection,
+            None => Box::pin(self.connect(address)).await?,
+        };
+        let response = connection.client.call(request, version).await.map_err(|error| address.failure(error))?;
+        self.keep(connection);
+        Ok(response)
+    }
+
     pub(super) async fn call<T: DeserializeOwned>(
         &self,
         address: &Address,
         call: &MirrorCall,
     ) -> Result<T, MirrorError> {
-        let (request, idle) = (call.request(), self.idle.lock().get_mut(address).and_then(Vec::pop));
-        let mut connection = match idle {
-            Some(connection) => connection,
-            None => Box::pin(self.connect(address)).await?,
-        };
-        let response = connection.client.call(&request, VERSION).await;
-        let response = response.map_err(|error| address.failure(format!("{error}; {GOATQ_HINT}")))?;
-        self.keep(connection);
+        let response = self.send_private(address, &call.request(), VERSION).await;
+        let response = response.map_err(|error| MirrorError::unavailable(format!("{error}; {GOATQ_HINT}")))?;
         response.result().map_err(|error: MirrorError| {
             let reason = if error.is_unknown_call() { GOATQ_HINT } else { &error.message };
             MirrorError { code: error.code, message: format!("the source refused: {reason}") }

@@ -1,4 +1,5 @@
-//! Copies SCRAM users, quotas and group configs from a goatQ source, if the operator asked for them.
+//! Copies SCRAM users, quotas and group configs from a goatQ source, if the operator asked for them. It always
+//! copies the configs of [queues](super::queues).
 //!
 //! The mirror changes a resource only if it is absent or still has the values that the mirror gave it.
 
@@ -8,6 +9,7 @@ use std::sync::Arc;
 use aws_lc_rs::digest;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use goatq_config::queue::registry;
 use goatq_controller::decide::mirrors::{MirrorChange, SettingChange, copied_settings};
 use goatq_controller::image::{ConfigKind, ConfigResource, MetadataImage};
 use goatq_controller::record::MirrorRecord;
@@ -15,11 +17,11 @@ use goatq_protocol::Uuid;
 use goatq_rpc::mirror::{COPY_PROPERTY, Exported, MirrorCall, MirrorError};
 use serde::Serialize;
 
-use super::Mirrors;
 use super::access::{AccessChange, Copied};
 use super::boundary::Boundary;
 use super::link::Link;
 use super::source::SourceMetadata;
+use super::{Mirrors, queues};
 
 /// The words of [`COPY_PROPERTY`].
 const KINDS: [(&str, ConfigKind); 3] =
@@ -52,14 +54,22 @@ pub fn export(image: &MetadataImage, kinds: &[ConfigKind], known: &str) -> Expor
 }
 
 /// What this cluster should have, for some kinds of resources.
+#[derive(Default)]
 pub(super) struct Wanted {
     kinds: Vec<ConfigKind>,
+    /// The copied queues that it covers besides.
+    queues: BTreeSet<String>,
     values: BTreeMap<ConfigResource, Values>,
 }
 
 impl Wanted {
     pub(super) fn nothing() -> Self {
-        Self { kinds: KINDS.map(|(_, kind)| kind).to_vec(), values: BTreeMap::new() }
+        Self { kinds: KINDS.map(|(_, kind)| kind).to_vec(), ..Self::default() }
+    }
+
+    fn covers(&self, resource: &ConfigResource) -> bool {
+        self.kinds.contains(&resource.kind)
+            || resource.kind == ConfigKind::Group && self.queues.contains(&resource.name)
     }
 }
 
@@ -108,7 +118,7 @@ async fn read(link: &Link, source: &SourceMetadata) -> Result<Wanted, MirrorErro
         kinds.contains(&resource.kind) && (resource.kind != ConfigKind::Group || link.groups.matches(&resource.name))
     };
     let values = current.configs.iter().flatten().filter(|(resource, _)| is_selected(resource)).cloned().collect();
-    Ok(Wanted { kinds, values })
+    Ok(Wanted { kinds, values, queues: BTreeSet::new() })
 }
 
 impl Mirrors {
@@ -140,7 +150,7 @@ impl Mirrors {
         wanted: &Wanted,
     ) -> SettingsPlan {
         let (marks, mut plan) = (copied_settings(image, mirror_id), SettingsPlan::default());
-        let copied = marks.keys().filter(|it| wanted.kinds.contains(&it.kind) && !wanted.values.contains_key(*it));
+        let copied = marks.keys().filter(|it| wanted.covers(it) && !wanted.values.contains_key(*it));
         for resource in wanted.values.keys().chain(copied) {
             let local = image.config(resource).cloned().unwrap_or_default();
             let source = wanted.values.get(resource).cloned().unwrap_or_default();
@@ -148,7 +158,10 @@ impl Mirrors {
             if !is_copy && source.is_empty() {
                 plan.changes.push(SettingChange::new(resource.clone(), local.clone(), local, None));
             } else if local != source {
-                let reason = if is_copy {
+                let is_promoted = |values| registry::topics(values).any(|it| boundary.topics.promoted.contains(it));
+                let reason = if is_promoted(&local) || is_promoted(&source) {
+                    Some("it reads a promoted topic")
+                } else if is_copy {
                     self.reason_to_keep(boundary, resource, !local.is_empty())
                 } else {
                     Some("an operator or another mirror has set or deleted it in this cluster")
@@ -172,15 +185,17 @@ impl Mirrors {
         source: &SourceMetadata,
     ) -> Result<SettingsPlan, MirrorError> {
         let (image, id, kinds) = (self.applied.image(), link.mirror.id, kinds(&link.mirror));
-        let mut plan = SettingsPlan::default();
-        if !kinds.is_empty() {
-            let wanted = read(link, source).await?;
-            plan = self.plan_settings(&image, id, &Boundary::default(), &wanted);
-            if !plan.changes.is_empty() {
-                plan = self.plan_settings(&image, id, &self.boundary(link, source, &image).await?, &wanted);
-            }
+        let mut wanted = if kinds.is_empty() { Wanted::default() } else { read(link, source).await? };
+        let (found, copied) = (Box::pin(self.survey_queues(link, source)).await, queues::copied(&image, id));
+        let is_queue = |it: &ConfigResource| it.kind == ConfigKind::Group && copied.contains(&it.name);
+        wanted.values.extend(found.wanted);
+        wanted.queues = if found.is_complete { copied.clone() } else { BTreeSet::new() };
+        let mut plan = self.plan_settings(&image, id, &Boundary::default(), &wanted);
+        if !plan.changes.is_empty() {
+            plan = self.plan_settings(&image, id, &self.boundary(link, source, &image).await?, &wanted);
         }
-        let left = copied_settings(&image, id).into_keys().filter(|resource| !kinds.contains(&resource.kind));
+        plan.notes.extend(found.notes);
+        let left = copied_settings(&image, id).into_keys().filter(|it| !kinds.contains(&it.kind) && !is_queue(it));
         plan.notes
             .extend(left.map(|resource| format!("{resource} was copied earlier and no longer follows the source")));
         Ok(plan)

@@ -48,6 +48,8 @@ pub enum Cause {
     Rejected,
     DeliveryLimit,
     Expired,
+    /// The queue was full, and the record was its oldest.
+    Overflow,
 }
 
 /// A record that a share group has given up on.
@@ -67,6 +69,10 @@ pub enum DeadLetterError {
     NotEnabled,
     #[error("the dead-letter topic's name must start with {0:?} (errors.deadletterqueue.topic.name.prefix)")]
     Prefix(String),
+    #[error("the dead-letter topic is the queue's own topic, so its records would loop; choose another")]
+    Loop,
+    #[error("the dead-letter topic is read-only; promote it in its mirror, or finish its restore")]
+    ReadOnly,
     #[error(transparent)]
     Denied(#[from] Denial),
     #[error("cannot create the dead-letter topic: {0}")]
@@ -167,7 +173,7 @@ impl DeadLetters {
     pub(super) fn problem(&self, group: &str, source: &Partition, topic: &str) -> Option<String> {
         let image = self.parts.applied.image();
         let checked =
-            self.check_topic(&image, topic).and_then(|()| Ok(self.authorize(&image, group, source.topic())?));
+            self.check_topic(&image, topic, source).and_then(|()| Ok(self.authorize(&image, group, source.topic())?));
         checked.err().map(|error| error.to_string()).or_else(|| {
             let failures = self.failures.lock();
             let failure =
@@ -185,12 +191,16 @@ impl DeadLetters {
         self.parts.owners.check_dead_letters(image, route)
     }
 
-    fn check_topic(&self, image: &MetadataImage, topic: &str) -> Result<(), DeadLetterError> {
+    fn check_topic(&self, image: &MetadataImage, topic: &str, source: &Partition) -> Result<(), DeadLetterError> {
         let policy = self.parts.config.with_layers(DeadLetterPolicy::build);
         match image.topics.by_name(topic) {
             _ if !topic.starts_with(&policy.name_prefix) => Err(DeadLetterError::Prefix(policy.name_prefix)),
+            _ if topic == source.topic() => Err(DeadLetterError::Loop),
             None if !policy.auto_create => Err(DeadLetterError::Missing),
             Some(_) if !accepts_dead_letters(image, topic) => Err(DeadLetterError::NotEnabled),
+            Some(found) if image.topics.mirrors().is_read_only(found.id) && !source.is_mirrored() => {
+                Err(DeadLetterError::ReadOnly)
+            }
             _ => Ok(()),
         }
     }
@@ -204,7 +214,7 @@ impl DeadLetters {
     ) -> Result<usize, DeadLetterError> {
         let parts = &self.parts;
         let image = parts.applied.image();
-        self.check_topic(&image, &config.topic)?;
+        self.check_topic(&image, &config.topic, source)?;
         if image.topics.by_name(&config.topic).is_none() {
             let configs = [(DEAD_LETTERS_ENABLE, "true"), ("message.timestamp.type", "CreateTime")];
             parts.auto_create.topic_with(&config.topic, &configs).await?;

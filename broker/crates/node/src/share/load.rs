@@ -1,26 +1,30 @@
 //! Loads a share partition on its leader, as a plain one or as a queue.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytestring::ByteString;
 use goatq_config::group::ShareRules;
-use goatq_config::queue::{GroupQueue, TopicQueue, lookahead_records};
+use goatq_config::queue::{GroupQueue, KEEPING_LEVEL, TopicQueue, lookahead_records};
+use goatq_config::table::group_key;
 use goatq_controller::format::BASE_FORMAT_LEVEL;
 use goatq_controller::image::ConfigResource;
 use goatq_coordinator::own::own;
 use goatq_coordinator::share::error::ShareStateError;
 use goatq_coordinator::share::runs::Run;
 use goatq_coordinator::share::state::ShareKey;
-use goatq_partition::Partition;
+use goatq_partition::{Partition, PartitionReadError};
+use goatq_rpc::queue_backlog::ProposedConfig;
+use goatq_rpc::queue_state::{QueueChange, QueueHead};
 use tokio::sync::OnceCell;
 
 use super::Shares;
 use super::loaded::{AcknowledgeError, LoadedSharePartition, initial_offset};
 use super::partition::AcknowledgeType;
-use super::queue::Queue;
-use super::scheduler::QueueRules;
+use super::queue::{Preview, Queue};
 use super::scheduler::ledger::Ledger;
+use super::scheduler::{Holder, QueueRules};
 
 /// How often a plain share partition that is to become a queue is checked for the end of its last write.
 const CONVERSION_POLL: Duration = Duration::from_millis(5);
@@ -49,7 +53,7 @@ impl Loaded {
     ) -> Result<(), AcknowledgeError> {
         match self {
             Self::Plain(plain) => plain.acknowledge(shares, member, acks, rules).await,
-            Self::Queue(queue) => queue.acknowledge(member, acks).await,
+            Self::Queue(queue) => queue.acknowledge(Holder::of(member), acks).await,
         }
     }
 }
@@ -91,17 +95,43 @@ impl Shares {
     }
 
     pub(super) fn queue_rules(&self, group: &str, partition: &Partition) -> QueueRules {
+        self.rules_after(group, partition, &[])
+    }
+
+    fn rules_after(&self, group: &str, partition: &Partition, changes: &[ProposedConfig]) -> QueueRules {
         let image = self.images.borrow().clone();
-        let overrides = image.config(&ConfigResource::group(group));
+        let stored = |resource| image.config(&resource).cloned().unwrap_or_default();
+        let (mut own, mut topic): (BTreeMap<_, _>, _) =
+            (stored(ConfigResource::group(group)), stored(ConfigResource::topic(partition.topic())));
+        for ProposedConfig { name, value } in changes {
+            let overrides = if group_key(name).is_some() { &mut own } else { &mut topic };
+            overrides.remove(&**name);
+            overrides.extend(value.as_ref().map(|value| (name.to_string(), value.to_string())));
+        }
+        let group = GroupQueue::build(&own);
         QueueRules {
-            share: self.config.group(overrides).share,
-            group: GroupQueue::of(&image, group),
-            topic: TopicQueue::of(&image, partition.topic()),
-            lookahead: lookahead_records(overrides),
+            share: self.config.group(Some(&own)).share,
+            topic: TopicQueue::for_group(TopicQueue::build(&topic), &group),
+            lookahead: lookahead_records(Some(&own)),
+            is_keeping_level: image.features.format_level() >= KEEPING_LEVEL,
+            is_registered: group.reads(partition.topic()),
+            broker: self.config.current().identity.node_id,
+            group,
         }
     }
 
-    pub(super) fn has_queue_settings(&self, group: &str, partition: &Partition) -> bool {
+    /// Returns what a change of configs would do to the backlog of a queue.
+    pub async fn preview(
+        &self,
+        (group, partition): (&str, &Partition),
+        queue: &Queue,
+        changes: &[ProposedConfig],
+    ) -> Result<Preview, PartitionReadError> {
+        queue.preview(self.rules_after(group, partition, changes)).await
+    }
+
+    /// Returns whether the group reads the partition as a queue.
+    pub fn has_queue_settings(&self, group: &str, partition: &Partition) -> bool {
         let image = self.images.borrow().clone();
         (TopicQueue::of(&image, partition.topic()).is_some() || !GroupQueue::of(&image, group).is_plain())
             && image.features.format_level() > BASE_FORMAT_LEVEL
@@ -118,9 +148,14 @@ impl Shares {
             return Err(ShareStateError::FencedLeader);
         }
         let is_queue = self.has_queue_settings(&key.group, partition);
-        let (stored, queue) = self.coordinator.read_state(key, epoch, is_queue).await?;
+        let (mut stored, mut queue) = self.coordinator.read_state(key, epoch, is_queue).await?;
         let start =
             if stored.start_offset < 0 { initial_offset(self, partition, rules).await } else { stored.start_offset };
+        let can_note = self.images.borrow().features.format_level() >= KEEPING_LEVEL;
+        if stored.start_offset < 0 && start > partition.log_start_offset() && can_note {
+            self.note_skipped(key, epoch, start).await?;
+            (stored, queue) = self.coordinator.read_state(key, epoch, is_queue).await?;
+        }
         let key = ShareKey { group: own(&key.group), ..key.clone() };
         let is_drained = queue.pages.is_empty() && queue.head.is_none_or(|head| head.end_offset <= stored.start_offset);
         if is_drained && !is_queue {
@@ -137,6 +172,15 @@ impl Shares {
             return Err(ShareStateError::Unexpected);
         };
         Ok(Loaded::Queue(Queue::start(self, key, (partition, epoch), ledger)))
+    }
+
+    /// Starts a group after the log start offset. If it becomes a queue later, it can then take in what it has skipped.
+    async fn note_skipped(&self, key: &ShareKey, epoch: i32, start_offset: i64) -> Result<(), ShareStateError> {
+        let (stored, queue) = self.coordinator.read_state(key, epoch, true).await?;
+        let Some(head) = queue.head.filter(|_| stored.start_offset < 0) else { return Ok(()) };
+        let head = QueueHead { end_offset: start_offset, skipped_end: start_offset, ..head };
+        let change = QueueChange { state_epoch: stored.state_epoch, head, start_offset, ..QueueChange::default() };
+        self.coordinator.write_queue(key.clone(), epoch, change).await
     }
 
     /// Evicts a share partition, unless its entry has since been replaced.

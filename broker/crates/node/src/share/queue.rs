@@ -3,17 +3,17 @@
 //! Requests call the scheduler under its lock. One task runs three loops until the leadership or the state epoch ends:
 //! [`intake`] feeds the scheduler, and [`writes`] persists its ledger and its dead letters.
 
+mod backlog;
 mod index_file;
 mod intake;
 mod records;
 mod writes;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use bytestring::ByteString;
 use goatq_coordinator::runtime::machine::Now;
 use goatq_coordinator::share::error::ShareStateError;
 use goatq_coordinator::share::runs::Run;
@@ -21,6 +21,7 @@ use goatq_coordinator::share::state::ShareKey;
 use goatq_partition::fetch::planner::Isolation;
 use goatq_partition::{Partition, PartitionReadError};
 use goatq_runtime::purgatory::OffsetGate;
+use goatq_runtime::telemetry::log_limiter::log_limited;
 use goatq_runtime::telemetry::metrics::queues::Outcome;
 use parking_lot::Mutex;
 use rand::SeedableRng;
@@ -32,8 +33,12 @@ use super::Shares;
 use super::loaded::AcknowledgeError;
 use super::partition::AcknowledgeType;
 use super::scheduler::ledger::Ledger;
-use super::scheduler::{Allowance, Grant, QueueRules, Scheduler};
+use super::scheduler::{Allowance, Grant, Holder, QueueRules, Scheduler};
 use super::stats::QueueStats;
+pub use backlog::Preview;
+
+/// How long the queue's figures and `cluster doctor` show a loss.
+const LOSS_SHOWN: Duration = Duration::from_secs(3_600);
 
 /// One group's queue on a partition that this node leads.
 pub struct Queue {
@@ -49,6 +54,10 @@ pub struct Queue {
     is_failing: AtomicBool,
     /// Whether the group's offsets may have been reset since the last write.
     may_be_reset: AtomicBool,
+    /// The records that were deleted while unfinished, and when that last happened.
+    loss: Mutex<(u64, Duration)>,
+    /// The fetches that wait for records.
+    idle: AtomicUsize,
     /// Advances whenever records may have become available.
     availability: Arc<OffsetGate>,
     wake_intake: Notify,
@@ -74,18 +83,22 @@ impl Queue {
         // An unclean election can shorten the log.
         ledger.truncate(partition.log_end_offset());
         let rules = shares.queue_rules(&key.group, partition);
-        let forgets_locks = shares.planted.is_some_and(|planted| planted.forgets_queue_locks());
-        let inherited_lock = if forgets_locks { Duration::ZERO } else { rules.share.lock };
         let jitter = StdRng::from_rng(&mut *shares.rng.lock());
+        let mut scheduler = Scheduler::new(ledger, rules, jitter, shares.now());
+        if shares.planted.is_some_and(|planted| planted.forgets_queue_locks()) {
+            scheduler.forget_locks(shares.now());
+        }
         let queue = Arc::new(Self {
             shares: shares.clone(),
             key,
             partition: partition.clone(),
             leader_epoch,
-            scheduler: Mutex::new(Scheduler::new(ledger, rules, inherited_lock, jitter, shares.now())),
+            scheduler: Mutex::new(scheduler),
             flushing: Mutex::default(),
             is_failing: AtomicBool::new(false),
             may_be_reset: AtomicBool::new(false),
+            loss: Mutex::default(),
+            idle: AtomicUsize::new(0),
             availability: OffsetGate::new(0),
             wake_intake: Notify::new(),
             wake_ledger: Notify::new(),
@@ -104,7 +117,7 @@ impl Queue {
             && !self.stopped.is_cancelled()
     }
 
-    /// Notes a new session. A queue stays loaded without members, which is when offsets can be reset.
+    /// Notes a new session of any member. A queue stays loaded without members, which is when offsets can be reset.
     pub(super) fn on_new_session(&self) {
         self.may_be_reset.store(true, Ordering::Release);
     }
@@ -116,6 +129,22 @@ impl Queue {
             let _ = self.flush().await;
             self.may_be_reset.store(false, Ordering::Release);
         }
+    }
+
+    /// Makes the next fetch of a worker that has opened a session return the records that it holds.
+    pub fn return_held(&self, holder: Holder) {
+        self.scheduler.lock().on_new_session(holder);
+    }
+
+    /// Counts a fetch among those that share the ready records, until the result is dropped.
+    pub fn wait(self: &Arc<Self>) -> Idle {
+        self.idle.fetch_add(1, Ordering::Relaxed);
+        Idle(self.clone())
+    }
+
+    /// Returns the priority of the record that would be delivered next.
+    pub fn next_priority(&self) -> Option<u8> {
+        self.scheduler.lock().next_priority()
     }
 
     pub fn availability(&self) -> &Arc<OffsetGate> {
@@ -131,7 +160,7 @@ impl Queue {
     }
 
     /// Locks the next records for a member.
-    pub fn acquire<'a>(&'a self, member: &'a ByteString, allowance: &mut Allowance) -> Option<Acquisition<'a>> {
+    pub fn acquire(&self, holder: Holder, allowance: &mut Allowance) -> Option<Acquisition<'_>> {
         if self.is_failing.load(Ordering::Acquire) || self.stopped.is_cancelled() {
             return None;
         }
@@ -139,25 +168,32 @@ impl Queue {
         if !self.shares.clock.is_compared() && self.call(Scheduler::has_doubtful_expiry) {
             return None;
         }
-        let grants = self.call(|scheduler, now| scheduler.acquire(member, allowance, now));
-        (!grants.is_empty()).then(|| Acquisition { queue: self, member, grants })
+        let grants =
+            self.call(|scheduler, now| scheduler.acquire(holder, self.idle.load(Ordering::Relaxed), allowance, now));
+        (!grants.is_empty()).then(|| Acquisition { queue: self, holder, grants })
     }
 
     /// Applies a member's acknowledgements and waits until they are persisted. They may take effect despite an error.
     pub(super) async fn acknowledge(
         &self,
-        member: &ByteString,
+        holder: Holder,
         acks: &[Run<AcknowledgeType>],
     ) -> Result<(), AcknowledgeError> {
         let log_start = self.partition.log_start_offset();
-        self.call(|scheduler, now| scheduler.acknowledge(member, acks, log_start, now))
-            .map_err(AcknowledgeError::Refused)?;
-        self.flush().await.map_err(AcknowledgeError::NotPersisted)
+        let applied = self.call(|scheduler, now| scheduler.acknowledge(holder, acks, log_start, now));
+        self.flush().await.map_err(AcknowledgeError::NotPersisted)?;
+        applied.map_err(AcknowledgeError::Refused)
     }
 
     pub fn stats(&self) -> QueueStats {
         let log_end = self.partition.high_watermark();
-        self.scheduler.lock().stats(log_end, self.shares.now())
+        let lost = self.recent_loss();
+        QueueStats { lost, ..self.scheduler.lock().stats(log_end, self.shares.now()) }
+    }
+
+    fn recent_loss(&self) -> u64 {
+        let (records, at) = *self.loss.lock();
+        if self.shares.clock.monotonic() < at + LOSS_SHOWN { records } else { 0 }
     }
 
     /// Calls the scheduler from outside the intake loop, which may have new work afterwards.
@@ -183,10 +219,19 @@ impl Queue {
             self.wake_dead_letters.notify_one();
         }
         if events.lost > 0 {
+            *self.loss.lock() = (self.recent_loss() + events.lost, self.shares.clock.monotonic());
             tracing::warn!(group = ?self.key.group, partition = ?self.partition, offsets = events.lost, "retention or DeleteRecords removed records that a queue had not finished");
         }
-        let counts =
-            [(Outcome::Expired, events.expired), (Outcome::Filtered, events.filtered), (Outcome::Lost, events.lost)];
+        if events.discarded > 0 {
+            log_limited!(self.partition.log_limiter, warn, group = ?self.key.group, partition = ?self.partition, records = events.discarded, "a queue without a dead-letter topic discarded failed records");
+        }
+        let counts = [
+            (Outcome::Discarded, events.discarded),
+            (Outcome::Expired, events.expired),
+            (Outcome::Filtered, events.filtered),
+            (Outcome::Lost, events.lost),
+            (Outcome::Purged, events.purged),
+        ];
         for (outcome, count) in counts.into_iter().filter(|(_, count)| *count > 0) {
             self.shares.outcomes.count(&self.key.group, self.partition.topic(), outcome, count);
         }
@@ -195,6 +240,15 @@ impl Queue {
 
     fn wake_fetches(&self) {
         self.availability.advance(self.availability.reached() + 1);
+    }
+}
+
+/// A fetch that waits for a queue's records.
+pub struct Idle(Arc<Queue>);
+
+impl Drop for Idle {
+    fn drop(&mut self) {
+        self.0.idle.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -216,6 +270,7 @@ impl Running {
 impl Drop for Running {
     fn drop(&mut self) {
         self.0.stopped.cancel();
+        self.0.partition.set_queue_limit(&self.0.key.group, None);
         self.0.shares.evict_queue(&self.0.key, &self.0);
         self.0.wake_fetches();
     }
@@ -224,7 +279,7 @@ impl Drop for Running {
 /// Records that are locked for a member but not yet sent. Dropping it takes them back.
 pub struct Acquisition<'a> {
     queue: &'a Queue,
-    member: &'a ByteString,
+    holder: Holder,
     grants: Vec<Grant>,
 }
 
@@ -241,7 +296,7 @@ impl Acquisition<'_> {
             let missing = self.grants.iter().filter(|grant| found.binary_search(&grant.offset).is_err());
             missing.for_each(|grant| scheduler.finish(grant.offset, now));
             if !is_persisted {
-                scheduler.revoke(self.member, &std::mem::take(&mut self.grants), now);
+                scheduler.revoke(self.holder, &std::mem::take(&mut self.grants), now);
             }
         });
         Ok(batches)
@@ -251,7 +306,7 @@ impl Acquisition<'_> {
     pub fn confirm(mut self) -> Vec<Grant> {
         let mut grants = std::mem::take(&mut self.grants);
         let scheduler = self.queue.scheduler.lock();
-        grants.retain(|grant| scheduler.holds(self.member, grant));
+        grants.retain(|grant| scheduler.holds(self.holder, grant));
         grants
     }
 }
@@ -259,7 +314,7 @@ impl Acquisition<'_> {
 impl Drop for Acquisition<'_> {
     fn drop(&mut self) {
         if !self.grants.is_empty() {
-            self.queue.call(|scheduler, now| scheduler.revoke(self.member, &self.grants, now));
+            self.queue.call(|scheduler, now| scheduler.revoke(self.holder, &self.grants, now));
         }
     }
 }

@@ -11,10 +11,12 @@
 //! Only the [`ledger`] is durable. Scanning its unfinished offsets rebuilds the [`window`] and the [`index`].
 //!
 //! 1. An unfinished offset below the scan's cursor is in exactly one of the window, the index and the archiving set.
-//! 2. A record that is ordered by key stays in the window until it is finished or archiving. The scan is in offset
-//!    order, so the window knows the first record of each of its keys.
+//! 2. The window knows the key of each such record that is ordered by key. The scan is in offset order, so the window
+//!    knows the first record of each of its keys.
 //! 3. Nothing is rolled back. After a failed write, the next write carries the same changes.
 
+mod attempt;
+mod backlog;
 mod delivery;
 pub(crate) mod entry;
 pub(crate) mod index;
@@ -28,27 +30,30 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytestring::ByteString;
-use goatq_config::group::ShareRules;
+use goatq_config::group::{ShareRules, ShareStart};
 use goatq_config::queue::{GroupQueue, TopicQueue};
 use goatq_coordinator::runtime::machine::Now;
+use goatq_rpc::queue_state::QueueChange;
 use rand::RngExt;
 use rand::rngs::StdRng;
 
 use super::dead_letters::{Cause, DeadLetter};
 use super::stats::QueueStats;
-pub use delivery::Allowance;
-pub use delivery::Grant;
+pub use attempt::Holder;
+use attempt::{Attempt, Phase};
 use delivery::Lock;
+pub use delivery::{Allowance, Grant};
 use entry::Entry;
 use index::Index;
-use ledger::{Attempt, Ledger, Phase};
+use ledger::Ledger;
 use window::Window;
 
 /// Beyond this many attempts in the ledger, records that back off stay in the window, which stops the intake.
 const MAX_ATTEMPTS: usize = 1_000_000;
 /// The number of unwritten dead letters that stops the intake.
 const MAX_ARCHIVING: usize = 100_000;
+/// While no record is ready, the window may grow by this factor to find one.
+const STALLED_GROWTH: usize = 10;
 /// How often to check whether the clock may decide on expiry again.
 const DEFERRED_EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -60,19 +65,36 @@ pub(crate) struct QueueRules {
     pub(crate) topic: Option<TopicQueue>,
     /// `queue.lookahead.records`.
     pub(crate) lookahead: usize,
+    /// Whether the cluster is at [`goatq_config::queue::KEEPING_LEVEL`].
+    pub(crate) is_keeping_level: bool,
+    /// Whether the group is registered for the topic.
+    pub(crate) is_registered: bool,
+    /// This broker's id.
+    pub(crate) broker: i32,
 }
 
 impl QueueRules {
-    /// Whether a lock excludes other members from more than its record. Such a lock must outlive leaders and
-    /// connections.
+    /// Whether locks outlive leaders and connections. Below format level 3, only those do that exclude other members
+    /// from more than their records.
     pub(crate) fn has_durable_locks(&self) -> bool {
-        self.group.key_order || self.group.single_active_consumer
+        self.is_keeping_level || self.group.key_order || self.group.single_active_consumer
+    }
+
+    /// Whether retention spares the unfinished records.
+    pub(crate) fn keeps_jobs(&self) -> bool {
+        self.is_keeping_level && !self.group.is_plain()
+    }
+
+    /// Whether the queue wants all records of its topic, also those from before its first consumer.
+    pub(crate) fn wants_skipped(&self) -> bool {
+        self.is_registered && self.share.start == ShareStart::Earliest
     }
 
     /// Returns the settings that entries depend on.
     fn scanned(&self) -> impl PartialEq {
         let topic = self.topic.map(|topic| (topic.delay_ms, topic.ttl_ms));
-        (topic, self.share.read_committed, self.group.key_order, &self.group.fairness_header, &self.group.filter)
+        let GroupQueue { key_order, single_active_consumer, fairness_header, filter, backoff, .. } = &self.group;
+        (topic, self.share.read_committed, key_order, single_active_consumer, fairness_header, filter, backoff)
     }
 }
 
@@ -89,6 +111,9 @@ pub(crate) struct Events {
     pub(crate) filtered: u64,
     /// Unfinished offsets that were deleted from the log.
     pub(crate) lost: u64,
+    pub(crate) purged: u64,
+    /// Failed records of a queue without a dead-letter topic.
+    pub(crate) discarded: u64,
 }
 
 /// The delivery state of one partition for one share group with queue settings.
@@ -100,47 +125,72 @@ pub(crate) struct Scheduler {
     rules: Arc<QueueRules>,
     /// The scan has covered the offsets below this one.
     cursor: i64,
-    /// At most twice the look-ahead, or the look-ahead and one scan.
+    /// At most twice the look-ahead, times [`STALLED_GROWTH`].
     window: Window,
+    /// The entries in the index whose records are no longer waiting. The index cannot remove them.
+    stale_entries: usize,
+    /// Set by a purge, which cannot restart a scan that is in flight.
+    must_rebuild: bool,
     archiving: BTreeSet<i64>,
     /// At most `share.partition.max.record.locks`.
     locks: BTreeMap<i64, Lock>,
+    /// The locks whose holders get their records again.
+    returns: BTreeSet<(Holder, i64)>,
+    /// The last holder of each record whose lock has expired, until the record is delivered again.
+    lapsed: BTreeMap<i64, Holder>,
     /// No lock expires before this time.
     next_lock_expiry: Option<Duration>,
     /// The single active consumer, and until when it may be silent.
-    active: Option<(ByteString, Duration)>,
+    active: Option<(Holder, Duration)>,
+    /// The end of the backoff for which a single active consumer waits, so that it gets its records in order.
+    paused_until_ms: Option<i64>,
+    /// Whether the last acknowledgement came soon after its delivery.
+    is_work_quick: bool,
+    is_full: bool,
     jitter: StdRng,
 }
 
 impl Scheduler {
-    /// Creates a scheduler from a restored ledger. Locks that an earlier leader granted last for `inherited_lock`.
-    pub(crate) fn new(ledger: Ledger, rules: QueueRules, inherited_lock: Duration, jitter: StdRng, now: Now) -> Self {
-        let until = now.monotonic.saturating_add(inherited_lock);
-        let (mut locks, mut archiving) = (BTreeMap::new(), BTreeSet::new());
-        for (offset, Attempt { deliveries, phase }) in ledger.attempts() {
-            if *phase == Phase::Locked {
-                locks.insert(*offset, Lock { member: None, until, deliveries: *deliveries });
-            } else if matches!(phase, Phase::Archiving(_)) {
-                archiving.insert(*offset);
-            }
-        }
-        Self {
+    /// Creates a scheduler from a restored ledger.
+    pub(crate) fn new(ledger: Ledger, rules: QueueRules, jitter: StdRng, now: Now) -> Self {
+        let open = ledger.attempts().iter().filter(|(_, attempt)| !matches!(attempt.phase, Phase::Retry(_)));
+        let open: Vec<_> = open.map(|(offset, attempt)| (*offset, *attempt)).collect();
+        let mut scheduler = Self {
             events: Events { must_write: ledger.is_dirty(), ..Events::default() },
             ledger,
             index: Index::new(rules.lookahead),
             rules: Arc::new(rules),
             cursor: 0,
             window: Window::default(),
-            archiving,
-            next_lock_expiry: (!locks.is_empty()).then_some(until),
-            locks,
+            stale_entries: 0,
+            must_rebuild: false,
+            archiving: BTreeSet::new(),
+            locks: BTreeMap::new(),
+            returns: BTreeSet::new(),
+            lapsed: BTreeMap::new(),
+            next_lock_expiry: None,
             active: None,
+            paused_until_ms: None,
+            is_work_quick: false,
+            is_full: false,
             jitter,
+        };
+        for (offset, attempt) in open {
+            match attempt.phase {
+                Phase::Locked(terms) => scheduler.inherit(offset, attempt.deliveries, terms, now),
+                _ => _ = scheduler.archiving.insert(offset),
+            }
         }
+        scheduler
     }
 
     pub(crate) fn rules(&self) -> &Arc<QueueRules> {
         &self.rules
+    }
+
+    /// Returns the ledger's next write, in the format that the cluster allows.
+    pub(crate) fn next_write(&mut self) -> QueueChange {
+        self.ledger.next_write(self.rules.is_keeping_level)
     }
 
     /// Applies new settings to all unfinished records. No scan or block may be in flight.
@@ -158,6 +208,7 @@ impl Scheduler {
     /// Discards the window and the index, and restarts the scan. Locks remain.
     pub(crate) fn rebuild(&mut self) {
         (self.cursor, self.window, self.index) = (0, Window::default(), Index::new(self.rules.lookahead));
+        (self.stale_entries, self.must_rebuild, self.paused_until_ms) = (0, false, None);
     }
 
     /// Returns the offset from which to read the log, unless there is no room for more records.
@@ -182,9 +233,10 @@ impl Scheduler {
             }
             if self.locks.contains_key(&offset) {
                 self.window.insert(*entry);
+                self.events.available |= !self.returns.is_empty();
             } else if entry.is_filtered {
                 self.events.filtered += 1;
-                self.ledger.finish(offset);
+                self.finish(offset, now);
             } else {
                 self.place(*entry, now);
             }
@@ -204,8 +256,11 @@ impl Scheduler {
         self.ledger.skip_to(log_start);
         let dropped = before.abs_diff(self.ledger.unfinished());
         self.events.lost += unscanned + dropped;
-        // The index cannot remove entries. They are skipped when due, but would count as delayed until then.
-        if is_scanned && dropped - (in_memory - self.in_memory()) as u64 > self.index.len() as u64 / 10 {
+        if is_scanned {
+            self.stale_entries += (dropped as usize).saturating_sub(in_memory - self.in_memory());
+        }
+        // Stale entries are skipped when they are due, but take space until then.
+        if self.must_rebuild || self.stale_entries > self.index.len() / 2 + self.rules.lookahead {
             self.rebuild();
         }
     }
@@ -217,10 +272,13 @@ impl Scheduler {
         while self.has_room(2 * self.rules.lookahead)
             && let Some(entry) = self.index.pop(now.wall_ms)
         {
-            if self.ledger.is_unfinished(entry.offset) {
+            if self.ledger.is_unfinished(entry.offset) && !self.archiving.contains(&entry.offset) {
                 self.place(entry, now);
+            } else {
+                self.stale_entries = self.stale_entries.saturating_sub(1);
             }
         }
+        self.events.available |= self.paused_until_ms.take_if(|until_ms| *until_ms <= now.wall_ms).is_some();
         if now.may_expire {
             self.window.resume_expiry();
         }
@@ -229,7 +287,7 @@ impl Scheduler {
                 self.events.available |= self.window.defer_expiry(&entry, now.wall_ms);
             } else if entry.expires_ms <= now.wall_ms {
                 self.events.expired += 1;
-                self.archive(entry.offset, self.ledger.deliveries(entry.offset), Cause::Expired, now);
+                self.archive(entry.offset, Cause::Expired, self.ledger.deliveries(entry.offset), now);
             } else {
                 self.events.available |= self.window.schedule(&entry, now.wall_ms);
             }
@@ -245,7 +303,7 @@ impl Scheduler {
     /// Returns the time until [`Self::tick`] has work.
     pub(crate) fn next_tick(&self, now: Now) -> Option<Duration> {
         let indexed = self.index.next_ms().filter(|_| self.has_room(2 * self.rules.lookahead));
-        let wall = indexed.into_iter().chain(self.window.next_alarm_ms());
+        let wall = indexed.into_iter().chain(self.window.next_alarm_ms()).chain(self.paused_until_ms);
         let wall = wall.map(|at_ms| Duration::from_millis(at_ms.saturating_sub(now.wall_ms).try_into().unwrap_or(0)));
         let monotonic = self.next_lock_expiry.into_iter().chain(self.active.as_ref().map(|(_, until)| *until));
         let deferred = self.window.has_deferred_expiry().then_some(DEFERRED_EXPIRY_INTERVAL);
@@ -255,7 +313,9 @@ impl Scheduler {
     /// Returns up to `max` dead letters to write, in offset order.
     pub(crate) fn dead_letters(&self, max: usize) -> Vec<DeadLetter> {
         let letter = |&offset: &i64| match *self.ledger.attempts().get(&offset)? {
-            Attempt { deliveries, phase: Phase::Archiving(cause) } => Some(DeadLetter { offset, deliveries, cause }),
+            Attempt { deliveries, phase: Phase::Archiving(cause), .. } => {
+                Some(DeadLetter { offset, deliveries, cause })
+            }
             _ => None,
         };
         self.archiving.iter().take(max).filter_map(letter).collect()
@@ -272,6 +332,11 @@ impl Scheduler {
         }
     }
 
+    /// Returns the priority of the record that would be delivered next.
+    pub(crate) fn next_priority(&self) -> Option<u8> {
+        self.window.peek().map(|entry| entry.priority)
+    }
+
     /// Whether every record that was taken in is finished.
     pub(crate) fn is_drained(&self) -> bool {
         self.ledger.unfinished() == 0
@@ -280,18 +345,39 @@ impl Scheduler {
     /// Counts the records of a log that ends at `log_end`.
     pub(crate) fn stats(&self, log_end: i64, now: Now) -> QueueStats {
         let due = self.window.entries().values().filter(|entry| entry.due_ms <= now.wall_ms);
-        let delayed = self.index.len() + self.window.entries().len() - due.clone().count();
+        let indexed = if self.must_rebuild { 0 } else { self.index.len().saturating_sub(self.stale_entries) };
+        let delayed = indexed + self.window.entries().len() - due.clone().count();
         QueueStats {
-            depth: self.ledger.unfinished() + (log_end - self.ledger.end()).max(0),
+            depth: self.depth(log_end),
             in_flight: self.locks.len() as i64,
             delayed: self.ledger.unfinished().min(delayed as i64),
             dead_lettered: self.ledger.dead_lettered(),
             oldest_ms: due.map(|entry| entry.timestamp_ms.max(entry.due_ms)).filter(|at_ms| *at_ms >= 0).min(),
+            is_full: self.is_full,
+            lost: 0,
+            // Records behind locked ones move on by themselves.
+            is_blocked: self.locks.is_empty()
+                && self.window.ready_count() == 0
+                && self.window.entries().len() >= STALLED_GROWTH * self.rules.lookahead,
         }
     }
 
-    fn backoff_ms(&mut self, deliveries: i16) -> Option<i64> {
-        Some(self.rules.group.backoff?.delay_ms(deliveries, self.jitter.random()))
+    /// Returns when a record that fails now may be delivered again.
+    fn retry_ms(&mut self, deliveries: i16, now: Now) -> i64 {
+        let backoff = self.rules.group.backoff;
+        backoff.map_or(i64::MIN, |it| now.wall_ms.saturating_add(it.delay_ms(deliveries, self.jitter.random())))
+    }
+
+    /// Returns the end of a record's backoff. One that is further away than the settings allow now starts again.
+    fn backoff_end_ms(&mut self, offset: i64, now: Now) -> Option<i64> {
+        let attempt = *self.ledger.attempts().get(&offset)?;
+        let Phase::Retry(mut retry_ms) = attempt.phase else { return None };
+        let longest_ms = self.rules.group.backoff.map_or(0, |it| it.delay_ms(attempt.deliveries, u64::MAX));
+        if retry_ms > now.wall_ms.saturating_add(longest_ms) {
+            retry_ms = self.retry_ms(attempt.deliveries, now);
+            self.ledger.set(offset, Attempt { phase: Phase::Retry(retry_ms), ..attempt });
+        }
+        Some(retry_ms)
     }
 
     fn in_memory(&self) -> usize {
@@ -299,19 +385,22 @@ impl Scheduler {
     }
 
     fn has_room(&self, limit: usize) -> bool {
+        let limit = if self.window.ready_count() == 0 { STALLED_GROWTH * limit } else { limit };
         self.window.entries().len() < limit && self.archiving.len() < MAX_ARCHIVING
     }
 
     /// Puts an unlocked record where it waits for delivery.
     fn place(&mut self, mut entry: Entry, now: Now) {
-        let attempts = self.ledger.attempts();
-        let mut may_leave_window = entry.key.is_none();
-        if let Some(Attempt { phase: Phase::Retry(retry_ms), .. }) = attempts.get(&entry.offset) {
-            entry.due_ms = entry.due_ms.max(*retry_ms);
-            may_leave_window &= attempts.len() <= MAX_ATTEMPTS;
+        let mut may_leave_window = self.window.may_park(&entry);
+        if let Some(retry_ms) = self.backoff_end_ms(entry.offset, now) {
+            entry.due_ms = entry.due_ms.max(retry_ms);
+            may_leave_window &= self.ledger.attempts().len() <= MAX_ATTEMPTS;
+            if retry_ms > now.wall_ms && self.rules.group.single_active_consumer && !self.rules.group.key_order {
+                self.paused_until_ms = self.paused_until_ms.max(Some(retry_ms));
+            }
         }
         if may_leave_window && entry.wake_ms() > now.wall_ms {
-            self.window.remove(entry.offset);
+            self.window.park(&entry);
             self.index.push(entry);
         } else {
             self.window.insert(entry);
@@ -320,12 +409,14 @@ impl Scheduler {
     }
 
     /// Gives up on a record.
-    fn archive(&mut self, offset: i64, deliveries: i16, cause: Cause, now: Now) {
+    fn archive(&mut self, offset: i64, cause: Cause, deliveries: i16, now: Now) {
+        self.lapsed.remove(&offset);
         if self.rules.group.dead_letters.is_none() {
+            self.events.discarded += u64::from(cause != Cause::Expired);
             return self.finish(offset, now);
         }
         self.leave_window(offset, now);
-        self.ledger.set(offset, Attempt { deliveries, phase: Phase::Archiving(cause) });
+        self.ledger.set(offset, Attempt::new(deliveries, Phase::Archiving(cause)));
         self.archiving.insert(offset);
         self.events.archiving = true;
     }
@@ -335,6 +426,7 @@ impl Scheduler {
         self.unlock(offset);
         self.leave_window(offset, now);
         self.archiving.remove(&offset);
+        self.lapsed.remove(&offset);
         self.ledger.finish(offset);
     }
 
@@ -348,7 +440,7 @@ impl Scheduler {
 
     fn leave_window(&mut self, offset: i64, now: Now) {
         if let Some(next) = self.window.remove(offset).filter(|next| !self.locks.contains_key(&next.offset)) {
-            self.events.available |= self.window.schedule(&next, now.wall_ms);
+            self.place(next, now);
         }
     }
 }

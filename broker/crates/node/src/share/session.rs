@@ -49,6 +49,8 @@ struct Session {
     /// The epoch expected in the next request.
     epoch: i32,
     connection: u64,
+    /// The connection of the latest fetch. A client may continue its session on another one.
+    fetched_on: u64,
     /// In the order in which they came. At most [`MAX_PARTITIONS`].
     partitions: PartitionList,
     /// Rotates the read order, so that each partition is sometimes read first.
@@ -93,7 +95,13 @@ impl Sessions {
                 return Err(SessionError::TooMany);
             }
             let partitions = updated(&[], partitions, Vec::new())?;
-            let session = Session { epoch: next_epoch(FIRST), connection, partitions: partitions.clone(), rotation: 0 };
+            let session = Session {
+                epoch: next_epoch(FIRST),
+                connection,
+                fetched_on: connection,
+                partitions: partitions.clone(),
+                rotation: 0,
+            };
             self.all.insert(key, session);
             return Ok(partitions);
         }
@@ -105,7 +113,7 @@ impl Sessions {
             return Err(SessionError::InvalidEpoch);
         }
         session.partitions = updated(&session.partitions, partitions, forgotten)?;
-        session.epoch = next_epoch(epoch);
+        (session.epoch, session.fetched_on) = (next_epoch(epoch), connection);
         session.rotation = session.rotation.wrapping_add(1);
         let mut rotated = session.partitions.clone();
         if !rotated.is_empty() {
@@ -128,6 +136,11 @@ impl Sessions {
         }
         session.epoch = next_epoch(epoch);
         Ok(())
+    }
+
+    /// Returns whether a member's session is open, and its latest fetch came on this connection.
+    pub(crate) fn fetches_on(&self, group: &ByteString, member: &ByteString, connection: u64) -> bool {
+        self.all.get(&(group.clone(), member.clone())).is_some_and(|session| session.fetched_on == connection)
     }
 
     /// Closes a session and returns whether it existed.

@@ -10,4 +10,9 @@ pub struct QueueStats {
     pub(crate) dead_lettered: i64,
     /// Since when the oldest unfinished record has been due.
     pub(crate) oldest_ms: Option<i64>,
+    pub(crate) is_full: bool,
+    /// Whether waiting records fill the window.
+    pub(crate) is_blocked: bool,
+    /// The records that were recently deleted while unfinished.
+    pub(crate) lost: u64,
 }

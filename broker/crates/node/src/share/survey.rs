@@ -6,38 +6,74 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::StreamExt;
-use goatq_config::queue::{GroupQueue, has_queues};
+use futures_util::future::join;
+use goatq_config::queue::{GroupQueue, has_queues, registry};
+use goatq_controller::image::MetadataImage;
 use goatq_coordinator::share::state::ShareKey;
 use goatq_partition::{Partition, PartitionRegistry};
+use goatq_protocol::Uuid;
 use goatq_protocol::record::split;
 use goatq_rpc::describe_queues::QueuePartition;
 use goatq_rpc::list_share_partitions::ListedSharePartition;
+use goatq_runtime::backoff::ExponentialBackoff;
 use goatq_runtime::telemetry::health::{Health, Problem};
+use tokio::time::{sleep, timeout};
 
+use super::retention::{Readers, queue_replicas};
 use super::stats::QueueStats;
 use super::{Loaded, Shares};
 
 /// How often the node looks for queues that it has not loaded.
 const LOAD_INTERVAL: Duration = Duration::from_secs(3);
+/// The first interval after a queue, a partition or a leader has changed. It doubles.
+const FIRST_INTERVAL: Duration = Duration::from_millis(50);
 const CONCURRENT_LOADS: usize = 16;
-/// The most queues that a node reports for a missing right.
+/// The most queues that a node reports for each kind of problem.
 const MAX_PROBLEMS: usize = 20;
 
 impl Shares {
-    /// Keeps this node's queues loaded, so that they expire records, write dead letters and have metrics.
+    /// Keeps this node's queues started and loaded, so that they expire records, write dead letters and have metrics.
     pub async fn keep_queues_loaded(self: Arc<Self>, partitions: Arc<PartitionRegistry>, health: Arc<Health>) {
         let rounds = async {
+            let (mut images, mut seen) = (self.images.clone(), Layout::new());
+            let mut backoff = ExponentialBackoff::new(FIRST_INTERVAL, LOAD_INTERVAL);
             loop {
-                tokio::time::sleep(LOAD_INTERVAL).await;
-                let image = self.images.borrow().clone();
-                let led = match has_queues(&image) && self.config.current().quorum.is_broker {
-                    true => self.load_led(&partitions, |_, _| true).await,
+                let changed = images.wait_for(|image| layout(image) != seen);
+                let has_changed = timeout(backoff.next_delay(), changed).await.is_ok();
+                if has_changed {
+                    backoff.reset();
+                    sleep(backoff.next_delay()).await;
+                }
+                let image = images.borrow_and_update().clone();
+                seen = layout(&image);
+                let problems = match has_queues(&image) && self.config.current().quorum.is_broker {
+                    true => Box::pin(self.survey(&image, &partitions)).await,
                     false => Vec::new(),
                 };
-                health.set_problems("queues", self.denials(&led));
+                health.set_problems("queues", problems);
             }
         };
-        self.cancel.run_until_cancelled(rounds).await;
+        self.cancel.run_until_cancelled(join(rounds, Box::pin(self.reclaim_periodically(&partitions)))).await;
+    }
+
+    /// Starts and loads queues, and tells retention what they need. Returns their problems.
+    async fn survey(self: &Arc<Self>, image: &MetadataImage, partitions: &PartitionRegistry) -> Vec<Problem> {
+        let mut problems = self.set_up_queues(image).await;
+        problems.truncate(MAX_PROBLEMS);
+        let replicas = queue_replicas(partitions);
+        let (listed, is_complete) = self.coordinator.list_hosted().await;
+        if is_complete {
+            Readers::new(image, &listed).publish(&replicas);
+        }
+        let led = self.load_led(listed, partitions, |_, _| true).await;
+        let rows = self.describe_loaded(partitions, usize::MAX);
+        let obstacles = rows.iter().filter_map(|row| Some(format!("queue {:.249}: {}", row.group, row.obstacle()?)));
+        problems.extend(obstacles.take(MAX_PROBLEMS));
+        let allowed = rows.iter().filter(|row| self.dead_letters.authorize(image, &row.group, &row.topic).is_ok());
+        let failures =
+            allowed.filter_map(|row| Some(format!("queue {:.249}: {}", row.group, row.dead_letter_error.as_ref()?)));
+        problems.extend(BTreeSet::from_iter(failures).into_iter().take(MAX_PROBLEMS));
+        problems.into_iter().map(Problem::degraded).chain(self.denials(&led)).collect()
     }
 
     /// Returns a problem for each queue whose dead letters the ACLs forbid.
@@ -59,13 +95,15 @@ impl Shares {
         is_wanted: impl Fn(&str, &str) -> bool,
     ) -> Vec<QueuePartition> {
         let mut described = Vec::new();
-        for (listed, partition) in self.load_led(partitions, is_wanted).await {
+        let (listed, _) = self.coordinator.list_hosted().await;
+        for (listed, partition) in self.load_led(listed, partitions, |group, it| is_wanted(group, it.topic())).await {
             let stats = match self.get(&key_of(&listed)) {
                 Some(Loaded::Queue(queue)) => queue.stats(),
                 Some(Loaded::Plain(plain)) => QueueStats {
                     in_flight: plain.in_flight(self.clock.monotonic()),
                     ..stored_stats(&listed, &partition).await
                 },
+                None if partition.is_mirrored() => stored_stats(&listed, &partition).await,
                 None if has_started(&listed) && self.has_queue_settings(&listed.group, &partition) => continue,
                 None => stored_stats(&listed, &partition).await,
             };
@@ -87,17 +125,17 @@ impl Shares {
         described.take(limit).collect()
     }
 
-    /// Lists the wanted share partitions, and loads those that are queues.
+    /// Returns the wanted share partitions that this node leads, and loads those that are queues.
     async fn load_led(
         self: &Arc<Self>,
+        all: Vec<ListedSharePartition>,
         partitions: &PartitionRegistry,
-        is_wanted: impl Fn(&str, &str) -> bool,
+        is_wanted: impl Fn(&str, &Partition) -> bool,
     ) -> Vec<(ListedSharePartition, Arc<Partition>)> {
         let mut led = Vec::new();
-        for listed in self.coordinator.list_led().await {
+        for listed in all {
             let partition = partitions.get_by_id(listed.topic, listed.partition);
-            let partition =
-                partition.filter(|partition| partition.is_leader() && is_wanted(&listed.group, partition.topic()));
+            let partition = partition.filter(|partition| partition.is_leader() && is_wanted(&listed.group, partition));
             led.extend(partition.map(|partition| (listed, partition)));
         }
         futures_util::stream::iter(0..led.len())
@@ -106,8 +144,11 @@ impl Shares {
         led
     }
 
+    /// The queues of a standby do not run by themselves, because they follow its source.
     async fn load_if_queue(self: &Arc<Self>, (listed, partition): &(ListedSharePartition, Arc<Partition>)) {
-        if has_started(listed)
+        let is_registered = || GroupQueue::of(&self.images.borrow(), &listed.group).reads(partition.topic());
+        if (has_started(listed) || is_registered())
+            && !partition.is_mirrored()
             && self.has_queue_settings(&listed.group, partition)
             && let Err(error) =
                 self.get_or_load(key_of(listed), partition, &self.queue_rules(&listed.group, partition).share).await
@@ -132,8 +173,23 @@ impl Shares {
                 .as_ref()
                 .and_then(|topic| self.dead_letters.problem(group, partition, topic)),
             dead_letter_topic,
+            full: stats.is_full,
+            blocked: stats.is_blocked,
+            lost: stats.lost,
         }
     }
+}
+
+/// For each registered queue and topic: the topic's id, whether it is read-only, and its leaders.
+type Layout = Vec<(String, Option<(Uuid, bool, Vec<i32>)>)>;
+
+fn layout(image: &MetadataImage) -> Layout {
+    let describe = |name| {
+        let topic = image.topics.by_name(name)?;
+        let leaders = topic.partitions.iter().map(|partition| partition.leader).collect();
+        Some((topic.id, image.topics.mirrors().is_read_only(topic.id), leaders))
+    };
+    registry::all(image).map(|(group, topic)| (group.to_owned(), describe(topic))).collect()
 }
 
 /// Whether a user with Read on the topic has fetched from the partition or set its offset. A subscription needs only
@@ -155,6 +211,6 @@ async fn stored_stats(listed: &ListedSharePartition, partition: &Partition) -> Q
     QueueStats { depth, oldest_ms: oldest_ms.filter(|at_ms| *at_ms >= 0), ..QueueStats::default() }
 }
 
-fn key_of(listed: &ListedSharePartition) -> ShareKey {
+pub(super) fn key_of(listed: &ListedSharePartition) -> ShareKey {
     ShareKey { group: listed.group.clone(), topic: listed.topic, partition: listed.partition }
 }

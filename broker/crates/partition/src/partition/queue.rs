@@ -6,7 +6,9 @@
 //!
 //! The lock on the message ids is taken before the leader lock.
 
+mod limits;
 mod message_ids;
+mod reclaim;
 mod retention;
 
 use std::io;
@@ -27,8 +29,11 @@ use parking_lot::{Mutex, RwLock};
 use super::validate::queue::{check_headers, without};
 use super::validate::{Refusal, RefusalKind};
 use super::{AppendError, Appended, Partition, PartitionReadError};
+pub use limits::QueueFull;
 pub use message_ids::OpenTransaction;
 use message_ids::{MessageId, MessageIds};
+pub use reclaim::Backlogs;
+pub use retention::Needed;
 
 /// Bytes per read of the log.
 const READ_BYTES: usize = 1 << 20;
@@ -42,6 +47,9 @@ pub(super) struct QueueState {
     loading: tokio::sync::Mutex<()>,
     duplicates: Count,
     retention: Mutex<retention::Scan>,
+    needed: Mutex<Needed>,
+    reclaimed: Mutex<reclaim::Reclaimed>,
+    limits: Mutex<limits::Limits>,
 }
 
 #[derive(Default)]
@@ -68,6 +76,9 @@ impl Partition {
         if before != config {
             self.queue.deduplication.lock().loaded = None;
         }
+        if config.is_none() {
+            self.set_needed(Needed::default());
+        }
     }
 
     /// Returns how many duplicates this replica has dropped.
@@ -90,6 +101,7 @@ impl Partition {
         now_ms: i64,
         permit: impl FnOnce() -> Result<(), AppendError>,
     ) -> Result<Appended, AppendError> {
+        self.check_room()?;
         let mut ids = Vec::new();
         check_headers(&batch, &self.config(), config, |delta, id| ids.push((delta, MessageId::new(id))))?;
         if ids.is_empty() {

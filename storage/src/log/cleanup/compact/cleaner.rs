@@ -77,6 +77,15 @@ pub(crate) struct Cleaner<'a> {
     pub(crate) stats: CleanerStats,
 }
 
+/// Decides which records a rewrite retains.
+#[derive(Clone, Copy)]
+pub(crate) enum Selection<'a> {
+    /// The latest record of each key.
+    Latest(&'a OffsetMap),
+    /// The records for which the function holds, and all transaction markers.
+    Chosen(&'a dyn Fn(&RecordView) -> bool),
+}
+
 /// Returns whether a batch can be discarded: it holds aborted data, or it is a marker whose transaction has no data
 /// left.
 fn is_discardable(txns: &mut Transactions, batch: &Batch) -> bool {
@@ -170,7 +179,7 @@ impl Cleaner<'_> {
         &mut self,
         group: &[(Arc<Segment>, Vec<AbortedTxn>)],
         end: i64,
-        map: &OffsetMap,
+        selection: Selection<'_>,
         txns: &mut Transactions,
         mut out: SegmentWriter,
     ) -> Result<Arc<Segment>, CleanError> {
@@ -187,13 +196,14 @@ impl Cleaner<'_> {
                 last_batches: &self.last_batches,
                 epoch_starts: &self.epoch_starts,
                 end,
+                selection,
                 limits: self.limits,
                 memory_limit: self.memory_limit,
             };
             for_each_batch(segment, self.throttle, &mut |batch| {
-                let discard = is_discardable(txns, &batch);
+                let discard = matches!(selection, Selection::Latest(_)) && is_discardable(txns, &batch);
                 stats.records_before += u64::try_from(batch.header().record_count).unwrap_or(0);
-                if let Some(kept) = rules.filter(&batch, discard, map)? {
+                if let Some(kept) = rules.filter(&batch, discard)? {
                     stats.records_after += u64::try_from(kept.header().record_count).unwrap_or(0);
                     sink.write(&mut out, &kept).map_err(CleanError::Write)?;
                 }
@@ -206,7 +216,11 @@ impl Cleaner<'_> {
         out.seal().map_err(CleanError::Write)?;
         if group.iter().any(|(segment, _)| segment.has_txns()) {
             // Write the transaction index even if it is empty, because it must replace the old one.
-            out.segment.add_aborted(&txns.take_retained()).map_err(CleanError::Write)?;
+            let aborted = match selection {
+                Selection::Latest(_) => txns.take_retained(),
+                Selection::Chosen(_) => group.iter().flat_map(|(_, aborted)| aborted).copied().collect(),
+            };
+            out.segment.add_aborted(&aborted).map_err(CleanError::Write)?;
         }
         Ok(out.segment)
     }
@@ -242,6 +256,7 @@ struct RetainRules<'a> {
     last_batches: &'a LastBatches,
     epoch_starts: &'a [i64],
     end: i64,
+    selection: Selection<'a>,
     limits: Limits,
     memory_limit: usize,
 }
@@ -249,7 +264,7 @@ struct RetainRules<'a> {
 impl RetainRules<'_> {
     /// Returns the retained part of a batch, or `None` if it is dropped. `discard` means that no transaction needs the
     /// batch.
-    fn filter(&self, batch: &Batch, discard: bool, map: &OffsetMap) -> Result<Option<Batch>, CleanError> {
+    fn filter(&self, batch: &Batch, discard: bool) -> Result<Option<Batch>, CleanError> {
         let header = batch.header();
         let horizon_passed = self.has_expired(header);
         let discard_records = discard && (!header.is_control() || horizon_passed);
@@ -260,7 +275,7 @@ impl RetainRules<'_> {
             for record in batch.views(self.limits, self.memory_limit) {
                 // The keys of an unreadable batch are unknown, so retain it unchanged.
                 let Some(record) = readable(header, record)? else { return Ok(Some(batch.clone())) };
-                if self.should_retain(&record, header, map) {
+                if self.should_retain(&record, header) {
                     retained += 1;
                     tombstones |= !header.is_control() && record.value.is_none();
                 }
@@ -269,6 +284,7 @@ impl RetainRules<'_> {
         if retained == 0 {
             return Ok(must_retain.then(|| if header.record_count == 0 { batch.clone() } else { batch.emptied() }));
         }
+        tombstones &= matches!(self.selection, Selection::Latest(_));
         let set_horizon = header.delete_horizon_ms().is_none() && (tombstones || (discard && header.is_control()));
         let complete = header.record_count == retained;
         if complete && !set_horizon {
@@ -278,15 +294,15 @@ impl RetainRules<'_> {
         if set_horizon {
             options.delete_horizon_ms = Some(self.horizon_ms);
         }
-        self.rebuild(batch, options, map).map(Some)
+        self.rebuild(batch, options).map(Some)
     }
 
     /// Builds a batch from the retained records, preserving their offsets.
-    fn rebuild(&self, batch: &Batch, options: BatchOptions, map: &OffsetMap) -> Result<Batch, CleanError> {
+    fn rebuild(&self, batch: &Batch, options: BatchOptions) -> Result<Batch, CleanError> {
         let (header, mut builder) = (batch.header(), BatchBuilder::new(options));
         for record in batch.views(self.limits, self.memory_limit) {
             let Some(record) = readable(header, record)? else { return Ok(batch.clone()) };
-            if self.should_retain(&record, header, map) {
+            if self.should_retain(&record, header) {
                 builder.push_view(&record)?;
             }
             // A delete horizon lengthens the timestamp deltas, so a batch within the limit may grow past it.
@@ -311,7 +327,11 @@ impl RetainRules<'_> {
         })
     }
 
-    fn should_retain(&self, record: &RecordView, header: &BatchHeader, map: &OffsetMap) -> bool {
+    fn should_retain(&self, record: &RecordView, header: &BatchHeader) -> bool {
+        let map = match self.selection {
+            Selection::Latest(map) => map,
+            Selection::Chosen(keeps) => return header.is_control() || keeps(record),
+        };
         if header.is_control() || map.latest().is_none_or(|latest| record.offset > latest) {
             return true;
         }

@@ -269,6 +269,7 @@ impl<'a> Draft<'a> {
             catalog,
             shards,
             share_offsets: manifest.share_offsets.clone(),
+            queue_states: manifest.queue_states.clone(),
             partitions: manifest.copies().count() as u64,
             segments: manifest.copies().map(|(_, copy)| copy.segment_count()).sum(),
             bytes: manifest.bytes(),

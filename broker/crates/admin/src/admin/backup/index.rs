@@ -41,6 +41,9 @@ pub(super) struct Root {
     pub(super) catalog: Uuid,
     pub(super) shards: BTreeMap<u8, Uuid>,
     pub(super) share_offsets: GroupOffsets<i64>,
+    /// See [`super::queue_states`].
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) queue_states: GroupOffsets<String>,
     pub(super) partitions: u64,
     pub(super) segments: u64,
     pub(super) bytes: u64,

@@ -44,6 +44,9 @@ pub(crate) struct Manifest {
     pub(super) topics: Vec<TopicCopy>,
     pub(super) topic_defaults: BTreeMap<String, String>,
     pub(super) share_offsets: GroupOffsets<i64>,
+    /// Only the root stores them.
+    #[serde(skip)]
+    pub(super) queue_states: GroupOffsets<String>,
     pub(super) settings: Settings,
 }
 

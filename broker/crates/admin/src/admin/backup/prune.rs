@@ -168,7 +168,10 @@ impl Repository {
             if newer < options.keep.max(1) || is_recent {
                 match head? {
                     Manifest { root: Some(root), .. } => {
-                        division.kept_roots.push((id.clone(), Root { share_offsets: BTreeMap::new(), ..root }));
+                        division.kept_roots.push((
+                            id.clone(),
+                            Root { share_offsets: BTreeMap::new(), queue_states: BTreeMap::new(), ..root },
+                        ));
                     }
                     head => division.kept.add(0, head),
                 }

@@ -62,6 +62,7 @@ impl Repository {
         if let Some(root) = &mut head.root {
             (head.time_ms, head.full, head.cluster_id) = (root.time_ms, root.full, self.cluster_id.clone());
             head.share_offsets = std::mem::take(&mut root.share_offsets);
+            head.queue_states = std::mem::take(&mut root.queue_states);
         }
         Ok(head)
     }

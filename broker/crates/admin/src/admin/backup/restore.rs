@@ -198,9 +198,9 @@ impl Restorer<'_> {
                 &plan.manifest.share_offsets,
                 GroupType::Share,
                 ends,
-                |group, topic, index, offset| {
+                |group, topic, index, _| {
                     let start = topic.partitions.get(index as usize)?.start_offset;
-                    Some((plan.share_offset(group, &topic.description, index, *offset).max(start), None))
+                    Some((plan.share_offset(group, &topic.description, index).max(start), None))
                 },
             ));
         }
@@ -212,6 +212,7 @@ impl Restorer<'_> {
                     .warnings
                     .push(format!("queue {group} still has its topic, so it gets no offsets in the new one"));
             } else if self.admin.restore_group(&group, group_type, &changes).await? {
+                restored.warnings.extend(self.restore_queue(&group).await?);
                 restored.groups.push(group);
             } else if plan.options.rename_to.is_some() {
                 restored.warnings.push(format!("group {group} has members, so it gets no offsets in the new topic"));
@@ -221,6 +222,24 @@ impl Restorer<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Restores what a queue had finished after its start offsets. Returns a warning if the cluster cannot store that.
+    async fn restore_queue(&self, group: &str) -> Result<Option<String>> {
+        for topic in self.topics.values() {
+            let Some(states) = self.plan.queue_states(group, &topic.copy.description) else { continue };
+            if !self.admin.keeps_jobs().await? {
+                return Ok(Some(format!(
+                    "queue {group} runs finished jobs again, because the format level is below 3"
+                )));
+            }
+            for (partition, state) in
+                states.iter().filter(|(index, _)| (**index as usize) < topic.copy.partitions.len())
+            {
+                self.admin.restore_queue(&self.leaders, (group, &topic.name, *partition), state).await?;
+            }
+        }
+        Ok(None)
     }
 
     /// Returns each group's offsets in the restored partitions. `convert` gives the offset and its metadata.

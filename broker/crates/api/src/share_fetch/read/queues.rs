@@ -1,11 +1,13 @@
 //! Acquires records from queues. A queue chooses the records first and reads them afterwards. It treats `max_records`
 //! as a strict limit and does not wait for `min_bytes`.
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use goatq_node::share::Loaded;
-use goatq_node::share::scheduler::{Allowance, Grant};
+use goatq_node::share::queue::Idle;
+use goatq_node::share::scheduler::{Allowance, Grant, Holder};
 use goatq_partition::PartitionReadError;
 use goatq_protocol::message::share_fetch::AcquiredRecords;
 use goatq_runtime::budget::Charge;
@@ -19,6 +21,20 @@ const MAX_BYTES: usize = 4 << 20;
 pub(super) const LOOKAHEAD_WAIT: Duration = Duration::from_millis(250);
 
 impl Reader<'_> {
+    /// Counts the fetch as an idle worker of its queues. Returns `None` if the worker has left, and must take no record.
+    pub(super) fn wait_in_queues(&self, opened: &Opened, opens_session: bool) -> Option<Vec<Idle>> {
+        let (cx, params, mut idle) = (self.cx, &self.params, Vec::new());
+        for (_, opened) in opened {
+            let Ok((_, Loaded::Queue(queue))) = opened else { continue };
+            if opens_session {
+                queue.return_held(Holder::of(params.member));
+            }
+            idle.push(queue.wait());
+        }
+        let is_waiting = || cx.node.shares.is_waiting(params.group, params.member, cx.connection.id);
+        (idle.is_empty() || (!cx.connection.departure.has_happened() && is_waiting())).then_some(idle)
+    }
+
     /// Returns the end offset of each queue that the group may see now.
     pub(super) fn queue_ends(&self, opened: &Opened) -> Vec<i64> {
         let ends = opened.iter().map(|(_, opened)| match opened {
@@ -39,14 +55,16 @@ impl Reader<'_> {
         let max_bytes = usize::try_from(self.params.max_bytes).unwrap_or(0).min(self.cx.node.fetch.max_bytes);
         let mut allowance =
             Allowance { records: self.params.max_records, max_bytes: max_bytes.min(MAX_BYTES), used_bytes: 0 };
+        let queues = opened.iter().enumerate().filter_map(|(index, (_, opened))| {
+            let Ok((partition, Loaded::Queue(queue))) = opened else { return None };
+            (!ends.get(index).is_some_and(|end| queue.is_looking_ahead(*end))).then_some((partition, queue))
+        });
+        let (mut queues, holder) = (Vec::from_iter(queues), Holder::of(self.params.member));
+        // Among partitions of equal priority, the session's rotation gives each its turn.
+        queues.sort_by_cached_key(|(_, queue)| Reverse(queue.next_priority()));
         let mut acquisitions = Vec::new();
-        for (index, (_, opened)) in opened.iter().enumerate() {
-            if let Ok((partition, Loaded::Queue(queue))) = opened
-                && !ends.get(index).is_some_and(|end| queue.is_looking_ahead(*end))
-                && let Some(acquisition) = queue.acquire(self.params.member, &mut allowance)
-            {
-                acquisitions.push((partition, acquisition));
-            }
+        for (partition, queue) in queues {
+            acquisitions.extend(queue.acquire(holder, &mut allowance).map(|acquisition| (partition, acquisition)));
         }
         if acquisitions.is_empty() {
             return None;

@@ -21,7 +21,8 @@ impl Tiering {
         let (ms, bytes) = if config.delete { (config.log.retention_ms, config.log.retention_bytes) } else { (-1, -1) };
         let is_spared = is_in_grace(&self.controller.image(), partition.topic_id(), self.clock.wall_ms());
         let Some(ms) = self.applicable_ms(task, if is_spared { -1 } else { ms }) else { return Ok(()) };
-        let (mut expired, oldest) = self.expired_end(task, &remote, ms, bytes).await?;
+        let (expired, oldest) = self.expired_end(task, &remote, ms, bytes).await?;
+        let mut expired = partition.without_jobs(expired);
         if partition.queue_config().is_some() && expired > partition.local_start_offset() {
             let (by_size, _) = self.expired_end(task, &remote, -1, bytes).await?;
             expired = self.without_held(task, expired, by_size).await?;

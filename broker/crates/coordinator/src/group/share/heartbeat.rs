@@ -145,8 +145,8 @@ impl ShareGroup {
         }
         let others = self.members.iter().filter(|(other, _)| **other != id);
         let members: BTreeMap<&ByteString, &Arc<ShareMember>> = others.chain([(&id, &updated)]).collect();
-        let SubscribedPartitions { ready, missing, hash } =
-            self.subscribed_partitions(members.values().copied(), image);
+        let SubscribedPartitions { ready, missing, open, hash } =
+            self.subscribed_partitions(&request.group, members.values().copied(), image);
         // An epoch that no member has reached, as after a member left, also covers a change of partitions.
         let partitions_changed = hash != self.partitions_hash;
         bumped |= partitions_changed && self.assignments.values().any(|assignment| assignment.epoch == self.epoch);
@@ -157,7 +157,7 @@ impl ShareGroup {
         let assignment = if epoch == previous.epoch {
             previous.clone()
         } else {
-            let partitions = assigned_to(&id, &members, &ready, image);
+            let partitions = assigned_to(&id, &members, (&ready, &open), image);
             ShareAssignment { epoch, previous_epoch: previous.epoch, partitions }
         };
         let send_assignment = send_assignment || assignment.partitions != previous.partitions;
@@ -196,14 +196,17 @@ impl ShareGroup {
 fn assigned_to(
     id: &ByteString,
     members: &BTreeMap<&ByteString, &Arc<ShareMember>>,
-    ready: &Partitions,
+    (ready, open): (&Partitions, &BTreeSet<Uuid>),
     image: &MetadataImage,
 ) -> Partitions {
     let topics = |member: &ShareMember| -> BTreeSet<Uuid> {
         member.topics.iter().filter_map(|name| image.topics.id_of(name)).collect()
     };
+    let own = members.get(id).map(|member| topics(member)).unwrap_or_default();
     let members = members.iter().map(|(id, member)| (*id, topics(member))).collect();
-    assign(&members, ready).remove(id).unwrap_or_default()
+    let mut assigned = assign(&members, ready).remove(id).unwrap_or_default();
+    assigned.extend(own.intersection(open).filter_map(|topic| Some((*topic, ready.get(topic)?.clone()))));
+    assigned
 }
 
 impl ShareHeartbeat {

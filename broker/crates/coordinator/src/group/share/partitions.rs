@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytestring::ByteString;
+use goatq_config::queue::{GroupQueue, TopicQueue};
 use goatq_controller::image::MetadataImage;
 use goatq_protocol::Uuid;
 
@@ -22,7 +23,9 @@ pub(super) struct SubscribedPartitions {
     pub(super) ready: Partitions,
     /// Partitions the share coordinator has not initialized yet.
     pub(super) missing: Partitions,
-    /// Hash of `ready`.
+    /// The topics of which every subscriber gets all partitions.
+    pub(super) open: BTreeSet<Uuid>,
+    /// Hash of `ready` and `open`.
     pub(super) hash: i64,
 }
 
@@ -108,12 +111,18 @@ impl ShareGroup {
 
     pub(super) fn subscribed_partitions<'a>(
         &self,
+        group: &str,
         members: impl Iterator<Item = &'a Arc<ShareMember>>,
         image: &MetadataImage,
     ) -> SubscribedPartitions {
         let names: BTreeSet<&ByteString> = members.flat_map(|member| &member.topics).collect();
         let (mut ready, mut missing) = (Partitions::new(), Partitions::new());
+        let (queue, mut open) = (GroupQueue::of(image, group), BTreeSet::new());
         for topic in names.into_iter().filter_map(|name| image.topics.by_name(name)) {
+            // The first single active consumer would otherwise take all partitions.
+            if !queue.single_active_consumer && (!queue.is_plain() || TopicQueue::of(image, &topic.name).is_some()) {
+                open.insert(topic.id);
+            }
             let initialized = self.states.initialized.get(&topic.id).map(|(_, initialized)| initialized);
             for partition in 0..topic.partition_count() {
                 let is_ready = initialized.is_some_and(|initialized| initialized.contains(&partition));
@@ -121,8 +130,9 @@ impl ShareGroup {
                 to.entry(topic.id).or_default().insert(partition);
             }
         }
-        let hash = hash(ready.iter().flat_map(|(topic, all)| all.iter().map(move |partition| (topic, *partition))));
-        SubscribedPartitions { ready, missing, hash }
+        let partitions = ready.iter().flat_map(|(topic, all)| all.iter().map(move |partition| (topic, *partition)));
+        let hash = hash(partitions.chain(open.iter().map(|topic| (topic, -1))));
+        SubscribedPartitions { ready, missing, open, hash }
     }
 
     pub(super) fn missing(&self, epoch: i32, partitions: Partitions) -> UninitializedPartitions {

@@ -1,13 +1,16 @@
-//! Finds the share partitions that a broker leads. Only the share coordinators know those without consumers.
+//! Finds the share partitions of a broker's replicas. Only the share coordinators know those without consumers.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use goatq_config::queue::{KEEPING_LEVEL, TopicQueue};
 use goatq_controller::format::BASE_FORMAT_LEVEL;
 use goatq_coordinator::share::state::ShareKey;
-use goatq_rpc::list_share_partitions::{ListSharePartitionsRequest, ListedSharePartition, VERSION};
+use goatq_rpc::list_share_partitions::{
+    ListSharePartitionsRequest, ListSharePartitionsResponse, ListedSharePartition, VERSION,
+};
 use tokio::time::timeout;
 
 use super::ShareCoordinator;
@@ -17,36 +20,42 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_BYTES: usize = 8 << 20;
 
 impl ShareCoordinator {
-    /// Returns the share partitions that this node leads, from the coordinators that respond.
-    pub(crate) async fn list_led(&self) -> Vec<ListedSharePartition> {
+    /// Returns the share partitions that this node leads and, from format level 3, those of the queue topics that it
+    /// follows. Also returns whether every coordinator has listed all of its own, as far as the level can tell.
+    pub(crate) async fn list_hosted(&self) -> (Vec<ListedSharePartition>, bool) {
         let image = self.placement.images.borrow().clone();
-        let request = ListSharePartitionsRequest { leader: self.placement.node_id };
+        let follows = image.features.format_level() >= KEEPING_LEVEL;
+        let request = ListSharePartitionsRequest { leader: self.placement.node_id, follows };
         let topic = image
             .topics
             .by_name(self.placement.topic.name())
             .filter(|_| image.features.format_level() > BASE_FORMAT_LEVEL);
-        let Some(topic) = topic else { return Vec::new() };
+        let Some(topic) = topic else { return (Vec::new(), true) };
         let others: BTreeSet<i32> =
             topic.partitions.iter().map(|shard| shard.leader).filter(|id| *id >= 0 && *id != request.leader).collect();
         let responses =
             join_all(others.into_iter().map(|id| timeout(TIMEOUT, self.inter_broker.send(id, &request, VERSION))))
                 .await;
-        responses
-            .into_iter()
-            .flatten()
-            .flatten()
-            .flat_map(|response| response.partitions)
-            .chain(self.list_local(request.leader))
-            .collect()
+        let responses: Vec<_> = responses.into_iter().flatten().flatten().chain([self.list_local(&request)]).collect();
+        let shards: BTreeSet<_> = responses.iter().flat_map(|response| &response.shards).collect();
+        let is_complete = !follows || shards.len() == topic.partitions.len();
+        (responses.into_iter().flat_map(|response| response.partitions).collect(), is_complete)
     }
 
-    /// Returns the share partitions with this leader in the loaded shards of this node.
-    pub fn list_local(&self, leader: i32) -> Vec<ListedSharePartition> {
+    /// Lists the share partitions of a broker in the loaded shards of this node.
+    pub fn list_local(&self, request: &ListSharePartitionsRequest) -> ListSharePartitionsResponse {
         let image = self.placement.images.borrow().clone();
-        let leader_of = |key: &ShareKey| Some(image.topics.by_id(&key.topic)?.partition(key.partition)?.leader);
+        let is_hosted = |key: &ShareKey| {
+            let topic = image.topics.by_id(&key.topic)?;
+            let partition = topic.partition(key.partition)?;
+            let follows = request.follows && partition.replicas.contains(&request.leader);
+            Some(partition.leader == request.leader || (follows && TopicQueue::of(&image, &topic.name).is_some()))
+        };
+        let loaded = || self.runtime.partitions().into_iter().filter(|(shard, _)| self.runtime.is_loaded(*shard));
+        let before: BTreeSet<_> = loaded().collect();
         let (mut listed, mut bytes) = (Vec::new(), 0);
         self.runtime.inspect(|shard| {
-            for (key, state) in shard.durable().0.iter().filter(|(key, _)| leader_of(key) == Some(leader)) {
+            for (key, state) in shard.durable().0.iter().filter(|(key, _)| is_hosted(key) == Some(true)) {
                 bytes += size_of::<ListedSharePartition>() + key.group.len();
                 if bytes > MAX_BYTES {
                     return ControlFlow::Break(());
@@ -61,6 +70,11 @@ impl ShareCoordinator {
             }
             ControlFlow::Continue(())
         });
-        listed
+        let whole = loaded().filter(|shard| request.follows && bytes <= MAX_BYTES && before.contains(shard));
+        ListSharePartitionsResponse {
+            error_code: 0,
+            partitions: listed,
+            shards: whole.map(|(shard, _)| shard).collect(),
+        }
     }
 }

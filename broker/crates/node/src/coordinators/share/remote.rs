@@ -61,7 +61,7 @@ pub(super) fn forward(
     broker: i32,
     request: ShareRequest,
 ) -> BoxFuture<'_, ShareStateResult> {
-    // Without the box, every caller compiles its own copy of all seven requests.
+    // Without the box, every caller compiles its own copy of all these requests.
     Box::pin(exchange(client, broker, request))
 }
 
@@ -92,6 +92,10 @@ async fn exchange(client: &InterBrokerClient, broker: i32, request: ShareRequest
         }
         ShareRequest::LoadQueue { key, leader_epoch, create } => {
             decode_queue(send(client, broker, queue_request(key, leader_epoch, create, None)).await?, leader_epoch)
+        }
+        ShareRequest::PeekQueue(key) => {
+            let request = QueueStateRequest { peek: true, ..queue_request(key, -1, false, None) };
+            decode_queue(send(client, broker, request).await?, -1)
         }
         ShareRequest::WriteQueue { key, leader_epoch, change } => {
             let response = send(client, broker, queue_request(key, leader_epoch, false, Some(change))).await?;
@@ -161,6 +165,7 @@ fn queue_request(key: ShareKey, leader_epoch: i32, create: bool, change: Option<
         leader_epoch,
         create,
         change,
+        peek: false,
     }
 }
 

@@ -106,6 +106,7 @@ impl LetterBatch {
             Cause::Rejected => "Offset rejected by client.",
             Cause::DeliveryLimit => "Offset delivery count exceeded the threshold.",
             Cause::Expired => "Record expired.",
+            Cause::Overflow => "The queue was full.",
         };
         [
             (DLQ_TOPIC, self.source.topic().to_owned()),

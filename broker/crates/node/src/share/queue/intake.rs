@@ -3,6 +3,7 @@
 use std::fmt::Display;
 use std::time::Duration;
 
+use goatq_config::queue::filter::Filter;
 use goatq_partition::PartitionReadError;
 use goatq_runtime::purgatory::{Purgatory, Signal};
 use goatq_runtime::telemetry::log_limiter::log_limited;
@@ -36,6 +37,11 @@ impl Queue {
             }
             let log_start = self.partition.log_start_offset();
             let (rules, is_drained) = self.update(|scheduler, now| {
+                if scheduler.rules().wants_skipped()
+                    && let Some(offsets) = scheduler.take_in_skipped(log_start)
+                {
+                    tracing::info!(group = ?self.key.group, partition = ?self.partition, ?offsets, "a new queue takes in the records from before its first consumer");
+                }
                 scheduler.on_log_start(log_start, now);
                 scheduler.tick(now);
                 (scheduler.rules().clone(), scheduler.is_drained())
@@ -54,9 +60,14 @@ impl Queue {
                 false => gate.wait_for(reached + 1, &signal, &purgatory),
             };
             if watcher.is_none() {
+                // A scan that never catches up must not suspend the limit.
+                if rules.group.filter == Filter::default() {
+                    self.limit_depth(&rules);
+                }
                 tokio::task::yield_now().await;
                 continue;
             }
+            self.limit_depth(&rules);
             let sleep = self.update(|scheduler, now| scheduler.next_tick(now)).unwrap_or(MAX_SLEEP).min(MAX_SLEEP);
             tokio::select! {
                 biased;

@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use goatq_config::queue::registry;
 use goatq_partition::PartitionReadError;
 use goatq_partition::fetch::batches::{Span, slice, spans};
 use goatq_partition::fetch::planner::Isolation;
@@ -35,8 +36,11 @@ impl Queue {
         let deliverable = spans.iter().zip(found).filter(|(_, batch)| batch.is_readable);
         let batches = deliverable.map(|(span, _)| parse(&chunks, span)).collect::<Result<Vec<_>>>()?;
         let (group, is_cheap) = (self.key.group.clone(), batches.iter().all(is_cheap_to_decode));
-        let partition = self.partition.clone();
+        let (partition, image) = (self.partition.clone(), self.shares.images.borrow().clone());
         let decode = move || {
+            // A worker may have forwarded the header from another queue.
+            let is_forwarded = |only: &str| registry::is_elsewhere(&image, only, partition.topic());
+            let skips = |only: &[u8]| only != group.as_bytes() && !str::from_utf8(only).is_ok_and(is_forwarded);
             let mut entries = Vec::new();
             for record in batches.iter().flat_map(|batch| partition.decode(batch)) {
                 let record = record.map_err(undecodable)?;
@@ -44,7 +48,7 @@ impl Queue {
                     return Ok((record.offset, entries));
                 }
                 if record.offset >= from {
-                    entries.push(Entry::of(&record, &group, &rules));
+                    entries.push(Entry::of(&record, skips, &rules));
                 }
             }
             Ok((end, entries))

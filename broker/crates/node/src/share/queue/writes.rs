@@ -41,7 +41,7 @@ impl Queue {
                 let _ = timeout(WRITE_INTERVAL, self.wake_ledger.notified()).await;
             }
             let waiters = std::mem::take(&mut *self.flushing.lock());
-            let change = self.scheduler.lock().ledger.next_write();
+            let change = self.update(|scheduler, _| scheduler.next_write());
             let result = self.shares.coordinator.write_queue(self.key.clone(), self.leader_epoch, change.clone()).await;
             if let Err(error) = result {
                 tracing::debug!(partition = %self.key.text(), %error, "failed to persist queue state");

@@ -29,8 +29,6 @@ pub(crate) struct Entry {
     /// The most bytes that the record adds to a response.
     pub(super) size: u32,
     pub(super) priority: u8,
-    /// Whether the last delivery ended without an acknowledgement, so that the record may have crashed its consumer.
-    pub(super) is_suspect: bool,
     /// Whether the group's filter rejects the record.
     pub(super) is_filtered: bool,
 }
@@ -42,11 +40,12 @@ fn hash(bytes: &[u8]) -> u64 {
 }
 
 impl Entry {
-    pub(super) const ENCODED_LEN: usize = 54;
+    pub(super) const ENCODED_LEN: usize = 53;
 
-    pub(crate) fn of(record: &RecordView, group: &str, rules: &QueueRules) -> Self {
+    /// `skips` decides about a record that names its only group.
+    pub(crate) fn of(record: &RecordView, skips: impl Fn(&[u8]) -> bool, rules: &QueueRules) -> Self {
         let headers = record.headers();
-        let found = attributes(headers.clone(), record.timestamp, rules.topic.as_ref(), group, &rules.group);
+        let found = attributes(headers.clone(), record.timestamp, rules.topic.as_ref(), skips, &rules.group);
         let len = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
         let headers_len: usize = headers.map(|(name, value)| HEADER_OVERHEAD + name.len() + len(value)).sum();
         let key = record.key.as_deref();
@@ -60,9 +59,13 @@ impl Entry {
             tenant: found.tenant.map_or(0, hash),
             size: u32::try_from(size).unwrap_or(u32::MAX),
             priority: found.priority,
-            is_suspect: false,
             is_filtered: found.filtered,
         }
+    }
+
+    /// Returns whether the queue would filter the record, or expire it at once.
+    pub(crate) fn is_unwanted(&self, now_ms: i64) -> bool {
+        self.is_filtered || self.expires_ms <= now_ms
     }
 
     /// Returns when a waiting record next needs attention.
@@ -76,7 +79,6 @@ impl Entry {
         out.put_u64(self.tenant);
         out.put_u32(self.size);
         out.put_u8(self.priority);
-        out.put_u8(self.is_suspect.into());
     }
 
     pub(super) fn decode(mut data: &[u8]) -> Result<Self, TryGetError> {
@@ -89,7 +91,6 @@ impl Entry {
             tenant: data.try_get_u64()?,
             size: data.try_get_u32()?,
             priority: data.try_get_u8()?,
-            is_suspect: data.try_get_u8()? != 0,
             is_filtered: false,
         })
     }

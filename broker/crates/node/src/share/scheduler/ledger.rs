@@ -3,41 +3,25 @@
 //! An offset below `end` is finished unless its page marks it, and a page without marks does not exist. The state
 //! therefore grows with the unfinished records, not with the distance between them.
 //!
-//! An encoded page is a bitmap of 16 words, followed by 13 bytes for each [`Attempt`]: the position in the page (u16),
-//! the deliveries (i16), the phase (u8) and the retry time (i64). All are big-endian.
+//! An encoded page is a bitmap of 16 big-endian words, followed by its [attempts](super::attempt).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use bytes::{Buf, BufMut, Bytes};
 use goatq_coordinator::share::queue::{MAX_PAGES, QueueState};
 use goatq_coordinator::share::state::{DeliveryState, ShareProgress};
+use goatq_rpc::queue_backlog::QueueSnapshot;
 use goatq_rpc::queue_state::{QueueChange, QueueHead, QueuePage};
 
-use crate::share::dead_letters::Cause;
+use super::attempt::{Attempt, Phase};
 
 /// Offsets per page.
 const PAGE: i64 = 1024;
 
 type Bitmap = [u64; PAGE as usize / 64];
 
-/// What the log cannot tell about an unfinished record.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Attempt {
-    pub(super) deliveries: i16,
-    pub(super) phase: Phase,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Phase {
-    /// The record may be delivered again from this wall time.
-    Retry(i64),
-    /// A member holds a durable lock.
-    Locked,
-    /// The record is finished once its dead letter is durable.
-    Archiving(Cause),
-}
-
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Ledger {
     state_epoch: i32,
     head: QueueHead,
@@ -55,20 +39,19 @@ fn position(offset: i64) -> (usize, u64) {
     (offset.rem_euclid(PAGE) as usize / 64, 1 << offset.rem_euclid(64))
 }
 
+/// Returns the bits of the word at `base` that stand for offsets in a range.
+fn mask(base: i64, offsets: &Range<i64>) -> u64 {
+    let below = |offset: i64| u64::MAX.checked_shr((64 - (offset - base).clamp(0, 64)) as u32).unwrap_or(0);
+    below(offsets.end) & !below(offsets.start)
+}
+
 impl Ledger {
     /// Restores the stored state, including what the group did as a plain share group. A new group starts at
     /// `initial_offset`. Returns `None` if the state is malformed.
     pub(crate) fn restore(progress: &ShareProgress, stored: &QueueState, initial_offset: i64) -> Option<Self> {
         let head = stored.head?;
-        let mut ledger = Self {
-            state_epoch: progress.state_epoch,
-            head,
-            pages: BTreeMap::new(),
-            attempts: BTreeMap::new(),
-            unfinished: 0,
-            dirty: BTreeSet::new(),
-            written_end: head.end_offset,
-        };
+        let mut ledger =
+            Self { state_epoch: progress.state_epoch, head, written_end: head.end_offset, ..Self::default() };
         for (number, data) in &stored.pages {
             ledger.decode(*number, data)?;
         }
@@ -84,12 +67,48 @@ impl Ledger {
                 }
                 ledger.append(offset);
                 if offset >= run.first {
-                    ledger.set(offset, Attempt { deliveries: run.value.count, phase: Phase::Retry(i64::MIN) });
+                    ledger.set(offset, Attempt::new(run.value.count, Phase::Retry(i64::MIN)));
                 }
             }
             ledger.skip_to(run.last + 1);
         }
         Some(ledger)
+    }
+
+    /// Takes over the state of another cluster. Returns `None` if it is malformed.
+    pub(crate) fn from_snapshot(QueueSnapshot { end_offset, dead_lettered, pages }: QueueSnapshot) -> Option<Self> {
+        let mut ledger =
+            Self { head: QueueHead { end_offset, dead_lettered, ..QueueHead::default() }, ..Self::default() };
+        pages.iter().try_for_each(|page| ledger.decode(page.number, &page.data))?;
+        ledger.truncate(end_offset);
+        (end_offset >= 0).then_some(ledger)
+    }
+
+    /// Returns the state for another cluster, in which the locked records are available.
+    pub(crate) fn into_snapshot(mut self) -> QueueSnapshot {
+        let locked = self.attempts.values_mut().filter(|attempt| matches!(attempt.phase, Phase::Locked(_)));
+        locked.for_each(|attempt| {
+            *attempt = Attempt { deliveries: attempt.deliveries - 1, phase: Phase::Retry(i64::MIN), ..*attempt }
+        });
+        let pages = self.pages.keys().map(|&number| QueuePage { number, data: self.encode(number, true) }).collect();
+        QueueSnapshot { end_offset: self.end(), dead_lettered: self.head.dead_lettered, pages }
+    }
+
+    pub(crate) fn equals(&self, stored: &QueueState) -> bool {
+        stored.head.is_some_and(|head| (head.end_offset, head.dead_lettered) == (self.end(), self.head.dead_lettered))
+            && self.changed_pages(stored).next().is_none()
+    }
+
+    /// Returns the write that replaces a state which was just loaded with this one.
+    pub(crate) fn replacing(mut self, progress: &ShareProgress, stored: &QueueState) -> Option<QueueChange> {
+        (self.state_epoch, self.head.generation) = (progress.state_epoch, stored.head?.generation);
+        self.dirty = self.changed_pages(stored).collect();
+        Some(self.next_write(true))
+    }
+
+    fn changed_pages<'a>(&'a self, stored: &'a QueueState) -> impl Iterator<Item = i64> {
+        let changed = self.pages.keys().filter(|number| stored.pages.get(number) != Some(&self.encode(**number, true)));
+        changed.chain(stored.pages.keys().filter(|number| !self.pages.contains_key(number))).copied()
     }
 
     /// Returns the first offset that the queue has not taken in.
@@ -121,6 +140,22 @@ impl Ledger {
         })
     }
 
+    /// Returns whether an offset is unfinished, or has not been taken in.
+    pub(crate) fn is_needed(&self, offset: i64) -> bool {
+        offset >= self.end() || self.is_unfinished(offset)
+    }
+
+    pub(crate) fn next_needed(&self, from: i64) -> i64 {
+        self.next_unfinished(from).unwrap_or(self.end().max(from))
+    }
+
+    pub(crate) fn count_needed(&self, offsets: &Range<i64>) -> i64 {
+        let pages = self.pages.range(offsets.start / PAGE..).take_while(|(number, _)| *number * PAGE < offsets.end);
+        let words = pages.flat_map(|(number, page)| (number * PAGE..).step_by(64).zip(page));
+        let unfinished: i64 = words.map(|(base, word)| i64::from((word & mask(base, offsets)).count_ones())).sum();
+        unfinished + (offsets.end - self.end().max(offsets.start)).max(0)
+    }
+
     pub(super) fn attempts(&self) -> &BTreeMap<i64, Attempt> {
         &self.attempts
     }
@@ -136,6 +171,38 @@ impl Ledger {
         self.dirty.insert(offset / PAGE);
         self.unfinished += 1;
         self.head.end_offset = offset + 1;
+    }
+
+    /// Makes offsets below the end unfinished again. Returns how many there was no room for.
+    pub(super) fn reopen(&mut self, offsets: Range<i64>) -> u64 {
+        let offsets = offsets.start..offsets.end.min(self.end());
+        for number in (offsets.start / PAGE..).take_while(|number| (number * PAGE).max(offsets.start) < offsets.end) {
+            if self.is_full() {
+                return offsets.end.abs_diff(offsets.start.max(number * PAGE));
+            }
+            for (base, word) in (number * PAGE..).step_by(64).zip(self.pages.entry(number).or_default()) {
+                self.unfinished += i64::from((mask(base, &offsets) & !*word).count_ones());
+                *word |= mask(base, &offsets);
+            }
+            self.dirty.insert(number);
+        }
+        0
+    }
+
+    /// Returns the offset at which the group began, once.
+    pub(super) fn take_skipped_end(&mut self) -> i64 {
+        std::mem::take(&mut self.head.skipped_end)
+    }
+
+    /// Finishes all offsets below the end, except these unfinished ones.
+    pub(super) fn finish_all_but(&mut self, kept: impl Iterator<Item = i64>) {
+        self.dirty.extend(std::mem::take(&mut self.pages).into_keys());
+        let attempts = std::mem::take(&mut self.attempts);
+        (self.unfinished, self.head.skipped_end) = (0, 0);
+        for offset in kept {
+            self.reopen(offset..offset + 1);
+            self.attempts.extend(attempts.get(&offset).map(|attempt| (offset, *attempt)));
+        }
     }
 
     /// Finishes the offsets from the end up to `end`.
@@ -181,8 +248,8 @@ impl Ledger {
         !self.dirty.is_empty() || self.written_end != self.end()
     }
 
-    /// Returns the next write. The caller has one in flight at a time.
-    pub(crate) fn next_write(&mut self) -> QueueChange {
+    /// Returns the next write, in the format of level 3 with `has_runs`. The caller has one in flight at a time.
+    pub(crate) fn next_write(&mut self, has_runs: bool) -> QueueChange {
         self.head.sequence += 1;
         self.written_end = self.end();
         let start_offset = self.next_unfinished(0).unwrap_or(self.end());
@@ -192,7 +259,7 @@ impl Ledger {
             head: self.head,
             start_offset,
             delivery_complete_count: i32::try_from(self.end() - start_offset - self.unfinished).unwrap_or(i32::MAX),
-            pages: dirty.map(|number| QueuePage { number, data: self.encode(number) }).collect(),
+            pages: dirty.map(|number| QueuePage { number, data: self.encode(number, has_runs) }).collect(),
         }
     }
 
@@ -201,21 +268,18 @@ impl Ledger {
         self.dirty.extend(change.pages.iter().map(|page| page.number));
     }
 
-    fn encode(&self, number: i64) -> Bytes {
+    fn encode(&self, number: i64, has_runs: bool) -> Bytes {
         let mut data = Vec::new();
         self.pages.get(&number).into_iter().flatten().for_each(|word| data.put_u64(*word));
-        for (offset, attempt) in self.attempts.range(number * PAGE..(number + 1) * PAGE) {
-            let (phase, retry_ms) = match attempt.phase {
-                Phase::Retry(retry_ms) => (0, retry_ms),
-                Phase::Locked => (1, 0),
-                Phase::Archiving(Cause::Rejected) => (2, 0),
-                Phase::Archiving(Cause::DeliveryLimit) => (3, 0),
-                Phase::Archiving(Cause::Expired) => (4, 0),
-            };
-            data.put_u16((offset % PAGE) as u16);
-            data.put_i16(attempt.deliveries);
-            data.put_u8(phase);
-            data.put_i64(retry_ms);
+        let mut attempts = self.attempts.range(number * PAGE..(number + 1) * PAGE).peekable();
+        while let Some((offset, attempt)) = attempts.next() {
+            let mut run = 1;
+            while has_runs
+                && attempts.next_if(|(at, next)| **at == offset + i64::from(run) && *next == attempt).is_some()
+            {
+                run += 1;
+            }
+            attempt.encode((offset % PAGE) as u16, has_runs.then_some(run), &mut data);
         }
         data.into()
     }
@@ -227,20 +291,13 @@ impl Ledger {
             *word = data.try_get_u64().ok()?;
             self.unfinished += i64::from(word.count_ones());
         }
-        self.pages.insert(number, page);
+        self.pages.insert(number, page).is_none().then_some(())?;
         while !data.is_empty() {
-            let offset = base + i64::from(data.try_get_u16().ok()?) % PAGE;
-            let deliveries = data.try_get_i16().ok()?;
-            let phase = match (data.try_get_u8().ok()?, data.try_get_i64().ok()?) {
-                _ if !self.is_unfinished(offset) => return None,
-                (0, retry_ms) => Phase::Retry(retry_ms),
-                (1, _) => Phase::Locked,
-                (2, _) => Phase::Archiving(Cause::Rejected),
-                (3, _) => Phase::Archiving(Cause::DeliveryLimit),
-                (4, _) => Phase::Archiving(Cause::Expired),
-                _ => return None,
-            };
-            self.attempts.insert(offset, Attempt { deliveries, phase });
+            let (position, run, attempt) = Attempt::decode(&mut data)?;
+            for offset in (base + i64::from(position)..).take(run.into()) {
+                (offset < base + PAGE && self.is_unfinished(offset)).then_some(())?;
+                self.attempts.insert(offset, attempt);
+            }
         }
         Some(())
     }

@@ -1,4 +1,6 @@
+mod backlog;
 mod fixture;
+mod locks;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +14,7 @@ use goatq_coordinator::share::state::{Delivery, StateChange};
 use goatq_rpc::queue_state::QueueChange;
 use proptest::prelude::*;
 
-use super::{Allowance, Ledger};
+use super::{Allowance, Holder, Ledger};
 use crate::share::dead_letters::Cause;
 use crate::share::partition::{AcknowledgeType, InvalidAcknowledgement};
 use fixture::{Fixture, LOCK_MS, key, rules};
@@ -125,7 +127,7 @@ fn a_key_stays_locked_across_a_lost_connection_and_a_fail_over() {
     queue.produce(&["key=x", "key=x goatq-priority=9", "key=y", "key=y", "", ""]);
     assert_eq!(queue.fetch("b", 9), [0, 2, 4, 5]);
     queue.ack("b", &[2, 4, 5], ACCEPT).unwrap();
-    queue.scheduler.release(&"b".into(), false, queue.now);
+    queue.scheduler.on_disconnect(Holder::of("b"), queue.now);
     queue.fail_over();
     queue.advance(LOCK_MS - 1);
     assert_eq!(queue.drain(), [3]);
@@ -143,11 +145,11 @@ fn a_standby_takes_over_once_the_active_consumer_holds_nothing() {
     queue.ack("a", &[0], ACCEPT).unwrap();
     assert_eq!(queue.fetch("b", 1), NONE);
     assert_eq!(queue.fetch("a", 1), [1]);
-    queue.scheduler.deactivate(&"a".into());
+    queue.scheduler.deactivate(Holder::of("a"));
     assert_eq!(queue.fetch("b", 1), NONE);
     queue.ack("a", &[1], ACCEPT).unwrap();
     assert_eq!(queue.fetch("b", 1), [2]);
-    queue.scheduler.release(&"b".into(), true, queue.now);
+    queue.scheduler.on_close(Holder::of("b"), queue.now);
     assert_eq!(queue.fetch("c", 1), [2]);
     queue.ack("c", &[2], ACCEPT).unwrap();
     queue.advance(LOCK_MS);
@@ -161,14 +163,12 @@ fn locks_are_bounded_checked_and_renewed() {
     assert_eq!(queue.fetch("a", 500).len(), 100);
     assert_eq!(queue.ack("b", &[0], ACCEPT), Err(InvalidAcknowledgement::NotHeld));
     queue.advance(LOCK_MS - 1);
-    for (last, expected) in [(i64::MAX, Err(InvalidAcknowledgement::NotHeld)), (97, Ok(()))] {
-        let renew = Run { first: 0, last, value: AcknowledgeType::Renew };
-        assert_eq!(queue.scheduler.acknowledge(&"a".into(), &[renew], 0, queue.now), expected);
-    }
+    let renew = |last| [Run { first: 0, last, value: AcknowledgeType::Renew }];
+    assert_eq!(queue.scheduler.acknowledge(Holder::of("a"), &renew(97), 0, queue.now), Ok(()));
+    let refused = queue.scheduler.acknowledge(Holder::of("b"), &renew(i64::MAX), 0, queue.now);
+    assert_eq!(refused, Err(InvalidAcknowledgement::NotHeld));
     queue.advance(1);
-    assert_eq!(queue.fetch("b", 9), [98, 99]);
-    queue.scheduler.release(&"b".into(), false, queue.now);
-    assert_eq!(queue.fetch("c", 9), [98], "a suspect's last delivery is on its own");
+    assert_eq!([queue.fetch("b", 9), queue.fetch("c", 9)], [[98], [99]], "a suspect goes alone");
 }
 
 #[test]
@@ -178,9 +178,9 @@ fn a_revoked_delivery_does_not_count_and_one_record_always_fits() {
     queue.step();
     for _ in 0..5 {
         let mut allowance = Allowance { records: 9, max_bytes: 1, used_bytes: 0 };
-        let grants = queue.scheduler.acquire(&"a".into(), &mut allowance, queue.now);
+        let grants = queue.scheduler.acquire(Holder::of("a"), 1, &mut allowance, queue.now);
         assert_eq!(grants.iter().map(|grant| (grant.offset, grant.deliveries)).collect::<Vec<_>>(), [(0, 1)]);
-        queue.scheduler.revoke(&"a".into(), &grants, queue.now);
+        queue.scheduler.revoke(Holder::of("a"), &grants, queue.now);
     }
 }
 
@@ -227,7 +227,7 @@ fn stale_writes_are_fenced() {
     };
     for overtake in [Fixture::write, Fixture::reload, reset] {
         let mut queue = Fixture::new("");
-        let stale = queue.scheduler.ledger.next_write();
+        let stale = queue.scheduler.next_write();
         overtake(&mut queue);
         assert_eq!(queue.coordinator.write(stale, 9).err(), Some(ShareStateError::FencedState));
     }
@@ -238,7 +238,7 @@ fn malformed_state_is_refused() {
     let mut queue = Fixture::new("");
     queue.produce(&[""]);
     queue.step();
-    let mut change = queue.scheduler.ledger.next_write();
+    let mut change = queue.scheduler.next_write();
     let beyond_end = QueueChange { start_offset: 2, ..change.clone() };
     assert_eq!(queue.coordinator.write(beyond_end, 9).err(), Some(ShareStateError::InvalidBatch));
     change.pages[0].data.truncate(100);
@@ -298,7 +298,7 @@ fn run_steps(steps: Vec<(i32, i64)>) {
                 }));
             }
             10 => {
-                let change = queue.scheduler.ledger.next_write();
+                let change = queue.scheduler.next_write();
                 queue.scheduler.ledger.on_write_failed(&change);
                 queue.coordinator.write(change, number as usize % 5).unwrap();
             }

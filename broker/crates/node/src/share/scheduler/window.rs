@@ -7,6 +7,9 @@ use std::ops::Bound::{Excluded, Included};
 
 use super::entry::Entry;
 
+/// The most keys whose first records wait in the index. Each takes about 60 bytes of memory.
+const MAX_PARKED: usize = 2_000_000;
+
 /// Priority, tenant and offset.
 type Rank = (Reverse<u8>, u64, i64);
 
@@ -19,6 +22,8 @@ pub(super) struct Window {
     entries: BTreeMap<i64, Entry>,
     /// The offsets of each key. Only a key's first may be delivered.
     keys: BTreeSet<(NonZeroU64, i64)>,
+    /// The keys of the records that wait in the index, by offset. Each is the first of its key.
+    parked: BTreeMap<i64, NonZeroU64>,
     /// The records that may be delivered now.
     ready: BTreeSet<Rank>,
     /// The due and expiry times of unlocked records, with their offsets.
@@ -37,15 +42,41 @@ impl Window {
     /// Adds or replaces a record, without scheduling it.
     pub(super) fn insert(&mut self, entry: Entry) {
         self.keys.extend(entry.key.map(|key| (key, entry.offset)));
+        self.parked.remove(&entry.offset);
         self.entries.insert(entry.offset, entry);
+    }
+
+    /// Returns whether a record may wait outside the window. One behind another of its key may not: when it falls due,
+    /// it could not be delivered to make room.
+    pub(super) fn may_park(&self, entry: &Entry) -> bool {
+        let is_first = |key| self.first_of(key).is_none_or(|first| first >= entry.offset);
+        entry.key.is_none_or(|key| is_first(key) && self.parked.len() < MAX_PARKED)
+    }
+
+    /// Removes a record that goes to the index. It continues to hold up its key.
+    pub(super) fn park(&mut self, entry: &Entry) {
+        if let Some(before) = self.entries.remove(&entry.offset) {
+            self.unschedule(&before);
+        }
+        self.keys.extend(entry.key.map(|key| (key, entry.offset)));
+        self.parked.extend(entry.key.map(|key| (entry.offset, key)));
+    }
+
+    pub(super) fn ready_count(&self) -> usize {
+        self.ready.len()
     }
 
     /// Removes a record, and returns the record that is now first of its key.
     pub(super) fn remove(&mut self, offset: i64) -> Option<Entry> {
-        let entry = self.entries.remove(&offset)?;
-        self.unschedule(&entry);
-        self.keys.remove(&(entry.key?, offset));
-        self.entries.get(&self.first_of(entry.key?)?).copied()
+        let key = match self.entries.remove(&offset) {
+            Some(entry) => {
+                self.unschedule(&entry);
+                entry.key?
+            }
+            None => self.parked.remove(&offset)?,
+        };
+        self.keys.remove(&(key, offset));
+        self.entries.get(&self.first_of(key)?).copied()
     }
 
     /// Makes an unlocked record ready, or sets the alarm for when it is due. Returns whether it became ready.

@@ -2,7 +2,7 @@
 
 use goatq_config::TopicConfig;
 use goatq_config::queue::TopicQueue;
-use goatq_config::queue::headers::QueueHeaders;
+use goatq_config::queue::headers::{DLQ_OFFSET, QueueHeaders, last, misspelled};
 use goatq_protocol::record::{Batch, BatchBuilder, BatchOptions, BuildError, Limits, RecordViews};
 
 use super::records::MAX_RECORD_ERRORS;
@@ -23,7 +23,11 @@ pub(in crate::partition) fn check_headers(
     for (index, record) in (0..).zip(batch.views(limits, topic.max_message_bytes.max(MAX_DECODED_BYTES))) {
         let record = record?;
         let parsed = QueueHeaders::parse(record.headers(), record.timestamp);
-        if let Some(malformed) = parsed.malformed {
+        let unknown = queue.strict_headers.then(|| record.headers().find_map(|(name, _)| misspelled(name))).flatten();
+        // The headers that a dead letter has copied have no effect.
+        if let Some(unknown) = unknown.filter(|_| last(record.headers(), DLQ_OFFSET).is_none()) {
+            errors.push((index, unknown));
+        } else if let Some(malformed) = parsed.malformed {
             errors.push((index, malformed.to_string()));
         } else if record.timestamp < 0 && (queue.delay_ms > 0 || queue.ttl_ms.is_some()) {
             errors.push((index, "The record has no timestamp, which the topic's delay and expiry need.".to_owned()));

@@ -11,16 +11,19 @@ use super::encode::{Metric, shorten_label};
 /// Pairs of group and topic with series of their own. Further pairs share the series with empty labels.
 const MAX_QUEUES: usize = 5_000;
 /// The label of each [`Outcome`].
-const OUTCOMES: [&str; 4] = ["dead_lettered", "expired", "filtered", "lost"];
+const OUTCOMES: [&str; 6] = ["dead_lettered", "discarded", "expired", "filtered", "lost", "purged"];
 
 /// Why a record left a queue. An expired record may be dead-lettered too.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
     DeadLettered,
+    /// The record failed or overflowed, and the queue has no dead-letter topic.
+    Discarded,
     Expired,
     Filtered,
     /// Retention or DeleteRecords removed the record before the group finished it.
     Lost,
+    Purged,
 }
 
 /// Counts by group and topic.
@@ -40,7 +43,7 @@ impl QueueOutcomes {
 
     /// Writes the counters. Those of `loaded` groups and topics start at 0; the others are written a last time.
     pub fn encode(&self, encoder: &mut DescriptorEncoder<'_>, loaded: &BTreeSet<(String, String)>) -> fmt::Result {
-        let help = "Records that left a queue unaccepted: dead_lettered, expired, filtered, or lost to retention.";
+        let help = "Records that left a queue unaccepted: dead_lettered, discarded, expired, filtered, lost or purged.";
         let mut metric = Metric::counter(encoder, "goatq_queue_records", help)?;
         let mut counts = self.0.lock();
         for key in loaded.iter().take(MAX_QUEUES) {

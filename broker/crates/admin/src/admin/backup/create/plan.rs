@@ -96,6 +96,7 @@ impl Admin {
         let starts = self.log_starts(selection).await?;
         // Read before the backup's time, so that no group is ahead of what its members have written.
         let share_offsets = if selection.has(Part::Offsets) { self.share_offsets().await? } else { BTreeMap::new() };
+        let queue_states = self.queue_states(&share_offsets, selection).await?;
         let time_ms = hold.renew().await?;
         let applied_index = self.settle(time_ms).await?;
         let (cluster, located, topic_ids) = self.describe_selection(selection, applied_index, hold).await?;
@@ -113,6 +114,7 @@ impl Admin {
             topics: Vec::new(),
             topic_defaults: cluster.topic_defaults,
             share_offsets,
+            queue_states,
             settings: selection.filter(cluster.settings),
         };
         let mut jobs = Vec::new();

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use goatq_config::internal_topic::InternalTopic;
+use goatq_config::queue::registry::TOPICS;
 use goatq_controller::image::ConfigKind;
 use goatq_rpc::backup::{BackupCall, Settings};
 
@@ -53,6 +54,15 @@ impl Admin {
             let groups = selected.configs.iter().filter(|(it, _)| it.kind == ConfigKind::Group && reads_one(&it.name));
             let is_side_copy = self.is_side_copy(plan).await?;
             settings.configs.extend(groups.filter(|_| !is_side_copy).cloned());
+        }
+        if let Some((topic, new)) = plan.topics().next().zip(options.rename_to.as_ref())
+            && !self.is_side_copy(plan).await?
+        {
+            let old = &topic.description.name;
+            for names in settings.configs.iter_mut().filter_map(|(_, values)| values.get_mut(TOPICS)) {
+                let renamed = names.split(',').map(|name| if name.trim() == old { new } else { name });
+                *names = renamed.collect::<Vec<_>>().join(",");
+            }
         }
         let call = BackupCall::PreviewAccess(settings.clone());
         let changes = match self.backup_call_any(&call).await {

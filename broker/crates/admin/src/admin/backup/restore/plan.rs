@@ -1,6 +1,6 @@
 //! Chooses the backup and the topics of a restore, and finds what the operator should know beforehand.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use goatq_config::queue::DEAD_LETTER_TOPIC;
 use goatq_controller::decide::mirrors::literal_acls;
@@ -177,13 +177,23 @@ impl<'a> Plan<'a> {
         configs.flat_map(|(_, values)| values.keys()).any(|key| key == DEAD_LETTER_TOPIC || key.starts_with("queue."))
     }
 
-    /// Returns a start offset that a share group had reached by the restore point, given the one in the backup.
-    pub(super) fn share_offset(&self, group: &str, topic: &TopicDescription, partition: i32, backed_up: i64) -> i64 {
+    /// Returns the newest backup of a topic whose share groups are not ahead of the restore point.
+    fn before_point(&self, topic: &TopicDescription) -> Option<&Manifest> {
         if self.point.time_ms == self.manifest.time_ms {
-            return backed_up;
+            return Some(&self.manifest);
         }
-        let previous = self.previous.as_ref().filter(|old| old.topics.iter().any(|old| old.description.id == topic.id));
-        previous.and_then(|old| old.share_offsets.get(group)?.get(&topic.name)?.get(&partition).copied()).unwrap_or(0)
+        self.previous.as_ref().filter(|old| old.topics.iter().any(|old| old.description.id == topic.id))
+    }
+
+    /// Returns a start offset that a share group had reached by the restore point.
+    pub(super) fn share_offset(&self, group: &str, topic: &TopicDescription, partition: i32) -> i64 {
+        let found = || self.before_point(topic)?.share_offsets.get(group)?.get(&topic.name)?.get(&partition);
+        found().copied().unwrap_or(0)
+    }
+
+    /// Returns the states of a queue that go with those offsets, by partition.
+    pub(super) fn queue_states(&self, group: &str, topic: &TopicDescription) -> Option<&BTreeMap<i32, String>> {
+        self.before_point(topic)?.queue_states.get(group)?.get(&topic.name)
     }
 
     /// Returns the request that creates the topics, with the retention that they need at `now_ms`.

@@ -19,7 +19,7 @@ use rand::rngs::StdRng;
 use crate::share::partition::{AcknowledgeType, InvalidAcknowledgement};
 use crate::share::scheduler::entry::Entry;
 use crate::share::scheduler::ledger::Ledger;
-use crate::share::scheduler::{Allowance, QueueRules, Scheduler};
+use crate::share::scheduler::{Allowance, Holder, QueueRules, Scheduler};
 
 pub(super) const LOCK_MS: i64 = 30_000;
 
@@ -46,6 +46,9 @@ pub(super) fn rules(configs: &str) -> QueueRules {
         group: GroupQueue::build(&overrides),
         topic: Some(TopicQueue::default()),
         lookahead: lookahead_records(Some(&overrides)),
+        is_keeping_level: true,
+        is_registered: true,
+        broker: 1,
     }
 }
 
@@ -78,8 +81,8 @@ impl Coordinator {
     fn load(&mut self, rules: QueueRules, now: Now) -> Scheduler {
         let stored =
             self.call(ShareRequest::LoadQueue { key: key(), leader_epoch: 0, create: true }, usize::MAX).unwrap();
-        let (ledger, lock) = (Ledger::restore(&stored.progress.unwrap(), &stored.queue, 0).unwrap(), rules.share.lock);
-        Scheduler::new(ledger, rules, lock, StdRng::seed_from_u64(0), now)
+        let ledger = Ledger::restore(&stored.progress.unwrap(), &stored.queue, 0).unwrap();
+        Scheduler::new(ledger, rules, StdRng::seed_from_u64(0), now)
     }
 }
 
@@ -119,6 +122,7 @@ impl Fixture {
 
     /// Does one step of the intake, and returns whether there was one.
     pub(super) fn step(&mut self) -> bool {
+        self.scheduler.on_log_start(0, self.now);
         self.scheduler.tick(self.now);
         self.file.extend(self.scheduler.index.spill().into_iter().map(|(block, data)| (block.position, data)));
         if let Some(block) = self.scheduler.index.next_read() {
@@ -128,8 +132,11 @@ impl Fixture {
         }
         let Some(from) = self.scheduler.next_scan().filter(|from| *from < self.log_end) else { return false };
         let to = self.log.range(from..).nth(5).map_or(self.log_end, |(offset, _)| *offset);
-        let entries: Vec<_> =
-            self.log.range(from..to).map(|(_, record)| Entry::of(record, "g", self.scheduler.rules())).collect();
+        let entries: Vec<_> = self
+            .log
+            .range(from..to)
+            .map(|(_, record)| Entry::of(record, |group| group != b"g", self.scheduler.rules()))
+            .collect();
         self.scheduler.on_scanned(from..to, &entries, self.now);
         true
     }
@@ -145,7 +152,11 @@ impl Fixture {
     /// Acquires records without running the intake first.
     pub(super) fn acquire(&mut self, member: &str, records: i64) -> Vec<i64> {
         let mut allowance = Allowance { records, max_bytes: 1 << 20, used_bytes: 0 };
-        self.scheduler.acquire(&member.into(), &mut allowance, self.now).iter().map(|grant| grant.offset).collect()
+        self.scheduler
+            .acquire(Holder::of(member), 1, &mut allowance, self.now)
+            .iter()
+            .map(|grant| grant.offset)
+            .collect()
     }
 
     pub(super) fn fetch(&mut self, member: &str, records: i64) -> Vec<i64> {
@@ -161,7 +172,7 @@ impl Fixture {
     ) -> Result<(), InvalidAcknowledgement> {
         let value = AcknowledgeType::Resolve(state);
         let acks: Vec<_> = offsets.iter().map(|&offset| Run { first: offset, last: offset, value }).collect();
-        self.scheduler.acknowledge(&member.into(), &acks, 0, self.now)
+        self.scheduler.acknowledge(Holder::of(member), &acks, 0, self.now)
     }
 
     /// Accepts records one by one, and returns their order.
@@ -175,7 +186,7 @@ impl Fixture {
     }
 
     pub(super) fn write(&mut self) {
-        self.coordinator.write(self.scheduler.ledger.next_write(), usize::MAX).unwrap();
+        self.coordinator.write(self.scheduler.next_write(), usize::MAX).unwrap();
     }
 
     /// Replaces the scheduler with one that knows only what was written.
