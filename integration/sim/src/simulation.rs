@@ -6,7 +6,7 @@
 //!    must finish, each within 40 s of simulated time.
 //! 4. The history is checked against the nodes' state.
 
-mod backup;
+pub(crate) mod backup;
 mod combined;
 mod disks;
 mod lasting;

@@ -56,7 +56,7 @@ impl Simulation {
 }
 
 /// Runs the backup commands.
-pub(super) struct Operator {
+pub(crate) struct Operator {
     shared: Rc<Shared>,
     store: FaultyStore,
     planted: Option<Planted>,
@@ -116,7 +116,7 @@ impl Operator {
     }
 
     /// Runs a command until it succeeds. While the faults last, some runs are killed.
-    pub(super) async fn retry<T>(
+    pub(crate) async fn retry<T>(
         &mut self,
         name: &str,
         mut run: impl AsyncFnMut(BackupCommand) -> Result<T, Box<dyn Error>>,

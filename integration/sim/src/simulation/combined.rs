@@ -19,7 +19,7 @@ pub(super) use self::mistakes::Mistakes;
 use super::{MACHINES, MAX_PAUSE_MS, Options, Report, Simulation, add_host, new_network, tiered};
 use crate::clients::combined::table::TABLE;
 use crate::clients::combined::{Ledger, configs, purger, table, topics};
-use crate::clients::queue::{DEAD_LETTERS, LOCK_MS, QueueLoad};
+use crate::clients::queue::{DEAD_LETTERS, LOCK_MS, QueueLoad, Shape};
 use crate::clients::tiered::{reread, tiered_partitions};
 use crate::clock::wall_ms_at;
 use crate::invariants::NodeView;
@@ -118,7 +118,7 @@ impl CombinedRun {
         let single = [(Feature::Compaction, TABLE), (Feature::Queue, JOBS)];
         let single = single.into_iter().filter(|(feature, _)| has(*feature)).map(|(_, topic)| (topic.to_owned(), 0));
         let ledger = Ledger::new(shared.clone(), tiered_partitions().into_iter().chain(single));
-        let queue = has(Feature::Queue).then(|| Rc::new(QueueLoad::new(shared.clone(), JOBS, &mut rng)));
+        let queue = has(Feature::Queue).then(|| Rc::new(QueueLoad::new(shared.clone(), JOBS, Shape::SIMPLE, &mut rng)));
         let mut simulation = Simulation::assemble(sim, machines, &spec, shared.clone(), rng);
         simulation.store = Some(store);
         // The checks of retention, backups and due times compare the nodes' times with the clients'.
@@ -174,7 +174,7 @@ impl CombinedRun {
         clients.push(Box::pin(async move {
             topics::create(&ledger).await;
             match queue {
-                Some(queue) => queue.run().await,
+                Some(queue) => queue.run(None).await,
                 None => ledger.shared.ready.set(true),
             }
         }));

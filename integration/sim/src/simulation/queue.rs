@@ -2,8 +2,11 @@
 
 use std::rc::Rc;
 
+use rand::RngExt;
+
+use super::backup::Operator;
 use super::{LIVENESS_TIMEOUT, Options, Report, Simulation, TRACE_INTERVAL, poll_to_completion};
-use crate::clients::queue::{LOCK_MS, QueueLoad};
+use crate::clients::queue::{LOCK_MS, Probe, QueueLoad, Shape};
 use crate::invariants;
 use goatq_traffic::LOAD;
 use goatq_traffic::checks::Replica;
@@ -11,18 +14,30 @@ use goatq_traffic::checks::Replica;
 /// Runs the queue simulation for a seed.
 pub fn run_queue(seed: u64, options: Options) -> Report {
     let mut simulation = Simulation::without_clients(seed, options, true);
-    // Due times follow the leader's clock, so the clocks only fall behind, and by little.
-    simulation.clock_jump = |by_ms| -(by_ms.abs() % 1_000);
+    let shape = Shape::draw(&mut simulation.rng);
+    simulation.note(&format!("{shape:?}"));
+    // Due times follow the leader's clock, so the clocks only fall behind, and by little. A backup allows not even that.
+    simulation.clock_jump = if shape.restores { |_| 0 } else { |by_ms| -(by_ms.abs() % 1_000) };
     for machine in &simulation.machines {
-        machine.state.lock().operator.settings = vec![("group.share.min.record.lock.duration.ms", LOCK_MS.to_string())];
+        machine.state.lock().operator.settings = vec![
+            ("group.share.min.record.lock.duration.ms", LOCK_MS.to_string()),
+            ("log.initial.task.delay.ms", "500".to_owned()),
+            ("log.retention.check.interval.ms", "700".to_owned()),
+        ];
     }
-    let load = Rc::new(QueueLoad::new(simulation.shared.clone(), LOAD, &mut simulation.rng));
+    let load = Rc::new(QueueLoad::new(simulation.shared.clone(), LOAD, shape, &mut simulation.rng));
+    let backups = shape.restores.then(|| Operator::new(simulation.shared.clone(), simulation.rng.random(), options));
     let clients = load.clone();
     simulation.sim.client("queue", async move {
-        clients.run().await;
+        Box::pin(clients.run(backups)).await;
         Ok(())
     });
-    let outcome = simulation.run_faults().and_then(|()| simulation.drain_queue(&load, None));
+    let outcome = simulation.run_faults().and_then(|()| {
+        simulation.drain_queue(&load, None)?;
+        load.probe.set(Probe::Running);
+        simulation.run_until("the probes are sent", |_| load.probe.get() == Probe::Done)?;
+        simulation.drain_queue(&load, None)
+    });
     let report = Report::new(seed, &simulation.shared, simulation.sim.elapsed(), simulation.injections, outcome);
     Report { acked: load.history.borrow().produced.len(), ..report }
 }
