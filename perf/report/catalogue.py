@@ -69,12 +69,14 @@ def mutual_tls_brokers(binaries: dict[str, Path]) -> list[Broker]:
 
 
 def queue_servers(binaries: dict[str, Path]) -> list[Server]:
+    goatq = Goatq("goatQ, fsync", 1, binaries["goatQ"])
+    goatq.queue_kind = "queue"
     return [
         RabbitMQ("RabbitMQ, fsync"),
         Nats("NATS, fsync", "always"),
         Nats("NATS, no fsync", "2m"),
         Kafka("Kafka, no fsync", 1),
-        Goatq("goatQ, fsync", 1, binaries["goatQ"]),
+        goatq,
     ]
 
 

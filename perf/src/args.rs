@@ -239,6 +239,8 @@ pub(crate) struct QueueArgs {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum QueueKind {
     ShareGroup,
+    /// A share group with the settings of a goatQ queue, whose locks are durable
+    Queue,
     Rabbitmq,
     Nats,
 }

@@ -42,13 +42,16 @@ const HOUR_MS: i64 = 3_600_000;
 /// Runs the command.
 pub(crate) async fn run(args: &QueueArgs) -> Result<Report> {
     ensure!(args.record_size >= 8, "--record-size must be at least 8 bytes, to hold the send time");
-    ensure!(args.delay.is_none() || args.kind == QueueKind::ShareGroup, "--delay needs --kind share-group");
+    ensure!(
+        args.delay.is_none() || matches!(args.kind, QueueKind::ShareGroup | QueueKind::Queue),
+        "--delay needs --kind queue or share-group"
+    );
     ensure!(args.delay.unwrap_or_default() <= args.run.warm_up, "--warm-up must be at least as long as --delay");
     ensure!(!args.run.keep_going, "`queue` stops at the first error; remove --keep-going");
     let [prefix] = &args.run.topic[..] else { bail!("`queue` takes one --topic") };
     let name = format!("{prefix}-{}", wall_ms());
     match args.kind {
-        QueueKind::ShareGroup => run_on::<share_group::ShareGroup>(&name, args).await,
+        QueueKind::ShareGroup | QueueKind::Queue => run_on::<share_group::ShareGroup>(&name, args).await,
         #[cfg(feature = "peers")]
         QueueKind::Rabbitmq => run_on::<rabbitmq::QuorumQueue>(&name, args).await,
         #[cfg(feature = "peers")]

@@ -13,7 +13,7 @@ use goatq_protocol::message::{
 };
 use goatq_protocol::record::{BatchBuilder, BatchError, BatchOptions, Limits, NewRecord, RecordHeader, split};
 
-use crate::args::QueueArgs;
+use crate::args::{QueueArgs, QueueKind};
 use crate::clock::{Clock, wall_ms};
 use crate::cluster::{self, Partition, TopicSpec};
 use crate::group::{GROUP_TIMEOUT, RETRY_BACKOFF, coordinator, member_id};
@@ -21,6 +21,8 @@ use crate::queue::client::{Consumer, MAX_WAIT, Message, PREFETCH, Publisher, Que
 use crate::wire::{Connection, check};
 
 const GROUP_RESOURCE: i8 = 32;
+const QUEUE_CONFIGS: [(&str, &str); 2] =
+    [("share.isolation.level", "read_committed"), ("queue.retry.backoff.ms", "1000")];
 const ACCEPT: i8 = 1;
 /// The default of the Java client's `fetch.max.bytes`.
 const FETCH_MAX_BYTES: i32 = 50 << 20;
@@ -50,17 +52,21 @@ struct Member {
 impl Queue for ShareGroup {
     async fn create(name: &str, args: &QueueArgs) -> Result<Self> {
         let (bootstrap, topics) = (&args.run.bootstrap, [name.to_owned()]);
-        let configs = vec![AlterableConfig {
-            name: "share.auto.offset.reset".into(),
-            value: Some("earliest".into()),
-            ..Default::default()
-        }];
+        let is_queue = args.kind == QueueKind::Queue;
+        let configs =
+            [("share.auto.offset.reset", "earliest")].into_iter().chain(QUEUE_CONFIGS.into_iter().filter(|_| is_queue));
+        let configs = configs
+            .map(|(name, value)| AlterableConfig { name: name.into(), value: Some(value.into()), ..Default::default() })
+            .collect();
         let group = AlterConfigsResource { resource_type: GROUP_RESOURCE, resource_name: name.into(), configs };
         let request = IncrementalAlterConfigsRequest { resources: vec![group], validate_only: false };
         for response in Connection::open(bootstrap).await?.call(&request).await?.responses {
-            check(response.error_code).context("setting share.auto.offset.reset")?;
+            check(response.error_code).context("setting the group configs")?;
         }
-        let configs = args.delay.iter().map(|_| ("queue.enable".to_owned(), "true".to_owned())).collect();
+        let configs = (is_queue || args.delay.is_some())
+            .then(|| ("queue.enable".to_owned(), "true".to_owned()))
+            .into_iter()
+            .collect();
         cluster::create(bootstrap, &topics, &TopicSpec { partitions: 1, replication_factor: -1, configs }).await?;
         let partition = cluster::partitions(bootstrap, &topics).await?.remove(0);
         Ok(Self { coordinator: coordinator(bootstrap, &partition.topic).await?, partition })
