@@ -102,6 +102,5 @@ fn connection(node: &Node, principal: &str, peer: SocketAddr, listener: &str) ->
         timer: Default::default(),
         keepsake: Default::default(),
         rest: Default::default(),
-        departure: Default::default(),
     })
 }

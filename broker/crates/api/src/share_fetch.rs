@@ -71,7 +71,7 @@ async fn process(cx: &RequestContext, mut request: ShareFetchRequest) -> Result<
     };
     cx.connection.keepsake.keep(|| SessionGuard { shares: cx.node.shares.clone(), connection: cx.connection.id });
     if cx.node.shares.has_queue(&group) {
-        cx.connection.departure.watch();
+        cx.connection.departure().watch();
     }
     let acknowledgements = acknowledgements(&mut request);
     let partitions = match cx.node.shares.open(session_request) {
@@ -114,7 +114,7 @@ async fn process(cx: &RequestContext, mut request: ShareFetchRequest) -> Result<
         cx.node.shares.end(&group, &member);
     } else if cx.node.shares.has_queue(&group) {
         // Without its connection, librdkafka discards the acknowledgements of the jobs that it holds.
-        cx.connection.departure.expect_silence(rules.lock);
+        cx.connection.departure().expect_silence(rules.lock);
     }
     Ok((response(cx, fetched, ack_results, lock_timeout_ms(&rules)), charge))
 }

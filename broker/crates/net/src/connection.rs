@@ -220,7 +220,7 @@ impl Connection {
                         return error.into();
                     }
                     if self.reader.eof {
-                        self.info.departure.report();
+                        self.info.departure().report();
                     }
                 }
                 () = wait_for_throttle(throttled_until), if throttled_until.is_some() => self.throttled_until = None,
@@ -266,7 +266,7 @@ impl Connection {
     fn observe(&self) -> Observation {
         Observation {
             requests: self.requests,
-            in_flight: !self.in_flight.is_empty() || self.held.is_some() || self.info.departure.is_silence_expected(),
+            in_flight: !self.in_flight.is_empty() || self.held.is_some() || self.info.departure().is_silence_expected(),
             written: self.outbox.written(),
             unread: !self.outbox.is_empty(),
             frame: if self.may_read() && !self.reader.waiting { self.reader.frames.pending() } else { 0 },
@@ -288,7 +288,7 @@ impl Connection {
 
     /// Returns whether to read once during an exclusive request, which shows whether the peer has gone.
     fn watches_peer(&self) -> bool {
-        self.exclusive && self.info.departure.is_watched() && !self.reader.eof && self.reader.frames.pending() == 0
+        self.exclusive && self.info.departure().is_watched() && !self.reader.eof && self.reader.frames.pending() == 0
     }
 
     /// Returns the close reason once all started requests have completed and their responses are written.

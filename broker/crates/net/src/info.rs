@@ -34,11 +34,14 @@ pub struct ConnectionInfo {
     pub keepsake: DisconnectGuard,
     /// The pending throttle time.
     pub rest: ThrottleTime,
-    /// Lets a waiting request find out that its peer has gone.
-    pub departure: Departure,
 }
 
 impl ConnectionInfo {
+    /// Lets a waiting request find out that its peer has gone.
+    pub fn departure(&self) -> &Departure {
+        &self.keepsake.1
+    }
+
     /// The id for a request of an HTTP client. Its `listener` only selects endpoints, and grants nothing.
     pub const FORWARDED_ID: u64 = u64::MAX;
 
@@ -105,7 +108,7 @@ impl ThrottleTime {
 
 /// Holds one value per type until the connection closes, so that its `Drop` can react to the disconnect.
 #[derive(Default)]
-pub struct DisconnectGuard(parking_lot::Mutex<Vec<Box<dyn Any + Send + Sync>>>);
+pub struct DisconnectGuard(parking_lot::Mutex<Vec<Box<dyn Any + Send + Sync>>>, Departure);
 
 impl DisconnectGuard {
     /// Stores the result of `make`, unless a value of its type is already stored.

@@ -292,7 +292,6 @@ impl Acceptor {
             timer: LazyTimer::default(),
             keepsake: DisconnectGuard::default(),
             rest: ThrottleTime::default(),
-            departure: Default::default(),
         };
         let worker = state.workers.assign(id);
         let handshakes = self.policy.as_ref().and_then(|policy| policy.handshakes.as_ref());

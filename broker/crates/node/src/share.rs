@@ -7,7 +7,7 @@
 //! - [`loaded`]: a loaded share partition, persisted through the share coordinator.
 //! - [`scheduler`] and [`queue`]: what takes the place of `partition` and `loaded` for a group or topic with queue
 //!   settings. [`load`] chooses between the two.
-//! - [`setup`], [`retention`] and [`snapshots`]: what starts a queue, keeps its jobs, and copies its state.
+//! - [`setup`], `retention` and `snapshots`: what starts a queue, keeps its jobs, and copies its state.
 //!
 //! `coordinator::group::share` manages membership, and `coordinator::share` stores the durable state.
 
