@@ -58,7 +58,7 @@ class Cluster:
         consumer = Consumer(client | {"group.id": "billing"})
         consumer.commit(offsets=[TopicPartition("orders", index, 0) for index in range(3)], asynchronous=False)
         consumer.close()
-        self.goatq("queue create jobs -r 3 --wait 2m")
+        self.goatq("queue create jobs -r 3 -c message.timestamp.type=CreateTime --wait 2m")
         self.goatq("topic produce jobs --value expired -H goatq-ttl-ms=0")
         self.batch, self.stopped = 1, threading.Event()
         cleanup.callback(self.stopped.set)

@@ -22,7 +22,7 @@ fn first_seed(defect: &str) -> &'static str {
         "foreign-clean-up" => "6",
         "stale-controller" | "unreachable-controller" => "20",
         "incomplete-backup" => "32",
-        "isr-without-epoch" => "57",
+        "isr-without-epoch" => "72",
         _ => "1",
     }
 }

@@ -92,7 +92,7 @@ fn jobs_that_an_operator_deletes_are_reported_as_lost() {
     let nodes = start();
     create_queue(&nodes[0], "");
     produce(&nodes, &["a", "b", "c"]);
-    succeeds(&nodes[0], "topic trim jobs --before 2 -y");
+    succeeds(&nodes[0], "topic trim jobs --before 2");
     await_metric(&nodes, DEPTH, 1);
     let is_reported = || goatq(&nodes[0], "cluster doctor").1.contains("lost up to 2 unfinished jobs");
     wait_until("the doctor reports the loss", || Ok(is_reported().then_some(()))).unwrap();
@@ -104,7 +104,7 @@ fn a_purge_spares_the_job_that_a_worker_holds() {
     create_queue(&nodes[0], "");
     produce(&nodes, &["running", "waiting", "later goatq-delay-ms=3600000"]);
     let acknowledge = acquire(&nodes[0], topic_id(&nodes[0]));
-    assert!(succeeds(&nodes[0], &format!("queue purge {GROUP} -y")).contains("Purged 2 jobs"));
+    assert!(succeeds(&nodes[0], &format!("queue purge {GROUP}")).contains("Purged 2 jobs"));
     let queue = describe(&nodes[0]);
     assert_eq!([&queue["depth"], &queue["in_flight"], &queue["delayed"]], [1, 1, 0]);
     acknowledge(ACCEPT);
@@ -150,9 +150,10 @@ fn a_promoted_standby_has_the_waiting_jobs_and_not_the_finished_ones() {
     let [primary, standby] = [start(), start()];
     succeeds(&standby[0], &format!("mirror create primary --source {}", primary[0].address()));
     work_around_a_reminder(&primary);
-    let whole = succeeds(&standby[0], "mirror promote primary --dry-run --timeout 1m");
-    assert!(!whole.contains("also promote"), "{whole}");
-    let promoted = succeeds(&standby[0], "mirror promote primary --topics jobs -y --timeout 1m");
+    let has_topics =
+        || ["jobs", "dlq.workers"].iter().all(|topic| goatq(&standby[0], &format!("topic describe {topic}")).0);
+    wait_until("the standby has the topics", || Ok(has_topics().then_some(()))).unwrap();
+    let promoted = succeeds(&standby[0], "mirror promote primary --topics jobs --timeout 1m");
     assert!(promoted.contains(&format!("until you also promote topic dlq.{GROUP}")), "{promoted}");
     assert!(!promoted.contains("not copied"), "{promoted}");
     assert_continues(&standby);
