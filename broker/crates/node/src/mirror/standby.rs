@@ -1,5 +1,5 @@
 //! Copies SCRAM users, quotas and group configs from a goatQ source, if the operator asked for them. It always
-//! copies the configs of [queues](super::queues).
+//! copies the configs of [queues].
 //!
 //! The mirror changes a resource only if it is absent or still has the values that the mirror gave it.
 
