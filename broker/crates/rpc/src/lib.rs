@@ -18,6 +18,7 @@ pub mod mirror;
 pub mod queue_backlog;
 pub mod queue_state;
 pub mod restore;
+pub mod schema_registry;
 pub mod tiered_store;
 pub mod undelete;
 pub mod write_dead_letters;

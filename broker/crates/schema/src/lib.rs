@@ -1,0 +1,183 @@
+//! Avro, Protobuf and JSON Schema: parsing, printing, compatibility, and records in Confluent's framing.
+//!
+//! Ids and GUIDs depend on the printed text, so each format prints as Confluent's registry does. Nothing here reads a
+//! file or the network: a schema can name only its [`Dependency`]s and Protobuf's built-in imports.
+//!
+//! This crate is internal to `goatq-broker`. Its items change between releases.
+
+#![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
+
+mod avro;
+pub mod framing;
+mod json;
+pub mod limits;
+mod protobuf;
+
+use std::fmt;
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "UPPERCASE")]
+pub enum SchemaType {
+    #[default]
+    Avro,
+    Json,
+    Protobuf,
+}
+
+impl SchemaType {
+    pub const ALL: [Self; 3] = [Self::Json, Self::Protobuf, Self::Avro];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Avro => "AVRO",
+            Self::Json => "JSON",
+            Self::Protobuf => "PROTOBUF",
+        }
+    }
+}
+
+impl fmt::Display for SchemaType {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl FromStr for SchemaType {
+    type Err = InvalidSchema;
+
+    fn from_str(name: &str) -> Result<Self, InvalidSchema> {
+        let known = Self::ALL.into_iter().find(|kind| kind.name().eq_ignore_ascii_case(name));
+        known.ok_or_else(|| InvalidSchema(format!("{name:?} is no schema type; use AVRO, PROTOBUF or JSON")))
+    }
+}
+
+/// A schema that another one refers to, directly or not.
+#[derive(Debug, Clone, Copy)]
+pub struct Dependency<'a> {
+    /// The reference's name: an Avro type, a Protobuf import or a `$ref`.
+    pub name: &'a str,
+    pub text: &'a str,
+}
+
+/// Why a schema is invalid.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct InvalidSchema(pub String);
+
+/// Why a value does not fit a schema.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct InvalidValue {
+    /// Such as `items[2].price`. Empty for the value as a whole.
+    pub field: String,
+    /// Does not quote the value, because brokers log it.
+    pub reason: String,
+}
+
+impl fmt::Display for InvalidValue {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.field.is_empty() {
+            f.write_str(&self.reason)
+        } else {
+            write!(f, "field {}: {}", self.field, self.reason)
+        }
+    }
+}
+
+impl std::error::Error for InvalidValue {}
+
+/// A parsed schema. A *payload* is a record's key or value without its [framing]. It includes Protobuf's message
+/// indexes.
+pub struct Schema(Parsed);
+
+enum Parsed {
+    Avro(avro::AvroSchema),
+    Json(json::JsonSchema),
+    Protobuf(protobuf::ProtobufSchema),
+}
+
+macro_rules! each_format {
+    ($schema:expr, $parsed:ident => $call:expr) => {
+        match &$schema.0 {
+            Parsed::Avro($parsed) => $call,
+            Parsed::Json($parsed) => $call,
+            Parsed::Protobuf($parsed) => $call,
+        }
+    };
+}
+
+impl Schema {
+    /// Parses a schema. Each dependency comes after those that it refers to.
+    pub fn parse(kind: SchemaType, text: &str, dependencies: &[Dependency<'_>]) -> Result<Self, InvalidSchema> {
+        limits::check(text, dependencies)?;
+        Ok(Self(match kind {
+            SchemaType::Avro => Parsed::Avro(avro::AvroSchema::parse(text, dependencies)?),
+            SchemaType::Json => Parsed::Json(json::JsonSchema::parse(text, dependencies)?),
+            SchemaType::Protobuf => Parsed::Protobuf(protobuf::ProtobufSchema::parse(text, dependencies)?),
+        }))
+    }
+
+    pub fn kind(&self) -> SchemaType {
+        match self.0 {
+            Parsed::Avro(_) => SchemaType::Avro,
+            Parsed::Json(_) => SchemaType::Json,
+            Parsed::Protobuf(_) => SchemaType::Protobuf,
+        }
+    }
+
+    /// Returns the text that a registry stores.
+    pub fn print(&self) -> String {
+        each_format!(self, schema => schema.print())
+    }
+
+    /// Returns the text that a registry stores with `normalize=true`.
+    pub fn normalize(&self) -> Result<String, InvalidSchema> {
+        each_format!(self, schema => schema.normalize())
+    }
+
+    /// Returns the text for the API's `format` parameter, or `None` if this type has no such format.
+    pub fn format(&self, format: &str) -> Option<String> {
+        each_format!(self, schema => schema.format(format))
+    }
+
+    /// Returns the reasons why this schema cannot read what `writer` wrote. They call this one "the reader".
+    pub fn problems_reading(&self, writer: &Self) -> Vec<String> {
+        match (&self.0, &writer.0) {
+            (Parsed::Avro(reader), Parsed::Avro(writer)) => reader.problems_reading(writer),
+            (Parsed::Json(reader), Parsed::Json(writer)) => reader.problems_reading(writer),
+            (Parsed::Protobuf(reader), Parsed::Protobuf(writer)) => reader.problems_reading(writer),
+            _ => vec![format!("the reader's schema type is {}, and the writer's is {}", self.kind(), writer.kind())],
+        }
+    }
+
+    /// Returns the name that record name strategies put in a subject: Avro's full name, the title of a JSON schema, or
+    /// the full name of the Protobuf message that the payload selects.
+    pub fn record_name(&self, payload: &[u8]) -> Option<String> {
+        each_format!(self, schema => schema.record_name(payload))
+    }
+
+    /// Checks that the whole payload is one value of this schema.
+    pub fn validate(&self, payload: &[u8]) -> Result<(), InvalidValue> {
+        each_format!(self, schema => schema.validate(payload))
+    }
+
+    /// Returns the payload as one line of JSON, which [`Self::encode`] accepts.
+    pub fn decode(&self, payload: &[u8]) -> Result<String, InvalidValue> {
+        each_format!(self, schema => schema.decode(payload))
+    }
+
+    /// Returns the payload for a JSON value. `message` selects a Protobuf message other than the first.
+    pub fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>, InvalidValue> {
+        match (&self.0, message) {
+            (Parsed::Protobuf(schema), _) => schema.encode(json, message),
+            (Parsed::Avro(schema), None) => schema.encode(json),
+            (Parsed::Json(schema), None) => schema.encode(json),
+            (_, Some(_)) => {
+                let reason = format!("only Protobuf has messages to select, and this schema is {}", self.kind());
+                Err(InvalidValue { field: String::new(), reason })
+            }
+        }
+    }
+}

@@ -1,0 +1,29 @@
+//! Bounds on schemas and on the work that they cause.
+
+use crate::{Dependency, InvalidSchema};
+
+/// The text of one schema. A stored record with its escapes must also fit `_schemas`.
+pub const MAX_SCHEMA_BYTES: usize = 1 << 20;
+/// The schemas that one refers to, directly or not.
+pub const MAX_DEPENDENCIES: usize = 256;
+/// The text of those together.
+pub const MAX_DEPENDENCY_BYTES: usize = 8 << 20;
+/// Nesting within a schema or a value.
+pub const MAX_DEPTH: usize = 100;
+/// The steps of one compatibility check, or of reading one value beyond one step for each of its bytes.
+pub const MAX_STEPS: usize = 1_000_000;
+
+pub(crate) fn check(text: &str, dependencies: &[Dependency<'_>]) -> Result<(), InvalidSchema> {
+    let referenced = dependencies.iter().map(|dependency| dependency.text.len()).sum();
+    let sizes = [
+        (text.len(), MAX_SCHEMA_BYTES, "bytes", "move parts of it to other subjects and refer to them"),
+        (dependencies.len(), MAX_DEPENDENCIES, "references, with indirect ones", "merge some of them"),
+        (referenced, MAX_DEPENDENCY_BYTES, "bytes in its references", "remove those that it does not use"),
+    ];
+    match sizes.into_iter().find(|(size, limit, ..)| size > limit) {
+        Some((size, limit, what, remedy)) => {
+            Err(InvalidSchema(format!("the schema has {size} {what}, and the limit is {limit}; {remedy}")))
+        }
+        None => Ok(()),
+    }
+}
