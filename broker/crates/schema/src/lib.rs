@@ -8,6 +8,7 @@
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
 
 mod avro;
+mod document;
 pub mod framing;
 mod json;
 pub mod limits;

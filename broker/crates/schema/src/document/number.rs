@@ -1,0 +1,91 @@
+//! JSON numbers, and the forms in which Java prints them.
+
+use std::borrow::Cow;
+
+/// How to print numbers that have a fraction or an exponent. Integers keep their digits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Numbers {
+    AsWritten,
+    /// As Java's `Double`, which Avro uses: `1e2` is `100.0`.
+    Double,
+    /// As Java's `BigDecimal`, which JSON Schema uses: `1e2` is `1E+2`, and `1.50` stays.
+    Decimal,
+}
+
+/// The text of a JSON number. Equality compares that text.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Number(pub(super) String);
+
+impl Number {
+    /// Whether the number was written without a fraction and an exponent.
+    pub(crate) fn is_integer(&self) -> bool {
+        !self.0.contains(['.', 'e', 'E'])
+    }
+
+    /// Returns the value if it was written as an integer and fits.
+    pub(crate) fn as_i64(&self) -> Option<i64> {
+        self.0.parse().ok()
+    }
+
+    /// Returns the nearest value, which may be infinite.
+    pub(crate) fn as_f64(&self) -> f64 {
+        self.0.parse().unwrap_or(f64::NAN)
+    }
+
+    pub(crate) fn print(&self, form: Numbers) -> Cow<'_, str> {
+        match form {
+            Numbers::Double | Numbers::Decimal if self.0 == "-0" => "0".into(),
+            Numbers::Double if !self.is_integer() => java_double(self.as_f64()).into(),
+            Numbers::Decimal if !self.is_integer() => self.java_decimal().into(),
+            _ => self.0.as_str().into(),
+        }
+    }
+
+    /// Returns the digits without leading zeros, and the power of ten by which to multiply them.
+    pub(crate) fn digits(&self) -> (String, i64) {
+        let unsigned = self.0.trim_start_matches('-');
+        let (mantissa, exponent) = unsigned.split_once(['e', 'E']).unwrap_or((unsigned, "0"));
+        let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+        let digits = format!("{whole}{fraction}").trim_start_matches('0').to_owned();
+        // The parser has checked that the exponent fits.
+        (digits, exponent.parse::<i64>().unwrap_or(0) - fraction.len() as i64)
+    }
+
+    fn java_decimal(&self) -> String {
+        let (digits, power) = self.digits();
+        let sign = if self.0.starts_with('-') && !digits.is_empty() { "-" } else { "" };
+        let digits = if digits.is_empty() { "0" } else { &digits };
+        let exponent = digits.len() as i64 - 1 + power;
+        if power == 0 {
+            format!("{sign}{digits}")
+        } else if power < 0 && exponent >= -6 {
+            let scale = power.unsigned_abs() as usize;
+            let padded = format!("{digits:0>width$}", width = scale + 1);
+            let (whole, fraction) = padded.split_at(padded.len() - scale);
+            format!("{sign}{whole}.{fraction}")
+        } else {
+            let (first, rest) = digits.split_at(1);
+            let point = if rest.is_empty() { "" } else { "." };
+            format!("{sign}{first}{point}{rest}E{exponent:+}")
+        }
+    }
+}
+
+impl From<i64> for Number {
+    fn from(value: i64) -> Self {
+        Self(value.to_string())
+    }
+}
+
+/// Prints as `Double.toString` does since Java 19. Jackson quotes the values that JSON lacks.
+fn java_double(value: f64) -> String {
+    if value.is_infinite() {
+        return if value > 0.0 { "\"Infinity\"" } else { "\"-Infinity\"" }.into();
+    }
+    if value == 0.0 || (1e-3..1e7).contains(&value.abs()) {
+        return format!("{value:?}");
+    }
+    let shortest = format!("{value:E}");
+    // Java prints at least two digits, and takes the nearest two.
+    if shortest.contains('.') { shortest } else { format!("{value:.1E}") }
+}
