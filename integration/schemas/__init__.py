@@ -1,0 +1,1 @@
+"""The schema registry with stock clients, and recordings of Confluent's registry."""

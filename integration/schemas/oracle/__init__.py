@@ -1,0 +1,1 @@
+"""Records a running registry's responses for the Rust tests to replay."""
