@@ -120,6 +120,15 @@ impl Schema {
         }))
     }
 
+    /// Checks the rules that hold only for new schemas: Avro's names and defaults. Stored and imported schemas can
+    /// break them.
+    pub fn check_new(&self) -> Result<(), InvalidSchema> {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.check_new(),
+            Parsed::Json(_) | Parsed::Protobuf(_) => Ok(()),
+        }
+    }
+
     pub fn kind(&self) -> SchemaType {
         match self.0 {
             Parsed::Avro(_) => SchemaType::Avro,

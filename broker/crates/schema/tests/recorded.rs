@@ -79,7 +79,8 @@ impl Recorded {
 
     /// Returns the schema if it is valid, or else the first difference from the recording.
     fn check(&self, kind: SchemaType) -> Result<Option<Parsed>, String> {
-        let (sent, expected) = match (self.parse(kind, &self.text), &self.stored) {
+        let new = self.parse(kind, &self.text).and_then(|schema| schema.check_new().map(|()| schema));
+        let (sent, expected) = match (new, &self.stored) {
             (Ok(sent), Some(expected)) => (sent, expected),
             (Err(_), None) => return Ok(None),
             (Ok(_), None) => return Err("we accept a schema that Confluent refuses".into()),

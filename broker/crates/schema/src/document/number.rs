@@ -19,7 +19,7 @@ pub(crate) struct Number(pub(super) String);
 impl Number {
     /// Whether the number was written without a fraction and an exponent.
     pub(crate) fn is_integer(&self) -> bool {
-        !self.0.contains(['.', 'e', 'E'])
+        self.0.bytes().all(|byte| byte.is_ascii_digit() || byte == b'-')
     }
 
     /// Returns the value if it was written as an integer and fits.
@@ -30,6 +30,19 @@ impl Number {
     /// Returns the nearest value, which may be infinite.
     pub(crate) fn as_f64(&self) -> f64 {
         self.0.parse().unwrap_or(f64::NAN)
+    }
+
+    pub(crate) fn as_f32(&self) -> f32 {
+        self.0.parse().unwrap_or(f32::NAN)
+    }
+
+    /// Returns `unscaled` with its last `scale` digits after the point.
+    pub(crate) fn scaled(unscaled: i128, scale: usize) -> Self {
+        let digits = format!("{:0>width$}", unscaled.unsigned_abs(), width = scale + 1);
+        let (whole, fraction) = digits.split_at(digits.len() - scale);
+        let sign = if unscaled < 0 { "-" } else { "" };
+        let point = if scale == 0 { "" } else { "." };
+        Self(format!("{sign}{whole}{point}{fraction}"))
     }
 
     pub(crate) fn print(&self, form: Numbers) -> Cow<'_, str> {
@@ -77,8 +90,26 @@ impl From<i64> for Number {
     }
 }
 
+/// A value that is not finite prints as JSON only with [`Numbers::Double`].
+impl From<f64> for Number {
+    fn from(value: f64) -> Self {
+        Self(format!("{value:?}"))
+    }
+}
+
+/// Keeps the fewest digits that identify the value among 32-bit numbers, but at least two, as Java does.
+impl From<f32> for Number {
+    fn from(value: f32) -> Self {
+        let shortest = format!("{value:?}");
+        Self(if shortest.contains('.') { shortest } else { format!("{value:.1e}") })
+    }
+}
+
 /// Prints as `Double.toString` does since Java 19. Jackson quotes the values that JSON lacks.
 fn java_double(value: f64) -> String {
+    if value.is_nan() {
+        return "\"NaN\"".into();
+    }
     if value.is_infinite() {
         return if value > 0.0 { "\"Infinity\"" } else { "\"-Infinity\"" }.into();
     }
