@@ -26,6 +26,7 @@ mod scan;
 mod validate;
 mod varint;
 mod view;
+mod visit;
 
 #[cfg(test)]
 mod tests;
@@ -42,3 +43,4 @@ pub use iter::{Record, RecordHeader, RecordIter, RecordViews};
 pub use scan::RecordSummary;
 pub use validate::{Limits, RecordStats, Validation, memory_limit};
 pub use view::RecordView;
+pub use visit::RecordRef;
