@@ -10,7 +10,7 @@ use std::sync::Arc;
 use goatq_controller::decide::owners::{DEAD_LETTER_OWNERS, MIRROR_OWNERS};
 use goatq_controller::image::AclOperation::{self, AlterConfigs, Create, Read, Write};
 use goatq_controller::image::MetadataImage;
-use goatq_controller::image::ResourceType::{Cluster, Group, Topic};
+use goatq_controller::image::ResourceType::{self, Cluster, Group, Topic};
 use goatq_controller::record::MirrorRecord;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -84,7 +84,8 @@ impl Owners {
         let Some(acls) = &self.authorizer else { return Ok(()) };
         let Some(owner) = Owner::find(image, MIRROR_OWNERS, &mirror.id.to_string()) else { return Ok(()) };
         let creation = image.topics.by_name(topic).is_none().then_some(Create);
-        let Some(operation) = creation.into_iter().chain([Write]).find(|it| !self.owner_may(acls, &owner, *it, topic))
+        let Some(operation) =
+            creation.into_iter().chain([Write]).find(|it| !self.owner_may(acls, &owner, *it, (Topic, topic)))
         else {
             return Ok(());
         };
@@ -103,22 +104,14 @@ impl Owners {
         group: &str,
     ) -> Result<(), Denial> {
         let Some(acls) = &self.authorizer else { return Ok(()) };
-        let Some(Owner { principal, peer, listener }) = &Owner::find(image, MIRROR_OWNERS, &mirror.id.to_string())
-        else {
-            return Ok(());
-        };
-        let user = PrincipalContext { principal, address: peer.ip().to_canonical() };
-        if acls.is_super_user(principal, listener) || acls.allows(user, AlterConfigs, Group, group) {
+        let Some(owner) = Owner::find(image, MIRROR_OWNERS, &mirror.id.to_string()) else { return Ok(()) };
+        if self.owner_may(acls, &owner, AlterConfigs, (Group, group)) {
             return Ok(());
         }
-        self.audit.denied(
-            Actor { principal, peer: *peer, listener },
-            format_args!("AlterConfigs"),
-            format_args!("Group:{group}"),
-        );
         Err(Denial(format!(
-            "{principal}, who created the mirror, lacks AlterConfigs on the group. Grant it, or run `goatq mirror create \
-             --replace` as a user who has it"
+            "{}, who created the mirror, lacks AlterConfigs on the group. Grant it, or run `goatq mirror create \
+             --replace` as a user who has it",
+            owner.principal
         )))
     }
 
@@ -140,7 +133,7 @@ impl Owners {
     }
 
     fn check_owner(&self, acls: &Authorizer, owner: &Owner, route: DeadLetterRoute<'_>) -> Result<(), Denial> {
-        match route.rights().find(|(operation, topic)| !self.owner_may(acls, owner, *operation, topic)) {
+        match route.rights().find(|(operation, topic)| !self.owner_may(acls, owner, *operation, (Topic, topic))) {
             None => Ok(()),
             Some((operation, topic)) => Err(Denial(format!(
                 "{}, who set the dead-letter topic, lacks {operation:?} on topic {topic}. Grant it, or set the \
@@ -151,13 +144,20 @@ impl Owners {
     }
 
     /// Writes a denial to the audit log.
-    fn owner_may(&self, acls: &Authorizer, owner: &Owner, operation: AclOperation, topic: &str) -> bool {
+    fn owner_may(
+        &self,
+        acls: &Authorizer,
+        owner: &Owner,
+        operation: AclOperation,
+        (kind, name): (ResourceType, &str),
+    ) -> bool {
         let Owner { principal, peer, listener } = owner;
         let user = PrincipalContext { principal, address: peer.ip().to_canonical() };
-        let is_allowed = acls.is_super_user(principal, listener) || may(acls, user, operation, topic);
+        let is_allowed = acls.is_super_user(principal, listener)
+            || if kind == Topic { may(acls, user, operation, name) } else { acls.allows(user, operation, kind, name) };
         if !is_allowed {
             let actor = Actor { principal, peer: *peer, listener };
-            self.audit.denied(actor, format_args!("{operation:?}"), format_args!("Topic:{topic}"));
+            self.audit.denied(actor, format_args!("{operation:?}"), format_args!("{kind:?}:{name}"));
         }
         is_allowed
     }

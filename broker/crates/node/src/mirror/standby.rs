@@ -20,6 +20,7 @@ use serde::Serialize;
 use super::access::{AccessChange, Copied};
 use super::boundary::Boundary;
 use super::link::Link;
+use super::queues::SourceQueues;
 use super::source::SourceMetadata;
 use super::{Mirrors, queues};
 
@@ -59,6 +60,8 @@ pub(super) struct Wanted {
     kinds: Vec<ConfigKind>,
     /// The copied queues that it covers besides.
     queues: BTreeSet<String>,
+    /// The groups that stay as they are.
+    unchanged: BTreeSet<ConfigResource>,
     values: BTreeMap<ConfigResource, Values>,
 }
 
@@ -68,8 +71,22 @@ impl Wanted {
     }
 
     fn covers(&self, resource: &ConfigResource) -> bool {
-        self.kinds.contains(&resource.kind)
-            || resource.kind == ConfigKind::Group && self.queues.contains(&resource.name)
+        let is_queue = resource.kind == ConfigKind::Group && self.queues.contains(&resource.name);
+        (self.kinds.contains(&resource.kind) || is_queue) && !self.unchanged.contains(resource)
+    }
+
+    /// Takes the queues from their own survey, because only that checks their topics and the owner's rights.
+    fn set_queues(&mut self, found: &SourceQueues, copied: &BTreeSet<String>) {
+        let registered = self.values.extract_if(.., |_, values| registry::topics(values).next().is_some());
+        self.unchanged.extend(registered.map(|(resource, _)| resource));
+        if found.is_complete {
+            self.queues.clone_from(copied);
+        } else {
+            self.unchanged.extend(copied.iter().map(|name| ConfigResource::group(name)));
+        }
+        self.unchanged.retain(|resource| !found.wanted.contains_key(resource));
+        self.values.retain(|resource, _| !self.unchanged.contains(resource));
+        self.values.extend(found.wanted.clone());
     }
 }
 
@@ -118,7 +135,7 @@ async fn read(link: &Link, source: &SourceMetadata) -> Result<Wanted, MirrorErro
         kinds.contains(&resource.kind) && (resource.kind != ConfigKind::Group || link.groups.matches(&resource.name))
     };
     let values = current.configs.iter().flatten().filter(|(resource, _)| is_selected(resource)).cloned().collect();
-    Ok(Wanted { kinds, values, queues: BTreeSet::new() })
+    Ok(Wanted { kinds, values, ..Wanted::default() })
 }
 
 impl Mirrors {
@@ -188,12 +205,15 @@ impl Mirrors {
         let mut wanted = if kinds.is_empty() { Wanted::default() } else { read(link, source).await? };
         let (found, copied) = (Box::pin(self.survey_queues(link, source)).await, queues::copied(&image, id));
         let is_queue = |it: &ConfigResource| it.kind == ConfigKind::Group && copied.contains(&it.name);
-        wanted.values.extend(found.wanted);
-        wanted.queues = if found.is_complete { copied.clone() } else { BTreeSet::new() };
+        wanted.set_queues(&found, &copied);
         let mut plan = self.plan_settings(&image, id, &Boundary::default(), &wanted);
         if !plan.changes.is_empty() {
             plan = self.plan_settings(&image, id, &self.boundary(link, source, &image).await?, &wanted);
         }
+        let is_noted = |it: &&ConfigResource| !found.is_complete && copied.contains(&it.name);
+        let unchanged = wanted.unchanged.iter().filter(|it| !is_noted(it));
+        plan.notes
+            .extend(unchanged.map(|it| format!("{it} does not follow the source: the mirror cannot copy its queue")));
         plan.notes.extend(found.notes);
         let left = copied_settings(&image, id).into_keys().filter(|it| !kinds.contains(&it.kind) && !is_queue(it));
         plan.notes
