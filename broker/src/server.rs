@@ -3,5 +3,6 @@
 pub mod assembly;
 mod console;
 pub mod http;
-pub(crate) mod report;
+pub(crate) mod registry;
+mod report;
 pub(crate) mod scrape;

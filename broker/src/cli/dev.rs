@@ -15,6 +15,7 @@ use goatq_admin::commands::connect::ClientArgs;
 use goatq_admin::commands::parse;
 use goatq_admin::commands::progress::{POLL_INTERVAL, poll};
 use goatq_admin::commands::table::{Table, count};
+use goatq_config::schemas;
 use goatq_runtime::clock::{Clock, SystemClock};
 use rustix::process::{Signal, getpid, kill_process};
 use serde_json::json;
@@ -26,6 +27,7 @@ use super::{SettingsArgs, serve};
 const CLUSTER_ID: &str = "goatq-dev-cluster-000w";
 const DEFAULT_PORT: u16 = 9092;
 const DEFAULT_HTTP_PORT: u16 = 9644;
+const DEFAULT_REGISTRY_PORT: u16 = 8081;
 const CONTROLLER_PORT_OFFSET: u16 = 100;
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -47,6 +49,9 @@ pub(super) struct Dev {
     /// HTTP port of node 1 [default: 9644, shifted along with --port]
     #[arg(long, value_name = "PORT", value_parser = value_parser!(u16).range(..65_000))]
     http_port: Option<u16>,
+    /// Schema registry port of node 1 [default: 8081 with the default --port; a free one otherwise, or if that is taken]
+    #[arg(long, value_name = "PORT", value_parser = value_parser!(u16).range(..65_000))]
+    registry_port: Option<u16>,
     /// Keep the data and logs here [default: a temporary directory that is deleted on exit]
     #[arg(long, value_name = "DIRECTORY")]
     data_dir: Option<PathBuf>,
@@ -63,6 +68,8 @@ struct Ports {
     kafka: u16,
     controller: u16,
     http: u16,
+    /// `None` if `--set` configures the registry.
+    registry: Option<u16>,
 }
 
 struct DevNode {
@@ -132,9 +139,21 @@ impl Dev {
                 kafka: claim(shift(self.port, index))?,
                 controller: claim(shift(self.port, CONTROLLER_PORT_OFFSET + index))?,
                 http: claim(shift(http, index))?,
+                registry: None,
             })
         });
-        ports.collect()
+        let mut ports = ports.collect::<anyhow::Result<Vec<_>>>()?;
+        if self.set.iter().all(|(key, _)| key != schemas::LISTENER) {
+            let usual = if self.port == DEFAULT_PORT { DEFAULT_REGISTRY_PORT } else { 0 };
+            for (index, ports) in (0..).zip(&mut ports) {
+                ports.registry = Some(match self.registry_port {
+                    Some(port) => claim(shift(port, index)).context("--registry-port is taken")?,
+                    // Another registry may run on the usual port.
+                    None => claim(shift(usual, index)).or_else(|_| claim(0))?,
+                });
+            }
+        }
+        Ok(ports)
     }
 
     fn root(&self) -> anyhow::Result<PathBuf> {
@@ -172,9 +191,12 @@ impl Dev {
             format!("log.dirs={}", dir.display()),
             format!("min.insync.replicas={}", if self.nodes >= 3 { 2 } else { 1 }),
         ];
+        let registry = ports.registry.map(|port| format!("{}=127.0.0.1:{port}", schemas::LISTENER));
         let mut command = Command::new(std::env::current_exe()?);
         command.arg("dev-node");
-        for setting in settings.into_iter().chain(self.set.iter().map(|(key, value)| format!("{key}={value}"))) {
+        for setting in
+            settings.into_iter().chain(registry).chain(self.set.iter().map(|(key, value)| format!("{key}={value}")))
+        {
             command.args(["--set", &setting]);
         }
         // The environment may configure another node.
@@ -237,12 +259,22 @@ impl Dev {
     }
 
     fn announce(&self, root: &Path, nodes: &[DevNode]) {
-        let mut table = Table::new(&["NODE", "KAFKA", "CONSOLE", "PID", "LOG"]);
+        let mut table = Table::new(&["NODE", "KAFKA", "CONSOLE", "SCHEMAS", "PID", "LOG"]);
         let (mut rows, mut servers) = (Vec::new(), Vec::new());
         for DevNode { id, ports, dir, process, .. } in nodes {
             let (kafka, http) = (format!("127.0.0.1:{}", ports.kafka), format!("http://127.0.0.1:{}", ports.http));
-            table.row(&[id, &kafka, &http, &process.id(), &dir.with_extension("log").display()]);
-            rows.push(json!({ "id": id, "kafka": kafka, "http": http, "pid": process.id() }));
+            let registry = ports.registry.map(|port| format!("http://127.0.0.1:{port}"));
+            table.row(&[
+                id,
+                &kafka,
+                &http,
+                &registry.as_deref().unwrap_or("-"),
+                &process.id(),
+                &dir.with_extension("log").display(),
+            ]);
+            rows.push(
+                json!({ "id": id, "kafka": kafka, "http": http, "schema_registry": registry, "pid": process.id() }),
+            );
             servers.push(kafka);
         }
         let servers = servers.join(",");

@@ -143,13 +143,16 @@ fn print_banner(node: &RunningNode) {
         println!("  quorum   {name}://{address}");
     }
     println!("  data     {}", dirs.join(", "));
-    if let Some(http) = node.http_address()
-        && let Some(settings) = shared.config.http()
-    {
+    if let Some(settings) = shared.config.http() {
         let scheme = if settings.has_tls { "https" } else { "http" };
-        println!("  metrics  {scheme}://{http}/metrics  (health: /healthz, /readyz)");
-        if settings.has_console(http) {
-            println!("  console  {scheme}://{http}/");
+        if let Some(http) = node.http_address() {
+            println!("  metrics  {scheme}://{http}/metrics  (health: /healthz, /readyz)");
+            if settings.has_console(http) {
+                println!("  console  {scheme}://{http}/");
+            }
+        }
+        if let Some(registry) = node.schema_registry_address() {
+            println!("  schemas  {scheme}://{registry}");
         }
     }
     let listeners = config.network.listeners.iter();

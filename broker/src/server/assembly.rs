@@ -20,7 +20,8 @@ mod recovery;
 mod replication;
 mod restarts;
 mod sasl;
-pub mod start;
+pub mod schemas;
+mod start;
 mod storage;
 #[cfg(test)]
 pub(crate) mod testing;
@@ -69,6 +70,7 @@ pub struct RunningNode {
     addresses: BTreeMap<String, SocketAddr>,
     quorum_addresses: BTreeMap<String, SocketAddr>,
     http_address: Option<SocketAddr>,
+    schema_registry_address: Option<SocketAddr>,
     health: Arc<Health>,
     tracker: TaskTracker,
     commits: TaskTracker,
@@ -121,6 +123,11 @@ impl RunningNode {
     /// Returns the address of the metrics and health endpoints, if enabled.
     pub fn http_address(&self) -> Option<SocketAddr> {
         self.http_address
+    }
+
+    /// Returns the address of the schema registry, if enabled.
+    pub fn schema_registry_address(&self) -> Option<SocketAddr> {
+        self.schema_registry_address
     }
 
     /// Returns the broker epoch, or -1 on a controller-only node.

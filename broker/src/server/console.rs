@@ -4,7 +4,6 @@
 
 mod call;
 mod connector;
-mod guard;
 mod records;
 mod routes;
 mod session;
@@ -27,6 +26,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::http::connection::Peer;
 use super::http::error::{HttpError, Result};
+use super::http::guard;
 use super::http::login::{Authenticator, Visitor};
 use call::{Call, invalid, read_body};
 use connector::{Channel, Relay, UserConnector};

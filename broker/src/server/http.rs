@@ -16,6 +16,7 @@
 
 pub(super) mod connection;
 pub(super) mod error;
+pub(super) mod guard;
 pub(super) mod login;
 mod sessions;
 
@@ -43,7 +44,7 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use super::console::Console;
-use connection::{BoundedListener, Peer};
+use connection::{BoundedListener, ConnectionLimits, Peer};
 use error::HttpError;
 use login::Authenticator;
 
@@ -104,6 +105,10 @@ impl HttpState {
     }
 }
 
+/// Connections are short, because probes may be waiting for a slot. Scrapers and probes reconnect.
+const LIMITS: ConnectionLimits =
+    ConnectionLimits { count: 64, idle_timeout: Duration::from_secs(15), lifetime: Some(Duration::from_secs(60)) };
+
 /// How long in-flight requests may take at shutdown.
 const GRACE: Duration = Duration::from_millis(500);
 
@@ -135,9 +140,14 @@ impl HttpServer {
         self.address
     }
 
+    /// Returns the socket, to serve other routes on it.
+    pub(super) fn into_listener(self) -> TcpListener {
+        self.listener
+    }
+
     /// Serves until cancelled, then completes in-flight requests without waiting for idle connections.
     pub async fn serve(self, state: HttpState, cancel: CancellationToken) {
-        let listener = BoundedListener::new(self.listener, state.access.tls.clone());
+        let listener = BoundedListener::new(self.listener, state.access.tls.clone(), LIMITS);
         let served = axum::serve(listener, router(state).into_make_service_with_connect_info::<Peer>());
         let served = served.with_graceful_shutdown(cancel.clone().cancelled_owned());
         let grace_period = async {

@@ -10,6 +10,7 @@ mod mirrors;
 pub(super) mod process;
 mod queues;
 mod quorum;
+mod schemas;
 mod storage;
 mod tiering;
 mod waiting;
@@ -253,6 +254,7 @@ impl Collector for StateCollector {
         locks::encode(&mut encoder)?;
         view.storage(&mut encoder)?;
         view.deleted_topics(&mut encoder, &deleted)?;
+        view.schemas(&mut encoder)?;
         view.topic_gauges(&mut encoder)?;
         view.in_sync_gauges(&mut encoder)?;
         if any_blocked {

@@ -117,7 +117,7 @@ const UNFINISHED: &[&str] = &["TODO", "FIXME", "XXX", "todo!(", "unimplemented!(
 const LAYERS: &[(&str, &str)] = &[
     ("broker/src/", "main lib compat cli server"),
     ("broker/crates/admin/src/", "lib commands admin"),
-    ("broker/crates/node/src/", "lib node mirror share coordinators"),
+    ("broker/crates/node/src/", "lib node schemas mirror share coordinators"),
     ("broker/crates/cluster/src/", "lib replica cluster"),
     ("broker/crates/partition/src/", "lib compat partition remote fetch replication"),
     ("broker/crates/runtime/src/", "lib compat telemetry runtime"),

@@ -24,6 +24,9 @@ const NOT_RECOVERABLE: &str = "deleted.topic.retention.ms is set, but topics are
 const INTERNAL: &str = "This internal topic holds the only copy of the coordinators' state, such as group offsets. Delete \
                         groups or abort transactions instead.";
 
+const SCHEMAS: &str = "This topic holds the only copy of the schemas that records need to be decoded. Delete its subjects \
+                       permanently first, or unset schema.registry.listener.";
+
 fn error_code(error: &DeleteTopicError) -> ErrorCode {
     match error {
         DeleteTopicError::UnknownName => ErrorCode::UnknownTopicOrPartition,
@@ -126,6 +129,9 @@ fn protect_internal(cx: &RequestContext, topic: TopicReference) -> Result<TopicR
     let name = topic.name.as_ref().or(image.topics.by_id(&topic.id).map(|known| &known.name));
     if name.is_some_and(|name| is_internal(name)) {
         return Err(result(topic, Some((ErrorCode::PolicyViolation, INTERNAL.into()))));
+    }
+    if name.is_some_and(|name| cx.node.schemas.needs_topic(name)) {
+        return Err(result(topic, Some((ErrorCode::PolicyViolation, SCHEMAS.into()))));
     }
     Ok(topic)
 }

@@ -11,6 +11,7 @@
 
 mod offload;
 mod pipeline;
+mod schemas;
 mod transaction;
 
 use std::sync::Arc;
@@ -123,6 +124,8 @@ struct OffloadedAppend {
     records: Option<Records>,
     /// [`ValidationMode::Thorough`] if the batch is known to be too large for this thread.
     pace: ValidationMode,
+    /// Whether the records have passed the topic's schema validation.
+    has_valid_schemas: bool,
 }
 
 /// Why a partition's records were not appended.
@@ -240,7 +243,11 @@ async fn append_remaining(
     responses: &mut [TopicProduceResponse],
 ) -> Vec<PendingAck> {
     let mut pending = Vec::new();
-    for OffloadedAppend { response_index, log, records, pace } in offloaded {
+    for OffloadedAppend { response_index, log, records, pace, has_valid_schemas } in offloaded {
+        if !has_valid_schemas && let Err(failure) = schemas::validate(cx, &log, records.as_ref()).await {
+            record_append_result(responses, response_index, log, Err(failure));
+            continue;
+        }
         let options = ClientAppend { pace, ..acks.append_options(cx) };
         match offload::append_later(cx, &log, records.clone(), options, now_ms).await {
             Err(AppendError::NotInTransaction { producer, sequence }) => {
@@ -345,12 +352,15 @@ impl AppendStage<'_> {
             return Err(Failure { message: Some(FOLLOWS_REFUSED.into()), ..error.into() });
         }
         let cost = offload::cost(partition, data.records.as_ref());
-        if cost > 0 && self.cost >= offload::FIRST_STAGE_COST {
+        let must_wait = cost > 0 && self.cost >= offload::FIRST_STAGE_COST;
+        schemas::admit_producer(self.cx, partition)?;
+        if must_wait || !schemas::passes_inline(self.cx, partition, data.records.as_ref()) {
             self.offloaded.push(OffloadedAppend {
                 response_index,
                 log: Arc::clone(partition),
                 records: data.records,
                 pace: ValidationMode::InPassing,
+                has_valid_schemas: false,
             });
             // The second stage replaces this result.
             return Err(ErrorCode::RequestTimedOut.into());
@@ -370,6 +380,7 @@ impl AppendStage<'_> {
                     log: Arc::clone(partition),
                     records: retry_records,
                     pace: ValidationMode::Thorough,
+                    has_valid_schemas: true,
                 });
                 Err(error.into())
             }

@@ -215,6 +215,8 @@ pub(super) fn private(api: PrivateApi) -> Handler {
             |cx, body| Started::Done(cx.reply(&super::list_share_partitions::handle(&cx, body)))
         }
         PrivateApi::QueueBacklog => |cx, body| Started::Running(super::queue_backlog::handle(cx, body).boxed()),
+        PrivateApi::SchemaRegistry => |cx, body| Started::Alone(super::schema_registry::handle(cx, body).boxed()),
+        PrivateApi::SchemaLeader => |cx, body| Started::Running(super::schema_leader::handle(cx, body).boxed()),
         PrivateApi::TieredStore => |cx, body| Started::Running(super::tiered_store::handle(cx, body).boxed()),
     }
 }

@@ -36,11 +36,12 @@ impl HttpConfig {
 }
 
 impl LiveConfig {
-    /// Returns the settings of the HTTP port, unless it is disabled.
+    /// Returns the settings of the HTTP port, which the schema registry's port shares. Returns `None` if both are off.
     pub fn http(&self) -> Option<HttpConfig> {
         let config = self.current();
         let (network, quorum) = (&config.network, &config.quorum);
-        let address = network.http_listener.as_deref()?;
+        let addresses = [network.http_listener.clone(), self.schema_registry_listener()];
+        addresses.iter().flatten().next()?;
         let listeners = if quorum.is_broker { &network.listeners } else { &quorum.listeners };
         self.with_layers(|layers| {
             let named = layers.value(LOGIN_LISTENER).unwrap_or_default().trim();
@@ -54,7 +55,9 @@ impl LiveConfig {
                 .chain(network.advertised.values())
                 .chain(quorum.advertised.values())
                 .map(|it| &*it.host);
-            let hosts = own_hosts.chain([address]).chain(layers.list("console.allowed.hosts"));
+            let hosts = own_hosts
+                .chain(addresses.iter().flatten().map(String::as_str))
+                .chain(layers.list("console.allowed.hosts"));
             Some(HttpConfig {
                 has_tls: layers.flag("http.ssl.enable").unwrap_or(true),
                 protects_metrics: layers.flag("http.authentication.enable").unwrap_or(true),

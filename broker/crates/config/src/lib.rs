@@ -31,6 +31,7 @@ mod restarts;
 mod rules;
 pub mod safeguards;
 mod sasl;
+pub mod schemas;
 pub mod security;
 pub mod settings;
 mod silence;

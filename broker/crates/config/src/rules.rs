@@ -6,6 +6,7 @@ use super::BrokerConfig;
 use super::http::LOGIN_LISTENER;
 use super::layers::Layers;
 use super::listener::{Listener, SecurityProtocol};
+use super::schemas;
 
 /// A violated constraint: the key to fix and the error message.
 pub(super) type Violation = (&'static str, String);
@@ -182,9 +183,11 @@ impl Rules<'_> {
             "can be 0 only if max.connections.per.ip.overrides is set; otherwise every connection is rejected"
                 .to_owned()
         });
-        if let Some(address) = network.http_listener.clone() {
+        let registry = self.layers.value(schemas::LISTENER).map(str::trim).filter(|address| !address.is_empty());
+        for (key, address) in [("http.listener", network.http_listener.as_deref()), (schemas::LISTENER, registry)] {
+            let Some(address) = address else { continue };
             let port = address.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
-            self.require(port.is_some(), "http.listener", || format!("{address:?} is not host:port"));
+            self.require(port.is_some() && !address.contains('/'), key, || format!("{address:?} is not host:port"));
         }
         let named = self.layers.value(LOGIN_LISTENER).map(str::trim).filter(|name| !name.is_empty());
         if let Some(name) = named.filter(|_| self.config.quorum.is_broker) {

@@ -12,7 +12,7 @@ use goatq_controller::image::{ConfigKind, ConfigResource, MetadataImage};
 use super::group::streams::StreamsSettings;
 use super::key::{Key, Kind, Scope, Status};
 use super::layers::{Dynamic, Layers};
-use super::{GroupSettings, LiveConfig, check, client_metrics, overrides, queue, safeguards, table, tiering};
+use super::{GroupSettings, LiveConfig, check, client_metrics, overrides, queue, safeguards, schemas, table, tiering};
 
 /// Validates changes against one node's configuration. All nodes in a cluster use the same table.
 #[derive(Debug)]
@@ -42,7 +42,10 @@ fn check_value(key: &Key, value: &str) -> Checked {
 fn check_topic(values: &BTreeMap<String, String>, changed: &[&str]) -> Checked {
     for name in changed {
         let key = table::topic_key(name);
-        let key = key.ok_or_else(|| InvalidConfig(format!("Unknown topic config name: {name}")))?;
+        let key = key.ok_or_else(|| {
+            let remedy = schemas::replacement(name).map(|config| format!("; set {config} instead")).unwrap_or_default();
+            InvalidConfig(format!("Unknown topic config name: {name}{remedy}"))
+        })?;
         let value = values.get(*name).map(String::as_str).unwrap_or_default();
         check_value(key, value)?;
     }
@@ -194,6 +197,9 @@ impl ConfigValidator for TableValidator {
             queue::registry::check_loop(image, &resource.name, values).map_err(InvalidConfig)?;
         }
         let level = image.features.format_level();
+        if resource.kind == ConfigKind::Topic {
+            schemas::validate(&resource.name, values, level).map_err(InvalidConfig)?;
+        }
         self.config.with_layers(|layers| queue::validate(resource.kind, values, layers, level)).map_err(InvalidConfig)
     }
 

@@ -1,7 +1,7 @@
-//! A running node's state, coordinators, queues and mirrors.
+//! A running node's state, coordinators, queues, mirrors and schemas.
 //!
 //! [`Node`] is what API handlers reach. [`coordinators`] runs the coordinators, [`share`] runs share partitions and
-//! queues on their leader, and [`mirror`] copies other clusters.
+//! queues on their leader, [`mirror`] copies other clusters, and [`schemas`] runs the schema registry.
 //!
 //! This crate is internal to `goatq-broker`. Its items change between releases.
 
@@ -10,6 +10,7 @@
 pub mod coordinators;
 pub mod mirror;
 mod node;
+pub mod schemas;
 pub mod share;
 
 pub use node::*;

@@ -36,6 +36,7 @@ use crate::coordinators::share::ShareCoordinator;
 use crate::coordinators::txn::TxnCoordinator;
 use crate::coordinators::txn::markers::Markers;
 use crate::mirror::Mirrors;
+use crate::schemas::Schemas;
 use crate::share::Shares;
 
 /// The state available to request handlers. Shared by `Arc`.
@@ -58,6 +59,7 @@ pub struct Node {
     /// The records acquired by share group members.
     pub shares: Arc<Shares>,
     pub mirrors: Arc<Mirrors>,
+    pub schemas: Arc<Schemas>,
     pub tiering: Arc<Tiering>,
     /// Writes transaction markers.
     pub markers: Arc<Markers>,

@@ -45,6 +45,7 @@ use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering};
 use std::time::Duration;
 
 use goatq_config::TopicConfig;
+use goatq_config::schemas::SchemaValidation;
 use goatq_controller::planted::Planted;
 use goatq_controller::topic_name;
 use goatq_protocol::Uuid;
@@ -146,6 +147,7 @@ pub struct Partition {
     admissions: Mutex<VerificationGuards>,
     sequence_gaps: Mutex<SequenceGaps>,
     queue: queue::QueueState,
+    schema_validation: RwLock<Option<SchemaValidation>>,
     /// The leader epoch in which client appends are rejected because of a handover.
     handing_over: AtomicI32,
     /// Whether only a mirror may append.
@@ -198,6 +200,7 @@ impl Partition {
             admissions: Mutex::default(),
             sequence_gaps: Mutex::default(),
             queue: queue::QueueState::default(),
+            schema_validation: RwLock::default(),
             is_leader: AtomicBool::new(false),
             leader_id: AtomicI32::new(NONE),
             leader_epoch: AtomicI32::new(NONE),
@@ -238,6 +241,15 @@ impl Partition {
     /// Returns whether the topic is deleted but recoverable. The partition is then replicated, but hidden from clients.
     pub fn is_deleted(&self) -> bool {
         topic_name::is_hidden(self.topic())
+    }
+
+    /// Returns what the records of producers must pass.
+    pub fn schema_validation(&self) -> Option<SchemaValidation> {
+        *self.schema_validation.read()
+    }
+
+    pub fn set_schema_validation(&self, validation: Option<SchemaValidation>) {
+        *self.schema_validation.write() = validation;
     }
 
     /// Returns the partition index.

@@ -18,6 +18,7 @@ pub mod mirror;
 pub mod queue_backlog;
 pub mod queue_state;
 pub mod restore;
+pub mod schema_leader;
 pub mod schema_registry;
 pub mod tiered_store;
 pub mod undelete;
@@ -51,6 +52,8 @@ private_apis! {
     ListSharePartitions => list_share_partitions;
     TieredStore => tiered_store;
     QueueBacklog => queue_backlog;
+    SchemaRegistry => schema_registry;
+    SchemaLeader => schema_leader;
 }
 
 impl PrivateApi {
@@ -61,13 +64,26 @@ impl PrivateApi {
 
     /// Returns whether brokers send it to each other. Forward counts against the quotas of the user that it names.
     pub fn is_inter_broker(self) -> bool {
-        use PrivateApi::{FetchAhead, Forward, ListSharePartitions, Mirror, QueueState, WriteDeadLetters};
-        matches!(self, FetchAhead | Forward | ListSharePartitions | Mirror | QueueState | WriteDeadLetters)
+        use PrivateApi::{
+            FetchAhead, Forward, ListSharePartitions, Mirror, QueueState, SchemaLeader, WriteDeadLetters,
+        };
+        matches!(
+            self,
+            FetchAhead | Forward | ListSharePartitions | Mirror | QueueState | SchemaLeader | WriteDeadLetters
+        )
     }
 
     /// Returns whether it reads or writes the partitions that the broker believes it leads.
     pub fn acts_on_partitions(self) -> bool {
-        matches!(self, Self::Backup | Self::FetchAhead | Self::QueueBacklog | Self::QueueState | Self::WriteDeadLetters)
+        matches!(
+            self,
+            Self::Backup
+                | Self::FetchAhead
+                | Self::QueueBacklog
+                | Self::QueueState
+                | Self::SchemaLeader
+                | Self::WriteDeadLetters
+        )
     }
 }
 

@@ -1,7 +1,6 @@
 //! SchemaRegistry: one call of the registry's HTTP API, with the rights of the connection's principal.
 //!
-//! Commands and the console use it, so they need no second address. A broker passes a change to the leader of
-//! `_schemas` as this request inside Forward.
+//! Commands and the console use it, so they need no second address.
 
 use bytes::Bytes;
 use bytestring::ByteString;
@@ -17,8 +16,6 @@ pub struct SchemaRegistryRequest {
     /// The percent-encoded path and query, such as `/subjects/orders-value/versions?normalize=true`.
     pub target: ByteString,
     pub body: Bytes,
-    /// Set by a broker that passes a change to the leader, which must not pass it on.
-    pub for_leader: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Message)]

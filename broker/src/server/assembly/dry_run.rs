@@ -7,6 +7,7 @@ use std::path::Path;
 
 use goatq_auth::tls::TlsError;
 use goatq_config::LiveConfig;
+use goatq_config::schemas::LISTENER;
 use goatq_config::settings::Problem;
 use goatq_net::certificates;
 use rustix::fs::{Access, access};
@@ -46,10 +47,13 @@ pub(crate) fn dry_run(live: LiveConfig) -> Vec<Problem> {
             report("listeners", format!("cannot bind {listener}: {error}"));
         }
     }
-    if let Some(address) = &config.network.http_listener
-        && let Err(error) = check_local(address)
-    {
-        report("http.listener", format!("cannot bind {address}: {error}"));
+    let ports = [("http.listener", config.network.http_listener.clone()), (LISTENER, live.schema_registry_listener())];
+    for (key, address) in ports {
+        if let Some(address) = address
+            && let Err(error) = check_local(&address)
+        {
+            report(key, format!("cannot bind {address}: {error}"));
+        }
     }
     problems
 }

@@ -39,11 +39,11 @@ pub enum StartError {
     Bind(#[from] BindError),
     /// The HTTP listener could not be bound.
     #[error(
-        "http.listener cannot bind {address}: {source}. Another node may be running here: stop it, or set \
-         http.listener to a different address (empty to disable)"
+        "cannot bind {address}: {source}. Another node may be running here: stop it, or set that config to a different \
+         address (empty to disable)"
     )]
     Http {
-        /// The address.
+        /// The address, and the config that names it.
         address: String,
         /// The OS error.
         source: io::Error,

@@ -42,8 +42,7 @@ pub(super) async fn start_http(starting: &StartupContext) -> Result<Option<Start
         thread = thread.on_thread("http");
     }
     let stop_thread = stopped.drop_guard();
-    let bind = async move { HttpServer::bind(&address).await.map_err(|source| StartError::Http { address, source }) };
-    let server = thread.run(bind).await?;
+    let server = bind(&thread, "http.listener", address).await?;
     let address = server.address();
     let access = Arc::new(Access {
         tls: starting.certificates.of(HTTP_LISTENER),
@@ -66,6 +65,13 @@ pub(super) async fn start_http(starting: &StartupContext) -> Result<Option<Start
         drop(stop_thread);
     });
     Ok(Some(StartedHttp { address, config, access }))
+}
+
+/// Binds the address of the config `key` on the thread that will serve it.
+pub(super) async fn bind(thread: &Background, key: &str, address: String) -> Result<HttpServer, StartError> {
+    let named = format!("{address} ({key})");
+    let bound = thread.run(async move { HttpServer::bind(&address).await }).await;
+    bound.map_err(|source| StartError::Http { address: named, source })
 }
 
 impl StartedHttp {

@@ -217,6 +217,7 @@ pub(super) async fn start_until(
 async fn start_all(options: NodeOptions, mut starting: StartupContext) -> Result<Option<RunningNode>, StartError> {
     let initial_config = starting.config.current();
     let http = start_http(&starting).await?;
+    let registry = super::schemas::bind(&starting).await?;
     check_directories(&starting, options.disk.clone()).await?;
     let (mut bound, addresses, quorum_addresses) = bind(&starting, &initial_config)?;
     let dirs = open_directories(&mut starting, options.disk.clone(), &options.workers).await?;
@@ -258,6 +259,7 @@ async fn start_all(options: NodeOptions, mut starting: StartupContext) -> Result
     // A dedicated controller waits here for the quorum, to create the first users.
     starting.stop.run_until_cancelled(sasl::start(&starting, &node)).await.transpose()?;
     let http_address = http.map(|http| http.attach(&mut starting, &node));
+    let schema_registry_address = registry.and_then(|registry| registry.attach(&mut starting, &node));
     let servers = serve(&starting, &node, bound, peers, workers);
     if let Some(registration) = &registration {
         start_broker_lifecycle(&starting, &node, registration, (receivers.misplaced, receivers.losses)).await?;
@@ -275,6 +277,7 @@ async fn start_all(options: NodeOptions, mut starting: StartupContext) -> Result
         addresses,
         quorum_addresses,
         http_address,
+        schema_registry_address,
         health: starting.health,
         tracker: starting.tracker,
         commits: starting.commits,
@@ -448,6 +451,7 @@ fn node(
             (&partitions, &directories),
             (&groups, &shares),
         ),
+        schemas: super::schemas::start(starting, &controller, &applied, &partitions),
         auto_create: AutoCreate::new(controller.clone(), config.clone(), applied.clone()),
         producer_ids,
         fetch: FetchState::sharded(

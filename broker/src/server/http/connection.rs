@@ -19,26 +19,30 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, Sleep};
 use tokio_rustls::TlsAcceptor;
 
-/// Maximum concurrent connections; further ones wait to be accepted.
-const MAX_CONNECTIONS: usize = 64;
-/// Closes a connection that has had no response within this time, because probes may be waiting for its slot.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
-/// Maximum lifetime of a connection, even an active one; scrapers and probes reconnect.
-const LIFETIME: Duration = Duration::from_secs(60);
 /// Backoff after a failed accept, for example when out of file descriptors.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(200);
 
+#[derive(Debug, Clone, Copy)]
+pub(in crate::server) struct ConnectionLimits {
+    /// Maximum concurrent connections; further ones wait to be accepted.
+    pub(in crate::server) count: usize,
+    /// Closes a connection that has had no response within this time.
+    pub(in crate::server) idle_timeout: Duration,
+    /// How long a connection lasts once it has had one. With `None`, each response restarts the idle timeout.
+    pub(in crate::server) lifetime: Option<Duration>,
+}
+
 /// A listener that enforces the connection count and time limits.
-pub(super) struct BoundedListener {
+pub(in crate::server) struct BoundedListener {
     inner: TcpListener,
     tls: Option<Arc<ListenerTls>>,
     permits: Arc<Semaphore>,
-    idle_timeout: Duration,
+    limits: ConnectionLimits,
 }
 
 impl BoundedListener {
-    pub(super) fn new(inner: TcpListener, tls: Option<Arc<ListenerTls>>) -> Self {
-        Self { inner, tls, permits: Arc::new(Semaphore::new(MAX_CONNECTIONS)), idle_timeout: IDLE_TIMEOUT }
+    pub(in crate::server) fn new(inner: TcpListener, tls: Option<Arc<ListenerTls>>, limits: ConnectionLimits) -> Self {
+        Self { inner, tls, permits: Arc::new(Semaphore::new(limits.count)), limits }
     }
 }
 
@@ -55,9 +59,16 @@ impl Listener for BoundedListener {
                     let address = SocketAddr::new(address.ip().to_canonical(), address.port());
                     let peer = Peer { address, certified_user: Arc::default(), is_active: Arc::default() };
                     let inner = MaybeDone::Future(open(stream, self.tls.clone(), peer.clone()).boxed());
-                    let deadline = Box::pin(tokio::time::sleep(self.idle_timeout));
+                    let deadline = Box::pin(tokio::time::sleep(self.limits.idle_timeout));
                     return (
-                        BoundedStream { inner, peer, accepted_at: Instant::now(), deadline, _permit: permit },
+                        BoundedStream {
+                            inner,
+                            peer,
+                            limits: self.limits,
+                            accepted_at: Instant::now(),
+                            deadline,
+                            _permit: permit,
+                        },
                         address,
                     );
                 }
@@ -120,10 +131,11 @@ async fn open(stream: TcpStream, tls: Option<Arc<ListenerTls>>, peer: Peer) -> i
 }
 
 /// A connection that fails once its deadline passes.
-pub(super) struct BoundedStream {
+pub(in crate::server) struct BoundedStream {
     /// The connection's own task drives the handshake, so that a slow client does not delay others.
     inner: MaybeDone<BoxFuture<'static, io::Result<Box<dyn Socket>>>>,
     peer: Peer,
+    limits: ConnectionLimits,
     accepted_at: Instant,
     deadline: Pin<Box<Sleep>>,
     _permit: OwnedSemaphorePermit,
@@ -132,7 +144,9 @@ pub(super) struct BoundedStream {
 impl BoundedStream {
     fn socket(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Pin<&mut Box<dyn Socket>>>> {
         if self.peer.is_active.swap(false, Ordering::Relaxed) {
-            self.deadline.as_mut().reset(self.accepted_at + LIFETIME);
+            let idle_deadline = || Instant::now() + self.limits.idle_timeout;
+            let deadline = self.limits.lifetime.map_or_else(idle_deadline, |lifetime| self.accepted_at + lifetime);
+            self.deadline.as_mut().reset(deadline);
         }
         if self.deadline.as_mut().poll(cx).is_ready() {
             return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
@@ -176,8 +190,8 @@ mod tests {
     async fn idle_connection_times_out_and_frees_its_slot() {
         let inner = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = inner.local_addr().unwrap();
-        let permits = Arc::new(Semaphore::new(1));
-        let mut listener = BoundedListener { inner, tls: None, permits, idle_timeout: Duration::from_millis(20) };
+        let limits = ConnectionLimits { count: 1, idle_timeout: Duration::from_millis(20), lifetime: None };
+        let mut listener = BoundedListener::new(inner, None, limits);
         let (_first, _second) =
             (TcpStream::connect(address).await.unwrap(), TcpStream::connect(address).await.unwrap());
         let (mut silent, _) = listener.accept().await;

@@ -14,7 +14,7 @@ fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
 }
 
 /// Guards against DNS rebinding, where another site's name resolves to this node. An IP address cannot be rebound.
-pub(super) fn check_host(headers: &HeaderMap, allowed: &[String]) -> Result<()> {
+pub(in crate::server) fn check_host(headers: &HeaderMap, allowed: &[String]) -> Result<()> {
     let host = host_name(header(headers, "host").unwrap_or_default());
     let matches = |pattern: &String| match pattern.strip_prefix('*') {
         Some("") => true,
@@ -33,9 +33,8 @@ fn host_name(address: &str) -> String {
     authority.parse().map(|it: Authority| it.host().trim_end_matches('.').to_ascii_lowercase()).unwrap_or_default()
 }
 
-/// Guards against cross-site requests. Browsers do not let another origin send JSON without a CORS preflight, which
-/// this server never approves.
-pub(super) fn check_origin(method: &Method, headers: &HeaderMap) -> Result<()> {
+/// Refuses a request that the browser marks as coming from another origin.
+pub(in crate::server) fn check_same_origin(headers: &HeaderMap) -> Result<()> {
     let is_same_origin = match (header(headers, "sec-fetch-site"), header(headers, "origin")) {
         (Some(site), _) => matches!(site, "same-origin" | "none"),
         (None, Some(origin)) => origin.split_once("://").is_some_and(|(_, host)| Some(host) == header(headers, "host")),
@@ -44,6 +43,13 @@ pub(super) fn check_origin(method: &Method, headers: &HeaderMap) -> Result<()> {
     if !is_same_origin {
         return Err(HttpError::new(ErrorKind::Denied, "requests from other origins are not allowed"));
     }
+    Ok(())
+}
+
+/// Guards against cross-site requests. Browsers do not let another origin send JSON without a CORS preflight, which
+/// this server never approves.
+pub(in crate::server) fn check_origin(method: &Method, headers: &HeaderMap) -> Result<()> {
+    check_same_origin(headers)?;
     let media_type = header(headers, "content-type").and_then(|value| value.split(';').next()).unwrap_or_default();
     if method == Method::POST && !media_type.trim().eq_ignore_ascii_case("application/json") {
         return Err(HttpError::Body(StatusCode::UNSUPPORTED_MEDIA_TYPE, "send Content-Type: application/json".into()));

@@ -250,7 +250,7 @@ const PATHS: &[Path] = &[
 
 /// The private requests and configs that neither send records to another place nor show their content.
 const NO_RECORDS: &str = "
-    DescribeActivity DescribeTiering ListSharePartitions QueueState TieredStore
+    DescribeActivity DescribeTiering ListSharePartitions QueueState SchemaLeader SchemaRegistry TieredStore
 
     cleanup.policy compression.gzip.level compression.lz4.level compression.type compression.zstd.level
     delete.retention.ms durability file.delete.delay.ms flush.messages flush.ms follower.replication.throttled.replicas
@@ -261,6 +261,7 @@ const NO_RECORDS: &str = "
     queue.delivery.delay.ms queue.strict.headers
     retention.bytes retention.ms segment.bytes segment.index.bytes segment.jitter.ms segment.ms
     unclean.leader.election.enable
+    key.schema.validation key.subject.name.strategy value.schema.validation value.subject.name.strategy
 
     consumer.heartbeat.interval.ms consumer.session.timeout.ms queue.fairness.header queue.lookahead.records
     queue.delay.ms

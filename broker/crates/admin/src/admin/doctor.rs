@@ -23,7 +23,7 @@ use super::topics::Topic;
 use super::{Admin, AdminError, ErrorKind, Result, Target, check, single};
 
 /// The values of [`Finding::check`].
-pub(crate) const CHECKS: [&str; 16] = [
+pub(crate) const CHECKS: [&str; 17] = [
     "quorum",
     "brokers",
     "addresses",
@@ -39,6 +39,7 @@ pub(crate) const CHECKS: [&str; 16] = [
     "transactions",
     "certificates",
     "mirrors",
+    "schemas",
     tiering::CHECK,
 ];
 /// How long a check that sends several requests may take.

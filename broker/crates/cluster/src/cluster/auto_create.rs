@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytestring::ByteString;
 use goatq_config::internal_topic::InternalTopic;
 use goatq_config::queue::registry;
-use goatq_config::{BrokerConfig, LiveConfig};
+use goatq_config::{BrokerConfig, LiveConfig, schemas};
 use goatq_controller::Controller;
 use goatq_controller::decide::topics::{CreateTopicError, CreateTopics, NewTopic};
 use goatq_controller::image::MetadataImage;
@@ -187,6 +187,25 @@ impl AutoCreate {
         }
         *last_error = reason;
         created
+    }
+
+    /// Creates the schema registry's topic, unless it exists, and waits as [`Self::topic`] does.
+    pub async fn schemas(&self) -> Result<Uuid, AutoCreateError> {
+        let (config, image) = (self.config.current(), self.controller.image());
+        let replication_factor =
+            auto_replication_factor(&config, &image).max(default_replication_factor(&config, &image));
+        let configs = [
+            ("cleanup.policy", "compact"),
+            ("durability", "fsync"),
+            // One change is one batch.
+            ("max.message.bytes", "8388608"),
+            ("min.insync.replicas", if replication_factor >= 3 { "2" } else { "1" }),
+            ("segment.bytes", "104857600"),
+            ("unclean.leader.election.enable", "false"),
+        ];
+        let configs = configs.into_iter().map(|(key, value)| (key.into(), text(value))).collect();
+        self.create(&image, NewTopic { partitions: 1, replication_factor, configs, ..NewTopic::named(schemas::TOPIC) })
+            .await
     }
 
     async fn create(&self, image: &MetadataImage, topic: NewTopic) -> Result<Uuid, AutoCreateError> {

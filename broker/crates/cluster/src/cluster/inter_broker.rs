@@ -27,6 +27,14 @@ impl Default for Pool {
     }
 }
 
+/// Why [`InterBrokerClient::send_once`] has no response.
+#[derive(Debug)]
+pub enum SendOnceError {
+    NotSent(PeerError),
+    /// The broker may have acted on the request.
+    NoResponse(PeerError),
+}
+
 /// Sends requests to other brokers. Each request gets its own connection, which avoids head-of-line blocking.
 pub struct InterBrokerClient {
     peers: TcpPeers,
@@ -59,12 +67,26 @@ impl InterBrokerClient {
                 Err(error) => return Err(error),
             }
         }
-        let mut connection = tokio::select! {
+        self.send_once(broker, request, version)
+            .await
+            .map_err(|(SendOnceError::NotSent(it) | SendOnceError::NoResponse(it))| it)
+    }
+
+    /// Sends a request on a new connection, so that it is delivered at most once. The caller bounds these requests.
+    pub async fn send_once<R: Request>(
+        &self,
+        broker: i32,
+        request: &R,
+        version: i16,
+    ) -> Result<R::Response, SendOnceError> {
+        let connection = tokio::select! {
             biased;
-            connection = self.peers.dial(broker) => connection?,
-            () = self.until_fenced(broker) => return Err(PeerError::Timeout),
+            connection = self.peers.dial(broker) => connection,
+            () = self.until_fenced(broker) => Err(PeerError::Timeout),
         };
-        let response = connection.send_until(request, version, self.until_fenced(broker)).await?;
+        let mut connection = connection.map_err(SendOnceError::NotSent)?;
+        let response = connection.send_until(request, version, self.until_fenced(broker)).await;
+        let response = response.map_err(SendOnceError::NoResponse)?;
         self.return_to_pool(broker, connection);
         Ok(response)
     }

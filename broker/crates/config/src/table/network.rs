@@ -26,7 +26,8 @@ keys! { pub(super) KEYS:
         "The listener whose authentication and TLS settings apply to the HTTP server. By default, one that \
          authenticates clients if there is one.";
     "http.ssl.enable" Boolean Some("false"), Medium ReadOnly Any, Honoured
-        "Makes the HTTP server use TLS, with the login listener's key unless listener.name.http.ssl.* gives another.";
+        "Makes the HTTP server and the schema registry use TLS, with the login listener's key unless \
+         listener.name.http.ssl.* gives another.";
     "inter.broker.listener.name" Text None, Medium ReadOnly Any, Honoured
         "Name of the listener used for inter-broker traffic. Must be defined in listeners.";
     "listener.security.protocol.map" Text Some("SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT"),
@@ -65,6 +66,9 @@ keys! { pub(super) KEYS:
         "How long the broker waits for the controller when a request specifies no timeout.";
     "response.send.timeout.ms" Long Some("60000"), Medium ReadOnly AtLeast(1), Honoured
         "A client that does not read its responses for this long is disconnected.";
+    "schema.registry.listener" Text None, Medium ReadOnly Any, Honoured
+        "Address of the schema registry's API on a broker, such as 0.0.0.0:8081. The registry is off without it. TLS \
+         and logins follow the http.* settings.";
     "security.inter.broker.protocol" Text Some("PLAINTEXT"),
         Medium ReadOnly OneOf(&["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]), Honoured
         "Selects the inter-broker listener by security protocol, as an alternative to \

@@ -5,6 +5,9 @@ use crate::key::Valid::{Any, AnyOf, AtLeast, Between, GzipLevel, OneOf, Ratio, T
 use crate::key::keys;
 use crate::queue::MAX_DELAY_MS;
 
+const VALIDATIONS: &[&str] = &["none", "id", "payload"];
+const STRATEGIES: &[&str] = &["topic", "record", "topic-record"];
+
 keys! { pub(super) KEYS:
     "cleanup.policy" List Some("delete"), Medium Cluster AnyOf(&["compact", "delete"]), Honoured
         "Cleanup policy: delete (remove old segments by age and size), compact (keep the latest record per key), \
@@ -37,6 +40,10 @@ keys! { pub(super) KEYS:
         "Replicas subject to follower.replication.throttled.rate, as partition:broker pairs, or * for all.";
     "index.interval.bytes" Int Some("4096"), Medium Cluster AtLeast(0), Honoured
         "Bytes of records between offset index entries.";
+    "key.schema.validation" Text Some("none"), Medium Cluster OneOf(VALIDATIONS), Honoured
+        "Like value.schema.validation, for keys.";
+    "key.subject.name.strategy" Text Some("topic"), Low Cluster OneOf(STRATEGIES), Honoured
+        "Like value.subject.name.strategy, for keys. With topic, the subject is TOPIC-key.";
     "leader.replication.throttled.replicas" List Some(""), Medium Cluster ThrottledReplicas, Honoured
         "Replicas subject to leader.replication.throttled.rate, as partition:broker pairs, or * for all.";
     "local.retention.bytes" Long Some("-2"), Medium Cluster AtLeast(-2), Honoured
@@ -101,6 +108,11 @@ keys! { pub(super) KEYS:
     "segment.ms" Long Some("604800000"), Medium Cluster AtLeast(1), Honoured
         "Age at which the active segment rolls even if it is not full.";
     "unclean.leader.election.enable" Boolean Some("false"), Medium Cluster Any, Honoured UNCLEAN_ELECTION;
+    "value.schema.validation" Text Some("none"), Medium Cluster OneOf(VALIDATIONS), Honoured
+        "What the leader requires of produced values. id: each names a schema of its subject in the schema registry. \
+         payload: each also decodes under that schema.";
+    "value.subject.name.strategy" Text Some("topic"), Low Cluster OneOf(STRATEGIES), Honoured
+        "The subject for value.schema.validation: TOPIC-value, the record's name, or TOPIC-NAME.";
 }
 
 /// The broker keys that supply each topic key's default, in order of precedence, with their unit conversion factors.

@@ -11,6 +11,7 @@ use goatq_auth::authorizer::Authorizer;
 use goatq_auth::quotas::ClientQuotas;
 use goatq_config::layers::Dynamic;
 use goatq_config::queue::TopicQueue;
+use goatq_config::schemas::SchemaValidation;
 use goatq_config::validator::CLUSTER_WIDE_ONLY;
 use goatq_config::{LiveConfig, TopicConfig};
 use goatq_controller::decide::directories::PlacedReplica;
@@ -208,6 +209,7 @@ impl Parts {
         // decrease after them. In between, the higher value holds.
         for (partition, config) in &reconfigured {
             partition.set_queue_config(TopicQueue::of(image, partition.topic()));
+            partition.set_schema_validation(SchemaValidation::of(image, partition.topic()));
             partition.raise_min_insync(config.min_insync_replicas);
         }
         if !steps.remove.is_empty() || !steps.rename.is_empty() {
@@ -463,6 +465,7 @@ impl Parts {
                 self.check_loss(key, &config, &log, dir);
                 let partition = Partition::new(name, self.context.clone(), log, config, counts);
                 partition.set_queue_config(TopicQueue::of(image, &key.topic));
+                partition.set_schema_validation(SchemaValidation::of(image, &key.topic));
                 self.set_remote(&partition, image);
                 if let Some(known) = dir.high_watermark(&key.topic, key.index) {
                     partition.remember_committed(known, dir.last_shutdown() == LastShutdown::Unclean);

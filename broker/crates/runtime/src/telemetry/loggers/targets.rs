@@ -17,6 +17,7 @@ const LOGGERS: &[(&str, &str)] = &[
     ("goatq_node::coordinators", "goatq_broker::coordinator"),
     ("goatq_node::mirror", "goatq_broker::mirror"),
     ("goatq_node::node", "goatq_broker::node"),
+    ("goatq_node::schemas", "goatq_broker::schemas"),
     ("goatq_node::share", "goatq_broker::share"),
     ("goatq_objects", "goatq_broker::objects"),
     ("goatq_partition::fetch", "goatq_broker::fetch"),

@@ -1,0 +1,107 @@
+//! Settings of the schema registry, and of validation at produce.
+
+use std::collections::BTreeMap;
+
+use goatq_controller::image::{ConfigResource, MetadataImage};
+
+use super::LiveConfig;
+
+/// The topic that holds the registry's state.
+pub const TOPIC: &str = "_schemas";
+/// The broker config that turns the registry on.
+pub const LISTENER: &str = "schema.registry.listener";
+/// A subject's ACLs are those of the topic with this prefix and the subject's name. No topic can have such a name.
+pub const SUBJECT_ACL_PREFIX: &str = "/subjects/";
+
+/// From this format level on, every broker validates.
+const VALIDATION_LEVEL: i16 = 3;
+
+/// What a key or a value must pass.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Rule {
+    /// Whether the payload must decode, besides naming a schema of the subject.
+    pub checks_payload: bool,
+    pub strategy: SubjectStrategy,
+}
+
+/// How the subject of a key or value is named.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SubjectStrategy {
+    /// `orders-value`.
+    Topic,
+    /// `com.example.Order`.
+    Record,
+    /// `orders-com.example.Order`.
+    TopicRecord,
+}
+
+/// The rules of a topic that has at least one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SchemaValidation {
+    pub key: Option<Rule>,
+    pub value: Option<Rule>,
+}
+
+impl SchemaValidation {
+    pub fn of(image: &MetadataImage, topic: &str) -> Option<Self> {
+        Self::build(image.config(&ConfigResource::topic(topic))?)
+    }
+
+    fn build(overrides: &BTreeMap<String, String>) -> Option<Self> {
+        let rule = |part: &str| {
+            let text = |suffix: &str| overrides.get(&format!("{part}.{suffix}")).map(|text| text.trim());
+            let level = text("schema.validation").filter(|level| *level != "none")?;
+            let strategy = match text("subject.name.strategy") {
+                Some("record") => SubjectStrategy::Record,
+                Some("topic-record") => SubjectStrategy::TopicRecord,
+                _ => SubjectStrategy::Topic,
+            };
+            Some(Rule { checks_payload: level == "payload", strategy })
+        };
+        let (key, value) = (rule("key"), rule("value"));
+        key.or(value).map(|_| Self { key, value })
+    }
+}
+
+/// Checks the configs of a topic as a whole.
+pub(super) fn validate(topic: &str, values: &BTreeMap<String, String>, format_level: i16) -> Result<(), String> {
+    match SchemaValidation::build(values) {
+        Some(_) if topic == TOPIC => Err(format!("The records of {TOPIC} have no schema to validate them with.")),
+        Some(_) if format_level < VALIDATION_LEVEL => Err(format!(
+            "Schema validation needs format level {VALIDATION_LEVEL}; raise it with `goatq cluster upgrade`."
+        )),
+        _ => Ok(()),
+    }
+}
+
+/// Returns what to set instead of another broker's validation config, such as `confluent.value.schema.validation`.
+pub(super) fn replacement(name: &str) -> Option<String> {
+    let (_vendor, rest) = name.split_once('.')?;
+    let (part, setting) = rest.split_once('.').filter(|(part, _)| matches!(*part, "key" | "value"))?;
+    match setting {
+        "schema.validation" | "schema.id.validation" => Some(format!("{part}.schema.validation=id")),
+        "subject.name.strategy" => Some(format!("{part}.subject.name.strategy to topic, record or topic-record")),
+        _ => None,
+    }
+}
+
+impl LiveConfig {
+    /// Returns the registry's address, if this node serves it.
+    pub fn schema_registry_listener(&self) -> Option<String> {
+        let address = self.with_layers(|layers| layers.value(LISTENER).map(|address| address.trim().to_owned()));
+        address.filter(|address| !address.is_empty() && self.current().quorum.is_broker)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn validation_waits_for_its_format_level() {
+        let values = |level: &str| BTreeMap::from([("key.schema.validation".to_owned(), level.to_owned())]);
+        assert_eq!(validate("orders", &values("none"), 2), Ok(()));
+        assert!(validate("orders", &values("id"), 2).unwrap_err().contains("format level 3"));
+        assert_eq!(validate("orders", &values("id"), 3), Ok(()));
+    }
+}

@@ -1,0 +1,80 @@
+//! Applies Kafka's ACLs to subjects, and writes the audit log.
+
+use std::net::SocketAddr;
+
+use goatq_auth::audit::Actor;
+use goatq_auth::authorizer::{CLUSTER, PrincipalContext};
+use goatq_config::schemas::SUBJECT_ACL_PREFIX;
+use goatq_controller::image::{AclOperation, ResourceType};
+use goatq_registry::{Access, Change, Context, Operation, Outcome, Request};
+
+use super::Schemas;
+use super::replay::Snapshot;
+
+/// The authenticated sender of a request.
+#[derive(Debug, Clone)]
+pub struct Caller {
+    pub principal: String,
+    pub peer: SocketAddr,
+    pub listener: String,
+}
+
+impl Caller {
+    fn actor(&self) -> Actor<'_> {
+        Actor { principal: &self.principal, peer: self.peer, listener: &self.listener }
+    }
+}
+
+struct Rights<'a> {
+    schemas: &'a Schemas,
+    caller: &'a Caller,
+}
+
+/// The registry as a whole belongs to the cluster.
+fn resource(subject: Option<&str>) -> (ResourceType, String) {
+    match subject {
+        Some(subject) => (ResourceType::Topic, format!("{SUBJECT_ACL_PREFIX}{subject}")),
+        None => (ResourceType::Cluster, CLUSTER.to_owned()),
+    }
+}
+
+impl Access for Rights<'_> {
+    fn allows(&self, operation: Operation, subject: Option<&str>) -> bool {
+        let Caller { principal, peer, listener } = self.caller;
+        let authorizer = self.schemas.parts.access.as_ref().filter(|it| !it.is_super_user(principal, listener));
+        let Some(authorizer) = authorizer else { return true };
+        let operation = match operation {
+            Operation::Read => AclOperation::Read,
+            Operation::Write => AclOperation::Write,
+            Operation::Delete => AclOperation::Delete,
+            Operation::Describe => AclOperation::Describe,
+            Operation::DescribeConfigs => AclOperation::DescribeConfigs,
+            Operation::AlterConfigs => AclOperation::AlterConfigs,
+        };
+        let (kind, name) = resource(subject);
+        authorizer.allows(PrincipalContext { principal, address: peer.ip().to_canonical() }, operation, kind, &name)
+    }
+}
+
+impl Schemas {
+    /// Runs the rules with the caller's rights.
+    pub(super) fn decide_quietly(&self, snapshot: &Snapshot, caller: &Caller, request: &Request) -> Outcome {
+        let (access, image) = (&Rights { schemas: self, caller }, self.parts.applied.image());
+        snapshot.registry.handle(request, &Context { access, cache: &self.cache, cluster_id: &image.cluster_id })
+    }
+
+    /// Also audits a denial.
+    pub(super) fn decide(&self, snapshot: &Snapshot, caller: &Caller, request: &Request) -> Outcome {
+        let outcome = self.decide_quietly(snapshot, caller, request);
+        if let Some((operation, subject)) = &outcome.denied {
+            let (kind, name) = resource(subject.as_deref());
+            self.parts.audit.denied(caller.actor(), format_args!("{operation:?}"), format_args!("{kind:?}:{name}"));
+        }
+        outcome
+    }
+
+    pub(super) fn audit_change(&self, caller: &Caller, change: &Change) {
+        let subject = change.subject.as_deref().unwrap_or("schema registry");
+        self.parts.audit.change(caller.actor(), change.action, subject, &change.details);
+    }
+}

@@ -1,0 +1,175 @@
+//! Checks that produced keys and values name a schema of their subject and, if the topic asks, decode under it.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use goatq_config::schemas::{LISTENER, Rule, SchemaValidation, SubjectStrategy, TOPIC};
+use goatq_partition::Partition;
+use goatq_partition::validate::{Refusal, RefusalKind};
+use goatq_protocol::record::{Batch, Limits, RecordRef};
+use goatq_registry::{Registry, StoredSchema};
+use goatq_schema::Schema;
+use goatq_schema::framing::{Framed, KEY_HEADER, SchemaId, VALUE_HEADER};
+
+use super::replay::Snapshot;
+use super::{Schemas, Unavailable};
+
+/// A network thread decompresses at most this for each byte received, and 4 MiB.
+const INLINE_RATIO: u64 = 32;
+const INLINE_BYTES: u64 = 4 << 20;
+/// A batch may decompress to this, or to `max.message.bytes`.
+const MAX_DECODED_BYTES: usize = 64 << 20;
+/// How long the records of one batch may take to decode.
+const TIME_LIMIT: Duration = Duration::from_secs(10);
+/// The most invalid records that a refusal names.
+const MAX_RECORD_ERRORS: usize = 1000;
+const MAX_MESSAGE_CHARS: usize = 500;
+
+/// Why a batch must not be appended.
+#[derive(Debug, thiserror::Error)]
+pub enum ValidationError {
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    /// The producer can retry.
+    #[error("the broker cannot check this batch against the schema registry: {0}")]
+    Unavailable(#[from] Unavailable),
+    #[error("goatQ's schema registry writes {TOPIC}. Use its API, or unset {LISTENER} to run another registry.")]
+    Owned,
+}
+
+/// Checks the keys or the values of one batch.
+struct PartCheck<'a> {
+    /// `key` or `value`.
+    part: &'static str,
+    rule: Rule,
+    topic: &'a str,
+    topic_subject: String,
+    schemas: &'a Schemas,
+    registry: &'a Registry,
+    /// The schema of the previous record. It is parsed only if the rule needs that.
+    last: Option<(SchemaId, StoredSchema, Option<Arc<Schema>>)>,
+}
+
+fn needs_parsing(rule: Rule) -> bool {
+    rule.checks_payload || rule.strategy != SubjectStrategy::Topic
+}
+
+impl PartCheck<'_> {
+    fn check(&mut self, record: RecordRef<'_>) -> Result<(), String> {
+        let (data, header) = if self.part == "key" { (record.key, KEY_HEADER) } else { (record.value, VALUE_HEADER) };
+        let Some(data) = data else { return Ok(()) };
+        let framed = Framed::read(data, record.last_header(header));
+        let framed = framed.ok_or("names no schema; write it with a schema registry serializer")?;
+        let id = framed.id;
+        if self.last.as_ref().is_none_or(|(last, ..)| *last != id) {
+            self.last = Some(self.look_up(id)?);
+        }
+        let Some((_, stored, Some(schema))) = &self.last else { return Ok(()) };
+        let payload = framed.payload();
+        if self.rule.strategy != SubjectStrategy::Topic {
+            let name = schema.record_name(&payload);
+            let name = name.ok_or_else(|| format!("has no record name in schema {id}, which its subject needs"))?;
+            let is_prefixed = self.rule.strategy == SubjectStrategy::TopicRecord;
+            self.require_version(&if is_prefixed { format!("{}-{name}", self.topic) } else { name }, id, stored)?;
+        }
+        if self.rule.checks_payload {
+            schema.validate(&payload).map_err(|error| format!("does not match schema {id}: {error}"))?;
+        }
+        Ok(())
+    }
+
+    fn look_up(&self, id: SchemaId) -> Result<(SchemaId, StoredSchema, Option<Arc<Schema>>), String> {
+        let stored = self.registry.find(id, &self.topic_subject);
+        let stored = stored.ok_or_else(|| format!("names schema {id}, which the registry does not have"))?;
+        if self.rule.strategy == SubjectStrategy::Topic {
+            self.require_version(&self.topic_subject, id, &stored)?;
+        }
+        let parsed = needs_parsing(self.rule).then(|| self.registry.parse(&stored, &self.schemas.cache)).transpose();
+        Ok((id, stored, parsed.map_err(|error| format!("names schema {id}, which the broker cannot parse: {error}"))?))
+    }
+
+    fn require_version(&self, subject: &str, id: SchemaId, stored: &StoredSchema) -> Result<(), String> {
+        match self.registry.has_version(subject, stored) {
+            true => Ok(()),
+            false => Err(format!("names schema {id}, which is no version of subject {subject}")),
+        }
+    }
+}
+
+impl Schemas {
+    /// Returns whether a batch passes with work that a network thread can afford. If not, [`Self::validate`] decides.
+    pub fn passes_inline(&self, topic: &str, validation: SchemaValidation, batch: &Batch) -> bool {
+        let limits = Limits { max_decompressed_bytes: INLINE_BYTES.min(batch.size() as u64 * INLINE_RATIO) };
+        ![validation.key, validation.value].into_iter().flatten().any(needs_parsing)
+            && self.snapshot().is_some_and(|it| self.check(&it.registry, topic, validation, batch, limits).is_ok())
+    }
+
+    /// Checks a batch on a thread. It is refused only by a copy that is current, because its schema may be new.
+    pub async fn validate(
+        self: &Arc<Self>,
+        partition: &Partition,
+        validation: SchemaValidation,
+        batch: Batch,
+    ) -> Result<(), ValidationError> {
+        batch.verify_crc().map_err(Refusal::from)?;
+        let limit = partition.config().max_message_bytes.max(MAX_DECODED_BYTES);
+        let check = async |snapshot: Arc<Snapshot>| {
+            let (topic, batch) = (partition.topic().to_owned(), batch.clone());
+            let limits = Limits { max_decompressed_bytes: limit as u64 };
+            let work = move |schemas: &Self| schemas.check(&snapshot.registry, &topic, validation, &batch, limits);
+            let failed = || Err(invalid("The broker failed to check this batch. Its log has the details.", Vec::new()));
+            self.on_thread(&self.validating, work).await.unwrap_or_else(failed)
+        };
+        if let Some(snapshot) = self.snapshot()
+            && check(snapshot).await.is_ok()
+        {
+            return Ok(());
+        }
+        let checked = check(self.current().await?).await;
+        self.counters.refused_batches.fetch_add(u64::from(checked.is_err()), Ordering::Relaxed);
+        Ok(checked?)
+    }
+
+    fn check(
+        &self,
+        registry: &Registry,
+        topic: &str,
+        validation: SchemaValidation,
+        batch: &Batch,
+        limits: Limits,
+    ) -> Result<(), Refusal> {
+        let mut parts = [("key", validation.key), ("value", validation.value)].map(|(part, rule)| {
+            let (rule, topic_subject) = (rule?, format!("{topic}-{part}"));
+            Some(PartCheck { part, rule, topic, topic_subject, schemas: self, registry, last: None })
+        });
+        let is_timed = parts.iter().flatten().any(|part| needs_parsing(part.rule));
+        let deadline = is_timed.then(|| self.parts.clock.monotonic() + TIME_LIMIT);
+        let mut errors = Vec::new();
+        batch.visit_records(limits, |record| {
+            let index = record.index;
+            if deadline.is_some_and(|deadline| self.parts.clock.monotonic() > deadline) {
+                errors.push((
+                    index,
+                    format!("Record {index} was not checked within {TIME_LIMIT:?}; send smaller batches."),
+                ));
+                return ControlFlow::Break(());
+            }
+            if let Some((part, reason)) =
+                parts.iter_mut().flatten().find_map(|it| Some((it.part, it.check(record).err()?)))
+            {
+                errors.push((index, format!("The {part} of record {index} {reason:.MAX_MESSAGE_CHARS$}.")));
+            }
+            if errors.len() < MAX_RECORD_ERRORS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
+        match errors.first().cloned() {
+            Some((_, message)) => Err(invalid(message, errors)),
+            None => Ok(()),
+        }
+    }
+}
+
+fn invalid(message: impl Into<String>, records: Vec<(i32, String)>) -> Refusal {
+    Refusal { kind: RefusalKind::Invalid, message: message.into(), records }
+}
