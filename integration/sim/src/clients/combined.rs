@@ -2,6 +2,7 @@
 
 pub(crate) mod configs;
 pub(crate) mod purger;
+pub(crate) mod schemas;
 pub(crate) mod table;
 pub(crate) mod topics;
 

@@ -18,7 +18,7 @@ use self::backups::{Backups, Restore};
 pub(super) use self::mistakes::Mistakes;
 use super::{MACHINES, MAX_PAUSE_MS, Options, Report, Simulation, add_host, new_network, tiered};
 use crate::clients::combined::table::TABLE;
-use crate::clients::combined::{Ledger, configs, purger, table, topics};
+use crate::clients::combined::{Ledger, configs, purger, schemas, table, topics};
 use crate::clients::queue::{DEAD_LETTERS, LOCK_MS, QueueLoad, Shape};
 use crate::clients::tiered::{reread, tiered_partitions};
 use crate::clock::wall_ms_at;
@@ -49,6 +49,7 @@ enum Feature {
     ConfigChanges,
     CopiedDisks,
     SwappedStore,
+    Schemas,
 }
 
 impl Feature {
@@ -72,7 +73,9 @@ impl Feature {
 pub fn run_combined(seed: u64, options: Options) -> (Report, String) {
     let mut rng = StdRng::seed_from_u64(seed);
     let features = Feature::SHARES.into_iter().filter_map(|(feature, share)| rng.random_bool(share).then_some(feature));
-    let features: Vec<_> = features.collect();
+    let mut features: Vec<_> = features.collect();
+    // The other draws do not depend on this one, so the seeds that tests replay keep their faults.
+    features.extend((seed % 2 == 1).then_some(Feature::Schemas));
     let line = format!("{features:?}");
     let mut run = CombinedRun::new(rng, features, options);
     run.simulation.note(&line);
@@ -111,6 +114,9 @@ impl CombinedRun {
             if has(Feature::Tiering) {
                 state.operator.settings.extend(tiered::SETTINGS.map(|(name, value)| (name, value.to_owned())));
                 state.store = Some(store.mount());
+            }
+            if has(Feature::Schemas) {
+                state.operator.settings.push(("schema.registry.listener", "127.0.0.1:8081".to_owned()));
             }
             drop(state);
             add_host(&mut sim, machine);
@@ -160,6 +166,7 @@ impl CombinedRun {
                     Feature::Compaction => table::run(&ledger).await,
                     Feature::DeleteRecords => drop(tokio::join!(purge(LOAD), purge(TXN_TOPIC))),
                     Feature::ConfigChanges => configs::run(&ledger, is_tiered).await,
+                    Feature::Schemas => schemas::run(&ledger).await,
                     _ => {}
                 }
                 ledger.shared.working.update(|working| working - 1);

@@ -10,7 +10,7 @@ use goatq_traffic::{LOAD, creator, random_sleep};
 pub(crate) const RETENTION: &str = "retention.ms";
 
 /// Configs to set, or to delete if they have no value.
-type Change = &'static [(&'static str, Option<&'static str>)];
+pub(super) type Change = &'static [(&'static str, Option<&'static str>)];
 
 const RESET: Change = &[(RETENTION, None), ("min.insync.replicas", None)];
 const CHANGES: &[Change] = &[
@@ -32,23 +32,23 @@ pub(crate) async fn run(ledger: &Ledger, is_tiered: bool) {
     let changes = [CHANGES, if is_tiered { TIERING_CHANGES } else { &[] }].concat();
     while let Some(change) = changes.choose(&mut client.rng).filter(|_| !ledger.shared.draining()) {
         let node = client.random_node();
-        let response = client.request(node, &request(change), 1).await.ok();
+        let response = client.request(node, &request(LOAD, change), 1).await.ok();
         let code = response.and_then(|response| Some(response.responses.first()?.error_code));
         ledger.note(format_args!("alter {change:?}: {code:?}"));
         random_sleep(&mut client.rng, 1_500).await;
     }
-    creator::retry_until(&mut client, &request(RESET), 1, |_, response| {
+    creator::retry_until(&mut client, &request(LOAD, RESET), 1, |_, response| {
         response.is_some_and(|response| response.responses.iter().all(|resource| resource.error_code == 0))
     })
     .await;
 }
 
-fn request(change: Change) -> IncrementalAlterConfigsRequest {
+pub(super) fn request(topic: &str, change: Change) -> IncrementalAlterConfigsRequest {
     let configs = change.iter().map(|&(name, value)| AlterableConfig {
         name: name.into(),
         config_operation: i8::from(value.is_none()),
         value: value.map(Into::into),
     });
-    let resource = AlterConfigsResource { resource_type: 2, resource_name: LOAD.into(), configs: configs.collect() };
+    let resource = AlterConfigsResource { resource_type: 2, resource_name: topic.into(), configs: configs.collect() };
     IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false }
 }
