@@ -17,7 +17,9 @@ use std::process::ExitCode;
 
 use clap::{Args, CommandFactory, Parser, Subcommand};
 use goatq_admin::commands::exit::format_error_chain;
-use goatq_admin::commands::{acl, backup, cluster, connect, group, mirror, output, queue, quota, signals, topic, user};
+use goatq_admin::commands::{
+    acl, backup, cluster, connect, group, mirror, output, queue, quota, schema, signals, topic, user,
+};
 
 /// A log broker that speaks the Kafka protocol.
 #[derive(Debug, Parser)]
@@ -60,6 +62,9 @@ enum Command {
     /// Manage work queues, and redrive their dead letters.
     #[command(alias = "queues")]
     Queue(Box<connect::Remote<queue::QueueCommand>>),
+    /// Manage the subjects and schemas of the schema registry.
+    #[command(alias = "schemas")]
+    Schema(Box<connect::Remote<schema::SchemaCommand>>),
     /// Manage SCRAM users.
     #[command(alias = "users")]
     User(connect::Remote<user::UserCommand>),
@@ -174,6 +179,7 @@ pub fn main() -> ExitCode {
         Some(Command::Topic(remote)) => remote.run(topic::run),
         Some(Command::Group(remote)) => remote.run(group::run),
         Some(Command::Queue(remote)) => remote.run(queue::run),
+        Some(Command::Schema(remote)) => remote.run(schema::run),
         Some(Command::User(remote)) => remote.run(user::run),
         Some(Command::Acl(remote)) => remote.run(acl::run),
         Some(Command::Backup(arguments)) => backup::run(&arguments),

@@ -4,8 +4,10 @@
 
 mod call;
 mod connector;
+mod produce;
 mod records;
 mod routes;
+mod schemas;
 mod session;
 mod summaries;
 

@@ -24,6 +24,7 @@ pub(crate) mod queues;
 pub(crate) mod quotas;
 pub(crate) mod redrive;
 pub mod reset;
+pub mod schemas;
 pub(crate) mod survey;
 mod tiering;
 pub mod topics;

@@ -15,6 +15,7 @@ pub mod progress;
 mod prompt;
 pub mod queue;
 pub mod quota;
+pub mod schema;
 pub mod signals;
 pub mod table;
 pub mod topic;

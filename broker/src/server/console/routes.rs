@@ -11,7 +11,7 @@ use goatq_protocol::Uuid;
 use serde::Deserialize;
 
 use super::call::{Call, invalid, json};
-use super::{API_PREFIX, records, summaries};
+use super::{API_PREFIX, produce, records, schemas, summaries};
 use crate::server::http::error::{HttpError, Result};
 
 /// The iteration counts that brokers accept. They are checked here because this node does the hashing.
@@ -78,8 +78,12 @@ pub(super) async fn dispatch(method: &str, route: &str, call: &Call) -> Result<R
             json(admin.undelete_topic(topic_id(call)?, &name, force).await)
         }
         ("DELETE", "deleted-topic") => json(admin.purge_topic(topic_id(call)?).await),
-        ("POST", "records") => records::produce(call).await,
+        ("POST", "records") => produce::produce(call).await,
         ("POST", "records/read") => records::read(call).await,
+        ("GET", "subjects") => json(admin.subjects(false).await),
+        ("GET", "subject") => schemas::subject(call).await,
+        ("GET", "subject/diff") => schemas::differences(call).await,
+        ("GET", "schema") => schemas::schema(call).await,
         ("GET", "groups") => json(summaries::groups(admin).await),
         ("GET", "group") => json(admin.group(name()?).await),
         ("DELETE", "group") => json(admin.delete_group(name()?).await),

@@ -28,6 +28,7 @@ pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 const MIN_BACKOFF: Duration = Duration::from_millis(25);
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_IDLE_PER_BROKER: usize = 4;
+pub(super) const CONNECTION_CLOSED: &str = "the broker closed the connection";
 
 /// Opens authenticated connections. It reports a rejected login as [`io::ErrorKind::PermissionDenied`].
 pub trait Connector: Send + Sync {
@@ -221,7 +222,7 @@ fn connection_error(target: Target, error: &io::Error) -> AdminError {
     let error = match error.kind() {
         io::ErrorKind::PermissionDenied => AdminError::new(ErrorKind::Unauthenticated, error.to_string()),
         io::ErrorKind::UnexpectedEof if error.get_ref().is_none() => {
-            AdminError::new(ErrorKind::Unreachable, "the broker closed the connection")
+            AdminError::new(ErrorKind::Unreachable, CONNECTION_CLOSED)
         }
         _ => AdminError::new(ErrorKind::Unreachable, error.to_string()),
     };

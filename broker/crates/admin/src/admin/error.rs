@@ -41,7 +41,7 @@ impl AdminError {
     }
 
     /// Prefixes the message with the resource that it concerns.
-    pub(crate) fn about(self, resource: impl Display) -> Self {
+    pub fn about(self, resource: impl Display) -> Self {
         Self { message: format!("{resource}: {}", self.message), ..self }
     }
 

@@ -41,6 +41,7 @@ pub struct Producer<'a> {
     keyless_bytes: usize,
     /// Whether a record that is too large for the topic is sent again compressed.
     pub(super) compresses: bool,
+    refused: Option<usize>,
 }
 
 /// The unacknowledged records of one partition, as indexes into the caller's records.
@@ -66,7 +67,16 @@ impl Admin {
             check(response.error_code, None).map(|()| (response.producer_id, response.producer_epoch))
         });
         let (id, epoch) = assigned.await?;
-        Ok(Producer { admin: self, topic, id, epoch, sequences: BTreeMap::new(), keyless_bytes: 0, compresses: false })
+        Ok(Producer {
+            admin: self,
+            topic,
+            id,
+            epoch,
+            sequences: BTreeMap::new(),
+            keyless_bytes: 0,
+            compresses: false,
+            refused: None,
+        })
     }
 }
 
@@ -97,6 +107,11 @@ impl Producer<'_> {
             }
         }
         Ok(produced)
+    }
+
+    /// After [`Self::send`] has failed with `error`, returns the index of the record that the broker blames.
+    pub fn refused_record(&self, error: &AdminError) -> Option<usize> {
+        self.refused.filter(|_| error.code == Some(ErrorCode::InvalidRecord))
     }
 
     fn partition_for(&mut self, record: &NewRecord) -> Result<i32> {
@@ -179,9 +194,13 @@ impl Producer<'_> {
             queue.compression = Compression::Zstd;
             return Ok(());
         }
-        let reason =
-            result.record_errors.first().map_or(&result.error_message, |error| &error.batch_index_error_message);
-        check_partition(&self.topic.name, result.index, result.error_code, reason.as_deref())?;
+        let blamed = result.record_errors.first();
+        if code == Some(ErrorCode::InvalidRecord) {
+            self.refused =
+                blamed.and_then(|error| queue.indexes.get(usize::try_from(error.batch_index).ok()?).copied());
+        }
+        let reason = blamed.and_then(|error| error.batch_index_error_message.as_deref());
+        check_partition(&self.topic.name, result.index, result.error_code, reason.or(result.error_message.as_deref()))?;
         for (index, delta) in queue.indexes.drain(..queue.batch_length).zip(0..) {
             produced[index] = Produced { partition: result.index, offset: result.base_offset.saturating_add(delta) };
         }

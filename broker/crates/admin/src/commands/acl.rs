@@ -5,14 +5,20 @@ use std::convert::Infallible;
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
+use goatq_config::schemas::SUBJECT_ACL_PREFIX;
 
 use super::connect::ClientArgs;
 use super::exit::usage;
+use super::schema::subject_name;
 use super::table::{Table, count};
 use crate::admin::Admin;
 use crate::admin::acls::{Acl, AclFilter, Operation, PatternType, Permission, ResourceType};
 
 const CLUSTER_NAME: &str = "kafka-cluster";
+const SUBJECT_OPERATIONS: [Operation; 7] = {
+    use Operation::{All, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
+    [All, Read, Write, Delete, Describe, DescribeConfigs, AlterConfigs]
+};
 
 #[derive(Debug, Subcommand)]
 pub enum AclCommand {
@@ -44,6 +50,9 @@ pub struct Selection {
     /// A topic, or * for all.
     #[arg(long, value_delimiter = ',')]
     topic: Vec<String>,
+    /// A subject of the schema registry, or * for all. It appears as the topic /subjects/NAME.
+    #[arg(long, value_parser = subject_name())]
+    subject: Vec<String>,
     /// A group, or * for all.
     #[arg(long)]
     group: Vec<String>,
@@ -65,10 +74,10 @@ pub struct Selection {
     /// Comma-separated: all, read, write, create, delete, alter, describe, describe-configs, alter-configs, ...
     #[arg(long, value_delimiter = ',')]
     operation: Vec<Operation>,
-    /// Write and describe on topics and transactional ids, and create on topics.
+    /// Write and describe on topics and transactional ids, create on topics, and read and write on subjects.
     #[arg(long)]
     producer: bool,
-    /// Read on topics and groups, and describe on topics.
+    /// Read on topics, groups and subjects, and describe on topics.
     #[arg(long)]
     consumer: bool,
 }
@@ -81,13 +90,38 @@ fn principal(text: &str) -> Result<String, Infallible> {
     })
 }
 
+fn is_subject(resource: ResourceType, name: &str) -> bool {
+    resource == ResourceType::Topic && name.starts_with(SUBJECT_ACL_PREFIX)
+}
+
+/// Refuses an ACL that would have no effect.
+fn check_effective(resource: ResourceType, name: &str, operations: &[Operation]) -> anyhow::Result<()> {
+    if operations.is_empty() {
+        return Err(usage(format!("no operation for {resource} {name}; pass --operation, --producer or --consumer")));
+    }
+    let is_subject = is_subject(resource, name);
+    if resource == ResourceType::Topic && name != "*" && name.contains('*') {
+        let noun = if is_subject { "subject" } else { "topic" };
+        return Err(usage(format!(
+            "{name} matches no {noun}; for a prefix, use --resource-pattern-type prefixed without *"
+        )));
+    }
+    match operations.iter().find(|operation| is_subject && !SUBJECT_OPERATIONS.contains(operation)) {
+        Some(operation) => {
+            let known = SUBJECT_OPERATIONS.map(|operation| operation.to_string()).join(", ");
+            Err(usage(format!("subjects have no operation {operation}; use {known}")))
+        }
+        None => Ok(()),
+    }
+}
+
 impl Selection {
     fn principals(&self) -> Vec<(Permission, &String)> {
         let allowed = self.allow_principal.iter().chain(&self.principal).map(|name| (Permission::Allow, name));
         allowed.chain(self.deny_principal.iter().chain(&self.principal).map(|name| (Permission::Deny, name))).collect()
     }
 
-    fn resources(&self) -> Vec<(ResourceType, &str)> {
+    fn resources(&self) -> Vec<(ResourceType, String)> {
         let named = [
             (ResourceType::Topic, &self.topic),
             (ResourceType::Group, &self.group),
@@ -95,13 +129,16 @@ impl Selection {
             (ResourceType::DelegationToken, &self.delegation_token),
             (ResourceType::User, &self.user_principal),
         ];
-        let named = named.into_iter().flat_map(|(kind, names)| names.iter().map(move |name| (kind, name.as_str())));
-        named.chain(self.cluster.then_some((ResourceType::Cluster, CLUSTER_NAME))).collect()
+        let named = named.into_iter().flat_map(|(kind, names)| names.iter().map(move |name| (kind, name.clone())));
+        let subjects = self.subject.iter().map(|name| if name == "*" { "" } else { name.as_str() });
+        let subjects = subjects.map(|name| (ResourceType::Topic, format!("{SUBJECT_ACL_PREFIX}{name}")));
+        named.chain(subjects).chain(self.cluster.then(|| (ResourceType::Cluster, CLUSTER_NAME.to_owned()))).collect()
     }
 
-    fn operations(&self, resource: ResourceType) -> Vec<Operation> {
+    fn operations(&self, resource: ResourceType, name: &str) -> Vec<Operation> {
         use Operation::{Create, Describe, IdempotentWrite, Read, Write};
         let (producer, consumer): (&[_], &[_]) = match resource {
+            _ if is_subject(resource, name) => (&[Read, Write], &[Read]),
             ResourceType::Topic => (&[Write, Describe, Create], &[Read, Describe]),
             ResourceType::Group => (&[], &[Read]),
             ResourceType::TransactionalId => (&[Write, Describe], &[]),
@@ -112,8 +149,13 @@ impl Selection {
         roles.chain(&self.operation).copied().collect()
     }
 
-    /// The cluster resource is always literal, so that one command can name it together with prefixes.
-    fn pattern_type(&self, resource: ResourceType) -> Option<PatternType> {
+    /// The cluster resource is always literal, so that one command can name it together with prefixes. All
+    /// subjects are always a prefix.
+    fn pattern_type(&self, resource: ResourceType, name: &str) -> Option<PatternType> {
+        if resource == ResourceType::Topic && name == SUBJECT_ACL_PREFIX && self.subject.iter().any(|name| name == "*")
+        {
+            return Some(PatternType::Prefixed);
+        }
         self.resource_pattern_type.filter(|_| !(self.cluster && resource == ResourceType::Cluster))
     }
 
@@ -123,10 +165,12 @@ impl Selection {
         let mut acls = admin.acls(&AclFilter::default()).await?;
         acls.retain(|acl| {
             (principals.is_empty() || principals.contains(&(acl.permission, &acl.principal)))
-                && (resources.is_empty() || resources.contains(&(acl.resource_type, &acl.resource_name)))
+                && (resources.is_empty() || resources.contains(&(acl.resource_type, acl.resource_name.clone())))
                 && (self.host.is_empty() || self.host.contains(&acl.host))
-                && self.pattern_type(acl.resource_type).is_none_or(|pattern| pattern == acl.pattern_type)
-                && (any_operation || self.operations(acl.resource_type).contains(&acl.operation))
+                && self
+                    .pattern_type(acl.resource_type, &acl.resource_name)
+                    .is_none_or(|pattern| pattern == acl.pattern_type)
+                && (any_operation || self.operations(acl.resource_type, &acl.resource_name).contains(&acl.operation))
         });
         Ok(acls)
     }
@@ -136,30 +180,21 @@ impl Selection {
             return Err(usage("name the principal with --allow-principal or --deny-principal"));
         }
         if self.resources().is_empty() {
-            return Err(usage("name a resource with --topic, --group, --transactional-id or --cluster"));
+            return Err(usage("name a resource with --topic, --group, --subject, --transactional-id or --cluster"));
         }
         let hosts = if self.host.is_empty() { &vec!["*".to_owned()] } else { &self.host };
         let mut acls = BTreeSet::new();
         for (resource_type, name) in self.resources() {
-            let operations = self.operations(resource_type);
-            if operations.is_empty() {
-                return Err(usage(format!(
-                    "no operation for {resource_type} {name}; pass --operation, --producer or --consumer"
-                )));
-            }
-            if resource_type == ResourceType::Topic && name != "*" && name.contains('*') {
-                return Err(usage(format!(
-                    "{name} matches no topic; for a prefix, use --resource-pattern-type prefixed without *"
-                )));
-            }
+            let operations = self.operations(resource_type, &name);
+            check_effective(resource_type, &name, &operations)?;
             for (permission, principal) in self.principals() {
                 for host in hosts {
                     acls.extend(operations.iter().map(|&operation| Acl {
                         principal: principal.clone(),
                         host: host.clone(),
                         resource_type,
-                        resource_name: name.to_owned(),
-                        pattern_type: self.pattern_type(resource_type).unwrap_or(PatternType::Literal),
+                        resource_name: name.clone(),
+                        pattern_type: self.pattern_type(resource_type, &name).unwrap_or(PatternType::Literal),
                         operation,
                         permission,
                     }));

@@ -2,6 +2,8 @@
 
 mod change;
 mod consume;
+mod decode;
+mod encode;
 mod lines;
 mod produce;
 mod undelete;
@@ -47,7 +49,7 @@ pub enum TopicCommand {
     /// Delete a topic's oldest records.
     Trim(change::Trim),
     /// Write one record per line of standard input.
-    Produce(produce::Produce),
+    Produce(Box<produce::Produce>),
     /// Print a topic's records.
     Consume(consume::Consume),
 }

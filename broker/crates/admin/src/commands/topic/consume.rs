@@ -8,16 +8,20 @@ use anyhow::ensure;
 use clap::Args;
 use tokio::time::Instant;
 
+use super::decode::{DecodedParts, Decoding};
 use crate::admin::Admin;
 use crate::admin::consume::{ConsumedRecord, Cursor, FetchLimits};
 use crate::admin::groups::GroupType;
 use crate::admin::offsets::Position;
 use crate::admin::reset::{ResetPlan, TopicSelection};
+use crate::admin::schemas::codec::Part;
 use crate::commands::connect::ClientArgs;
 use crate::commands::table::{count, escape};
 use crate::commands::{output, parse};
 
 const FETCH_WAIT: Duration = Duration::from_millis(250);
+/// Output is written once it has this size, because decoded records can be much larger than a fetch.
+const OUTPUT_BUFFER_BYTES: usize = 1 << 20;
 
 #[derive(Debug, Args)]
 pub struct Consume {
@@ -48,12 +52,15 @@ pub struct Consume {
     /// Output per record: %v value, %k key, %h headers, %t topic, %p partition, %o offset, %d timestamp.
     #[arg(long, short, default_value = r"%v\n", value_parser = Format::parse)]
     format: Format,
+    /// Decode records to JSON with their schemas: key, value or key,value [default: values, and keys with a schema id]
+    #[arg(long, value_name = "PARTS", num_args = 0..=1, require_equals = true, value_delimiter = ',')]
+    decode: Option<Vec<Part>>,
 }
 
 #[derive(Debug, Clone)]
 struct Format(Vec<Piece>);
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Piece {
     Literal(char),
     Value,
@@ -92,7 +99,7 @@ impl Format {
     }
 
     /// Appends a record. A terminal gets escaped text, and a file or pipe the exact bytes.
-    fn write(&self, topic: &str, record: &ConsumedRecord, terminal: bool, out: &mut Vec<u8>) {
+    fn write(&self, topic: &str, record: &ConsumedRecord, decoded: &DecodedParts, terminal: bool, out: &mut Vec<u8>) {
         let data = |bytes: Option<&[u8]>, out: &mut Vec<u8>| match bytes.unwrap_or_default() {
             bytes if terminal => bytes.utf8_chunks().for_each(|chunk| {
                 out.extend(escape(chunk.valid()).bytes().chain(chunk.invalid().escape_ascii()));
@@ -102,8 +109,8 @@ impl Format {
         for piece in &self.0 {
             match piece {
                 Piece::Literal(character) => out.extend(character.encode_utf8(&mut [0; 4]).bytes()),
-                Piece::Value => data(record.value.as_deref(), out),
-                Piece::Key => data(record.key.as_deref(), out),
+                Piece::Value => data(decoded.or_raw(Part::Value, record), out),
+                Piece::Key => data(decoded.or_raw(Part::Key, record), out),
                 Piece::Headers => {
                     for (index, (key, value)) in record.headers.iter().enumerate() {
                         out.extend((index > 0).then_some(b','));
@@ -127,11 +134,18 @@ impl Consume {
         let mut commits = self.resume(admin, &mut cursor).await?;
         let (ends, limit) = (cursor.end.clone(), self.count.unwrap_or(usize::MAX));
         let (mut printed, mut last_record) = (0, Instant::now());
+        let prints_keys = args.json || self.format.0.contains(&Piece::Key);
+        let mut decoding = Decoding::new(admin, &self.topic, self.decode.as_deref(), prints_keys);
+        let mut may_hint = self.decode.is_none() && io::stdout().is_terminal() && io::stderr().is_terminal();
         while printed < limit && !cursor.next.is_empty() {
             let wait = if self.exit { Duration::ZERO } else { FETCH_WAIT };
             let limits = FetchLimits { max_records: limit - printed, max_bytes: usize::MAX, wait };
             let records = admin.fetch(&mut cursor, limits).await?;
-            if !self.print(&records, args.json)? {
+            if may_hint && records.iter().any(|record| Part::Value.framed(record).is_some()) {
+                eprintln!("These values seem to have schemas. Pass --decode to see them as JSON.");
+                may_hint = false;
+            }
+            if !self.print(&records, &mut decoding, args.json).await? {
                 break;
             }
             printed += records.len();
@@ -152,6 +166,7 @@ impl Consume {
                 break;
             }
         }
+        decoding.finish()?;
         Ok(ExitCode::SUCCESS)
     }
 
@@ -167,14 +182,19 @@ impl Consume {
     }
 
     /// Returns false if standard output is closed.
-    fn print(&self, records: &[ConsumedRecord], json: bool) -> anyhow::Result<bool> {
+    async fn print(&self, records: &[ConsumedRecord], decoding: &mut Decoding<'_>, json: bool) -> anyhow::Result<bool> {
         let (mut out, terminal) = (Vec::new(), io::stdout().is_terminal());
+        decoding.forget_failures();
         for record in records {
+            let decoded = decoding.decode(record).await?;
             if json {
-                serde_json::to_writer(&mut out, record)?;
+                decoded.write_json(record, &mut out)?;
                 out.push(b'\n');
             } else {
-                self.format.write(&self.topic, record, terminal, &mut out);
+                self.format.write(&self.topic, record, &decoded, terminal, &mut out);
+            }
+            if out.len() >= OUTPUT_BUFFER_BYTES && !output::bytes_to_stdout(&std::mem::take(&mut out)) {
+                return Ok(false);
             }
         }
         Ok(output::bytes_to_stdout(&out) && !(records.is_empty() && output::is_reader_gone()))

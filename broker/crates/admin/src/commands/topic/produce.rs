@@ -3,15 +3,17 @@
 use std::io::{self, IsTerminal};
 use std::process::ExitCode;
 
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use bytes::Bytes;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use goatq_runtime::clock::{Clock, SystemClock};
 
+use super::encode::{EncodeArgs, Encoding};
 use super::lines::Lines;
-use crate::admin::Admin;
 use crate::admin::produce::{NewRecord, Producer};
+use crate::admin::schemas::codec::Part;
+use crate::admin::{Admin, AdminError};
 use crate::commands::connect::ClientArgs;
 use crate::commands::parse;
 use crate::commands::progress::Progress;
@@ -43,6 +45,35 @@ pub struct Produce {
     /// Keep a byte order mark at the start of the input, and do not convert UTF-16.
     #[arg(long, conflicts_with = "value")]
     raw: bool,
+    #[command(flatten)]
+    schemas: EncodeArgs,
+}
+
+struct Encodings {
+    key: Encoding,
+    value: Encoding,
+}
+
+/// The records for the lines that arrived together.
+#[derive(Default)]
+struct Chunk {
+    records: Vec<NewRecord>,
+    /// The line of each record.
+    line_numbers: Vec<usize>,
+    /// What is wrong with the line after the last record.
+    error: Option<anyhow::Error>,
+}
+
+impl Chunk {
+    /// Adds the line to a broker's refusal of a record.
+    fn blame(&self, producer: &Producer<'_>, error: AdminError) -> anyhow::Error {
+        let Some(index) = producer.refused_record(&error) else { return error.into() };
+        let mut context = format!("the broker refused line {}", self.line_numbers[index]);
+        if let [first, .., last] = self.line_numbers[..] {
+            context += &format!(" (other lines from {first} to {last} may have been written)");
+        }
+        anyhow::Error::new(error).context(context)
+    }
 }
 
 /// Also accepts `KEY:VALUE`, as other tools do.
@@ -52,8 +83,12 @@ fn header(text: &str) -> Result<(String, String), String> {
 
 impl Produce {
     pub(super) async fn run(&self, admin: &Admin, args: &ClientArgs) -> anyhow::Result<ExitCode> {
+        let encodings = Encodings {
+            key: self.schemas.encoding(admin, &self.topic, Part::Key).await?,
+            value: self.schemas.encoding(admin, &self.topic, Part::Value).await?,
+        };
         let (mut producer, mut total) = (admin.producer(&self.topic, true).await?, 0);
-        let sent = self.send_input(&mut producer, args, &mut total).await;
+        let sent = self.send_input(&mut producer, &encodings, args, &mut total).await;
         if !args.json && (sent.is_ok() || total > 0) {
             println!("Produced {} to {}.", count(total, "record"), self.topic);
         }
@@ -63,6 +98,7 @@ impl Produce {
     async fn send_input(
         &self,
         producer: &mut Producer<'_>,
+        encodings: &Encodings,
         args: &ClientArgs,
         total: &mut usize,
     ) -> anyhow::Result<()> {
@@ -79,40 +115,64 @@ impl Produce {
         {
             eprintln!("warning: {warning}");
         }
+        let mut lines_read = 0;
         loop {
             let lines = if self.value.is_empty() { input.read()? } else { std::mem::take(&mut values) };
             if lines.is_empty() {
                 return Ok(());
             }
-            let (read, now) = (lines.len(), SystemClock::new().wall_ms());
-            let records: Vec<_> = lines.into_iter().map_while(|line| self.record(line, now)).collect();
-            for produced in producer.send(&records).await? {
+            let chunk = self.chunk(&lines, lines_read + 1, encodings);
+            lines_read += lines.len();
+            let sent = producer.send(&chunk.records).await;
+            for produced in sent.map_err(|error| chunk.blame(producer, error))? {
                 if args.json {
                     println!("{}", serde_json::to_string(&produced)?);
                 } else if typed {
                     println!("-> partition {}, offset {}", produced.partition, produced.offset);
                 }
             }
-            *total += records.len();
-            ensure!(records.len() == read, "line {} has no key separator", *total + 1);
+            *total += chunk.records.len();
+            if let Some(error) = chunk.error {
+                return Err(error);
+            }
             if !typed && !args.json {
                 progress.update(format!("produced {}", count(*total, "record")));
             }
         }
     }
 
-    /// Returns `None` if the line lacks the key separator.
-    fn record(&self, line: Bytes, timestamp: i64) -> Option<NewRecord> {
+    /// Converts the lines up to the first invalid one.
+    fn chunk(&self, lines: &[Bytes], first_number: usize, encodings: &Encodings) -> Chunk {
+        let (mut chunk, now) = (Chunk::default(), SystemClock::new().wall_ms());
+        // A blank line is no JSON value.
+        let skips_blank_lines = encodings.value.is_on() && !self.tombstone;
+        for (line, number) in lines.iter().zip(first_number..) {
+            if skips_blank_lines && line.trim_ascii().is_empty() {
+                continue;
+            }
+            match self.record(line.clone(), number, now, encodings) {
+                Ok(record) => chunk.records.push(record),
+                Err(error) => return Chunk { error: Some(error), ..chunk },
+            }
+            chunk.line_numbers.push(number);
+        }
+        chunk
+    }
+
+    fn record(&self, line: Bytes, number: usize, timestamp: i64, encodings: &Encodings) -> anyhow::Result<NewRecord> {
         let (key, value) = match self.key_separator.as_deref() {
             None => (self.key.clone().map(Bytes::from), line),
             Some(separator) => {
                 let separator = if separator == r"\t" { "\t" } else { separator }.as_bytes();
-                let at = line.windows(separator.len()).position(|window| window == separator)?;
+                let at = line.windows(separator.len()).position(|window| window == separator);
+                let at = at.with_context(|| format!("line {number} has no key separator"))?;
                 (Some(line.slice(..at)), line.slice(at + separator.len()..))
             }
         };
         let value = Some(value).filter(|value| !(self.tombstone && value.is_empty()));
+        let key = encodings.key.apply(key).with_context(|| format!("line {number}"))?;
+        let value = encodings.value.apply(value).with_context(|| format!("line {number}"))?;
         let headers = self.header.iter().cloned().map(|(key, value)| (key, Some(value.into()))).collect();
-        Some(NewRecord { partition: self.partition, timestamp, key, value, headers })
+        Ok(NewRecord { partition: self.partition, timestamp, key, value, headers })
     }
 }

@@ -1,0 +1,143 @@
+//! Encodes and produces records.
+
+use std::collections::BTreeMap;
+
+use axum::response::Response;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use bytes::Bytes;
+use goatq_admin::produce::NewRecord;
+use goatq_admin::schemas::codec::{Encoder, Part};
+use goatq_admin::{Admin, AdminError, ErrorKind};
+use serde::Deserialize;
+
+use super::call::{Call, invalid, json};
+use super::records::MAX_RECORDS;
+use crate::server::http::error::Result;
+
+/// Bounds the keys and values of one call after encoding. A schema's defaults can make them larger than the request.
+const MAX_ENCODED_BYTES: usize = 16 << 20;
+
+#[derive(Deserialize)]
+#[serde(untagged, expecting = r#"a key or value must be null, a string, {"base64": "..."} or {"json": "..."}"#)]
+enum Payload {
+    Text(String),
+    Binary { base64: String },
+    Json(JsonPayload),
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct JsonPayload {
+    json: String,
+    subject: Option<String>,
+    version: Option<i32>,
+    id: Option<i32>,
+    message: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Header {
+    key: String,
+    value: Option<Payload>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct RecordInput {
+    partition: Option<i32>,
+    timestamp: Option<i64>,
+    key: Option<Payload>,
+    value: Option<Payload>,
+    #[serde(default)]
+    headers: Vec<Header>,
+}
+
+/// The subject, version and id that a payload asks for.
+type Choice = (String, Option<i32>, Option<i32>);
+
+/// Converts the records of one call.
+struct Conversion<'a> {
+    admin: &'a Admin,
+    topic: &'a str,
+    /// The latest schema of each part, which the next record probably uses too.
+    encoders: BTreeMap<Part, (Choice, Encoder)>,
+    encoded_bytes: usize,
+}
+
+impl Conversion<'_> {
+    async fn record(&mut self, input: RecordInput, now_ms: i64) -> goatq_admin::Result<NewRecord> {
+        let timestamp = input.timestamp.unwrap_or(now_ms);
+        if timestamp < 0 {
+            return Err(refusal(format!("timestamp {timestamp} is negative")));
+        }
+        let key = self.bytes(input.key, Some(Part::Key)).await?;
+        let value = self.bytes(input.value, Some(Part::Value)).await?;
+        let mut headers = Vec::new();
+        for header in input.headers {
+            headers.push((header.key, self.bytes(header.value, None).await?));
+        }
+        Ok(NewRecord { partition: input.partition, timestamp, key, value, headers })
+    }
+
+    /// `part` is `None` for a header's value.
+    async fn bytes(&mut self, payload: Option<Payload>, part: Option<Part>) -> goatq_admin::Result<Option<Bytes>> {
+        let bytes = match (payload, part) {
+            (None, _) => return Ok(None),
+            (Some(Payload::Text(text)), _) => text.into(),
+            (Some(Payload::Binary { base64 }), _) => {
+                BASE64.decode(base64).map_err(|error| refusal(format!("invalid base64: {error}")))?.into()
+            }
+            (Some(Payload::Json(payload)), Some(part)) => {
+                let encoded = self.encode(payload, part).await;
+                encoded.map_err(|error| error.about(format_args!("cannot encode the {part}")))?
+            }
+            (Some(Payload::Json(_)), None) => return Err(refusal("headers have no schemas; send text or base64")),
+        };
+        Ok(Some(bytes))
+    }
+
+    async fn encode(&mut self, payload: JsonPayload, part: Part) -> goatq_admin::Result<Bytes> {
+        let JsonPayload { json, subject, version, id, message } = payload;
+        let choice = (subject.unwrap_or_else(|| part.subject(self.topic)), version, id);
+        let encoder = match self.encoders.remove(&part) {
+            Some((latest, encoder)) if latest == choice => encoder,
+            _ => Encoder::fetch(self.admin, choice.0.clone(), version, id).await?,
+        };
+        let bytes = encoder.encode(&json, message.as_deref())?;
+        self.encoders.insert(part, (choice, encoder));
+        self.encoded_bytes += bytes.len();
+        if self.encoded_bytes > MAX_ENCODED_BYTES {
+            return Err(refusal(format!("the encoded records exceed {MAX_ENCODED_BYTES} bytes; send fewer at a time")));
+        }
+        Ok(bytes)
+    }
+}
+
+fn refusal(message: impl Into<String>) -> AdminError {
+    AdminError::new(ErrorKind::Invalid, message)
+}
+
+pub(super) async fn produce(call: &Call) -> Result<Response> {
+    let (inputs, topic): (Vec<RecordInput>, _) = (call.body()?, call.parameter("topic")?);
+    let count = inputs.len();
+    if count > MAX_RECORDS {
+        return Err(invalid(format!("the request has {count} records; the limit is {MAX_RECORDS}")));
+    }
+    let blame = |error: AdminError, index: Option<usize>| match index {
+        Some(index) if count > 1 => error.about(format_args!("record {} of {count}", index + 1)),
+        _ => error,
+    };
+    let now_ms = call.user.node.clock.wall_ms();
+    let mut conversion = Conversion { admin: &call.admin, topic, encoders: BTreeMap::new(), encoded_bytes: 0 };
+    let mut records = Vec::new();
+    for (index, input) in inputs.into_iter().enumerate() {
+        records.push(conversion.record(input, now_ms).await.map_err(|error| blame(error, Some(index)))?);
+    }
+    let mut producer = call.admin.producer(topic, false).await?;
+    json(producer.send(&records).await.map_err(|error| {
+        let index = producer.refused_record(&error);
+        blame(error, index)
+    }))
+}
