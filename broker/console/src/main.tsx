@@ -18,17 +18,20 @@ import { Mirrors } from "./pages/mirrors";
 import { Overview } from "./pages/overview";
 import { QueuePage, Queues } from "./pages/queues";
 import { Reassignments } from "./pages/reassignments";
+import { SchemaPage, Schemas } from "./pages/schemas";
 import { TopicPage } from "./pages/topic";
 import { Topics } from "./pages/topics";
 import { Users } from "./pages/users";
 import type { Session } from "./types";
 
-const PAGES = new Map<string, FunctionComponent<{ name: string; tab?: string }>>([
+const PAGES = new Map<string, FunctionComponent<{ name: string; tab?: string; query: URLSearchParams }>>([
   ["overview", Overview],
   ["brokers", Brokers],
   ["broker", BrokerPage],
   ["topics", Topics],
   ["topic", TopicPage],
+  ["schemas", Schemas],
+  ["schema", SchemaPage],
   ["groups", Groups],
   ["group", GroupPage],
   ["queues", Queues],
@@ -50,11 +53,11 @@ const NotFound = () => (
 function currentRoute() {
   const [path, search] = location.hash.slice(2).split("?");
   const query = new URLSearchParams(search);
-  return { path: path || "overview", name: query.get("name") ?? "", tab: query.get("tab") ?? undefined };
+  return { path: path || "overview", name: query.get("name") ?? "", tab: query.get("tab") ?? undefined, query };
 }
 
 function Shell({ session }: { session: Session }) {
-  const [{ path, name, tab }, setRoute] = useState(currentRoute);
+  const [{ path, name, tab, query }, setRoute] = useState(currentRoute);
   const main = useRef<HTMLElement>(null);
   useLayoutEffect(() => {
     const update = () => setRoute(currentRoute());
@@ -70,7 +73,7 @@ function Shell({ session }: { session: Session }) {
     <div class="shell">
       <Sidebar session={session} path={path} />
       <main ref={main} tabIndex={-1}>
-        <Current key={name} name={name} tab={tab} />
+        <Current key={name} name={name} tab={tab} query={query} />
       </main>
       <Toast />
     </div>

@@ -1,5 +1,5 @@
 // Converts record keys, values and headers to and from text.
-import type { Payload } from "./types";
+import type { Decoded, Payload } from "./types";
 
 export const FORMATS = ["Auto", "JSON", "Text", "Hex"] as const;
 export type Format = (typeof FORMATS)[number];
@@ -35,6 +35,10 @@ export function showsAsHex(payload: Payload, format: Format): boolean {
   return typeof payload !== "string" || /(?![\t\r\n])\p{Cc}/u.test(payload.slice(0, 200));
 }
 
+/** Returns the JSON that replaces a payload. The formats Text and Hex show the original bytes. */
+export const decodedJson = (decoded: Decoded | undefined, format: Format) =>
+  format === "Auto" || format === "JSON" ? (decoded?.json ?? null) : null;
+
 /** Returns the start of a payload, for a table cell. */
 export function preview(payload: NonNullable<Payload>, format: Format): string {
   const data = toBytes(payload, 300);
@@ -46,13 +50,18 @@ export interface Token {
   kind?: "name" | "string" | "literal";
 }
 
+export function isJson(text: string): boolean {
+  try {
+    JSON.parse(text);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
 /** Indents JSON, or returns null for other text. Works on tokens, because parsing would round 64-bit numbers. */
 export function indentJson(json: string): Token[] | null {
-  try {
-    JSON.parse(json);
-  } catch {
-    return null;
-  }
+  if (!isJson(json)) return null;
   const tokens = json.match(/"(?:[^"\\]|\\.)*"|\{\s*\}|\[\s*\]|[{}[\],:]|[^\s{}[\],:]+/g) ?? [];
   let depth = 0;
   const newline = (change: number) => "\n" + "  ".repeat(Math.min((depth += change), MAX_INDENT));

@@ -30,12 +30,15 @@ export const lookback = ({ position }: Search) =>
 
 const length = (payload: Payload) => (typeof payload === "string" ? payload : (payload?.base64 ?? "")).length;
 
+function size({ key, value, headers, decoded_key, decoded_value }: KafkaRecord) {
+  const payloads = [key, value, decoded_key?.json, decoded_value?.json, ...headers.map((header) => header.value)];
+  return payloads.reduce((total, payload) => total + length(payload ?? null), 0);
+}
+
 /** Joins two pages, dropping the earliest records beyond the limits. */
 function append(earlier: RecordPage | undefined, page: RecordPage): RecordPage {
   if (!earlier) return page;
   const records = [...earlier.records, ...page.records].slice(-MAX_KEPT_RECORDS);
-  const size = ({ key, value, headers }: KafkaRecord) =>
-    headers.reduce((total, header) => total + length(header.value), length(key) + length(value));
   let kept = 0;
   const lastDropped = records.findLastIndex((record) => (kept += size(record)) > MAX_KEPT_CHARACTERS);
   return { ...page, records: records.slice(lastDropped + 1), scanned: earlier.scanned + page.scanned };
@@ -52,7 +55,7 @@ export function useRecords(topic: string, read: Read) {
       try {
         // A tail that cannot keep up skips to the end.
         const start = read.mode === "tail" && !page?.at_end ? { position: "end" } : { cursor: page?.cursor };
-        const body = { ...read.search, ...start, limit: PAGE_RECORDS };
+        const body = { ...read.search, ...start, limit: PAGE_RECORDS, decode: true };
         page = append(page, await call<RecordPage>("POST", url("records/read", { topic }), body, request.signal));
         const wanted = lookback(read.search) * Object.keys(page.cursor.next).length;
         const busy = --pagesLeft > 0 && !page.at_end && page.scanned < wanted;

@@ -118,6 +118,14 @@ export type Position = "start" | "end" | { offset: number } | { timestamp: numbe
 
 export type Payload = null | string | { base64: string };
 
+/** A key or value that names a schema. It has either `json` or `error`. */
+export interface Decoded {
+  /** A number or a GUID. */
+  schema_id: number | string;
+  json: string | null;
+  error: Failure | null;
+}
+
 export interface KafkaRecord {
   partition: number;
   offset: number;
@@ -125,6 +133,8 @@ export interface KafkaRecord {
   key: Payload;
   value: Payload;
   headers: { key: string; value: Payload }[];
+  decoded_key?: Decoded;
+  decoded_value?: Decoded;
 }
 
 export interface RecordPage {
@@ -270,4 +280,45 @@ export interface DeletedTopic {
   expires_ms: number;
   offline_partitions: number[];
   incomplete_partitions: number[];
+}
+
+export interface Subject {
+  name: string;
+  versions: number[];
+  /** These two are null if the user may not describe the subject's configs. */
+  compatibility: string | null;
+  mode: string | null;
+}
+
+export interface SubjectVersion {
+  subject: string;
+  version: number;
+}
+
+export interface SchemaReference extends SubjectVersion {
+  name: string;
+}
+
+export interface Schema {
+  /** These three are null in the result for a GUID. */
+  subject: string | null;
+  version: number | null;
+  id: number | null;
+  guid: string | null;
+  deleted: boolean;
+  schema_type: "AVRO" | "PROTOBUF" | "JSON";
+  /** As the registry stores it. */
+  schema: string;
+  /** The same on several lines. */
+  text: string;
+  references: SchemaReference[];
+  metadata: object | null;
+  rule_set: object | null;
+  /** Empty unless the request gave a numeric id. */
+  used_by: SubjectVersion[];
+}
+
+export interface DiffLine {
+  change: "unchanged" | "removed" | "added";
+  text: string;
 }

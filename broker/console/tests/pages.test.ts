@@ -384,6 +384,7 @@ test("a new node needs no login, shows empty states, keeps the theme and reports
   await fresh.screenshot("new-node");
   const states = {
     topics: "No topics",
+    schemas: "The schema registry is off",
     groups: "No groups",
     queues: "No queues",
     mirrors: "No mirrors",

@@ -9,6 +9,7 @@ mod locations;
 mod queues;
 mod released;
 mod safeguards;
+mod schemas;
 mod security;
 mod terminal;
 mod tiering;

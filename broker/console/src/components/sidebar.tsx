@@ -7,6 +7,7 @@ const SECTIONS = {
   Overview: "M3 12h4l3-8 4 16 3-8h4",
   Brokers: "M4 4h16v6H4zM4 14h16v6H4zM7.5 7h.1M7.5 17h.1",
   Topics: "M12 3l9 5-9 5-9-5zM3 12l9 5 9-5M3 16l9 5 9-5",
+  Schemas: "M9 4C4 4 9 12 4 12c5 0 0 8 5 8M15 4c5 0 0 8 5 8-5 0 0 8-5 8",
   Groups: "M9 3h6v6H9zM3 16h6v5H3zM15 16h6v5h-6zM12 9v3M6 16v-4h12v4",
   Queues: "M4 6v12M8 6v12M12 6v12M16 12h5M18 9l3 3-3 3",
   Mirrors: "M9 9h11v11H9zM5 15H4V4h11v1",

@@ -9,10 +9,22 @@ import type { Acl } from "../types";
 /** The operations that apply to each resource type. */
 const OPERATIONS: Record<string, string> = {
   topic: "read write create delete alter describe describe_configs alter_configs all",
+  subject: "read write delete describe describe_configs alter_configs all",
   group: "read delete describe describe_configs alter_configs all",
   cluster: "describe create alter describe_configs alter_configs idempotent_write cluster_action all",
   transactional_id: "write describe all",
 };
+
+/** A subject's ACL is a topic ACL on this prefix and its name. */
+const SUBJECT_PREFIX = "/subjects/";
+
+function resourceOf(type: string, field: Fields) {
+  const [name, pattern] = [field("name"), field("pattern")];
+  if (type === "cluster") return { resource_type: type, resource_name: "kafka-cluster", pattern_type: "literal" };
+  if (type !== "subject") return { resource_type: type, resource_name: name, pattern_type: pattern };
+  if (name === "*") return { resource_type: "topic", resource_name: SUBJECT_PREFIX, pattern_type: "prefixed" };
+  return { resource_type: "topic", resource_name: SUBJECT_PREFIX + name, pattern_type: pattern };
+}
 
 function AclForm() {
   const [type, setType] = useState("topic");
@@ -21,9 +33,7 @@ function AclForm() {
     const acl: Acl = {
       principal: principal.includes(":") ? principal : `User:${principal}`,
       host: field("host").trim() || "*",
-      resource_type: type,
-      resource_name: type === "cluster" ? "kafka-cluster" : field("name"),
-      pattern_type: field("pattern") || "literal",
+      ...resourceOf(type, field),
       operation: field("operation"),
       permission: field("permission"),
     };

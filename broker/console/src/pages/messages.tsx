@@ -58,13 +58,17 @@ function RecordTable({
         ),
         text("Partition", (row) => row.partition),
         text("Offset", (row) => row.offset),
-        { title: "Key", class: "key", cell: (row) => <Preview payload={row.key} format={format} /> },
+        {
+          title: "Key",
+          class: "key",
+          cell: (row) => <Preview payload={row.key} decoded={row.decoded_key} format={format} />,
+        },
         {
           title: "Value",
           class: "fill",
           cell: (row) => (
             <button title="Show the record" onClick={() => open(row)}>
-              <Preview payload={row.value} format={format} />
+              <Preview payload={row.value} decoded={row.decoded_value} format={format} />
             </button>
           ),
         },
@@ -147,7 +151,9 @@ export function Messages({ topic, partitions }: { topic: string; partitions: num
           />
         </>
       )}
-      {selected && <RecordDialog record={selected} initialFormat={format} onClose={() => select(undefined)} />}
+      {selected && (
+        <RecordDialog topic={topic} record={selected} initialFormat={format} onClose={() => select(undefined)} />
+      )}
     </Card>
   );
 }

@@ -1,9 +1,12 @@
 // Shows one record.
 import { useMemo, useState } from "preact/hooks";
+import { Code } from "../components/code";
 import { Dialog } from "../components/forms";
-import { bytes, dateTime } from "../format";
-import { type Format, FORMATS, hexDump, indentJson, preview, showsAsHex, toBytes } from "../payload";
-import type { KafkaRecord, Payload } from "../types";
+import { Badge } from "../components/layout";
+import { SchemaLink } from "../components/links";
+import { bytes, dateTime, sentence } from "../format";
+import { decodedJson, type Format, FORMATS, hexDump, isJson, preview, showsAsHex, toBytes } from "../payload";
+import type { Decoded, KafkaRecord, Payload } from "../types";
 
 const MAX_SHOWN_BYTES = 100_000;
 const MAX_SHOWN_HEADERS = 200;
@@ -20,11 +23,24 @@ export function FormatPicker({ format, set }: { format: Format; set: (format: Fo
   );
 }
 
-export function Preview({ payload, format }: { payload: Payload; format: Format }) {
-  return payload ? (
-    <code>{preview(payload, format)}</code>
-  ) : (
-    <em class="muted">{payload === null ? "null" : "empty"}</em>
+interface PayloadProps {
+  payload: Payload;
+  decoded?: Decoded;
+  format: Format;
+}
+
+export function Preview({ payload, decoded, format }: PayloadProps) {
+  const shown = decodedJson(decoded, format) ?? payload;
+  if (!shown) return <em class="muted">{shown === null ? "null" : "empty"}</em>;
+  return (
+    <>
+      {decoded?.error && (
+        <>
+          <Badge tone="warn">Not decoded</Badge>{" "}
+        </>
+      )}
+      <code>{preview(shown, format)}</code>
+    </>
   );
 }
 
@@ -34,18 +50,31 @@ function download(data: Uint8Array<ArrayBuffer>, name: string) {
   URL.revokeObjectURL(href);
 }
 
-function PayloadView({ title, payload, format }: { title: string; payload: Payload; format: Format }) {
-  const data = useMemo(() => toBytes(payload ?? ""), [payload]);
+/** Returns the text to show, and what the reader should know about it. */
+function excerpt(payload: Payload, format: Format) {
+  const data = toBytes(payload ?? "", MAX_SHOWN_BYTES + 1);
   const shown = data.subarray(0, MAX_SHOWN_BYTES);
   const text = showsAsHex(payload, format) ? hexDump(shown) : new TextDecoder().decode(shown);
-  const tokens = format === "Text" ? null : indentJson(text);
-  const remark =
-    shown.length < data.length ? `, first ${bytes(shown.length)} shown` : format === "JSON" && !tokens && ", not JSON";
+  if (shown.length < data.length) return { text, remark: `, first ${bytes(shown.length)} shown` };
+  return { text, remark: format === "JSON" && !isJson(text) ? ", not JSON" : "" };
+}
+
+function PayloadView({
+  title,
+  payload,
+  decoded,
+  subject = "",
+  format,
+}: PayloadProps & { title: string; subject?: string }) {
+  const data = useMemo(() => toBytes(payload ?? ""), [payload]);
+  const shown = decodedJson(decoded, format) ?? payload;
+  const { text, remark } = excerpt(shown, format);
   return (
     <section aria-label={title}>
       <div class="row">
         <h3>{title}</h3>
-        {payload ? (
+        {decoded && <SchemaLink id={decoded.schema_id} subject={subject} />}
+        {shown ? (
           <>
             <span class="muted">
               {bytes(data.length)}
@@ -59,20 +88,19 @@ function PayloadView({ title, payload, format }: { title: string; payload: Paylo
           <Preview payload={payload} format={format} />
         )}
       </div>
-      {payload && (
-        <pre tabIndex={0}>
-          {tokens?.map(({ text, kind }) => (kind ? <span class={`json-${kind}`}>{text}</span> : text)) ?? text}
-        </pre>
-      )}
+      {decoded?.error && <p class="notice warn">Not decoded. {sentence(decoded.error.message)}</p>}
+      {shown && <Code text={text} plain={format === "Text"} />}
     </section>
   );
 }
 
 export function RecordDialog({
+  topic,
   record,
   initialFormat,
   onClose,
 }: {
+  topic: string;
   record: KafkaRecord;
   initialFormat: Format;
   onClose: () => void;
@@ -85,8 +113,20 @@ export function RecordDialog({
           <span class="muted">{dateTime(record.timestamp)}</span>
           <FormatPicker format={format} set={setFormat} />
         </div>
-        <PayloadView title="Key" payload={record.key} format={format} />
-        <PayloadView title="Value" payload={record.value} format={format} />
+        <PayloadView
+          title="Key"
+          payload={record.key}
+          decoded={record.decoded_key}
+          subject={`${topic}-key`}
+          format={format}
+        />
+        <PayloadView
+          title="Value"
+          payload={record.value}
+          decoded={record.decoded_value}
+          subject={`${topic}-value`}
+          format={format}
+        />
         {record.headers.slice(0, MAX_SHOWN_HEADERS).map(({ key, value }) => (
           <PayloadView title={`Header ${key}`} payload={value} format={format} />
         ))}

@@ -15,6 +15,10 @@ pub(super) struct Secured {
 
 impl Secured {
     pub(super) fn start() -> Self {
+        Self::start_with(&[])
+    }
+
+    pub(super) fn start_with(further_settings: &[&str]) -> Self {
         let (files, address) = (tempfile::tempdir().unwrap(), format!("127.0.0.1:{}", free_port().unwrap()));
         let arguments = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 10 -subj /CN=broker \
                          -addext subjectAltName=IP:127.0.0.1 -keyout key.pem -out cert.pem";
@@ -30,7 +34,8 @@ impl Secured {
             "super.users=User:ANONYMOUS;User:root",
             "connections.max.reauth.ms=3000",
         ];
-        let node = Node::start_with_listener(Some(&format!("SASL_SSL://{address}")), &[&SMALL[..], &settings].concat());
+        let settings = [&SMALL[..], &settings, further_settings].concat();
+        let node = Node::start_with_listener(Some(&format!("SASL_SSL://{address}")), &settings);
         let secured = Self { node: node.unwrap(), address, files };
         secured.login("root", "secret").ok("cluster wait --wait 1m");
         secured

@@ -27,6 +27,8 @@ fn prompts_default_to_no_and_secrets_and_control_bytes_stay_off_the_screen() {
     let (_node, cli) = start();
     cli.pipe("topic produce t", b"\x1b[2J\xff");
     assert_eq!(converse(&cli, "topic consume t -e", &[]), (0, "\\u{1b}[2J\\xff\r\n".to_owned()));
+    cli.pipe("topic produce framed", b"\0\0\0\0\x01a\n\0\0\0\0\x01b");
+    assert_eq!(converse(&cli, "topic consume framed -e", &[]).1.matches("Pass --decode").count(), 1);
     for (answer, code) in [("", 2), ("no", 2), ("Y", 0)] {
         assert_eq!(converse(&cli, "topic delete t", &[("[y/N] ", answer)]).0, code);
     }
