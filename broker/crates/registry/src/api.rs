@@ -75,7 +75,8 @@ impl Call<'_> {
         match route {
             Route::Root => Ok(Outcome::json(&json!({}))),
             Route::ClusterId => {
-                let clusters = json!({ "kafka-cluster": self.cx.cluster_id, "schema-registry-cluster": "schema-registry" });
+                let clusters =
+                    json!({ "kafka-cluster": self.cx.cluster_id, "schema-registry-cluster": "schema-registry" });
                 Ok(Outcome::json(&json!({ "scope": { "path": [], "clusters": clusters } })))
             }
             Route::ServerVersion => {

@@ -104,7 +104,12 @@ impl RuleSet {
             let head = [Some(&rule.name), rule.doc.as_ref(), Some(&kind), Some(&mode), rule.rule_type.as_ref()];
             let params = rule.params.iter().flat_map(|(key, value)| [key, value]);
             let tail = [&rule.expr, &rule.on_success, &rule.on_failure].into_iter().flatten();
-            head.into_iter().flatten().chain(&rule.tags).chain(params).chain(tail).for_each(|text| add(text.as_bytes()));
+            head.into_iter()
+                .flatten()
+                .chain(&rule.tags)
+                .chain(params)
+                .chain(tail)
+                .for_each(|text| add(text.as_bytes()));
             if rule.disabled {
                 add(&[1]);
             }

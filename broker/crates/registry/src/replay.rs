@@ -66,7 +66,9 @@ impl Registry {
 
     fn apply_value(&mut self, key: Key, value: &[u8]) -> Result<(), String> {
         match key {
-            Key::Config(scope) => self.configs.insert_mut(scope, decode::<Config>(value, "value")?.without_empty_names()),
+            Key::Config(scope) => {
+                self.configs.insert_mut(scope, decode::<Config>(value, "value")?.without_empty_names())
+            }
             Key::Mode(scope) => self.modes.insert_mut(scope, decode::<ModeValue>(value, "value")?.mode),
             Key::Context(context) => self.contexts.insert_mut(context),
             Key::HighestId(context) => self.reserve_id(&context, decode::<IdValue>(value, "value")?.id),
@@ -79,7 +81,8 @@ impl Registry {
             }
             Key::ClearSubject(scope) => {
                 let before = self.subjects.clone();
-                let versions = select(&before, Selection::under(&scope)).flat_map(|(_, versions)| versions.all.values());
+                let versions =
+                    select(&before, Selection::under(&scope)).flat_map(|(_, versions)| versions.all.values());
                 versions.filter(|stored| stored.deleted).for_each(|stored| self.remove(&stored.place()));
             }
             Key::Schema(..) => {}

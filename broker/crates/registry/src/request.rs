@@ -136,7 +136,9 @@ impl Router<'_> {
             ("GET" | "POST", []) if !in_named_context => Root,
             ("GET", ["v1", "metadata", "id"]) => ClusterId,
             ("GET", ["v1", "metadata", "version"]) => ServerVersion,
-            ("GET", ["associations", "resources" | "subjects", _] | ["associations", "resources", _, _]) => Associations,
+            ("GET", ["associations", "resources" | "subjects", _] | ["associations", "resources", _, _]) => {
+                Associations
+            }
             ("GET", ["contexts"]) => Contexts,
             ("GET", ["schemas"]) => Schemas(prefix("")),
             ("GET", ["schemas", "types"]) => Types,
@@ -161,7 +163,9 @@ impl Router<'_> {
             ("GET", ["subjects", name, "versions", version, "referencedby"]) => {
                 ReferencedBy(subject(name), parse_version(version)?)
             }
-            ("DELETE", ["subjects", name, "versions", version]) => DeleteVersion(subject(name), parse_version(version)?),
+            ("DELETE", ["subjects", name, "versions", version]) => {
+                DeleteVersion(subject(name), parse_version(version)?)
+            }
             ("POST", ["compatibility", "subjects", name, "versions"]) => Check(subject(name), None),
             ("POST", ["compatibility", "subjects", name, "versions", version]) => {
                 Check(subject(name), Some(parse_version(version)?))

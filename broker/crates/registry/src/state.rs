@@ -148,7 +148,11 @@ impl Registry {
     }
 
     /// Returns the versions that have this id or GUID, in the order of their subjects.
-    pub(crate) fn holders<'a>(&'a self, context: &str, id: SchemaId) -> impl Iterator<Item = &'a StoredSchema> + use<'a> {
+    pub(crate) fn holders<'a>(
+        &'a self,
+        context: &str,
+        id: SchemaId,
+    ) -> impl Iterator<Item = &'a StoredSchema> + use<'a> {
         self.places(context, id).into_iter().flatten().filter_map(|place| self.at(place))
     }
 

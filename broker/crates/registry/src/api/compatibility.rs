@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::draft::{Draft, HIDDEN_REASON, Submission};
+use super::draft::{Age, Draft, HIDDEN_REASON, Submission};
 use super::versions::version_not_found;
 use super::{Call, Handled};
 use crate::access::Right;
@@ -25,7 +25,7 @@ impl<'a> Call<'a> {
         if let (None, Some(version)) = (chosen, version.filter(|&version| version != LATEST)) {
             return Err(version_not_found(&subject, version));
         }
-        let draft = submission.into_definition().and_then(|it| self.draft(&subject, it, self.targets_for_new(&subject)));
+        let draft = submission.into_definition().and_then(|it| self.draft(&subject, it, Age::New));
         let reasons = draft.and_then(|draft| match version {
             Some(_) => self.reasons(&subject, &draft, &mut chosen.into_iter()),
             None => self.reasons(&subject, &draft, &mut self.registry.versions(&subject, Include::Live).rev()),

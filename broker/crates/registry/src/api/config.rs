@@ -59,12 +59,18 @@ impl Call<'_> {
     }
 
     pub(super) fn require_to_see_settings(&self, scope: &Subject) -> Result<(), Refusal> {
-        self.require_on_scope(if scope.is_context() { Right::DESCRIBE_CONFIGS } else { Right::SEE_SUBJECT_CONFIGS }, scope)
+        self.require_on_scope(
+            if scope.is_context() { Right::DESCRIBE_CONFIGS } else { Right::SEE_SUBJECT_CONFIGS },
+            scope,
+        )
     }
 }
 
 /// The default context and the global context always have a setting.
-pub(super) fn own_setting<T: Clone + Default>(settings: &RedBlackTreeMapSync<Subject, T>, scope: &Subject) -> Option<T> {
+pub(super) fn own_setting<T: Clone + Default>(
+    settings: &RedBlackTreeMapSync<Subject, T>,
+    scope: &Subject,
+) -> Option<T> {
     let has_default = scope.as_str().is_empty() || scope.context() == GLOBAL_CONTEXT;
     settings.get(scope).cloned().or_else(|| has_default.then(T::default))
 }

@@ -44,7 +44,8 @@ impl Submission {
         }
         let name = self.schema_type.as_deref().unwrap_or(SchemaType::Avro.name());
         let schema_type = SchemaType::ALL.into_iter().find(|kind| kind.name() == name);
-        let schema_type = schema_type.ok_or_else(|| Refusal::invalid_schema("the type must be AVRO, PROTOBUF or JSON"))?;
+        let schema_type =
+            schema_type.ok_or_else(|| Refusal::invalid_schema("the type must be AVRO, PROTOBUF or JSON"))?;
         let references = self.references.unwrap_or_default();
         if references.len() > MAX_DEPENDENCIES {
             return Err(too_many_references().into());
@@ -57,6 +58,14 @@ impl Submission {
     }
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Age {
+    /// The schema must pass its format's stricter checks, and may not refer to a deleted version.
+    New,
+    /// The schema may come from a registry that accepted more.
+    Existing,
+}
+
 /// A valid schema in its printed form.
 pub(super) struct Draft {
     pub(super) content: Content,
@@ -64,21 +73,26 @@ pub(super) struct Draft {
 }
 
 impl Call<'_> {
-    /// `targets` selects the versions that references may name.
-    pub(super) fn draft(&self, subject: &Subject, mut definition: Definition, targets: Include) -> Result<Draft, Refusal> {
+    pub(super) fn draft(&self, subject: &Subject, mut definition: Definition, age: Age) -> Result<Draft, Refusal> {
         if definition.schema.is_empty() {
             return Err(Refusal::invalid_schema("it is empty; put its text in the field 'schema'"));
         }
         definition.rule_set.take_if(|rules| rules.is_empty());
         let submitted = Content::new(definition);
+        let config = self.registry.effective_config(subject);
+        let is_strict = age == Age::New && config.validate_new_schemas != Some(false);
+        let targets = if is_strict { Include::Live } else { Include::All };
         let parsed = self.parse(subject, &submitted, targets)?;
+        if is_strict {
+            parsed.schema.check_new()?;
+        }
 
         let mut definition = Definition::clone(&submitted);
         for reference in definition.references.iter_mut().filter(|reference| reference.version == LATEST) {
             let latest = self.registry.latest(&subject.resolve(&reference.subject));
             reference.version = latest.map_or(LATEST, |latest| latest.version);
         }
-        if !self.query.flag("normalize") && self.registry.effective_config(subject).normalize != Some(true) {
+        if !self.query.flag("normalize") && config.normalize != Some(true) {
             parsed.printed().clone_into(&mut definition.schema);
             let content = if definition == *submitted { submitted } else { Content::new(definition) };
             return Ok(Draft { content, parsed });
@@ -87,12 +101,6 @@ impl Call<'_> {
         definition.references = sorted(definition.references);
         let content = Content::new(definition);
         Ok(Draft { parsed: self.parse(subject, &content, targets)?, content })
-    }
-
-    /// Returns the versions that a new schema may refer to.
-    pub(super) fn targets_for_new(&self, subject: &Subject) -> Include {
-        let validates = self.registry.effective_config(subject).validate_new_schemas != Some(false);
-        if validates { Include::Live } else { Include::All }
     }
 
     /// Parses a schema for a user who must be able to read all that it refers to.

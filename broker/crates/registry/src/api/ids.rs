@@ -33,7 +33,8 @@ impl<'a> Call<'a> {
     }
 
     pub(super) fn get_by_guid(&self, guid: Option<SchemaId>) -> Handled {
-        let guid = guid.ok_or_else(|| Refusal::new(Code::SchemaNotFound, "Schema not found: a GUID looks like a UUID"))?;
+        let guid =
+            guid.ok_or_else(|| Refusal::new(Code::SchemaNotFound, "Schema not found: a GUID looks like a UUID"))?;
         let mut holders = self.contexts().flat_map(|context| self.registry.holders(context, guid)).peekable();
         let first = *holders.peek().ok_or_else(|| not_found(guid))?;
         let stored = holders.find(|stored| self.may_use(stored)).ok_or_else(|| denial(guid, first))?;

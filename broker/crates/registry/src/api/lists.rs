@@ -28,8 +28,9 @@ impl Call<'_> {
 
     pub(super) fn list_subjects(&self, prefix: &str) -> Handled {
         let (only_deleted, include) = (self.query.flag("deletedOnly"), self.query.include());
-        let is_listed =
-            |versions: &Versions| if only_deleted { versions.live.is_empty() } else { !versions.get(include).is_empty() };
+        let is_listed = |versions: &Versions| {
+            if only_deleted { versions.live.is_empty() } else { !versions.get(include).is_empty() }
+        };
         let subjects = select(&self.registry.subjects, Selection::prefix(prefix))
             .filter(|(subject, versions)| is_listed(versions) && self.may(Right::DESCRIBE, subject))
             .map(|(subject, _)| subject);
@@ -40,7 +41,8 @@ impl Call<'_> {
     pub(super) fn list_schemas(&self, prefix: &str) -> Handled {
         let selection = Selection::prefix(prefix);
         let aliases = if self.query.flag("aliases") { self.aliases(selection) } else { BTreeMap::new() };
-        let mut subjects: Vec<&Subject> = select(&self.registry.subjects, selection).map(|(subject, _)| subject).collect();
+        let mut subjects: Vec<&Subject> =
+            select(&self.registry.subjects, selection).map(|(subject, _)| subject).collect();
         subjects.extend(aliases.keys().filter(|target| !selection.contains(target)));
         subjects.sort();
 

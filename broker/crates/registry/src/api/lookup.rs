@@ -2,7 +2,7 @@
 
 use goatq_schema::framing::SchemaId;
 
-use super::draft::{Draft, Submission};
+use super::draft::{Age, Draft, Submission};
 use super::view::View;
 use super::{Call, Handled};
 use crate::access::Right;
@@ -41,7 +41,7 @@ impl<'a> Call<'a> {
             return Ok(None);
         }
         let find = |definition| {
-            let draft = self.draft(subject, definition, Include::All)?;
+            let draft = self.draft(subject, definition, Age::Existing)?;
             Ok::<_, Refusal>(self.find_match(subject, &draft, self.query.include(), None))
         };
         let found = find(definition.clone())?;
@@ -59,8 +59,9 @@ impl<'a> Call<'a> {
         include: Include,
         id: Option<i32>,
     ) -> Option<Match<'a>> {
-        let qualifies =
-            |stored: &&StoredSchema| (include == Include::All || !stored.deleted) && id.is_none_or(|id| id == stored.id);
+        let qualifies = |stored: &&StoredSchema| {
+            (include == Include::All || !stored.deleted) && id.is_none_or(|id| id == stored.id)
+        };
         let mut same_guid = self.registry.holders_in(subject, SchemaId::Guid(draft.content.guid)).filter(qualifies);
         if let Some(stored) = same_guid.find(|stored| stored.content == draft.content) {
             return Some(Match { stored, is_exact: true });

@@ -34,8 +34,10 @@ impl Call<'_> {
             return Ok(response.writing(vec![Key::Mode(scope.clone()).tombstone()], change));
         }
         let is_global = scope.is_context() && scope.context() == GLOBAL_CONTEXT;
-        let mode = name.and_then(Value::as_str).and_then(json::variant).filter(|&mode| mode != Mode::Forward || is_global);
-        let mode = mode.ok_or_else(|| Refusal::new(Code::InvalidMode, "Invalid mode; use READWRITE, READONLY or IMPORT"))?;
+        let mode =
+            name.and_then(Value::as_str).and_then(json::variant).filter(|&mode| mode != Mode::Forward || is_global);
+        let mode =
+            mode.ok_or_else(|| Refusal::new(Code::InvalidMode, "Invalid mode; use READWRITE, READONLY or IMPORT"))?;
 
         let (mut records, mut details) = (Vec::new(), json::name_of(&mode));
         if mode == Mode::Import && self.registry.effective_mode(scope) != Mode::Import && !self.query.flag("force") {
@@ -52,7 +54,8 @@ impl Call<'_> {
     fn versions_to_clear<'s>(&'s self, scope: &'s Subject) -> Result<Vec<&'s StoredSchema>, Refusal> {
         let subjects = || select(&self.registry.subjects, Selection::under(scope));
         if subjects().any(|(_, versions)| !versions.live.is_empty()) {
-            let message = format!("Cannot import into {} while schemas exist; add force=true to keep them", describe(scope));
+            let message =
+                format!("Cannot import into {} while schemas exist; add force=true to keep them", describe(scope));
             return Err(Refusal::new(Code::NotPermitted, message));
         }
         if let Some((subject, _)) = subjects().find(|(subject, _)| !self.may(Right::DELETE, subject)) {
@@ -82,7 +85,8 @@ impl Call<'_> {
                 records.push(Key::Mode(subject.clone()).tombstone());
             }
         }
-        let details = if recursive { format!("with the modes of {} subjects", records.len() - 1) } else { String::new() };
+        let details =
+            if recursive { format!("with the modes of {} subjects", records.len() - 1) } else { String::new() };
         Ok(Outcome::json(&response).writing(records, Change::new("deleted mode", scope, details)))
     }
 }

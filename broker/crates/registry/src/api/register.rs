@@ -2,7 +2,7 @@
 
 use goatq_schema::framing::SchemaId;
 
-use super::draft::{Draft, Submission};
+use super::draft::{Age, Draft, Submission};
 use super::lookup::Match;
 use super::view::View;
 use super::{Call, Handled};
@@ -39,8 +39,8 @@ impl<'a> Call<'a> {
         }
         self.check_mode(&wish)?;
         let draft = match wish.id {
-            Some(_) => self.draft(&wish.subject, definition, Include::All)?,
-            None => self.draft(&wish.subject, self.complete(&wish, definition)?, self.targets_for_new(&wish.subject))?,
+            Some(_) => self.draft(&wish.subject, definition, Age::Existing)?,
+            None => self.draft(&wish.subject, self.complete(&wish, definition)?, Age::New)?,
         };
         let known_id = wish.id.or_else(|| Some(self.registry.with_guid(&wish.subject, draft.content.guid)?.id));
         if wish.version.is_none()
@@ -59,7 +59,7 @@ impl<'a> Call<'a> {
         if definition.schema.is_empty() || self.registry.effective_config(&wish.subject).amends_schemas() {
             return Ok(None);
         }
-        let draft = self.draft(&wish.subject, definition.clone(), Include::All)?;
+        let draft = self.draft(&wish.subject, definition.clone(), Age::Existing)?;
         let inexact = |stored| Match { stored, is_exact: false };
         if wish.version == Some(LATEST) {
             let latest = self.registry.latest(&wish.subject).filter(|latest| wish.id.is_none_or(|id| id == latest.id));
@@ -104,9 +104,16 @@ impl<'a> Call<'a> {
         let (subject, context) = (&wish.subject, wish.subject.context());
         let version = self.choose_version(wish)?;
         let id = known_id.or_else(|| self.registry.highest_id(context).checked_add(1));
-        let id = id.ok_or_else(|| not_permitted(format!("Context '{context}' has no ids left; use another context")))?;
-        let stored =
-            StoredSchema { subject: subject.clone(), version, id, content: draft.content, deleted: false, timestamp_ms: 0 };
+        let id =
+            id.ok_or_else(|| not_permitted(format!("Context '{context}' has no ids left; use another context")))?;
+        let stored = StoredSchema {
+            subject: subject.clone(),
+            version,
+            id,
+            content: draft.content,
+            deleted: false,
+            timestamp_ms: 0,
+        };
         self.require_vacant(&stored)?;
 
         let mut records = Vec::new();
@@ -139,9 +146,9 @@ impl<'a> Call<'a> {
         }
         let next = self.next_version(&wish.subject)?;
         match wanted {
-            Some(version) if version != next => {
-                Err(Refusal::invalid_schema(&format!("the request names version {version}, and the next one is {next}")))
-            }
+            Some(version) if version != next => Err(Refusal::invalid_schema(&format!(
+                "the request names version {version}, and the next one is {next}"
+            ))),
             _ => Ok(next),
         }
     }
@@ -149,7 +156,8 @@ impl<'a> Call<'a> {
     /// Refuses to give an id, a GUID or a version a second meaning.
     fn require_vacant(&self, new: &StoredSchema) -> Result<(), Refusal> {
         let StoredSchema { subject, version, id, content, .. } = new;
-        let differs = |id| self.registry.holders(subject.context(), id).next().is_some_and(|old| old.content != *content);
+        let differs =
+            |id| self.registry.holders(subject.context(), id).next().is_some_and(|old| old.content != *content);
         if differs(SchemaId::Guid(content.guid)) {
             let message = "Another schema has this schema's GUID; change its text, for example its description";
             return Err(not_permitted(message.to_owned()));

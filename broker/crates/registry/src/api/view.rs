@@ -73,7 +73,8 @@ impl Call<'_> {
             } else {
                 self.parse_stored(stored)?
             };
-            view.definition.to_mut().schema = parsed.schema.format(format).unwrap_or_else(|| parsed.printed().to_owned());
+            view.definition.to_mut().schema =
+                parsed.schema.format(format).unwrap_or_else(|| parsed.printed().to_owned());
         }
         if self.query.text("referenceFormat") == Some("qualified") && stored.subject.is_qualified() {
             for reference in &mut view.definition.to_mut().references {
