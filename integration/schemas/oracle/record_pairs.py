@@ -73,7 +73,7 @@ class Recorder:
             record["dependencies"] = list(self.dependencies(schema, set()))
         subject = f"/subjects/{self.context}{subject_of(schema)}"
         if self.post(f"{subject}/versions", schema).status != 200:
-            return record
+            return record | self.register_unchecked(schema) if self.kind == "avro" else record
         version = self.client.expect("GET", f"{subject}/versions/1")
         stored = {"printed": version["schema"], "guid": version["guid"], "normalized": None, "formats": {}}
         if self.post(f"{subject}-normalized/versions?normalize=true", schema).status == 200:
@@ -83,6 +83,14 @@ class Recorder:
             if self.accepted(response):
                 stored["formats"][name] = response.body["schema"]
         return record | {"stored": stored}
+
+    def register_unchecked(self, schema: Schema) -> Record:
+        """Records the printed text of a schema that is refused only if it is new, as an import would store it."""
+        subject = f"{self.context}{subject_of(schema)}-unchecked"
+        self.client.expect("PUT", f"/config/{subject}", {"validateNewSchemas": False})
+        if self.post(f"/subjects/{subject}/versions", schema).status != 200:
+            return {"unchecked": None}
+        return {"unchecked": self.client.expect("GET", f"/subjects/{subject}/versions/1")["schema"]}
 
     def dependencies(self, schema: Schema, seen: set[str]) -> Iterator[Record]:
         """Yields the stored text of each reference, after those that it refers to. The first use of a name counts."""

@@ -30,6 +30,8 @@ struct Recorded {
     dependencies: Vec<NamedText>,
     /// `None` if the registry refused the schema.
     stored: Option<Stored>,
+    /// The printed text of a schema that is refused only if it is new.
+    unchecked: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -82,7 +84,11 @@ impl Recorded {
         let new = self.parse(kind, &self.text).and_then(|schema| schema.check_new().map(|()| schema));
         let (sent, expected) = match (new, &self.stored) {
             (Ok(sent), Some(expected)) => (sent, expected),
-            (Err(_), None) => return Ok(None),
+            (Err(_), None) => {
+                let ours = self.parse(kind, &self.text).map(|schema| schema.print()).unwrap_or_default();
+                compare("the text of an import", &ours, self.unchecked.as_deref().unwrap_or_default())?;
+                return Ok(None);
+            }
             (Ok(_), None) => return Err("we accept a schema that Confluent refuses".into()),
             (Err(error), Some(_)) => return Err(format!("we refuse a schema that Confluent accepts: {error}")),
         };
@@ -153,4 +159,9 @@ fn replay(kind: SchemaType, committed: &[u8], count: usize) {
     let show = std::env::var("SHOW").map_or(5, |show| show.parse().expect("SHOW is a number"));
     let shown = differences[..differences.len().min(show)].join("\n\n");
     assert!(differences.is_empty(), "{shown}\n\n{} of {} pairs differ", differences.len(), pairs.len());
+}
+
+#[test]
+fn avro() {
+    replay(SchemaType::Avro, include_bytes!("../testdata/avro.jsonl.gz"), 800);
 }
