@@ -132,11 +132,7 @@ impl Encoder<'_> {
                 let position = position.ok_or_else(|| Fault::new(format!("{of} has no such symbol")))?;
                 write_long(&mut self.payload, *position as i64);
             }
-            (Shape::Bytes | Shape::Fixed(_), Document::String(text)) => {
-                let bytes: Result<Vec<_>, _> = text.chars().map(u8::try_from).collect();
-                let bytes = bytes.map_err(|_| Fault::new("write each byte as a character from U+0000 to U+00FF"))?;
-                self.bytes_or_fixed(of, &bytes)?;
-            }
+            (Shape::Bytes | Shape::Fixed(_), Document::String(text)) => self.characters(of, text)?,
             (Shape::Bytes | Shape::Fixed(_), Document::Number(number)) => {
                 self.decimal(of, &Decimal::of(of).ok_or_else(mismatch)?, number)?;
             }
@@ -157,6 +153,16 @@ impl Encoder<'_> {
             Shape::Float => self.payload.extend((value as f32).to_le_bytes()),
             _ => self.payload.extend(value.to_le_bytes()),
         }
+    }
+
+    fn characters(&mut self, of: &Type, text: &str) -> Result<(), Fault> {
+        // As bytes, "1.50" would be a very different number.
+        if !self.in_default && Decimal::of(of).is_some() && text.parse::<f64>().is_ok() {
+            return Err(Fault::new("write a decimal as a number, without quotes"));
+        }
+        let bytes: Result<Vec<_>, _> = text.chars().map(u8::try_from).collect();
+        let bytes = bytes.map_err(|_| Fault::new("write each byte as a character from U+0000 to U+00FF"))?;
+        self.bytes_or_fixed(of, &bytes)
     }
 
     fn decimal(&mut self, of: &Type, decimal: &Decimal, number: &Number) -> Result<(), Fault> {

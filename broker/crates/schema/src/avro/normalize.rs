@@ -6,12 +6,18 @@ use super::types::{Field, Id, Shape, Type, Types};
 use crate::InvalidSchema;
 use crate::document::{Document, Number, Object};
 
+/// Java ignores the logical type of a type that selects a class.
+const JAVA_CLASS_KEYS: [&str; 4] = ["avro.java.string", "java-class", "java-key-class", "java-element-class"];
+
 /// Returns the properties that precede the sorted ones: those of a valid logical type.
 pub(super) fn leading_keys(of: &Type) -> &'static [&'static str] {
-    if let Some(decimal) = Decimal::of(of) {
+    let text = |key| of.properties.get(key).and_then(Document::as_str);
+    if JAVA_CLASS_KEYS.into_iter().any(|key| text(key).is_some()) {
+        return &[];
+    } else if let Some(decimal) = Decimal::of(of) {
         return if decimal.scale == 0 { &["logicalType", "precision"] } else { &["logicalType", "precision", "scale"] };
     }
-    let logical = of.properties.get("logicalType").and_then(Document::as_str).unwrap_or("");
+    let logical = text("logicalType").unwrap_or("");
     let is_valid = match of.shape {
         Shape::Int => matches!(logical, "date" | "time-millis"),
         Shape::Long => {

@@ -5,24 +5,29 @@ use crate::InvalidValue;
 use crate::limits::MAX_DEPTH;
 
 /// An [`InvalidValue`] that gains its path while it returns. The box keeps results small.
-pub(super) struct Fault(Box<InvalidValue>);
+pub(super) struct Fault(Box<Details>);
+
+struct Details {
+    reason: String,
+    /// Such as `.price` and `[2]`, the innermost first.
+    segments: Vec<String>,
+}
 
 impl Fault {
     #[cold]
     pub(super) fn new(reason: impl Into<String>) -> Self {
-        Self(Box::new(InvalidValue { field: String::new(), reason: reason.into() }))
+        Self(Box::new(Details { reason: reason.into(), segments: Vec::new() }))
     }
 
     pub(super) fn in_field(mut self, name: &str) -> Self {
-        let path = &self.0.field;
-        let separator = if path.is_empty() || path.starts_with('[') { "" } else { "." };
-        self.0.field = format!("{name}{separator}{path}");
+        self.0.segments.push(format!(".{name}"));
         self
     }
 
     /// Names a map's entry by position too, because its key is part of the value.
-    pub(super) fn in_item(self, index: usize) -> Self {
-        self.in_field(&format!("[{index}]"))
+    pub(super) fn in_item(mut self, index: usize) -> Self {
+        self.0.segments.push(format!("[{index}]"));
+        self
     }
 
     /// Returns the depth within one more record, array or map.
@@ -42,7 +47,9 @@ impl From<TooManySteps> for Fault {
 
 impl From<Fault> for InvalidValue {
     fn from(fault: Fault) -> Self {
-        *fault.0
+        let Details { reason, segments } = *fault.0;
+        let path: String = segments.into_iter().rev().collect();
+        Self { field: path.strip_prefix('.').unwrap_or(&path).into(), reason }
     }
 }
 

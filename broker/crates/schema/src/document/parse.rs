@@ -10,7 +10,7 @@ const MAX_NUMBER_LENGTH: usize = 1000;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Syntax {
     Strict,
-    /// Also accepts `//` and `/* */` comments.
+    /// Also accepts `//` and `/* */` comments, except after the value.
     Avro,
     /// Also reads `NaN` and `Infinity` as strings, and ignores text after the value.
     JsonSchema,
@@ -31,6 +31,7 @@ impl Document {
         let mut parser = Parser { text, rest: text, syntax };
         let document = parser.value(0)?;
         if syntax != Syntax::JsonSchema {
+            parser.syntax = Syntax::Strict;
             parser.skip_space()?;
             if !parser.rest.is_empty() {
                 return Err(parser.error("more text follows the value"));
