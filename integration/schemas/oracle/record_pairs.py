@@ -100,11 +100,12 @@ class Recorder:
                 yield from self.dependencies(reference.schema, seen)
                 yield {"name": reference.name, "text": self.records[reference.schema]["stored"]["printed"]}
 
-    def reads(self, reader: Schema, writer: Schema) -> bool:
+    def reads(self, reader: Schema, writer: Schema) -> bool | None:
+        """Returns None if the registry's own code throws, so that it has no verdict."""
         path = f"/compatibility/subjects/{self.context}{subject_of(writer)}/versions/1?verbose=true"
         response = self.post(path, reader)
         if response.status != 200:
-            return False
+            return None if response.status == 500 else False
         self.explanations.append(json.dumps(response.body))
         return bool(response.body["is_compatible"])
 

@@ -75,6 +75,17 @@ impl Document {
         }
     }
 
+    /// Returns a measure of the work of reading the value: one for each value in it, and more for long text.
+    pub(crate) fn weight(&self) -> usize {
+        const BYTES_PER_UNIT: usize = 64;
+        1 + match self {
+            Self::String(text) => text.len() / BYTES_PER_UNIT,
+            Self::Array(items) => items.iter().map(Self::weight).sum(),
+            Self::Object(object) => object.iter().map(|(key, value)| key.len() / BYTES_PER_UNIT + value.weight()).sum(),
+            _ => 0,
+        }
+    }
+
     /// Prints the value without white space.
     pub(crate) fn print(&self, numbers: Numbers) -> String {
         Printed(self, numbers).to_string()

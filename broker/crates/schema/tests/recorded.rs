@@ -17,6 +17,7 @@ struct Pair {
     label: String,
     first: Recorded,
     second: Recorded,
+    /// `None` if a schema is invalid, or if the registry failed instead of giving a verdict.
     second_reads_first: Option<bool>,
     first_reads_second: Option<bool>,
 }
@@ -133,7 +134,7 @@ impl Pair {
         ];
         for (what, reader, writer, expected) in verdicts {
             let problems = reader.sent.problems_reading(&writer.stored);
-            if Some(problems.is_empty()) != expected {
+            if expected == Some(!problems.is_empty()) {
                 let schemas = format!("--- first\n{}\n--- second\n{}", self.first.show(), self.second.show());
                 return Err(format!("{what}: Confluent says {expected:?}, and we find {problems:?}\n{schemas}"));
             }
@@ -164,4 +165,9 @@ fn replay(kind: SchemaType, committed: &[u8], count: usize) {
 #[test]
 fn avro() {
     replay(SchemaType::Avro, include_bytes!("../testdata/avro.jsonl.gz"), 800);
+}
+
+#[test]
+fn json() {
+    replay(SchemaType::Json, include_bytes!("../testdata/json.jsonl.gz"), 1199);
 }

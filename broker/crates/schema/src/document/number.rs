@@ -12,8 +12,8 @@ pub(crate) enum Numbers {
     Decimal,
 }
 
-/// The text of a JSON number. Equality compares that text.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// The text of a JSON number. Equality and order compare that text.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Number(pub(super) String);
 
 impl Number {

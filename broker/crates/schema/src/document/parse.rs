@@ -12,7 +12,7 @@ pub(crate) enum Syntax {
     Strict,
     /// Also accepts `//` and `/* */` comments, except after the value.
     Avro,
-    /// Also reads `NaN` and `Infinity` as strings, and ignores text after the value.
+    /// Ignores text after the value.
     JsonSchema,
 }
 
@@ -104,19 +104,8 @@ impl Parser<'_> {
     }
 
     fn word(&mut self) -> Option<Document> {
-        let end = self.rest.find(|next: char| !next.is_ascii_alphabetic() && next != '+' && next != '-');
-        let (word, rest) = self.rest.split_at(end.unwrap_or(self.rest.len()));
-        let value = match (word, self.syntax) {
-            ("null", _) => Document::Null,
-            ("true", _) => Document::Bool(true),
-            ("false", _) => Document::Bool(false),
-            ("NaN", Syntax::JsonSchema) => "NaN".into(),
-            ("Infinity" | "+Infinity" | "+INF", Syntax::JsonSchema) => "Infinity".into(),
-            ("-Infinity" | "-INF", Syntax::JsonSchema) => "-Infinity".into(),
-            _ => return None,
-        };
-        self.rest = rest;
-        Some(value)
+        let words = [("null", Document::Null), ("true", Document::Bool(true)), ("false", Document::Bool(false))];
+        words.into_iter().find_map(|(word, value)| self.take(word).then_some(value))
     }
 
     fn object(&mut self, depth: usize) -> Result<Object, SyntaxError> {

@@ -44,9 +44,8 @@ fn numbers_have_javas_forms() {
 fn each_syntax_accepts_only_its_own_extensions() {
     let accepts = |text| [Syntax::Strict, Syntax::Avro, Syntax::JsonSchema].map(|s| Document::parse(text, s).is_ok());
     assert_eq!(accepts("[1, /* two */ 2 // three\n]"), [false, true, false]);
-    assert_eq!(accepts("[NaN, -Infinity]"), [false, false, true]);
     assert_eq!(accepts("{} {}"), [false, false, true]);
-    for text in ["", "[1,]", "[,1]", "{\"a\":1,}", "{a:1}", "[01]", "[1.]", "[-]", "[truer]", "\"\n\"", "\"a", "/*"] {
+    for text in ["", "[1,]", "[,1]", "{\"a\":1,}", "{a:1}", "[01]", "[1.]", "[NaN]", "[truer]", "\"\n\"", "\"a", "/*"] {
         assert_eq!(accepts(text), [false; 3], "{text}");
     }
 }

@@ -1,0 +1,189 @@
+//! Rewrites a schema and its references as one schema of draft 2020-12, in which each `$ref` is `#/$defs/NUMBER`.
+//!
+//! The validator thus resolves no URI of the user's. The bundle keeps only assertions. `format` is none, since most
+//! serializers do not check it. `$dynamicRef` and `$recursiveRef` keep their static targets.
+
+use std::collections::BTreeSet;
+
+use jsonschema::paths::Location;
+use jsonschema::{Keyword, ValidationError};
+use serde_json::{Map, Value, json};
+
+use super::budget;
+use crate::InvalidSchema;
+use crate::document::Document;
+use crate::json::place::{Draft, Place};
+use crate::json::resolve::{Resolver, Sources};
+
+/// Refuses every value. Its own value is the reason.
+pub(super) const REFUSE_KEYWORD: &str = "goatq:refuse";
+
+/// A deeper subschema becomes a definition. This bounds the stack of compiling, and the stack between two guards.
+const MAX_INLINE_DEPTH: usize = 6;
+
+type Bundled<T = Value> = Result<T, InvalidSchema>;
+
+pub(super) struct Bundle {
+    pub(super) schema: Value,
+    /// The number of regular expressions.
+    pub(super) patterns: usize,
+}
+
+pub(super) fn bundle(sources: &Sources) -> Bundled<Bundle> {
+    let mut bundler = Bundler { resolver: Resolver::new(sources), patterns: BTreeSet::new() };
+    let root = bundler.resolver.root.clone();
+    let root = bundler.define(&root);
+    let mut definitions = Map::new();
+    while let Some(target) = bundler.resolver.target(definitions.len()) {
+        let guard = json!({ budget::KEYWORD: target.value.weight() });
+        let guarded = object([("if", guard), ("then", bundler.schema(&target, 0)?), ("else", false.into())]);
+        definitions.insert(definitions.len().to_string(), guarded);
+    }
+    let schema = object([("allOf", vec![root].into()), ("$defs", definitions.into())]);
+    Ok(Bundle { schema, patterns: bundler.patterns.len() })
+}
+
+fn object<const N: usize>(members: [(&str, Value); N]) -> Value {
+    members.into_iter().collect()
+}
+
+fn reference(number: usize) -> Value {
+    json!({ "$ref": format!("#/$defs/{number}") })
+}
+
+/// Returns a keyword's name in draft 2020-12, or `None` if it has no effect in this schema.
+fn current_name<'a>(keyword: &'a str, schema: &Place<'_>) -> Option<&'a str> {
+    let is_set = |flag| schema.value.get(flag) == Some(&Document::Bool(true));
+    let has_tuple = schema.value.get("items").and_then(Document::as_array).is_some();
+    let first_draft = match keyword {
+        "minimum" if is_set("exclusiveMinimum") => return Some("exclusiveMinimum"),
+        "maximum" if is_set("exclusiveMaximum") => return Some("exclusiveMaximum"),
+        "exclusiveMinimum" | "exclusiveMaximum" => return schema.value.get(keyword)?.as_number().map(|_| keyword),
+        "items" if has_tuple => return Some("prefixItems"),
+        "additionalItems" => return has_tuple.then_some("items"),
+        "const" | "contains" | "propertyNames" => Draft::V6,
+        "if" | "then" | "else" => Draft::V7,
+        "prefixItems" | "minContains" | "maxContains" | "dependentRequired" | "dependentSchemas" => Draft::Modern,
+        "unevaluatedItems" | "unevaluatedProperties" | "$dynamicRef" | "$recursiveRef" => Draft::Modern,
+        _ => Draft::V4,
+    };
+    (schema.draft >= first_draft).then_some(keyword)
+}
+
+struct Bundler<'a> {
+    resolver: Resolver<'a>,
+    patterns: BTreeSet<&'a str>,
+}
+
+impl<'a> Bundler<'a> {
+    /// Makes a schema a definition, and returns a `$ref` to it.
+    fn define(&mut self, schema: &Place<'a>) -> Value {
+        reference(self.resolver.number(schema))
+    }
+
+    fn schema(&mut self, schema: &Place<'a>, depth: usize) -> Bundled {
+        if schema.value.as_object().is_none() {
+            return Ok(schema.value.as_bool().unwrap_or(true).into());
+        }
+        if depth == MAX_INLINE_DEPTH {
+            return Ok(self.define(schema));
+        }
+        if let Some(uri) = schema.get("$ref").filter(|_| schema.draft != Draft::Modern) {
+            return self.resolver.resolve(&uri).map(reference);
+        }
+        let (mut keywords, mut all_of) = (Map::new(), Vec::new());
+        for (keyword, value) in schema.members()? {
+            match current_name(keyword, schema) {
+                Some("$ref" | "$dynamicRef" | "$recursiveRef") => {
+                    all_of.push(reference(self.resolver.resolve(&value)?))
+                }
+                Some("allOf") => all_of.extend(self.schemas(&value, depth + 1)?),
+                Some(name @ ("anyOf" | "oneOf")) => all_of.push(self.union(name, &value, depth + 1)?),
+                Some(name) => keywords.extend(self.keyword(name, &value, depth + 1)?.map(|value| (name.into(), value))),
+                None => {}
+            }
+        }
+        if !all_of.is_empty() {
+            keywords.insert("allOf".into(), all_of.into());
+        }
+        Ok(keywords.into())
+    }
+
+    fn schemas(&mut self, list: &Place<'a>, depth: usize) -> Bundled<Vec<Value>> {
+        list.items()?.iter().map(|schema| self.schema(schema, depth)).collect()
+    }
+
+    fn keyword(&mut self, name: &str, value: &Place<'a>, depth: usize) -> Bundled<Option<Value>> {
+        Ok(Some(match name {
+            "items" | "contains" | "unevaluatedItems" | "not" | "if" | "then" | "else" => self.schema(value, depth)?,
+            "additionalProperties" | "propertyNames" | "unevaluatedProperties" => self.schema(value, depth)?,
+            "prefixItems" => self.schemas(value, depth)?.into(),
+            "properties" | "patternProperties" | "dependentSchemas" | "dependencies" => {
+                let mut members = Map::new();
+                for (key, member) in value.members()? {
+                    self.patterns.extend((name == "patternProperties").then_some(key));
+                    let is_list = name == "dependencies" && member.value.as_array().is_some();
+                    members.insert(key.into(), if is_list { copy(&member)? } else { self.schema(&member, depth)? });
+                }
+                members.into()
+            }
+            "pattern" => {
+                self.patterns.insert(value.string()?);
+                copy(value)?
+            }
+            "type" | "enum" | "const" | "required" | "dependentRequired" | "uniqueItems" | "multipleOf" => copy(value)?,
+            "minimum" | "maximum" | "exclusiveMinimum" | "exclusiveMaximum" | "minLength" | "maxLength" => copy(value)?,
+            "minItems" | "maxItems" | "minContains" | "maxContains" | "minProperties" | "maxProperties" => copy(value)?,
+            _ => return Ok(None),
+        }))
+    }
+
+    /// The crate's error for a union holds a copy of the value for each member. Under `if` it builds no such error.
+    fn union(&mut self, keyword: &str, list: &Place<'a>, depth: usize) -> Bundled {
+        let members = list.items()?;
+        if let [first, second] = members.as_slice()
+            && (allows_only_null(first) || allows_only_null(second))
+        {
+            // Errors of an optional value then name the field within it.
+            let other = self.define(if allows_only_null(first) { second } else { first });
+            let for_null = if keyword == "oneOf" { json!({ "not": other }) } else { true.into() };
+            return Ok(json!({ "if": { "type": "null" }, "then": for_null, "else": other }));
+        }
+        let amount = if keyword == "oneOf" { "exactly" } else { "at least" };
+        let refusal = json!({ REFUSE_KEYWORD: format!("the value must fit {amount} one member of {keyword}") });
+        if members.is_empty() {
+            return Ok(refusal);
+        }
+        Ok(object([("if", object([(keyword, self.schemas(list, depth)?.into())])), ("else", refusal)]))
+    }
+}
+
+fn allows_only_null(schema: &Place<'_>) -> bool {
+    let is_harmless = |(keyword, _)| matches!(keyword, "type" | "title" | "description");
+    schema.value.get("type").and_then(Document::as_str) == Some("null")
+        && schema.value.as_object().is_some_and(|keywords| keywords.iter().all(is_harmless))
+}
+
+fn copy(value: &Place<'_>) -> Bundled {
+    serde_json::from_str(&value.value.to_string()).map_err(|_| value.error("a number is too large for a double"))
+}
+
+pub(super) fn refuse_keyword<'a>(
+    _schema: &'a Map<String, Value>,
+    reason: &'a Value,
+    _location: Location,
+) -> Result<Box<dyn for<'i> Keyword<'i>>, ValidationError<'a>> {
+    Ok(Box::new(Refusal(reason.as_str().unwrap_or_default().into())))
+}
+
+struct Refusal(String);
+
+impl<'i> Keyword<'i> for Refusal {
+    fn validate(&self, _value: &'i Value) -> Result<(), ValidationError<'i>> {
+        Err(ValidationError::custom(&self.0))
+    }
+
+    fn is_valid(&self, _value: &'i Value) -> bool {
+        false
+    }
+}
