@@ -168,3 +168,15 @@ fn a_standby_names_the_queue_whose_dead_letter_topic_it_does_not_copy() {
     assert!(created.contains(&format!("does not copy its topic dlq.{GROUP}")), "{created}");
     fails(&standby[0], &format!("queue describe {GROUP} --wait 0s"), "not found");
 }
+
+#[test]
+fn copying_group_configs_does_not_copy_a_refused_queue() {
+    let [primary, standby] = [start(), start()];
+    create_queue(&primary[0], "");
+    succeeds(&primary[0], "cluster config set --group plain share.auto.offset.reset=earliest");
+    let source = primary[0].address();
+    succeeds(&standby[0], &format!("mirror create primary --source {source} --topics jobs --copy group-configs"));
+    let configs = |group: &str| succeeds(&standby[0], &format!("cluster config list --group {group}"));
+    wait_until("the standby has the configs", || Ok(configs("plain").contains("earliest").then_some(()))).unwrap();
+    assert!(!configs(GROUP).contains("queue.topics"), "{}", configs(GROUP));
+}
