@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::BrokerConfig;
-use super::http::LOGIN_LISTENER;
+use super::http::{LOGIN_LISTENER, tls_listener};
 use super::layers::Layers;
 use super::listener::{Listener, SecurityProtocol};
 use super::schemas;
@@ -25,6 +25,7 @@ pub(super) fn violations(layers: &Layers<'_>, config: &BrokerConfig) -> Vec<Viol
     rules.listeners();
     rules.advertised();
     rules.exposure();
+    rules.registry_exposure();
     rules.tls();
     rules.network();
     rules.log();
@@ -158,6 +159,24 @@ impl Rules<'_> {
                 "{listener} can be reached from other machines without authentication: any client can read, \
                  change and delete all data. Use SASL_SSL, bind 127.0.0.1, or set allow.insecure.listeners=true \
                  if the network is trusted"
+            )
+        });
+    }
+
+    /// The same for the schema registry, whose logins are those of a listener.
+    fn registry_exposure(&mut self) {
+        let address = self.layers.value(schemas::LISTENER).unwrap_or_default().trim();
+        let Some((host, _)) = address.rsplit_once(':').filter(|_| self.config.quorum.is_broker) else { return };
+        let port = Listener { host: host.trim_matches(['[', ']']).to_owned(), ..tls_listener() };
+        let named = self.layers.value(LOGIN_LISTENER).unwrap_or_default().trim();
+        let mut logins =
+            self.config.network.listeners.iter().filter(|it| named.is_empty() || it.name.eq_ignore_ascii_case(named));
+        let is_safe = port.is_loopback() || logins.any(|listener| self.layers.authenticates(listener));
+        self.require(is_safe || self.layers.flag("allow.insecure.listeners").unwrap_or(false), schemas::LISTENER, || {
+            format!(
+                "{address} can be reached from other machines without authentication: any client can change and delete \
+                 all schemas. Add a SASL listener, bind 127.0.0.1, or set allow.insecure.listeners=true if the network \
+                 is trusted"
             )
         });
     }

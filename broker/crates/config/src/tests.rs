@@ -243,6 +243,10 @@ fn validates_cross_key_constraints() {
         (&[("queued.max.request.bytes", "5")], Err("at least socket.request.max.bytes")),
         (&[("http.listener", "")], Ok(())),
         (&[("http.listener", "nowhere")], Err("is not host:port")),
+        (&[("schema.registry.listener", "http://localhost:8081")], Err("is not host:port")),
+        (&[("schema.registry.listener", "[::1]:8081")], Ok(())),
+        (&[("schema.registry.listener", "0.0.0.0:8081")], Err("change and delete all schemas")),
+        (&[("schema.registry.listener", "0.0.0.0:8081"), ("allow.insecure.listeners", "true")], Ok(())),
         (&[("cluster.id", "short")], Ok(())),
         (&[("log.dirs", "/a, /b")], Ok(())),
     ];
