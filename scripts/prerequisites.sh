@@ -48,7 +48,7 @@ require_build_tools() {
 require_test_tools() {
   [ "$(uname)" = Linux ] || fail "the tests need Linux"
   require_rust
-  require cc:build-essential c++:g++ make python3 ps:procps openssl script:bsdutils
+  require cc:build-essential c++:g++ make python3 ps:procps openssl script:bsdutils curl
 }
 
 # What the fault and crash-image tests run, as root.

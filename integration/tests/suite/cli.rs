@@ -7,6 +7,7 @@ mod diagnosis;
 mod groups;
 mod locations;
 mod queues;
+mod registry;
 mod released;
 mod safeguards;
 mod schemas;

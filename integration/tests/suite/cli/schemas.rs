@@ -7,16 +7,16 @@ use tempfile::TempDir;
 use super::security::Secured;
 use super::*;
 
-const REGISTRY: &str = "schema.registry.listener=127.0.0.1:0";
+pub(super) const REGISTRY: &str = "schema.registry.listener=127.0.0.1:0";
 
-const ORDER: &str = r#"{"type": "record", "name": "Order", "fields": [
+pub(super) const ORDER: &str = r#"{"type": "record", "name": "Order", "fields": [
     {"name": "sku", "type": "string"}, {"name": "count", "type": "long"}]}"#;
 const MONEY_PROTO: &str = "syntax = \"proto3\";\nmessage Money { int32 cents = 1; }\n";
 const PRICE_PROTO: &str = "syntax = \"proto3\";\nimport \"money.proto\";\nmessage Price { Money net = 1; }\n";
 const SALE_PROTO: &str = "syntax = \"proto3\";\nimport \"price.proto\";\n\
                           message Refund { string reason = 1; }\nmessage Sale { Price price = 1; }\n";
 
-fn start_registry() -> (Node, Cli) {
+pub(super) fn start_registry() -> (Node, Cli) {
     let node = Node::start(&[&SMALL[..], &[REGISTRY]].concat()).unwrap();
     let cli = Cli::of(&node);
     cli.ok("cluster wait");

@@ -25,7 +25,7 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Confluent's code for a change that the mode does not permit.
 const NOT_PERMITTED: i32 = 42205;
 
-pub(super) const COMPACT_REMEDY: &str = "Run `goatq topic alter _schemas --set cleanup.policy=compact`";
+pub(super) const COMPACT_REMEDY: &str = "Run `goatq topic alter _schemas -c cleanup.policy=compact`";
 
 impl Schemas {
     /// Decides a change, and responds once its records are committed.

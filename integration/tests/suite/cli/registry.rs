@@ -1,0 +1,151 @@
+//! The schema registry on a broker: its HTTP port, its topic, and validation at produce.
+
+use std::time::Duration;
+
+use goatq_integration::cluster::{Cluster, partition};
+use goatq_integration::node::free_port;
+use rdkafka::producer::{FutureProducer, FutureRecord};
+use serde_json::json;
+
+use super::schemas::{ORDER, REGISTRY, start_registry};
+use super::security::Secured;
+use super::*;
+
+/// An order with the schema id 1, and one that ends too early.
+const VALID: &str = "\0\0\0\0\x01\x02a\x02";
+const TRUNCATED: &str = "\0\0\0\0\x01\x02a";
+
+/// Returns the status and the body of a response.
+fn curl(url: &str, arguments: &[&str]) -> (u16, Value) {
+    let mut command = Command::new("curl");
+    command.args(["--silent", "--insecure", "--noproxy", "*", "--write-out", "\n%{http_code}", url]).args(arguments);
+    let output = String::from_utf8(command.output().unwrap().stdout).unwrap();
+    let (body, status) = output.rsplit_once('\n').unwrap();
+    (status.parse().unwrap(), serde_json::from_str(body).unwrap_or_default())
+}
+
+fn refuses(cli: &Cli, line: &str, input: &str, message: &str) {
+    let output = cli.output(line, input.as_bytes());
+    assert!(!output.status.success() && String::from_utf8_lossy(&output.stderr).contains(message), "{output:?}");
+}
+
+#[test]
+fn the_port_has_the_logins_and_acls_of_kafka_clients() {
+    let address = format!("127.0.0.1:{}", free_port().unwrap());
+    let secured = Secured::start_with(&[&format!("schema.registry.listener={address}"), "http.ssl.enable=true"]);
+    let (root, url) = (secured.login("root", "secret"), |path: &str| format!("https://{address}{path}"));
+    root.pipe("user create app --password-file -", "secret");
+    root.pipe("schema register hidden - -t avro", ORDER);
+    root.ok("acl create --allow-principal app --producer --subject own");
+    let call = |path: &str, arguments: &[&str]| curl(&url(path), &[&["--user", "app:secret"], arguments].concat());
+
+    assert_eq!(curl(&url("/subjects"), &[]).0, 401);
+    assert_eq!(curl(&url("/subjects"), &["--user", "app:wrong"]).0, 401);
+    let schema = ["--data", r#"{"schema": "\"int\""}"#];
+    assert_eq!(call("/subjects/own/versions", &schema).1["id"], 2);
+    assert_eq!(call("/subjects", &[]), (200, json!(["own"])));
+    assert_eq!(call("/subjects/hidden/versions", &schema).1["error_code"], 40301);
+    assert_eq!((call("/schemas/ids/1", &[]).0, call("/schemas/ids/2", &[]).0), (403, 200));
+    assert_eq!(call("/config", &["-X", "PUT", "--data", r#"{"compatibility": "NONE"}"#]).0, 403);
+    let log = secured.log();
+    let has_line = |words: [&str; 2]| log.lines().any(|line| words.iter().all(|word| line.contains(word)));
+    assert!(has_line(["User:app", "/subjects/hidden"]) && has_line(["User:app", "registered schema"]), "{log}");
+
+    assert_eq!(call("/subjects", &["-H", "Host: registry.example"]).0, 200);
+    assert_eq!(call("/subjects", &["-H", "Host: rebound.example", "-A", "Mozilla/5.0"]).0, 403);
+    assert_eq!(call("/subjects", &["-H", "Origin: https://other.example"]).0, 403);
+    let large = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&large, vec![b' '; (4 << 20) + 1]).unwrap();
+    assert_eq!(call("/subjects/own/versions", &["--data-binary", &format!("@{}", large.path().display())]).0, 413);
+}
+
+#[test]
+fn a_topic_refuses_records_that_its_rule_does_not_allow() {
+    let (node, cli) = start_registry();
+    cli.fails("topic create t -c confluent.value.schema.validation=true", 1, "set value.schema.validation=id");
+    cli.ok("topic create t -c value.schema.validation=id");
+    refuses(&cli, "topic produce t --raw", VALID, "names schema 1, which the registry does not have");
+    cli.pipe("schema register other - -t avro", ORDER);
+    refuses(&cli, "topic produce t --raw", VALID, "no version of subject t-value");
+    cli.pipe("schema register t-value - -t avro", ORDER);
+    refuses(&cli, "topic produce t --raw", &format!("{VALID}\ntext"), "value of record 1 names no schema");
+    cli.pipe("topic produce t --raw", TRUNCATED);
+    cli.pipe("topic produce t -K | --tombstone", "key|");
+
+    cli.ok("topic alter t -c value.schema.validation=payload -y");
+    refuses(&cli, "topic produce t --raw", TRUNCATED, "field count");
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let producer: FutureProducer = client::config(&node).set("compression.type", "lz4").create().unwrap();
+    let long = format!("\0\0\0\0\x01\x7e{}", "a".repeat(63));
+    for (value, is_valid) in [(format!("{long}\x02"), true), (long, false)] {
+        let sent = producer.send(FutureRecord::<str, _>::to("t").payload(&value), Duration::ZERO);
+        assert_eq!(runtime.block_on(sent).is_ok(), is_valid);
+    }
+
+    cli.ok("topic alter t -c value.subject.name.strategy=topic-record -c key.schema.validation=id -y");
+    refuses(&cli, "topic produce t --raw", VALID, "no version of subject t-Order");
+    cli.pipe("schema register t-Order - -t avro", ORDER);
+    cli.pipe("topic produce t --raw", VALID);
+    refuses(&cli, "topic produce t --raw -K |", &format!("k|{VALID}"), "key of record 0 names no schema");
+    assert_eq!(cli.json("topic describe t")["partitions"][0]["end_offset"], 4);
+}
+
+#[test]
+fn the_topic_is_protected_once_the_registry_has_written_it() {
+    let (_node, cli) = start_registry();
+    cli.ok("topic create _schemas");
+    let key = r#"{"keytype":"SCHEMA","subject":"old","version":1,"magic":1}"#;
+    let record = format!(r#"{key}|{{"subject":"old","version":1,"id":41,"schema":"\"int\"","deleted":false}}"#);
+    cli.pipe("topic produce _schemas -K |", format!("{record}\n{{|unreadable"));
+    assert_eq!(cli.json("schema list"), json!(["old"]));
+    cli.shows("cluster doctor", "skipped records of _schemas, the first at offset 1");
+    refuses(&cli, "schema register new - -t avro", ORDER, "cleanup.policy=compact");
+    cli.shows("cluster doctor", "retention can delete schemas");
+
+    cli.ok("topic alter _schemas -c cleanup.policy=compact -y");
+    assert!(cli.pipe("schema register new - -t avro", ORDER).contains("id 42"));
+    refuses(&cli, "topic produce _schemas -K |", &record, "goatQ's schema registry writes _schemas");
+    cli.shows("cluster doctor", "another registry or client has tried to write _schemas");
+    cli.fails("topic delete _schemas -y", 1, "only copy of the schemas");
+}
+
+#[test]
+fn a_restore_brings_back_schemas_and_ids_continue() {
+    let ((_source, from), (_target, to), folder) = (start_registry(), start_registry(), tempfile::tempdir().unwrap());
+    from.pipe("schema register t-value - -t avro", ORDER);
+    from.pipe("schema register gone - -t avro", r#""int""#);
+    from.ok("schema delete gone --permanent -y");
+    from.ok("topic create t -c value.schema.validation=payload");
+    from.pipe("topic produce t --raw", VALID);
+    from.ok(&format!("backup create {}", folder.path().display()));
+    assert_eq!(to.json("schema list"), json!([]));
+    to.ok(&format!("backup restore {}", folder.path().display()));
+    assert_eq!(to.ok("topic consume t -e --decode"), "{\"sku\":\"a\",\"count\":1}\n");
+    refuses(&to, "topic produce t --raw", TRUNCATED, "field count");
+    assert!(to.pipe("schema register next - -t avro", r#""long""#).contains("id 3"));
+}
+
+#[test]
+fn a_broker_serves_its_copy_while_the_topic_has_no_leader() {
+    let mut cluster = Cluster::start_with(3, &[REGISTRY]).unwrap();
+    let first = Cli::of(cluster.node(1));
+    first.ok("cluster wait --brokers 3");
+    first.ok("topic create _schemas --partitions 1 --replication-factor 1 -c cleanup.policy=compact");
+    let leader = wait_until("the topic is known", || partition(cluster.node(1), "_schemas", 0)).unwrap().leader_id;
+    let other = Cli::of(cluster.node(leader % 3 + 1));
+    other.pipe("schema register s - -t avro", ORDER);
+    wait_until("every broker has the schema", || {
+        let mut has_it = |id| cluster.node(id).get("/metrics").unwrap().contains("goatq_schema_versions 1");
+        Ok((1..=3).all(&mut has_it).then_some(()))
+    })
+    .unwrap();
+    cluster.node(leader).terminate().unwrap();
+    assert!(other.pipe("schema register s - -t avro", ORDER).contains("id 1"));
+    refuses(&other, "schema show missing --wait 0", "", "_schemas");
+    other.shows("cluster doctor", "the schema registry is not current");
+    cluster.node(leader).restart().unwrap();
+    wait_until("a change succeeds", || {
+        Ok(other.output("schema register n - -t avro", b"\"int\"").status.success().then_some(()))
+    })
+    .unwrap();
+}
