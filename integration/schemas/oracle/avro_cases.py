@@ -18,6 +18,9 @@ def cases(rng: random.Random) -> Iterator[Case]:
         yield Case(Schema(first), Schema(second), "written pair")
     for text in avro_samples.ODD:
         yield Case(Schema(text), Schema(text), "odd text")
+    for text, referenced in avro_samples.UNUSUAL_REFERENCES:
+        schema = Schema(text, tuple(Reference(f"r{index}", Schema(each)) for index, each in enumerate(referenced)))
+        yield Case(schema, schema, "unusual references")
     while True:
         yield mutated_pair(rng)
 

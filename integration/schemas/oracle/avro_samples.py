@@ -88,6 +88,7 @@ ODD = [
     *[f'{{"type":"int","p":{value}}}' for value in (HUGE, "1e999", '"\\u00e9\\/"', '{"😀":1,"\uff21":2}')],
     *['{"type":"int","a\\"b":1}', '{"type":"int","name":"n","size":1,"default":1}', record(more=f',"p":[{HUGE}]')],
     *[record(name=name) for name in ("int", "a.int", "record", ".R", "a.", "a.1.R")],
+    '{"type":"int","logicalType":"date","java-class":"D"}',
     record(field('["null","a.map"]'), name="a.map"),
     record(field('"int"'), field('"long"')),
     record(field('"int"', more=f',"p":{HUGE}')),
@@ -99,4 +100,24 @@ ODD = [
     record(field(record())),
     record(field(ENUM.replace("]", '],"namespace":""')), field('"E"', name="g"), name="a.R"),
     record(field(record(field('["null","R"]'), name="a.S"))),
+]
+
+OUTER = record(field(INNER), name="a.Outer")
+UNUSUAL_REFERENCES = [
+    ('"a.Outer"', [OUTER]),
+    ('{"type":"a.I"}', [OUTER]),
+    ('["a.I","a.Outer"]', [OUTER]),
+    ('"int"', [OUTER, '"long"']),
+    ('"Outer"', [OUTER]),
+    (OUTER, [OUTER]),
+    (OUTER.replace("int", "long"), [OUTER]),
+    (record(field(INNER, name="g"), name="a.Outer2"), [OUTER]),
+    (record(field(OUTER, '{"f":{"x":1}}')), [OUTER]),
+    (record(field('"a.Outer"', '{"f":{}}')), [OUTER]),
+    (record(field('"E"', '"A"'), name="a.R"), [ENUM]),
+    (record(field('"E"'), field('"I"', name="g")), [f"[{ENUM},{INNER}]"]),
+    (record(field('"E"')), [ENUM, ENUM.replace("]", '],"doc":"Again"')]),
+    (record(field('"E"')), [ENUM, ENUM.replace("B", "C")]),
+    (record(field('"Node"', '{"value":null}')), [REALISTIC[2]]),
+    (REALISTIC[2], [REALISTIC[2]]),
 ]
