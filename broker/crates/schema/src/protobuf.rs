@@ -1,32 +1,125 @@
-//! Placeholder.
+//! Protobuf schemas, from `.proto` text or from a base64 `FileDescriptorProto`.
+//!
+//! Both become a [`syntax`] tree. The stored text keeps what a descriptor loses: the order and spelling of options, and
+//! names as their author wrote them. Confluent also accepts files that `protoc` refuses, and a mirrored `_schemas` may
+//! hold them. So this module has its own parser, and builds descriptors only to serve them and to read payloads.
+
+mod builtin;
+mod compatibility;
+mod descriptor;
+mod names;
+mod normalize;
+mod number;
+mod parse;
+mod payload;
+mod print;
+mod syntax;
+#[cfg(test)]
+mod tests;
+mod wire;
+
+use std::sync::OnceLock;
+
+use self::names::{Names, Source};
+use self::payload::Codec;
+use self::print::Style;
+use crate::limits::MAX_SCHEMA_BYTES;
 use crate::{Dependency, InvalidSchema, InvalidValue};
-pub(crate) struct ProtobufSchema;
+
+pub(crate) struct ProtobufSchema {
+    root: Source,
+    dependencies: Vec<Source>,
+    /// Built for the first payload. A registry serves most schemas without reading one.
+    codec: OnceLock<Result<Codec, InvalidSchema>>,
+}
+
 impl ProtobufSchema {
-    pub(crate) fn parse(_: &str, _: &[Dependency<'_>]) -> Result<Self, InvalidSchema> {
-        Err(InvalidSchema("this schema type is not supported yet".into()))
+    pub(crate) fn parse(text: &str, dependencies: &[Dependency<'_>]) -> Result<Self, InvalidSchema> {
+        let read_dependency = |&Dependency { name, text }: &Dependency<'_>| {
+            read(name, text).map_err(|error| InvalidSchema(format!("in the reference {name:?}: {error}")))
+        };
+        let schema = Self {
+            root: read("", text)?,
+            dependencies: dependencies.iter().map(read_dependency).collect::<Result<_, _>>()?,
+            codec: OnceLock::new(),
+        };
+        // Normalizing resolves every type. A registry stores one of these texts, and must be able to read it again.
+        for stored in [schema.normalize()?, schema.print()] {
+            if stored != text {
+                check_printed(&stored)?;
+            }
+        }
+        Ok(schema)
     }
+
     pub(crate) fn print(&self) -> String {
-        todo!()
+        print::file(&self.root.file, Style::Plain)
     }
+
     pub(crate) fn normalize(&self) -> Result<String, InvalidSchema> {
-        todo!()
+        Ok(print::file(&normalize::file(&self.root.file, &self.names()?)?, Style::Normalized))
     }
-    pub(crate) fn format(&self, _: &str) -> Option<String> {
-        todo!()
+
+    pub(crate) fn format(&self, format: &str) -> Option<String> {
+        match format.to_ascii_lowercase().as_str() {
+            "serialized" => Some(descriptor::write(&self.root.file, &self.names().ok()?)),
+            "ignore_extensions" => Some(print::file(&self.root.file, Style::WithoutExtensions)),
+            _ => None,
+        }
     }
-    pub(crate) fn problems_reading(&self, _: &Self) -> Vec<String> {
-        todo!()
+
+    pub(crate) fn problems_reading(&self, writer: &Self) -> Vec<String> {
+        let problems = || compatibility::problems(&self.names()?, &writer.names()?);
+        problems().unwrap_or_else(|error| vec![error.0])
     }
-    pub(crate) fn record_name(&self, _: &[u8]) -> Option<String> {
-        todo!()
+
+    pub(crate) fn record_name(&self, payload: &[u8]) -> Option<String> {
+        payload::indexes::read(&self.root.file, payload).ok().map(|(name, _)| name)
     }
-    pub(crate) fn validate(&self, _: &[u8]) -> Result<(), InvalidValue> {
-        todo!()
+
+    pub(crate) fn validate(&self, payload: &[u8]) -> Result<(), InvalidValue> {
+        let (name, body) = payload::indexes::read(&self.root.file, payload)?;
+        self.codec()?.validate(&name, body)
     }
-    pub(crate) fn decode(&self, _: &[u8]) -> Result<String, InvalidValue> {
-        todo!()
+
+    pub(crate) fn decode(&self, payload: &[u8]) -> Result<String, InvalidValue> {
+        let (name, body) = payload::indexes::read(&self.root.file, payload)?;
+        self.codec()?.decode(&name, body)
     }
-    pub(crate) fn encode(&self, _: &str, _: Option<&str>) -> Result<Vec<u8>, InvalidValue> {
-        todo!()
+
+    pub(crate) fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>, InvalidValue> {
+        let (name, indexes) = payload::indexes::write(&self.root.file, message)?;
+        Ok([indexes, self.codec()?.encode(&name, json)?].concat())
     }
+
+    fn names(&self) -> Result<Names<'_>, InvalidSchema> {
+        Names::new(&self.root, &self.dependencies)
+    }
+
+    fn codec(&self) -> Result<&Codec, InvalidValue> {
+        let codec = self.codec.get_or_init(|| Codec::new(&self.names()?));
+        codec.as_ref().map_err(|error| {
+            payload::invalid(format!("the schema breaks Protobuf's rules ({error}); register a corrected version"))
+        })
+    }
+}
+
+fn read(name: &str, text: &str) -> Result<Source, InvalidSchema> {
+    let file = parse::file(text).or_else(|error| descriptor::read(text).unwrap_or(Err(error)))?;
+    Ok(Source { name: name.to_owned(), file })
+}
+
+fn check_printed(text: &str) -> Result<(), InvalidSchema> {
+    if text.len() > MAX_SCHEMA_BYTES {
+        return Err(InvalidSchema(format!(
+            "the printed schema exceeds the limit of {MAX_SCHEMA_BYTES} bytes; move parts of it to other subjects and \
+             refer to them"
+        )));
+    }
+    parse::file(text).map(drop).map_err(|error| {
+        InvalidSchema(format!(
+            "the printed schema is not valid ({error}); check its names, and remove defaults of bytes fields that are \
+             not one word"
+        ))
+    })
 }
