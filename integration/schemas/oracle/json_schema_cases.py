@@ -22,14 +22,16 @@ NAMES = ["a", "b", "c", "x-a", "n1"]
 VALUES: list[Json] = ["a", "b", "c", 1, 1.0, 2, True, None, [1], {"k": 1, "j": 2}, {"j": 2, "k": 1}]
 BOUNDS = [0, 1, 2, 5]
 LIMITS = [-1, 0, 0.5, 1, 1.0, 10]
+FLAGS = [True, False]
+NOTES = ["one", "two"]
 COMBINERS = ["anyOf", "oneOf", "allOf"]
 
 CHOICES: dict[str, list[Json]] = {
     **dict.fromkeys(["minLength", "maxLength", "minItems", "maxItems", "minProperties", "maxProperties"], BOUNDS),
     **dict.fromkeys(["minimum", "maximum", "exclusiveMinimum", "exclusiveMaximum"], LIMITS),
     **dict.fromkeys(["const", "default"], VALUES),
-    **dict.fromkeys(["uniqueItems", "readOnly"], [True, False]),
-    **dict.fromkeys(["title", "description", "x-note"], ["one", "two"]),
+    **dict.fromkeys(["uniqueItems", "readOnly"], FLAGS),
+    **dict.fromkeys(["title", "description", "x-note"], NOTES),
     "multipleOf": [1, 2, 2.0, 2.5, 4, 6, 0.5],
     "pattern": ["^a", "b$"],
     "format": ["date", "email"],
@@ -92,7 +94,7 @@ class Author:
         if keyword == "type":
             schema[keyword] = rng.choice(TYPES) if rng.random() < 0.8 else rng.sample(TYPES, rng.randint(1, 3))
         elif keyword.startswith("exclusive") and self.draft == samples.DRAFT_4:
-            schema[keyword] = rng.choice([True, False])
+            schema[keyword] = rng.choice(FLAGS)
         elif keyword in CHOICES:
             schema[keyword] = rng.choice(CHOICES[keyword])
         elif keyword == "enum":

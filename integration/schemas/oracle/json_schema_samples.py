@@ -78,7 +78,7 @@ REALISTIC: list[Json] = [
 # Each is recorded as it is.
 TEXTS = [
     *["", " ", "true", "false", "null", "1", '"text"', "[]", "[{}]", "{", "{} {}", "{}]", "{,}", "{'a':1}", "{a:1}"],
-    *['{"a":1,}', '/* note */ {}', '{"a":1 // note\n}', '{"a":"\t"}', '{"a":"\\x"}', '{"a":01}', '{"a":+1}'],
+    *['{"a":1,}', "/* note */ {}", '{"a":1 // note\n}', '{"a":"\t"}', '{"a":"\\x"}', '{"a":01}', '{"a":+1}'],
     '{\r\n\t"type" : "integer", "title": "t", "type": "string"\r\n}',
     '{"title":"\\u00e9\\/\\u0001\\u001f\\u007f\\u2028\\ud83d\\ude00\\b\\f\\"<>"}',
     '{"\uffff":1,"\U0001f600":2,"b":{"z":[{"y":1,"x":2}],"Z":0},"a":null,"":0}',
@@ -117,6 +117,9 @@ ODD: list[Json] = [
     {"type": "array", "items": {"$ref": "#it"}, "$defs": {"a": {"$anchor": "it", "type": "string"}}},
     {"type": "array", "items": {"$ref": "#/x/0"}, "x": [{"type": "string"}]},
     {"properties": {"a": {"$id": "#/properties/a", "items": {"$ref": "#/$defs/a"}}}, "$defs": {"a": {}}},
+    {"type": "array", "items": {"$id": "example://host/a", "not": {"$ref": "#/$defs/a"}, "$defs": {"a": {}}}},
+    {"type": "array", "items": {"$ref": "#/"}},
+    {"$id": "order", "type": "array", "items": {"$ref": "#/$defs/a"}, "$defs": {"a": {"type": "string"}}},
     {"$id": "urn:example:a", "type": "array", "items": {"$ref": "#/$defs/a"}, "$defs": {"a": {"type": "string"}}},
 ]
 

@@ -6,10 +6,34 @@
 use super::place::Place;
 use crate::InvalidSchema;
 
+/// The time to compile a pattern grows faster than its length.
+const MAX_COMPILED_LENGTH: usize = 16 << 10;
+
 type Checked<T> = Result<T, &'static str>;
 
 pub(super) fn check(pattern: &str, place: &Place<'_>) -> Result<(), InvalidSchema> {
     Scanner { rest: pattern }.pattern().map_err(|reason| place.error(format!("invalid regular expression: {reason}")))
+}
+
+/// Returns a pattern in the validator's syntax, which lacks two common forms: `[\w-.]`, and `\_` or `\<` for the
+/// character itself.
+pub(super) fn for_validator(pattern: &str) -> Result<String, String> {
+    if pattern.len() > MAX_COMPILED_LENGTH {
+        return Err(format!("the pattern has {} bytes, and the limit is {MAX_COMPILED_LENGTH}", pattern.len()));
+    }
+    let mut scanner = Scanner { rest: pattern };
+    let mut result = String::new();
+    while let Some(text) = scanner.take_until("\\") {
+        result.push_str(text);
+        match scanner.next() {
+            Some(class @ ('d' | 'D' | 's' | 'S' | 'w' | 'W')) if scanner.take("-") => {
+                result.extend(['\\', class, '\\', '-']);
+            }
+            Some(plain @ ('_' | '<' | '>')) => result.push(plain),
+            other => result.extend(['\\'].into_iter().chain(other)),
+        }
+    }
+    Ok(result + scanner.rest)
 }
 
 struct Scanner<'a> {

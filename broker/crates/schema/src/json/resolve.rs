@@ -105,6 +105,22 @@ impl<'a> Resolver<'a> {
         Ok(self.number(&target))
     }
 
+    /// Resolves a `$dynamicRef` or `$recursiveRef`. The root may replace its target. Other documents on the way to it
+    /// should be able to as well, but a target here does not depend on the way.
+    pub(super) fn resolve_dynamic(&mut self, reference: &Place<'a>) -> Result<usize, InvalidSchema> {
+        let number = self.resolve(reference)?;
+        let fragment = split_fragment(reference.string()?).1;
+        let is_dynamic = |place: &Place<'a>| match fragment {
+            "" => place.value.get("$recursiveAnchor") == Some(&Document::Bool(true)),
+            name => place.value.get("$dynamicAnchor").and_then(Document::as_str) == Some(name),
+        };
+        let in_root = self.named.get(&(self.root.base.to_string(), fragment)).cloned();
+        match in_root {
+            Some(outer) if is_dynamic(&outer) && is_dynamic(&self.targets[number]) => Ok(self.number(&outer)),
+            _ => Ok(number),
+        }
+    }
+
     fn resource(&self, from: &Place<'a>, address: &str) -> Option<Place<'a>> {
         // In the older drafts, Confluent starts a pointer at the document, even below a nested `$id`.
         if address.is_empty() && from.draft != Draft::Modern {
@@ -129,9 +145,10 @@ pub(super) fn checked_uri<'a>(place: &Place<'a>) -> Result<&'a str, InvalidSchem
 }
 
 fn follow_pointer<'a>(resource: Place<'a>, fragment: &str) -> Option<Place<'a>> {
-    let mut segments = fragment.trim_end_matches('/').split('/');
-    // In the older drafts, Confluent takes an unknown anchor for the document.
-    if segments.next() != Some("") && resource.draft == Draft::Modern {
+    // In the older drafts, Confluent ignores slashes at the end, and takes an unknown anchor for the document.
+    let is_modern = resource.draft == Draft::Modern;
+    let mut segments = if is_modern { fragment } else { fragment.trim_end_matches('/') }.split('/');
+    if segments.next() != Some("") && is_modern {
         return None;
     }
     segments.try_fold(resource, |place, segment| {

@@ -117,6 +117,7 @@ fn validation_follows_each_draft() {
     let string = json!({"type": "string"});
     for (text, accepted, refused) in [
         (json!({"items": [string], "additionalItems": false}), json!(["a"]), json!(["a", 1])),
+        (json!({"pattern": r"^[\w-.]+\@\_\<$"}), json!("a-b.c@_<"), json!("a+b@_<")),
         (json!({"$ref": "#/x", "maxLength": 1, "x": string}), json!("ab"), json!(1)),
         (json!({"dependencies": {"a": ["b"], "c": false}}), json!({"a": 1, "b": 1}), json!({"a": 1})),
         (json!({"if": string, "then": {"const": "a"}, "required": ["a", "a"]}), json!(1), json!("b")),
@@ -141,6 +142,30 @@ fn validation_follows_each_draft() {
 }
 
 #[test]
+fn the_root_replaces_the_target_of_a_dynamic_ref() {
+    let tree = json!({"$dynamicAnchor": "node", "properties": {"child": {"$dynamicRef": "#node"}}}).to_string();
+    let named = json!({"$schema": DRAFT_2020, "$dynamicAnchor": "node", "$ref": "tree.json", "required": ["name"]});
+    let named = JsonSchema::parse(&named.to_string(), &[Dependency { name: "tree.json", text: &tree }]).unwrap();
+    assert!(invalid(&named, &json!({"name": "a", "child": {}})).starts_with("field child.name:"));
+}
+
+#[test]
+fn a_schema_that_only_a_registry_accepts_refuses_values_with_the_cause() {
+    assert_eq!(
+        invalid(&schema(&json!({"$schema": DRAFT_2020, "multipleOf": 0})), &json!(1)),
+        "the schema cannot validate values: at #/multipleOf: expected a number above 0"
+    );
+}
+
+#[test]
+fn a_recursive_union_is_valid_although_confluent_overflows_its_stack() {
+    let nested =
+        schema(&json!({"$schema": DRAFT_2020, "anyOf": [{"const": 1}, {"type": "array", "items": {"$ref": "#"}}]}));
+    nested.validate(b"[[1], 1]").unwrap();
+    assert!(nested.validate(b"[[2]]").is_err());
+}
+
+#[test]
 fn the_deepest_schemas_and_values_work() {
     let nested = |depth, wrap: fn(Value) -> Value| (0..depth).fold(json!({"type": "null"}), |inner, _| wrap(inner));
     let value = |depth| (0..depth).fold(json!(null), |inner, _| json!([inner]));
@@ -162,8 +187,12 @@ fn validation_is_bounded() {
     let cycle = schema(&json!({"allOf": [{"$ref": "#"}], "type": "string"}));
     assert!(cycle.validate(b"1").is_err());
 
-    let long = schema(&chain(3000, json!(true), |next| json!({"not": {"not": next}})));
+    let long = schema(&chain(4000, json!(true), |next| json!({"not": {"not": next}})));
     assert!(invalid(&long, &json!(1)).contains("nest too deeply"));
+
+    let mut unevaluated = chain(200, json!(true), |next| next);
+    (unevaluated["$schema"], unevaluated["unevaluatedProperties"]) = (DRAFT_2020.into(), false.into());
+    assert!(invalid(&schema(&unevaluated), &json!({})).contains("nest too deeply for unevaluatedProperties"));
 
     let exponential = schema(&chain(60, json!(false), |next| json!({"anyOf": [next, next]})));
     assert!(exponential.validate(json!("a".repeat(100_000)).to_string().as_bytes()).is_err());

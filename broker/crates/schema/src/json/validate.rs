@@ -6,6 +6,7 @@
 
 mod budget;
 mod bundle;
+mod chains;
 
 use jsonschema::error::ValidationErrorKind;
 use jsonschema::{PatternOptions, Registry, ValidationError, ValidationOptions};
@@ -42,8 +43,14 @@ impl Validator {
             .with_registry(&registry)
             .with_keyword(budget::KEYWORD, budget::keyword)
             .with_keyword(bundle::REFUSE_KEYWORD, bundle::refuse_keyword);
-        let validator = options.build(&json!({ "$ref": BUNDLE_URI }));
-        validator.map(Self).map_err(|error| InvalidSchema(brief(&error.to_string())))
+        let validator = budget::run(0, || options.build(&json!({ "$ref": BUNDLE_URI }))).map_err(InvalidSchema)?;
+        validator.map(Self).map_err(|error| match error.kind() {
+            ValidationErrorKind::Format { .. } => InvalidSchema(format!(
+                "the pattern {} is too large, or needs more than the syntax of ECMA-262",
+                brief(&error.instance().to_string())
+            )),
+            _ => InvalidSchema(brief(&error.to_string())),
+        })
     }
 
     pub(super) fn validate(&self, text: &str) -> Result<(), InvalidValue> {

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::Segment::{Index, Key};
 use super::{Check, Checked};
 use crate::json::model::{Additional, Kind, Node, Shape, Typed};
+use crate::json::pattern::for_validator;
 use crate::json::{brief, validate};
 use crate::limits::MAX_STEPS;
 
@@ -80,7 +81,7 @@ impl<'a> Check<'a> {
         let failed = || format!("the compatibility check cannot evaluate the pattern {}", brief(pattern));
         if !self.patterns.contains_key(pattern) {
             self.spend(MAX_STEPS / MAX_PATTERNS)?;
-            let schema = serde_json::json!({ "pattern": pattern });
+            let schema = serde_json::json!({ "pattern": for_validator(pattern)? });
             self.patterns.insert(pattern, validate::options(MAX_PATTERNS).build(&schema).map_err(|_| failed())?);
         }
         match self.patterns[pattern].validate(&name.into()) {

@@ -1,7 +1,7 @@
 //! Rewrites a schema and its references as one schema of draft 2020-12, in which each `$ref` is `#/$defs/NUMBER`.
 //!
 //! The validator thus resolves no URI of the user's. The bundle keeps only assertions. `format` is none, since most
-//! serializers do not check it. `$dynamicRef` and `$recursiveRef` keep their static targets.
+//! serializers do not check it.
 
 use std::collections::BTreeSet;
 
@@ -9,11 +9,14 @@ use jsonschema::paths::Location;
 use jsonschema::{Keyword, ValidationError};
 use serde_json::{Map, Value, json};
 
-use super::budget;
+use super::{budget, chains};
 use crate::InvalidSchema;
 use crate::document::Document;
+use crate::json::pattern;
 use crate::json::place::{Draft, Place};
 use crate::json::resolve::{Resolver, Sources};
+
+pub(super) const DEFINITION_PREFIX: &str = "#/$defs/";
 
 /// Refuses every value. Its own value is the reason.
 pub(super) const REFUSE_KEYWORD: &str = "goatq:refuse";
@@ -30,7 +33,7 @@ pub(super) struct Bundle {
 }
 
 pub(super) fn bundle(sources: &Sources) -> Bundled<Bundle> {
-    let mut bundler = Bundler { resolver: Resolver::new(sources), patterns: BTreeSet::new() };
+    let mut bundler = Bundler { resolver: Resolver::new(sources), patterns: BTreeSet::new(), has_unevaluated: false };
     let root = bundler.resolver.root.clone();
     let root = bundler.define(&root);
     let mut definitions = Map::new();
@@ -38,6 +41,9 @@ pub(super) fn bundle(sources: &Sources) -> Bundled<Bundle> {
         let guard = json!({ budget::KEYWORD: target.value.weight() });
         let guarded = object([("if", guard), ("then", bundler.schema(&target, 0)?), ("else", false.into())]);
         definitions.insert(definitions.len().to_string(), guarded);
+    }
+    if bundler.has_unevaluated {
+        chains::check(&definitions)?;
     }
     let schema = object([("allOf", vec![root].into()), ("$defs", definitions.into())]);
     Ok(Bundle { schema, patterns: bundler.patterns.len() })
@@ -48,7 +54,7 @@ fn object<const N: usize>(members: [(&str, Value); N]) -> Value {
 }
 
 fn reference(number: usize) -> Value {
-    json!({ "$ref": format!("#/$defs/{number}") })
+    json!({ "$ref": format!("{DEFINITION_PREFIX}{number}") })
 }
 
 /// Returns a keyword's name in draft 2020-12, or `None` if it has no effect in this schema.
@@ -73,6 +79,7 @@ fn current_name<'a>(keyword: &'a str, schema: &Place<'_>) -> Option<&'a str> {
 struct Bundler<'a> {
     resolver: Resolver<'a>,
     patterns: BTreeSet<&'a str>,
+    has_unevaluated: bool,
 }
 
 impl<'a> Bundler<'a> {
@@ -94,9 +101,8 @@ impl<'a> Bundler<'a> {
         let (mut keywords, mut all_of) = (Map::new(), Vec::new());
         for (keyword, value) in schema.members()? {
             match current_name(keyword, schema) {
-                Some("$ref" | "$dynamicRef" | "$recursiveRef") => {
-                    all_of.push(reference(self.resolver.resolve(&value)?))
-                }
+                Some("$ref") => all_of.push(reference(self.resolver.resolve(&value)?)),
+                Some("$dynamicRef" | "$recursiveRef") => all_of.push(reference(self.resolver.resolve_dynamic(&value)?)),
                 Some("allOf") => all_of.extend(self.schemas(&value, depth + 1)?),
                 Some(name @ ("anyOf" | "oneOf")) => all_of.push(self.union(name, &value, depth + 1)?),
                 Some(name) => keywords.extend(self.keyword(name, &value, depth + 1)?.map(|value| (name.into(), value))),
@@ -115,27 +121,35 @@ impl<'a> Bundler<'a> {
 
     fn keyword(&mut self, name: &str, value: &Place<'a>, depth: usize) -> Bundled<Option<Value>> {
         Ok(Some(match name {
-            "items" | "contains" | "unevaluatedItems" | "not" | "if" | "then" | "else" => self.schema(value, depth)?,
-            "additionalProperties" | "propertyNames" | "unevaluatedProperties" => self.schema(value, depth)?,
+            "items" | "contains" | "not" | "if" | "then" | "else" => self.schema(value, depth)?,
+            "additionalProperties" | "propertyNames" => self.schema(value, depth)?,
+            "unevaluatedItems" | "unevaluatedProperties" => {
+                self.has_unevaluated = true;
+                self.schema(value, depth)?
+            }
             "prefixItems" => self.schemas(value, depth)?.into(),
             "properties" | "patternProperties" | "dependentSchemas" | "dependencies" => {
                 let mut members = Map::new();
                 for (key, member) in value.members()? {
-                    self.patterns.extend((name == "patternProperties").then_some(key));
+                    let key = if name == "patternProperties" { self.pattern(key, &member)? } else { key.into() };
                     let is_list = name == "dependencies" && member.value.as_array().is_some();
-                    members.insert(key.into(), if is_list { copy(&member)? } else { self.schema(&member, depth)? });
+                    members.insert(key, if is_list { copy(&member)? } else { self.schema(&member, depth)? });
                 }
                 members.into()
             }
-            "pattern" => {
-                self.patterns.insert(value.string()?);
-                copy(value)?
-            }
+            "pattern" => self.pattern(value.string()?, value)?.into(),
+            // The crate panics on 0.
+            "multipleOf" if value.number()?.as_f64() <= 0.0 => return Err(value.error("expected a number above 0")),
             "type" | "enum" | "const" | "required" | "dependentRequired" | "uniqueItems" | "multipleOf" => copy(value)?,
             "minimum" | "maximum" | "exclusiveMinimum" | "exclusiveMaximum" | "minLength" | "maxLength" => copy(value)?,
             "minItems" | "maxItems" | "minContains" | "maxContains" | "minProperties" | "maxProperties" => copy(value)?,
             _ => return Ok(None),
         }))
+    }
+
+    fn pattern(&mut self, pattern: &'a str, place: &Place<'a>) -> Bundled<String> {
+        self.patterns.insert(pattern);
+        pattern::for_validator(pattern).map_err(|reason| place.error(reason))
     }
 
     /// The crate's error for a union holds a copy of the value for each member. Under `if` it builds no such error.
