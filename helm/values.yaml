@@ -243,6 +243,11 @@ http:
 console:
   enabled: false
 
+# The schema registry, on the brokers and the bootstrap Service. It has the HTTP port's TLS and logins.
+schemaRegistry:
+  enabled: false
+  port: 8081
+
 # The bootstrap Service for clients inside the Kubernetes cluster.
 service:
   ports: { client: 9092 }
@@ -254,7 +259,7 @@ pdb:
 
 networkPolicy:
   enabled: true
-  # Labels of other namespaces that may reach the client and HTTP ports. The release's namespace always may.
+  # Labels of other namespaces that may reach the client, HTTP and registry ports. The release's namespace always may.
   allowedNamespaceLabels: {}
 
 serviceAccount:

@@ -46,4 +46,5 @@ provisioning:
   resources: { requests: { cpu: 50m, memory: 64Mi }, limits: { memory: 512Mi } }
 backup: { schedule: "0 * * * *" }
 console: {}
+schemaRegistry: { port: 8081 }
 metrics: { prometheusRule: {}, dashboard: {} }

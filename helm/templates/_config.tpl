@@ -63,6 +63,9 @@ min.insync.replicas=2
 {{- if and $values.console.enabled $pool.isBroker }}
 console.enable=true
 {{- end }}
+{{- if and $values.schemaRegistry.enabled $pool.isBroker }}
+schema.registry.listener=0.0.0.0:{{ $values.schemaRegistry.port }}
+{{- end }}
 {{- if $values.http.tls }}
 http.ssl.enable=true
 {{- end }}

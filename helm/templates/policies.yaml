@@ -43,6 +43,9 @@ spec:
       ports:
         - { port: client, protocol: TCP }
         - { port: http, protocol: TCP }
+        {{- if .Values.schemaRegistry.enabled }}
+        - { port: schema-registry, protocol: TCP }
+        {{- end }}
     {{- if .Values.metrics.serviceMonitor.enabled }}
     # Prometheus may run anywhere in the cluster.
     - from: [{ namespaceSelector: {} }]

@@ -32,6 +32,9 @@ spec:
     {{- end }}
   ports:
     - { name: client, port: {{ .Values.service.ports.client }}, targetPort: client }
+    {{- if .Values.schemaRegistry.enabled }}
+    - { name: schema-registry, port: {{ .Values.schemaRegistry.port }}, targetPort: schema-registry }
+    {{- end }}
     {{- range pick .Values.plan.listeners "interbroker" "interbroker-new" }}
     # For the hooks.
     - { name: {{ .port }}, port: {{ .containerPort }}, targetPort: {{ .port }} }

@@ -143,6 +143,9 @@ spec:
             - { name: {{ $name }}, containerPort: {{ .containerPort }} }
             {{- end }}
             - { name: http, containerPort: {{ $.Values.http.port }} }
+            {{- if and $.Values.schemaRegistry.enabled $pool.isBroker }}
+            - { name: schema-registry, containerPort: {{ $.Values.schemaRegistry.port }} }
+            {{- end }}
           {{- include "goatq.probes" (list $ $values) | nindent 10 }}
           terminationMessagePolicy: FallbackToLogsOnError
           resources: {{- toYaml $values.resources | nindent 12 }}
