@@ -11,8 +11,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from catalogue import Row
-from loads import TOPIC_PREFIX, Loads
-from processes import cpu_seconds, jit_seconds, wait_until
+from loads import Loads, settle
+from processes import cpu_seconds, jit_seconds
 from results import Cell, Sample
 from servers import Kafka, Server
 
@@ -43,17 +43,6 @@ def disk_usage(directory: Path) -> int:
             with suppress(FileNotFoundError):
                 size += os.stat(f"{parent}/{name}").st_blocks * 512
     return size
-
-
-def settle(server: Server) -> None:
-    """Waits until the server has removed the run's topics, so that the next run does not pay for that."""
-    with suppress(TimeoutError):  # MAX_LEFTOVER_BYTES bounds what remains.
-        wait_until(
-            lambda: not any(any(node.data.glob(f"{TOPIC_PREFIX}-*")) for node in server.nodes),
-            "the deletion of topics",
-            5,
-        )
-    os.sync()
 
 
 @dataclass

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import ceilings
 import mirroring
+import registry
 import tiered
 from loads import Loads
 from results import Sample
@@ -207,6 +208,27 @@ MIRROR_MEASURES = (
     "s to promote 1,000 partitions",
 )
 MIRROR = [Row("mirror", "A backlog of 2 GiB on Kafka", mirroring.copy_backlog, MIRROR_MEASURES, rounds_factor=0)]
+LOOK_UPS = [
+    Row("look-ups", title, partial(registry.look_up, path=path, post=post), ("look-ups/s",), others_warm_up_s=warm_up_s)
+    for title, path, post, warm_up_s in [
+        ("A schema by its id", "/schemas/ids/{id}", False, 60),
+        ("A subject's latest version", "/subjects/{subject}/versions/latest", False, 20),
+        ("A version by its schema", "/subjects/{subject}", True, 20),
+    ]
+]
+SCHEMAS = [
+    Row("schema-load", "Start with 100,000 versions", registry.load_versions, ("s", "RSS MiB")),
+    *(
+        Row(
+            "validation",
+            f"Avro records of {size:,} bytes from librdkafka",
+            partial(registry.validate, records=records, size=size),
+            registry.VALIDATION_MEASURES,
+            others_warm_up_s=6,
+        )
+        for size, records in [(1000, 1_000_000), (100, 3_000_000)]
+    ),
+]
 
 TABLES = [
     Table("streaming", "The disk's sustained rate", lambda _: [Disk("File system")], DISK),
@@ -224,5 +246,12 @@ TABLES = [
     ),
     Table(
         "mirror", "Mirroring into three nodes", lambda binaries: [mirroring.Mirror("goatQ", binaries["goatQ"])], MIRROR
+    ),
+    Table("schemas", "Schema look-ups", registry.registries, LOOK_UPS),
+    Table(
+        "schemas",
+        "Loading schemas and validating records",
+        lambda binaries: [registry.GoatqRegistry("goatQ", 1, binaries["goatQ"])],
+        SCHEMAS,
     ),
 ]

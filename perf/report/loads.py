@@ -6,19 +6,30 @@ import os
 import signal
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic, ResourceType
 
 from processes import output, wait_until
-from producers import JavaProducer, Stopwatch, produce_lz4
+from producers import JavaProducer, Stopwatch, json_values, produce_values
 from results import Sample
 from servers import Broker, Server
 
 # The prefix of topics that last for one run.
 TOPIC_PREFIX = "load"
+
+
+def settle(server: Server) -> None:
+    """Waits until the server has removed the run's topics, so that the next run does not pay for that."""
+    with suppress(TimeoutError):  # MAX_LEFTOVER_BYTES in bench.py bounds what remains.
+        wait_until(
+            lambda: not any(any(node.data.glob(f"{TOPIC_PREFIX}-*")) for node in server.nodes),
+            "the deletion of topics",
+            5,
+        )
+    os.sync()
 
 
 class Loads:
@@ -126,7 +137,7 @@ class Loads:
 
     def librdkafka(self, broker: Broker) -> Sample:
         with self.topic(broker) as topic:
-            return produce_lz4(broker, topic, self.scaled(250_000))
+            return produce_values(broker, topic, self.scaled(250_000), json_values(), "lz4")
 
     def java_producer(self, broker: Broker) -> Sample:
         with self.topic(broker) as topic:

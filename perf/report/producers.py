@@ -73,19 +73,19 @@ def json_values() -> list[bytes]:
     return [json.dumps([event() for _ in range(20)]).encode()[:RECORD_BYTES] for _ in range(4096)]
 
 
-def produce_lz4(server: Server, topic: str, records: int) -> Sample:
+def produce_values(server: Server, topic: str, records: int, values: list[bytes], codec: str) -> Sample:
+    """Repeats values of one size with librdkafka."""
     errors: list[object] = []
     producer = Producer(
         {
             "bootstrap.servers": server.address(),
             "log_level": 3,
-            "compression.type": "lz4",
+            "compression.type": codec,
             "message.timeout.ms": 40_000,
             "delivery.report.only.error": True,
             "on_delivery": lambda error, _: errors.append(error),
         }
     )
-    values = json_values()
     producer.produce(topic, values[0])
     producer.flush()
     stopwatch = Stopwatch(server)
@@ -99,4 +99,4 @@ def produce_lz4(server: Server, topic: str, records: int) -> Sample:
     producer.flush()
     if errors:
         raise RuntimeError(f"{len(errors)} records failed: {errors[0]}")
-    return stopwatch.throughput(records * RECORD_BYTES)
+    return stopwatch.throughput(records * len(values[0]))
