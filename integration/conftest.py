@@ -12,6 +12,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--megabytes", type=int, help="backup, migration, tiering: how much to write")
     parser.addoption("--outage-seconds", type=float, default=3, help="tiering: how long the store is down")
     parser.addoption("--only", default="", help="queues: a pattern of scenarios; tls: the clients of the matrix")
+    parser.addoption("--registry", help="schemas: the URL of an empty Confluent registry to mirror")
+    parser.addoption("--kafka", help="schemas: the bootstrap servers of the cluster that holds its topic")
 
 
 def workspace(request: pytest.FixtureRequest) -> Iterator[Path]:

@@ -20,7 +20,8 @@ HERE = Path(__file__).parent
 JARS = HERE / "java/target/libs"
 # The slowest start first.
 CLIENTS = ["tools", "javascript", "streams", "java", "confluent", "go", "kafka_python_2", "kafka_python_3"]
-CLIENTS += ["connect", "sarama", "kcat"]
+REGISTRY_CLIENTS = ["schemas_go", "schemas_js"]
+CLIENTS += ["connect", "sarama", *REGISTRY_CLIENTS, "kcat"]
 AT_ONCE = 4
 # A program has hung if it reports no check for this long. A limit on its whole run would fail on a busy machine.
 SILENCE_S = 600
@@ -51,9 +52,11 @@ def start_node(folder: Path, running: ExitStack) -> dict[str, str]:
         f'{modules}.scram.ScramLoginModule required username="{USER}" password="{PASSWORD}";',
         "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "super.users": f"User:ANONYMOUS;User:{USER}",
+        "schema.registry.listener": reserve_address(),
     }
     node = running.enter_context(Node(folder / "node", settings))
     addresses = {"BOOTSTRAP": plain, "SECURE": secure, "LOG_DIR": str(node.data), "CA": str(certificate)}
+    addresses["SCHEMA_REGISTRY"] = f"http://{settings['schema.registry.listener']}"
     return addresses | {"SASL_USER": USER, "SASL_PASSWORD": PASSWORD}
 
 
@@ -103,9 +106,16 @@ def build(client: str, folder: Path, env: dict[str, str]) -> list[object]:
         case "go" | "sarama":
             subprocess.run(["go", "-C", HERE / client, "build", "-buildvcs=false", "-o", folder / client], check=True)
             return ["env", f"SSL_CERT_FILE={env.get('CA', '')}", folder / client]
-        case "javascript":
-            subprocess.run(["npm", "install", "--silent", "--no-audit", "--no-fund"], cwd=HERE / client, check=True)
-            return ["node", "javascript/main.js"]
+        case "schemas_go":
+            subprocess.run(
+                ["go", "-C", HERE / "go/schemas", "build", "-buildvcs=false", "-o", folder / client], check=True
+            )
+            return [folder / client]
+        case "javascript" | "schemas_js":
+            subprocess.run(
+                ["npm", "install", "--silent", "--no-audit", "--no-fund"], cwd=HERE / "javascript", check=True
+            )
+            return ["node", "javascript/main.js" if client == "javascript" else "javascript/schemas.js"]
         case "java":
             return ["java", *jvm.SMALL, QUIET, "-cp", f"java/target/classes:{JARS}/*", "goatq.Checks"]
         case "tools":
@@ -167,6 +177,8 @@ def matrix(module_folder: Path, request: pytest.FixtureRequest) -> Iterator[Matr
             selected = [client for client in selected if client != "streams"]
         else:
             env |= start_node(module_folder, running)
+        if not env.get("SCHEMA_REGISTRY"):
+            selected = [client for client in selected if client not in REGISTRY_CLIENTS]
         if identity := env.get("CLIENT_PEM"):
             env |= mutual_tls(module_folder, identity, env["CA"])
         matrix = Matrix(module_folder, env)
@@ -180,7 +192,8 @@ def matrix(module_folder: Path, request: pytest.FixtureRequest) -> Iterator[Matr
 @pytest.mark.parametrize("client", CLIENTS)
 def test_client(matrix: Matrix, client: str) -> None:
     if client not in matrix.statuses:
-        pytest.skip("it kills brokers, so it cannot use BOOTSTRAP")
+        needs = "SCHEMA_REGISTRY with BOOTSTRAP" if client in REGISTRY_CLIENTS else "brokers of its own to kill"
+        pytest.skip(f"it needs {needs}")
     verdicts = matrix.verdicts(client)
     print(*verdicts, sep="\n")
     with suppress(FileNotFoundError):
