@@ -169,5 +169,5 @@ fn avro() {
 
 #[test]
 fn json() {
-    replay(SchemaType::Json, include_bytes!("../testdata/json.jsonl.gz"), 1199);
+    replay(SchemaType::Json, include_bytes!("../testdata/json.jsonl.gz"), 1200);
 }

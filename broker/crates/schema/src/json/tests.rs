@@ -81,6 +81,13 @@ fn changes_on_which_confluent_fails_get_a_verdict() {
 }
 
 #[test]
+fn a_maximum_hides_a_lower_exclusive_maximum_as_in_confluent() {
+    let bounds = |maximum, exclusive| json!({"maximum": maximum, "exclusiveMaximum": exclusive});
+    assert_eq!(problems(&bounds(0, 0), &bounds(0, -1)), [""; 0]);
+    assert_eq!(problems(&bounds(0, 1), &bounds(0, -1)).len(), 1);
+}
+
+#[test]
 fn a_check_is_bounded() {
     let twice = |next: Value| json!({"properties": {"a": next, "b": next}});
     let [integer, number, string] = ["integer", "number", "string"].map(|name| json!({ "type": name }));

@@ -16,7 +16,10 @@ impl Check<'_> {
                 if is_lower_bound { new.as_f64() <= old.as_f64() } else { new.as_f64() >= old.as_f64() }
             };
             let old = writer.bounds.get(keyword);
-            if !old.is_some_and(is_looser) {
+            // Confluent also accepts a lower exclusiveMaximum if the reader's maximum reaches the old one.
+            let maximum = reader.bounds.get("maximum").filter(|_| keyword == "exclusiveMaximum");
+            let is_reached = |old: &Number| maximum.is_some_and(|maximum| maximum.as_f64() >= old.as_f64());
+            if !old.is_some_and(|old| is_looser(old) || is_reached(old)) {
                 self.report(|| stricter(keyword, old.map(text), &text(new)));
             }
         }
