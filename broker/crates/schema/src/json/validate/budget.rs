@@ -1,7 +1,7 @@
 //! Bounds the steps and the stack of one validation.
 //!
-//! The `jsonschema` crate has no such limits, so the bundle guards each `$ref` with a keyword that fails once the budget
-//! is spent. The crate passes no state to a keyword, so the budget is local to the thread.
+//! The `jsonschema` crate has no such limits, so the bundle guards each `$ref` with a keyword that fails once the
+//! budget is spent. The crate passes no state to a keyword, so the budget is local to the thread.
 
 use std::cell::Cell;
 
