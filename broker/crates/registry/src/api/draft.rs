@@ -42,7 +42,8 @@ impl Submission {
         if tags.into_iter().flatten().any(|tags| !tags.is_empty()) || self.propagate_schema_tags == Some(true) {
             return Err(Refusal::invalid_schema("this registry does not edit tags; write them in the schema's text"));
         }
-        let name = self.schema_type.as_deref().unwrap_or(SchemaType::Avro.name());
+        let schema = self.schema.filter(|text| !text.trim().is_empty()).unwrap_or_default();
+        let name = self.schema_type.as_deref().filter(|_| !schema.is_empty()).unwrap_or(SchemaType::Avro.name());
         let schema_type = SchemaType::ALL.into_iter().find(|kind| kind.name() == name);
         let schema_type =
             schema_type.ok_or_else(|| Refusal::invalid_schema("the type must be AVRO, PROTOBUF or JSON"))?;
@@ -53,7 +54,6 @@ impl Submission {
         if references.iter().any(|it| it.name.is_empty() || it.subject.is_empty() || it.version == 0) {
             return Err(Refusal::invalid_schema("each reference needs a name, a subject and a version"));
         }
-        let schema = self.schema.filter(|text| !text.trim().is_empty()).unwrap_or_default();
         Ok(Definition { schema_type, references, metadata: self.metadata, rule_set: self.rule_set, schema })
     }
 }
@@ -73,7 +73,21 @@ pub(super) struct Draft {
 }
 
 impl Call<'_> {
-    pub(super) fn draft(&self, subject: &Subject, mut definition: Definition, age: Age) -> Result<Draft, Refusal> {
+    pub(super) fn draft(&self, subject: &Subject, definition: Definition, age: Age) -> Result<Draft, Refusal> {
+        self.draft_as(subject, definition, age, self.normalizes(subject))
+    }
+
+    pub(super) fn normalizes(&self, subject: &Subject) -> bool {
+        self.query.flag("normalize") || self.registry.effective_config(subject).normalize == Some(true)
+    }
+
+    pub(super) fn draft_as(
+        &self,
+        subject: &Subject,
+        mut definition: Definition,
+        age: Age,
+        normalize: bool,
+    ) -> Result<Draft, Refusal> {
         if definition.schema.is_empty() {
             return Err(Refusal::invalid_schema("it is empty; put its text in the field 'schema'"));
         }
@@ -92,7 +106,7 @@ impl Call<'_> {
             let latest = self.registry.latest(&subject.resolve(&reference.subject));
             reference.version = latest.map_or(LATEST, |latest| latest.version);
         }
-        if !self.query.flag("normalize") && config.normalize != Some(true) {
+        if !normalize {
             parsed.printed().clone_into(&mut definition.schema);
             let content = if definition == *submitted { submitted } else { Content::new(definition) };
             return Ok(Draft { content, parsed });

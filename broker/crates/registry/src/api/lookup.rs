@@ -27,21 +27,27 @@ impl<'a> Call<'a> {
     pub(super) fn look_up(&self, subject: &Subject) -> Handled {
         let subject = self.open(Right::USE, subject)?;
         let definition = json::body::<Submission>(self.body)?.into_definition()?;
-        let found = self.look_up_in(&subject, &definition)?.or_else(|| {
+        let normalize = self.normalizes(&subject);
+        let found = self.look_up_in(&subject, &definition, normalize)?.or_else(|| {
             let mut namesakes = self.registry.namesakes(&subject).filter(|namesake| self.may(Right::USE, namesake));
-            namesakes.find_map(|namesake| self.look_up_in(&namesake, &definition).ok()?)
+            namesakes.find_map(|namesake| self.look_up_in(&namesake, &definition, normalize).ok()?)
         });
         let found = found.ok_or_else(|| self.schema_not_found(&subject))?;
         self.view_match(found)?.respond(Shape::Object)
     }
 
     /// Tries the schema as it is, then with the metadata and rules that registering it would add.
-    fn look_up_in(&self, subject: &Subject, definition: &Definition) -> Result<Option<Match<'a>>, Refusal> {
+    fn look_up_in(
+        &self,
+        subject: &Subject,
+        definition: &Definition,
+        normalize: bool,
+    ) -> Result<Option<Match<'a>>, Refusal> {
         if definition.schema.is_empty() {
             return Ok(None);
         }
         let find = |definition| {
-            let draft = self.draft(subject, definition, Age::Existing)?;
+            let draft = self.draft_as(subject, definition, Age::Existing, normalize)?;
             Ok::<_, Refusal>(self.find_match(subject, &draft, self.query.include(), None))
         };
         let found = find(definition.clone())?;
