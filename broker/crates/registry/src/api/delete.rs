@@ -70,6 +70,7 @@ impl Call<'_> {
 
     pub(super) fn delete_context(&self, scope: &Subject) -> Handled {
         self.require_on_scope(Right::ALTER_CONFIGS, scope)?;
+        scope.check_scope()?;
         let context = scope.context();
         if select(&self.registry.subjects, Selection::Qualified(scope.as_str())).next().is_some() {
             let message = format!("Context '{context}' is not empty; delete its subjects permanently first");

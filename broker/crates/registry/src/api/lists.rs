@@ -5,12 +5,14 @@ use std::collections::BTreeMap;
 use super::view::View;
 use super::{Call, Handled};
 use crate::access::Right;
+use crate::outcome::{Code, Refusal};
 use crate::state::{Versions, select};
 use crate::subject::{DEFAULT_CONTEXT, Selection, Subject};
 use crate::{Outcome, StoredSchema};
 
 /// One page of schemas, as in Confluent's registry.
 pub(super) const MAX_LISTED_SCHEMAS: usize = 1000;
+const MAX_LISTED_BYTES: usize = 64 << 20;
 
 impl Call<'_> {
     pub(super) fn list_contexts(&self) -> Handled {
@@ -58,6 +60,12 @@ impl Call<'_> {
         };
         let readable = subjects.into_iter().filter(|subject| self.may(Right::READ, subject));
         let page = self.query.page(readable.flat_map(versions_of).filter(has_rule), MAX_LISTED_SCHEMAS)?;
+        let bytes: usize = page.iter().map(|stored| stored.content.bytes).sum();
+        if bytes > MAX_LISTED_BYTES {
+            let message =
+                format!("The schemas have {bytes} bytes, and the limit is {MAX_LISTED_BYTES}; use a lower 'limit'");
+            return Err(Refusal::new(Code::TooLarge, message));
+        }
         let views = page.into_iter().map(|stored| View {
             aliases: aliases.get(&stored.subject).cloned().unwrap_or_default(),
             ..View::of(stored).without_status()

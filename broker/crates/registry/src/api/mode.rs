@@ -72,7 +72,7 @@ impl Call<'_> {
         let recursive = self.query.flag("recursive");
         let response = match own_setting(&self.registry.modes, scope) {
             Some(mode) => json!({ "mode": mode }),
-            None if recursive => json!({}),
+            None if recursive => scope.check_scope().map(|()| json!({}))?,
             None => return Err(Refusal::subject_not_found(scope)),
         };
         let mut records = vec![Key::Mode(scope.clone()).tombstone()];

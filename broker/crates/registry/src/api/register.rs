@@ -167,7 +167,7 @@ impl<'a> Call<'a> {
         }
         if self.registry.version(subject, *version, Include::All).is_some_and(|old| old.id != *id) {
             return Err(not_permitted(format!(
-                "Version {version} of subject '{subject}' has another id; delete it permanently, or choose another version"
+                "Version {version} of subject '{subject}' has another id; delete it permanently, or use another version"
             )));
         }
         Ok(())
