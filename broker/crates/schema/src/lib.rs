@@ -120,12 +120,13 @@ impl Schema {
         }))
     }
 
-    /// Checks the rules that hold only for new schemas: Avro's names and defaults. Stored and imported schemas can
-    /// break them.
+    /// Checks the rules that hold only for new schemas: Avro's names and defaults, and that Protobuf's types exist.
+    /// Stored and imported schemas can break them.
     pub fn check_new(&self) -> Result<(), InvalidSchema> {
         match &self.0 {
             Parsed::Avro(schema) => schema.check_new(),
-            Parsed::Json(_) | Parsed::Protobuf(_) => Ok(()),
+            Parsed::Json(_) => Ok(()),
+            Parsed::Protobuf(schema) => schema.check_new(),
         }
     }
 

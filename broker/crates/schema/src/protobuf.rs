@@ -43,13 +43,19 @@ impl ProtobufSchema {
             dependencies: dependencies.iter().map(read_dependency).collect::<Result<_, _>>()?,
             codec: OnceLock::new(),
         };
-        // Normalizing resolves every type. A registry stores one of these texts, and must be able to read it again.
-        for stored in [schema.normalize()?, schema.print()] {
-            if stored != text {
-                check_printed(&stored)?;
-            }
+        let printed = schema.print();
+        if printed != text {
+            check_printed(&printed)?;
         }
         Ok(schema)
+    }
+
+    pub(crate) fn check_new(&self) -> Result<(), InvalidSchema> {
+        if self.print().is_empty() {
+            return Err(InvalidSchema("the schema declares nothing; add a message".to_owned()));
+        }
+        // Normalizing resolves every type.
+        self.normalize().map(drop)
     }
 
     pub(crate) fn print(&self) -> String {
@@ -57,12 +63,18 @@ impl ProtobufSchema {
     }
 
     pub(crate) fn normalize(&self) -> Result<String, InvalidSchema> {
-        Ok(print::file(&normalize::file(&self.root.file, &self.names()?)?, Style::Normalized))
+        let normalized = print::file(&normalize::file(&self.root.file, &self.names()?)?, Style::Normalized);
+        check_printed(&normalized)?;
+        Ok(normalized)
     }
 
     pub(crate) fn format(&self, format: &str) -> Option<String> {
         match format.to_ascii_lowercase().as_str() {
-            "serialized" => Some(descriptor::write(&self.root.file, &self.names().ok()?)),
+            "serialized" => {
+                // An imported schema can have unknown types, or take too many steps to resolve.
+                let names = self.names().ok().filter(|names| normalize::file(&self.root.file, names).is_ok())?;
+                Some(descriptor::write(&self.root.file, &names))
+            }
             "ignore_extensions" => Some(print::file(&self.root.file, Style::WithoutExtensions)),
             _ => None,
         }
@@ -109,6 +121,7 @@ fn read(name: &str, text: &str) -> Result<Source, InvalidSchema> {
     Ok(Source { name: name.to_owned(), file })
 }
 
+/// A registry stores the printed text, and must be able to read it again.
 fn check_printed(text: &str) -> Result<(), InvalidSchema> {
     if text.len() > MAX_SCHEMA_BYTES {
         return Err(InvalidSchema(format!(

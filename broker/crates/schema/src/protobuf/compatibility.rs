@@ -228,7 +228,9 @@ fn shape<'a>(names: &Names<'a>, scope: &str, kind: &FieldType, steps: &mut Steps
     steps.search(scope)?;
     let Some((full, declared)) = names.find_type(scope, name) else { return Ok(Shape::Unknown(name.clone())) };
     steps.add(declared.message.map_or(0, |message| message.options.len()))?;
-    match declared.map_entry().and_then(Message::map_type) {
+    let entry = declared.map_entry();
+    steps.add(entry.map_or(0, |entry| entry.fields.len()))?;
+    match entry.and_then(Message::map_type) {
         Some(map) => shape(names, scope, &map, steps),
         None if declared.message.is_some() => Ok(Shape::Message(full, declared)),
         None => Ok(Shape::Scalar(representative(Type::Enum))),

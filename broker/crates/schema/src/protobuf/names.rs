@@ -12,7 +12,7 @@ use crate::InvalidSchema;
 use crate::limits::MAX_STEPS;
 
 /// The full name of a declaration, with its package.
-const MAX_NAME_BYTES: usize = 1024;
+pub(super) const MAX_NAME_BYTES: usize = 1024;
 /// The full names of a schema and its references together.
 const MAX_TOTAL_NAME_BYTES: usize = 16 << 20;
 

@@ -92,13 +92,12 @@ impl Normalizer<'_> {
             field.kind = match declared.map_entry() {
                 None => FieldType::Named(format!(".{full}")),
                 Some(entry) => {
-                    let map = entry.map_type().ok_or_else(|| {
+                    self.steps.add(entry.fields.len())?;
+                    entry.map_type().ok_or_else(|| {
                         InvalidSchema(format!(
                             "the map entry {full} needs a value, and a key of integer, bool or string"
                         ))
-                    })?;
-                    self.steps.add(entry.fields.len() + map.to_string().len() / 64)?;
-                    map
+                    })?
                 }
             };
         }

@@ -54,12 +54,14 @@ fn file_statement(input: &mut Scanner<'_>, file: &mut File, is_first: bool) -> P
     Ok(())
 }
 
-/// Refuses a statement that does not belong here. Confluent's registry skips a `reserved` statement anywhere.
+/// Refuses a statement that does not belong here. Confluent's registry skips `reserved`, unless it ends the text.
 fn misplaced(input: &mut Scanner<'_>, word: &str, expected: &str) -> Parsed<()> {
-    match word {
-        "reserved" => reserved(input).map(drop),
-        _ => Err(input.error(format_args!("expected {expected}, but found {word:?}"))),
+    let mut ahead = input.clone();
+    if word == "reserved" && reserved(&mut ahead).is_ok() && !ahead.at_end() {
+        *input = ahead;
+        return Ok(());
     }
+    Err(input.error(format_args!("expected {expected}, but found {word:?}")))
 }
 
 fn syntax(input: &mut Scanner<'_>) -> Parsed<Syntax> {
@@ -93,8 +95,21 @@ fn clean_path(path: &str) -> String {
 }
 
 /// Reads a block in braces. Calls `statement` after the first word of each statement.
-fn block<'a>(
+fn block<'a>(input: &mut Scanner<'a>, statement: impl FnMut(&mut Scanner<'a>, &'a str) -> Parsed<()>) -> Parsed<()> {
+    read_block(input, true, statement)
+}
+
+/// The same for oneofs and groups, which cannot have empty statements.
+fn strict_block<'a>(
     input: &mut Scanner<'a>,
+    statement: impl FnMut(&mut Scanner<'a>, &'a str) -> Parsed<()>,
+) -> Parsed<()> {
+    read_block(input, false, statement)
+}
+
+fn read_block<'a>(
+    input: &mut Scanner<'a>,
+    allows_empty: bool,
     mut statement: impl FnMut(&mut Scanner<'a>, &'a str) -> Parsed<()>,
 ) -> Parsed<()> {
     input.expect('{')?;
@@ -103,25 +118,10 @@ fn block<'a>(
             if input.peek()?.is_none() {
                 return Err(input.expected("'}'"));
             }
-            if !input.eat(';')? {
+            if !(allows_empty && input.eat(';')?) {
                 let word = input.word()?;
                 statement(input, word)?;
             }
-        }
-        Ok(())
-    })
-}
-
-/// The same for oneofs and groups, which cannot have empty statements.
-fn strict_block<'a>(
-    input: &mut Scanner<'a>,
-    mut statement: impl FnMut(&mut Scanner<'a>, &'a str) -> Parsed<()>,
-) -> Parsed<()> {
-    input.expect('{')?;
-    input.nested(|input| {
-        while !input.eat('}')? {
-            let word = input.word()?;
-            statement(input, word)?;
         }
         Ok(())
     })

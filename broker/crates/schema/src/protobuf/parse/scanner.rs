@@ -4,9 +4,11 @@ use std::fmt::Display;
 
 use crate::InvalidSchema;
 use crate::limits::MAX_DEPTH;
+use crate::protobuf::names::MAX_NAME_BYTES;
 
 pub(super) type Parsed<T> = Result<T, InvalidSchema>;
 
+#[derive(Clone)]
 pub(super) struct Scanner<'a> {
     text: &'a str,
     rest: &'a str,
@@ -48,6 +50,11 @@ impl<'a> Scanner<'a> {
         self.error(format_args!("the schema is nested deeper than {MAX_DEPTH} levels; flatten it"))
     }
 
+    /// Returns whether nothing follows, not even a line break or a comment.
+    pub(super) fn at_end(&self) -> bool {
+        self.rest.trim_start_matches([' ', '\t']).is_empty()
+    }
+
     /// Skips spaces and comments, and returns the next character.
     pub(super) fn peek(&mut self) -> Parsed<Option<char>> {
         loop {
@@ -87,6 +94,9 @@ impl<'a> Scanner<'a> {
         let (word, rest) = self.rest.split_at((0..bytes.len()).find(|&at| !belongs(at)).unwrap_or(bytes.len()));
         if word.is_empty() {
             return Err(self.expected("a name or a number"));
+        }
+        if word.len() > MAX_NAME_BYTES {
+            return Err(self.error(format_args!("this word has more than {MAX_NAME_BYTES} bytes; shorten it")));
         }
         self.rest = rest;
         Ok(word)

@@ -1,5 +1,7 @@
 //! Describes a schema to `prost-reflect`, with only what decides the encoding of its messages.
 
+use std::collections::BTreeSet;
+
 use prost_reflect::DescriptorPool;
 use prost_reflect::prost_types::descriptor_proto::ExtensionRange;
 use prost_reflect::prost_types::{
@@ -20,8 +22,14 @@ const WRAPPED_ENUM: &str = "Enum";
 pub(super) const NULL_VALUE: &str = "google.protobuf.NullValue";
 
 pub(super) fn build(names: &Names<'_>) -> Built<DescriptorPool> {
-    let mut builder =
-        Builder { names, sources: vec![names.root], current: 0, used: Vec::new(), steps: Steps::default() };
+    let mut builder = Builder {
+        names,
+        sources: vec![names.root],
+        current: 0,
+        used: Vec::new(),
+        extensions: 0,
+        steps: Steps::default(),
+    };
     let mut files = Vec::new();
     while builder.current < builder.sources.len() {
         files.push(builder.file()?);
@@ -39,6 +47,7 @@ struct Builder<'a> {
     current: usize,
     /// The positions of the files that the current one needs.
     used: Vec<usize>,
+    extensions: usize,
     steps: Steps,
 }
 
@@ -118,6 +127,7 @@ impl<'a> Builder<'a> {
             out.oneof_decl.push(OneofDescriptorProto { name: Some(oneof.name.clone()), options: None });
             self.add_fields(scope, &oneof.fields, &oneof.groups, Some(index), out)?;
         }
+        separate_similar_names(&mut out.field);
         for range in message.extensions.iter().flat_map(|statement| &statement.ranges) {
             // prost-reflect compares each range with each field.
             self.steps.add(out.field.len())?;
@@ -208,11 +218,29 @@ impl<'a> Builder<'a> {
             }
             for field in &extend.fields {
                 // prost-reflect finds an extension by searching them all.
-                self.steps.add(fields.len())?;
+                self.extensions += 1;
+                self.steps.add(self.extensions)?;
                 fields.push(FieldDescriptorProto { extendee: Some(extendee.clone()), ..self.field(scope, field)? });
             }
         }
         Ok(fields)
+    }
+}
+
+/// `prost-reflect` refuses `username` beside `user_name`, which `protoc` accepts. The later field gets its number as a
+/// suffix, and keeps its JSON name.
+fn separate_similar_names(fields: &mut [FieldDescriptorProto]) {
+    let mut seen = BTreeSet::new();
+    for field in fields {
+        if !seen.insert(field.name().replace('_', "").to_ascii_lowercase()) {
+            let mut words = field.name().split('_');
+            let mut json_name = words.next().unwrap_or_default().to_owned();
+            for (first, rest) in words.filter_map(|word| word.split_at_checked(1)) {
+                json_name += &(first.to_ascii_uppercase() + rest);
+            }
+            field.json_name.get_or_insert(json_name);
+            field.name = Some(format!("{}#{}", field.name(), field.number()));
+        }
     }
 }
 
@@ -233,7 +261,9 @@ fn nested_field(name: &str, number: i32, label: Label, kind: Type, message: &str
 }
 
 fn enumeration(name: &str, item: &Enum) -> EnumDescriptorProto {
-    let values = item.constants.iter().map(|constant| EnumValueDescriptorProto {
+    // prost-reflect wants zero first, but a normalized enum begins with its negative constants.
+    let (zero, others): (Vec<_>, Vec<_>) = item.constants.iter().partition(|constant| constant.number == 0);
+    let values = zero.into_iter().chain(others).map(|constant| EnumValueDescriptorProto {
         name: Some(constant.name.clone()),
         number: Some(constant.number),
         options: None,
