@@ -85,6 +85,8 @@ impl Recorded {
         let new = self.parse(kind, &self.text).and_then(|schema| schema.check_new().map(|()| schema));
         let (sent, expected) = match (new, &self.stored) {
             (Ok(sent), Some(expected)) => (sent, expected),
+            // Only IMPORT mode skips Protobuf's checks, and the recorder does not use it.
+            (Err(_), None) if kind == SchemaType::Protobuf => return Ok(None),
             (Err(_), None) => {
                 let ours = self.parse(kind, &self.text).map(|schema| schema.print()).unwrap_or_default();
                 compare("the text of an import", &ours, self.unchecked.as_deref().unwrap_or_default())?;
@@ -170,4 +172,9 @@ fn avro() {
 #[test]
 fn json() {
     replay(SchemaType::Json, include_bytes!("../testdata/json.jsonl.gz"), 1200);
+}
+
+#[test]
+fn protobuf() {
+    replay(SchemaType::Protobuf, include_bytes!("../testdata/protobuf.jsonl.gz"), 700);
 }
