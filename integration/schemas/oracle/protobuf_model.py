@@ -276,6 +276,9 @@ def mutate(rng: random.Random, file: File) -> str:
     for change in changes:
         if messages := file.messages():
             change(rng, file, rng.choice(messages))
+    if not (file.types or file.package or file.options or file.syntax == "proto3"):
+        # Its normalized text would be empty, and Confluent cannot serve that.
+        file.types.append(Message("Only"))
     return ", ".join(change.__name__ for change in changes)
 
 
