@@ -19,12 +19,10 @@ pub struct Request {
     pub(crate) body: Bytes,
 }
 
-/// What a request costs, and which state it needs.
+/// What a request costs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// Fetches a schema by its id or GUID, without parsing. The schema in a success never changes.
-    ById,
-    /// Another cheap read.
+    /// A cheap read.
     Read,
     /// May parse or compare schemas, or list many things. It writes nothing.
     Compute,
@@ -107,9 +105,7 @@ impl Request {
             Contexts | Subjects(_) | Schemas(_) | Versions(_) | ReferencedBy(..) => Kind::Compute,
             SubjectsOfId(..) | VersionsOfId(..) | IdsOfGuid(_) => Kind::Compute,
             ById(..) | ByGuid(_) | Version(..) if self.query.format().is_some() => Kind::Compute,
-            ById(..) if self.query.flag("fetchMaxId") => Kind::Read,
-            ById(..) | ByGuid(_) => Kind::ById,
-            Version(..) | GetConfig(_) | GetMode(_) => Kind::Read,
+            ById(..) | ByGuid(_) | Version(..) | GetConfig(_) | GetMode(_) => Kind::Read,
             Root | ClusterId | ServerVersion | Types | Associations => Kind::Read,
         }
     }

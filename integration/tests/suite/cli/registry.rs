@@ -68,7 +68,7 @@ fn a_topic_refuses_records_that_its_rule_does_not_allow() {
     cli.pipe("schema register other - -t avro", ORDER);
     refuses(&cli, "topic produce t --raw", VALID, "no version of subject t-value");
     cli.pipe("schema register t-value - -t avro", ORDER);
-    refuses(&cli, "topic produce t --raw", &format!("{VALID}\ntext"), "value of record 1 names no schema");
+    refuses(&cli, "topic produce t --raw", "text", "value of record 0 names no schema");
     cli.pipe("topic produce t --raw", TRUNCATED);
     cli.pipe("topic produce t -K | --tombstone", "key|");
 

@@ -57,15 +57,11 @@ impl Access for Rights<'_> {
 }
 
 impl Schemas {
-    /// Runs the rules with the caller's rights.
-    pub(super) fn decide_quietly(&self, snapshot: &Snapshot, caller: &Caller, request: &Request) -> Outcome {
-        let (access, image) = (&Rights { schemas: self, caller }, self.parts.applied.image());
-        snapshot.registry.handle(request, &Context { access, cache: &self.cache, cluster_id: &image.cluster_id })
-    }
-
-    /// Also audits a denial.
+    /// Runs the rules with the caller's rights, and audits a denial.
     pub(super) fn decide(&self, snapshot: &Snapshot, caller: &Caller, request: &Request) -> Outcome {
-        let outcome = self.decide_quietly(snapshot, caller, request);
+        let (access, image) = (&Rights { schemas: self, caller }, self.parts.applied.image());
+        let context = Context { access, cache: &self.cache, cluster_id: &image.cluster_id };
+        let outcome = snapshot.registry.handle(request, &context);
         if let Some((operation, subject)) = &outcome.denied {
             let (kind, name) = resource(subject.as_deref());
             self.parts.audit.denied(caller.actor(), format_args!("{operation:?}"), format_args!("{kind:?}:{name}"));

@@ -55,10 +55,6 @@ impl Call {
     }
 }
 
-fn is_success(response: &Response) -> bool {
-    response.status < 300
-}
-
 impl Schemas {
     pub async fn call(self: &Arc<Self>, call: &Call) -> Response {
         let response = match call.parse() {
@@ -73,20 +69,15 @@ impl Schemas {
     }
 
     async fn route(self: &Arc<Self>, call: &Call, request: &Request) -> Response {
-        if request.kind() == Kind::ById
-            && let Some(snapshot) = self.snapshot()
-        {
-            let Outcome { response, .. } = self.decide_quietly(&snapshot, &call.caller, request);
-            if is_success(&response) {
-                return response;
-            }
-        }
         let reason = match self.current().await {
             Ok(snapshot) if request.kind() != Kind::Write => {
                 return self.evaluate(snapshot, &call.caller, request).await.response;
             }
             Ok(snapshot) => match Box::pin(self.change(snapshot, call, request)).await {
-                Ok(response) => return response,
+                Ok(response) => {
+                    self.catch_up_soon();
+                    return response;
+                }
                 Err(WriteError::Unavailable(reason)) => reason,
                 Err(WriteError::Unknown(reason)) => {
                     return Response::error(TIMED_OUT, format!("The change may still take effect: {reason}"));
@@ -102,7 +93,7 @@ impl Schemas {
     async fn serve_from_copy(self: &Arc<Self>, call: &Call, request: &Request, reason: &Unavailable) -> Response {
         if let Some(snapshot) = self.snapshot() {
             let outcome = self.evaluate(snapshot, &call.caller, request).await;
-            if outcome.records.is_empty() && (is_success(&outcome.response) || outcome.denied.is_some()) {
+            if outcome.records.is_empty() && (outcome.response.status < 300 || outcome.denied.is_some()) {
                 return outcome.response;
             }
         }
@@ -116,7 +107,7 @@ impl Schemas {
         caller: &Caller,
         request: &Request,
     ) -> Outcome {
-        if matches!(request.kind(), Kind::ById | Kind::Read) {
+        if request.kind() == Kind::Read {
             return self.decide(&snapshot, caller, request);
         }
         let (caller, request) = (caller.clone(), request.clone());
