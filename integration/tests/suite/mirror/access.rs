@@ -234,3 +234,17 @@ fn a_copy_keeps_its_deny_when_the_source_deletes_the_topic() {
     wait_until("the later ACL is copied", || Ok(acls(&node).contains("later").then_some(()))).unwrap();
     assert!(acls(&node).contains("eve:secret"));
 }
+
+#[test]
+fn the_acls_of_subjects_follow_the_schemas_until_they_are_promoted() {
+    let (source, node) = (start(&SECURED, &["_schemas", "later"]), start(&SECURED, &[]));
+    grant(&source, "app", "--subject orders-value");
+    succeeds(&node, &format!("mirror create m --source {} --topics _schemas,later", source.address()));
+    sync(&node, "m");
+    assert_eq!(acls(&node), "app:/subjects/orders-value");
+    succeeds(&node, "mirror promote m --topics _schemas");
+    succeeds(&source, "acl delete --subject orders-value -y");
+    grant(&source, "new", "--subject orders-value");
+    assert!(sync(&node, "m").contains("does not apply to what is promoted"));
+    assert_eq!(acls(&node), "app:/subjects/orders-value");
+}

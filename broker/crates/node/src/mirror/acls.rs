@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytestring::ByteString;
+use goatq_config::schemas;
 use goatq_controller::decide::acls::CreateAcls;
 use goatq_controller::decide::mirrors::{MirrorChange, copied_acls, is_shared_acl, literal_acls};
 use goatq_controller::format::ANNOTATIONS_LEVEL;
@@ -13,7 +14,7 @@ use goatq_rpc::mirror::MirrorError;
 
 use super::Mirrors;
 use super::access::{AccessChange, Copied};
-use super::boundary::Boundary;
+use super::boundary::{Boundary, is_on_subject};
 use super::link::Link;
 use super::source::{SourceMetadata, check};
 
@@ -78,6 +79,7 @@ fn is_selected(link: &Link, acl: &Acl) -> bool {
     match acl.resource_type {
         // A DENY may be the exception to a wider ALLOW.
         _ if !acl.allows || acl.pattern_type != PatternType::Literal || acl.resource_name == "*" => true,
+        ResourceType::Topic if is_on_subject(acl) => link.selects(schemas::TOPIC),
         ResourceType::Topic => link.selects(&acl.resource_name),
         ResourceType::Group => link.groups.matches(&acl.resource_name),
         _ => true,

@@ -3,11 +3,12 @@
 //! The source has no say over a promoted topic, nor over a group that has offsets for one. An ACL that also applies to
 //! names which still follow is split into literal ACLs, so that the change reaches only those. An application needs
 //! more than its topic, so a principal with a grant on a promoted topic also keeps its other groups, its transactional
-//! ids and IdempotentWrite.
+//! ids and IdempotentWrite. The ACLs of subjects belong to the topic `_schemas`.
 
 use std::collections::BTreeSet;
 
 use bytestring::ByteString;
+use goatq_config::schemas;
 use goatq_controller::decide::mirrors::literal_acls;
 use goatq_controller::image::{Acl, AclOperation, ResourceType};
 
@@ -43,6 +44,10 @@ pub(super) struct AclPlan {
     pub(super) not_removed: Vec<Acl>,
 }
 
+pub(super) fn is_on_subject(acl: &Acl) -> bool {
+    acl.resource_type == ResourceType::Topic && acl.resource_name.starts_with(schemas::SUBJECT_ACL_PREFIX)
+}
+
 impl Boundary {
     /// `local` has this cluster's ACLs.
     pub(super) fn new<'a>(topics: Sides, groups: Sides, local: impl Iterator<Item = &'a Acl>) -> Self {
@@ -63,6 +68,9 @@ impl Boundary {
     /// Returns `None` if the change may apply as it is. Otherwise returns literal ACLs for the promoted names and for
     /// the following ones.
     fn split(&self, acl: &Acl, add: bool) -> Option<[Vec<Acl>; 2]> {
+        if is_on_subject(acl) {
+            return self.topics.promoted.contains(schemas::TOPIC).then(Default::default);
+        }
         let none = Sides::default();
         let (sides, is_needed) = match acl.resource_type {
             ResourceType::Topic => (&self.topics, false),
