@@ -103,6 +103,11 @@ impl Registry {
         self.counts
     }
 
+    /// Returns whether it has no version, not even a soft-deleted one.
+    pub fn is_empty(&self) -> bool {
+        self.subjects.is_empty()
+    }
+
     /// Returns the schema with this id or GUID in the context of `subject`, whichever subjects hold it.
     pub fn find(&self, id: SchemaId, subject: &str) -> Option<StoredSchema> {
         let subject = self.unalias(Subject::new(subject));

@@ -106,6 +106,8 @@ fn the_topic_is_protected_once_the_registry_has_written_it() {
     assert!(cli.pipe("schema register new - -t avro", ORDER).contains("id 42"));
     refuses(&cli, "topic produce _schemas -K |", &record, "goatQ's schema registry writes _schemas");
     cli.shows("cluster doctor", "another registry or client has tried to write _schemas");
+    cli.ok("schema delete old -y");
+    cli.ok("schema delete new -y");
     cli.fails("topic delete _schemas -y", 1, "only copy of the schemas");
 }
 

@@ -50,7 +50,7 @@ impl Schemas {
 
     /// Returns whether deleting the topic would take schemas from this registry.
     pub fn needs_topic(&self, name: &str) -> bool {
-        name == TOPIC && self.parts.is_enabled && self.snapshot().is_none_or(|it| it.registry.counts().versions > 0)
+        name == TOPIC && self.parts.is_enabled && self.snapshot().is_none_or(|it| !it.registry.is_empty())
     }
 
     pub(super) fn note_other_writer(&self) {
