@@ -83,6 +83,16 @@ test("the produce form encodes, and the message browser decodes and links to the
   await tab.row("orders-value1").waitFor();
 });
 
+test("the produce form shows why a topic with validation refuses a record", async () => {
+  await node.call("POST", "topics", { name: "strict", configs: { "value.schema.validation": "id" } });
+  await tab.go("topic?name=strict");
+  await tab.press("Produce");
+  await tab.fill({ Value: "no schema" });
+  await tab.press("Produce");
+  await tab.see(/The value of record 0 .*schema/);
+  await tab.press("Cancel");
+});
+
 test("a user who may not read the schema sees the bytes and the reason, until an ACL allows it", async () => {
   await node.call("PUT", "user?name=guest", { password: PASSWORD });
   await node.call("POST", "acls", [allow("guest", "read", "orders")]);
@@ -91,7 +101,7 @@ test("a user who may not read the schema sees the bytes and the reason, until an
   await guest.follow("Schemas");
   await guest.see("No subjects");
   await guest.go("topic?name=orders");
-  await guest.row("Not decoded00 00 00 00 02 06 61 6e 6e").getByRole("button").click();
+  await guest.row("Not decoded 00 00 00 00 02 06 61 6e 6e").getByRole("button").click();
   await guest.see(/Not decoded\. Schema 2/);
   await guest.screenshot("not-decoded");
   await tab.go("acls");
