@@ -39,7 +39,8 @@ def source(folder: Path, pytestconfig: pytest.Config) -> Iterator[Source]:
         return
     recording = Recording.load()
     # Retention must not delete the records, which keep their recorded timestamps.
-    with Cluster(folder, {"log.retention.ms": -1}, ids=[1], name="kafka", kind=KafkaNode) as kafka:
+    settings, quick_start = {"log.retention.ms": -1}, {"JVM_EXTRA": "-XX:TieredStopAtLevel=1"}
+    with Cluster(folder, settings, ids=[1], name="kafka", kind=KafkaNode, env=quick_start) as kafka:
         for topic, records in recording.topics.items():
             create_topic(kafka.bootstrap, topic)
             write(kafka.bootstrap, topic, records)

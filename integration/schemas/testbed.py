@@ -51,7 +51,7 @@ def write(bootstrap: str, topic: str, records: Iterable[Record]) -> None:
     producer = Producer(
         {
             "bootstrap.servers": bootstrap,
-            "enable.idempotence": True,
+            "max.in.flight": 1,
             "queue.buffering.max.messages": 0,
             "delivery.report.only.error": True,
             "on_delivery": lambda error, _: errors.append(error),
