@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
@@ -48,18 +49,17 @@ def create_topic(bootstrap: str, topic: str) -> None:
 
 def write(bootstrap: str, topic: str, records: Iterable[Record]) -> None:
     errors: list[KafkaError] = []
-    producer = Producer(
-        {
-            "bootstrap.servers": bootstrap,
-            "max.in.flight": 1,
-            "queue.buffering.max.messages": 0,
-            "delivery.report.only.error": True,
-            "on_delivery": lambda error, _: errors.append(error),
-        }
-    )
-    for record in records:
-        producer.produce(topic, record.value, record.key, headers=[*record.headers], timestamp=record.timestamp)
-    equal(producer.flush(TIMEOUT_S), 0)
+    settings: dict[str, Any] = {
+        "bootstrap.servers": bootstrap,
+        "max.in.flight": 1,
+        "queue.buffering.max.messages": 0,
+        "delivery.report.only.error": True,
+        "on_delivery": lambda error, _: errors.append(error),
+    }
+    with Producer(settings) as producer:
+        for record in records:
+            producer.produce(topic, record.value, record.key, headers=[*record.headers], timestamp=record.timestamp)
+        equal(producer.flush(TIMEOUT_S), 0)
     if errors:
         raise KafkaException(errors[0])
 
