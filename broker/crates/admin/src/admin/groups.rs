@@ -7,12 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use futures_util::future::join_all;
+use goatq_config::internal_topic::InternalTopic;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::{DeleteGroupsRequest, DescribeClusterRequest, FindCoordinatorRequest, ListGroupsRequest};
 use serde::Serialize;
 
 use super::offsets::Offsets;
-use super::{Admin, AdminError, Result, Target, check, single};
+use super::{Admin, AdminError, ErrorKind, Result, Target, check, single};
 
 const MAX_GROUPS_PER_REQUEST: usize = 500;
 
@@ -130,6 +131,28 @@ impl Admin {
             Ok(self.listings(brokers).await?.into_values().collect())
         })
         .await
+    }
+
+    /// Like [`Self::list_groups`], but fails unless the list is complete. ListGroups silently leaves out a partition of
+    /// `__consumer_offsets` that has no leader or is changing it.
+    pub(super) async fn all_groups(&self) -> Result<Vec<GroupListing>> {
+        let leaders = self.offsets_leaders().await?;
+        let brokers = leaders.iter().copied().chain(self.cluster().await?.live_brokers()).collect::<BTreeSet<_>>();
+        let listings = self.listings(brokers.into_iter().collect()).await?;
+        if self.offsets_leaders().await? != leaders {
+            return Err(AdminError::new(ErrorKind::Unreachable, "a group coordinator has moved"));
+        }
+        Ok(listings.into_values().collect())
+    }
+
+    /// Returns the leader of each partition of `__consumer_offsets`, once each has confirmed that it leads.
+    async fn offsets_leaders(&self) -> Result<Vec<i32>> {
+        let mut topics = self.topics(None).await?;
+        topics.retain(|topic| topic.name == InternalTopic::ConsumerOffsets.name());
+        let Some(topic) = topics.first() else { return Ok(Vec::new()) };
+        let (_, ends) = self.log_bounds(&topics, false).await;
+        let confirmed = |index| ends.require(&topic.name, index).and_then(|_| topic.leader(index));
+        topic.indexes().into_iter().map(confirmed).collect()
     }
 
     async fn listings(&self, brokers: Vec<i32>) -> Result<BTreeMap<String, GroupListing>> {

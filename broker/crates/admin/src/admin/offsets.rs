@@ -47,7 +47,7 @@ impl Offsets {
         self.found.get(topic)?.get(&partition).copied()
     }
 
-    fn require(&self, topic: &str, partition: i32) -> Result<i64> {
+    pub(super) fn require(&self, topic: &str, partition: i32) -> Result<i64> {
         self.get(topic, partition).ok_or_else(|| self.error.clone().unwrap_or_else(|| no_leader(topic, partition)))
     }
 }

@@ -336,6 +336,9 @@ impl GroupCoordinator {
 
     /// Handles ListGroups across this node's shards.
     pub async fn list(&self, filter: ListFilter) -> Result<Vec<ListedGroup>, GroupError> {
+        if !self.placement.local_partitions().into_iter().all(|partition| self.runtime.has_shard(partition)) {
+            return Err(GroupError::Loading);
+        }
         let partitions = self.runtime.partitions();
         let calls = partitions.iter().map(|(partition, _)| {
             let request = GroupRequest::List(filter.clone());

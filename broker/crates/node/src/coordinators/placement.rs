@@ -50,6 +50,12 @@ impl Placement {
             .filter(|leader| *leader >= 0)
     }
 
+    /// Returns the partitions that this node leads according to the metadata.
+    pub(crate) fn local_partitions(&self) -> Vec<i32> {
+        let count = self.with_topic(TopicImage::partition_count).unwrap_or(0);
+        (0..count).filter(|partition| self.is_local(*partition)).collect()
+    }
+
     /// Returns whether this node leads a partition according to the metadata.
     pub(crate) fn is_local(&self, partition: i32) -> bool {
         self.leader_of(partition) == Some(self.node_id)

@@ -86,7 +86,7 @@ impl Admin {
     pub(super) async fn share_offsets(&self) -> Result<GroupOffsets<i64>> {
         self.retrying(|| async {
             let mut groups = GroupOffsets::new();
-            for group in self.list_groups().await?.iter().filter(|group| group.group_type == GroupType::Share) {
+            for group in self.all_groups().await?.iter().filter(|group| group.group_type == GroupType::Share) {
                 let (coordinator, ids) = (Target::Broker(group.coordinator), vec![group.name.as_str().into()]);
                 for (name, offsets) in self.committed(coordinator, GroupType::Share, ids).await? {
                     let offsets = offsets.map_err(|error| maybe_stale(error).about(format_args!("group {name}")))?;
