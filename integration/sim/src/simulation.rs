@@ -269,6 +269,8 @@ impl Simulation {
             let injection = self.nemesis.choose(self.roles());
             self.inject(injection);
         }
+        // The last fault ends at once, but may have dropped packets that are never sent again.
+        self.check_silence(&self.nodes(), self.sim.elapsed())?;
         self.heal();
         self.shared.stage.set(Stage::Drain);
         self.note("fault injection has ended");

@@ -106,7 +106,10 @@ impl Undeleter {
     async fn produce(&mut self) -> Option<()> {
         let (target, value) = ((name(self.round), 0), Value { producer: PRODUCER, number: self.round });
         let values = (0..=self.round).map(|number| Value { number, ..value });
-        self.shared.history.borrow_mut().best_effort.entry(target.clone()).or_default().extend(values);
+        // A delayed undelete may bring the topic back under an earlier name.
+        for key in (0..=self.round).map(|round| (name(round), 0)) {
+            self.shared.history.borrow_mut().best_effort.entry(key).or_default().extend(values.clone());
+        }
         let leader = self.client.leader(&target).await?;
         self.client.invalidate_leader(&target);
         let request = best_effort::request(&self.shared, &target, value, -1);

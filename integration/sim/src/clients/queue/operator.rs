@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use goatq_protocol::ErrorCode;
+use goatq_protocol::message::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use goatq_protocol::message::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
 use goatq_protocol::message::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 use goatq_protocol::message::metadata::MetadataRequestTopic;
@@ -96,13 +97,26 @@ impl QueueLoad {
         })
         .await;
         let (old, topic) = (self.topic_id.get(), self.topic);
-        while self.topic_id.get() == old {
+        while self.topic_id.get() == old || !self.is_writable(&mut client).await {
             // A broker that still lists the old topic makes the command report that it exists.
             operator.retry("restore", async |command| command.restore(backup, None, topic, topic).await).await;
-            _ = tokio::time::timeout(Duration::from_secs(2), self.learn_topic_id(&mut client)).await;
+            if self.topic_id.get() == old {
+                _ = tokio::time::timeout(Duration::from_secs(2), self.learn_topic_id(&mut client)).await;
+            }
         }
         self.history.borrow_mut().on_restore();
         self.is_paused.set(false);
+    }
+
+    /// Returns whether the restore has finished. Until then, the leader refuses even to delete no records.
+    async fn is_writable(&self, client: &mut Client) -> bool {
+        let key = (self.topic.to_owned(), 0);
+        client.invalidate_leader(&key);
+        let Some(leader) = client.leader(&key).await else { return false };
+        let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: 0 }];
+        let topics = vec![DeleteRecordsTopic { name: self.topic.into(), partitions }];
+        let response = client.request(leader.node, &DeleteRecordsRequest { topics, timeout_ms: 1_000 }, 2).await;
+        response.is_ok_and(|response| response.topics[0].partitions[0].error_code == 0)
     }
 }
 
