@@ -11,11 +11,10 @@ use goatq_protocol::message::alter_configs::{
 };
 
 use super::RequestContext;
-use super::common::config_resource::{BROKER_LOGGER, Resource, check_form, outcome, resolve};
+use super::common::config_resource::{BROKER_LOGGER, Resource, check_effects, check_form, outcome, resolve};
 use super::common::distinct::duplicates;
 use super::common::owners::Claims;
 use super::common::submit::WireError;
-use super::common::tls_update;
 
 fn resource_response(resource: &AlterConfigsResource, error: Option<WireError>) -> AlterConfigsResourceResponse {
     AlterConfigsResourceResponse {
@@ -55,7 +54,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: AlterConfigsRequest) ->
             .and_then(|target| claims.add(cx, &target, &as_changes(&resource)).map(|()| target))
         {
             Ok(target) => {
-                match tls_update::check(cx, &target, &as_changes(&resource), true).await {
+                match check_effects(cx, &target, &as_changes(&resource), true).await {
                     Ok(is_tls) => affects_tls |= is_tls,
                     Err(error) => {
                         responses.push(resource_response(&resource, Some(error)));

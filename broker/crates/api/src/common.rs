@@ -18,6 +18,7 @@ pub(super) mod mutation_quota;
 pub(super) mod owners;
 pub(super) mod partition_error;
 pub(super) mod request_quota;
+pub(super) mod schemas_topic;
 pub(super) mod share_group;
 pub(super) mod share_response;
 pub(super) mod share_state_error;

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use goatq_config::schemas;
 use goatq_controller::decide::topics::{DeleteTopicError, DeleteTopics, TopicReference};
 use goatq_controller::decide::undelete::{self, HideTopics};
 use goatq_controller::image::AclOperation;
@@ -25,7 +26,7 @@ const INTERNAL: &str = "This internal topic holds the only copy of the coordinat
                         groups or abort transactions instead.";
 
 const SCHEMAS: &str = "This topic holds the only copy of the schemas that records need to be decoded. Delete its subjects \
-                       permanently first, or unset schema.registry.listener.";
+                       permanently first.";
 
 fn error_code(error: &DeleteTopicError) -> ErrorCode {
     match error {
@@ -52,6 +53,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: DeleteTopicsRequest) ->
         return DeleteTopicsResponse { throttle_time_ms: 0, responses: responses.collect() };
     }
     let (mut topics, mut responses) = admit(cx, requested.collect());
+    responses.extend(protect_schemas(cx, &mut topics).await);
     let mut quota = MutationQuota::new(cx, cx.api_version >= 5);
     topics.retain(|topic| {
         let image = cx.node.image();
@@ -130,10 +132,15 @@ fn protect_internal(cx: &RequestContext, topic: TopicReference) -> Result<TopicR
     if name.is_some_and(|name| is_internal(name)) {
         return Err(result(topic, Some((ErrorCode::PolicyViolation, INTERNAL.into()))));
     }
-    if name.is_some_and(|name| cx.node.schemas.needs_topic(name)) {
-        return Err(result(topic, Some((ErrorCode::PolicyViolation, SCHEMAS.into()))));
-    }
     Ok(topic)
+}
+
+/// Takes the schema registry's topic out of `topics` while the registry needs it, and returns its result.
+async fn protect_schemas(cx: &RequestContext, topics: &mut Vec<TopicReference>) -> Option<DeletableTopicResult> {
+    let id = cx.node.image().topics.id_of(schemas::TOPIC);
+    let position = topics.iter().position(|it| it.name.as_deref() == Some(schemas::TOPIC) || Some(it.id) == id)?;
+    let is_needed = cx.node.schemas.needs_topic(schemas::TOPIC).await;
+    is_needed.then(|| result(topics.remove(position), Some((ErrorCode::PolicyViolation, SCHEMAS.into()))))
 }
 
 /// Requires DELETE on the cluster or the topic. Only DESCRIBE reveals whether a name exists and what an id stands for.

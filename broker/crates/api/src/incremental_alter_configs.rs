@@ -14,11 +14,10 @@ use goatq_protocol::message::incremental_alter_configs::{
 use goatq_runtime::telemetry::loggers::{LoggerError, Loggers};
 
 use super::RequestContext;
-use super::common::config_resource::{Resource, check_form, outcome, resolve};
+use super::common::config_resource::{Resource, check_effects, check_form, outcome, resolve};
 use super::common::distinct::duplicates;
 use super::common::owners::Claims;
 use super::common::submit::WireError;
-use super::common::tls_update;
 
 fn resource_response(resource: &AlterConfigsResource, error: Option<WireError>) -> AlterConfigsResourceResponse {
     AlterConfigsResourceResponse {
@@ -96,7 +95,7 @@ pub(crate) async fn handle(
                 Ok((target, changes))
             });
         match parsed {
-            Ok((Resource::Stored(target), changes)) => match tls_update::check(cx, &target, &changes, false).await {
+            Ok((Resource::Stored(target), changes)) => match check_effects(cx, &target, &changes, false).await {
                 Ok(is_tls) => {
                     affects_tls |= is_tls;
                     updates.push((target.clone(), changes));

@@ -124,9 +124,9 @@ impl Registry {
             self.counts.subjects += usize::from(versions.live.is_empty());
             self.counts.versions += 1;
             versions.live.insert_mut(stored.version, stored.clone());
-            for target in targets_of(&stored) {
-                link(&mut self.referrers, target, place.clone());
-            }
+        }
+        for target in targets_of(&stored) {
+            link(&mut self.referrers, target, place.clone());
         }
         versions.all.insert_mut(stored.version, stored);
     }
@@ -139,9 +139,9 @@ impl Registry {
         if versions.live.remove_mut(version) {
             self.counts.subjects -= usize::from(versions.live.is_empty());
             self.counts.versions -= 1;
-            for target in targets_of(&stored) {
-                unlink(&mut self.referrers, &target, place);
-            }
+        }
+        for target in targets_of(&stored) {
+            unlink(&mut self.referrers, &target, place);
         }
         if versions.all.is_empty() {
             self.subjects.remove_mut(subject);

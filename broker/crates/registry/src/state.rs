@@ -89,7 +89,7 @@ pub struct Registry {
     pub(crate) ids: Map<String, Ids>,
     /// The contexts that have a record. The default context has none.
     pub(crate) contexts: Set<String>,
-    /// The live versions that refer to each version.
+    /// The versions that refer to each version.
     pub(crate) referrers: Map<Place, Set<Place>>,
     pub(crate) configs: Map<Subject, Config>,
     pub(crate) modes: Map<Subject, Mode>,
@@ -182,7 +182,16 @@ impl Registry {
         self.ids.get(context).map_or(0, |ids| ids.highest)
     }
 
+    /// Returns the live versions that refer to a version.
     pub(crate) fn referrers<'a>(&'a self, target: &StoredSchema) -> impl Iterator<Item = &'a StoredSchema> + use<'a> {
+        self.all_referrers(target).filter(|referrer| !referrer.deleted)
+    }
+
+    /// Includes soft-deleted versions, whose records still need the target to be decoded.
+    pub(crate) fn all_referrers<'a>(
+        &'a self,
+        target: &StoredSchema,
+    ) -> impl Iterator<Item = &'a StoredSchema> + use<'a> {
         self.referrers.get(&target.place()).into_iter().flatten().filter_map(|place| self.at(place))
     }
 

@@ -18,9 +18,9 @@ use goatq_runtime::threads::background::Background;
 use goatq_runtime::threads::offload::Offload;
 
 use super::error::StartError;
+use super::http::bind;
 use super::replication;
 use super::start::StartupContext;
-use crate::server::http::HttpServer;
 use crate::server::http::login::Authenticator;
 use crate::server::registry::RegistryServer;
 
@@ -53,36 +53,30 @@ pub(super) fn start(
     schemas
 }
 
-/// The registry's port, before the node can serve it.
-pub(super) struct BoundRegistry {
-    server: HttpServer,
-    thread: Background,
+/// A simulation has neither threads nor real sockets. Its clients use the private request.
+fn address(starting: &StartupContext) -> Option<String> {
+    starting.config.schema_registry_listener().filter(|_| starting.offload == Offload::Threads)
 }
 
-/// Binds the port early, so that a wrong address fails the start before the node joins its cluster.
-pub(super) async fn bind(starting: &StartupContext) -> Result<Option<BoundRegistry>, StartError> {
-    // A simulation has neither threads nor real sockets. Its clients use the private request.
-    let address = starting.config.schema_registry_listener().filter(|_| starting.offload == Offload::Threads);
-    let Some(address) = address else { return Ok(None) };
+/// Fails the start before the node joins its cluster if the address is wrong. The port then stays closed until the node
+/// can serve it, so that clients try another broker.
+pub(super) async fn check_port(starting: &StartupContext) -> Result<(), StartError> {
+    let Some(address) = address(starting) else { return Ok(()) };
+    bind(&Background::current(starting.tracker.clone(), starting.cancel.clone()), LISTENER, address).await.map(drop)
+}
+
+/// Opens the registry's port, and returns its address.
+pub(super) async fn serve(starting: &mut StartupContext, node: &Arc<Node>) -> Result<Option<SocketAddr>, StartError> {
+    let Some((address, config)) = address(starting).zip(starting.config.http()) else { return Ok(None) };
     let thread = Background::current(starting.tracker.clone(), starting.cancel.clone()).on_thread("schemas");
-    Ok(Some(BoundRegistry { server: super::http::bind(&thread, LISTENER, address).await?, thread }))
-}
-
-impl BoundRegistry {
-    /// Starts to serve, and returns the address.
-    pub(super) fn attach(self, starting: &mut StartupContext, node: &Arc<Node>) -> Option<SocketAddr> {
-        let (address, config) = (self.server.address(), starting.config.http()?);
-        if !address.ip().is_loopback() {
-            if config.mechanisms.is_none() && !config.requires_certificate {
-                tracing::warn!(%address, "the schema registry is reachable from other machines, and no listener authenticates clients");
-            } else if !config.has_tls {
-                tracing::warn!(%address, "logins to the schema registry are not encrypted; set http.ssl.enable=true or use a TLS proxy");
-            }
-        }
-        let allowed_hosts = config.allowed_hosts.clone();
-        let server = RegistryServer::new(Authenticator::new(node, config, starting.seed()), allowed_hosts);
-        self.thread.spawn(server.serve(self.server.into_listener(), starting.certificates.of(HTTP_LISTENER)));
-        tracing::info!(%address, "serving the schema registry");
-        Some(address)
+    let port = bind(&thread, LISTENER, address).await?;
+    let address = port.address();
+    if !address.ip().is_loopback() && config.mechanisms.is_some() && !config.has_tls {
+        tracing::warn!(%address, "logins to the schema registry are not encrypted; set http.ssl.enable=true or use a TLS proxy");
     }
+    let allowed_hosts = config.allowed_hosts.clone();
+    let server = RegistryServer::new(Authenticator::new(node, config, starting.seed()), allowed_hosts);
+    thread.spawn(server.serve(port.into_listener(), starting.certificates.of(HTTP_LISTENER)));
+    tracing::info!(%address, "serving the schema registry");
+    Ok(Some(address))
 }

@@ -217,7 +217,7 @@ pub(super) async fn start_until(
 async fn start_all(options: NodeOptions, mut starting: StartupContext) -> Result<Option<RunningNode>, StartError> {
     let initial_config = starting.config.current();
     let http = start_http(&starting).await?;
-    let registry = super::schemas::bind(&starting).await?;
+    super::schemas::check_port(&starting).await?;
     check_directories(&starting, options.disk.clone()).await?;
     let (mut bound, addresses, quorum_addresses) = bind(&starting, &initial_config)?;
     let dirs = open_directories(&mut starting, options.disk.clone(), &options.workers).await?;
@@ -259,7 +259,7 @@ async fn start_all(options: NodeOptions, mut starting: StartupContext) -> Result
     // A dedicated controller waits here for the quorum, to create the first users.
     starting.stop.run_until_cancelled(sasl::start(&starting, &node)).await.transpose()?;
     let http_address = http.map(|http| http.attach(&mut starting, &node));
-    let schema_registry_address = registry.and_then(|registry| registry.attach(&mut starting, &node));
+    let schema_registry_address = super::schemas::serve(&mut starting, &node).await?;
     let servers = serve(&starting, &node, bound, peers, workers);
     if let Some(registration) = &registration {
         start_broker_lifecycle(&starting, &node, registration, (receivers.misplaced, receivers.losses)).await?;

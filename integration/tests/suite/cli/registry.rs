@@ -47,6 +47,10 @@ fn the_port_has_the_logins_and_acls_of_kafka_clients() {
     assert_eq!(call("/subjects/hidden/versions", &schema).1["error_code"], 40301);
     assert_eq!((call("/schemas/ids/1", &[]).0, call("/schemas/ids/2", &[]).0), (403, 200));
     assert_eq!(call("/config", &["-X", "PUT", "--data", r#"{"compatibility": "NONE"}"#]).0, 403);
+    root.ok("topic create t -c value.schema.validation=payload");
+    root.pipe("schema register t-value - -t avro", ORDER);
+    root.ok("acl create --allow-principal app --producer --topic t");
+    refuses(&secured.login("app", "secret"), "topic produce t --raw", TRUNCATED, "the details need Read or Write");
     let log = secured.log();
     let has_line = |words: [&str; 2]| log.lines().any(|line| words.iter().all(|word| line.contains(word)));
     assert!(has_line(["User:app", "/subjects/hidden"]) && has_line(["User:app", "registered schema"]), "{log}");
@@ -83,7 +87,7 @@ fn a_topic_refuses_records_that_its_rule_does_not_allow() {
     }
 
     cli.ok("topic alter t -c value.subject.name.strategy=topic-record -c key.schema.validation=id -y");
-    refuses(&cli, "topic produce t --raw", VALID, "no version of subject t-Order");
+    refuses(&cli, "topic produce t --raw", VALID, "no version of the subject that its record name selects");
     cli.pipe("schema register t-Order - -t avro", ORDER);
     cli.pipe("topic produce t --raw", VALID);
     refuses(&cli, "topic produce t --raw -K |", &format!("k|{VALID}"), "key of record 0 names no schema");
@@ -92,7 +96,7 @@ fn a_topic_refuses_records_that_its_rule_does_not_allow() {
 
 #[test]
 fn the_topic_is_protected_once_the_registry_has_written_it() {
-    let (_node, cli) = start_registry();
+    let (mut node, cli) = start_registry();
     cli.ok("topic create _schemas");
     let key = r#"{"keytype":"SCHEMA","subject":"old","version":1,"magic":1}"#;
     let record = format!(r#"{key}|{{"subject":"old","version":1,"id":41,"schema":"\"int\"","deleted":false}}"#);
@@ -106,9 +110,17 @@ fn the_topic_is_protected_once_the_registry_has_written_it() {
     assert!(cli.pipe("schema register new - -t avro", ORDER).contains("id 42"));
     refuses(&cli, "topic produce _schemas -K |", &record, "goatQ's schema registry writes _schemas");
     cli.shows("cluster doctor", "another registry or client has tried to write _schemas");
+    cli.fails("topic alter _schemas -c cleanup.policy=delete -y", 1, "needs cleanup.policy=compact");
     cli.ok("schema delete old -y");
     cli.ok("schema delete new -y");
+    cli.fails("schema mode --set import", 2, "permanently deletes the soft-deleted schemas");
     cli.fails("topic delete _schemas -y", 1, "only copy of the schemas");
+    node.terminate().unwrap();
+    node.restart_with("schema.registry.listener=").unwrap();
+    cli.ok("cluster wait");
+    cli.fails("topic delete _schemas -y", 1, "only copy of the schemas");
+    cli.pipe("topic produce _schemas -K |", &record);
+    cli.ok("topic delete _schemas -y");
 }
 
 #[test]

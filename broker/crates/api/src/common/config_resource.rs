@@ -1,13 +1,14 @@
 //! Config resources, which the APIs identify by type and name.
 
 use bytestring::ByteString;
-use goatq_controller::decide::configs::{AlterConfigError, AlterConfigsResponse};
+use goatq_controller::decide::configs::{AlterConfigError, AlterConfigsResponse, ConfigChange};
 use goatq_controller::image::{AclOperation, ConfigKind, ConfigResource};
 use goatq_controller::topic_name;
 use goatq_protocol::ErrorCode;
 
 use super::distinct::duplicates;
 use super::submit::{WireError, refusal};
+use super::{schemas_topic, tls_update};
 use crate::RequestContext;
 
 /// Resource type of broker loggers, which are not stored in the cluster metadata.
@@ -88,6 +89,17 @@ pub(crate) fn check_form<'a>(
         return Ok(());
     };
     Err(invalid(error.to_string()))
+}
+
+/// Runs the checks that need this broker's state. Returns whether the changes affect its TLS.
+pub(crate) async fn check_effects(
+    cx: &RequestContext,
+    target: &ConfigResource,
+    changes: &[ConfigChange],
+    replaces: bool,
+) -> Result<bool, WireError> {
+    schemas_topic::check(cx, target, changes, replaces).await?;
+    tls_update::check(cx, target, changes, replaces).await
 }
 
 /// Maps a rejected config change to its error code and message.

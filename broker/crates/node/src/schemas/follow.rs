@@ -59,7 +59,7 @@ impl Schemas {
         }
         let progress = &self.progress;
         let (earlier, mut rounds) = (progress.started.load(Ordering::SeqCst), progress.finished.subscribe());
-        self.catch_up_soon();
+        progress.wanted.notify_one();
         if !progress.is_overdue.load(Ordering::SeqCst) {
             let later = async { rounds.wait_for(|(round, _)| *round > earlier).await.ok()?.1.clone() };
             if let Ok(Some(snapshot)) = timeout(CATCH_UP_TIMEOUT, later).await {
@@ -69,11 +69,6 @@ impl Schemas {
         }
         let failure = progress.failure.lock().clone();
         Err(failure.unwrap_or_else(|| Unavailable::new(format_args!("this broker is still reading {TOPIC}"))))
-    }
-
-    /// Starts a round without waiting for it.
-    pub(super) fn catch_up_soon(&self) {
-        self.progress.wanted.notify_one();
     }
 
     /// The leader needs no round to know.

@@ -1,7 +1,7 @@
 //! Keeps two registries from writing `_schemas`, since both would hand out the same ids.
 //!
 //! The topic is an ordinary one until goatQ writes its first record. From then on, brokers with the registry refuse
-//! other producers and the topic's deletion.
+//! other producers. No broker deletes the registry's schemas with the topic.
 
 use std::time::Duration;
 
@@ -28,29 +28,32 @@ pub(super) struct Ownership {
 }
 
 impl Schemas {
-    fn owns(&self, topic_id: Uuid) -> bool {
-        let snapshot = self.snapshot().filter(|it| it.history.is_some_and(|history| history.topic_id == topic_id));
-        self.ownership.lock().written == Some(topic_id) || snapshot.is_some_and(|snapshot| snapshot.is_owned)
-    }
-
     /// Checks that a client may produce to `_schemas`.
     pub fn admit_producer(&self, topic_id: Uuid) -> Result<(), ValidationError> {
-        if !self.parts.is_enabled {
-            return Ok(());
+        // A leader without the registry makes the changes of the other brokers too.
+        let mut is_owned = self.ownership.lock().written == Some(topic_id);
+        if self.parts.is_enabled {
+            let loading = || Unavailable::new(format_args!("this broker is still reading {TOPIC}"));
+            let snapshot = self.snapshot().ok_or_else(loading)?;
+            is_owned |= snapshot.is_owned && snapshot.history.is_some_and(|history| history.topic_id == topic_id);
         }
-        if self.snapshot().is_none() {
-            return Err(Unavailable::new(format_args!("this broker is still reading {TOPIC}")).into());
-        }
-        if self.owns(topic_id) {
+        if is_owned {
             self.note_other_writer();
             return Err(ValidationError::Owned);
         }
         Ok(())
     }
 
-    /// Returns whether deleting the topic would take schemas from this registry.
-    pub fn needs_topic(&self, name: &str) -> bool {
-        name == TOPIC && self.parts.is_enabled && self.snapshot().is_none_or(|it| !it.registry.is_empty())
+    /// Returns whether deleting the topic or its records would take schemas from goatQ's registry, on this broker or
+    /// on others.
+    pub async fn needs_topic(&self, name: &str) -> bool {
+        if name != TOPIC {
+            return false;
+        }
+        match self.current().await.ok().or_else(|| self.snapshot()) {
+            Some(snapshot) => (self.parts.is_enabled || snapshot.ends_with_own) && !snapshot.registry.is_empty(),
+            None => self.parts.is_enabled,
+        }
     }
 
     pub(super) fn note_other_writer(&self) {
@@ -86,6 +89,10 @@ impl Schemas {
                 "another registry or client has tried to write {TOPIC} within 10 minutes. Stop it, or unset {LISTENER} \
                  on all brokers"
             ));
+        }
+        if !self.parts.is_enabled && self.ownership.lock().written.is_some() {
+            problems
+                .push(format!("other brokers serve the schema registry, and this one does not. Set {LISTENER} on it"));
         }
         if let Some(offset) = self.snapshot().and_then(|snapshot| snapshot.skipped.values().min().copied()) {
             problems.push(format!(

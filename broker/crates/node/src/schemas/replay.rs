@@ -24,7 +24,9 @@ pub(super) struct Snapshot {
     pub(super) next_offset: i64,
     /// Whether goatQ has written a record.
     pub(super) is_owned: bool,
-    /// The records that another writer added after that.
+    /// Whether goatQ wrote the last record.
+    pub(super) ends_with_own: bool,
+    /// The records that another writer added after the first of goatQ.
     pub(super) intrusions: u64,
     /// The offsets of the records that had no effect, by the checksum of their key. A later record replaces one.
     pub(super) skipped: BTreeMap<u32, i64>,
@@ -58,6 +60,7 @@ impl Snapshot {
         let is_own = record.headers().any(|(name, _)| name == WRITER_HEADER.as_bytes());
         self.intrusions += u64::from(self.is_owned && !is_own);
         self.is_owned |= is_own;
+        self.ends_with_own = is_own;
         let key = record.key.as_deref().unwrap_or_default();
         self.skipped.remove(&crc32c::crc32c(key));
         if let Err(error) = self.registry.apply(key, record.value.as_deref(), record.offset, record.timestamp) {

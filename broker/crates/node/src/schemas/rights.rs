@@ -19,6 +19,12 @@ pub struct Caller {
     pub listener: String,
 }
 
+impl From<Actor<'_>> for Caller {
+    fn from(Actor { principal, peer, listener }: Actor<'_>) -> Self {
+        Self { principal: principal.to_owned(), peer, listener: listener.to_owned() }
+    }
+}
+
 impl Caller {
     fn actor(&self) -> Actor<'_> {
         Actor { principal: &self.principal, peer: self.peer, listener: &self.listener }
@@ -67,6 +73,13 @@ impl Schemas {
             self.parts.audit.denied(caller.actor(), format_args!("{operation:?}"), format_args!("{kind:?}:{name}"));
         }
         outcome
+    }
+
+    /// Returns whether the caller may fetch a subject's schemas by id.
+    pub(super) fn may_use(&self, caller: &Caller, subject: &str) -> bool {
+        [Operation::Read, Operation::Write]
+            .into_iter()
+            .any(|it| Rights { schemas: self, caller }.allows(it, Some(subject)))
     }
 
     pub(super) fn audit_change(&self, caller: &Caller, change: &Change) {

@@ -75,7 +75,8 @@ impl Schemas {
             }
             Ok(snapshot) => match Box::pin(self.change(snapshot, call, request)).await {
                 Ok(response) => {
-                    self.catch_up_soon();
+                    // So that this copy has the change even if the leader fails next.
+                    let _ = self.current().await;
                     return response;
                 }
                 Err(WriteError::Unavailable(reason)) => reason,

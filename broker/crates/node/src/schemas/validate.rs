@@ -14,7 +14,7 @@ use goatq_schema::Schema;
 use goatq_schema::framing::{Framed, KEY_HEADER, SchemaId, VALUE_HEADER};
 
 use super::replay::Snapshot;
-use super::{Schemas, Unavailable};
+use super::{Caller, Schemas, Unavailable};
 
 /// A network thread decompresses at most this for each byte received, and 4 MiB.
 const INLINE_RATIO: u64 = 32;
@@ -48,6 +48,8 @@ struct PartCheck<'a> {
     topic_subject: String,
     schemas: &'a Schemas,
     registry: &'a Registry,
+    /// The producer, if it will get the errors.
+    caller: Option<&'a Caller>,
     /// The schema of the previous record. It is parsed only if the rule needs that.
     last: Option<(SchemaId, StoredSchema, Option<Arc<Schema>>)>,
 }
@@ -68,14 +70,25 @@ impl PartCheck<'_> {
         }
         let Some((_, stored, Some(schema))) = &self.last else { return Ok(()) };
         let payload = framed.payload();
-        if self.rule.strategy != SubjectStrategy::Topic {
-            let name = schema.record_name(&payload);
-            let name = name.ok_or_else(|| format!("has no record name in schema {id}, which its subject needs"))?;
-            let is_prefixed = self.rule.strategy == SubjectStrategy::TopicRecord;
-            self.require_version(&if is_prefixed { format!("{}-{name}", self.topic) } else { name }, id, stored)?;
+        let subject = match self.rule.strategy {
+            SubjectStrategy::Topic => None,
+            SubjectStrategy::Record => schema.record_name(&payload),
+            SubjectStrategy::TopicRecord => schema.record_name(&payload).map(|name| format!("{}-{name}", self.topic)),
+        };
+        // The producer can name any id, and must not learn that schema's record name.
+        if self.rule.strategy != SubjectStrategy::Topic
+            && !subject.as_ref().is_some_and(|subject| self.registry.has_version(subject, stored))
+        {
+            return Err(format!("names schema {id}, which is no version of the subject that its record name selects"));
         }
-        if self.rule.checks_payload {
-            schema.validate(&payload).map_err(|error| format!("does not match schema {id}: {error}"))?;
+        if self.rule.checks_payload
+            && let Err(error) = schema.validate(&payload)
+        {
+            let subject = subject.as_ref().unwrap_or(&self.topic_subject);
+            return Err(match self.caller.is_some_and(|caller| self.schemas.may_use(caller, subject)) {
+                true => format!("does not match schema {id}: {error}"),
+                false => format!("does not match schema {id}; the details need Read or Write on its subject"),
+            });
         }
         Ok(())
     }
@@ -83,18 +96,12 @@ impl PartCheck<'_> {
     fn look_up(&self, id: SchemaId) -> Result<(SchemaId, StoredSchema, Option<Arc<Schema>>), String> {
         let stored = self.registry.find(id, &self.topic_subject);
         let stored = stored.ok_or_else(|| format!("names schema {id}, which the registry does not have"))?;
-        if self.rule.strategy == SubjectStrategy::Topic {
-            self.require_version(&self.topic_subject, id, &stored)?;
+        if self.rule.strategy == SubjectStrategy::Topic && !self.registry.has_version(&self.topic_subject, &stored) {
+            return Err(format!("names schema {id}, which is no version of subject {}", self.topic_subject));
         }
         let parsed = needs_parsing(self.rule).then(|| self.registry.parse(&stored, &self.schemas.cache)).transpose();
-        Ok((id, stored, parsed.map_err(|error| format!("names schema {id}, which the broker cannot parse: {error}"))?))
-    }
-
-    fn require_version(&self, subject: &str, id: SchemaId, stored: &StoredSchema) -> Result<(), String> {
-        match self.registry.has_version(subject, stored) {
-            true => Ok(()),
-            false => Err(format!("names schema {id}, which is no version of subject {subject}")),
-        }
+        let unreadable = |_| format!("names schema {id}, which the broker cannot parse; `goatq schema check` says why");
+        Ok((id, stored, parsed.map_err(unreadable)?))
     }
 }
 
@@ -103,12 +110,15 @@ impl Schemas {
     pub fn passes_inline(&self, topic: &str, validation: SchemaValidation, batch: &Batch) -> bool {
         let limits = Limits { max_decompressed_bytes: INLINE_BYTES.min(batch.size() as u64 * INLINE_RATIO) };
         ![validation.key, validation.value].into_iter().flatten().any(needs_parsing)
-            && self.snapshot().is_some_and(|it| self.check(&it.registry, topic, validation, batch, limits).is_ok())
+            && self
+                .snapshot()
+                .is_some_and(|it| self.check((&it.registry, None), topic, validation, batch, limits).is_ok())
     }
 
     /// Checks a batch on a thread. It is refused only by a copy that is current, because its schema may be new.
     pub async fn validate(
         self: &Arc<Self>,
+        caller: Caller,
         partition: &Partition,
         validation: SchemaValidation,
         batch: Batch,
@@ -116,9 +126,11 @@ impl Schemas {
         batch.verify_crc().map_err(Refusal::from)?;
         let limit = partition.config().max_message_bytes.max(MAX_DECODED_BYTES);
         let check = async |snapshot: Arc<Snapshot>| {
-            let (topic, batch) = (partition.topic().to_owned(), batch.clone());
+            let (topic, batch, caller) = (partition.topic().to_owned(), batch.clone(), caller.clone());
             let limits = Limits { max_decompressed_bytes: limit as u64 };
-            let work = move |schemas: &Self| schemas.check(&snapshot.registry, &topic, validation, &batch, limits);
+            let work = move |schemas: &Self| {
+                schemas.check((&snapshot.registry, Some(&caller)), &topic, validation, &batch, limits)
+            };
             let failed = || Err(invalid("The broker failed to check this batch. Its log has the details.", Vec::new()));
             self.on_thread(&self.validating, work).await.unwrap_or_else(failed)
         };
@@ -134,7 +146,7 @@ impl Schemas {
 
     fn check(
         &self,
-        registry: &Registry,
+        (registry, caller): (&Registry, Option<&Caller>),
         topic: &str,
         validation: SchemaValidation,
         batch: &Batch,
@@ -142,7 +154,7 @@ impl Schemas {
     ) -> Result<(), Refusal> {
         let mut parts = [("key", validation.key), ("value", validation.value)].map(|(part, rule)| {
             let (rule, topic_subject) = (rule?, format!("{topic}-{part}"));
-            Some(PartCheck { part, rule, topic, topic_subject, schemas: self, registry, last: None })
+            Some(PartCheck { part, rule, topic, topic_subject, schemas: self, registry, caller, last: None })
         });
         let is_timed = parts.iter().flatten().any(|part| needs_parsing(part.rule));
         let deadline = is_timed.then(|| self.parts.clock.monotonic() + TIME_LIMIT);

@@ -28,6 +28,7 @@ impl Call<'_> {
             (false, _) => ("deleted version", vec![Record::schema(&StoredSchema { deleted: true, ..stored.clone() })]),
             (true, false) => return Err(not_deleted_yet(Code::VersionNotSoftDeleted, &what)),
             (true, true) => {
+                self.require_unneeded(&[stored])?;
                 let mut records = self.erase(&[stored]);
                 if self.registry.versions(&subject, Include::All).nth(1).is_none() {
                     records.extend(self.erase_settings(&subject));
@@ -58,6 +59,7 @@ impl Call<'_> {
             }
         }
         let (action, records) = if permanent {
+            self.require_unneeded(&versions)?;
             ("permanently deleted subject", [self.erase(&versions), self.erase_settings(&subject)].concat())
         } else {
             // Compaction drops the subject's earlier record of this type, so this one covers deleted versions too.
@@ -91,6 +93,24 @@ impl Call<'_> {
              'referencedby' lists their ids"
         );
         Err(Refusal::new(Code::Referenced, message))
+    }
+
+    /// Refuses to erase what another soft-deleted schema refers to. Its records would stop decoding, or would decode
+    /// under the next schema that gets the version's number.
+    pub(super) fn require_unneeded(&self, versions: &[&StoredSchema]) -> Result<(), Refusal> {
+        let erased: BTreeSet<_> = versions.iter().map(|stored| stored.place()).collect();
+        for stored in versions {
+            if let Some(referrer) = self.registry.all_referrers(stored).find(|it| !erased.contains(&it.place())) {
+                let StoredSchema { subject, version, .. } = stored;
+                let message = format!(
+                    "The soft-deleted schema {} refers to version {version} of subject '{subject}'; delete it \
+                     permanently first",
+                    referrer.id
+                );
+                return Err(Refusal::new(Code::Referenced, message));
+            }
+        }
+        Ok(())
     }
 
     /// Returns the records that remove versions. They first save each context's highest id from compaction.

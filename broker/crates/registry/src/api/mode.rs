@@ -64,6 +64,7 @@ impl Call<'_> {
         }
         let versions: Vec<_> = subjects().flat_map(|(_, versions)| versions.all.values()).collect();
         versions.iter().try_for_each(|stored| self.require_unreferenced(stored))?;
+        self.require_unneeded(&versions)?;
         Ok(versions)
     }
 

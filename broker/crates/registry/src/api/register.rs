@@ -38,6 +38,7 @@ impl<'a> Call<'a> {
             return self.respond_registered(found);
         }
         self.check_mode(&wish)?;
+        self.check_right_to_id(&wish)?;
         let draft = match wish.id {
             Some(_) => self.draft(&wish.subject, definition, Age::Existing)?,
             None => self.draft(&wish.subject, self.complete(&wish, definition)?, Age::New)?,
@@ -86,6 +87,15 @@ impl<'a> Call<'a> {
         Err(Refusal::new(Code::NotPermitted, format!("Subject '{}' {problem}", wish.subject)))
     }
 
+    /// Ids belong to the whole context. Choosing a free one can use up the others, or revive one that old records name.
+    fn check_right_to_id(&self, wish: &Wish) -> Result<(), Refusal> {
+        let context = wish.subject.context();
+        match wish.id.filter(|&id| self.registry.holders(context, SchemaId::Number(id)).next().is_none()) {
+            Some(_) => self.require_on_scope(Right::ALTER_CONFIGS, &Subject::in_context(context, "")),
+            None => Ok(()),
+        }
+    }
+
     /// Adds what a new version takes from the latest one and from the config.
     fn complete(&self, wish: &Wish, mut definition: Definition) -> Result<Definition, Refusal> {
         let latest = self.registry.latest(&wish.subject).map(|latest| &*latest.content);
@@ -123,7 +133,7 @@ impl<'a> Call<'a> {
         // The new version replaces soft-deleted ones with its id.
         let replaced = self.registry.holders_in(subject, SchemaId::Number(id));
         let replaced = replaced.filter(|old| old.deleted && old.version < version);
-        let unreferenced = replaced.filter(|old| self.registry.referrers(old).next().is_none());
+        let unreferenced = replaced.filter(|old| self.registry.all_referrers(old).next().is_none());
         records.extend(unreferenced.map(|old| old.key().tombstone()));
         records.push(Record::schema(&stored));
 

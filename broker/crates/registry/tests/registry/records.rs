@@ -133,3 +133,17 @@ fn validation_finds_schemas_by_context_alias_and_guid() {
     assert!(!server.registry.has_version("alias", &user));
     assert_eq!(server.registry.parse(&user, &server.cache).unwrap().decode(&[2]).unwrap(), r#"{"part":{"id":1}}"#);
 }
+
+#[test]
+fn a_version_stays_while_a_soft_deleted_schema_refers_to_it() {
+    let (mut server, base) = (Server::default(), avro("Base", "id", "int", &[]));
+    server.register("Base", &base);
+    server.register("user", &avro("User", "part", "Base", &["Base"]));
+    server.delete("/subjects/user");
+    server.delete("/subjects/Base/versions/1");
+    assert_eq!(server.send("DELETE", "/subjects/Base?permanent=true", &Value::Null)["error_code"], 42206);
+    assert_eq!(server.register("Base", &base)["version"], 2);
+    server.compact();
+    assert_eq!(server.get("/subjects/Base/versions?deleted=true"), json!([1, 2]));
+    server.get("/schemas/ids/2?format=resolved");
+}

@@ -168,3 +168,13 @@ fn an_import_overwrites_nothing() {
         assert_eq!(refusal["error_code"], 42205);
     }
 }
+
+#[test]
+fn importing_a_new_id_needs_a_right_on_the_whole_registry() {
+    let mut server = server();
+    server.ok("PUT", "/mode/own", &json!({ "mode": "IMPORT" }));
+    let import = json!({ "schema": "\"long\"", "id": i32::MAX, "version": 1 });
+    let mut send = |rights| send(&mut server, rights, "POST", "/subjects/own/versions", &import);
+    assert_eq!(send(&[(Write, "own"), (AlterConfigs, "own")])["error_code"], 40301);
+    assert_eq!(send(&[(Write, "own"), (AlterConfigs, "")])["id"], i32::MAX);
+}

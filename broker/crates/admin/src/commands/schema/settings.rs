@@ -38,7 +38,7 @@ pub struct Mode {
     /// readwrite, readonly, readonly-override or import.
     #[arg(long, value_name = "MODE", value_parser = constant)]
     set: Option<String>,
-    /// Enter the import mode although schemas exist.
+    /// Enter the import mode although schemas exist. Without this, the registry deletes soft-deleted ones for good.
     #[arg(long, requires = "set")]
     force: bool,
 }
@@ -56,11 +56,28 @@ impl Compatibility {
 
 impl Mode {
     pub(super) async fn run(&self, admin: &Admin, args: &ClientArgs) -> anyhow::Result<ExitCode> {
+        if self.set.as_deref() == Some("IMPORT") && !self.force && self.scope.has_only_deleted(admin).await? {
+            args.confirm(
+                "The import mode permanently deletes the soft-deleted schemas; --force keeps them. Continue?",
+            )?;
+        }
         self.scope.run(admin, args, Setting::Mode, self.set.as_deref(), self.force).await
     }
 }
 
 impl Scope {
+    /// Returns whether it has schemas, all of which are soft-deleted.
+    async fn has_only_deleted(&self, admin: &Admin) -> anyhow::Result<bool> {
+        // An empty prefix selects the default context, and `:.NAME:` another one.
+        let scope = self.subject.as_deref().unwrap_or_default();
+        let is_context = scope.is_empty() || scope.ends_with(':');
+        let covers = |subject: &String| match is_context {
+            true => subject.starts_with(scope) && subject.starts_with(":.") != scope.is_empty(),
+            false => subject == scope,
+        };
+        Ok(admin.subjects(true).await?.iter().any(covers) && !admin.subjects(false).await?.iter().any(covers))
+    }
+
     /// Makes the change, if there is one, and prints the value that applies.
     async fn run(
         &self,
