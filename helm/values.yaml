@@ -248,6 +248,12 @@ schemaRegistry:
   enabled: false
   port: 8081
 
+# The SQS API, on the brokers and the bootstrap Service. It has the HTTP port's TLS. If Kafka clients must authenticate,
+# SQS clients need an access key.
+sqs:
+  enabled: false
+  port: 9324
+
 # The bootstrap Service for clients inside the Kubernetes cluster.
 service:
   ports: { client: 9092 }

@@ -47,4 +47,5 @@ provisioning:
 backup: { schedule: "0 * * * *" }
 console: {}
 schemaRegistry: { port: 8081 }
+sqs: { port: 9324 }
 metrics: { prometheusRule: {}, dashboard: {} }

@@ -66,6 +66,9 @@ console.enable=true
 {{- if and $values.schemaRegistry.enabled $pool.isBroker }}
 schema.registry.listener=0.0.0.0:{{ $values.schemaRegistry.port }}
 {{- end }}
+{{- if and $values.sqs.enabled $pool.isBroker }}
+sqs.listener=0.0.0.0:{{ $values.sqs.port }}
+{{- end }}
 {{- if $values.http.tls }}
 http.ssl.enable=true
 {{- end }}

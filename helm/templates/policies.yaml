@@ -46,6 +46,9 @@ spec:
         {{- if .Values.schemaRegistry.enabled }}
         - { port: schema-registry, protocol: TCP }
         {{- end }}
+        {{- if .Values.sqs.enabled }}
+        - { port: sqs, protocol: TCP }
+        {{- end }}
     {{- if .Values.metrics.serviceMonitor.enabled }}
     # Prometheus may run anywhere in the cluster.
     - from: [{ namespaceSelector: {} }]

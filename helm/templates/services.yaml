@@ -35,6 +35,9 @@ spec:
     {{- if .Values.schemaRegistry.enabled }}
     - { name: schema-registry, port: {{ .Values.schemaRegistry.port }}, targetPort: schema-registry }
     {{- end }}
+    {{- if .Values.sqs.enabled }}
+    - { name: sqs, port: {{ .Values.sqs.port }}, targetPort: sqs }
+    {{- end }}
     {{- range pick .Values.plan.listeners "interbroker" "interbroker-new" }}
     # For the hooks.
     - { name: {{ .port }}, port: {{ .containerPort }}, targetPort: {{ .port }} }

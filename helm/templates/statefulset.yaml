@@ -146,6 +146,9 @@ spec:
             {{- if and $.Values.schemaRegistry.enabled $pool.isBroker }}
             - { name: schema-registry, containerPort: {{ $.Values.schemaRegistry.port }} }
             {{- end }}
+            {{- if and $.Values.sqs.enabled $pool.isBroker }}
+            - { name: sqs, containerPort: {{ $.Values.sqs.port }} }
+            {{- end }}
           {{- include "goatq.probes" (list $ $values) | nindent 10 }}
           terminationMessagePolicy: FallbackToLogsOnError
           resources: {{- toYaml $values.resources | nindent 12 }}

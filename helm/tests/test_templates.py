@@ -52,6 +52,8 @@ def test_objects_match_the_kubernetes_schemas(values):
         ("listenerMigration.step=open,http.port=9097", "uses 9097"),
         ("schemaRegistry.enabled=true,schemaRegistry.port=9644", "schemaRegistry.port is 9644"),
         ("schemaRegistry.enabled=true,service.ports.client=8081", "schemaRegistry.port is 8081"),
+        ("sqs.enabled=true,sqs.port=9644", "sqs.port is 9644"),
+        ("sqs.enabled=true,schemaRegistry.enabled=true,schemaRegistry.port=9324", "sqs.port is 9324"),
         ("controller.autoJoin=true,existingConfigmap=mine", "existingConfigmap replaces"),
         (r"config.controlled\.shutdown\.max\.wait\.ms=900000", "set rollingRestart.maxWaitSeconds"),
         ("rollingRestart.maxWaitSeconds=10", "at least dnsCacheSeconds"),
@@ -112,19 +114,23 @@ def test_the_grace_period_covers_a_brokers_wait_for_its_turn():
         assert objects[f"StatefulSet/{name}"]["spec"]["template"]["spec"]["terminationGracePeriodSeconds"] == grace
 
 
-def test_the_schema_registry_is_off_by_default() -> None:
-    assert not re.search("schema.registry", json.dumps(render()))
+def test_the_schema_registry_and_sqs_are_off_by_default() -> None:
+    assert not re.search(r"\b(schema.registry|sqs)\b", json.dumps(render()))
 
 
-def test_clients_reach_the_schema_registry_on_the_brokers() -> None:
-    objects = render("-f", CHART / "values-production.yaml", "--set=schemaRegistry.enabled=true,schemaRegistry.port=81")
-    name = "schema-registry"
-    assert properties(objects, "goatq-broker")["schema.registry.listener"] == "0.0.0.0:81"
+@pytest.mark.parametrize(
+    ("value", "name", "key"),
+    [("schemaRegistry", "schema-registry", "schema.registry.listener"), ("sqs", "sqs", "sqs.listener")],
+)
+def test_clients_reach_an_api_on_the_brokers(value: str, name: str, key: str) -> None:
+    objects = render("-f", CHART / "values-production.yaml", f"--set={value}.enabled=true,{value}.port=81")
+    assert properties(objects, "goatq-broker")[key] == "0.0.0.0:81"
     assert {"name": name, "containerPort": 81} in container(objects, "goatq-broker")["ports"]
     assert {"name": name, "port": 81, "targetPort": name} in objects["Service/goatq"]["spec"]["ports"]
     clients, *others = objects["NetworkPolicy/goatq"]["spec"]["ingress"]
     assert {"port": name, "protocol": "TCP"} in clients["ports"]
-    assert not re.search("schema.registry", json.dumps([others, properties(objects), container(objects)]))
+    assert key not in properties(objects)
+    assert name not in json.dumps([others, container(objects)["ports"]])
 
 
 def upgrade(tmp_path, before, after, ready=3):

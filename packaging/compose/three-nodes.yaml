@@ -1,6 +1,6 @@
 # Three nodes for development, without authentication: docker compose -f packaging/compose/three-nodes.yaml up --wait
 # Clients use localhost:9092 on this machine, and goatq-1:19092 in other containers. The console is at localhost:9644.
-# The schema registry is at localhost:8081, or goatq-1:8081.
+# The schema registry is at localhost:8081, or goatq-1:8081. The SQS API is at localhost:9324, or goatq-1:9324.
 name: goatq-cluster
 
 x-node: &node
@@ -23,13 +23,14 @@ x-environment: &environment
   GOATQ_HTTP_LISTENER: 0.0.0.0:9644
   GOATQ_CONSOLE_ENABLE: "true"
   GOATQ_SCHEMA_REGISTRY_LISTENER: 0.0.0.0:8081
+  GOATQ_SQS_LISTENER: 0.0.0.0:9324
   # For the health check and `docker compose exec`.
   GOATQ_BOOTSTRAP_SERVER: localhost:19092
 
 services:
   goatq-1:
     <<: *node
-    ports: ["127.0.0.1:9092:9092", "127.0.0.1:9644:9644", "127.0.0.1:8081:8081"]
+    ports: ["127.0.0.1:9092:9092", "127.0.0.1:9644:9644", "127.0.0.1:8081:8081", "127.0.0.1:9324:9324"]
     volumes: ["data-1:/var/lib/goatq"]
     environment:
       <<: *environment
@@ -38,7 +39,7 @@ services:
 
   goatq-2:
     <<: *node
-    ports: ["127.0.0.1:9093:9092", "127.0.0.1:9645:9644", "127.0.0.1:8082:8081"]
+    ports: ["127.0.0.1:9093:9092", "127.0.0.1:9645:9644", "127.0.0.1:8082:8081", "127.0.0.1:9325:9324"]
     volumes: ["data-2:/var/lib/goatq"]
     environment:
       <<: *environment
@@ -47,7 +48,7 @@ services:
 
   goatq-3:
     <<: *node
-    ports: ["127.0.0.1:9094:9092", "127.0.0.1:9646:9644", "127.0.0.1:8083:8081"]
+    ports: ["127.0.0.1:9094:9092", "127.0.0.1:9646:9644", "127.0.0.1:8083:8081", "127.0.0.1:9326:9324"]
     volumes: ["data-3:/var/lib/goatq"]
     environment:
       <<: *environment

@@ -12,6 +12,7 @@ controller:
 image: { registry: registry.example.org, tag: "1", pullSecrets: [pull] }
 config: { cluster.id: x8gk-Cp2Qr2Y1mQmHcQf0w, log.segment.bytes: 1073741824, log.retention.hours: 24, auto.create.topics.enable: false }
 schemaRegistry: { enabled: true }
+sqs: { enabled: true }
 service: { annotations: { a: b } }
 networkPolicy: { allowedNamespaceLabels: { kafka-clients: "true" } }
 metrics: { serviceMonitor: { enabled: true, labels: { release: prometheus } } }
