@@ -14,9 +14,9 @@ from catalogue import Row
 from loads import Loads, settle
 from processes import cpu_seconds, jit_seconds
 from results import Cell, Sample
-from servers import Kafka, Server
+from servers import Server
 
-# Kafka is warm when its JIT compiler takes less than this share of its CPU time.
+# A JVM is warm when its JIT compiler takes less than this share of its CPU time.
 WARM_JIT_PERCENT = 5
 # No run starts while the servers hold more than this. One run writes less than 10 GB.
 MAX_LEFTOVER_BYTES = 5e9
@@ -88,13 +88,12 @@ class Bench:
                     run_one(server)
 
     def warm(self, row: Row, server: Server) -> None:
-        is_jvm = isinstance(server, Kafka)
-        deadline = time.monotonic() + (row.warm_up_s if is_jvm else row.others_warm_up_s) * self.warm_up
+        deadline = time.monotonic() + (row.warm_up_s if server.is_jvm else row.others_warm_up_s) * self.warm_up
         while time.monotonic() < deadline:
             # A cold JVM may fall behind an offered rate. A lasting fault fails the measured run too.
             with recording([], f"{row.title}: {server.name}, warm-up"):
                 sample = self.sample(row, server, ", warm-up")
-                if is_jvm and sample["JIT %"] < WARM_JIT_PERCENT:
+                if server.is_jvm and sample["JIT %"] < WARM_JIT_PERCENT:
                     return
             server.check_running()
 
@@ -105,7 +104,7 @@ class Bench:
         cpu, jit = cpu_seconds(server.pids), jit_seconds(server.pids)
         try:
             sample = row.load(self.loads, server)
-            if isinstance(server, Kafka):
+            if server.is_jvm:
                 sample["JIT %"] = 100 * (jit_seconds(server.pids) - jit) / max(0.01, cpu_seconds(server.pids) - cpu)
         finally:
             settle(server)

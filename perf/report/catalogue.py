@@ -8,6 +8,7 @@ from pathlib import Path
 import ceilings
 import mirroring
 import registry
+import sqs_api
 import tiered
 from loads import Loads
 from results import Sample
@@ -22,7 +23,7 @@ class Row:
     # Takes a Loads and a server.
     load: Callable[..., Sample]
     measures: tuple[str, ...]
-    # Kafka repeats the load, unmeasured, for this long or until its JIT compiler is nearly idle.
+    # A JVM repeats the load, unmeasured, for this long or until its JIT compiler is nearly idle.
     warm_up_s: float = 0
     # The same for the other servers. A new goatQ node grows its journal during its first seconds of load.
     others_warm_up_s: float = 0
@@ -229,6 +230,12 @@ SCHEMAS = [
         for size, records in [(1000, 1_000_000), (100, 3_000_000)]
     ),
 ]
+SQS_MEASURES = ("messages/s", "CPU µs/message", "RSS MiB", "client cores")
+SQS_MESSAGES = [
+    Row("sqs-messages", "Single SQS messages", partial(sqs_api.messages, batch_size=1), SQS_MEASURES, 60, 6),
+    Row("sqs-messages", "Batches of ten SQS messages", partial(sqs_api.messages, batch_size=10), SQS_MEASURES, 30, 3),
+]
+LONG_POLLS = [Row("long-polls", "10,000 waiting long polls", sqs_api.long_polls, ("RSS MiB", "RSS MiB without polls"))]
 
 TABLES = [
     Table("streaming", "The disk's sustained rate", lambda _: [Disk("File system")], DISK),
@@ -254,4 +261,6 @@ TABLES = [
         lambda binaries: [registry.GoatqRegistry("goatQ", 1, binaries["goatQ"])],
         SCHEMAS,
     ),
+    Table("sqs", "The SQS API", sqs_api.servers, SQS_MESSAGES),
+    Table("sqs", "SQS long polls", lambda binaries: goatqs({"goatQ": binaries["goatQ"]}), LONG_POLLS),
 ]

@@ -1,6 +1,7 @@
 """Running programs, and reading their CPU time and memory from /proc."""
 
 import os
+import re
 import subprocess
 import time
 from collections.abc import Callable, Iterable
@@ -45,6 +46,11 @@ def stat_seconds(stat: str) -> float:
 
 def cpu_seconds(pids: Iterable[int]) -> float:
     return sum(stat_seconds(Path(f"/proc/{pid}/stat").read_text()) for pid in pids)
+
+
+def resident_mib(pid: int) -> float:
+    [kib] = re.findall(r"VmRSS:\s+(\d+)", Path(f"/proc/{pid}/status").read_text())
+    return int(kib) / 1024
 
 
 def thread_seconds(pids: Iterable[int], name: str) -> float:

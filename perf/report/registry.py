@@ -14,7 +14,7 @@ import fastavro
 
 from launcher import Cluster, Node, Settings, reserve_address
 from loads import Loads, settle
-from processes import install, output, wait_until
+from processes import install, output, resident_mib, wait_until
 from producers import produce_values
 from results import Sample
 from schemas.oracle.client import Client
@@ -116,9 +116,7 @@ def load_versions(loads: Loads, server: Goatq) -> Sample:
 
         started, process = time.monotonic(), node.start()
         wait_until(is_loaded, "the last version", 300)
-        elapsed = time.monotonic() - started
-        [rss_kib] = re.findall(r"VmRSS:\s+(\d+)", Path(f"/proc/{process.pid}/status").read_text())
-    return {"s": elapsed, "RSS MiB": int(rss_kib) / 1024}
+        return {"s": time.monotonic() - started, "RSS MiB": resident_mib(process.pid)}
 
 
 def avro_value(schema_id: int, schema: Any, size: int) -> bytes:

@@ -16,6 +16,8 @@ from launcher import Cluster, KafkaNode, Node, Process, Settings, reserve_addres
 from processes import install, output, wait_until
 
 HOST = "127.0.0.1"
+# A compiler thread that ends takes its CPU time out of /proc.
+KEEP_COMPILER_THREADS = "-XX:-UseDynamicNumberOfCompilerThreads"
 MUTUAL_TLS = {
     "listener.security.protocol.map": "SSL:SSL,CONTROLLER:SSL",
     "inter.broker.listener.name": "SSL",
@@ -32,6 +34,7 @@ class Server:
     """One column of a table: a directory and the processes that use it."""
 
     queue_kind = "share-group"
+    is_jvm = False
     directory: Path
 
     def __init__(self, name: str) -> None:
@@ -233,12 +236,12 @@ class MeteredGoatq(Goatq):
 
 class Kafka(Broker):
     synced = "flush.messages=1"
+    is_jvm = True
 
     def define(self, settings: Settings) -> Cluster:
         install("kafka")
         settings = {**settings, "log.initial.task.delay.ms": 100, "group.share.assignment.interval.ms": 0}
-        # A compiler thread that ends takes its CPU time out of /proc.
-        env = {"JVM_EXTRA": f"-XX:-UseDynamicNumberOfCompilerThreads {os.environ.get('JVM_EXTRA', '')}"}
+        env = {"JVM_EXTRA": f"{KEEP_COMPILER_THREADS} {os.environ.get('JVM_EXTRA', '')}"}
         return Cluster(self.directory, settings, ids=range(self.size), kind=KafkaNode, env=env)
 
     def version(self) -> str:

@@ -241,6 +241,8 @@ pub(crate) enum QueueKind {
     ShareGroup,
     /// A share group with the settings of a goatQ queue, whose locks are durable
     Queue,
+    /// A standard queue of the SQS API at --bootstrap, without TLS or signatures; --batch-records is at most 10
+    Sqs,
     Rabbitmq,
     Nats,
 }

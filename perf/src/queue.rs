@@ -1,4 +1,4 @@
-//! The `queue` command: the same work-queue load for share groups, RabbitMQ and NATS JetStream.
+//! The `queue` command: the same work-queue load for share groups, the SQS API, RabbitMQ and NATS JetStream.
 
 mod client;
 #[cfg(feature = "peers")]
@@ -6,6 +6,7 @@ mod nats;
 #[cfg(feature = "peers")]
 mod rabbitmq;
 mod share_group;
+mod sqs;
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -52,6 +53,7 @@ pub(crate) async fn run(args: &QueueArgs) -> Result<Report> {
     let name = format!("{prefix}-{}", wall_ms());
     match args.kind {
         QueueKind::ShareGroup | QueueKind::Queue => run_on::<share_group::ShareGroup>(&name, args).await,
+        QueueKind::Sqs => run_on::<sqs::StandardQueue>(&name, args).await,
         #[cfg(feature = "peers")]
         QueueKind::Rabbitmq => run_on::<rabbitmq::QuorumQueue>(&name, args).await,
         #[cfg(feature = "peers")]

@@ -9,7 +9,7 @@ use crate::args::QueueArgs;
 
 /// The most unacknowledged messages per consumer: the default of Kafka's `max.poll.records`.
 pub(super) const PREFETCH: u16 = 500;
-/// How long a consumer waits on an empty queue.
+/// How long a consumer waits on an empty queue. SQS's shortest wait is a second.
 pub(super) const MAX_WAIT: Duration = Duration::from_millis(100);
 
 pub(super) struct Message {
