@@ -243,7 +243,7 @@ fn the_acls_of_subjects_follow_the_schemas_until_they_are_promoted() {
     sync(&node, "m");
     assert_eq!(acls(&node), "app:/subjects/orders-value");
     succeeds(&node, "mirror promote m --topics _schemas");
-    succeeds(&source, "acl delete --subject orders-value -y");
+    succeeds(&source, "acl delete --subject orders-value");
     grant(&source, "new", "--subject orders-value");
     assert!(sync(&node, "m").contains("does not apply to what is promoted"));
     assert_eq!(acls(&node), "app:/subjects/orders-value");

@@ -164,7 +164,8 @@ fn an_import_overwrites_nothing() {
     server.ok("PUT", "/mode/orders?force=true", &json!({ "mode": "IMPORT" }));
     for (id, version) in [(2, 2), (9, 1)] {
         let import = with(with(avro("Other", "id", "int", &[]), "id", id), "version", version);
-        let refusal = send(&mut server, &[(Write, "orders")], "POST", "/subjects/orders/versions", &import);
+        let refusal =
+            send(&mut server, &[(Write, "orders"), (AlterConfigs, "")], "POST", "/subjects/orders/versions", &import);
         assert_eq!(refusal["error_code"], 42205);
     }
 }
