@@ -34,6 +34,7 @@ pub mod partitions;
 pub mod producer_ids;
 pub mod reassign;
 pub mod remote;
+pub mod sqs;
 pub mod tokens;
 pub mod topics;
 pub mod undelete;

@@ -20,6 +20,7 @@ use axum::http::request::Parts;
 use axum::http::{Method, header};
 use axum::response::{IntoResponse, Response};
 use goatq_admin::{Admin, ErrorKind};
+use goatq_api::relay::{Channel, Relay, User};
 use goatq_cluster::inter_broker::InterBrokerClient;
 use goatq_config::http::HttpConfig;
 use tokio::runtime::Handle;
@@ -31,7 +32,7 @@ use super::http::error::{HttpError, Result};
 use super::http::guard;
 use super::http::login::{Authenticator, Visitor};
 use call::{Call, invalid, read_body};
-use connector::{Channel, Relay, UserConnector};
+use connector::UserConnector;
 
 const API_PREFIX: &str = "/api/v1/";
 const CLIENT_ID: &str = "goatq-console";
@@ -106,9 +107,10 @@ impl Console {
 
     /// Identifies the user, applies their throttle time and reads the arguments.
     async fn admit(&self, visitor: &Visitor<'_>, route: &str, request: &Parts, body: Body) -> Result<Call> {
-        let channel = Channel { principal: visitor.identify().await?, carries_records: route.starts_with("records") };
+        let kind = if route.starts_with("records") { "records" } else { "other" };
+        let channel = Channel { principal: visitor.identify().await?, kind };
         let (node, relay) = (visitor.node.clone(), self.relay.clone());
-        let user = UserConnector { node, relay, channel, peer: visitor.peer.address };
+        let user = User { node, relay, channel, peer: visitor.peer.address };
         let body = read_body(body, MAX_BODY_BYTES).await?;
         match user.throttle_time() {
             Duration::ZERO => {}
@@ -116,7 +118,7 @@ impl Console {
             time => return Err(HttpError::Throttled(time)),
         }
         let Query(query) = Query::try_from_uri(&request.uri).map_err(|error| invalid(error.body_text()))?;
-        Ok(Call { admin: Admin::new(Arc::new(user.clone()), CLIENT_ID, RETRY_TIME), user, query, body })
+        Ok(Call { admin: Admin::new(Arc::new(UserConnector(user.clone())), CLIENT_ID, RETRY_TIME), user, query, body })
     }
 
     /// Runs a call on a blocking thread, because the HTTP server shares its thread with group commit and the

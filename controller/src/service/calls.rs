@@ -39,6 +39,7 @@ use crate::{
         producer_ids::AllocateProducerIds,
         reassign::AlterPartitionReassignments,
         remote::{ChangeRemoteLog, RemoveRemoteLogs, SwapStoreAnnotation},
+        sqs::SwapSqsValue,
         tokens::{AlterToken, CreateToken, RemoveExpiredTokens},
         topics::{CreateTopics, DeleteTopics},
         undelete::{HideTopics, PurgeTopics, UndeleteTopic, UndeleteWithGrace},
@@ -178,7 +179,7 @@ calls! {
     HideTopics, PurgeTopics, UndeleteTopic, UndeleteWithGrace,
     ChangeRemoteLog, RemoveRemoteLogs, SwapStoreAnnotation,
     AlterToken, CreateToken, RemoveExpiredTokens, RecordBackup,
-    ConfigureWithOwner, SetMirrorOwner,
+    ConfigureWithOwner, SetMirrorOwner, SwapSqsValue,
     ChangeMirror, CreateMirror,
     AllocateProducerIds, AlterConfigs, AlterPartition, AlterPartitionReassignments, AssignDirectories, ChangeBroker, CreateAcls,
     DeleteAcls, DeleteTopics, ElectLeaders, IncrementalAlterConfigs, RegisterBroker, ReportLosses, UnregisterBroker;

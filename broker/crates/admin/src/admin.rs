@@ -3,6 +3,7 @@
 //! Every operation consists of Kafka requests, so the brokers authorize, throttle and audit it. Operations on many
 //! partitions or groups send a few requests per broker. The caller supplies the connections through a [`Connector`].
 
+pub(crate) mod access_keys;
 pub mod acls;
 pub(crate) mod backlog;
 pub mod backup;

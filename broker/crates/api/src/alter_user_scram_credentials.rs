@@ -1,4 +1,6 @@
 //! AlterUserScramCredentials (key 51, version 0; KIP-554): creates, updates and deletes SCRAM credentials.
+//!
+//! Deleting a user's last credential also revokes its access keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,9 +15,9 @@ use goatq_protocol::message::alter_user_scram_credentials::{
     ScramCredentialUpsertion,
 };
 
-use super::RequestContext;
 use super::common::config_resource::outcome;
 use super::common::submit::{WireError, refusal, submit_authorized};
+use super::{RequestContext, access_keys};
 
 type Change = Result<ConfigChange, WireError>;
 
@@ -42,6 +44,14 @@ pub(crate) async fn handle(
             (Err(_), _) => {}
         }
     }
+    for (user, changes) in &mut users {
+        // The keys go first, so that a failure leaves a user who can be deleted again.
+        if changes.as_ref().is_ok_and(|changes| deletes_user(&image, user, changes))
+            && let Err(error) = access_keys::revoke_all(cx, user).await
+        {
+            *changes = Err(error);
+        }
+    }
     let requested = users.iter().filter_map(|(user, changes)| Some((resource(user), changes.clone().ok()?))).collect();
     let result = submit_authorized(
         cx,
@@ -62,6 +72,11 @@ pub(crate) async fn handle(
         }
     });
     AlterUserScramCredentialsResponse { throttle_time_ms: 0, results: results.collect() }
+}
+
+fn deletes_user(image: &MetadataImage, user: &str, changes: &[ConfigChange]) -> bool {
+    let stored = image.config(&resource(user)).map_or(0, BTreeMap::len);
+    changes.len() >= stored && changes.iter().all(|change| change.operation == ConfigOperation::Delete)
 }
 
 fn reject(code: ErrorCode, message: impl Into<ByteString>) -> Change {

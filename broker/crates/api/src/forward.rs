@@ -1,4 +1,4 @@
-//! Forward, a private request: runs a console user's request, like Kafka's Envelope.
+//! Forward, a private request: runs an HTTP user's request, like Kafka's Envelope.
 //!
 //! The request is dispatched with the user's principal and address, so it is authorized, throttled and audited as if
 //! the user had connected. The sender vouches for both. It must use the inter-broker listener and have ClusterAction.
@@ -16,6 +16,7 @@ use goatq_protocol::frame::PREFIX_LEN;
 use goatq_protocol::header::RequestHeader;
 use goatq_protocol::wire::Versioned;
 use goatq_protocol::{ApiKey, ErrorCode};
+use goatq_rpc::access_keys;
 use goatq_rpc::forward::{ForwardRequest, ForwardResponse, VERSION};
 
 use super::{Dispatcher, RequestContext};
@@ -37,7 +38,7 @@ pub(super) async fn handle(cx: RequestContext, body: Bytes) -> Outcome {
 }
 
 /// Runs the user's request on this broker.
-pub async fn dispatch(node: &Arc<Node>, request: ForwardRequest) -> io::Result<ForwardResponse> {
+pub(super) async fn dispatch(node: &Arc<Node>, request: ForwardRequest) -> io::Result<ForwardResponse> {
     let (header, _) = RequestHeader::decode(request.frame.clone()).map_err(io::Error::other)?;
     if !is_forwardable(&header) {
         return Err(io::Error::other(format!("{} cannot be forwarded", header.api_key)));
@@ -69,15 +70,19 @@ pub async fn dispatch(node: &Arc<Node>, request: ForwardRequest) -> io::Result<F
 
 /// Returns whether an HTTP client may describe the cluster, and audits a denial.
 pub fn may_describe_cluster(node: Arc<Node>, principal: &str, peer: SocketAddr, listener: &str) -> bool {
+    context(node, principal, peer, listener).check_cluster(AclOperation::Describe).is_ok()
+}
+
+/// Returns a context for checking an HTTP client's rights outside a request.
+pub(super) fn context(node: Arc<Node>, principal: &str, peer: SocketAddr, listener: &str) -> RequestContext {
     let connection = connection(&node, principal, peer, listener);
-    let cx = RequestContext { node, connection, api_version: 0, correlation_id: 0, client_id: None, size: 0 };
-    cx.check_cluster(AclOperation::Describe).is_ok()
+    RequestContext { node, connection, api_version: 0, correlation_id: 0, client_id: None, size: 0 }
 }
 
 /// Excludes nesting, APIs that belong to a connection, and APIs that would hand the user's credentials to the sender.
 fn is_forwardable(header: &RequestHeader) -> bool {
     match header.api_key {
-        ApiKey::Envelope => header.api_version != VERSION,
+        ApiKey::Envelope => ![VERSION, access_keys::VERSION].contains(&header.api_version),
         ApiKey::SaslHandshake
         | ApiKey::SaslAuthenticate
         | ApiKey::ShareFetch

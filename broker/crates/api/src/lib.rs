@@ -4,6 +4,7 @@
 
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
 
+mod access_keys;
 pub(crate) mod add_offsets_to_txn;
 pub(crate) mod add_partitions_to_txn;
 pub(crate) mod add_raft_voter;
@@ -73,9 +74,11 @@ pub(crate) mod offset_for_leader_epoch;
 pub(crate) mod produce;
 pub(crate) mod push_telemetry;
 mod queue_backlog;
+mod queue_messages;
 mod queue_state;
 pub(crate) mod read_share_group_state;
 pub(crate) mod read_share_group_state_summary;
+pub mod relay;
 pub(crate) mod remove_raft_voter;
 pub(crate) mod renew_delegation_token;
 pub(crate) mod sasl_authenticate;

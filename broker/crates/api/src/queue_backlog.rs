@@ -82,7 +82,11 @@ async fn respond(cx: &RequestContext, request: QueueBacklogRequest) -> Result<Qu
     Ok(response)
 }
 
-async fn load(cx: &RequestContext, key: &ShareKey, partition: &Arc<Partition>) -> Result<Arc<Queue>, WireError> {
+pub(super) async fn load(
+    cx: &RequestContext,
+    key: &ShareKey,
+    partition: &Arc<Partition>,
+) -> Result<Arc<Queue>, WireError> {
     let rules = group_settings(cx, &key.group).share;
     match cx.node.shares.get_or_load(key.clone(), partition, &rules).await.map_err(to_wire_error)? {
         Loaded::Queue(queue) => Ok(queue),

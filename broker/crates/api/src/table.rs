@@ -217,6 +217,8 @@ pub(super) fn private(api: PrivateApi) -> Handler {
         PrivateApi::QueueBacklog => |cx, body| Started::Running(super::queue_backlog::handle(cx, body).boxed()),
         PrivateApi::SchemaRegistry => |cx, body| Started::Alone(super::schema_registry::handle(cx, body).boxed()),
         PrivateApi::SchemaLeader => |cx, body| Started::Running(super::schema_leader::handle(cx, body).boxed()),
+        PrivateApi::AccessKeys => |cx, body| Started::Alone(super::access_keys::handle(cx, body).boxed()),
+        PrivateApi::QueueMessages => |cx, body| Started::Alone(super::queue_messages::handle(cx, body).boxed()),
         PrivateApi::TieredStore => |cx, body| Started::Running(super::tiered_store::handle(cx, body).boxed()),
     }
 }

@@ -7,6 +7,7 @@
 
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
 
+pub mod access_keys;
 pub mod audit;
 pub mod authorizer;
 mod config;

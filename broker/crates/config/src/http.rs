@@ -36,11 +36,13 @@ impl HttpConfig {
 }
 
 impl LiveConfig {
-    /// Returns the settings of the HTTP port, which the schema registry's port shares. Returns `None` if both are off.
+    /// Returns the settings of the HTTP port, which the schema registry and the SQS API share. Returns `None` if all
+    /// are off.
     pub fn http(&self) -> Option<HttpConfig> {
         let config = self.current();
         let (network, quorum) = (&config.network, &config.quorum);
-        let addresses = [network.http_listener.clone(), self.schema_registry_listener()];
+        let addresses =
+            [network.http_listener.clone(), self.schema_registry_listener(), self.sqs().map(|it| it.address)];
         addresses.iter().flatten().next()?;
         let listeners = if quorum.is_broker { &network.listeners } else { &quorum.listeners };
         self.with_layers(|layers| {

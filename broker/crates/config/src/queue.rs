@@ -17,7 +17,7 @@ use goatq_controller::topic_name;
 use super::internal_topic::InternalTopic;
 use super::key::Key;
 use super::layers::Layers;
-use super::{TopicConfig, check, table};
+use super::{TopicConfig, check, sqs, table};
 use filter::Filter;
 
 /// The longest delay and backoff: 366 days. It bounds how long one record can hold back retention.
@@ -34,7 +34,7 @@ const KEEPING_KEYS: [&str; 6] =
 type Overrides = BTreeMap<String, String>;
 
 /// Reads keys that inherit nothing from the broker. An invalid stored value falls back to the default.
-struct Values<'a>(&'a Overrides, fn(&str) -> Option<&'static Key>);
+pub(super) struct Values<'a>(pub(super) &'a Overrides, pub(super) fn(&str) -> Option<&'static Key>);
 
 impl Values<'_> {
     fn text(&self, name: &str) -> &str {
@@ -43,20 +43,20 @@ impl Values<'_> {
         own.or(key.default).unwrap_or_default().trim()
     }
 
-    fn name(&self, name: &str) -> Option<String> {
+    pub(super) fn name(&self, name: &str) -> Option<String> {
         Some(self.text(name).to_owned()).filter(|text| !text.is_empty())
     }
 
-    fn parse<T: FromStr + Default>(&self, name: &str) -> T {
+    pub(super) fn parse<T: FromStr + Default>(&self, name: &str) -> T {
         self.text(name).parse().unwrap_or_default()
     }
 
     /// Returns `None` for -1.
-    fn limit(&self, name: &str) -> Option<i64> {
+    pub(super) fn limit(&self, name: &str) -> Option<i64> {
         Some(self.parse(name)).filter(|number| *number >= 0)
     }
 
-    fn flag(&self, name: &str) -> bool {
+    pub(super) fn flag(&self, name: &str) -> bool {
         self.text(name).eq_ignore_ascii_case("true")
     }
 }
@@ -165,8 +165,8 @@ pub struct GroupQueue {
     pub filter: Filter,
     /// See [`registry`].
     pub topics: Vec<String>,
-    delay_ms: Option<i64>,
-    ttl_ms: Option<i64>,
+    pub delay_ms: Option<i64>,
+    pub ttl_ms: Option<i64>,
     /// Per partition.
     pub max_depth: Option<i64>,
     /// Whether a full queue dead-letters its oldest records. Otherwise it rejects producers.
@@ -232,6 +232,10 @@ fn is_queue_key(name: &str) -> bool {
     name.starts_with("queue.") || name.starts_with("errors.deadletterqueue.") && name != DEAD_LETTERS_ENABLE
 }
 
+fn needs_keeping_level(name: &str) -> bool {
+    KEEPING_KEYS.contains(&name) || name.starts_with(sqs::GROUP_PREFIX)
+}
+
 /// Checks the rules that the key table cannot express. `values` are a resource's overrides after a change.
 pub(super) fn validate(
     kind: ConfigKind,
@@ -252,8 +256,7 @@ pub(super) fn validate(
     if format_level <= BASE_FORMAT_LEVEL {
         Err(format!("{name} needs format level 2; raise it with `goatq cluster upgrade`."))
     } else if format_level < KEEPING_LEVEL
-        && let Some((name, _)) =
-            values.iter().find(|(name, value)| KEEPING_KEYS.contains(&&***name) && is_set(name, value))
+        && let Some((name, _)) = values.iter().find(|(name, value)| needs_keeping_level(name) && is_set(name, value))
     {
         Err(format!("{name} needs format level {KEEPING_LEVEL}; raise it with `goatq cluster upgrade`."))
     } else if kind == ConfigKind::Group {

@@ -6,7 +6,7 @@ use super::BrokerConfig;
 use super::http::{LOGIN_LISTENER, tls_listener};
 use super::layers::Layers;
 use super::listener::{Listener, SecurityProtocol};
-use super::schemas;
+use super::{schemas, sqs};
 
 /// A violated constraint: the key to fix and the error message.
 pub(super) type Violation = (&'static str, String);
@@ -25,7 +25,8 @@ pub(super) fn violations(layers: &Layers<'_>, config: &BrokerConfig) -> Vec<Viol
     rules.listeners();
     rules.advertised();
     rules.exposure();
-    rules.registry_exposure();
+    rules.port_exposure(schemas::LISTENER, "change and delete all schemas");
+    rules.port_exposure(sqs::LISTENER, "read and delete the messages of all queues");
     rules.tls();
     rules.network();
     rules.log();
@@ -163,20 +164,19 @@ impl Rules<'_> {
         });
     }
 
-    /// The same for the schema registry, whose logins are those of a listener.
-    fn registry_exposure(&mut self) {
-        let address = self.layers.value(schemas::LISTENER).unwrap_or_default().trim();
+    /// The same for an HTTP API, whose logins follow a listener.
+    fn port_exposure(&mut self, key: &'static str, harm: &str) {
+        let address = self.layers.value(key).unwrap_or_default().trim();
         let Some((host, _)) = address.rsplit_once(':').filter(|_| self.config.quorum.is_broker) else { return };
         let port = Listener { host: host.trim_matches(['[', ']']).to_owned(), ..tls_listener() };
         let named = self.layers.value(LOGIN_LISTENER).unwrap_or_default().trim();
         let mut logins =
             self.config.network.listeners.iter().filter(|it| named.is_empty() || it.name.eq_ignore_ascii_case(named));
         let is_safe = port.is_loopback() || logins.any(|listener| self.layers.authenticates(listener));
-        self.require(is_safe || self.layers.flag("allow.insecure.listeners").unwrap_or(false), schemas::LISTENER, || {
+        self.require(is_safe || self.layers.flag("allow.insecure.listeners").unwrap_or(false), key, || {
             format!(
-                "{address} can be reached from other machines without authentication: any client can change and delete \
-                 all schemas. Add a SASL listener, bind 127.0.0.1, or set allow.insecure.listeners=true if the network \
-                 is trusted"
+                "{address} can be reached from other machines without authentication: any client can {harm}. Add a SASL \
+                 listener, bind 127.0.0.1, or set allow.insecure.listeners=true if the network is trusted"
             )
         });
     }
@@ -202,8 +202,12 @@ impl Rules<'_> {
             "can be 0 only if max.connections.per.ip.overrides is set; otherwise every connection is rejected"
                 .to_owned()
         });
-        let registry = self.layers.value(schemas::LISTENER).map(str::trim).filter(|address| !address.is_empty());
-        for (key, address) in [("http.listener", network.http_listener.as_deref()), (schemas::LISTENER, registry)] {
+        let account = self.layers.value(sqs::ACCOUNT_ID).unwrap_or_default().trim();
+        let is_account = account.len() == 12 && account.bytes().all(|byte| byte.is_ascii_digit());
+        self.require(is_account, sqs::ACCOUNT_ID, || format!("{account:?} is not 12 digits"));
+        let apis = [schemas::LISTENER, sqs::LISTENER]
+            .map(|key| (key, self.layers.value(key).map(str::trim).filter(|address| !address.is_empty())));
+        for (key, address) in [("http.listener", network.http_listener.as_deref())].into_iter().chain(apis) {
             let Some(address) = address else { continue };
             let port = address.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
             self.require(port.is_some() && !address.contains('/'), key, || format!("{address:?} is not host:port"));

@@ -47,7 +47,7 @@ impl SchemaValidation {
         Self::build(image.config(&ConfigResource::topic(topic))?)
     }
 
-    fn build(overrides: &BTreeMap<String, String>) -> Option<Self> {
+    pub(super) fn build(overrides: &BTreeMap<String, String>) -> Option<Self> {
         let rule = |part: &str| {
             let text = |suffix: &str| overrides.get(&format!("{part}.{suffix}")).map(|text| text.trim());
             let level = text("schema.validation").filter(|level| *level != "none")?;

@@ -177,6 +177,11 @@ impl Server {
         self.addresses.get(name).copied()
     }
 
+    /// Returns the memory for requests in flight, which the node's other protocols share.
+    pub fn request_budget(&self) -> &MemoryBudget {
+        &self.state.shared.budget
+    }
+
     /// Returns the number of open connections.
     pub fn connections(&self) -> usize {
         self.state.limits.lock().open()

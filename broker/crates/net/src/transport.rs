@@ -23,7 +23,7 @@ pub use simulated::{Network, NetworkListener, Pipe};
 use simulated::{PipeReader, PipeWriter};
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 use tls::{Session, TlsSocket};
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, Interest};
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, Interest};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 
 /// Socket options for a listener and the sockets it accepts.
@@ -278,7 +278,24 @@ impl Incoming {
     }
 }
 
+/// A connection for a library that reads and writes by itself.
+pub trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> ByteStream for T {}
+
 impl Stream {
+    /// Hands the connection to a library.
+    ///
+    /// # Errors
+    /// Fails if the connection already uses TLS.
+    pub fn into_byte_stream(self) -> io::Result<Box<dyn ByteStream>> {
+        match self.inner {
+            Connected::Socket(socket) => Ok(Box::new(socket)),
+            Connected::Pipe(pipe) => Ok(Box::new(tokio::io::join(pipe.read, pipe.write))),
+            Connected::Tls(_) => Err(io::ErrorKind::Unsupported.into()),
+        }
+    }
+
     /// Completes the TLS handshake and returns the peer's verified certificate, if it sent one.
     pub(super) async fn finish_handshake(&mut self) -> io::Result<Option<CertificateDer<'static>>> {
         let Connected::Tls(socket) = &self.inner else { return Err(io::ErrorKind::Unsupported.into()) };

@@ -1,4 +1,4 @@
-//! Forward: a broker runs a console user's request on another broker.
+//! Forward: a broker runs an HTTP user's request on another broker.
 
 use bytes::Bytes;
 use bytestring::ByteString;

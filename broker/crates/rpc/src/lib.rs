@@ -7,6 +7,7 @@
 
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
 
+pub mod access_keys;
 pub mod backup;
 pub mod describe_activity;
 pub mod describe_queues;
@@ -16,6 +17,7 @@ pub mod forward;
 pub mod list_share_partitions;
 pub mod mirror;
 pub mod queue_backlog;
+pub mod queue_messages;
 pub mod queue_state;
 pub mod restore;
 pub mod schema_leader;
@@ -54,6 +56,8 @@ private_apis! {
     QueueBacklog => queue_backlog;
     SchemaRegistry => schema_registry;
     SchemaLeader => schema_leader;
+    AccessKeys => access_keys;
+    QueueMessages => queue_messages;
 }
 
 impl PrivateApi {
@@ -80,6 +84,7 @@ impl PrivateApi {
             Self::Backup
                 | Self::FetchAhead
                 | Self::QueueBacklog
+                | Self::QueueMessages
                 | Self::QueueState
                 | Self::SchemaLeader
                 | Self::WriteDeadLetters

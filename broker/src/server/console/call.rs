@@ -8,16 +8,16 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use goatq_admin::{Admin, ErrorKind};
+use goatq_api::relay::User;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::connector::UserConnector;
 use crate::server::http::error::{HttpError, Result};
 
 pub(super) struct Call {
     /// Acts as the user. All cluster data in a response must come from here.
     pub(super) admin: Admin,
-    pub(super) user: UserConnector,
+    pub(super) user: User,
     pub(super) query: BTreeMap<String, String>,
     pub(super) body: Bytes,
 }

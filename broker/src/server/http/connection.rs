@@ -13,6 +13,7 @@ use axum::serve::{IncomingStream, Listener};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, MaybeDone};
 use goatq_net::certificates::ListenerTls;
+use goatq_net::transport::ByteStream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -112,12 +113,8 @@ impl Connected<IncomingStream<'_, BoundedListener>> for Peer {
     }
 }
 
-trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Socket for T {}
-
 /// Runs the TLS handshake, if the port uses TLS.
-async fn open(stream: TcpStream, tls: Option<Arc<ListenerTls>>, peer: Peer) -> io::Result<Box<dyn Socket>> {
+async fn open(stream: TcpStream, tls: Option<Arc<ListenerTls>>, peer: Peer) -> io::Result<Box<dyn ByteStream>> {
     stream.set_nodelay(true)?;
     let Some(tls) = tls else { return Ok(Box::new(stream)) };
     let stream = TlsAcceptor::from(tls.context.config()).accept(stream).await.inspect_err(|error| {
@@ -133,7 +130,7 @@ async fn open(stream: TcpStream, tls: Option<Arc<ListenerTls>>, peer: Peer) -> i
 /// A connection that fails once its deadline passes.
 pub(in crate::server) struct BoundedStream {
     /// The connection's own task drives the handshake, so that a slow client does not delay others.
-    inner: MaybeDone<BoxFuture<'static, io::Result<Box<dyn Socket>>>>,
+    inner: MaybeDone<BoxFuture<'static, io::Result<Box<dyn ByteStream>>>>,
     peer: Peer,
     limits: ConnectionLimits,
     accepted_at: Instant,
@@ -142,7 +139,7 @@ pub(in crate::server) struct BoundedStream {
 }
 
 impl BoundedStream {
-    fn socket(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Pin<&mut Box<dyn Socket>>>> {
+    fn socket(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Pin<&mut Box<dyn ByteStream>>>> {
         if self.peer.is_active.swap(false, Ordering::Relaxed) {
             let idle_deadline = || Instant::now() + self.limits.idle_timeout;
             let deadline = self.limits.lifetime.map_or_else(idle_deadline, |lifetime| self.accepted_at + lifetime);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use goatq_config::partitioner::partition_of_key;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::produce::{PartitionProduceData, PartitionProduceResponse, TopicProduceData};
 use goatq_protocol::message::{InitProducerIdRequest, ProduceRequest};
@@ -119,7 +120,7 @@ impl Producer<'_> {
         let count = partitions.len().max(1);
         match (record.partition, &record.key) {
             (Some(index), _) => self.topic.partition(index).map(|_| index),
-            (None, Some(key)) => Ok(((murmur2(key) & 0x7fff_ffff) as usize % count) as i32),
+            (None, Some(key)) => Ok(partition_of_key(key, count)),
             (None, None) => {
                 let first = (self.id as usize).wrapping_add(self.keyless_bytes / STICKY_BYTES) % count;
                 self.keyless_bytes += record.value.as_ref().map_or(0, Bytes::len);
@@ -209,21 +210,4 @@ impl Producer<'_> {
         queue.batch_length = queue.batch_length.min(queue.indexes.len());
         Ok(())
     }
-}
-
-/// MurmurHash2 with Kafka's seed.
-fn murmur2(key: &[u8]) -> u32 {
-    const MULTIPLIER: u32 = 0x5bd1_e995;
-    let (words, tail) = key.as_chunks::<4>();
-    let mut hash = 0x9747_b28c ^ key.len() as u32;
-    for word in words {
-        let mixed = u32::from_le_bytes(*word).wrapping_mul(MULTIPLIER);
-        hash = hash.wrapping_mul(MULTIPLIER) ^ (mixed ^ (mixed >> 24)).wrapping_mul(MULTIPLIER);
-    }
-    if !tail.is_empty() {
-        hash ^= tail.iter().rev().fold(0, |word, byte| (word << 8) | u32::from(*byte));
-        hash = hash.wrapping_mul(MULTIPLIER);
-    }
-    hash = (hash ^ (hash >> 13)).wrapping_mul(MULTIPLIER);
-    hash ^ (hash >> 15)
 }

@@ -1,4 +1,7 @@
-//! `goatq user`: SCRAM credentials. No flag takes a password, because other users can see a command line.
+//! `goatq user`: SCRAM credentials and access keys. No flag takes a password, because other users can see a command
+//! line.
+
+mod keys;
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -37,7 +40,7 @@ pub enum UserCommand {
     /// Replace a user's password.
     #[command(alias = "alter")]
     Update(Credentials),
-    /// Delete a user. Its ACLs, quotas and open connections remain.
+    /// Delete a user and revoke its access keys. Its ACLs, quotas and open connections remain.
     #[command(alias = "rm")]
     Delete {
         /// Name of the user.
@@ -46,6 +49,8 @@ pub enum UserCommand {
         #[arg(long)]
         if_exists: bool,
     },
+    #[command(flatten)]
+    Key(keys::KeyCommand),
 }
 
 #[derive(Debug, Args)]
@@ -110,6 +115,7 @@ impl Credentials {
 
 pub async fn run(admin: &Admin, args: &ClientArgs, command: &UserCommand) -> anyhow::Result<ExitCode> {
     let (name, status) = match command {
+        UserCommand::Key(command) => return keys::run(admin, args, command).await,
         UserCommand::List => {
             let users = admin.users().await?;
             return args.finish(&users, || table(&users));
@@ -129,20 +135,34 @@ pub async fn run(admin: &Admin, args: &ClientArgs, command: &UserCommand) -> any
             let current = admin.user(&credentials.name).await?;
             (&credentials.name, credentials.store(admin, Some(current)).await?)
         }
-        UserCommand::Delete { name, if_exists } => match admin.user(name).await {
-            Err(error) if error.kind == ErrorKind::NotFound && *if_exists => (name, "absent"),
-            user => {
-                args.confirm(format!("Delete user {}?", user?.name))?;
-                admin.delete_user(name).await?;
-                (name, "deleted")
-            }
-        },
+        UserCommand::Delete { name, if_exists } => (name, delete(admin, args, name, *if_exists).await?),
     };
     args.finish(&json!({ "name": name, "status": status }), || match (status, escape(name)) {
         ("exists", name) => format!("User {name} already exists."),
         ("absent", name) => format!("User {name} does not exist."),
         (_, name) => format!("User {name} was {status}."),
     })
+}
+
+async fn delete(admin: &Admin, args: &ClientArgs, name: &str, if_exists: bool) -> anyhow::Result<&'static str> {
+    let missing = match admin.user(name).await {
+        Err(error) if error.kind == ErrorKind::NotFound => error,
+        user => {
+            args.confirm(format!("Delete user {}?", user?.name))?;
+            // The broker revokes the user's keys.
+            admin.delete_user(name).await?;
+            return Ok("deleted");
+        }
+    };
+    let keys = admin.access_keys(Some(name)).await?;
+    if keys.is_empty() {
+        return if if_exists { Ok("absent") } else { Err(missing.into()) };
+    }
+    args.confirm(format!("Revoke the access keys of user {name}, who has no password?"))?;
+    for key in keys {
+        admin.revoke_access_key(&key.access_key_id).await?;
+    }
+    Ok("deleted")
 }
 
 fn table(users: &[User]) -> String {

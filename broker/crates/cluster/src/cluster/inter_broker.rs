@@ -10,21 +10,15 @@ use tokio::time::timeout;
 
 use super::peers::{PeerError, TcpConnection, TcpPeers};
 
-/// Maximum concurrent requests per broker, each on its own connection.
+/// By default, the maximum concurrent requests per broker, each on its own connection.
 const MAX_IN_FLIGHT: usize = 256;
-/// Maximum idle connections kept per broker.
+/// By default, the maximum idle connections kept per broker.
 const MAX_IDLE_CONNECTIONS: usize = 8;
 
 /// The connection pool for one broker.
 struct Pool {
     permits: Arc<Semaphore>,
     idle: Vec<TcpConnection>,
-}
-
-impl Default for Pool {
-    fn default() -> Self {
-        Self { permits: Arc::new(Semaphore::new(MAX_IN_FLIGHT)), idle: Vec::new() }
-    }
 }
 
 /// Why [`InterBrokerClient::send_once`] has no response.
@@ -39,12 +33,19 @@ pub enum SendOnceError {
 pub struct InterBrokerClient {
     peers: TcpPeers,
     pools: Mutex<BTreeMap<i32, Pool>>,
+    max_in_flight: usize,
+    max_idle: usize,
 }
 
 impl InterBrokerClient {
     /// Creates a client that connects through `peers`.
     pub fn new(peers: TcpPeers) -> Self {
-        Self { peers, pools: Mutex::default() }
+        Self { peers, pools: Mutex::default(), max_in_flight: MAX_IN_FLIGHT, max_idle: MAX_IDLE_CONNECTIONS }
+    }
+
+    /// Creates a client for steady traffic, which keeps up to `connections` to each broker.
+    pub fn with_connections(peers: TcpPeers, connections: usize) -> Self {
+        Self { max_in_flight: connections, max_idle: connections, ..Self::new(peers) }
     }
 
     /// Sends a request and waits for the response. The request may be delivered twice, because it is retried if a
@@ -53,7 +54,8 @@ impl InterBrokerClient {
     /// # Errors
     /// See [`PeerError`].
     pub async fn send<R: Request>(&self, broker: i32, request: &R, version: i16) -> Result<R::Response, PeerError> {
-        let permits = self.pools.lock().entry(broker).or_default().permits.clone();
+        let new_pool = || Pool { permits: Arc::new(Semaphore::new(self.max_in_flight)), idle: Vec::new() };
+        let permits = self.pools.lock().entry(broker).or_insert_with(new_pool).permits.clone();
         let acquired = timeout(self.peers.config.timeout, permits.acquire()).await;
         let _permit = acquired.map_err(|_| PeerError::Timeout)?;
         let idle = self.pools.lock().get_mut(&broker).and_then(|pool| pool.idle.pop());
@@ -63,7 +65,10 @@ impl InterBrokerClient {
                     self.return_to_pool(broker, connection);
                     return Ok(response);
                 }
-                Err(PeerError::Io(_)) => {}
+                // The other idle connections are at least as old.
+                Err(PeerError::Io(_)) => {
+                    self.pools.lock().get_mut(&broker).into_iter().for_each(|pool| pool.idle.clear())
+                }
                 Err(error) => return Err(error),
             }
         }
@@ -104,7 +109,7 @@ impl InterBrokerClient {
     }
 
     fn return_to_pool(&self, broker: i32, connection: TcpConnection) {
-        if let Some(pool) = self.pools.lock().get_mut(&broker).filter(|pool| pool.idle.len() < MAX_IDLE_CONNECTIONS) {
+        if let Some(pool) = self.pools.lock().get_mut(&broker).filter(|pool| pool.idle.len() < self.max_idle) {
             pool.idle.push(connection);
         }
     }

@@ -11,7 +11,7 @@ pub const TTL: &str = "goatq-ttl-ms";
 /// When the record expires.
 pub const EXPIRES_AT: &str = "goatq-expires-at";
 /// 0 to 255; higher goes first.
-pub(crate) const PRIORITY: &str = "goatq-priority";
+pub const PRIORITY: &str = "goatq-priority";
 /// Identifies copies of a record for deduplication.
 pub const MESSAGE_ID: &str = "goatq-message-id";
 /// The only share group that receives the record.

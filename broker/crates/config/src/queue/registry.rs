@@ -56,6 +56,11 @@ pub fn is_elsewhere(image: &MetadataImage, group: &str, topic: &str) -> bool {
     overrides.is_some_and(|it| topics(it).next().is_some() && topics(it).all(|name| name != topic))
 }
 
+/// Returns whether a registered queue reads the topic of its own name.
+pub fn has_own_topic(image: &MetadataImage, name: &str) -> bool {
+    image.config(&ConfigResource::group(name)).is_some_and(|it| topics(it).any(|topic| topic == name))
+}
+
 /// Refuses a dead-letter topic from which the group's dead letters could return to it.
 pub(crate) fn check_loop(image: &MetadataImage, group: &str, overrides: &Overrides) -> Result<(), String> {
     let Some(first) = overrides.get(DEAD_LETTER_TOPIC).map(|name| name.trim()) else { return Ok(()) };

@@ -43,6 +43,26 @@ keys! { pub(super) KEYS:
         "Factor by which the retry backoff grows with each further failed delivery.";
     "queue.single.active.consumer" Boolean Some("false"), Medium Cluster Any, Honoured
         "Whether only one member of the share group at a time receives the records of a partition.";
+    "queue.sqs.created.ms" Long Some("-1"), Low Cluster AtLeast(-1), Honoured
+        "When the SQS API created the queue, in Unix milliseconds. That API deletes only such queues.";
+    "queue.sqs.deduplication.by.content" Boolean Some("false"), Low Cluster Any, Honoured
+        "SQS's ContentBasedDeduplication: whether a hash of the body is the default deduplication id in a FIFO queue.";
+    "queue.sqs.deduplication.scope" Text Some("queue"), Low Cluster OneOf(&["queue", "messageGroup"]), Honoured
+        "SQS's DeduplicationScope: whether a deduplication id applies to the whole FIFO queue or to one message group.";
+    "queue.sqs.hide.received" Boolean Some("true"), Low Cluster Any, Honoured
+        "With false, SQS's default VisibilityTimeout is 0 instead of share.record.lock.duration.ms.";
+    "queue.sqs.max.message.bytes" Int Some("1048576"), Low Cluster Between(1_024, 1_048_576), Honoured
+        "SQS's MaximumMessageSize. It does not apply to Kafka producers.";
+    "queue.sqs.modified.ms" Long Some("-1"), Low Cluster AtLeast(-1), Honoured
+        "When the SQS API last changed the queue's attributes, in Unix milliseconds.";
+    "queue.sqs.receive.wait.ms" Int Some("0"), Low Cluster Between(0, 20_000), Honoured
+        "How long SQS's ReceiveMessage waits for a message by default.";
+    "queue.sqs.redrive.allow.policy" Text Some(""), Low Cluster Any, Honoured
+        "SQS's RedriveAllowPolicy, in JSON: which queues may name this one in their RedrivePolicy.";
+    "queue.sqs.tags" List Some(""), Low Cluster Any, Honoured
+        "The queue's tags in the SQS API, as percent-encoded KEY=VALUE pairs.";
+    "queue.sqs.throughput.limit" Text Some("perQueue"), Low Cluster OneOf(&["perQueue", "perMessageGroupId"]), Honoured
+        "The FifoThroughputLimit that the SQS API reports. The broker applies no such limit.";
     "queue.topics" Text Some(""), Medium Cluster Any, Honoured
         "Comma-separated topics that the share group reads as a queue, whether or not it has members. Setting it \
          needs Read on them.";

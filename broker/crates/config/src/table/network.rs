@@ -26,7 +26,7 @@ keys! { pub(super) KEYS:
         "The listener whose authentication and TLS settings apply to the HTTP server. By default, one that \
          authenticates clients if there is one.";
     "http.ssl.enable" Boolean Some("false"), Medium ReadOnly Any, Honoured
-        "Makes the HTTP server and the schema registry use TLS, with the login listener's key unless \
+        "Makes the HTTP server, the schema registry and the SQS API use TLS, with the login listener's key unless \
          listener.name.http.ssl.* gives another.";
     "inter.broker.listener.name" Text None, Medium ReadOnly Any, Honoured
         "Name of the listener used for inter-broker traffic. Must be defined in listeners.";
@@ -87,4 +87,12 @@ keys! { pub(super) KEYS:
          allocated.";
     "socket.send.buffer.bytes" Int Some("-1"), High ReadOnly Any, Honoured
         "Send buffer size of client sockets, in bytes. The default, -1, lets the OS size it.";
+    "sqs.account.id" Text Some("000000000000"), Low ReadOnly Any, Honoured
+        "The account in the queue URLs and ARNs that the SQS API returns.";
+    "sqs.listener" Text None, Medium ReadOnly Any, Honoured
+        "Address of the SQS API on a broker, such as 0.0.0.0:9324. The API is off without it. TLS follows the http.* \
+         settings.";
+    "sqs.max.connections" Int None, Low ReadOnly AtLeast(1), Honoured
+        "Maximum connections to the SQS API; further ones wait. By default a quarter of the limit on open files, up \
+         to 20,000.";
 }

@@ -11,7 +11,8 @@ keys! { pub(super) KEYS:
     "errors.deadletterqueue.auto.create.topics.enable" Boolean Some("false"), Medium Cluster Any, Honoured
         "Whether the broker creates a share group's dead-letter topic if it does not exist.";
     "errors.deadletterqueue.topic.name.prefix" Text Some("dlq."), Medium Cluster Any, Honoured
-        "Prefix that the name of a dead-letter topic must have; empty for no restriction.";
+        "Prefix that the name of a dead-letter topic must have, unless it is a queue itself; empty for no \
+         restriction.";
     "group.consumer.assignment.interval.ms" Int Some("1000"), Medium Cluster AtLeast(0), Inert OWN_ASSIGNMENT;
     "group.consumer.assignor.offload.enable" Boolean Some("true"), Medium ReadOnly Any, Inert OWN_RUNTIME;
     "group.consumer.assignors" List Some("uniform,range"), Medium ReadOnly ListOf(&["uniform", "range"]), Honoured

@@ -11,6 +11,8 @@ use crate::group::streams::StreamsSettings;
 use crate::key::{Key, Status, Valid};
 use crate::layers::Layers;
 use crate::queue::{GroupQueue, TopicQueue, lookahead_records};
+use crate::schemas::SchemaValidation;
+use crate::sqs::SqsSettings;
 use crate::tiering::TopicTiering;
 use crate::{GroupSettings, TopicConfig, check, table};
 
@@ -30,7 +32,8 @@ fn views(overrides: &BTreeMap<String, String>, layers: &Layers<'_>) -> String {
     let topic =
         (TopicConfig::build(overrides, layers), TopicTiering::build(overrides, layers), TopicQueue::build(overrides));
     let group = (GroupSettings::build(overrides, layers), StreamsSettings::build(Some(overrides), layers));
-    format!("{topic:?} {group:?} {:?} {}", GroupQueue::build(overrides), lookahead_records(Some(overrides)))
+    let apis = (SchemaValidation::build(overrides), SqsSettings::build(overrides));
+    format!("{topic:?} {group:?} {apis:?} {:?} {}", GroupQueue::build(overrides), lookahead_records(Some(overrides)))
 }
 
 /// Returns whether some valid value of `key` changes a view, with the features that other keys depend on turned on.
@@ -40,6 +43,8 @@ fn changes_a_view(key: &Key, layers: &Layers<'_>) -> bool {
         let mut overrides = map(&[
             ("compression.type", codec),
             ("errors.deadletterqueue.topic.name", "dlq"),
+            ("key.schema.validation", "id"),
+            ("value.schema.validation", "id"),
             ("queue.enable", "true"),
             ("queue.retry.backoff.ms", "1"),
         ]);

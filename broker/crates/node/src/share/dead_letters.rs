@@ -15,7 +15,9 @@ use goatq_cluster::inter_broker::InterBrokerClient;
 use goatq_cluster::metadata::applied::AppliedMetadata;
 use goatq_cluster::peers::PeerError;
 use goatq_config::LiveConfig;
-use goatq_config::queue::{DEAD_LETTERS_ENABLE, DeadLetterConfig, DeadLetterPolicy, GroupQueue, accepts_dead_letters};
+use goatq_config::queue::{
+    DEAD_LETTERS_ENABLE, DeadLetterConfig, DeadLetterPolicy, GroupQueue, accepts_dead_letters, registry,
+};
 use goatq_controller::image::{ConfigResource, MetadataImage};
 use goatq_partition::validate::ValidationMode;
 use goatq_partition::{AppendError, ClientAppend, CommitError, Partition, PartitionReadError, PartitionRegistry};
@@ -194,7 +196,10 @@ impl DeadLetters {
     fn check_topic(&self, image: &MetadataImage, topic: &str, source: &Partition) -> Result<(), DeadLetterError> {
         let policy = self.parts.config.with_layers(DeadLetterPolicy::build);
         match image.topics.by_name(topic) {
-            _ if !topic.starts_with(&policy.name_prefix) => Err(DeadLetterError::Prefix(policy.name_prefix)),
+            // In SQS, a dead-letter queue is an ordinary queue with any name.
+            _ if !topic.starts_with(&policy.name_prefix) && !registry::has_own_topic(image, topic) => {
+                Err(DeadLetterError::Prefix(policy.name_prefix))
+            }
             _ if topic == source.topic() => Err(DeadLetterError::Loop),
             None if !policy.auto_create => Err(DeadLetterError::Missing),
             Some(_) if !accepts_dead_letters(image, topic) => Err(DeadLetterError::NotEnabled),

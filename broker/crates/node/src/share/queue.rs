@@ -6,6 +6,7 @@
 mod backlog;
 mod index_file;
 mod intake;
+mod receipts;
 mod records;
 mod writes;
 
@@ -56,10 +57,13 @@ pub struct Queue {
     may_be_reset: AtomicBool,
     /// The records that were deleted while unfinished, and when that last happened.
     loss: Mutex<(u64, Duration)>,
+    /// When a worker without a session last purged the queue.
+    purged_at: Mutex<Option<Duration>>,
     /// The fetches that wait for records.
     idle: AtomicUsize,
     /// Advances whenever records may have become available.
     availability: Arc<OffsetGate>,
+    intake_stepped: Notify,
     wake_intake: Notify,
     wake_ledger: Notify,
     wake_dead_letters: Notify,
@@ -98,8 +102,10 @@ impl Queue {
             is_failing: AtomicBool::new(false),
             may_be_reset: AtomicBool::new(false),
             loss: Mutex::default(),
+            purged_at: Mutex::default(),
             idle: AtomicUsize::new(0),
             availability: OffsetGate::new(0),
+            intake_stepped: Notify::new(),
             wake_intake: Notify::new(),
             wake_ledger: Notify::new(),
             wake_dead_letters: Notify::new(),
@@ -161,16 +167,17 @@ impl Queue {
 
     /// Locks the next records for a member.
     pub fn acquire(&self, holder: Holder, allowance: &mut Allowance) -> Option<Acquisition<'_>> {
-        if self.is_failing.load(Ordering::Acquire) || self.stopped.is_cancelled() {
-            return None;
-        }
-        // The first comparison is close, and decides whether the records are delivered or expire.
-        if !self.shares.clock.is_compared() && self.call(Scheduler::has_doubtful_expiry) {
+        if self.is_failing.load(Ordering::Acquire) || self.stopped.is_cancelled() || self.awaits_clock_comparison() {
             return None;
         }
         let grants =
             self.call(|scheduler, now| scheduler.acquire(holder, self.idle.load(Ordering::Relaxed), allowance, now));
         (!grants.is_empty()).then(|| Acquisition { queue: self, holder, grants })
+    }
+
+    /// The first comparison of clocks is close, and decides whether overdue records are delivered or expire.
+    fn awaits_clock_comparison(&self) -> bool {
+        !self.shares.clock.is_compared() && self.call(Scheduler::has_doubtful_expiry)
     }
 
     /// Applies a member's acknowledgements and waits until they are persisted. They may take effect despite an error.

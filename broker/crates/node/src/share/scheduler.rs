@@ -21,6 +21,7 @@ mod delivery;
 pub(crate) mod entry;
 pub(crate) mod index;
 pub(crate) mod ledger;
+pub mod receipts;
 #[cfg(test)]
 mod tests;
 mod window;
@@ -138,6 +139,8 @@ pub(crate) struct Scheduler {
     returns: BTreeSet<(Holder, i64)>,
     /// The last holder of each record whose lock has expired, until the record is delivered again.
     lapsed: BTreeMap<i64, Holder>,
+    /// When workers without a session first got their records from this leader. At most [`MAX_ATTEMPTS`].
+    first_received: BTreeMap<i64, i64>,
     /// No lock expires before this time.
     next_lock_expiry: Option<Duration>,
     /// The single active consumer, and until when it may be silent.
@@ -168,6 +171,7 @@ impl Scheduler {
             locks: BTreeMap::new(),
             returns: BTreeSet::new(),
             lapsed: BTreeMap::new(),
+            first_received: BTreeMap::new(),
             next_lock_expiry: None,
             active: None,
             paused_until_ms: None,
@@ -233,6 +237,7 @@ impl Scheduler {
             }
             if self.locks.contains_key(&offset) {
                 self.window.insert(*entry);
+                self.window.hold(offset);
                 self.events.available |= !self.returns.is_empty();
             } else if entry.is_filtered {
                 self.events.filtered += 1;
@@ -427,6 +432,7 @@ impl Scheduler {
         self.leave_window(offset, now);
         self.archiving.remove(&offset);
         self.lapsed.remove(&offset);
+        self.first_received.remove(&offset);
         self.ledger.finish(offset);
     }
 

@@ -7,7 +7,7 @@ use goatq_coordinator::share::error::ShareStateError;
 use goatq_partition::PartitionReadError;
 
 use super::Queue;
-use crate::share::scheduler::QueueRules;
+use crate::share::scheduler::{QueueRules, Scheduler};
 
 /// How long a preview reads the backlog.
 const PREVIEW_TIME: Duration = Duration::from_secs(3);
@@ -23,7 +23,11 @@ pub struct Preview {
 impl Queue {
     /// Finishes all records that no worker holds, durably. Returns their number.
     pub async fn purge(&self) -> Result<i64, ShareStateError> {
-        let purged = self.call(|scheduler, _| scheduler.purge(self.partition.high_watermark()));
+        self.purge_with(Scheduler::purge).await
+    }
+
+    pub(super) async fn purge_with(&self, purge: fn(&mut Scheduler, i64) -> i64) -> Result<i64, ShareStateError> {
+        let purged = self.call(|scheduler, _| purge(scheduler, self.partition.high_watermark()));
         if purged > 0 {
             tracing::warn!(group = ?self.key.group, partition = ?self.partition, records = purged, "purged a queue");
         }

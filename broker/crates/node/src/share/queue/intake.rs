@@ -46,6 +46,7 @@ impl Queue {
                 scheduler.tick(now);
                 (scheduler.rules().clone(), scheduler.is_drained())
             });
+            self.intake_stepped.notify_waiters();
             let gate = match rules.share.read_committed {
                 true => self.partition.last_stable_gate(),
                 false => self.partition.high_watermark_gate(),

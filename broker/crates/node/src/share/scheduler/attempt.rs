@@ -25,6 +25,12 @@ impl Holder {
     }
 }
 
+impl From<i64> for Holder {
+    fn from(number: i64) -> Self {
+        Self(number.cast_unsigned())
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Attempt {
     pub(super) deliveries: i16,

@@ -17,6 +17,7 @@ impl Scheduler {
         self.ledger.finish_all_but(self.locks.keys().chain(&self.archiving).copied());
         (self.window, self.must_rebuild) = (Window::default(), true);
         self.lapsed.clear();
+        self.first_received.retain(|offset, _| self.locks.contains_key(offset));
         let purged = before - self.depth(end);
         self.events.purged += purged.unsigned_abs();
         purged

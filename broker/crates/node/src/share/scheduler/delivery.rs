@@ -23,11 +23,11 @@ const QUICK_WORK: Duration = Duration::from_millis(100);
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Lock {
     /// `None` if an earlier leader granted the lock at format level 2.
-    holder: Option<Holder>,
+    pub(super) holder: Option<Holder>,
     since: Duration,
-    until: Duration,
+    pub(super) until: Duration,
     /// Includes this delivery.
-    deliveries: i16,
+    pub(super) deliveries: i16,
     /// Whether the holder has been sent the record again.
     was_returned: bool,
 }
@@ -42,7 +42,7 @@ pub struct Allowance {
 
 impl Allowance {
     /// Makes room for a record, which may have to go alone. Returns false if there is none.
-    fn take(&mut self, size: usize, goes_alone: bool) -> bool {
+    pub(super) fn take(&mut self, size: usize, goes_alone: bool) -> bool {
         if self.records <= 0 || (self.used_bytes > 0 && (goes_alone || self.used_bytes + size > self.max_bytes)) {
             return false;
         }
@@ -60,7 +60,7 @@ pub struct Grant {
     /// The most bytes that the record adds to a response.
     pub size: usize,
     /// Whether the worker held it before.
-    is_return: bool,
+    pub(super) is_return: bool,
 }
 
 impl Scheduler {
@@ -262,7 +262,7 @@ impl Scheduler {
         self.abandon(|_| true, now);
     }
 
-    fn is_at_lock_limit(&self) -> bool {
+    pub(crate) fn is_at_lock_limit(&self) -> bool {
         self.locks.len() as i64 >= self.rules.share.max_records
     }
 
@@ -270,9 +270,19 @@ impl Scheduler {
         self.ledger.attempts().get(&offset).is_some_and(|attempt| attempt.is_suspect)
     }
 
-    fn lock(&mut self, offset: i64, holder: Holder, (deliveries, was_returned): (i16, bool), now: Now) {
-        let (duration, since) = (self.rules.share.lock, now.monotonic);
-        let until = since.saturating_add(duration);
+    fn lock(&mut self, offset: i64, holder: Holder, delivery: (i16, bool), now: Now) {
+        self.lock_for(offset, holder, delivery, self.rules.share.lock, now);
+    }
+
+    pub(super) fn lock_for(
+        &mut self,
+        offset: i64,
+        holder: Holder,
+        (deliveries, was_returned): (i16, bool),
+        duration: Duration,
+        now: Now,
+    ) {
+        let (since, until) = (now.monotonic, now.monotonic.saturating_add(duration));
         self.add_lock(offset, Lock { holder: Some(holder), since, until, deliveries, was_returned });
         if self.rules.has_durable_locks() {
             let duration_ms = u32::try_from(duration.as_millis()).unwrap_or(u32::MAX);
@@ -285,11 +295,13 @@ impl Scheduler {
     fn add_lock(&mut self, offset: i64, lock: Lock) {
         self.next_lock_expiry = Some(self.next_lock_expiry.map_or(lock.until, |expiry| expiry.min(lock.until)));
         self.locks.insert(offset, lock);
+        self.window.hold(offset);
     }
 
     pub(super) fn unlock(&mut self, offset: i64) {
         let blocked_others = self.is_at_lock_limit() || self.rules.group.single_active_consumer;
         if let Some(lock) = self.locks.remove(&offset) {
+            self.window.release(offset);
             self.events.available |= blocked_others;
             lock.holder.iter().for_each(|holder| _ = self.returns.remove(&(*holder, offset)));
         }
@@ -313,7 +325,7 @@ impl Scheduler {
     }
 
     /// Retries a record after its backoff, or archives it at the delivery limit.
-    fn fail(&mut self, offset: i64, deliveries: i16, is_suspect: bool, now: Now) {
+    pub(super) fn fail(&mut self, offset: i64, deliveries: i16, is_suspect: bool, now: Now) {
         let limit = self.rules.share.max_deliveries;
         if deliveries >= limit && limit != NO_DELIVERY_LIMIT {
             self.events.must_write = true;
@@ -327,8 +339,12 @@ impl Scheduler {
         self.ledger.set(offset, Attempt { deliveries, is_suspect, phase: Phase::Retry(retry_ms) });
         self.events.must_write = true;
         // During a rebuild, the scan may not have reached the record yet.
-        if let Some(entry) = self.window.entries().get(&offset) {
-            self.place(*entry, now);
+        let Some(entry) = self.window.entries().get(&offset).copied() else { return };
+        self.place(entry, now);
+        // The lock may have held up an earlier record of its key.
+        let first = entry.key.and_then(|key| self.window.first_entry_of(key));
+        if let Some(first) = first.filter(|first| first.offset != offset && !self.locks.contains_key(&first.offset)) {
+            self.place(first, now);
         }
     }
 }

@@ -22,6 +22,8 @@ pub(super) struct Window {
     entries: BTreeMap<i64, Entry>,
     /// The offsets of each key. Only a key's first may be delivered.
     keys: BTreeSet<(NonZeroU64, i64)>,
+    /// Those that are locked. Their key has no ready record, although one worker may hold several of its records.
+    held: BTreeSet<(NonZeroU64, i64)>,
     /// The keys of the records that wait in the index, by offset. Each is the first of its key.
     parked: BTreeMap<i64, NonZeroU64>,
     /// The records that may be delivered now.
@@ -76,7 +78,7 @@ impl Window {
             None => self.parked.remove(&offset)?,
         };
         self.keys.remove(&(key, offset));
-        self.entries.get(&self.first_of(key)?).copied()
+        self.first_entry_of(key)
     }
 
     /// Makes an unlocked record ready, or sets the alarm for when it is due. Returns whether it became ready.
@@ -88,7 +90,8 @@ impl Window {
             self.alarms.insert((entry.due_ms, entry.offset));
             return false;
         }
-        entry.key.is_none_or(|key| self.first_of(key) == Some(entry.offset)) && self.ready.insert(rank(entry))
+        entry.key.is_none_or(|key| self.first_of(key) == Some(entry.offset) && !self.is_held(key))
+            && self.ready.insert(rank(entry))
     }
 
     /// Schedules a record as if it had no expiry time, until [`Self::resume_expiry`].
@@ -122,6 +125,33 @@ impl Window {
         self.served.insert(entry.priority, entry.tenant);
     }
 
+    /// Notes that a record is locked.
+    pub(super) fn hold(&mut self, offset: i64) {
+        let Some(key) = self.entries.get(&offset).and_then(|entry| entry.key) else { return };
+        self.held.insert((key, offset));
+        if let Some(first) = self.first_entry_of(key) {
+            self.ready.remove(&rank(&first));
+        }
+    }
+
+    /// Notes that a record's lock has ended. The caller schedules the first record of its key again.
+    pub(super) fn release(&mut self, offset: i64) {
+        if let Some(key) = self.entries.get(&offset).and_then(|entry| entry.key) {
+            self.held.remove(&(key, offset));
+        }
+    }
+
+    pub(super) fn first_entry_of(&self, key: NonZeroU64) -> Option<Entry> {
+        self.entries.get(&self.first_of(key)?).copied()
+    }
+
+    /// Returns the next record of a record's key.
+    pub(super) fn follower(&self, entry: &Entry) -> Option<Entry> {
+        let key = entry.key?;
+        let (_, offset) = self.keys.range((Excluded((key, entry.offset)), Included((key, i64::MAX)))).next()?;
+        self.entries.get(offset).copied()
+    }
+
     pub(super) fn next_alarm_ms(&self) -> Option<i64> {
         self.alarms.first().map(|(at_ms, _)| *at_ms)
     }
@@ -137,6 +167,10 @@ impl Window {
         self.overdue.remove(&entry.offset);
         self.alarms.remove(&(entry.due_ms, entry.offset));
         self.alarms.remove(&(entry.expires_ms, entry.offset));
+    }
+
+    fn is_held(&self, key: NonZeroU64) -> bool {
+        self.held.range((key, i64::MIN)..=(key, i64::MAX)).next().is_some()
     }
 
     fn first_of(&self, key: NonZeroU64) -> Option<i64> {

@@ -1,0 +1,248 @@
+//! QueueMessages, a private request: takes and settles a registered queue's records without a session.
+//!
+//! Counting needs DESCRIBE on the group and the topic. The rest needs READ, as ShareFetch does.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use bytestring::ByteString;
+use goatq_auth::quotas::QuotaType;
+use goatq_config::queue::registry;
+use goatq_controller::image::{AclOperation, ConfigResource, TopicImage};
+use goatq_coordinator::share::state::ShareKey;
+use goatq_net::{CloseReason, Outcome};
+use goatq_node::share::queue::Queue;
+use goatq_node::share::scheduler::receipts::{Change, ChangeError, Receive};
+use goatq_node::share::scheduler::{Allowance, Holder};
+use goatq_partition::Partition;
+use goatq_protocol::ErrorCode;
+use goatq_protocol::wire::Versioned;
+use goatq_rpc::queue_messages::{
+    APPLIED, CHANGE, COUNT, DELETE, DeliveredRecord, HELD_BY_OTHER, LockChange, MAX_RECORDS, NOT_LOCKED, PURGE,
+    QueueMessagesRequest, QueueMessagesResponse as Response, RECEIVE, REVOKE, ReceiveTerms, VERSION, WAIT,
+};
+use goatq_runtime::purgatory::Signal;
+use tokio::time::timeout;
+
+use super::RequestContext;
+use super::common::partition_error::{find_leader_partition, report_read_error};
+use super::common::share_state_error::to_wire_error;
+use super::common::submit::{WireError, error_fields, refusal};
+use super::queue_backlog::load;
+
+/// How long a receive and a count let the queue take in the records that are already committed.
+const RECEIVE_CATCH_UP: Duration = Duration::from_millis(500);
+const COUNT_CATCH_UP: Duration = Duration::from_secs(2);
+const MAX_WAIT: Duration = Duration::from_secs(5);
+/// The shortest lock leaves time to persist it and to read its record.
+const MIN_LOCK: Duration = Duration::from_secs(1);
+const MAX_LOCK: Duration = Duration::from_secs(12 * 3_600);
+/// Maximum bytes per response, unless the first record is larger.
+const MAX_BYTES: usize = 4 << 20;
+
+pub(super) async fn handle(cx: RequestContext, body: Bytes) -> Outcome {
+    let request = match QueueMessagesRequest::from_bytes(body, VERSION) {
+        Ok(request) => request,
+        Err(error) => return Outcome::Close(CloseReason::InvalidRequest(error.to_string())),
+    };
+    cx.reply(&respond(&cx, request).await.unwrap_or_else(|error| {
+        let (error_code, error_message) = error_fields(Some(error));
+        Response { error_code, error_message, ..Default::default() }
+    }))
+}
+
+async fn respond(cx: &RequestContext, request: QueueMessagesRequest) -> Result<Response, WireError> {
+    let QueueMessagesRequest { operation, group, topic_id, partitions, terms, changes } = request;
+    let image = cx.node.image();
+    let topic = image.topics.by_id(&topic_id).ok_or_else(|| refusal(ErrorCode::UnknownTopicId))?.clone();
+    let right = if operation == COUNT { AclOperation::Describe } else { AclOperation::Read };
+    cx.require_on_group(right, &group, "This")?;
+    cx.require_on_topic(right, &topic.name, "This")?;
+    let overrides = image.config(&ConfigResource::group(&*group));
+    let is_registered = overrides.is_some_and(|it| registry::topics(it).any(|name| topic.name == name));
+    if !is_registered || partitions.len() > topic.partitions.len() {
+        return Err((ErrorCode::UnknownTopicOrPartition, "The queue does not read these partitions.".into()));
+    }
+    let is_read_only = image.topics.mirrors().is_read_only(topic_id);
+    drop(image);
+    let target = Target { cx, group, topic };
+    match (operation, &partitions[..]) {
+        (COUNT, _) if is_read_only => Ok(target.count_stored(&partitions).await),
+        _ if is_read_only => Err((ErrorCode::PolicyViolation, "The queue follows a mirror's source.".into())),
+        (RECEIVE, _) => target.receive(&partitions, &terms).await,
+        (WAIT, _) => target.wait(&partitions).await,
+        (CHANGE, &[partition]) if changes.len() <= MAX_RECORDS => target.change(partition, &changes).await,
+        (COUNT, _) => target.count(&partitions).await,
+        (PURGE, _) => target.purge(&partitions).await,
+        _ => Err((ErrorCode::InvalidRequest, format!("Operation {operation} is unknown or malformed.").into())),
+    }
+}
+
+fn lock_duration(lock_ms: i64) -> Duration {
+    Duration::from_millis(lock_ms.try_into().unwrap_or(0)).min(MAX_LOCK)
+}
+
+/// The queue that a request names.
+struct Target<'a> {
+    cx: &'a RequestContext,
+    group: ByteString,
+    topic: Arc<TopicImage>,
+}
+
+impl Target<'_> {
+    async fn open(&self, index: i32) -> Result<(Arc<Partition>, Arc<Queue>), WireError> {
+        let partition = find_leader_partition(self.cx, &self.topic.name, index, -1).map_err(refusal)?;
+        if partition.topic_id() != self.topic.id {
+            return Err(refusal(ErrorCode::UnknownTopicId));
+        }
+        let key = ShareKey { group: self.group.clone(), topic: self.topic.id, partition: index };
+        load(self.cx, &key, &partition).await.map(|queue| (partition, queue))
+    }
+
+    /// Fails only if no partition can be served.
+    async fn receive(&self, partitions: &[i32], terms: &ReceiveTerms) -> Result<Response, WireError> {
+        let mut result = Err(refusal(ErrorCode::UnknownTopicOrPartition));
+        for &index in partitions {
+            match self.receive_from(index, terms).await {
+                Ok(response) if !response.delivered.is_empty() => return Ok(response),
+                other if result.is_err() => result = other,
+                _ => {}
+            }
+        }
+        result
+    }
+
+    async fn receive_from(&self, index: i32, terms: &ReceiveTerms) -> Result<Response, WireError> {
+        let (cx, (partition, queue)) = (self.cx, self.open(index).await?);
+        let records = usize::try_from(terms.max_records).unwrap_or(0).min(MAX_RECORDS);
+        queue.catch_up(records, RECEIVE_CATCH_UP).await;
+        let (holder, lock) = (Holder::from(terms.holder), lock_duration(terms.lock_ms));
+        let ReceiveTerms { is_repeatable, keeps_order, .. } = *terms;
+        // A lock of no duration lasts until the records are loaded.
+        let request = Receive {
+            holder,
+            lock: if lock.is_zero() { MAX_WAIT } else { lock.max(MIN_LOCK) },
+            is_repeatable,
+            keeps_order,
+        };
+        let max_bytes = usize::try_from(terms.max_bytes).unwrap_or(0).min(MAX_BYTES);
+        let mut allowance = Allowance { records: records as i64, max_bytes, used_bytes: 0 };
+        let Some(mut acquisition) = queue.receive(request, &mut allowance).map_err(to_wire_error)? else {
+            return Ok(Response { is_limited: queue.is_at_lock_limit(), ..Default::default() });
+        };
+        let charging = timeout(MAX_WAIT, cx.node.fetch.budget.charge(allowance.used_bytes));
+        let _charge = charging.await.map_err(|_| refusal(ErrorCode::RequestTimedOut))?;
+        let batches = acquisition.load().await.map_err(|error| match error {
+            // The queue is about to notice that the records were deleted, or that its leadership has ended.
+            goatq_partition::PartitionReadError::OutOfRange { .. } => refusal(ErrorCode::NotLeaderOrFollower),
+            error => refusal(report_read_error(&partition, &error)),
+        })?;
+        let describe = |offset, deliveries| {
+            let first_received_ms = queue.first_received_ms(offset).unwrap_or_else(|| cx.node.clock.wall_ms());
+            DeliveredRecord { offset, deliveries, first_received_ms }
+        };
+        let delivered: Vec<_> = acquisition.confirm().iter().map(|it| describe(it.offset, it.deliveries)).collect();
+        if delivered.is_empty() {
+            return Err((ErrorCode::RequestTimedOut, "The queue could not store its locks in time.".into()));
+        }
+        if lock.is_zero() {
+            let releases: Vec<_> = delivered.iter().map(|it| (it.offset, holder, Change::Relock(lock))).collect();
+            queue.change(&releases).await.map_err(to_wire_error)?;
+        }
+        let batches = Bytes::from(batches.concat());
+        partition.counts().fetch_requests.add(1);
+        partition.counts().bytes_out.add(batches.len() as u64);
+        cx.record_quota_usage(QuotaType::Consumed, || batches.len() as u64);
+        Ok(Response { partition: index, delivered, batches, ..Default::default() })
+    }
+
+    /// Leaves out partitions that cannot be served, because the next receive reports them.
+    async fn wait(&self, partitions: &[i32]) -> Result<Response, WireError> {
+        let mut queues = Vec::new();
+        for &index in partitions {
+            queues.extend(self.open(index).await.map(|(_, queue)| queue));
+        }
+        let fetch = &self.cx.node.fetch;
+        let until_ready = async {
+            loop {
+                let signal = Signal::default();
+                let gates = queues.iter().map(|queue| queue.availability());
+                let watches: Vec<_> =
+                    gates.map(|gate| gate.wait_for(gate.reached() + 1, &signal, &fetch.purgatory)).collect();
+                if watches.is_empty()
+                    || watches.iter().any(Option::is_none)
+                    || queues.iter().any(|it| it.is_worth_receiving())
+                {
+                    return;
+                }
+                signal.woken().await;
+            }
+        };
+        fetch.stopping.run_until_cancelled(timeout(MAX_WAIT, until_ready)).await;
+        Ok(Response::default())
+    }
+
+    async fn change(&self, index: i32, changes: &[LockChange]) -> Result<Response, WireError> {
+        let parse = |change: &LockChange| {
+            let kind = match change.lock_ms {
+                DELETE => Change::Delete,
+                REVOKE => Change::Revoke,
+                lock_ms => Change::Relock(lock_duration(lock_ms)),
+            };
+            (change.offset, Holder::from(change.holder), kind)
+        };
+        let changes: Vec<_> = changes.iter().map(parse).collect();
+        let (_, queue) = self.open(index).await?;
+        let results = queue.change(&changes).await.map_err(to_wire_error)?;
+        let metrics = &self.cx.node.shares.metrics;
+        for ((.., change), _) in changes.iter().zip(&results).filter(|(_, result)| result.is_ok()) {
+            match change {
+                Change::Delete => metrics.accepted.add(1),
+                Change::Relock(Duration::ZERO) => metrics.released.add(1),
+                Change::Relock(_) => metrics.renewed.add(1),
+                Change::Revoke => {}
+            }
+        }
+        let outcome = |result| match result {
+            Ok(()) => APPLIED,
+            Err(ChangeError::NotLocked) => NOT_LOCKED,
+            Err(ChangeError::HeldByOther) => HELD_BY_OTHER,
+        };
+        Ok(Response { outcomes: results.into_iter().map(outcome).collect(), ..Default::default() })
+    }
+
+    async fn count(&self, partitions: &[i32]) -> Result<Response, WireError> {
+        let mut response = Response::default();
+        for &index in partitions {
+            let (_, queue) = self.open(index).await?;
+            queue.catch_up(usize::MAX, COUNT_CATCH_UP).await;
+            let stats = queue.stats();
+            response.visible += (stats.depth - stats.in_flight - stats.delayed).max(0);
+            response.in_flight += stats.in_flight;
+            response.delayed += stats.delayed;
+        }
+        Ok(response)
+    }
+
+    /// Counts without loading the queue, which does not run on a standby.
+    async fn count_stored(&self, partitions: &[i32]) -> Response {
+        let is_wanted = |group: &str, topic: &str| self.group == group && self.topic.name == topic;
+        let rows = self.cx.node.shares.describe(&self.cx.node.partitions, is_wanted).await;
+        let visible = rows.iter().filter(|row| partitions.contains(&row.partition)).map(|row| row.depth).sum();
+        Response { visible, ..Default::default() }
+    }
+
+    async fn purge(&self, partitions: &[i32]) -> Result<Response, WireError> {
+        let mut is_limited = true;
+        for &index in partitions {
+            let (_, queue) = self.open(index).await?;
+            if let Some(records) = queue.purge_all().await.map_err(to_wire_error)? {
+                is_limited = false;
+                let details = format_args!("topic={} partition={index} records={records}", self.topic.name);
+                self.cx.log_change("purged queue", &self.group, details);
+            }
+        }
+        Ok(Response { is_limited, ..Default::default() })
+    }
+}

@@ -1,0 +1,152 @@
+//! Deliveries to workers without a session, as in SQS: each receive sets its own lock duration, and a later request
+//! names the record and its holder.
+
+use std::time::Duration;
+
+use goatq_coordinator::runtime::machine::Now;
+
+use super::attempt::{Holder, Phase};
+use super::entry::Entry;
+use super::{Allowance, Grant, MAX_ATTEMPTS, Scheduler};
+
+/// What a worker without a session asks for.
+#[derive(Debug, Clone, Copy)]
+pub struct Receive {
+    pub holder: Holder,
+    pub lock: Duration,
+    /// Whether the holder gets the records that it holds again, instead of new ones.
+    pub is_repeatable: bool,
+    /// Whether the holder processes several records of a key in order, and may therefore take them together.
+    pub keeps_order: bool,
+}
+
+/// What a worker does with a record that it has received.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Change {
+    Delete,
+    /// Ends the lock after this time.
+    Relock(Duration),
+    /// Takes back a delivery that never reached the worker.
+    Revoke,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ChangeError {
+    NotLocked,
+    /// The record is ordered by key, so its next record must wait for the worker that holds it now.
+    HeldByOther,
+}
+
+impl Scheduler {
+    /// Locks the next records, and returns them in offset order. The ledger must be written before the worker gets them.
+    pub(crate) fn receive(&mut self, request: Receive, allowance: &mut Allowance, now: Now) -> Vec<Grant> {
+        self.tick(now);
+        let mut grants = if request.is_repeatable { self.repeat(request, allowance, now) } else { Vec::new() };
+        if !grants.is_empty() {
+            return grants;
+        }
+        let mut next = self.window.peek().filter(|_| self.has_ready());
+        while let Some(entry) =
+            next.filter(|entry| !self.is_at_lock_limit() && allowance.take(entry.size as usize, false))
+        {
+            let deliveries = self.ledger.deliveries(entry.offset).saturating_add(1);
+            self.window.take(&entry);
+            self.lapsed.remove(&entry.offset);
+            self.lock_for(entry.offset, request.holder, (deliveries, false), request.lock, now);
+            if self.first_received.len() < MAX_ATTEMPTS {
+                self.first_received.entry(entry.offset).or_insert(now.wall_ms);
+            }
+            grants.push(Grant { offset: entry.offset, deliveries, size: entry.size as usize, is_return: false });
+            // A record that has failed goes alone, or its followers would reach the delivery limit with it.
+            let follower = (request.keeps_order && deliveries == 1).then(|| self.follower(&entry, now)).flatten();
+            next = follower.or_else(|| self.window.peek());
+        }
+        grants.sort_unstable_by_key(|grant| grant.offset);
+        grants
+    }
+
+    fn follower(&self, entry: &Entry, now: Now) -> Option<Entry> {
+        self.window
+            .follower(entry)
+            .filter(|next| next.due_ms <= now.wall_ms && self.ledger.deliveries(next.offset) == 0)
+    }
+
+    /// Renews the holder's locks, and returns their records as the same deliveries.
+    fn repeat(&mut self, request: Receive, allowance: &mut Allowance, now: Now) -> Vec<Grant> {
+        let held = self.locks.iter().filter(|(_, lock)| lock.holder == Some(request.holder));
+        let grants = held.filter_map(|(&offset, lock)| {
+            let size = self.window.entries().get(&offset)?.size as usize;
+            Some(Grant { offset, deliveries: lock.deliveries, size, is_return: true })
+        });
+        let grants: Vec<_> = grants.take_while(|grant| allowance.take(grant.size, false)).collect();
+        for grant in &grants {
+            self.lock_for(grant.offset, request.holder, (grant.deliveries, true), request.lock, now);
+        }
+        grants
+    }
+
+    /// Returns whether [`Self::receive`] would find a record.
+    pub(crate) fn has_ready(&self) -> bool {
+        !self.must_rebuild && self.window.ready_count() > 0 && !self.is_at_lock_limit()
+    }
+
+    /// Returns whether the scan could add to the ready records below `end`, while there are fewer than `wanted`.
+    pub(crate) fn is_behind(&self, end: i64, wanted: usize) -> bool {
+        self.must_rebuild || (self.window.ready_count() < wanted && self.next_scan().is_some_and(|next| next < end))
+    }
+
+    /// Returns when this leader first gave a record to a worker without a session.
+    pub(crate) fn first_received_ms(&self, offset: i64) -> Option<i64> {
+        self.first_received.get(&offset).copied()
+    }
+
+    /// Changes a record that `holder` has received. A former holder can delete it, and can make its lock last longer.
+    pub(crate) fn change(&mut self, offset: i64, holder: Holder, change: Change, now: Now) -> Result<(), ChangeError> {
+        self.expire_locks(now);
+        let Some(lock) = self.locks.get(&offset).copied() else {
+            return match change {
+                Change::Relock(_) => Err(ChangeError::NotLocked),
+                Change::Revoke => Ok(()),
+                Change::Delete => {
+                    self.delete_unlocked(offset, now);
+                    Ok(())
+                }
+            };
+        };
+        let is_own = lock.holder == Some(holder);
+        match change {
+            _ if !is_own && self.rules.group.key_order => return Err(ChangeError::HeldByOther),
+            Change::Delete => self.finish(offset, now),
+            Change::Revoke => {
+                self.revoke(holder, &[Grant { offset, deliveries: lock.deliveries, size: 0, is_return: false }], now);
+            }
+            Change::Relock(Duration::ZERO) if is_own => {
+                self.unlock(offset);
+                self.fail(offset, lock.deliveries, false, now);
+            }
+            Change::Relock(duration) => {
+                let applies = is_own || now.monotonic.saturating_add(duration) > lock.until;
+                if let Some(current) = lock.holder.filter(|_| applies) {
+                    self.lock_for(offset, current, (lock.deliveries, false), duration, now);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Finishes a record that waits for another delivery. One that was never delivered is not the worker's: the group's
+    /// offsets were reset, or the log was truncated.
+    fn delete_unlocked(&mut self, offset: i64, now: Now) {
+        if self.ledger.attempts().get(&offset).is_some_and(|attempt| matches!(attempt.phase, Phase::Retry(_))) {
+            self.stale_entries += usize::from(offset < self.cursor && !self.window.entries().contains_key(&offset));
+            self.finish(offset, now);
+        }
+    }
+
+    /// Like [`Self::purge`], but also finishes the records that workers hold.
+    pub(crate) fn purge_all(&mut self, end: i64) -> i64 {
+        self.locks.clear();
+        self.returns.clear();
+        self.purge(end)
+    }
+}

@@ -1,0 +1,41 @@
+//! AccessKeys: lists, creates and revokes the keys with which clients of the SQS API sign. Format level 3.
+
+use bytestring::ByteString;
+use goatq_protocol::wire::Message;
+
+/// The private version of Envelope.
+pub const VERSION: i16 = 10_040;
+
+pub const LIST: i8 = 0;
+pub const CREATE: i8 = 1;
+pub const REVOKE: i8 = 2;
+
+#[derive(Debug, Clone, PartialEq, Message)]
+#[message(key = Envelope, versions = "10040", flexible = "10040+")]
+pub struct AccessKeysRequest {
+    pub operation: i8,
+    /// The user of a new key, or the id of the key to revoke.
+    pub name: ByteString,
+    /// How long a new key lasts; 0 for no limit.
+    pub lifetime_ms: i64,
+}
+
+#[derive(Debug, Clone, PartialEq, Message)]
+pub struct DescribedKey {
+    pub id: ByteString,
+    pub principal: ByteString,
+    pub created_ms: i64,
+    /// -1 if the key does not expire.
+    pub expires_ms: i64,
+}
+
+#[derive(Debug, Clone, PartialEq, Message)]
+#[message(key = Envelope, versions = "10040", flexible = "10040+")]
+pub struct AccessKeysResponse {
+    pub error_code: i16,
+    pub error_message: Option<ByteString>,
+    /// All keys, or the one that was created or revoked.
+    pub keys: Vec<DescribedKey>,
+    /// The secret of a new key.
+    pub secret: Option<ByteString>,
+}

@@ -1,0 +1,96 @@
+//! QueueMessages: takes and settles a queue's records on their leader, without a session. Format level 3.
+//!
+//! The broker that serves an SQS request sends it for that request's user.
+
+use bytes::Bytes;
+use bytestring::ByteString;
+use goatq_protocol::Uuid;
+use goatq_protocol::wire::Message;
+
+/// The private version of Envelope.
+pub const VERSION: i16 = 10_041;
+
+/// Locks and returns records of the first partition that has any. It does not wait for more.
+pub const RECEIVE: i8 = 0;
+/// Responds once a partition may have a record to receive. It takes none.
+pub const WAIT: i8 = 1;
+/// Applies `changes` in one partition.
+pub const CHANGE: i8 = 2;
+/// Counts the unfinished records.
+pub const COUNT: i8 = 3;
+/// Finishes all records, also those that workers hold.
+pub const PURGE: i8 = 4;
+
+/// The `lock_ms` of a change that finishes its record.
+pub const DELETE: i64 = -1;
+/// The `lock_ms` of a change that takes back a delivery which never reached its worker.
+pub const REVOKE: i64 = -2;
+
+/// The outcomes of a change.
+pub const APPLIED: i8 = 0;
+/// The record has no lock to change.
+pub const NOT_LOCKED: i8 = 1;
+/// The record is ordered by key, and another worker holds it.
+pub const HELD_BY_OTHER: i8 = 2;
+
+/// The most records that one request receives or changes.
+pub const MAX_RECORDS: usize = 10;
+
+#[derive(Debug, Clone, PartialEq, Message)]
+pub struct ReceiveTerms {
+    /// Identifies the locks in later changes.
+    pub holder: i64,
+    /// Whether the holder gets its locked records again, if it has any.
+    pub is_repeatable: bool,
+    /// Whether the holder takes several records of a key, which it processes in order.
+    pub keeps_order: bool,
+    pub max_records: i32,
+    pub max_bytes: i32,
+    /// With 0, the records count a delivery and are available again at once.
+    pub lock_ms: i64,
+}
+
+#[derive(Debug, Clone, PartialEq, Message)]
+pub struct LockChange {
+    pub offset: i64,
+    pub holder: i64,
+    /// The time from now until the lock ends, or [`DELETE`] or [`REVOKE`].
+    pub lock_ms: i64,
+}
+
+#[derive(Debug, Clone, PartialEq, Message)]
+#[message(key = Envelope, versions = "10041", flexible = "10041+")]
+pub struct QueueMessagesRequest {
+    pub operation: i8,
+    pub group: ByteString,
+    pub topic_id: Uuid,
+    pub partitions: Vec<i32>,
+    pub terms: ReceiveTerms,
+    pub changes: Vec<LockChange>,
+}
+
+#[derive(Debug, Clone, PartialEq, Message)]
+pub struct DeliveredRecord {
+    pub offset: i64,
+    pub deliveries: i16,
+    pub first_received_ms: i64,
+}
+
+#[derive(Debug, Clone, PartialEq, Message)]
+#[message(key = Envelope, versions = "10041", flexible = "10041+")]
+pub struct QueueMessagesResponse {
+    pub error_code: i16,
+    pub error_message: Option<ByteString>,
+    /// The partition of the records.
+    pub partition: i32,
+    pub delivered: Vec<DeliveredRecord>,
+    /// Batches that hold at least the delivered records.
+    pub batches: Bytes,
+    /// Whether a limit refused the request: that on locks for a receive, or that on how often a queue is purged.
+    pub is_limited: bool,
+    /// One for each change.
+    pub outcomes: Vec<i8>,
+    pub visible: i64,
+    pub in_flight: i64,
+    pub delayed: i64,
+}

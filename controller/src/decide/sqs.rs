@@ -1,0 +1,95 @@
+//! What the SQS API keeps in the metadata. The values are annotations that only brokers interpret.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Command, Context, Decision};
+use crate::format::ANNOTATIONS_LEVEL;
+use crate::image::MetadataImage;
+use crate::record::annotation;
+
+/// The most keys of one subject.
+pub const MAX_KEYS: usize = 10_000;
+
+/// A kind of value.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum SqsSubject {
+    /// Access keys, by their ids.
+    AccessKeys,
+    /// The secret that signs receipt handles.
+    ReceiptKey,
+    /// The latest move tasks, by the id of their source's topic.
+    MoveTasks,
+}
+
+impl SqsSubject {
+    fn name(self) -> &'static str {
+        match self {
+            Self::AccessKeys => "access-key",
+            Self::ReceiptKey => "sqs-receipt-key",
+            Self::MoveTasks => "sqs-move-tasks",
+        }
+    }
+
+    /// Returns one value.
+    pub fn get<'a>(self, image: &'a MetadataImage, key: &str) -> Option<&'a str> {
+        image.annotations().get(self.name(), key)
+    }
+
+    /// Iterates over the keys and values.
+    pub fn all(self, image: &MetadataImage) -> impl Iterator<Item = (&str, &str)> {
+        image.annotations().of(self.name())
+    }
+}
+
+/// Why a value stays as it is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum SwapError {
+    /// The stored value is not the expected one.
+    #[error("Another request has changed it meanwhile; try again.")]
+    Changed,
+    /// The subject has [`MAX_KEYS`] keys.
+    #[error("The cluster holds {MAX_KEYS} of these, which is the limit.")]
+    Full,
+    /// The metadata cannot store annotations yet.
+    #[error("This needs format level {ANNOTATIONS_LEVEL}; raise it with `goatq cluster upgrade`.")]
+    FormatLevel,
+}
+
+/// Replaces a value if it is the expected one. It has no `Debug`, because values hold secrets.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct SwapSqsValue {
+    /// The kind of value.
+    pub subject: SqsSubject,
+    /// Its key.
+    pub key: String,
+    /// `None` expects no value.
+    pub expected: Option<String>,
+    /// `None` removes the value.
+    pub value: Option<String>,
+}
+
+impl Command for SwapSqsValue {
+    type Response = Result<(), SwapError>;
+
+    fn decide(self, cx: &mut Context<'_>) -> Decision<Self::Response> {
+        let (image, subject) = (cx.image, self.subject);
+        if image.features.format_level() < ANNOTATIONS_LEVEL {
+            return Decision::unchanged(Err(SwapError::FormatLevel));
+        }
+        if subject.get(image, &self.key) != self.expected.as_deref() {
+            return Decision::unchanged(Err(SwapError::Changed));
+        }
+        let is_obsolete = |key: &&str| {
+            subject == SqsSubject::MoveTasks && key.parse().is_ok_and(|id| image.topics.any_by_id(&id).is_none())
+        };
+        let (obsolete, kept): (Vec<_>, Vec<_>) = subject.all(image).map(|(key, _)| key).partition(is_obsolete);
+        if self.expected.is_none() && kept.len() >= MAX_KEYS {
+            return Decision::unchanged(Err(SwapError::Full));
+        }
+        let mut records: Vec<_> = obsolete.into_iter().map(|key| annotation(subject.name(), key, None)).collect();
+        records.push(annotation(subject.name(), &self.key, self.value.as_deref()));
+        Decision { records, response: Ok(()) }
+    }
+}
