@@ -15,7 +15,7 @@ use goatq_admin::commands::connect::ClientArgs;
 use goatq_admin::commands::parse;
 use goatq_admin::commands::progress::{POLL_INTERVAL, poll};
 use goatq_admin::commands::table::{Table, count};
-use goatq_config::schemas;
+use goatq_config::{schemas, sqs};
 use goatq_runtime::clock::{Clock, SystemClock};
 use rustix::process::{Signal, getpid, kill_process};
 use serde_json::json;
@@ -28,6 +28,7 @@ const CLUSTER_ID: &str = "goatq-dev-cluster-000w";
 const DEFAULT_PORT: u16 = 9092;
 const DEFAULT_HTTP_PORT: u16 = 9644;
 const DEFAULT_REGISTRY_PORT: u16 = 8081;
+const DEFAULT_SQS_PORT: u16 = 9324;
 const CONTROLLER_PORT_OFFSET: u16 = 100;
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -52,6 +53,9 @@ pub(super) struct Dev {
     /// Schema registry port of node 1 [default: 8081 with the default --port; a free one otherwise, or if that is taken]
     #[arg(long, value_name = "PORT", value_parser = value_parser!(u16).range(..65_000))]
     registry_port: Option<u16>,
+    /// SQS port of node 1 [default: 9324 with the default --port; a free one otherwise, or if that is taken]
+    #[arg(long, value_name = "PORT", value_parser = value_parser!(u16).range(..65_000))]
+    sqs_port: Option<u16>,
     /// Keep the data and logs here [default: a temporary directory that is deleted on exit]
     #[arg(long, value_name = "DIRECTORY")]
     data_dir: Option<PathBuf>,
@@ -68,8 +72,9 @@ struct Ports {
     kafka: u16,
     controller: u16,
     http: u16,
-    /// `None` if `--set` configures the registry.
+    /// `None` if `--set` configures the API.
     registry: Option<u16>,
+    sqs: Option<u16>,
 }
 
 struct DevNode {
@@ -140,18 +145,22 @@ impl Dev {
                 controller: claim(shift(self.port, CONTROLLER_PORT_OFFSET + index))?,
                 http: claim(shift(http, index))?,
                 registry: None,
+                sqs: None,
             })
         });
         let mut ports = ports.collect::<anyhow::Result<Vec<_>>>()?;
-        if self.set.iter().all(|(key, _)| key != schemas::LISTENER) {
-            let usual = if self.port == DEFAULT_PORT { DEFAULT_REGISTRY_PORT } else { 0 };
-            for (index, ports) in (0..).zip(&mut ports) {
-                ports.registry = Some(match self.registry_port {
-                    Some(port) => claim(shift(port, index)).context("--registry-port is taken")?,
-                    // Another registry may run on the usual port.
-                    None => claim(shift(usual, index)).or_else(|_| claim(0))?,
-                });
+        let mut api_port = |(key, flag): (&str, &str), given: Option<u16>, usual: u16, index: u16| match given {
+            _ if self.set.iter().any(|(set, _)| set == key) => Ok(None),
+            Some(port) => claim(shift(port, index)).map(Some).with_context(|| format!("{flag} is taken")),
+            // Another server may run on the usual port.
+            None => {
+                claim(shift(if self.port == DEFAULT_PORT { usual } else { 0 }, index)).or_else(|_| claim(0)).map(Some)
             }
+        };
+        for (index, ports) in (0..).zip(&mut ports) {
+            let (registry, sqs) = ((schemas::LISTENER, "--registry-port"), (sqs::LISTENER, "--sqs-port"));
+            ports.registry = api_port(registry, self.registry_port, DEFAULT_REGISTRY_PORT, index)?;
+            ports.sqs = api_port(sqs, self.sqs_port, DEFAULT_SQS_PORT, index)?;
         }
         Ok(ports)
     }
@@ -191,11 +200,12 @@ impl Dev {
             format!("log.dirs={}", dir.display()),
             format!("min.insync.replicas={}", if self.nodes >= 3 { 2 } else { 1 }),
         ];
-        let registry = ports.registry.map(|port| format!("{}=127.0.0.1:{port}", schemas::LISTENER));
+        let apis = [(schemas::LISTENER, ports.registry), (sqs::LISTENER, ports.sqs)];
+        let apis = apis.into_iter().filter_map(|(key, port)| Some(format!("{key}=127.0.0.1:{}", port?)));
         let mut command = Command::new(std::env::current_exe()?);
         command.arg("dev-node");
         for setting in
-            settings.into_iter().chain(registry).chain(self.set.iter().map(|(key, value)| format!("{key}={value}")))
+            settings.into_iter().chain(apis).chain(self.set.iter().map(|(key, value)| format!("{key}={value}")))
         {
             command.args(["--set", &setting]);
         }
@@ -259,21 +269,22 @@ impl Dev {
     }
 
     fn announce(&self, root: &Path, nodes: &[DevNode]) {
-        let mut table = Table::new(&["NODE", "KAFKA", "CONSOLE", "SCHEMAS", "PID", "LOG"]);
+        let mut table = Table::new(&["NODE", "KAFKA", "CONSOLE", "SCHEMAS", "SQS", "PID", "LOG"]);
         let (mut rows, mut servers) = (Vec::new(), Vec::new());
         for DevNode { id, ports, dir, process, .. } in nodes {
             let (kafka, http) = (format!("127.0.0.1:{}", ports.kafka), format!("http://127.0.0.1:{}", ports.http));
-            let registry = ports.registry.map(|port| format!("http://127.0.0.1:{port}"));
+            let [registry, sqs] = [ports.registry, ports.sqs].map(|port| Some(format!("http://127.0.0.1:{}", port?)));
             table.row(&[
                 id,
                 &kafka,
                 &http,
                 &registry.as_deref().unwrap_or("-"),
+                &sqs.as_deref().unwrap_or("-"),
                 &process.id(),
                 &dir.with_extension("log").display(),
             ]);
             rows.push(
-                json!({ "id": id, "kafka": kafka, "http": http, "schema_registry": registry, "pid": process.id() }),
+                json!({ "id": id, "kafka": kafka, "http": http, "schema_registry": registry, "sqs": sqs, "pid": process.id() }),
             );
             servers.push(kafka);
         }

@@ -154,6 +154,9 @@ fn print_banner(node: &RunningNode) {
         if let Some(registry) = node.schema_registry_address() {
             println!("  schemas  {scheme}://{registry}");
         }
+        if let Some(sqs) = node.sqs_address() {
+            println!("  sqs      {scheme}://{sqs}");
+        }
     }
     let listeners = config.network.listeners.iter();
     if let Some(listener) = listeners.min_by_key(|listener| (listener.security.has_sasl(), listener.security.has_tls()))

@@ -21,6 +21,7 @@ mod replication;
 mod restarts;
 mod sasl;
 pub mod schemas;
+mod sqs;
 mod start;
 mod storage;
 #[cfg(test)]
@@ -35,6 +36,7 @@ use std::time::Duration;
 
 pub(crate) use dry_run::dry_run;
 pub use error::StartError;
+use futures_util::future::OptionFuture;
 use goatq_cluster::lifecycle::{Registration, controlled_shutdown};
 use goatq_cluster::replica::tasks::high_watermarks::checkpoint;
 use goatq_cluster::restarts::StopTurn;
@@ -71,6 +73,7 @@ pub struct RunningNode {
     quorum_addresses: BTreeMap<String, SocketAddr>,
     http_address: Option<SocketAddr>,
     schema_registry_address: Option<SocketAddr>,
+    sqs: Option<sqs::SqsPort>,
     health: Arc<Health>,
     tracker: TaskTracker,
     commits: TaskTracker,
@@ -130,6 +133,11 @@ impl RunningNode {
         self.schema_registry_address
     }
 
+    /// Returns the address of the SQS API, if enabled.
+    pub fn sqs_address(&self) -> Option<SocketAddr> {
+        self.sqs.as_ref().map(|port| port.address)
+    }
+
     /// Returns the broker epoch, or -1 on a controller-only node.
     fn broker_epoch(&self) -> i64 {
         self.registration.as_ref().map_or(-1, Registration::epoch)
@@ -161,7 +169,8 @@ impl RunningNode {
             self.node.txns.shut_down();
             self.node.share_states.shut_down();
         };
-        let (force_closed, ()) = tokio::join!(drained, stop_coordinators);
+        let drained_sqs = OptionFuture::from(self.sqs.as_ref().map(|port| port.drain(DRAIN_TIMEOUT)));
+        let (force_closed, ..) = tokio::join!(drained, drained_sqs, stop_coordinators);
         if force_closed > 0 {
             tracing::warn!(
                 connections = force_closed,

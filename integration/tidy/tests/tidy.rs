@@ -63,7 +63,8 @@ const BROKER_CRATES: &[(&str, &[&str])] = &[
     ("node", &["cluster", "coordinator", "registry"]),
     ("api", &["node"]),
     ("admin", &["net", "rpc", "schema"]),
-    ("broker", &["api", "admin", "commit"]),
+    ("sqs", &["api"]),
+    ("broker", &["sqs", "admin", "commit"]),
 ];
 const MAX_BROKER_CRATE_LINES: usize = 20_000;
 

@@ -7,8 +7,8 @@ use std::path::Path;
 
 use goatq_auth::tls::TlsError;
 use goatq_config::LiveConfig;
-use goatq_config::schemas::LISTENER;
 use goatq_config::settings::Problem;
+use goatq_config::{schemas, sqs};
 use goatq_net::certificates;
 use rustix::fs::{Access, access};
 
@@ -47,7 +47,11 @@ pub(crate) fn dry_run(live: LiveConfig) -> Vec<Problem> {
             report("listeners", format!("cannot bind {listener}: {error}"));
         }
     }
-    let ports = [("http.listener", config.network.http_listener.clone()), (LISTENER, live.schema_registry_listener())];
+    let ports = [
+        ("http.listener", config.network.http_listener.clone()),
+        (schemas::LISTENER, live.schema_registry_listener()),
+        (sqs::LISTENER, live.sqs().map(|it| it.address)),
+    ];
     for (key, address) in ports {
         if let Some(address) = address
             && let Err(error) = check_local(&address)

@@ -218,6 +218,7 @@ async fn start_all(options: NodeOptions, mut starting: StartupContext) -> Result
     let initial_config = starting.config.current();
     let http = start_http(&starting).await?;
     super::schemas::check_port(&starting).await?;
+    super::sqs::check_port(&starting)?;
     check_directories(&starting, options.disk.clone()).await?;
     let (mut bound, addresses, quorum_addresses) = bind(&starting, &initial_config)?;
     let dirs = open_directories(&mut starting, options.disk.clone(), &options.workers).await?;
@@ -260,10 +261,11 @@ async fn start_all(options: NodeOptions, mut starting: StartupContext) -> Result
     starting.stop.run_until_cancelled(sasl::start(&starting, &node)).await.transpose()?;
     let http_address = http.map(|http| http.attach(&mut starting, &node));
     let schema_registry_address = super::schemas::serve(&mut starting, &node).await?;
-    let servers = serve(&starting, &node, bound, peers, workers);
+    let servers = serve(&starting, &node, bound, peers, workers.clone());
     if let Some(registration) = &registration {
         start_broker_lifecycle(&starting, &node, registration, (receivers.misplaced, receivers.losses)).await?;
     }
+    let sqs = super::sqs::start(&starting, &node, (&servers.clients, workers))?;
     let stop_turn = restarts::start(&starting, &node);
     if !starting.stop.is_cancelled() {
         starting.health.enter(Phase::Serving);
@@ -278,6 +280,7 @@ async fn start_all(options: NodeOptions, mut starting: StartupContext) -> Result
         quorum_addresses,
         http_address,
         schema_registry_address,
+        sqs,
         health: starting.health,
         tracker: starting.tracker,
         commits: starting.commits,

@@ -1,0 +1,187 @@
+//! ReceiveMessage.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use goatq_config::queue::headers::{self, DLQ_GROUP};
+use goatq_controller::image::AclOperation;
+use goatq_protocol::record::RecordView;
+use goatq_rpc::queue_messages::{DeliveredRecord, MAX_RECORDS, QueueMessagesResponse, ReceiveTerms};
+use goatq_runtime::backoff::exponential_delay;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::done;
+use super::send::sequence_number;
+use crate::call::Call;
+use crate::error::{OVER_LIMIT, Result, UNSUPPORTED, invalid};
+use crate::input::{in_range, to_json};
+use crate::message_attributes::{self, JsonAttribute};
+use crate::queue::Queue;
+use crate::receipt::{Receipt, Receipts};
+use crate::record::{self, field};
+use crate::text::{as_text, fingerprint, is_token, md5_hex};
+
+pub(super) const MAX_VISIBILITY_SECONDS: i64 = 43_200;
+const MAX_RESPONSE_BYTES: i32 = 4 << 20;
+/// The backoff of a long poll that was woken, but found no message.
+const MIN_BACKOFF: Duration = Duration::from_millis(1);
+const MAX_BACKOFF: Duration = Duration::from_millis(100);
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub(super) struct Receive {
+    queue_url: String,
+    attribute_names: Option<Vec<String>>,
+    message_system_attribute_names: Option<Vec<String>>,
+    message_attribute_names: Option<Vec<String>>,
+    max_number_of_messages: Option<i64>,
+    visibility_timeout: Option<i64>,
+    wait_time_seconds: Option<i64>,
+    receive_request_attempt_id: Option<String>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Received {
+    messages: Vec<Message>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Message {
+    message_id: String,
+    receipt_handle: String,
+    #[serde(rename = "MD5OfBody")]
+    body_digest: String,
+    body: String,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    attributes: BTreeMap<&'static str, String>,
+    #[serde(rename = "MD5OfMessageAttributes", skip_serializing_if = "Option::is_none")]
+    attributes_digest: Option<String>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    message_attributes: BTreeMap<String, JsonAttribute>,
+}
+
+/// The steps are boxed, so that they take no memory while the poll waits.
+pub(super) async fn receive(call: &Call, request: Receive) -> Result<Vec<u8>> {
+    let queue = Box::pin(call.queue(&request.queue_url)).await?;
+    let terms = request.terms(call, &queue)?;
+    let wait_seconds = in_range("WaitTimeSeconds", request.wait_time_seconds, 0..=20)?;
+    let wait = Duration::from_millis(wait_seconds.map_or(queue.sqs.receive_wait_ms, |it| it.unsigned_abs() * 1_000));
+    let (deadline, key) = (Instant::now() + wait, Box::pin(call.sqs.receipt_key()).await?);
+    let receipts = Receipts { key, topic_id: queue.topic_id, queue: &queue.name };
+    for misses in 0.. {
+        let taken = Box::pin(call.take(&queue, &terms)).await?;
+        if !taken.delivered.is_empty() {
+            return Box::pin(request.respond(call, &queue, (&receipts, terms.holder), &taken)).await;
+        }
+        if taken.is_limited && wait.is_zero() {
+            return Err(OVER_LIMIT.because("The queue has as many messages in flight as it may; delete some."));
+        }
+        let waiting = async {
+            if misses > 0 {
+                sleep(exponential_delay(MIN_BACKOFF, MAX_BACKOFF, misses - 1)).await;
+            }
+            call.wait_for_messages(&queue).await;
+        };
+        let stopping = &call.sqs.node.fetch.stopping;
+        if Instant::now() >= deadline
+            || !matches!(timeout_at(deadline, stopping.run_until_cancelled(waiting)).await, Ok(Some(())))
+        {
+            break;
+        }
+        call.key_id.as_deref().map(|id| call.sqs.access_key(id)).transpose()?;
+    }
+    done()
+}
+
+impl Receive {
+    fn terms(&self, call: &Call, queue: &Queue) -> Result<ReceiveTerms> {
+        call.require_on_queue(AclOperation::Read, queue)?;
+        queue.check_writable()?;
+        if queue.group.single_active_consumer {
+            return Err(UNSUPPORTED.because("The queue has a single active consumer, which needs a Kafka session."));
+        }
+        let max_records = in_range("MaxNumberOfMessages", self.max_number_of_messages, 1..=MAX_RECORDS as i64)?;
+        let visibility = in_range("VisibilityTimeout", self.visibility_timeout, 0..=MAX_VISIBILITY_SECONDS)?;
+        let attempt = self.receive_request_attempt_id.as_ref().filter(|_| queue.is_fifo());
+        let holder = match attempt {
+            Some(id) if !is_token(id) => {
+                return Err(invalid(
+                    "ReceiveRequestAttemptId",
+                    id,
+                    "It has 1 to 128 letters, digits and punctuation marks",
+                ));
+            }
+            Some(id) => fingerprint(format!("{id} {}", call.user.channel.principal).as_bytes()),
+            None => call.sqs.random(),
+        };
+        Ok(ReceiveTerms {
+            holder: i128::from_be_bytes(holder) as i64,
+            is_repeatable: attempt.is_some(),
+            keeps_order: queue.is_fifo(),
+            max_records: max_records.unwrap_or(1) as i32,
+            max_bytes: MAX_RESPONSE_BYTES,
+            lock_ms: visibility.map_or(queue.visibility_ms(), |seconds| seconds * 1_000),
+        })
+    }
+
+    async fn respond(
+        &self,
+        call: &Call,
+        queue: &Queue,
+        (receipts, holder): (&Receipts<'_>, i64),
+        taken: &QueueMessagesResponse,
+    ) -> Result<Vec<u8>> {
+        let (partition, mut messages) = (taken.partition, Vec::new());
+        for (record, delivery) in call.decode(taken).await?.iter().zip(&taken.delivered) {
+            let (body, attributes) = record::content(record, |name| self.wants_attribute(name));
+            messages.push(Message {
+                message_id: field(record, record::MESSAGE_ID)
+                    .map_or_else(|| queue.position_id(partition, record.offset), str::to_owned),
+                receipt_handle: receipts.handle(Receipt { partition, offset: record.offset, holder }),
+                body_digest: md5_hex(body.as_bytes()),
+                body,
+                attributes: self.system_attributes(call, queue, record, delivery),
+                attributes_digest: message_attributes::digest(&attributes),
+                message_attributes: attributes.into_iter().map(|(name, it)| (name, it.into_json())).collect(),
+            });
+        }
+        to_json(&Received { messages })
+    }
+
+    fn wants_attribute(&self, name: &str) -> bool {
+        self.message_attribute_names.iter().flatten().any(|wanted| {
+            matches!(&**wanted, "All" | "*")
+                || wanted.strip_suffix(".*").map_or(wanted == name, |prefix| name.starts_with(prefix))
+        })
+    }
+
+    fn system_attributes(
+        &self,
+        call: &Call,
+        queue: &Queue,
+        record: &RecordView,
+        delivery: &DeliveredRecord,
+    ) -> BTreeMap<&'static str, String> {
+        let wanted = || self.attribute_names.iter().chain(&self.message_system_attribute_names).flatten();
+        let header = |name| field(record, name).map(str::to_owned);
+        // The group of a record from a Kafka producer is its key, where that orders it.
+        let key =
+            || record.key.as_deref().filter(|_| queue.group.key_order).and_then(as_text).filter(|key| is_token(key));
+        let all: [(_, &dyn Fn() -> Option<String>); 9] = [
+            ("ApproximateFirstReceiveTimestamp", &|| Some(delivery.first_received_ms.to_string())),
+            ("ApproximateReceiveCount", &|| Some(delivery.deliveries.to_string())),
+            ("AWSTraceHeader", &|| header(record::TRACE)),
+            ("DeadLetterQueueSourceArn", &|| field(record, DLQ_GROUP).map(|source| call.arn(source))),
+            ("MessageDeduplicationId", &|| header(record::DEDUPLICATION_ID).or_else(|| header(headers::MESSAGE_ID))),
+            ("MessageGroupId", &|| header(record::GROUP_ID).or_else(|| key().map(str::to_owned))),
+            ("SenderId", &|| Some(header(record::SENDER).unwrap_or_else(|| call.sqs.account_id.clone()))),
+            ("SentTimestamp", &|| Some(record.timestamp.to_string())),
+            ("SequenceNumber", &|| queue.is_fifo().then(|| sequence_number(record.offset))),
+        ];
+        let selected = all.into_iter().filter(|(name, _)| wanted().any(|it| it == "All" || it == name));
+        selected.filter_map(|(name, value)| Some((name, value()?))).collect()
+    }
+}

@@ -1,0 +1,163 @@
+//! One authenticated call: its user's rights, its queue, and the Kafka requests that it sends.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use goatq_api::relay::User;
+use goatq_controller::image::{AclOperation, ConfigResource, ResourceType};
+use goatq_protocol::client::ClientCodec;
+use goatq_protocol::message::incremental_alter_configs::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
+};
+use goatq_protocol::wire::Request;
+use goatq_runtime::backoff::ExponentialBackoff;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use crate::error::{ACCESS_DENIED, INTERNAL, Result, UNAVAILABLE, check, no_queue};
+use crate::input::required;
+use crate::queue::Queue;
+use crate::service::Sqs;
+
+const CLIENT_ID: &str = "goatq-sqs";
+/// How long a step retries. It outlasts the election of a new leader, and ends before the SDKs' timeouts.
+const RETRY_TIME: Duration = Duration::from_secs(15);
+const MIN_BACKOFF: Duration = Duration::from_millis(10);
+const MAX_BACKOFF: Duration = Duration::from_millis(500);
+
+#[derive(Clone)]
+pub(crate) struct Call {
+    pub(crate) sqs: Arc<Sqs>,
+    pub(crate) user: User,
+    /// The access key that signed the request, if the broker checks signatures.
+    pub(crate) key_id: Option<String>,
+    /// The scheme and authority under which the client has reached the broker.
+    pub(crate) origin: String,
+    pub(crate) region: String,
+}
+
+/// Returns the queue's name in a URL. Clients may also give the name alone.
+fn name_in_url(url: &str) -> &str {
+    url.trim().trim_end_matches('/').rsplit('/').next().unwrap_or_default()
+}
+
+pub(crate) fn name_in_arn(arn: &str) -> Option<&str> {
+    match arn.splitn(7, ':').collect::<Vec<_>>()[..] {
+        ["arn", _, "sqs", _, _, name] if !name.is_empty() => Some(name),
+        _ => None,
+    }
+}
+
+/// Repeats an attempt while the cluster is unavailable, for a limited time.
+pub(crate) async fn retrying<T, F: Future<Output = Result<T>>>(attempt: impl Fn() -> F) -> Result<T> {
+    let (deadline, mut backoff) = (Instant::now() + RETRY_TIME, ExponentialBackoff::new(MIN_BACKOFF, MAX_BACKOFF));
+    loop {
+        match timeout_at(deadline, attempt()).await {
+            Ok(Err(error)) if error.kind == UNAVAILABLE && Instant::now() + MAX_BACKOFF < deadline => {}
+            Ok(result) => return result,
+            Err(_) => return Err(UNAVAILABLE.because("A broker does not respond; see `goatq cluster doctor`.")),
+        }
+        sleep(backoff.next_delay()).await;
+    }
+}
+
+/// Returns the result for the only item of a request.
+pub(crate) fn single<T>(results: Vec<T>) -> Result<T> {
+    results.into_iter().next().ok_or_else(|| INTERNAL.because("The broker's response has no result."))
+}
+
+/// Sends a Kafka request once, to a broker or to this one.
+pub(crate) async fn send<R: Request>(
+    user: &User,
+    broker: Option<i32>,
+    request: &R,
+    version: i16,
+) -> Result<R::Response> {
+    let mut codec = ClientCodec::new(bytestring::ByteString::from_static(CLIENT_ID));
+    let encoded = codec.encode(request, version).map_err(|error| INTERNAL.because(error.to_string()))?;
+    let frame = user.exchange(broker, encoded).await.map_err(|error| {
+        UNAVAILABLE.because(format!("Broker {} is unavailable: {error}.", broker.unwrap_or(user.node.id)))
+    })?;
+    codec.decode(frame, version).map_err(|error| INTERNAL.because(error.to_string()))
+}
+
+/// A new value for a config. `None` returns it to its default.
+pub(crate) fn config(name: &str, value: Option<&str>) -> AlterableConfig {
+    AlterableConfig { name: name.into(), config_operation: value.is_none().into(), value: value.map(Into::into) }
+}
+
+impl Call {
+    pub(crate) fn url(&self, queue: &str) -> String {
+        format!("{}/{}/{queue}", self.origin, self.sqs.account_id)
+    }
+
+    pub(crate) fn arn(&self, queue: &str) -> String {
+        format!("arn:aws:sqs:{}:{}:{queue}", self.region, self.sqs.account_id)
+    }
+
+    pub(crate) fn now_ms(&self) -> i64 {
+        self.sqs.node.clock.wall_ms()
+    }
+
+    pub(crate) fn require(&self, operation: AclOperation, kind: ResourceType, name: &str) -> Result<()> {
+        if self.user.authorize(operation, kind, name) {
+            return Ok(());
+        }
+        let principal = &self.user.channel.principal;
+        Err(ACCESS_DENIED.because(format!("{principal} lacks {operation:?} on {kind:?} {name:.249}; see `goatq acl`.")))
+    }
+
+    /// Requires a right on a queue's topic and on its group.
+    pub(crate) fn require_on_queue(&self, operation: AclOperation, queue: &Queue) -> Result<()> {
+        self.require(operation, ResourceType::Topic, &queue.topic)?;
+        self.require(operation, ResourceType::Group, &queue.name)
+    }
+
+    /// Looks up a queue that the user may know of. Another broker may just have created it.
+    pub(crate) async fn find(&self, name: &str) -> Result<Option<Arc<Queue>>> {
+        let is_visible =
+            |queue: &Arc<Queue>| self.user.is_authorized(AclOperation::Describe, ResourceType::Topic, &queue.topic);
+        if let Some(queue) = self.sqs.queue(name).filter(is_visible) {
+            return Ok(Some(queue));
+        }
+        // The error is the same whether or not the queue exists.
+        self.require(AclOperation::Describe, ResourceType::Topic, name)?;
+        Box::pin(self.sqs.catch_up()).await?;
+        Ok(self.sqs.queue(name).filter(is_visible))
+    }
+
+    pub(crate) async fn queue(&self, url: &str) -> Result<Arc<Queue>> {
+        self.find(name_in_url(required("QueueUrl", url)?)).await?.ok_or_else(no_queue)
+    }
+
+    /// Returns a queue whose settings are about to change, with all changes so far.
+    pub(crate) async fn queue_to_change(&self, url: &str) -> Result<Arc<Queue>> {
+        self.queue(url).await?.check_writable()?;
+        self.sqs.catch_up().await?;
+        self.queue(url).await
+    }
+
+    pub(crate) async fn alter(&self, resource: ConfigResource, configs: Vec<AlterableConfig>) -> Result<()> {
+        self.send_configs(resource, configs, false).await
+    }
+
+    /// Checks the user's rights for a change, and its values.
+    pub(crate) async fn validate(&self, resource: ConfigResource, configs: Vec<AlterableConfig>) -> Result<()> {
+        self.send_configs(resource, configs, true).await
+    }
+
+    async fn send_configs(
+        &self,
+        resource: ConfigResource,
+        configs: Vec<AlterableConfig>,
+        validate_only: bool,
+    ) -> Result<()> {
+        let (resource_type, resource_name) = (resource.kind.id(), resource.name.into());
+        let resources = vec![AlterConfigsResource { resource_type, resource_name, configs }];
+        let request = IncrementalAlterConfigsRequest { resources, validate_only };
+        retrying(|| async {
+            let result = single(send(&self.user, None, &request, 1).await?.responses)?;
+            check(result.error_code, result.error_message.as_deref())
+        })
+        .await
+    }
+}

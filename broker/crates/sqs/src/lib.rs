@@ -1,0 +1,37 @@
+//! The SQS API (docs/use/sqs.md): a front for goatQ's queues that holds no messages of its own.
+//!
+//! Each call becomes Kafka requests in its user's name, which go to the brokers that lead the queue. They authorize,
+//! throttle and audit them as they do for any client.
+//!
+//! - [`listener`] accepts connections, and [`http`] authenticates their requests with [`signature`].
+//! - [`actions`] has SQS's operations. Each gets a [`call::Call`], which finds a [`queue`] and reaches its [`leaders`].
+//! - [`record`] and [`attributes`] map messages to records, and queue attributes to group configs.
+//! - [`waiting`] holds the long polls, and [`mover`] runs move tasks.
+//!
+//! This crate is internal to `goatq-broker`. Its items change between releases.
+
+#![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
+
+mod actions;
+mod attributes;
+mod call;
+mod error;
+mod http;
+mod input;
+mod leaders;
+mod listener;
+mod message_attributes;
+mod metrics;
+mod move_task;
+mod mover;
+mod queue;
+mod receipt;
+mod record;
+mod redrive;
+mod service;
+mod signature;
+mod text;
+mod waiting;
+
+pub use listener::Port;
+pub use service::{Sqs, SqsParts};

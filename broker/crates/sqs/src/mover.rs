@@ -1,0 +1,243 @@
+//! Runs move tasks, each on the leader of its source's first partition.
+//!
+//! A task is a worker: it receives messages, sends them on and then deletes them. A failure can repeat a message, but
+//! cannot lose one.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use goatq_api::relay::{Channel, User};
+use goatq_config::queue::headers::{self, DLQ_GROUP};
+use goatq_controller::image::{AclOperation, MetadataImage, ResourceType};
+use goatq_protocol::Uuid;
+use goatq_protocol::record::{RecordHeader, RecordView};
+use goatq_rpc::queue_messages::{DELETE, MAX_RECORDS, REVOKE, ReceiveTerms};
+use tokio::time::{Instant, sleep, sleep_until};
+
+use crate::call::Call;
+use crate::error::{INVALID_PARAMETER, NOT_FOUND, Result, UNAVAILABLE};
+use crate::move_task::{self, MoveTask, Status};
+use crate::queue::Queue;
+use crate::receipt::Receipt;
+use crate::record::{self, DEAD_LETTER_PREFIX, Outgoing, field};
+use crate::service::Sqs;
+
+/// Outlasts the retries of a send.
+const LOCK: Duration = Duration::from_secs(30);
+/// How long a task waits for messages that are in flight, which may be those of its own earlier run.
+const PATIENCE: Duration = Duration::from_secs(40);
+const PAUSE: Duration = Duration::from_secs(1);
+const SAVE_INTERVAL: Duration = Duration::from_secs(2);
+/// A step's records fit in one batch of any destination.
+const MAX_STEP_BYTES: i32 = 512 << 10;
+const MAX_HEADERS: usize = 10_000;
+/// The headers that concern the message's earlier stay in a queue. A moved message is a new one.
+const DROPPED: [&str; 8] = [
+    headers::DELAY,
+    headers::DELIVER_AT,
+    headers::TTL,
+    headers::EXPIRES_AT,
+    headers::MESSAGE_ID,
+    headers::GROUP,
+    record::MESSAGE_ID,
+    record::DEDUPLICATION_ID,
+];
+
+fn runs_here(sqs: &Sqs, image: &MetadataImage, topic_id: Uuid) -> bool {
+    image.topics.by_id(&topic_id).and_then(|topic| topic.partition(0)).is_some_and(|it| it.leader == sqs.node.id)
+}
+
+pub(crate) async fn run(sqs: Arc<Sqs>) {
+    let (mut images, mut running, mut topics) = (sqs.node.applied.watch(), FuturesUnordered::new(), BTreeSet::new());
+    loop {
+        let image = images.borrow_and_update().clone();
+        for (topic_id, task) in move_task::active(&image) {
+            if runs_here(&sqs, &image, topic_id) && topics.insert(topic_id) {
+                running.push(Box::pin(Mover::new(&sqs, topic_id, task).run()));
+            }
+        }
+        drop(image);
+        tokio::select! {
+            biased;
+            Some(topic_id) = running.next() => topics.retain(|other| *other != topic_id),
+            changed = images.changed() => if changed.is_err() { return },
+        }
+    }
+}
+
+pub(crate) fn check_destination(call: &Call, source: &Queue, destination: &Queue) -> Result<()> {
+    call.require(AclOperation::Write, ResourceType::Topic, &destination.topic)?;
+    if destination.name == source.name || destination.is_fifo() != source.is_fifo() {
+        let message = format!("The destination {} must be another queue of the source's type.", destination.name);
+        return Err(INVALID_PARAMETER.because(message));
+    }
+    destination.check_writable()
+}
+
+struct Mover {
+    call: Call,
+    topic_id: Uuid,
+    task: MoveTask,
+}
+
+impl Mover {
+    fn new(sqs: &Arc<Sqs>, topic_id: Uuid, task: MoveTask) -> Self {
+        let channel = Channel { principal: task.principal.clone(), kind: "move" };
+        let user = User { node: sqs.node.clone(), relay: sqs.relay.clone(), channel, peer: task.peer };
+        let call = Call { sqs: sqs.clone(), user, key_id: None, origin: String::new(), region: String::new() };
+        Self { call, topic_id, task }
+    }
+
+    /// Returns the source's topic when the task has ended, or belongs to another broker.
+    async fn run(mut self) -> Uuid {
+        let (mut saved_at, mut progressed_at) = (Instant::now(), Instant::now());
+        while let Some(stored) = self.stored_status() {
+            let (started, before) = (Instant::now(), self.task.moved);
+            match stored {
+                _ if !self.task.status.is_active() => {}
+                Status::Cancelling => self.task.status = Status::Cancelled,
+                _ => match self.step(progressed_at.elapsed() < PATIENCE).await {
+                    Ok(status) => self.task.status = status,
+                    Err(error) if error.kind == UNAVAILABLE => progressed_at = Instant::now(),
+                    Err(error) => (self.task.status, self.task.failure) = (Status::Failed, Some(error.message)),
+                },
+            }
+            if !self.task.status.is_active() || saved_at.elapsed() >= SAVE_INTERVAL {
+                saved_at = Instant::now();
+                if self.save().await.is_ok() && !self.task.status.is_active() {
+                    self.log_end();
+                    break;
+                }
+            }
+            match (self.task.moved - before).unsigned_abs() {
+                0 => sleep(PAUSE).await,
+                moved => {
+                    progressed_at = Instant::now();
+                    let pace = self.task.rate.map_or(0, |rate| moved * 1_000_000 / rate.unsigned_abs().max(1));
+                    sleep_until(started + Duration::from_micros(pace).max(self.call.user.throttle_time())).await;
+                }
+            }
+        }
+        self.topic_id
+    }
+
+    fn stored_status(&self) -> Option<Status> {
+        let image = self.call.sqs.node.image();
+        let stored = move_task::tasks_of(&image, self.topic_id).into_iter().next()?;
+        let is_own = stored.handle == self.task.handle && runs_here(&self.call.sqs, &image, self.topic_id);
+        (is_own && stored.status.is_active()).then_some(stored.status)
+    }
+
+    async fn save(&self) -> Result<()> {
+        move_task::update(&self.call.sqs, self.topic_id, |tasks| {
+            if let Some(stored) = tasks.first_mut().filter(|it| it.handle == self.task.handle && it.status.is_active())
+            {
+                stored.moved = stored.moved.max(self.task.moved);
+                if !self.task.status.is_active() {
+                    (stored.status, stored.failure) = (self.task.status, self.task.failure.clone());
+                }
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    fn log_end(&self) {
+        let MoveTask { handle, moved, status, failure, .. } = &self.task;
+        match failure {
+            Some(reason) => tracing::warn!(task = handle, moved, reason, "a move task failed; its other messages stay"),
+            None => tracing::info!(task = handle, moved, ?status, "a move task ended"),
+        }
+    }
+
+    /// Moves some messages, and returns the task's status.
+    async fn step(&mut self, is_patient: bool) -> Result<Status> {
+        let source = self.call.sqs.queue(&self.task.source).filter(|queue| queue.topic_id == self.topic_id);
+        let source = source.ok_or_else(|| NOT_FOUND.because("The source queue no longer exists."))?;
+        let left = self.task.to_move - self.task.moved;
+        if left <= 0 {
+            return Ok(Status::Completed);
+        }
+        let terms = ReceiveTerms {
+            holder: i64::from_be_bytes(self.call.sqs.random()),
+            is_repeatable: false,
+            keeps_order: source.is_fifo(),
+            max_records: left.min(self.task.rate.unwrap_or(left)).min(MAX_RECORDS as i64) as i32,
+            max_bytes: MAX_STEP_BYTES,
+            lock_ms: LOCK.as_millis() as i64,
+        };
+        let taken = self.call.take(&source, &terms).await?;
+        if taken.delivered.is_empty() {
+            let [visible, in_flight, _] = self.call.count(&source).await?;
+            return Ok(if visible + in_flight > 0 && is_patient { Status::Running } else { Status::Completed });
+        }
+        let (records, partition, holder) = (self.call.decode(&taken).await?, taken.partition, terms.holder);
+        let mut sent = Vec::new();
+        let result = self.send_all(&source, partition, &records, &mut sent).await;
+        let changes = records.iter().map(|&RecordView { offset, .. }| {
+            (Receipt { partition, offset, holder }, if sent.contains(&offset) { DELETE } else { REVOKE })
+        });
+        let settled = self.call.change(&source, changes.collect()).await;
+        // A message that could not be deleted comes again, and counts then.
+        let moved = records.iter().zip(&settled).filter(|(record, it)| it.is_ok() && sent.contains(&record.offset));
+        self.task.moved += moved.count() as i64;
+        result.map(|()| Status::Running)
+    }
+
+    /// Sends the records in order until one fails, and notes the offsets of those that were stored.
+    async fn send_all(
+        &self,
+        source: &Queue,
+        partition: i32,
+        records: &[RecordView],
+        sent: &mut Vec<i64>,
+    ) -> Result<()> {
+        for run in records.chunk_by(|a, b| self.destination_of(a) == self.destination_of(b)) {
+            let name = self.destination_of(&run[0]).ok_or_else(|| {
+                NOT_FOUND.because("CouldNotDetermineMessageSource: a message is no dead letter; give a DestinationArn.")
+            })?;
+            let unknown = || NOT_FOUND.because(format!("The destination queue {name} does not exist."));
+            let destination = self.call.find(name).await?.ok_or_else(unknown)?;
+            check_destination(&self.call, source, &destination)?;
+            let copies =
+                run.iter().map(|record| copy(record, source.position_id(partition, record.offset), &destination));
+            let copies = copies.collect::<Result<Vec<_>>>()?;
+            let results = self.call.append(&destination, &copies).await?;
+            sent.extend(run.iter().zip(&results).filter(|(_, it)| it.is_ok()).map(|(record, _)| record.offset));
+            results.into_iter().try_for_each(|result| result.map(drop))?;
+        }
+        Ok(())
+    }
+
+    fn destination_of<'a>(&'a self, record: &'a RecordView) -> Option<&'a str> {
+        self.task.destination.as_deref().or_else(|| field(record, DLQ_GROUP))
+    }
+}
+
+/// `id` is the same in each attempt, so that a FIFO queue drops a repeated copy, and differs from the original's, which
+/// it may still remember.
+fn copy(record: &RecordView, id: String, destination: &Queue) -> Result<Outgoing> {
+    let value = record.value.clone().filter(|_| record.header_count() <= MAX_HEADERS).ok_or_else(|| {
+        let problem = format!("has no value, or more than {MAX_HEADERS} headers");
+        INVALID_PARAMETER.because(format!("The record at offset {} {problem}.", record.offset))
+    })?;
+    let is_kept = |name: &[u8]| {
+        !name.starts_with(DEAD_LETTER_PREFIX.as_bytes()) && DROPPED.iter().all(|it| it.as_bytes() != name)
+    };
+    let kept = record.headers().filter(|(name, _)| is_kept(name));
+    let headers = kept.map(|(name, value)| RecordHeader {
+        key: Bytes::copy_from_slice(name),
+        value: value.map(Bytes::copy_from_slice),
+    });
+    let mut copy = Outgoing { key: record.key.clone(), value, headers: headers.collect() };
+    copy.add(record::MESSAGE_ID, id.clone());
+    if destination.is_fifo() {
+        copy.add(headers::MESSAGE_ID, id);
+    }
+    copy.address_to(destination);
+    Ok(copy)
+}

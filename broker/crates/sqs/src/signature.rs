@@ -1,0 +1,106 @@
+//! Checks Signature Version 4 in the `Authorization` header. Pure: the caller passes in the time and the secret.
+
+use aws_lc_rs::hmac::{self, HMAC_SHA256, Key};
+use hyper::header::AUTHORIZATION;
+use hyper::http::request::Parts;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+
+use crate::error::{EXPIRED_SIGNATURE, Error, INCOMPLETE_SIGNATURE, MISSING_SIGNATURE, Result, WRONG_SIGNATURE};
+use crate::text::sha256_hex;
+
+pub(crate) const TARGET: &str = "x-amz-target";
+const ALGORITHM: &str = "AWS4-HMAC-SHA256";
+/// How far a request's time may be from the broker's.
+const MAX_SKEW_MS: u64 = 15 * 60_000;
+const ESCAPED_IN_PATH: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~').remove(b'/');
+
+/// A well-formed signature, which may still be wrong.
+pub(crate) struct Signature<'a> {
+    request: &'a Parts,
+    pub(crate) key_id: &'a str,
+    pub(crate) region: &'a str,
+    /// `DATE/REGION/SERVICE/aws4_request`.
+    scope: &'a str,
+    signed_headers: &'a str,
+    proof: &'a str,
+}
+
+fn incomplete(what: &str) -> Error {
+    INCOMPLETE_SIGNATURE.because(format!("The request's signature {what}."))
+}
+
+impl<'a> Signature<'a> {
+    pub(crate) fn parse(request: &'a Parts) -> Result<Self> {
+        let header = request.headers.get(AUTHORIZATION).ok_or_else(|| {
+            MISSING_SIGNATURE.because("The request is not signed. Use an access key from `goatq user create-key`.")
+        })?;
+        let fields = header.to_str().ok().and_then(|header| header.strip_prefix(ALGORITHM));
+        let fields = fields.ok_or_else(|| incomplete(&format!("must use {ALGORITHM}")))?;
+        let field = |name: &str| {
+            let mut values = fields.split(',').filter_map(|field| field.trim().strip_prefix(name)?.strip_prefix('='));
+            values.next().ok_or_else(|| incomplete(&format!("has no {name}")))
+        };
+        let (key_id, scope) = field("Credential")?.split_once('/').unwrap_or_default();
+        let region = scope.split('/').nth(1).ok_or_else(|| incomplete("has no region"))?;
+        Ok(Self { request, key_id, region, scope, signed_headers: field("SignedHeaders")?, proof: field("Signature")? })
+    }
+
+    fn time(&self) -> &str {
+        self.request.headers.get("x-amz-date").and_then(|value| value.to_str().ok()).unwrap_or_default()
+    }
+
+    /// Checks all that needs neither the body nor the secret.
+    pub(crate) fn check_form(&self, now_ms: i64) -> Result<()> {
+        let time = self.time().parse::<jiff::Timestamp>().map_err(|_| incomplete("needs the header X-Amz-Date"))?;
+        let date = self.time().get(..8).unwrap_or_default();
+        if self.scope != format!("{date}/{}/sqs/aws4_request", self.region) {
+            return Err(incomplete("must be scoped to the date of X-Amz-Date and to the service sqs"));
+        }
+        // Without the target, a signed GetQueueAttributes would also be a DeleteQueue.
+        let names = || self.signed_headers.split(';');
+        if !names().is_sorted_by(|a, b| a < b) || !["host", TARGET].iter().all(|name| names().any(|it| it == *name)) {
+            return Err(incomplete("must cover Host and X-Amz-Target, and list its headers in order"));
+        }
+        if time.as_millisecond().abs_diff(now_ms) > MAX_SKEW_MS {
+            let now = jiff::Timestamp::from_second(now_ms / 1_000).unwrap_or_default();
+            return Err(EXPIRED_SIGNATURE.because(format!(
+                "Signature expired: its time {time} is more than 15 minutes from the broker's time {now}."
+            )));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn verify(&self, secret: &str, body: &[u8]) -> Result<()> {
+        let request_hash = sha256_hex(&self.canonical_request(body));
+        let signed = [ALGORITHM, self.time(), self.scope, &request_hash].join("\n");
+        let derive = |key: Key, part: &str| Key::new(HMAC_SHA256, hmac::sign(&key, part.as_bytes()).as_ref());
+        let key = self.scope.split('/').fold(Key::new(HMAC_SHA256, format!("AWS4{secret}").as_bytes()), derive);
+        let byte = |pair: &[u8]| u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok();
+        let proof: Option<Vec<_>> = self.proof.as_bytes().chunks(2).map(byte).collect();
+        hmac::verify(&key, signed.as_bytes(), &proof.unwrap_or_default()).map_err(|_| {
+            WRONG_SIGNATURE.because(
+                "The request's signature does not match. Check the secret access key, and that no proxy changes the \
+                 Host header.",
+            )
+        })
+    }
+
+    fn canonical_request(&self, body: &[u8]) -> Vec<u8> {
+        let Parts { method, uri, headers, .. } = self.request;
+        let pairs = uri.query().into_iter().flat_map(|query| query.split('&')).filter(|pair| !pair.is_empty());
+        let mut pairs: Vec<_> = pairs.map(|pair| pair.split_once('=').unwrap_or((pair, ""))).collect();
+        pairs.sort_unstable();
+        let query = pairs.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join("&");
+        let mut text =
+            format!("{method}\n{}\n{query}\n", utf8_percent_encode(uri.path(), ESCAPED_IN_PATH)).into_bytes();
+        for name in self.signed_headers.split(';') {
+            let values = headers.get_all(name).iter().map(|value| {
+                let words = value.as_bytes().split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
+                words.collect::<Vec<_>>().join(&b' ')
+            });
+            text.extend([name.as_bytes(), b":", &values.collect::<Vec<_>>().join(&b','), b"\n"].concat());
+        }
+        text.extend(format!("\n{}\n{}", self.signed_headers, sha256_hex(body)).bytes());
+        text
+    }
+}
