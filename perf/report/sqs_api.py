@@ -23,7 +23,7 @@ PUBLISHERS = 32
 CONSUMERS = 2 * PUBLISHERS
 # The longest that SQS allows.
 POLL_SECONDS = 20
-WAITING_POLLS = "goatq_sqs_long_polls"
+WAITING_POLLS = "goatq_sqs_waiting_receives"
 
 
 class GoatqSqs(Goatq):
