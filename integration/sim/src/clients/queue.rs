@@ -2,6 +2,7 @@
 
 mod operator;
 mod producers;
+pub(crate) mod sqs;
 mod worker;
 
 use std::cell::{Cell, RefCell};
@@ -25,6 +26,7 @@ pub(crate) const DEAD_LETTERS: &str = "dlq.load";
 pub(crate) const LOCK_MS: i64 = 2_500;
 pub(crate) const DELIVERY_LIMIT: i16 = 3;
 const WORKERS: u32 = 4;
+const SQS_WORKERS: u32 = 3;
 /// A delay that outlasts the run.
 const LONG_DELAY_MS: i64 = 3_600_000;
 
@@ -43,6 +45,8 @@ pub(crate) struct Shape {
     /// Whether a size limit dead-letters the oldest jobs.
     pub(crate) sheds: bool,
     pub(crate) restores: bool,
+    /// Whether clients of the SQS API share the queue.
+    pub(crate) has_sqs: bool,
 }
 
 impl Shape {
@@ -53,9 +57,12 @@ impl Shape {
         changes_settings: false,
         sheds: false,
         restores: false,
+        has_sqs: false,
     };
 
-    pub(crate) fn draw(rng: &mut StdRng) -> Self {
+    pub(crate) const WITH_SQS: Self = Self { is_registered: true, has_sqs: true, ..Self::SIMPLE };
+
+    pub(crate) fn draw(rng: &mut StdRng, has_sqs: bool) -> Self {
         Self {
             partitions: rng.random_range(1..=3),
             is_registered: true,
@@ -63,6 +70,7 @@ impl Shape {
             changes_settings: rng.random_bool(0.6),
             sheds: rng.random_bool(0.15),
             restores: rng.random_bool(0.35),
+            has_sqs,
         }
     }
 }
@@ -82,6 +90,18 @@ pub(crate) struct Job {
 }
 
 impl Job {
+    /// A job without options, in any partition.
+    const PLAIN: Self = Self {
+        partition: -1,
+        key: None,
+        timestamp_ms: 0,
+        delay_ms: 0,
+        expires_ms: None,
+        priority: 0,
+        is_filtered: false,
+        is_poison: false,
+    };
+
     /// Whether the job is still waiting when the run ends.
     pub(crate) fn stays_pending(&self) -> bool {
         self.delay_ms == LONG_DELAY_MS && !self.is_filtered
@@ -157,7 +177,7 @@ impl QueueLoad {
             topic_id: Cell::default(),
             shape,
             key_order: rng.random_bool(0.6),
-            single_consumer: rng.random_bool(0.2),
+            single_consumer: rng.random_bool(0.2) && !shape.has_sqs,
             backoff_ms: if rng.random_bool(0.7) { rng.random_range(20..300) } else { 0 },
             history: RefCell::default(),
             lag: Cell::new(None),
@@ -183,13 +203,21 @@ impl QueueLoad {
         let producing = async {
             let restoring = OptionFuture::from(backups.map(|backups| Box::pin(self.restore(client(100), backups))));
             let changing = self.change_settings(client(101));
-            tokio::join!(self.produce(client(1)), self.produce_in_transactions(client(2)), restoring, changing);
+            tokio::join!(
+                self.produce(client(1)),
+                self.produce_in_transactions(client(2)),
+                restoring,
+                changing,
+                self.send_through_sqs(client(103))
+            );
             shared.working.update(|working| working - 1);
             tokio::join!(self.poll_lag(admin), self.produce_probes(client(102)));
         };
         let workers =
             (1..=WORKERS * self.shape.partitions.unsigned_abs()).map(|number| self.work(number, client(2 + number)));
-        tokio::join!(producing, join_all(workers));
+        let sqs_workers = (200..200 + SQS_WORKERS).filter(|_| self.shape.has_sqs);
+        let sqs_workers = sqs_workers.map(|number| self.work_through_sqs(number, client(number)));
+        tokio::join!(producing, join_all(workers), join_all(sqs_workers));
     }
 
     async fn configure(&self, client: &mut Client) {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use goatq_protocol::record::{Limits, Record, split};
 
 use super::NodeView;
-use crate::clients::queue::{DEAD_LETTERS, DELIVERY_LIMIT, Position, QueueHistory, QueueLoad};
+use crate::clients::queue::{DEAD_LETTERS, DELIVERY_LIMIT, Position, QueueHistory, QueueLoad, sqs};
 use goatq_traffic::checks::Replica;
 use goatq_traffic::checks::transactions::read_committed;
 use goatq_traffic::history::Value;
@@ -53,7 +53,8 @@ pub(crate) async fn check(load: &QueueLoad, nodes: &[NodeView], log: Option<&Rep
         }
     }
     let mut accounted = BTreeSet::new();
-    if let Some(copy) = log.iter().find(|(_, value)| !accounted.insert(**value) && !load.shape.has_retention) {
+    let has_id = |value: &Value| !load.shape.has_retention && value.producer != sqs::SENDER;
+    if let Some(copy) = log.iter().find(|(_, value)| !accounted.insert(**value) && has_id(value)) {
         return Err(format!("deduplication missed the copy {copy:?}"));
     }
     let finished = history.delivered.iter().chain(&dead_lettered).filter(|(position, _)| is_finished(position));

@@ -19,7 +19,7 @@ pub(super) use self::mistakes::Mistakes;
 use super::{MACHINES, MAX_PAUSE_MS, Options, Report, Simulation, add_host, new_network, tiered};
 use crate::clients::combined::table::TABLE;
 use crate::clients::combined::{Ledger, configs, purger, schemas, table, topics};
-use crate::clients::queue::{DEAD_LETTERS, LOCK_MS, QueueLoad, Shape};
+use crate::clients::queue::{DEAD_LETTERS, LOCK_MS, QueueLoad, Shape, sqs};
 use crate::clients::tiered::{reread, tiered_partitions};
 use crate::clock::wall_ms_at;
 use crate::invariants::NodeView;
@@ -50,6 +50,7 @@ enum Feature {
     CopiedDisks,
     SwappedStore,
     Schemas,
+    Sqs,
 }
 
 impl Feature {
@@ -74,8 +75,9 @@ pub fn run_combined(seed: u64, options: Options) -> (Report, String) {
     let mut rng = StdRng::seed_from_u64(seed);
     let features = Feature::SHARES.into_iter().filter_map(|(feature, share)| rng.random_bool(share).then_some(feature));
     let mut features: Vec<_> = features.collect();
-    // The other draws do not depend on this one, so the seeds that tests replay keep their faults.
+    // The other draws do not depend on these, so the seeds that tests replay keep their faults.
     features.extend((seed % 2 == 1).then_some(Feature::Schemas));
+    features.extend((seed % 2 == 1 && features.contains(&Feature::Queue)).then_some(Feature::Sqs));
     let line = format!("{features:?}");
     let mut run = CombinedRun::new(rng, features, options);
     run.simulation.note(&line);
@@ -118,13 +120,17 @@ impl CombinedRun {
             if has(Feature::Schemas) {
                 state.operator.settings.push(("schema.registry.listener", "127.0.0.1:8081".to_owned()));
             }
+            if has(Feature::Sqs) {
+                state.operator.settings.extend(sqs::SETTINGS.map(|(name, value)| (name, value.to_owned())));
+            }
             drop(state);
             add_host(&mut sim, machine);
         }
         let single = [(Feature::Compaction, TABLE), (Feature::Queue, JOBS)];
         let single = single.into_iter().filter(|(feature, _)| has(*feature)).map(|(_, topic)| (topic.to_owned(), 0));
         let ledger = Ledger::new(shared.clone(), tiered_partitions().into_iter().chain(single));
-        let queue = has(Feature::Queue).then(|| Rc::new(QueueLoad::new(shared.clone(), JOBS, Shape::SIMPLE, &mut rng)));
+        let shape = if has(Feature::Sqs) { Shape::WITH_SQS } else { Shape::SIMPLE };
+        let queue = has(Feature::Queue).then(|| Rc::new(QueueLoad::new(shared.clone(), JOBS, shape, &mut rng)));
         let mut simulation = Simulation::assemble(sim, machines, &spec, shared.clone(), rng);
         simulation.store = Some(store);
         // The checks of retention, backups and due times compare the nodes' times with the clients'.

@@ -6,7 +6,7 @@ use rand::RngExt;
 
 use super::backup::Operator;
 use super::{LIVENESS_TIMEOUT, Options, Report, Simulation, TRACE_INTERVAL, poll_to_completion};
-use crate::clients::queue::{LOCK_MS, Probe, QueueLoad, Shape};
+use crate::clients::queue::{LOCK_MS, Probe, QueueLoad, Shape, sqs};
 use crate::invariants;
 use goatq_traffic::LOAD;
 use goatq_traffic::checks::Replica;
@@ -14,16 +14,18 @@ use goatq_traffic::checks::Replica;
 /// Runs the queue simulation for a seed.
 pub fn run_queue(seed: u64, options: Options) -> Report {
     let mut simulation = Simulation::without_clients(seed, options, true);
-    let shape = Shape::draw(&mut simulation.rng);
+    let shape = Shape::draw(&mut simulation.rng, seed.is_multiple_of(2));
     simulation.note(&format!("{shape:?}"));
     // Due times follow the leader's clock, so the clocks only fall behind, and by little. A backup allows not even that.
     simulation.clock_jump = if shape.restores { |_| 0 } else { |by_ms| -(by_ms.abs() % 1_000) };
     for machine in &simulation.machines {
-        machine.state.lock().operator.settings = vec![
+        let settings = &mut machine.state.lock().operator.settings;
+        *settings = vec![
             ("group.share.min.record.lock.duration.ms", LOCK_MS.to_string()),
             ("log.initial.task.delay.ms", "500".to_owned()),
             ("log.retention.check.interval.ms", "700".to_owned()),
         ];
+        settings.extend(sqs::SETTINGS.iter().filter(|_| shape.has_sqs).map(|&(name, value)| (name, value.to_owned())));
     }
     let load = Rc::new(QueueLoad::new(simulation.shared.clone(), LOAD, shape, &mut simulation.rng));
     let backups = shape.restores.then(|| Operator::new(simulation.shared.clone(), simulation.rng.random(), options));

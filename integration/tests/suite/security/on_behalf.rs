@@ -231,6 +231,22 @@ const PATHS: &[Path] = &[
         attempt: forward_fetch,
     },
     Path {
+        name: "sqs",
+        covers: "QueueMessages",
+        given: &["Describe --topic @", "Describe --group @"],
+        setup: &[QUEUE, RECORD],
+        needs: &["Read --topic @", "Read --group @"],
+        attempt: receive_without_session,
+    },
+    Path {
+        name: "access-key",
+        covers: "AccessKeys",
+        given: &["Describe --cluster"],
+        setup: &[],
+        needs: &["Alter --cluster"],
+        attempt: |bed| bed.user("user create-key admin"),
+    },
+    Path {
         name: "replication",
         covers: "FetchAhead",
         given: &["Read --topic @"],
@@ -264,7 +280,9 @@ const NO_RECORDS: &str = "
     key.schema.validation key.subject.name.strategy value.schema.validation value.subject.name.strategy
 
     consumer.heartbeat.interval.ms consumer.session.timeout.ms queue.fairness.header queue.lookahead.records
-    queue.delay.ms
+    queue.delay.ms queue.sqs.created.ms queue.sqs.deduplication.by.content queue.sqs.deduplication.scope
+    queue.sqs.hide.received queue.sqs.max.message.bytes queue.sqs.modified.ms queue.sqs.receive.wait.ms
+    queue.sqs.redrive.allow.policy queue.sqs.tags queue.sqs.throughput.limit
     queue.ordering queue.retry.backoff.jitter queue.retry.backoff.max.ms queue.retry.backoff.ms
     queue.retry.backoff.multiplier queue.single.active.consumer share.heartbeat.interval.ms share.isolation.level
     share.partition.max.record.locks share.renew.acknowledge.enable share.session.timeout.ms

@@ -29,10 +29,18 @@ const PROBING_WAIT_MS: i32 = 1_200;
 const SLOW_WORK_MS: i64 = 2_000;
 
 #[derive(Debug, Clone, Copy)]
-struct Delivery {
-    position: Position,
-    count: i16,
-    value: Value,
+pub(super) struct Delivery {
+    pub(super) position: Position,
+    pub(super) count: i16,
+    pub(super) value: Value,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Recipient<'a> {
+    pub(super) worker: u32,
+    pub(super) member: &'a str,
+    /// Whether the broker may send it records again that it holds.
+    pub(super) is_resumed: bool,
 }
 
 /// One share session. After any failure, the worker starts another, usually with a new member id.
@@ -73,26 +81,29 @@ impl QueueLoad {
     pub(super) fn violation(&self, message: String) {
         self.shared.history.borrow_mut().violation(self.shared.now(), message);
     }
-}
 
-impl Session<'_> {
     /// Checks a record that the worker requested at `requested_ms`, and notes that it holds the record.
-    fn on_delivery(&self, Delivery { position, count, value }: Delivery, requested_ms: i64) -> Result<(), String> {
-        let (load, worker, (partition, offset)) = (self.load, self.worker, position);
-        let (mut history, now_ms) = (load.history.borrow_mut(), load.shared.env.wall_ms() + CLOCK_ERROR_MS);
+    pub(super) fn on_delivery(
+        &self,
+        Recipient { worker, member, is_resumed }: Recipient<'_>,
+        Delivery { position, count, value }: Delivery,
+        requested_ms: i64,
+    ) -> Result<(), String> {
+        let (partition, offset) = position;
+        let (mut history, now_ms) = (self.history.borrow_mut(), self.shared.env.wall_ms() + CLOCK_ERROR_MS);
         let job = history.jobs[&value];
         // A broker's clock may be behind, but never ahead.
-        let clocks_agree = !load.shared.history.borrow().clock_jumped;
-        let is_locked = |(member, until_ms): &(String, i64)| *member != *self.member && now_ms < *until_ms;
-        let has_expired = !self.is_resumed && job.expires_ms.is_some_and(|at| at + CLOCK_ERROR_MS < requested_ms);
+        let clocks_agree = !self.shared.history.borrow().clock_jumped;
+        let is_locked = |(holder, until_ms): &(String, i64)| holder != member && now_ms < *until_ms;
+        let has_expired = !is_resumed && job.expires_ms.is_some_and(|at| at + CLOCK_ERROR_MS < requested_ms);
         let rules = [
             (now_ms < job.timestamp_ms + job.delay_ms, "before it is due"),
             (job.is_filtered, "despite the filter"),
             (count > DELIVERY_LIMIT, "beyond the delivery limit"),
             (history.delivered.insert(position, value).is_some_and(|before| before != value), "with another value"),
             (clocks_agree && has_expired, "after it expired"),
-            (history.accepted.contains(&position) && !self.is_resumed, "after it was accepted"),
-            (history.locks.get(&position).is_some_and(is_locked) && !self.is_resumed, "while its lock lasts"),
+            (history.accepted.contains(&position) && !is_resumed, "after it was accepted"),
+            (history.locks.get(&position).is_some_and(is_locked) && !is_resumed, "while its lock lasts"),
             (clocks_agree && history.probes.remove(&value).is_some_and(|at| now_ms > at + PROMPT_MS), "too late"),
             (
                 clocks_agree && history.retries.get(&(position, count)).is_some_and(|at| now_ms < *at),
@@ -103,27 +114,29 @@ impl Session<'_> {
             return Err(format!("{rule}: {job:?}"));
         }
         // The lock of a record that was sent again may be about to end.
-        if self.is_resumed {
+        if is_resumed {
             return Ok(());
         }
-        let key = job.key.filter(|_| load.key_order);
+        let key = job.key.filter(|_| self.key_order);
         let holds = history.holds.iter().filter(|((_, at), (_, until_ms))| *at == partition && now_ms < *until_ms);
         for ((other, _), (keys, _)) in holds {
             if key.is_some_and(|key| keys.contains(&key)) {
                 return Err(format!("while worker {other} holds its key"));
             }
-            if load.single_consumer && *other != worker {
+            if self.single_consumer && *other != worker {
                 return Err(format!("while worker {other} is the single active consumer"));
             }
         }
-        history.locks.insert(position, (self.member.to_string(), requested_ms + LOCK_MS));
+        history.locks.insert(position, (member.to_string(), requested_ms + LOCK_MS));
         history.holds.entry((worker, partition)).or_insert((Vec::new(), requested_ms + LOCK_MS)).0.extend(key);
         match key.and_then(|key| history.positions.insert((partition, key), offset)) {
             Some(later) if later > offset => Err(format!("after offset {later} of its key")),
             _ => Ok(()),
         }
     }
+}
 
+impl Session<'_> {
     /// Fetches, processes and acknowledges records. Returns `None` when the session is over.
     async fn round(&mut self) -> Option<()> {
         let _busy = self.load.enter().await;
@@ -136,8 +149,9 @@ impl Session<'_> {
             "acquired {:?}",
             Vec::from_iter(deliveries.iter().map(|one| (one.position, one.count)))
         ));
+        let recipient = Recipient { worker: self.worker, member: &self.member, is_resumed: self.is_resumed };
         for delivery in &deliveries {
-            if let Err(rule) = self.on_delivery(*delivery, requested_ms) {
+            if let Err(rule) = load.on_delivery(recipient, *delivery, requested_ms) {
                 load.violation(format!("{} got {delivery:?} {rule}", self.member));
             }
         }

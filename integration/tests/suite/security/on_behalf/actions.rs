@@ -195,3 +195,56 @@ pub(super) fn write_dead_letters(bed: &Bed) -> Attempt {
     let error = bed.user_connection().request(&request, 10_006).unwrap().unwrap().error;
     (count(bed, "dlq.@") == 1).then_some(()).ok_or_else(|| error.to_string())
 }
+
+#[derive(Debug, Clone, Message)]
+#[message(key = Envelope, versions = "10041", flexible = "10041+")]
+struct QueueMessagesRequest {
+    operation: i8,
+    group: bytestring::ByteString,
+    topic_id: Uuid,
+    partitions: Vec<i32>,
+    terms: ReceiveTerms,
+    changes: Vec<i64>,
+}
+
+#[derive(Debug, Clone, PartialEq, Message)]
+struct ReceiveTerms {
+    holder: i64,
+    is_repeatable: bool,
+    keeps_order: bool,
+    max_records: i32,
+    max_bytes: i32,
+    lock_ms: i64,
+}
+
+#[derive(Debug, Clone, Message)]
+#[message(key = Envelope, versions = "10041", flexible = "10041+")]
+struct QueueMessagesResponse {
+    error_code: i16,
+    error_message: Option<bytestring::ByteString>,
+    partition: i32,
+    delivered: Vec<DeliveredRecord>,
+    batches: Bytes,
+    is_limited: bool,
+    outcomes: Vec<i8>,
+    visible: i64,
+    in_flight: i64,
+    delayed: i64,
+}
+
+#[derive(Debug, Clone, PartialEq, Message)]
+struct DeliveredRecord {
+    offset: i64,
+    deliveries: i16,
+    first_received_ms: i64,
+}
+
+/// Sends the request of the SQS API's ReceiveMessage straight to the leader.
+pub(super) fn receive_without_session(bed: &Bed) -> Attempt {
+    let terms = ReceiveTerms { max_records: 1, lock_ms: 1_000, ..Default::default() };
+    let (group, topic_id) = (bed.name.into(), topic_id(bed, "@"));
+    let request = QueueMessagesRequest { group, topic_id, partitions: vec![0], terms, ..Default::default() };
+    let response = bed.user_connection().request(&request, 10_041).unwrap().unwrap();
+    assert_eq!(response.delivered.len(), usize::from(response.error_code == 0));
+    outcome(response.error_code)
+}

@@ -1,6 +1,7 @@
 mod backlog;
 mod fixture;
 mod locks;
+mod receipts;
 
 use std::collections::{BTreeMap, BTreeSet};
 
