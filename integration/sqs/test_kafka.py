@@ -1,0 +1,111 @@
+"""One queue, two protocols: messages are records, and records are messages."""
+
+import base64
+import hashlib
+import json
+
+from confluent_kafka import AcknowledgeType, ShareConsumer
+
+from launcher import Cluster, Node, until
+from schemas.testbed import Record, read, write
+from sqs.testbed import FIFO, Queue, bodies, new_name, refused
+
+
+def text(value: str) -> dict[str, str]:
+    return {"DataType": "String", "StringValue": value}
+
+
+def test_a_message_is_a_record(cluster: Cluster, node: Node) -> None:
+    queue = Queue.create(node, **FIFO)
+    attributes = {
+        "customer": text("Zoë"),
+        "retries": {"DataType": "Number", "StringValue": "3"},
+        "raw": {"DataType": "Binary", "BinaryValue": b"\x00\xff"},
+    }
+    trace = "Root=1-5759e988-bd862e3fe1be46a994272793"
+    sent = queue.send(
+        "order 🐐",
+        MessageGroupId="eu",
+        MessageDeduplicationId="once",
+        MessageAttributes=attributes,
+        MessageSystemAttributes={"AWSTraceHeader": text(trace)},
+    )
+    [record] = read(cluster.bootstrap, queue.name)
+    assert (record.key, record.value) == (b"eu", "order 🐐".encode())
+    headers = dict(record.headers)
+    assert json.loads(headers.pop("sqs:types")) == {"retries": "Number", "raw": "Binary"}
+    [message] = queue.take(1)
+    assert headers == {
+        "customer": "Zoë".encode(),
+        "retries": b"3",
+        "raw": b"\x00\xff",
+        "sqs:group-id": b"eu",
+        "sqs:message-id": sent["MessageId"].encode(),
+        "sqs:sender": message["Attributes"]["SenderId"].encode(),
+        "sqs:trace": trace.encode(),
+        "sqs:deduplication-id": b"once",
+        "goatq-message-id": b"once",
+    }
+    assert int(message["Attributes"]["SentTimestamp"]) == record.timestamp
+    assert int(message["Attributes"]["SequenceNumber"]) == int(sent["SequenceNumber"]) == 10**19
+
+
+def test_a_record_is_a_message(cluster: Cluster, node: Node) -> None:
+    queue = Queue.create(node)
+    headers = [("plain", b"text"), ("raw", b"\xff"), ("empty", b""), ("not allowed", b"x"), ("sqs:message-id", b"mine")]
+    records = [Record(None, "Zoë".encode(), headers), Record(None, None, [])]
+    write(cluster.bootstrap, queue.name, records)
+    first, null = queue.take(2)
+    assert (first["Body"], first["MessageId"]) == ("Zoë", "mine")
+    assert first["MessageAttributes"] == {"plain": text("text"), "raw": {"DataType": "Binary", "BinaryValue": b"\xff"}}
+    assert null["Body"] == ""
+    queue.hide(null, 0)
+    assert queue.take(1)[0]["MessageId"] == null["MessageId"]
+
+
+def test_a_value_that_is_not_text_arrives_in_base64(cluster: Cluster, node: Node) -> None:
+    queue = Queue.create(node)
+    values = [b"\xff\xfe", b"valid UTF-8 with \x00", bytes(range(256))]
+    write(cluster.bootstrap, queue.name, [Record(None, value, []) for value in values])
+    messages = queue.take(len(values), MessageAttributeNames=[])
+    assert [base64.b64decode(body) for body in bodies(messages)] == values
+    for message in messages:
+        assert message["MessageAttributes"] == {"goatq.encoding": text("base64")}
+        assert message["MD5OfBody"] == hashlib.md5(message["Body"].encode()).hexdigest()
+
+
+def test_an_attribute_sets_the_priority(node: Node) -> None:
+    queue = Queue.create(node)
+    queue.send_all(["ordinary"] * 3)
+    queue.send("urgent", MessageAttributes={"goatq-priority": text("9")})
+    queue.expect(visible=4)
+    assert bodies(queue.take(1)) == ["urgent"]
+    with refused("InvalidParameterValue", "goatq-priority"):
+        queue.send("job", MessageAttributes={"goatq-priority": text("high")})
+
+
+def test_kafka_and_sqs_workers_share_the_jobs(cluster: Cluster, node: Node) -> None:
+    queue = Queue(new_name(), node)
+    cluster.goatq("queue", "create", queue.name, "--lock-duration=1h", "--backoff=0s")
+    until("the node lists the queue", lambda: queue.url in queue.sqs.list_queues().get("QueueUrls", []))
+    assert queue.attributes()["VisibilityTimeout"] == "3600"
+    queue.send_all(["held", "released", "free"])
+    held, released = queue.take(2)
+    queue.hide(released, 0)
+
+    deliveries: dict[bytes | None, int | None] = {}
+    settings = {"bootstrap.servers": cluster.bootstrap, "share.acknowledgement.mode": "explicit"}
+    with ShareConsumer(settings | {"group.id": queue.name}) as consumer:
+        consumer.subscribe([queue.name])
+
+        def has_both() -> bool:
+            for job in consumer.poll(0.2):
+                deliveries[job.value()] = job.delivery_count()
+                consumer.acknowledge(job, AcknowledgeType.ACCEPT)
+            assert not any(consumer.commit_sync().values())
+            return len(deliveries) >= 2
+
+        until("the share consumer has two jobs", has_both)
+    assert deliveries == {b"released": 2, b"free": 1}
+    queue.delete(held)
+    queue.expect()
