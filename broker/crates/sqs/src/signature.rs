@@ -104,3 +104,44 @@ impl<'a> Signature<'a> {
         text
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::error::Kind;
+
+    /// botocore has signed the request below with the secret `secret`.
+    const SIGNED: &str = "AWS4-HMAC-SHA256 Credential=ID/20261227/eu-west-1/sqs/aws4_request, \
+        SignedHeaders=host;x-amz-date;x-amz-target;x-note, \
+        Signature=fb07f8ce0c67e725e8bd34620779e6eb5eab4a6a15056802f3979e25b7931186";
+    const TIME_MS: i64 = 1_798_350_447_000;
+
+    fn check(authorization: &str, action: &str, body: &str, now_ms: i64) -> Result<(), Kind> {
+        let request = hyper::Request::post("/000000000000/a%20b?b=2&a=1")
+            .header("host", "broker:9324")
+            .header("x-amz-date", "20261227T054727Z")
+            .header("x-note", "two   words")
+            .header(TARGET, format!("AmazonSQS.{action}"))
+            .header(AUTHORIZATION, authorization);
+        let (request, ()) = request.body(()).unwrap().into_parts();
+        let checked = Signature::parse(&request).and_then(|signature| {
+            signature.check_form(now_ms).and_then(|()| signature.verify("secret", body.as_bytes()))
+        });
+        checked.map_err(|error| error.kind)
+    }
+
+    #[test]
+    fn a_signature_covers_its_action_its_body_and_its_time() {
+        assert_eq!(check(SIGNED, "ListQueues", "{}", TIME_MS + 900_000), Ok(()));
+        assert_eq!(check(SIGNED, "DeleteQueue", "{}", TIME_MS), Err(WRONG_SIGNATURE));
+        assert_eq!(check(SIGNED, "ListQueues", "{ }", TIME_MS), Err(WRONG_SIGNATURE));
+        assert_eq!(check(&SIGNED[..SIGNED.len() - 2], "ListQueues", "{}", TIME_MS), Err(WRONG_SIGNATURE));
+        for skew_ms in [-900_001, 900_001] {
+            assert_eq!(check(SIGNED, "ListQueues", "{}", TIME_MS + skew_ms), Err(EXPIRED_SIGNATURE));
+        }
+        for (part, other) in [(";x-amz-target", ""), ("x-note", "x-note;x-note"), ("/sqs/", "/s3/"), ("SHA256", "SHA1")]
+        {
+            assert_eq!(check(&SIGNED.replace(part, other), "ListQueues", "{}", TIME_MS), Err(INCOMPLETE_SIGNATURE));
+        }
+    }
+}
