@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use bytestring::ByteString;
+use goatq_config::sqs;
 use goatq_controller::decide::partitions::{CreatePartitions, CreatePartitionsError, MorePartitions};
 use goatq_controller::image::{AclOperation, MetadataImage};
 use goatq_protocol::ErrorCode;
@@ -22,12 +23,16 @@ use super::common::submit::{refusal, submit};
 const INTERNAL: &str = "The coordinators find their state in this internal topic by its partition count. With more \
                         partitions, groups would lose their offsets and producers their transactions.";
 
+const FIFO: &str =
+    "An SQS FIFO queue reads this topic. With more partitions, its message groups would lose their order.";
+
 /// Returns why a topic may not grow, if so.
 fn forbidden(image: &MetadataImage, topic: &CreatePartitionsTopic) -> Option<&'static str> {
     let is_unchanged = image.topics.by_name(&topic.name).is_some_and(|known| topic.count <= known.partition_count());
     match () {
         () if is_mirrored(image, &topic.name) => Some(MIRRORED),
         () if is_internal(&topic.name) && !is_unchanged => Some(INTERNAL),
+        () if sqs::has_fifo_queue(image, &topic.name) && !is_unchanged => Some(FIFO),
         () => None,
     }
 }

@@ -218,8 +218,8 @@ impl Target<'_> {
             let (_, queue) = self.open(index).await?;
             queue.catch_up(usize::MAX, COUNT_CATCH_UP).await;
             let stats = queue.stats();
-            response.visible += (stats.depth - stats.in_flight - stats.delayed).max(0);
-            response.in_flight += stats.in_flight;
+            response.visible += (stats.depth - stats.in_flight - stats.archiving - stats.delayed).max(0);
+            response.in_flight += stats.in_flight + stats.archiving;
             response.delayed += stats.delayed;
         }
         Ok(response)

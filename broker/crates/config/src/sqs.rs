@@ -2,12 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use super::queue::Values;
+use goatq_controller::image::MetadataImage;
+
+use super::queue::{GroupQueue, Values, registry};
 use super::{LiveConfig, table};
 
 /// The broker config that turns the API on.
 pub const LISTENER: &str = "sqs.listener";
 pub(super) const ACCOUNT_ID: &str = "sqs.account.id";
+
+/// The end of a FIFO queue's name.
+pub const FIFO_SUFFIX: &str = ".fifo";
 
 pub(super) const GROUP_PREFIX: &str = "queue.sqs.";
 pub const CREATED: &str = "queue.sqs.created.ms";
@@ -42,6 +47,15 @@ impl LiveConfig {
             })
         })
     }
+}
+
+pub fn is_fifo(name: &str, settings: &GroupQueue) -> bool {
+    settings.key_order && name.ends_with(FIFO_SUFFIX)
+}
+
+/// Returns whether a FIFO queue reads a topic.
+pub fn has_fifo_queue(image: &MetadataImage, topic: &str) -> bool {
+    registry::all(image).any(|(group, read)| read == topic && is_fifo(group, &GroupQueue::of(image, group)))
 }
 
 /// A queue's `queue.sqs.*` configs.

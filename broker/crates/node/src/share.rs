@@ -29,6 +29,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytestring::ByteString;
 use goatq_config::LiveConfig;
@@ -94,6 +95,8 @@ pub struct Shares {
     /// Share partitions that are loaded or loading. Bounded by the number that the share coordinator knows.
     partitions: Mutex<BTreeMap<ShareKey, Arc<OnceCell<Loaded>>>>,
     sessions: Mutex<Sessions>,
+    /// Since when the topics of the queues that this broker coordinates are missing.
+    missing_topics: Mutex<BTreeMap<String, Duration>>,
 }
 
 impl Shares {
@@ -116,6 +119,7 @@ impl Shares {
             dead_letters: parts.dead_letters,
             setup: parts.setup,
             partitions: Mutex::default(),
+            missing_topics: Mutex::default(),
         }
     }
 

@@ -7,7 +7,7 @@ use bytestring::ByteString;
 use goatq_config::LiveConfig;
 use goatq_config::group::ShareRules;
 use goatq_config::queue::{GroupQueue, TopicQueue};
-use goatq_config::sqs::SqsSettings;
+use goatq_config::sqs::{self, SqsSettings};
 use goatq_controller::image::{ConfigResource, MetadataImage};
 use goatq_controller::topic_name;
 use goatq_protocol::Uuid;
@@ -15,8 +15,6 @@ use parking_lot::Mutex;
 
 use crate::error::{Result, UNSUPPORTED};
 use crate::text::{fingerprint, uuid};
-
-pub(crate) const FIFO_SUFFIX: &str = ".fifo";
 
 /// The configs that are set on a group.
 pub(crate) type Overrides = BTreeMap<String, String>;
@@ -58,7 +56,7 @@ impl Queue {
     }
 
     pub(crate) fn is_fifo(&self) -> bool {
-        self.group.key_order && self.name.ends_with(FIFO_SUFFIX)
+        sqs::is_fifo(&self.name, &self.group)
     }
 
     pub(crate) fn visibility_ms(&self) -> i64 {

@@ -1,9 +1,9 @@
 //! Redrive policies, which are a queue's dead-letter settings.
 
-use goatq_config::queue::registry::NO_DELIVERY_LIMIT;
+use goatq_config::queue::registry::{self, NO_DELIVERY_LIMIT};
 use goatq_config::queue::{COPY_RECORD, DEAD_LETTER_TOPIC, DEAD_LETTERS_ENABLE, accepts_dead_letters};
 use goatq_config::sqs::REDRIVE_ALLOW_POLICY;
-use goatq_controller::image::ConfigResource;
+use goatq_controller::image::{ConfigResource, MetadataImage};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -13,8 +13,8 @@ use crate::error::{Result, invalid};
 use crate::queue::Queue;
 
 pub(crate) const DELIVERY_LIMIT: &str = "share.delivery.count.limit";
-/// Fits the largest record of a queue, with a dead letter's headers.
-const MAX_DEAD_LETTER_BYTES: usize = 17 << 20;
+/// The configs of a dead-letter queue's topic. 17 MiB fit the largest record of a queue, with a dead letter's headers.
+pub(crate) const TARGET_CONFIGS: [(&str, &str); 2] = [(DEAD_LETTERS_ENABLE, "true"), ("max.message.bytes", "17825792")];
 const MAX_POLICY_BYTES: usize = 8 << 10;
 
 #[derive(Deserialize)]
@@ -86,11 +86,18 @@ fn allows(target: &Queue, source: &str) -> bool {
     })
 }
 
+/// Returns whether any queue sends its dead letters to a topic, which need not exist.
+pub(crate) fn is_target(image: &MetadataImage, topic: &str) -> bool {
+    let target = |group| image.configs.value(&ConfigResource::group(group), DEAD_LETTER_TOPIC).map(str::trim);
+    registry::all(image).any(|(group, _)| target(group) == Some(topic))
+}
+
 /// Checks the dead-letter queue that changes to the queue `source` name, and lets its topic accept dead letters.
 pub(crate) async fn prepare_target(call: &Call, source: &str, is_fifo: bool, changes: &Changes) -> Result<()> {
     let Some(Some(name)) = changes.get(DEAD_LETTER_TOPIC) else { return Ok(()) };
+    let is_unchanged = call.sqs.queue(source).is_some_and(|queue| queue.dead_letter_topic() == Some(name));
     // A queue from `goatq queue create` may keep its dead-letter topic, which is no queue.
-    if call.sqs.queue(source).is_some_and(|queue| queue.dead_letter_topic() == Some(name)) {
+    if is_unchanged && accepts_dead_letters(&call.sqs.node.image(), name) {
         return Ok(());
     }
     let refuse = |reason| Err(invalid("RedrivePolicy", name, reason));
@@ -108,7 +115,6 @@ pub(crate) async fn prepare_target(call: &Call, source: &str, is_fifo: bool, cha
     if accepts_dead_letters(&call.sqs.node.image(), name) {
         return Ok(());
     }
-    let max_bytes = MAX_DEAD_LETTER_BYTES.to_string();
-    let configs = vec![config(DEAD_LETTERS_ENABLE, Some("true")), config("max.message.bytes", Some(&max_bytes))];
+    let configs = TARGET_CONFIGS.map(|(key, value)| config(key, Some(value))).into();
     call.alter(ConfigResource::topic(name.as_str()), configs).await
 }

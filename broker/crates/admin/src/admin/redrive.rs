@@ -19,6 +19,7 @@ use self::history::History;
 pub(crate) use self::history::Selection;
 use goatq_config::queue::DEAD_LETTER_TOPIC;
 use goatq_config::queue::headers::{self, Header, QueueHeaders};
+use goatq_config::sqs;
 
 use super::configs::{Resource, value_of};
 use super::consume::{ConsumedRecord, Cursor, FetchLimits};
@@ -110,6 +111,13 @@ impl Admin {
             let message = format!("queue {group} has no dead-letter topic; name a former one with --from");
             return Err(AdminError::new(ErrorKind::Invalid, message));
         };
+        if from.is_none() && self.is_sqs_queue(&name).await? {
+            let message = format!(
+                "{name} is an SQS queue, and a redrive would also send the messages that were deleted from it; use \
+                 StartMessageMoveTask, or pass --from {name} to send all"
+            );
+            return Err(AdminError::new(ErrorKind::Conflict, message));
+        }
         let topic = self.topic(&name).await?;
         let history = History::open(self, &topic, group, selection, dry_run).await?;
         let mut cursor = self.seek(&name, &[], Position::Start, false).await?;
@@ -129,6 +137,14 @@ impl Admin {
             producers: BTreeMap::new(),
             totals: Totals::default(),
         })
+    }
+
+    /// Returns false if the user may not know.
+    async fn is_sqs_queue(&self, name: &str) -> Result<bool> {
+        match self.configs(&Resource::Group(name.to_owned())).await {
+            Err(error) if error.kind == ErrorKind::Denied => Ok(false),
+            entries => Ok(value_of::<i64>(&entries?, sqs::CREATED).is_some_and(|created_ms| created_ms >= 0)),
+        }
     }
 
     /// Returns `None` if the log no longer has the record.

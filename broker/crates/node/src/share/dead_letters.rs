@@ -134,12 +134,12 @@ impl DeadLetters {
         Self { parts, outcomes: Arc::default(), writes: Semaphore::new(MAX_WRITES), failures: Mutex::default() }
     }
 
-    /// Writes one batch of `letters`, whose offsets ascend. Returns how many leading letters the group may archive: all
-    /// if it has no dead-letter topic, and 0, after a backoff, if the write failed. Cancel-safe.
+    /// Writes one batch of `letters`, whose offsets ascend. Returns how many leading letters the group may archive: 0
+    /// if it has no dead-letter topic, or, after a backoff, if the write failed. Cancel-safe.
     pub async fn write(&self, group: &str, source: &Arc<Partition>, letters: &[DeadLetter]) -> usize {
         let image = self.parts.applied.image();
         let config = GroupQueue::of(&image, group).dead_letters;
-        let Some(config) = config.filter(|_| !letters.is_empty()) else { return letters.len() };
+        let Some(config) = config.filter(|_| !letters.is_empty()) else { return 0 };
         let key = (group.to_owned(), source.topic_id(), source.index());
         let allowed = self.authorize(&image, group, source.topic());
         drop(image);
@@ -196,12 +196,12 @@ impl DeadLetters {
     fn check_topic(&self, image: &MetadataImage, topic: &str, source: &Partition) -> Result<(), DeadLetterError> {
         let policy = self.parts.config.with_layers(DeadLetterPolicy::build);
         match image.topics.by_name(topic) {
+            None if !policy.auto_create => Err(DeadLetterError::Missing),
             // In SQS, a dead-letter queue is an ordinary queue with any name.
             _ if !topic.starts_with(&policy.name_prefix) && !registry::has_own_topic(image, topic) => {
                 Err(DeadLetterError::Prefix(policy.name_prefix))
             }
             _ if topic == source.topic() => Err(DeadLetterError::Loop),
-            None if !policy.auto_create => Err(DeadLetterError::Missing),
             Some(_) if !accepts_dead_letters(image, topic) => Err(DeadLetterError::NotEnabled),
             Some(found) if image.topics.mirrors().is_read_only(found.id) && !source.is_mirrored() => {
                 Err(DeadLetterError::ReadOnly)

@@ -329,10 +329,24 @@ impl Scheduler {
     /// Finishes the records whose dead letters are durable.
     pub(crate) fn on_dead_lettered(&mut self, letters: &[DeadLetter], now: Now) {
         for letter in letters {
-            if self.rules.group.dead_letters.is_some() {
-                self.ledger.count_dead_letter();
-            }
+            self.ledger.count_dead_letter();
             self.finish(letter.offset, now);
+            self.events.must_write = true;
+        }
+    }
+
+    /// Handles the unwritten dead letters of a queue that no longer has a dead-letter topic. Those that `limit` allows
+    /// another delivery wait again.
+    pub(crate) fn on_dead_letter_topic_removed(&mut self, limit: i16, now: Now) {
+        for DeadLetter { offset, deliveries, cause } in self.dead_letters(usize::MAX) {
+            if cause == Cause::DeliveryLimit && deliveries < limit {
+                self.archiving.remove(&offset);
+                self.ledger.set(offset, Attempt::new(deliveries, Phase::Retry(i64::MIN)));
+                self.must_rebuild = true;
+            } else {
+                self.events.discarded += u64::from(cause != Cause::Expired);
+                self.finish(offset, now);
+            }
             self.events.must_write = true;
         }
     }
@@ -356,6 +370,7 @@ impl Scheduler {
             depth: self.depth(log_end),
             in_flight: self.locks.len() as i64,
             delayed: self.ledger.unfinished().min(delayed as i64),
+            archiving: self.archiving.len() as i64,
             dead_lettered: self.ledger.dead_lettered(),
             oldest_ms: due.map(|entry| entry.timestamp_ms.max(entry.due_ms)).filter(|at_ms| *at_ms >= 0).min(),
             is_full: self.is_full,

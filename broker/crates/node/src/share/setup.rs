@@ -2,8 +2,9 @@
 //!
 //! The broker that coordinates a queue's group does so. One change of the group's configs therefore creates a queue.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytestring::ByteString;
 use futures_util::{StreamExt, stream};
@@ -21,6 +22,8 @@ use crate::coordinators::group::GroupCoordinator;
 use crate::coordinators::placement::Coordinator;
 
 const CONCURRENT_PARTITIONS: usize = 16;
+/// A queue that is being deleted has no topic for a moment.
+const DELETION_TIME: Duration = Duration::from_secs(2);
 
 /// What it takes to start queues.
 pub struct QueueSetup {
@@ -44,11 +47,14 @@ impl Shares {
         }
         let is_local = |group: &str| setup.groups.placement().is_local(setup.groups.partition_of(group));
         let local: Vec<_> = registry::all(image).filter(|(group, _)| is_local(group)).collect();
+        let (now, missed_before) = (self.clock.monotonic(), std::mem::take(&mut *self.missing_topics.lock()));
+        let mut missing = BTreeMap::new();
         for (group, name) in local {
             let Some(topic) = image.topics.by_name(name) else {
-                problems.push(format!(
+                let since = *missing.entry(name.to_owned()).or_insert(missed_before.get(name).copied().unwrap_or(now));
+                problems.extend((now >= since + DELETION_TIME).then(|| format!(
                     "queue {group:.249} has no topic {name}; run `goatq queue create` again, or `goatq queue delete`"
-                ));
+                )));
                 continue;
             };
             if TopicQueue::of(image, name).is_none() {
@@ -65,6 +71,7 @@ impl Shares {
                 Ok(_) => {}
             }
         }
+        *self.missing_topics.lock() = missing;
         problems
     }
 

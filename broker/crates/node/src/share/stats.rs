@@ -7,6 +7,8 @@ pub struct QueueStats {
     pub depth: i64,
     pub in_flight: i64,
     pub delayed: i64,
+    /// Records whose dead letters are not written yet.
+    pub archiving: i64,
     pub(crate) dead_lettered: i64,
     /// Since when the oldest unfinished record has been due.
     pub(crate) oldest_ms: Option<i64>,

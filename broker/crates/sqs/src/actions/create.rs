@@ -6,7 +6,8 @@
 use std::collections::BTreeMap;
 
 use goatq_config::queue::registry::{self, NEW_TOPIC_CONFIGS, NO_DELIVERY_LIMIT};
-use goatq_config::sqs;
+use goatq_config::schemas;
+use goatq_config::sqs::{self, FIFO_SUFFIX};
 use goatq_controller::image::{ConfigResource, TopicImage};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
@@ -20,7 +21,7 @@ use crate::attributes::{self, Changes, LOCK_DURATION, TTL, set, to_configs};
 use crate::call::{Call, retrying, send, single};
 use crate::error::{Error, INVALID_PARAMETER, NAME_EXISTS, Result, UNAVAILABLE, check};
 use crate::input::to_json;
-use crate::queue::{self, FIFO_SUFFIX, Queue};
+use crate::queue::{self, Queue};
 use crate::text::is_name;
 use crate::{record, redrive};
 
@@ -53,7 +54,10 @@ pub(super) async fn create(call: &Call, request: Create) -> Result<Vec<u8>> {
             result => result?,
         }
     }
-    let queue = call.find(name).await?.ok_or_else(|| refusal.unwrap_or_else(|| taken(name, "a queue")))?;
+    let queue = call.find(name).await?.ok_or_else(|| refusal.unwrap_or_else(|| taken(name, "a Kafka share group")))?;
+    if queue.is_fifo() != is_fifo {
+        return Err(differs("FifoQueue"));
+    }
     check_same(call, &queue, wanted)?;
     to_json(&json!({ "QueueUrl": call.url(name) }))
 }
@@ -68,6 +72,9 @@ fn check_name(name: &str, is_fifo: bool) -> Result<()> {
     if !is_fifo && !is_name(name) {
         return Err(INVALID_PARAMETER
             .because("Can only include alphanumeric characters, hyphens, or underscores. 1 to 80 in length"));
+    }
+    if name == schemas::TOPIC {
+        return Err(taken(name, "the schema registry"));
     }
     Ok(())
 }
@@ -86,10 +93,7 @@ fn defaults(name: &str, is_fifo: bool, now_ms: i64) -> Changes {
 }
 
 fn taken(name: &str, by: &str) -> Error {
-    NAME_EXISTS.because(format!(
-        "The name {name} belongs to {by} that the SQS API does not serve. Choose another name, delete it, or run \
-         `goatq queue create {name}`."
-    ))
+    NAME_EXISTS.because(format!("The name {name} belongs to {by}, and not to an SQS queue. Choose another name."))
 }
 
 /// Refuses attributes that an existing queue does not have.
@@ -100,11 +104,13 @@ fn check_same(call: &Call, queue: &Queue, wanted: Changes) -> Result<()> {
     overrides.extend(wanted.into_iter().filter_map(|(key, value)| Some((key, value?))));
     let Some(changed) = Queue::build(&image, &node.config, &queue.name, &overrides) else { return Ok(()) };
     let (is, would_be) = (attributes::describe(call, queue), attributes::describe(call, &changed));
-    match is.keys().chain(would_be.keys()).find(|name| is.get(*name) != would_be.get(*name)) {
-        Some(name) => Err(NAME_EXISTS
-            .because(format!("A queue already exists with the same name and a different value for attribute {name}"))),
-        None => Ok(()),
-    }
+    let differing = is.keys().chain(would_be.keys()).find(|name| is.get(*name) != would_be.get(*name));
+    differing.map_or(Ok(()), |name| Err(differs(name)))
+}
+
+fn differs(attribute: &str) -> Error {
+    NAME_EXISTS
+        .because(format!("A queue already exists with the same name and a different value for attribute {attribute}"))
 }
 
 async fn set_up(call: &Call, name: &str, is_fifo: bool, mut changes: Changes) -> Result<()> {
@@ -122,7 +128,7 @@ async fn set_up(call: &Call, name: &str, is_fifo: bool, mut changes: Changes) ->
         }
         call.alter(group, to_configs(&changes)).await?;
     }
-    let queue = call.sqs.queue(name).ok_or_else(|| taken(name, "a queue"))?;
+    let queue = call.sqs.queue(name).ok_or_else(|| taken(name, "a Kafka share group"))?;
     let unstarted = |error: Error| {
         error
             .kind
@@ -138,7 +144,7 @@ async fn check_group(call: &Call, name: &str) -> Result<()> {
         Some(topics) if topics == name && stored.contains_key(sqs::CREATED) && call.sqs.queue(name).is_none() => {
             return Ok(());
         }
-        Some(topics) if !topics.trim().is_empty() => return Err(taken(name, "a queue")),
+        Some(topics) if !topics.trim().is_empty() => return Err(taken(name, "a Kafka share group")),
         _ => {}
     }
     let coordinator = coordinator(call, name).await?;
@@ -154,8 +160,12 @@ pub(super) async fn coordinator(call: &Call, group: &str) -> Result<i32> {
 
 /// Creates the topic, or finds the one that an unfinished creation has left.
 async fn create_topic(call: &Call, name: &str, is_fifo: bool) -> Result<()> {
-    let configs =
-        NEW_TOPIC_CONFIGS.into_iter().chain([("max.message.bytes", MAX_BATCH_BYTES), ("cleanup.policy", "delete")]);
+    let mut configs = BTreeMap::from(NEW_TOPIC_CONFIGS);
+    configs.extend([("max.message.bytes", MAX_BATCH_BYTES), ("cleanup.policy", "delete")]);
+    // The redrive policies that named a deleted queue apply to the new one.
+    if redrive::is_target(&call.sqs.node.image(), name) {
+        configs.extend(redrive::TARGET_CONFIGS);
+    }
     let topics = vec![CreatableTopic {
         name: name.into(),
         // Each partition deduplicates on its own.
@@ -163,6 +173,7 @@ async fn create_topic(call: &Call, name: &str, is_fifo: bool) -> Result<()> {
         replication_factor: -1,
         assignments: Vec::new(),
         configs: configs
+            .into_iter()
             .map(|(key, value)| CreatableTopicConfig { name: key.into(), value: Some(value.into()) })
             .collect(),
     }];
@@ -178,7 +189,10 @@ async fn create_topic(call: &Call, name: &str, is_fifo: bool) -> Result<()> {
     match image.topics.by_name(name).filter(|_| is_own) {
         // Old records would become messages again.
         Some(topic) if is_unused(call, topic).await? => Ok(()),
-        _ => Err(taken(name, "a Kafka topic")),
+        _ => Err(NAME_EXISTS.because(format!(
+            "The name {name} belongs to a Kafka topic. Choose another name, delete the topic, or make its records \
+             messages with `goatq queue create {name}`."
+        ))),
     }
 }
 

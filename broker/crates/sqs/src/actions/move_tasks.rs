@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use goatq_config::queue::{GroupQueue, registry};
 use goatq_controller::image::{AclOperation, ResourceType};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -13,6 +12,7 @@ use crate::input::{in_range, required, to_json};
 use crate::move_task::{self, MAX_TASKS, MoveTask, Status};
 use crate::mover::check_destination;
 use crate::queue::Queue;
+use crate::redrive;
 use crate::text::uuid;
 
 #[derive(Default, Deserialize)]
@@ -39,9 +39,7 @@ pub(super) async fn start(call: &Call, request: Request) -> Result<Vec<u8>> {
     call.require_on_queue(AclOperation::Read, &source)?;
     source.check_writable()?;
     call.sqs.catch_up().await?;
-    let image = call.sqs.node.image();
-    let feeds = |group| GroupQueue::of(&image, group).dead_letters.is_some_and(|letters| source.topic == letters.topic);
-    if !registry::all(&image).any(|(group, _)| feeds(group)) || source.group.single_active_consumer {
+    if !redrive::is_target(&call.sqs.node.image(), &source.topic) || source.group.single_active_consumer {
         return Err(invalid(
             "SourceArn",
             &request.source_arn,

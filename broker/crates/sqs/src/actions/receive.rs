@@ -175,7 +175,9 @@ impl Receive {
             ("ApproximateReceiveCount", &|| Some(delivery.deliveries.to_string())),
             ("AWSTraceHeader", &|| header(record::TRACE)),
             ("DeadLetterQueueSourceArn", &|| field(record, DLQ_GROUP).map(|source| call.arn(source))),
-            ("MessageDeduplicationId", &|| header(record::DEDUPLICATION_ID).or_else(|| header(headers::MESSAGE_ID))),
+            ("MessageDeduplicationId", &|| {
+                header(record::DEDUPLICATION_ID).or_else(|| header(headers::MESSAGE_ID).filter(|_| queue.is_fifo()))
+            }),
             ("MessageGroupId", &|| header(record::GROUP_ID).or_else(|| key().map(str::to_owned))),
             ("SenderId", &|| Some(header(record::SENDER).unwrap_or_else(|| call.sqs.account_id.clone()))),
             ("SentTimestamp", &|| Some(record.timestamp.to_string())),

@@ -183,8 +183,11 @@ impl Message {
     fn add_delay(&self, queue: &Queue, record: &mut Outgoing) -> Result<()> {
         match in_range("DelaySeconds", self.delay_seconds, 0..=900)? {
             Some(seconds @ 1..) if queue.is_fifo() => return Err(invalid("DelaySeconds", seconds, WRONG_QUEUE_TYPE)),
-            Some(seconds) if !queue.is_fifo() => record.add(headers::DELAY, (seconds * 1_000).to_string()),
-            _ => {}
+            _ if queue.is_fifo() => {}
+            // A later change of a standard queue's delay does not apply to this message.
+            own => {
+                record.add(headers::DELAY, own.map_or(queue.records.delay_ms, |seconds| seconds * 1_000).to_string())
+            }
         }
         Ok(())
     }

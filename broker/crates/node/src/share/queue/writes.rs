@@ -66,6 +66,13 @@ impl Queue {
             let letters = self.scheduler.lock().dead_letters(MAX_LETTERS);
             if letters.is_empty() {
                 self.wake_dead_letters.notified().await;
+                continue;
+            }
+            // The scheduler's rules may be older.
+            let rules = self.shares.queue_rules(&self.key.group, &self.partition);
+            if rules.group.dead_letters.is_none() {
+                self.call(|scheduler, now| scheduler.on_dead_letter_topic_removed(rules.share.max_deliveries, now));
+                tokio::task::yield_now().await;
             } else if self.flush().await.is_ok() {
                 let written = self.shares.dead_letters.write(&self.key.group, &self.partition, &letters).await;
                 self.call(|scheduler, now| scheduler.on_dead_lettered(&letters[..written], now));

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use goatq_coordinator::share::state::DeliveryState;
+
 use super::NONE;
 use super::fixture::Fixture;
 use crate::share::scheduler::receipts::Change::{Delete, Relock, Revoke};
@@ -97,4 +99,19 @@ fn a_purge_takes_the_records_in_flight() {
     assert_eq!(queue.scheduler.purge_all(2), 2);
     queue.produce(&["key=x"]);
     assert_eq!(queue.receive("b", 2), [2]);
+}
+
+#[test]
+fn unwritten_dead_letters_return_when_the_redrive_policy_is_removed() {
+    let mut queue = Fixture::new("errors.deadletterqueue.topic.name=gone");
+    queue.produce(&["", ""]);
+    for _ in 0..3 {
+        assert_eq!(queue.receive("a", 1), [0]);
+        assert_eq!(queue.change("a", 0, RELEASE), Ok(()));
+    }
+    assert_eq!(queue.fetch("kafka", 2), [1]);
+    queue.ack("kafka", &[1], DeliveryState::Archived).unwrap();
+    queue.scheduler.on_dead_letter_topic_removed(i16::MAX, queue.now);
+    assert_eq!(queue.scheduler.events.discarded, 1);
+    assert_eq!(queue.receive("b", 2), [0]);
 }
