@@ -207,11 +207,13 @@ impl ConfigValidator for TableValidator {
         let definition = match resource.kind {
             ConfigKind::Topic => table::topic_key(key),
             ConfigKind::Broker => overrides::definition(key),
-            ConfigKind::Group | ConfigKind::ClientMetrics | ConfigKind::ClientQuota | ConfigKind::ScramUser => None,
+            ConfigKind::Group => table::group_key(key),
+            ConfigKind::ClientMetrics | ConfigKind::ClientQuota | ConfigKind::ScramUser => None,
         };
         let definition = definition.filter(|definition| definition.kind == Kind::List)?;
         self.config.with_layers(|layers| match resource.kind {
             ConfigKind::Topic => layers.topic_default(definition).map(|text| text.into_owned()),
+            ConfigKind::Group => definition.default.map(str::to_owned),
             _ => Some(layers.inherited(key).unwrap_or_default().to_owned()),
         })
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use goatq_api::relay::User;
-use goatq_controller::image::{AclOperation, ConfigResource, ResourceType};
+use goatq_controller::image::{AclOperation, ConfigKind, ConfigResource, ResourceType};
 use goatq_protocol::client::ClientCodec;
 use goatq_protocol::message::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
@@ -106,6 +106,11 @@ impl Call {
         Err(ACCESS_DENIED.because(format!("{principal} lacks {operation:?} on {kind:?} {name:.249}; see `goatq acl`.")))
     }
 
+    /// Checks that the call's access key is still valid, for work that outlasts a moment.
+    pub(crate) fn check_key(&self) -> Result<()> {
+        self.key_id.as_deref().map_or(Ok(()), |id| self.sqs.access_key(id).map(drop))
+    }
+
     /// Requires a right on a queue's topic and on its group.
     pub(crate) fn require_on_queue(&self, operation: AclOperation, queue: &Queue) -> Result<()> {
         self.require(operation, ResourceType::Topic, &queue.topic)?;
@@ -151,6 +156,8 @@ impl Call {
         configs: Vec<AlterableConfig>,
         validate_only: bool,
     ) -> Result<()> {
+        let kind = if resource.kind == ConfigKind::Group { ResourceType::Group } else { ResourceType::Topic };
+        self.require(AclOperation::AlterConfigs, kind, &resource.name)?;
         let (resource_type, resource_name) = (resource.kind.id(), resource.name.into());
         let resources = vec![AlterConfigsResource { resource_type, resource_name, configs }];
         let request = IncrementalAlterConfigsRequest { resources, validate_only };

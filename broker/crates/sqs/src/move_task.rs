@@ -39,8 +39,9 @@ pub(crate) struct MoveTask {
     pub(crate) destination: Option<String>,
     /// Messages per second.
     pub(crate) rate: Option<i64>,
-    /// The user whose rights apply, and its address.
+    /// The user whose rights apply, its access key and its address.
     pub(crate) principal: String,
+    pub(crate) key_id: Option<String>,
     pub(crate) peer: SocketAddr,
     pub(crate) started_ms: i64,
     pub(crate) to_move: i64,

@@ -88,7 +88,8 @@ impl Mover {
     fn new(sqs: &Arc<Sqs>, topic_id: Uuid, task: MoveTask) -> Self {
         let channel = Channel { principal: task.principal.clone(), kind: "move" };
         let user = User { node: sqs.node.clone(), relay: sqs.relay.clone(), channel, peer: task.peer };
-        let call = Call { sqs: sqs.clone(), user, key_id: None, origin: String::new(), region: String::new() };
+        let call =
+            Call { sqs: sqs.clone(), user, key_id: task.key_id.clone(), origin: String::new(), region: String::new() };
         Self { call, topic_id, task }
     }
 
@@ -158,6 +159,7 @@ impl Mover {
     async fn step(&mut self, is_patient: bool) -> Result<Status> {
         let source = self.call.sqs.queue(&self.task.source).filter(|queue| queue.topic_id == self.topic_id);
         let source = source.ok_or_else(|| NOT_FOUND.because("The source queue no longer exists."))?;
+        self.call.check_key()?;
         let left = self.task.to_move - self.task.moved;
         if left <= 0 {
             return Ok(Status::Completed);

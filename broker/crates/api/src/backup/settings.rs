@@ -1,5 +1,6 @@
 //! Exports and imports users, quotas, ACLs, and the configs of groups and the cluster. An import overwrites nothing.
 
+use goatq_config::queue::registry;
 use goatq_config::validator::TableValidator;
 use goatq_controller::decide::ConfigValidator;
 use goatq_controller::decide::acls::CreateAcls;
@@ -70,7 +71,14 @@ pub(super) async fn import(
     settings: Settings,
     restored_topics: usize,
 ) -> Result<Vec<String>, MirrorError> {
-    let (settings, mut warnings) = missing(&cx.node, settings, restored_topics);
+    let (mut settings, mut warnings) = missing(&cx.node, settings, restored_topics);
+    let image = cx.node.image();
+    settings.configs.retain(|(resource, values)| {
+        let topics: Vec<_> = registry::topics(values).collect();
+        let is_stranded = !topics.is_empty() && topics.iter().all(|topic| image.topics.by_name(topic).is_none());
+        warnings.extend(is_stranded.then(|| format!("left out queue {:.249}, which has no topic here", resource.name)));
+        !is_stranded
+    });
     let set = |(key, value): (&String, &String)| ConfigChange {
         key: key.as_str().into(),
         operation: ConfigOperation::Set,

@@ -59,6 +59,7 @@ pub(super) async fn start(call: &Call, request: Request) -> Result<Vec<u8>> {
         destination,
         rate,
         principal: call.user.channel.principal.clone(),
+        key_id: call.key_id.clone(),
         peer: call.user.peer,
         started_ms: call.now_ms(),
         to_move,

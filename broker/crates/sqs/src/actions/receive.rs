@@ -91,7 +91,7 @@ pub(super) async fn receive(call: &Call, request: Receive) -> Result<Vec<u8>> {
         {
             break;
         }
-        call.key_id.as_deref().map(|id| call.sqs.access_key(id)).transpose()?;
+        call.check_key()?;
     }
     done()
 }

@@ -143,10 +143,11 @@ impl Scheduler {
         }
     }
 
-    /// Like [`Self::purge`], but also finishes the records that workers hold.
+    /// Like [`Self::purge`], but also finishes the records that workers hold, and those that await their dead letters.
     pub(crate) fn purge_all(&mut self, end: i64) -> i64 {
         self.locks.clear();
         self.returns.clear();
+        self.archiving.clear();
         self.purge(end)
     }
 }
