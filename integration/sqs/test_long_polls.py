@@ -1,4 +1,4 @@
-"""A long poll waits on any node, and takes a message only while its connection is open."""
+"""Waiting for messages: a long poll works on any node, and takes a message only while its connection is open."""
 
 import json
 from collections.abc import Callable
@@ -37,6 +37,17 @@ def test_an_abandoned_long_poll_takes_no_message(cluster: Cluster, node: Node, r
     queue.through(serving).send("job")
     assert receive_count(queue.take(1)[0]) == 1
     await_long_polls(serving, 0)
+
+
+def test_a_new_delay_applies_only_to_new_messages(node: Node) -> None:
+    queue = Queue.create(node)
+    queue.send("before")
+    queue.call("set_queue_attributes", Attributes={"DelaySeconds": "900"})
+    queue.send("during")
+    queue.expect(visible=1, delayed=1)
+    queue.call("set_queue_attributes", Attributes={"DelaySeconds": "0"})
+    assert bodies(queue.receive(WaitTimeSeconds=20)) == ["before"]
+    queue.expect(in_flight=1, delayed=1)
 
 
 def test_a_long_poll_returns_a_message_once_its_delay_ends(cluster: Cluster, node: Node) -> None:

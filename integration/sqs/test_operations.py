@@ -86,13 +86,21 @@ def test_commands_and_metrics_show_the_queue(cluster: Cluster, original: Origina
     queue.expect(in_flight=1)
 
 
+def test_commands_do_not_reorder_or_repeat_messages(cluster: Cluster, original: Original) -> None:
+    with pytest.raises(AssertionError, match="would lose their order"):
+        cluster.goatq("topic", "alter", original.fifo.name, "--partitions=2")
+    with pytest.raises(AssertionError, match="use StartMessageMoveTask"):
+        cluster.goatq("queue", "redrive", original.queue.name)
+
+
 def test_sqs_takes_over_and_deletes_only_its_own(cluster: Cluster, node: Node) -> None:
     topic, foreign, own = Queue(new_name(), node), Queue(new_name(), node), Queue.create(node)
     cluster.goatq("topic", "create", topic.name)
     cluster.goatq("queue", "create", foreign.name)
     until("the node knows the queue", lambda: outcome(foreign.attributes) == "ok")
-    with refused("QueueAlreadyExists"):
-        topic.sqs.create_queue(QueueName=topic.name)
+    for name in [topic.name, "_schemas"]:
+        with refused("QueueAlreadyExists", name):
+            topic.sqs.create_queue(QueueName=name)
     with refused(UNSUPPORTED, "goatq queue"):
         foreign.call("delete_queue")
     own.call("delete_queue")
@@ -104,10 +112,13 @@ def test_sqs_takes_over_and_deletes_only_its_own(cluster: Cluster, node: Node) -
 
 
 def test_a_restored_queue_continues(cluster: Cluster, original: Original, folder: Path) -> None:
-    location = str(folder / "backups")
+    location, left_out = str(folder / "backups"), Queue.create(original.queue.node)
     cluster.goatq("backup", "create", location, f"--topics={original.topics}")
     with sqs_cluster(folder, {}, 1) as restored:
-        restored.goatq("backup", "restore", location)
+        warnings = restored.goatq("backup", "restore", location)["warnings"]
+        assert any(f"left out queue {left_out.name}" in warning for warning in warnings)
+        names = {each["name"] for each in restored.goatq("queue", "list")}
+        assert names == set(original.topics.split(","))
         assert_continues(original, restored.nodes[1])
 
 

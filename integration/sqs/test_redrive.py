@@ -3,6 +3,8 @@
 import json
 import time
 
+import pytest
+
 from launcher import Cluster, Node, until
 from sqs.redrive import Redrive
 from sqs.testbed import FIFO, UNSUPPORTED, Queue, bodies, receive_count, refused
@@ -47,6 +49,24 @@ def test_a_policy_needs_a_fitting_dead_letter_queue(node: Node) -> None:
             policy = {"RedrivePolicy": target.as_dead_letter_queue(1)}
             redrive.dead_letters.call("set_queue_attributes", Attributes=policy)
     assert "RedrivePolicy" not in redrive.dead_letters.attributes()
+
+
+@pytest.mark.parametrize("remedy", ["create it again", "remove the policy"])
+def test_messages_wait_while_their_dead_letter_queue_is_missing(node: Node, remedy: str) -> None:
+    redrive = Redrive.create(node)
+    queue, dead_letters = redrive.source, redrive.dead_letters
+    dead_letters.call("delete_queue")
+    queue.send("poison")
+    queue.take(1, VisibilityTimeout=0)
+    assert queue.receive() == []
+    queue.expect(in_flight=1)
+    if remedy == "create it again":
+        dead_letters.sqs.create_queue(QueueName=dead_letters.name)
+        assert bodies(dead_letters.take(1)) == ["poison"]
+        queue.expect()
+    else:
+        queue.call("set_queue_attributes", Attributes={"RedrivePolicy": ""})
+        assert bodies(queue.take(1)) == ["poison"]
 
 
 def test_a_task_returns_each_message_to_its_source(cluster: Cluster, node: Node) -> None:

@@ -2,6 +2,7 @@
 
 import json
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from unittest import mock
 
@@ -10,6 +11,7 @@ import pytest
 from launcher import Cluster
 from sqs import wire
 from sqs.logins import ADMIN, await_outcome, create_key
+from sqs.redrive import Redrive
 from sqs.testbed import Key, Queue, await_long_polls, receive_count, refused
 
 
@@ -42,7 +44,7 @@ def test_a_revocation_ends_a_long_poll_and_applies_on_every_node(secured: Cluste
     key = create_key(secured, ADMIN)
     assert key.secret not in json.dumps(secured.goatq("user", "list-keys", ADMIN))
     with ThreadPoolExecutor() as pool:
-        poll = pool.submit(Queue(queue.name, queue.node, key).receive, WaitTimeSeconds=20)
+        poll = pool.submit(replace(queue, key=key).receive, WaitTimeSeconds=20)
         await_long_polls(queue.node, 1)
         secured.goatq("user", "revoke-key", key.id)
         await_outcome(secured, key, "InvalidClientTokenId")
@@ -52,6 +54,18 @@ def test_a_revocation_ends_a_long_poll_and_applies_on_every_node(secured: Cluste
     assert receive_count(queue.take(1)[0]) == 1
     assert key.id not in json.dumps(secured.goatq("user", "list-keys"))
     assert not any(key.secret in node.output() for node in secured.nodes.values())
+
+
+def test_a_revocation_fails_a_move_task(secured: Cluster, admin: Key) -> None:
+    redrive, key = Redrive.create(secured.nodes[1], admin), create_key(secured, ADMIN)
+    redrive.fail(["job"] * 60)
+    Redrive(redrive.source, replace(redrive.dead_letters, key=key)).start(MaxNumberOfMessagesPerSecond=1)
+    secured.goatq("user", "revoke-key", key.id)
+    task = redrive.await_end()
+    assert task["Status"] == "FAILED" and "revoked" in task["FailureReason"]
+    moved = task["ApproximateNumberOfMessagesMoved"]
+    redrive.source.expect(visible=moved)
+    redrive.dead_letters.expect(visible=60 - moved)
 
 
 def test_deleting_a_user_revokes_its_keys(secured: Cluster) -> None:
