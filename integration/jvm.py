@@ -1,5 +1,6 @@
 """Compiles the suites' Java programs, and builds the commands that run them."""
 
+import os
 import subprocess
 from functools import cache
 from pathlib import Path
@@ -21,7 +22,8 @@ def kafka_jars() -> Path:
 
 def maven(*arguments: str, cwd: Path | None = None) -> None:
     """Runs Maven under the lock of kafka.sh, because concurrent runs can damage the local repository."""
-    subprocess.run(["flock", f"{kafka_jars()}.lock", "mvn", "-q", "-B", *arguments], cwd=cwd, check=True)
+    env = {"MAVEN_OPTS": " ".join(SMALL), **os.environ}
+    subprocess.run(["flock", f"{kafka_jars()}.lock", "mvn", "-q", "-B", *arguments], cwd=cwd, env=env, check=True)
 
 
 def compile_java(classes: Path, jars: list[Path], *sources: Path) -> str:

@@ -1,4 +1,4 @@
-"""The clusters that the tests share. A test that kills a node starts it again."""
+"""The cluster that most tests share. A test that kills a node starts it again."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -7,8 +7,7 @@ import pytest
 
 from conftest import workspace
 from launcher import REPLICATED, Cluster, Node
-from sqs.logins import ADMIN, create_key, secured_cluster
-from sqs.testbed import Key, sqs_cluster
+from sqs.testbed import sqs_cluster
 
 shared_folder = pytest.fixture(workspace, name="shared_folder", scope="session")
 
@@ -32,15 +31,3 @@ def cluster(shared_cluster: Cluster) -> Iterator[Cluster]:
 @pytest.fixture
 def node(cluster: Cluster) -> Node:
     return cluster.nodes[1]
-
-
-@pytest.fixture(scope="session")
-def secured(shared_folder: Path) -> Iterator[Cluster]:
-    """Three nodes that check signatures and ACLs."""
-    with secured_cluster(shared_folder / "secured", REPLICATED, 3) as cluster:
-        yield cluster
-
-
-@pytest.fixture(scope="session")
-def admin(secured: Cluster) -> Key:
-    return create_key(secured, ADMIN)

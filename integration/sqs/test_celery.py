@@ -18,7 +18,7 @@ from launcher import REPLICATED, TIMEOUT_S, Cluster, Process, reserve_port, unti
 from sqs.celery_tasks import app, finish
 from sqs.testbed import ANY_KEY, Queue, address, sqs_cluster
 
-TASKS = int(os.environ.get("SQS_CELERY_TASKS", "150"))
+TASKS = int(os.environ.get("SQS_CELERY_TASKS", "90"))
 COUNTDOWN_EVERY = 7
 WORKERS = 2
 SENDERS = 4

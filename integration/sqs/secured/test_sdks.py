@@ -10,7 +10,7 @@ import pytest
 
 import jvm
 from launcher import ROOT, TIMEOUT_S, Cluster
-from sqs.logins import ADMIN, await_outcome, create_key, secured_cluster
+from sqs.secured.logins import ADMIN, await_outcome, create_key, secured_cluster
 from sqs.testbed import Key, Queue, endpoint, new_name
 from upgrade.certificates import Authority
 
@@ -34,7 +34,7 @@ def build(language: str, folder: Path) -> list[str]:
                 ["npm", "install", "--silent", "--no-audit", "--no-fund"], cwd=CLIENTS / "javascript", check=True
             )
             return ["node", str(CLIENTS / "javascript/sqs.js")]
-    return [sys.executable, "-m", "sqs.round_trip"]
+    return [sys.executable, "-m", "sqs.secured.round_trip"]
 
 
 def round_trips(command: list[str], queue: Queue, keys: list[Key], **variables: str) -> list[str]:

@@ -10,8 +10,8 @@ import pytest
 
 from launcher import Cluster
 from sqs import wire
-from sqs.logins import ADMIN, await_outcome, create_key
 from sqs.redrive import Redrive
+from sqs.secured.logins import ADMIN, await_outcome, create_key
 from sqs.testbed import Key, Queue, await_long_polls, receive_count, refused
 
 

@@ -15,8 +15,8 @@ from confluent_kafka.admin import (
 )
 
 from launcher import TIMEOUT_S, Cluster, until
-from sqs.logins import create_key, librdkafka_settings
 from sqs.redrive import Redrive
+from sqs.secured.logins import create_key, librdkafka_settings
 from sqs.testbed import Key, Queue, new_name, outcome, refused
 
 DENIED = "AccessDenied"

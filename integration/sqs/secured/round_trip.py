@@ -1,4 +1,4 @@
-"""The SQS round trip of ../clients/README.md with boto3."""
+"""The SQS round trip of ../../clients/README.md with boto3."""
 
 import sys
 from typing import Any
