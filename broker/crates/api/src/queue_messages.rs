@@ -234,11 +234,12 @@ impl Target<'_> {
     }
 
     async fn purge(&self, partitions: &[i32]) -> Result<Response, WireError> {
-        let mut is_limited = true;
+        let mut is_limited = false;
         for &index in partitions {
             let (_, queue) = self.open(index).await?;
-            if let Some(records) = queue.purge_all().await.map_err(to_wire_error)? {
-                is_limited = false;
+            let purged = queue.purge_all().await.map_err(to_wire_error)?;
+            is_limited |= purged.is_none();
+            if let Some(records) = purged {
                 let details = format_args!("topic={} partition={index} records={records}", self.topic.name);
                 self.cx.log_change("purged queue", &self.group, details);
             }

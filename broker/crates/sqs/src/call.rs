@@ -11,6 +11,7 @@ use goatq_protocol::message::incremental_alter_configs::{
 };
 use goatq_protocol::wire::Request;
 use goatq_runtime::backoff::ExponentialBackoff;
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::error::{ACCESS_DENIED, INTERNAL, Result, UNAVAILABLE, check, no_queue};
@@ -33,6 +34,8 @@ pub(crate) struct Call {
     /// The scheme and authority under which the client has reached the broker.
     pub(crate) origin: String,
     pub(crate) region: String,
+    /// Tells the connection that a long poll has begun to wait.
+    pub(crate) waits: Arc<Notify>,
 }
 
 /// Returns the queue's name in a URL. Clients may also give the name alone.

@@ -1,8 +1,10 @@
 //! One HTTP request: its action, its signature, its body and its response.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use goatq_api::relay::{Channel, User};
 use goatq_auth::access_keys::AccessKey;
 use goatq_auth::audit::Actor;
@@ -10,7 +12,7 @@ use goatq_auth::login::Login;
 use goatq_config::http::HTTP_LISTENER;
 use goatq_config::queue::KEEPING_LEVEL;
 use goatq_runtime::budget::Charge;
-use http_body_util::{BodyExt, Full};
+use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
 use hyper::header::{CONTENT_TYPE, HOST, HeaderValue, ORIGIN};
 use hyper::http::request::Parts;
@@ -43,15 +45,28 @@ const NO_QUERY_PROTOCOL: &str = "<ErrorResponse><Error><Type>Sender</Type><Code>
     port serves only the JSON protocol of SQS, which AWS SDKs use since November 2023. It has no SNS and no query \
     protocol.</Message></Error></ErrorResponse>";
 
-pub(crate) async fn respond(client: &Client, request: Request<Incoming>) -> Response<Full<Bytes>> {
+/// The request is in a box of its own, so that it takes no memory while a long poll waits.
+pub(crate) fn respond(client: Arc<Client>, request: Request<Incoming>) -> impl Future<Output = Response<Bytes>> {
     let target = request.headers().get(TARGET).map(|target| target.to_str().unwrap_or_default());
-    let (action, is_json) = (target.and_then(Action::from_target), target.is_some());
-    let result = match Box::pin(admit(client, action, request)).await {
-        Ok((action, call, body)) => action.run(call, body).await,
-        Err(error) => Err(error),
-    };
+    let (action, is_json, own) = (target.and_then(Action::from_target), target.is_some(), client.clone());
+    let admitted = async move { admit(&own, action, request).await.map(|(action, call, body)| action.run(call, body)) };
+    let admitted = admitted.boxed();
+    async move {
+        let result = match admitted.await {
+            Ok(running) => running.await,
+            Err(error) => Err(error),
+        };
+        Box::pin(to_response(&client, (action, is_json), result)).await
+    }
+}
+
+async fn to_response(
+    client: &Client,
+    (action, is_json): (Option<Action>, bool),
+    result: Result<Vec<u8>>,
+) -> Response<Bytes> {
     let mut response = match result {
-        Ok(json) => with_type(Box::pin(charged(&client.sqs, json)).await, "application/x-amz-json-1.0"),
+        Ok(json) => with_type(charged(&client.sqs, json).await, "application/x-amz-json-1.0"),
         Err(error) if is_json => error_response(&error),
         Err(_) => {
             let mut response = with_type(NO_QUERY_PROTOCOL.into(), "text/xml");
@@ -69,19 +84,19 @@ pub(crate) async fn respond(client: &Client, request: Request<Incoming>) -> Resp
     response
 }
 
-fn with_type(body: Bytes, media_type: &'static str) -> Response<Full<Bytes>> {
-    let mut response = Response::new(Full::new(body));
+fn with_type(body: Bytes, media_type: &'static str) -> Response<Bytes> {
+    let mut response = Response::new(body);
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(media_type));
     response
 }
 
-fn set_header(response: &mut Response<Full<Bytes>>, name: &'static str, value: String) {
+fn set_header(response: &mut Response<Bytes>, name: &'static str, value: String) {
     if let Ok(value) = HeaderValue::try_from(value) {
         response.headers_mut().insert(name, value);
     }
 }
 
-fn error_response(Error { kind, message }: &Error) -> Response<Full<Bytes>> {
+fn error_response(Error { kind, message }: &Error) -> Response<Bytes> {
     let body = json!({ "__type": format!("com.amazonaws.sqs#{}", kind.shape), "message": message });
     let mut response = with_type(body.to_string().into(), "application/x-amz-json-1.0");
     *response.status_mut() = StatusCode::from_u16(kind.status).unwrap_or(StatusCode::BAD_REQUEST);
@@ -145,7 +160,7 @@ async fn admit(client: &Client, action: Option<Action>, request: Request<Incomin
     }
     let region = Signature::parse(&request).ok().map(|signature| signature.region).filter(|region| is_name(region));
     let (origin, region) = (origin(client, &request), region.unwrap_or(DEFAULT_REGION).to_owned());
-    Ok((action, Call { sqs, user, key_id, origin, region }, body))
+    Ok((action, Call { sqs, user, key_id, origin, region, waits: client.waits.clone() }, body))
 }
 
 fn check_headers(client: &Client, action: Option<Action>, request: &Parts) -> Result<Action> {

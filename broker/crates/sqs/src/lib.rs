@@ -6,7 +6,7 @@
 //! - [`listener`] accepts connections, and [`http`] authenticates their requests with [`signature`].
 //! - [`actions`] has SQS's operations. Each gets a [`call::Call`], which finds a [`queue`] and reaches its [`leaders`].
 //! - [`record`] and [`attributes`] map messages to records, and queue attributes to group configs.
-//! - [`waiting`] holds the long polls, and [`mover`] runs move tasks.
+//! - [`waiting`] holds the long polls, and [`parked`] their connections. [`mover`] runs move tasks.
 //!
 //! This crate is internal to `goatq-broker`. Its items change between releases.
 
@@ -24,6 +24,7 @@ mod message_attributes;
 mod metrics;
 mod move_task;
 mod mover;
+mod parked;
 mod queue;
 mod receipt;
 mod record;

@@ -1,29 +1,35 @@
 //! Accepts connections, and serves each on a network thread.
 
 use std::convert::Infallible;
+use std::future::pending;
 use std::io;
 use std::net::SocketAddr;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::FutureExt;
 use goatq_net::certificates::ListenerTls;
-use goatq_net::transport::{Incoming, Listener};
+use goatq_net::transport::{ByteStream, Incoming, Listener};
 use goatq_runtime::budget::MemoryBudget;
 use goatq_runtime::telemetry::log_limiter::log_limited;
 use goatq_runtime::threads::workers::Workers;
+use http_body_util::Full;
+use hyper::header::CONNECTION;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
+use hyper::{Request, Response, Version};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::task::TaskTracker;
 
 use crate::http;
 use crate::metrics::Counted;
+use crate::parked::Parked;
 use crate::service::Sqs;
 
 /// Longer than SDKs and load balancers keep an idle connection, so that they close it first. A client also has this
@@ -57,6 +63,8 @@ pub(crate) struct Client {
     pub(crate) peer: SocketAddr,
     /// The access key whose login the audit log has.
     pub(crate) audited_key: Mutex<String>,
+    /// Notified when a long poll begins to wait.
+    pub(crate) waits: Arc<Notify>,
     deadline: Mutex<Instant>,
 }
 
@@ -87,9 +95,8 @@ async fn accept(sqs: Arc<Sqs>, listener: Listener, port: Arc<Port>) {
                 continue;
             }
         };
-        let (peer, deadline) = (incoming.peer, Mutex::new(Instant::now() + IDLE_TIMEOUT));
-        let client =
-            Arc::new(Client { sqs: sqs.clone(), port: port.clone(), peer, audited_key: Mutex::default(), deadline });
+        let (peer, deadline, (audited_key, waits)) = (incoming.peer, Mutex::new(Instant::now()), Default::default());
+        let client = Arc::new(Client { sqs: sqs.clone(), port: port.clone(), peer, audited_key, waits, deadline });
         let connection = async move {
             let (_slot, _counted) = (slot, Counted::new(&client.sqs.metrics.connections));
             if let Some(Err(error)) = client.sqs.cancel.run_until_cancelled(Box::pin(serve(&client, incoming))).await {
@@ -100,42 +107,76 @@ async fn accept(sqs: Arc<Sqs>, listener: Listener, port: Arc<Port>) {
     }
 }
 
-/// The library drops a request when its client closes the connection, which is how an abandoned long poll ends.
 async fn serve(client: &Arc<Client>, incoming: Incoming) -> io::Result<()> {
     let mut stream = incoming.attach()?.into_byte_stream()?;
     if let Some(tls) = &client.port.tls {
         let handshake = Box::pin(timeout(HANDSHAKE_TIMEOUT, TlsAcceptor::from(tls.context.config()).accept(stream)));
         stream = Box::new(handshake.await?.inspect_err(|_| tls.failed_handshakes.add(1))?);
     }
-    let own = client.clone();
-    let service = service_fn(move |request| {
-        let client = own.clone();
-        *client.deadline.lock() = Instant::now() + REQUEST_TIMEOUT;
-        async move {
-            let response = http::respond(&client, request).await;
-            *client.deadline.lock() = Instant::now() + IDLE_TIMEOUT;
-            Ok::<_, Infallible>(response)
+    while let Some((returned, parked)) = Box::pin(serve_requests(client, stream)).await? {
+        stream = returned;
+        if !timeout(IDLE_TIMEOUT, parked.finish(&mut stream)).await?? {
+            break;
         }
-        .boxed()
-    });
+    }
+    Ok(())
+}
+
+/// Serves requests until the connection ends or a long poll waits. The library drops a request whose client has left.
+async fn serve_requests(
+    client: &Arc<Client>,
+    stream: Box<dyn ByteStream>,
+) -> io::Result<Option<(Box<dyn ByteStream>, Parked)>> {
+    *client.deadline.lock() = Instant::now() + IDLE_TIMEOUT;
+    let (own, (parking, mut parked)) = (client.clone(), mpsc::channel(1));
+    let service = service_fn(move |request| respond(own.clone(), request, parking.clone()).boxed());
     let mut builder = http1::Builder::new();
     // The date comes from the node's clock.
     builder.max_buf_size(MAX_BUFFER_BYTES).header_read_timeout(None).auto_date_header(false);
-    let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
+    let mut connection = builder.serve_connection(TokioIo::new(stream), service);
     let (mut stopping, mut is_stopping) = (pin!(client.sqs.node.fetch.stopping.cancelled()), false);
     loop {
         // The deadline moves closer when a request ends.
         let check_at = (Instant::now() + IDLE_TIMEOUT).min(*client.deadline.lock());
         tokio::select! {
             biased;
-            result = connection.as_mut() => return result.map_err(io::Error::other),
+            result = &mut connection => return result.map(|()| None).map_err(io::Error::other),
+            Some(Parked { responding, is_last }) = parked.recv() => {
+                let parts = connection.into_parts();
+                let is_last = is_last || !parts.read_buf.is_empty();
+                return Ok(Some((parts.io.into_inner(), Parked { responding, is_last })));
+            }
             () = stopping.as_mut(), if !is_stopping => {
                 is_stopping = true;
-                connection.as_mut().graceful_shutdown();
+                Pin::new(&mut connection).graceful_shutdown();
             }
             () = sleep_until(check_at) => if *client.deadline.lock() <= Instant::now() {
                 return Err(io::ErrorKind::TimedOut.into());
             },
         }
     }
+}
+
+/// Returns the response, unless the request becomes a waiting long poll and goes to `parking`.
+async fn respond(
+    client: Arc<Client>,
+    request: Request<hyper::body::Incoming>,
+    parking: mpsc::Sender<Parked>,
+) -> Result<Response<Full<Bytes>>, Infallible> {
+    *client.deadline.lock() = Instant::now() + REQUEST_TIMEOUT;
+    let asks_to_close =
+        request.headers().get(CONNECTION).is_some_and(|it| it.as_bytes().eq_ignore_ascii_case(b"close"));
+    let (is_last, own) = (asks_to_close || request.version() != Version::HTTP_11, client.clone());
+    let mut responding = http::respond(own, request).boxed();
+    tokio::select! {
+        biased;
+        () = client.waits.notified() => {}
+        response = &mut responding => {
+            *client.deadline.lock() = Instant::now() + IDLE_TIMEOUT;
+            return Ok(response.map(Full::new));
+        }
+    }
+    // The channel is open and empty, because a connection has one request at a time.
+    let _ = parking.try_send(Parked { responding, is_last });
+    pending().await
 }

@@ -88,8 +88,8 @@ impl Mover {
     fn new(sqs: &Arc<Sqs>, topic_id: Uuid, task: MoveTask) -> Self {
         let channel = Channel { principal: task.principal.clone(), kind: "move" };
         let user = User { node: sqs.node.clone(), relay: sqs.relay.clone(), channel, peer: task.peer };
-        let call =
-            Call { sqs: sqs.clone(), user, key_id: task.key_id.clone(), origin: String::new(), region: String::new() };
+        let (key_id, (origin, region, waits)) = (task.key_id.clone(), Default::default());
+        let call = Call { sqs: sqs.clone(), user, key_id, origin, region, waits };
         Self { call, topic_id, task }
     }
 

@@ -61,6 +61,7 @@ impl Call {
     /// Waits until a receive may find a message, or may fail.
     pub(crate) async fn wait_for_messages(&self, queue: &Queue) {
         let (room, _counted) = (self.sqs.rooms.enter(&queue.name), Counted::new(&self.sqs.metrics.waiting));
+        self.waits.notify_waiters();
         let _first = room.line.lock().await;
         while let Ok(leaders) = self.leaders(queue) {
             for (leader, partitions) in leaders {
