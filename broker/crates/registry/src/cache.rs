@@ -62,11 +62,15 @@ impl Parsed {
     }
 }
 
+type ParseResult = Result<Arc<Parsed>, InvalidSchema>;
+/// The reasons why two schemas are incompatible.
+type Problems = Arc<[String]>;
+
 /// Bounded in bytes. It holds no lock while it parses or compares.
 #[derive(Default)]
 pub struct Cache {
-    schemas: Mutex<Table<Arc<Source>, Result<Arc<Parsed>, InvalidSchema>>>,
-    problems: Mutex<Table<[Arc<Source>; 2], Arc<[String]>>>,
+    schemas: Mutex<Table<Arc<Source>, ParseResult>>,
+    problems: Mutex<Table<[Arc<Source>; 2], Problems>>,
 }
 
 impl Cache {

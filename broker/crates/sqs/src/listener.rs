@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::future::pending;
 use std::io;
 use std::net::SocketAddr;
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -148,7 +148,7 @@ async fn serve_requests(
             }
             () = stopping.as_mut(), if !is_stopping => {
                 is_stopping = true;
-                Pin::new(&mut connection).graceful_shutdown();
+                std::pin::Pin::new(&mut connection).graceful_shutdown();
             }
             () = sleep_until(check_at) => if *client.deadline.lock() <= Instant::now() {
                 return Err(io::ErrorKind::TimedOut.into());

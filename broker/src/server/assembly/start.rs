@@ -217,8 +217,7 @@ pub(super) async fn start_until(
 async fn start_all(options: NodeOptions, mut starting: StartupContext) -> Result<Option<RunningNode>, StartError> {
     let initial_config = starting.config.current();
     let http = start_http(&starting).await?;
-    super::schemas::check_port(&starting).await?;
-    super::sqs::check_port(&starting)?;
+    super::schemas::check_port(&starting).await.and_then(|()| super::sqs::check_port(&starting))?;
     check_directories(&starting, options.disk.clone()).await?;
     let (mut bound, addresses, quorum_addresses) = bind(&starting, &initial_config)?;
     let dirs = open_directories(&mut starting, options.disk.clone(), &options.workers).await?;

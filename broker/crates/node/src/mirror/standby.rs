@@ -82,7 +82,7 @@ impl Wanted {
         if found.is_complete {
             self.queues.clone_from(copied);
         } else {
-            self.unchanged.extend(copied.iter().map(|name| ConfigResource::group(name)));
+            self.unchanged.extend(copied.iter().map(ConfigResource::group));
         }
         self.unchanged.retain(|resource| !found.wanted.contains_key(resource));
         self.values.retain(|resource, _| !self.unchanged.contains(resource));
