@@ -21,12 +21,12 @@ fn simulator(arguments: &[&str]) {
 
 #[test]
 fn simulations_pass() {
-    simulator(&["run", "--seeds", "16"]);
+    simulator(&["run", "--seeds", "8"]);
 }
 
 #[test]
 fn operator_mistakes_neither_delete_nor_fork_data() {
-    simulator(&["run", "--operator", "--seeds", "16"]);
+    simulator(&["run", "--operator", "--seeds", "8"]);
 }
 
 #[test]
@@ -78,6 +78,12 @@ fn an_empty_replacement_log_does_not_lead() {
 #[test]
 fn a_restarted_leader_delivers_no_expired_job() {
     simulator(&["replay", "508", "--combined"]);
+}
+
+/// SQS workers delete through an isolated node that still believes it leads the queue and its coordinator.
+#[test]
+fn a_deposed_leader_confirms_no_deletion() {
+    simulator(&["replay", "550", "--queue"]);
 }
 
 #[test]

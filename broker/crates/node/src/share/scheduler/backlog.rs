@@ -15,6 +15,7 @@ impl Scheduler {
         let before = self.depth(end);
         self.ledger.skip_to(end);
         self.ledger.finish_all_but(self.locks.keys().chain(&self.archiving).copied());
+        self.ledger.require_commit();
         (self.window, self.must_rebuild) = (Window::default(), true);
         self.lapsed.clear();
         self.first_received.retain(|offset, _| self.locks.contains_key(offset));

@@ -244,6 +244,14 @@ impl Ledger {
         self.head.dead_lettered = self.head.dead_lettered.saturating_add(1);
     }
 
+    /// Makes the next write one that has to commit. A deposed leader and its coordinator, which know nothing of newer
+    /// records and locks, would otherwise confirm a request that changes nothing for them.
+    pub(super) fn require_commit(&mut self) {
+        if self.dirty.is_empty() {
+            self.dirty.insert(self.end() / PAGE);
+        }
+    }
+
     pub(crate) fn is_dirty(&self) -> bool {
         !self.dirty.is_empty() || self.written_end != self.end()
     }

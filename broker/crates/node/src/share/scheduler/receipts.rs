@@ -103,6 +103,12 @@ impl Scheduler {
     /// Changes a record that `holder` has received. A former holder can delete it, and can make its lock last longer.
     pub(crate) fn change(&mut self, offset: i64, holder: Holder, change: Change, now: Now) -> Result<(), ChangeError> {
         self.expire_locks(now);
+        let result = self.apply(offset, holder, change, now);
+        self.ledger.require_commit();
+        result
+    }
+
+    fn apply(&mut self, offset: i64, holder: Holder, change: Change, now: Now) -> Result<(), ChangeError> {
         let Some(lock) = self.locks.get(&offset).copied() else {
             return match change {
                 Change::Relock(_) => Err(ChangeError::NotLocked),

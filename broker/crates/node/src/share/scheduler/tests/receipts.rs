@@ -115,3 +115,13 @@ fn unwritten_dead_letters_return_when_the_redrive_policy_is_removed() {
     assert_eq!(queue.scheduler.events.discarded, 1);
     assert_eq!(queue.receive("b", 2), [0]);
 }
+
+#[test]
+fn a_request_that_changes_nothing_still_has_to_commit() {
+    let mut queue = Fixture::new("");
+    queue.write();
+    assert_eq!(queue.change("a", 7, Delete), Ok(()));
+    assert_eq!(queue.scheduler.next_write().pages.len(), 1);
+    assert_eq!(queue.scheduler.purge(0), 0);
+    assert_eq!(queue.scheduler.next_write().pages.len(), 1);
+}
