@@ -97,7 +97,11 @@ impl Target<'_> {
             return Err(refusal(ErrorCode::UnknownTopicId));
         }
         let key = ShareKey { group: self.group.clone(), topic: self.topic.id, partition: index };
-        load(self.cx, &key, &partition).await.map(|queue| (partition, queue))
+        // Each receive and change writes the ledger, which finds out if the group's offsets were reset.
+        match self.cx.node.shares.running_queue(&key, &partition) {
+            Some(queue) => Ok((partition, queue)),
+            None => Box::pin(load(self.cx, &key, &partition)).await.map(|queue| (partition, queue)),
+        }
     }
 
     /// Fails only if no partition can be served.

@@ -94,6 +94,12 @@ impl Shares {
         }
     }
 
+    /// Returns a queue that is loaded and current, without the cost of resolving its settings.
+    pub fn running_queue(&self, key: &ShareKey, partition: &Arc<Partition>) -> Option<Arc<Queue>> {
+        let Loaded::Queue(queue) = self.get(key)? else { return None };
+        queue.is_current(partition).then_some(queue)
+    }
+
     pub(super) fn queue_rules(&self, group: &str, partition: &Partition) -> QueueRules {
         self.rules_after(group, partition, &[])
     }
