@@ -217,18 +217,16 @@ LOOK_UPS = [
         ("A version by its schema", "/subjects/{subject}", True, 20),
     ]
 ]
-SCHEMAS = [
-    Row("schema-load", "Start with 100,000 versions", registry.load_versions, ("s", "RSS MiB")),
-    *(
-        Row(
-            "validation",
-            f"Avro records of {size:,} bytes from librdkafka",
-            partial(registry.validate, records=records, size=size),
-            registry.VALIDATION_MEASURES,
-            others_warm_up_s=6,
-        )
-        for size, records in [(1000, 1_000_000), (100, 3_000_000)]
-    ),
+SCHEMA_LOAD = [Row("schema-load", "Start with 100,000 versions", registry.load_versions, ("s", "RSS MiB"))]
+VALIDATION = [
+    Row(
+        "validation",
+        f"Avro records of {size:,} bytes from librdkafka",
+        partial(registry.validate, records=records, size=size),
+        registry.VALIDATION_MEASURES,
+        others_warm_up_s=6,
+    )
+    for size, records in [(1000, 1_000_000), (100, 3_000_000)]
 ]
 SQS_MEASURES = ("messages/s", "CPU µs/message", "RSS MiB", "client cores")
 SQS_MESSAGES = [
@@ -255,12 +253,8 @@ TABLES = [
         "mirror", "Mirroring into three nodes", lambda binaries: [mirroring.Mirror("goatQ", binaries["goatQ"])], MIRROR
     ),
     Table("schemas", "Schema look-ups", registry.registries, LOOK_UPS),
-    Table(
-        "schemas",
-        "Loading schemas and validating records",
-        lambda binaries: [registry.GoatqRegistry("goatQ", 1, binaries["goatQ"])],
-        SCHEMAS,
-    ),
+    Table("schemas", "Loading schemas", registry.goatq_alone, SCHEMA_LOAD),
+    Table("schemas", "Validating records", registry.goatq_alone, VALIDATION),
     Table("sqs", "The SQS API", sqs_api.servers, SQS_MESSAGES),
     Table("sqs", "SQS long polls", lambda binaries: goatqs({"goatQ": binaries["goatQ"]}), LONG_POLLS),
 ]

@@ -52,10 +52,14 @@ class OtherRegistry(Server):
         return str(response.body["version"]) if response.status == 200 else ""
 
 
+def goatq_alone(binaries: dict[str, Path]) -> list[Server]:
+    return [GoatqRegistry("goatQ", 1, binaries["goatQ"])]
+
+
 def registries(binaries: dict[str, Path]) -> list[Server]:
     url = os.environ.get("SCHEMA_REGISTRY")
     others = [OtherRegistry(os.environ.get("SCHEMA_REGISTRY_NAME", "Confluent"), url)] if url else []
-    return [*others, GoatqRegistry("goatQ", 1, binaries["goatQ"])]
+    return [*others, *goatq_alone(binaries)]
 
 
 def schema_text(schema_type: str, name: str, size: int = FIELDS) -> str:
