@@ -20,8 +20,9 @@ fn first_seed(defect: &str) -> &'static str {
         "form-without-proof" | "forget-queue-locks" => "3",
         "truncation-to-high-watermark" | "retry-storm" => "4",
         "foreign-clean-up" => "6",
-        "stale-controller" | "unreachable-controller" => "20",
-        "incomplete-backup" => "32",
+        "unreachable-controller" => "20",
+        "incomplete-backup" => "45",
+        "stale-controller" => "48",
         "isr-without-epoch" => "72",
         _ => "1",
     }
