@@ -20,9 +20,9 @@ mod recovery;
 mod replication;
 mod restarts;
 mod sasl;
-pub mod schemas;
+mod schemas;
 mod sqs;
-mod start;
+pub mod start;
 mod storage;
 #[cfg(test)]
 pub(crate) mod testing;
