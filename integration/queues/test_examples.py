@@ -3,6 +3,7 @@
 import subprocess
 import sys
 from collections.abc import Iterator
+from importlib import metadata
 from pathlib import Path
 
 import pytest
@@ -30,8 +31,8 @@ def build(language: str, folder: Path) -> list[str]:
     if language == "go":
         subprocess.run(["go", "-C", EXAMPLES, "build", "-buildvcs=false", "-o", folder / "jobs", "."], check=True)
         return [str(folder / "jobs")]
-    pin = (EXAMPLES / "requirements.txt").read_text().strip()
-    assert f'"{pin}"' in (ROOT / "integration/pyproject.toml").read_text(), "the example names an untested client"
+    package, version = (EXAMPLES / "requirements.txt").read_text().strip().split("==")
+    assert metadata.version(package) == version, "the example names an untested client"
     return [sys.executable, str(EXAMPLES / "jobs.py")]
 
 
