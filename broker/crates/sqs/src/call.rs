@@ -68,6 +68,14 @@ pub(crate) fn single<T>(results: Vec<T>) -> Result<T> {
     results.into_iter().next().ok_or_else(|| INTERNAL.because("The broker's response has no result."))
 }
 
+/// Returns the first error if all entries of a batch have failed.
+pub(crate) fn unless_all_failed<T>(results: Vec<Result<T>>) -> Result<Vec<Result<T>>> {
+    match results.first() {
+        Some(Err(error)) if results.iter().all(Result::is_err) => Err(error.clone()),
+        _ => Ok(results),
+    }
+}
+
 /// Sends a Kafka request once, to a broker or to this one.
 pub(crate) async fn send<R: Request>(
     user: &User,
@@ -120,10 +128,13 @@ impl Call {
         self.require(operation, ResourceType::Group, &queue.name)
     }
 
+    pub(crate) fn may_see(&self, queue: &Queue) -> bool {
+        self.user.is_authorized(AclOperation::Describe, ResourceType::Topic, &queue.topic)
+    }
+
     /// Looks up a queue that the user may know of. Another broker may just have created it.
     pub(crate) async fn find(&self, name: &str) -> Result<Option<Arc<Queue>>> {
-        let is_visible =
-            |queue: &Arc<Queue>| self.user.is_authorized(AclOperation::Describe, ResourceType::Topic, &queue.topic);
+        let is_visible = |queue: &Arc<Queue>| self.may_see(queue);
         if let Some(queue) = self.sqs.queue(name).filter(is_visible) {
             return Ok(Some(queue));
         }

@@ -30,7 +30,7 @@ fn no_leader(queue: &Queue) -> Error {
     UNAVAILABLE.because(format!("A partition of queue {} has no leader; see `goatq cluster doctor`.", queue.name))
 }
 
-fn leader_of(topic: &TopicImage, partition: i32) -> Option<i32> {
+pub(crate) fn leader_of(topic: &TopicImage, partition: i32) -> Option<i32> {
     topic.partition(partition).filter(|state| state.has_leader()).map(|state| state.leader)
 }
 

@@ -29,7 +29,7 @@ use crate::service::Sqs;
 /// Outlasts the retries of a send.
 const LOCK: Duration = Duration::from_secs(30);
 /// How long a task waits for messages that are in flight, which may be those of its own earlier run.
-const PATIENCE: Duration = Duration::from_secs(40);
+const IN_FLIGHT_TIMEOUT: Duration = Duration::from_secs(40);
 const PAUSE: Duration = Duration::from_secs(1);
 const SAVE_INTERVAL: Duration = Duration::from_secs(2);
 /// A step's records fit in one batch of any destination.
@@ -101,7 +101,7 @@ impl Mover {
             match stored {
                 _ if !self.task.status.is_active() => {}
                 Status::Cancelling => self.task.status = Status::Cancelled,
-                _ => match self.step(progressed_at.elapsed() < PATIENCE).await {
+                _ => match self.step(progressed_at.elapsed() < IN_FLIGHT_TIMEOUT).await {
                     Ok(status) => self.task.status = status,
                     Err(error) if error.kind == UNAVAILABLE => progressed_at = Instant::now(),
                     Err(error) => (self.task.status, self.task.failure) = (Status::Failed, Some(error.message)),
@@ -156,7 +156,7 @@ impl Mover {
     }
 
     /// Moves some messages, and returns the task's status.
-    async fn step(&mut self, is_patient: bool) -> Result<Status> {
+    async fn step(&mut self, may_wait: bool) -> Result<Status> {
         let source = self.call.sqs.queue(&self.task.source).filter(|queue| queue.topic_id == self.topic_id);
         let source = source.ok_or_else(|| NOT_FOUND.because("The source queue no longer exists."))?;
         self.call.check_key()?;
@@ -175,7 +175,7 @@ impl Mover {
         let taken = self.call.take(&source, &terms).await?;
         if taken.delivered.is_empty() {
             let [visible, in_flight, _] = self.call.count(&source).await?;
-            return Ok(if visible + in_flight > 0 && is_patient { Status::Running } else { Status::Completed });
+            return Ok(if visible + in_flight > 0 && may_wait { Status::Running } else { Status::Completed });
         }
         let (records, partition, holder) = (self.call.decode(&taken).await?, taken.partition, terms.holder);
         let mut sent = Vec::new();

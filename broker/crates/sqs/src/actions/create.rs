@@ -21,6 +21,7 @@ use crate::attributes::{self, Changes, LOCK_DURATION, TTL, set, to_configs};
 use crate::call::{Call, retrying, send, single};
 use crate::error::{Error, INVALID_PARAMETER, NAME_EXISTS, Result, UNAVAILABLE, check};
 use crate::input::to_json;
+use crate::leaders::leader_of;
 use crate::queue::{self, Queue};
 use crate::text::is_name;
 use crate::{record, redrive};
@@ -198,8 +199,8 @@ async fn create_topic(call: &Call, name: &str, is_fifo: bool) -> Result<()> {
 
 async fn is_unused(call: &Call, topic: &TopicImage) -> Result<bool> {
     for partition_index in 0..topic.partition_count() {
-        let state = topic.partition(partition_index).filter(|state| state.has_leader());
-        let leader = state.ok_or_else(|| UNAVAILABLE.because("The queue's topic has no leader."))?.leader;
+        let leader =
+            leader_of(topic, partition_index).ok_or_else(|| UNAVAILABLE.because("The queue's topic has no leader."))?;
         let partitions = vec![ListOffsetsPartition { partition_index, current_leader_epoch: -1, timestamp: LATEST }];
         let topics = vec![ListOffsetsTopic { name: topic.name.clone(), partitions }];
         let request = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };

@@ -59,11 +59,10 @@ fn page(
     names.extend(
         registry::all(&image).map(|(name, _)| name).filter(|name| name.starts_with(prefix) && Some(*name) > after),
     );
-    let is_visible = |queue: &Queue| call.user.is_authorized(AclOperation::Describe, ResourceType::Topic, &queue.topic);
     let mut found =
-        names.into_iter().filter(|name| call.sqs.queue(name).is_some_and(|it| is_wanted(&it) && is_visible(&it)));
+        names.into_iter().filter(|name| call.sqs.queue(name).is_some_and(|it| is_wanted(&it) && call.may_see(&it)));
     let listed: Vec<_> = found.by_ref().take(limit).collect();
-    // SQS gives a token only with MaxResults, and otherwise cuts the list short.
+    // SQS gives a token only with MaxResults, and otherwise truncates the list.
     let token = found.next().and(listed.last()).map(|last| ("NextToken".to_owned(), json!(last)));
     Ok((listed.iter().map(|name| call.url(name)).collect(), token.into_iter().collect()))
 }

@@ -7,7 +7,7 @@ use goatq_config::queue::headers;
 use goatq_controller::image::{AclOperation, ResourceType};
 use serde::{Deserialize, Serialize};
 
-use crate::call::{Call, single};
+use crate::call::{Call, single, unless_all_failed};
 use crate::error::{BATCH_TOO_LONG, INVALID_CONTENTS, INVALID_PARAMETER, Result, UNSUPPORTED, invalid, missing};
 use crate::input::{BatchResults, check_batch, in_range, required, to_json};
 use crate::message_attributes::{self, JsonAttribute, STRING};
@@ -103,10 +103,7 @@ async fn store(call: &Call, queue: &Queue, prepared: Vec<Result<(Outgoing, Sent)
             sent
         }));
     }
-    let offsets = call.append(queue, &records).await?;
-    if let Some(Err(error)) = offsets.first().filter(|_| offsets.iter().all(Result::is_err)) {
-        return Err(error.clone());
-    }
+    let offsets = unless_all_failed(call.append(queue, &records).await?)?;
     for (result, offset) in results.iter_mut().filter(|result| result.is_ok()).zip(offsets) {
         match (result.as_mut(), offset) {
             (Ok(sent), Ok(offset)) => sent.sequence_number = queue.is_fifo().then(|| sequence_number(offset)),

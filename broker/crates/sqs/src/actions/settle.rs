@@ -6,7 +6,7 @@ use serde::Deserialize;
 
 use super::done;
 use super::receive::MAX_VISIBILITY_SECONDS;
-use crate::call::{Call, single};
+use crate::call::{Call, single, unless_all_failed};
 use crate::error::{INVALID_RECEIPT, NOT_IN_FLIGHT, Result, invalid, missing};
 use crate::input::{BatchResults, check_batch, in_range, required, to_json};
 use crate::queue::Queue;
@@ -95,10 +95,7 @@ async fn settle(call: &Call, queue: &Queue, entries: &[Entry], intent: Intent) -
         let change = receipts.parse(handle).ok_or_else(forged).and_then(|receipt| Ok((receipt, intent(entry)?)));
         results.push(change.map(|change| changes.push(change)));
     }
-    let outcomes = call.change(queue, changes).await;
-    if let Some(Err(error)) = outcomes.first().filter(|_| outcomes.iter().all(Result::is_err)) {
-        return Err(error.clone());
-    }
+    let outcomes = unless_all_failed(call.change(queue, changes).await)?;
     for ((result, entry), outcome) in results.iter_mut().zip(entries).filter(|(it, _)| it.is_ok()).zip(outcomes) {
         *result = outcome.and_then(|outcome| match outcome {
             APPLIED => Ok(()),
