@@ -102,6 +102,9 @@ async fn serve(node: RunningNode, stop: &CancellationToken) -> ExitCode {
         None => tracing::info!("shutting down; completing in-flight requests"),
     }
     node.shutdown().await;
+    if failure.is_none() {
+        signals::set_finished();
+    }
     tracing::info!("stopped");
     if failure.is_none() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

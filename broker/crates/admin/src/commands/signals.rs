@@ -13,13 +13,14 @@ use tokio_util::sync::CancellationToken;
 /// A shell reports a process that a signal has ended with this plus the signal's number.
 const SIGNALLED: i32 = 128;
 
-static STATE: Mutex<State> = Mutex::new(State { is_listening: false, graceful: None, limit: None });
+static STATE: Mutex<State> = Mutex::new(State { is_listening: false, graceful: None, limit: None, is_finished: false });
 
 struct State {
     is_listening: bool,
     /// The first signal cancels this instead of ending the process.
     graceful: Option<CancellationToken>,
     limit: Option<Duration>,
+    is_finished: bool,
 }
 
 /// Makes the signals end process 1 as they end any other process.
@@ -36,6 +37,11 @@ pub fn graceful() -> io::Result<CancellationToken> {
 /// Sets how long the process may take to end after the first signal. Lifting the limit also affects a past signal.
 pub fn set_limit(limit: Option<Duration>) {
     STATE.lock().limit = limit;
+}
+
+/// Notes that the command has done all its work. A signal that still ends the process then does so with exit code 0.
+pub fn set_finished() {
+    STATE.lock().is_finished = true;
 }
 
 fn listen() -> io::Result<()> {
@@ -67,7 +73,10 @@ fn listen() -> io::Result<()> {
         1
     };
     #[expect(clippy::disallowed_methods, reason = "the main thread may be waiting for a disk or a terminal")]
-    let run = move || std::process::exit(runtime.block_on(wait));
+    let run = move || {
+        let exit_code = runtime.block_on(wait);
+        std::process::exit(if STATE.lock().is_finished { 0 } else { exit_code })
+    };
     std::thread::Builder::new().name("signals".into()).spawn::<_, ()>(run).map(drop)
 }
 
