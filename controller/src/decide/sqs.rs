@@ -42,6 +42,11 @@ impl SqsSubject {
     }
 }
 
+/// Returns whether the annotations of a subject are secrets.
+pub(crate) fn holds_secrets(subject: &str) -> bool {
+    [SqsSubject::AccessKeys, SqsSubject::ReceiptKey].iter().any(|secret| secret.name() == subject)
+}
+
 /// Why a value stays as it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 #[non_exhaustive]

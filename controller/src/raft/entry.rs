@@ -10,6 +10,8 @@
 //! holds exactly one record. All partition log machinery also works on this log: CRCs, recovery, truncation and `log
 //! dump`.
 
+mod secrets;
+
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use goatq_protocol::record::{
     Batch, BatchBuilder, BatchError, BatchOptions, Limits, NewRecord, control::ControlRecordType,
@@ -17,6 +19,7 @@ use goatq_protocol::record::{
 use openraft::EntryPayload;
 
 use super::{Entry, EntryData, log_id, membership};
+pub use secrets::hide_secrets;
 
 /// Version of a data value.
 const DATA_VERSION: i16 = 0;

@@ -1,6 +1,7 @@
 """Where Kafka clients must authenticate, each request needs a current signature by a current key."""
 
 import json
+import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -8,7 +9,7 @@ from unittest import mock
 
 import pytest
 
-from launcher import Cluster
+from launcher import Cluster, goatq_binary
 from sqs import wire
 from sqs.redrive import Redrive
 from sqs.secured.logins import ADMIN, await_outcome, create_key
@@ -54,6 +55,13 @@ def test_a_revocation_ends_a_long_poll_and_applies_on_every_node(secured: Cluste
     assert receive_count(queue.take(1)[0]) == 1
     assert key.id not in json.dumps(secured.goatq("user", "list-keys"))
     assert not any(key.secret in node.output() for node in secured.nodes.values())
+
+
+def test_a_dump_of_the_metadata_hides_the_secret(secured: Cluster, admin: Key) -> None:
+    await_outcome(secured, admin, "ok")
+    segments = sorted((secured.nodes[1].data / "__cluster_metadata-0").glob("*.log"))
+    dump = subprocess.run([goatq_binary(), "log", "dump", "--records", *segments], capture_output=True, check=False)
+    assert admin.id.encode() in dump.stdout and admin.secret.encode() not in dump.stdout
 
 
 def test_a_revocation_fails_a_move_task(secured: Cluster, admin: Key) -> None:

@@ -219,14 +219,19 @@ impl ConfigValidator for TableValidator {
     }
 
     fn is_sensitive(&self, kind: ConfigKind, key: &str) -> bool {
-        let key = match kind {
-            ConfigKind::Topic => table::topic_key(key),
-            ConfigKind::Broker => overrides::definition(key),
-            ConfigKind::Group => table::group_key(key),
-            ConfigKind::ScramUser => return true,
-            ConfigKind::ClientMetrics | ConfigKind::ClientQuota => return false,
-        };
-        // As in Kafka, unknown keys are treated as sensitive.
-        key.is_none_or(|key| key.kind == Kind::Password)
+        is_sensitive(kind, key)
     }
+}
+
+/// Returns whether a config's value is a secret.
+pub fn is_sensitive(kind: ConfigKind, key: &str) -> bool {
+    let key = match kind {
+        ConfigKind::Topic => table::topic_key(key),
+        ConfigKind::Broker => overrides::definition(key),
+        ConfigKind::Group => table::group_key(key),
+        ConfigKind::ScramUser => return true,
+        ConfigKind::ClientMetrics | ConfigKind::ClientQuota => return false,
+    };
+    // As in Kafka, unknown keys are treated as sensitive.
+    key.is_none_or(|key| key.kind == Kind::Password)
 }

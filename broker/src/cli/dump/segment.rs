@@ -3,6 +3,8 @@
 use std::io::Write;
 
 use bytes::Bytes;
+use goatq_config::validator::is_sensitive;
+use goatq_controller::raft::entry::hide_secrets;
 use goatq_protocol::record::control::control_record;
 use goatq_protocol::record::{BATCH_HEADER_LEN, Batch, BatchHeader, Limits, RecordView, TimestampType, memory_limit};
 use goatq_storage::io::DiskFile;
@@ -134,5 +136,6 @@ fn describe_record(batch: &Batch, record: &RecordView, out: &mut dyn Write) -> s
         let kind = control_record(batch).ok().flatten().map(|(kind, _)| format!("{kind:?}"));
         return writeln!(out, " control: {}", kind.unwrap_or_else(|| "unknown".to_owned()));
     }
-    writeln!(out, " key: {} payload: {}", display_bytes(record.key.as_ref()), display_bytes(record.value.as_ref()))
+    let value = record.value.as_ref().map(|value| hide_secrets(value, is_sensitive).unwrap_or_else(|| value.clone()));
+    writeln!(out, " key: {} payload: {}", display_bytes(record.key.as_ref()), display_bytes(value.as_ref()))
 }
