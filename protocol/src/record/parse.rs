@@ -6,7 +6,7 @@ use super::{BatchError, Decompressor, RecordFault};
 /// A header takes at least two bytes: key length and value length.
 const MIN_HEADER_LEN: usize = 2;
 /// Bytes decompressed at a time. It holds a whole LZ4 block of the usual size, which saves the decoder a copy.
-const READ_BUFFER: usize = 64 * 1024;
+pub(super) const READ_BUFFER: usize = 64 * 1024;
 
 /// An error that has no record index attached yet.
 #[derive(Debug)]

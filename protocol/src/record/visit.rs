@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use super::batch::Batch;
 use super::compression::Compression;
 use super::error::BatchError;
-use super::parse::{Fault, Slice, Stream, parse_header, parse_record};
+use super::parse::{Fault, RawRecord, Slice, Stream, parse_header, parse_record};
 use super::validate::Limits;
 
 /// A record that [`Batch::visit_records`] lends to its caller.
@@ -22,13 +22,19 @@ pub struct RecordRef<'a> {
 }
 
 impl<'a> RecordRef<'a> {
+    /// `raw` is what `bytes` parse to.
+    #[inline]
+    pub(super) fn new(index: i32, bytes: &'a [u8], raw: &RawRecord<&'a [u8]>) -> Self {
+        let encoded_headers = &bytes[bytes.len().saturating_sub(raw.headers_len)..];
+        Self { index, key: raw.key, value: raw.value, header_count: raw.header_count, encoded_headers }
+    }
+
     fn parse(index: i32, bytes: &'a [u8]) -> Result<Self, Fault> {
-        let raw = parse_record(&mut Slice(bytes))?;
-        let encoded_headers = &bytes[bytes.len() - raw.headers_len..];
-        Ok(Self { index, key: raw.key, value: raw.value, header_count: raw.header_count, encoded_headers })
+        Ok(Self::new(index, bytes, &parse_record(&mut Slice(bytes))?))
     }
 
     /// Returns the value of the last header with this name.
+    #[inline]
     pub fn last_header(&self, name: &str) -> Option<&'a [u8]> {
         let mut rest = Slice(self.encoded_headers);
         let headers = (0..self.header_count).map_while(|_| parse_header(&mut rest).ok());
@@ -74,6 +80,22 @@ impl Batch {
 mod tests {
     use super::super::{BatchBuilder, BatchOptions, NewRecord, RecordHeader};
     use super::*;
+
+    #[test]
+    fn a_scan_lends_all_but_large_compressed_records() {
+        // The small ones cross the end of the buffer several times.
+        let sizes = [vec![1_000; 300], vec![100_000], vec![10]].concat();
+        for (compression, max_lent) in [(Compression::None, usize::MAX), (Compression::Lz4, 1_000)] {
+            let mut builder = BatchBuilder::new(BatchOptions { compression, ..BatchOptions::default() });
+            for size in &sizes {
+                builder.push(NewRecord { value: Some(&vec![7; *size]), ..NewRecord::default() }).unwrap();
+            }
+            let mut lent = Vec::new();
+            let visit = |_, record: Option<RecordRef<'_>>| lent.push(record.map(|it| it.value.unwrap().len()));
+            builder.build_batch().unwrap().scan_and_lend(Limits::default(), visit).unwrap();
+            assert_eq!(lent, Vec::from_iter(sizes.iter().map(|size| Some(*size).filter(|it| *it <= max_lent))));
+        }
+    }
 
     #[test]
     fn records_of_any_size_are_visited_with_their_last_header() {

@@ -22,7 +22,7 @@ use futures_util::FutureExt;
 use goatq_auth::quotas::QuotaType;
 use goatq_controller::image::AclOperation;
 use goatq_net::{CloseReason, Outcome};
-use goatq_partition::validate::{RefusalKind, ValidationMode};
+use goatq_partition::validate::{QuickCheck, RefusalKind, ValidationMode};
 use goatq_partition::{AppendError, Appended, ClientAppend, Partition, TopicPartitions};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::produce::{
@@ -124,8 +124,6 @@ struct OffloadedAppend {
     records: Option<Records>,
     /// [`ValidationMode::Thorough`] if the batch is known to be too large for this thread.
     pace: ValidationMode,
-    /// Whether the records have passed the topic's schema validation.
-    has_valid_schemas: bool,
 }
 
 /// Why a partition's records were not appended.
@@ -243,8 +241,8 @@ async fn append_remaining(
     responses: &mut [TopicProduceResponse],
 ) -> Vec<PendingAck> {
     let mut pending = Vec::new();
-    for OffloadedAppend { response_index, log, records, pace, has_valid_schemas } in offloaded {
-        if !has_valid_schemas && let Err(failure) = schemas::validate(cx, &log, records.as_ref()).await {
+    for OffloadedAppend { response_index, log, records, pace } in offloaded {
+        if let Err(failure) = schemas::validate(cx, &log, records.as_ref()).await {
             record_append_result(responses, response_index, log, Err(failure));
             continue;
         }
@@ -354,21 +352,16 @@ impl AppendStage<'_> {
         let cost = offload::cost(partition, data.records.as_ref());
         let must_wait = cost > 0 && self.cost >= offload::FIRST_STAGE_COST;
         schemas::admit_producer(self.cx, partition)?;
-        if must_wait || !schemas::passes_inline(self.cx, partition, data.records.as_ref()) {
-            self.offloaded.push(OffloadedAppend {
-                response_index,
-                log: Arc::clone(partition),
-                records: data.records,
-                pace: ValidationMode::InPassing,
-                has_valid_schemas: false,
-            });
+        let options = self.acks.append_options(self.cx);
+        let inline = || schemas::append_inline(self.cx, partition, data.records.clone(), options, self.now_ms);
+        let Some(appended) = (!must_wait).then(inline).flatten() else {
+            let (log, pace) = (Arc::clone(partition), ValidationMode::InPassing);
+            self.offloaded.push(OffloadedAppend { response_index, log, records: data.records, pace });
             // The second stage replaces this result.
             return Err(ErrorCode::RequestTimedOut.into());
-        }
+        };
         self.cost += cost;
-        // Keep the records in case the append is deferred.
-        let retry_records = data.records.clone();
-        match append(partition, data.records, self.acks.append_options(self.cx), self.now_ms) {
+        match appended {
             Ok(appended) => Ok((Arc::clone(partition), appended)),
             Err(error @ AppendError::HandsOver { leader_epoch }) => {
                 self.handovers.push(PendingHandover { log: Arc::clone(partition), leader_epoch });
@@ -378,9 +371,8 @@ impl AppendStage<'_> {
                 self.offloaded.push(OffloadedAppend {
                     response_index,
                     log: Arc::clone(partition),
-                    records: retry_records,
+                    records: data.records,
                     pace: ValidationMode::Thorough,
-                    has_valid_schemas: true,
                 });
                 Err(error.into())
             }
@@ -388,7 +380,7 @@ impl AppendStage<'_> {
                 self.unverified.push(UnverifiedAppend {
                     response_index,
                     log: Arc::clone(partition),
-                    records: retry_records,
+                    records: data.records,
                     producer,
                     sequence,
                     now_ms: self.now_ms,
@@ -412,9 +404,10 @@ fn append(
     records: Option<Records>,
     append_options: ClientAppend,
     now_ms: i64,
+    quick_check: Option<QuickCheck<'_>>,
 ) -> Result<Appended, AppendError> {
     let size = records.as_ref().map_or(0, Records::len);
-    let appended = partition.append_client(records, append_options, now_ms);
+    let appended = partition.append_checked(records, append_options, now_ms, quick_check);
     appended.inspect_err(|error| count_failure(partition.counts(), error, size))
 }
 

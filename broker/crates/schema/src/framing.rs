@@ -54,6 +54,7 @@ pub struct Framed<'a> {
 
 impl<'a> Framed<'a> {
     /// Reads the id from the record's last [`KEY_HEADER`] or [`VALUE_HEADER`], or else from the start of `data`.
+    #[inline]
     pub fn read(data: &'a [u8], header: Option<&'a [u8]>) -> Option<Self> {
         let (id, rest) = match header.unwrap_or(data).split_first()? {
             (&ID_MAGIC, rest) => {

@@ -46,7 +46,7 @@ pub(super) async fn append_later(
 ) -> Result<Appended, AppendError> {
     if options.pace == ValidationMode::InPassing {
         charge(cost(log, records.as_ref())).await;
-        match append(log, records.clone(), options, now_ms) {
+        match append(log, records.clone(), options, now_ms, None) {
             Err(error) if needs_offload(&error) => {}
             appended => return appended,
         }
@@ -75,7 +75,7 @@ async fn append_offloaded(
             slot = decompression_lock.0.acquire() => slot,
             () = cancel.closed() => return None,
         };
-        Some(offload.run(move || append(&log, records, options, now_ms)).await)
+        Some(offload.run(move || append(&log, records, options, now_ms, None)).await)
     });
     match work.await.map_err(JoinError::try_into_panic) {
         // The leader epoch or the config changed after the message ids were loaded. The producer retries.

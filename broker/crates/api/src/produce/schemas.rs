@@ -2,13 +2,13 @@
 
 use goatq_config::schemas::TOPIC;
 use goatq_node::schemas::ValidationError;
-use goatq_partition::validate::single_batch;
-use goatq_partition::{AppendError, Partition};
+use goatq_partition::validate::{QuickCheck, single_batch};
+use goatq_partition::{AppendError, Appended, ClientAppend, Partition};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::wire::Records;
 
 use super::super::RequestContext;
-use super::{Failure, count_failure};
+use super::{Failure, append, count_failure};
 
 impl From<ValidationError> for Failure {
     fn from(error: ValidationError) -> Self {
@@ -27,12 +27,21 @@ pub(super) fn admit_producer(cx: &RequestContext, partition: &Partition) -> Resu
     if partition.topic() == TOPIC { cx.node.schemas.admit_producer(partition.topic_id()) } else { Ok(()) }
 }
 
-/// The first stage. Returns whether the records may be appended without [`validate`].
-pub(super) fn passes_inline(cx: &RequestContext, partition: &Partition, records: Option<&Records>) -> bool {
-    partition.schema_validation().is_none_or(|validation| {
-        let batch = single_batch(records.cloned(), cx.api_version);
-        batch.is_ok_and(|batch| cx.node.schemas.passes_inline(partition.topic(), validation, &batch))
-    })
+/// The first stage. Returns `None` if the records must pass [`validate`] first.
+pub(super) fn append_inline(
+    cx: &RequestContext,
+    partition: &Partition,
+    records: Option<Records>,
+    options: ClientAppend,
+    now_ms: i64,
+) -> Option<Result<Appended, AppendError>> {
+    let Some(validation) = partition.schema_validation() else {
+        return Some(append(partition, records, options, now_ms, None));
+    };
+    let checked = |check: QuickCheck<'_>| append(partition, records, options, now_ms, Some(check));
+    // The partition returns this error before it reads the records, and the second stage would append them unchecked.
+    let is_decided = |result: &Result<_, _>| !matches!(result, Err(AppendError::NotInTransaction { .. }));
+    cx.node.schemas.with_quick_check(partition.topic(), validation, checked).filter(is_decided)
 }
 
 /// The second stage, which may wait for the registry and decodes payloads on another thread.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use goatq_config::schemas::{LISTENER, Rule, SchemaValidation, SubjectStrategy, TOPIC};
 use goatq_partition::Partition;
-use goatq_partition::validate::{Refusal, RefusalKind};
+use goatq_partition::validate::{QuickCheck, Refusal, RefusalKind};
 use goatq_protocol::record::{Batch, Limits, RecordRef};
 use goatq_registry::{Registry, StoredSchema};
 use goatq_schema::Schema;
@@ -16,9 +16,6 @@ use goatq_schema::framing::{Framed, KEY_HEADER, SchemaId, VALUE_HEADER};
 use super::replay::Snapshot;
 use super::{Caller, Schemas, Unavailable};
 
-/// A network thread decompresses at most this for each byte received, and 4 MiB.
-const INLINE_RATIO: u64 = 32;
-const INLINE_BYTES: u64 = 4 << 20;
 /// A batch may decompress to this, or to `max.message.bytes`.
 const MAX_DECODED_BYTES: usize = 64 << 20;
 /// How long the records of one batch may take to decode.
@@ -41,8 +38,7 @@ pub enum ValidationError {
 
 /// Checks the keys or the values of one batch.
 struct PartCheck<'a> {
-    /// `key` or `value`.
-    part: &'static str,
+    is_key: bool,
     rule: Rule,
     topic: &'a str,
     topic_subject: String,
@@ -58,9 +54,18 @@ fn needs_parsing(rule: Rule) -> bool {
     rule.checks_payload || rule.strategy != SubjectStrategy::Topic
 }
 
+fn part_name(is_key: bool) -> &'static str {
+    if is_key { "key" } else { "value" }
+}
+
 impl PartCheck<'_> {
-    fn check(&mut self, record: RecordRef<'_>) -> Result<(), String> {
-        let (data, header) = if self.part == "key" { (record.key, KEY_HEADER) } else { (record.value, VALUE_HEADER) };
+    fn name(&self) -> &'static str {
+        part_name(self.is_key)
+    }
+
+    #[inline]
+    fn check(&mut self, record: &RecordRef<'_>) -> Result<(), String> {
+        let (data, header) = if self.is_key { (record.key, KEY_HEADER) } else { (record.value, VALUE_HEADER) };
         let Some(data) = data else { return Ok(()) };
         let framed = Framed::read(data, record.last_header(header));
         let framed = framed.ok_or("names no schema; write it with a schema registry serializer")?;
@@ -68,8 +73,14 @@ impl PartCheck<'_> {
         if self.last.as_ref().is_none_or(|(last, ..)| *last != id) {
             self.last = Some(self.look_up(id)?);
         }
-        let Some((_, stored, Some(schema))) = &self.last else { return Ok(()) };
-        let payload = framed.payload();
+        match &self.last {
+            Some((_, stored, Some(schema))) => self.check_payload(framed, stored, schema),
+            _ => Ok(()),
+        }
+    }
+
+    fn check_payload(&self, framed: Framed<'_>, stored: &StoredSchema, schema: &Schema) -> Result<(), String> {
+        let (id, payload) = (framed.id, framed.payload());
         let subject = match self.rule.strategy {
             SubjectStrategy::Topic => None,
             SubjectStrategy::Record => schema.record_name(&payload),
@@ -93,6 +104,7 @@ impl PartCheck<'_> {
         Ok(())
     }
 
+    #[cold]
     fn look_up(&self, id: SchemaId) -> Result<(SchemaId, StoredSchema, Option<Arc<Schema>>), String> {
         let stored = self.registry.find(id, &self.topic_subject);
         let stored = stored.ok_or_else(|| format!("names schema {id}, which the registry does not have"))?;
@@ -106,13 +118,30 @@ impl PartCheck<'_> {
 }
 
 impl Schemas {
-    /// Returns whether a batch passes with work that a network thread can afford. If not, [`Self::validate`] decides.
-    pub fn passes_inline(&self, topic: &str, validation: SchemaValidation, batch: &Batch) -> bool {
-        let limits = Limits { max_decompressed_bytes: INLINE_BYTES.min(batch.size() as u64 * INLINE_RATIO) };
-        ![validation.key, validation.value].into_iter().flatten().any(needs_parsing)
-            && self
-                .snapshot()
-                .is_some_and(|it| self.check((&it.registry, None), topic, validation, batch, limits).is_ok())
+    /// Calls `append` with a check that a network thread can afford. Returns `None` if the topic's rules have no such
+    /// check. [`Self::validate`] decides then, and also about a batch that fails the check.
+    pub fn with_quick_check<T>(
+        &self,
+        topic: &str,
+        validation: SchemaValidation,
+        append: impl FnOnce(QuickCheck<'_>) -> T,
+    ) -> Option<T> {
+        let is_quick = ![validation.key, validation.value].into_iter().flatten().any(needs_parsing);
+        let snapshot = self.snapshot().filter(|_| is_quick)?;
+        let mut parts = self.part_checks((&snapshot.registry, None), topic, validation);
+        Some(append(&mut |record| parts.iter_mut().flatten().all(|part| part.check(record).is_ok())))
+    }
+
+    fn part_checks<'a>(
+        &'a self,
+        (registry, caller): (&'a Registry, Option<&'a Caller>),
+        topic: &'a str,
+        validation: SchemaValidation,
+    ) -> [Option<PartCheck<'a>>; 2] {
+        [(true, validation.key), (false, validation.value)].map(|(is_key, rule)| {
+            let (rule, topic_subject) = (rule?, [topic, part_name(is_key)].join("-"));
+            Some(PartCheck { is_key, rule, topic, topic_subject, schemas: self, registry, caller, last: None })
+        })
     }
 
     /// Checks a batch on a thread. It is refused only by a copy that is current, because its schema may be new.
@@ -129,7 +158,11 @@ impl Schemas {
             let (topic, batch, caller) = (partition.topic().to_owned(), batch.clone(), caller.clone());
             let limits = Limits { max_decompressed_bytes: limit as u64 };
             let work = move |schemas: &Self| {
-                schemas.check((&snapshot.registry, Some(&caller)), &topic, validation, &batch, limits)
+                schemas.check(
+                    schemas.part_checks((&snapshot.registry, Some(&caller)), &topic, validation),
+                    &batch,
+                    limits,
+                )
             };
             let failed = || Err(invalid("The broker failed to check this batch. Its log has the details.", Vec::new()));
             self.on_thread(&self.validating, work).await.unwrap_or_else(failed)
@@ -144,18 +177,7 @@ impl Schemas {
         Ok(checked?)
     }
 
-    fn check(
-        &self,
-        (registry, caller): (&Registry, Option<&Caller>),
-        topic: &str,
-        validation: SchemaValidation,
-        batch: &Batch,
-        limits: Limits,
-    ) -> Result<(), Refusal> {
-        let mut parts = [("key", validation.key), ("value", validation.value)].map(|(part, rule)| {
-            let (rule, topic_subject) = (rule?, format!("{topic}-{part}"));
-            Some(PartCheck { part, rule, topic, topic_subject, schemas: self, registry, caller, last: None })
-        });
+    fn check(&self, mut parts: [Option<PartCheck<'_>>; 2], batch: &Batch, limits: Limits) -> Result<(), Refusal> {
         let is_timed = parts.iter().flatten().any(|part| needs_parsing(part.rule));
         let deadline = is_timed.then(|| self.parts.clock.monotonic() + TIME_LIMIT);
         let mut errors = Vec::new();
@@ -169,7 +191,7 @@ impl Schemas {
                 return ControlFlow::Break(());
             }
             if let Some((part, reason)) =
-                parts.iter_mut().flatten().find_map(|it| Some((it.part, it.check(record).err()?)))
+                parts.iter_mut().flatten().find_map(|it| Some((it.name(), it.check(&record).err()?)))
             {
                 errors.push((index, format!("The {part} of record {index} {reason:.MAX_MESSAGE_CHARS$}.")));
             }

@@ -9,7 +9,7 @@ use goatq_runtime::purgatory::{OffsetGate, Signal};
 use goatq_storage::log::{AppendOptions, Origin};
 use goatq_storage::transaction::VerificationGuard;
 
-use super::validate::{ValidationMode, single_batch, validate};
+use super::validate::{QuickCheck, ValidationMode, single_batch, validate_with};
 use super::{AppendError, CommitError, InternalAppendError, Partition};
 use crate::replication::leader::Leader;
 
@@ -53,6 +53,20 @@ impl Partition {
         options: ClientAppend,
         now_ms: i64,
     ) -> Result<Appended, AppendError> {
+        self.append_checked(records, options, now_ms, None)
+    }
+
+    /// Like [`Self::append_client`], with a further check of each record.
+    ///
+    /// # Errors
+    /// See [`AppendError`]. Nothing is appended on error.
+    pub fn append_checked(
+        &self,
+        records: Option<Records>,
+        options: ClientAppend,
+        now_ms: i64,
+        quick_check: Option<QuickCheck<'_>>,
+    ) -> Result<Appended, AppendError> {
         let ClientAppend { version, all_in_sync, admission, pace } = options;
         let config = self.config();
         let batch = single_batch(records, version)?;
@@ -61,7 +75,7 @@ impl Partition {
             self.check_in_sync()?;
         }
         self.check_transaction(batch.header(), admission)?;
-        let accepted = validate(batch, &config, pace, now_ms)?;
+        let accepted = validate_with(batch, &config, pace, now_ms, quick_check)?;
         let header = *accepted.batch.header();
         let bytes = accepted.batch.size() as u64;
         // Check again under the lock: a transaction marker may have been written in the meantime.

@@ -11,7 +11,7 @@ mod records;
 use goatq_config::TopicConfig;
 use goatq_config::topic::TopicCompression;
 use goatq_protocol::record::{
-    Batch, BatchError, BatchErrorKind, Compression, Limits, RecordFault, TimestampType, memory_limit,
+    Batch, BatchError, BatchErrorKind, Compression, Limits, RecordFault, RecordRef, TimestampType, memory_limit,
 };
 use goatq_protocol::wire::Records;
 
@@ -65,6 +65,10 @@ pub enum ValidationMode {
     /// Up to the topic's limit, because validation runs on a background thread.
     Thorough,
 }
+
+/// A further check of each record, made in the same pass. If a record fails it or is too large to be lent, the batch is
+/// refused with [`RefusalKind::TakesLong`], and the caller finds the reason on another thread.
+pub type QuickCheck<'a> = &'a mut dyn FnMut(&RecordRef<'_>) -> bool;
 
 /// A batch that may be appended.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -136,11 +140,16 @@ pub fn single_batch(records: Option<Records>, version: i16) -> Result<Batch, Ref
 ///
 /// # Errors
 /// Returns [`Refusal`] if the batch is rejected.
-pub fn validate(
+pub fn validate(batch: Batch, config: &TopicConfig, pace: ValidationMode, now_ms: i64) -> Result<Accepted, Refusal> {
+    validate_with(batch, config, pace, now_ms, None)
+}
+
+pub(super) fn validate_with(
     mut batch: Batch,
     config: &TopicConfig,
     pace: ValidationMode,
     now_ms: i64,
+    quick_check: Option<QuickCheck<'_>>,
 ) -> Result<Accepted, Refusal> {
     if batch.header().base_offset != 0 {
         let message =
@@ -160,7 +169,7 @@ pub fn validate(
         batch.set_max_timestamp(batch.header().max_timestamp);
     }
     let checks = RecordChecks::new(config, claims_append_time && config.log_append_time, now_ms);
-    let records = inspect(&batch, config, pace, checks)?;
+    let records = inspect(&batch, config, pace, checks, quick_check)?;
     let target = target_codec(config, codec);
     let converted = target.is_some() || !records.consecutive;
     if converted {
@@ -184,6 +193,7 @@ fn inspect(
     config: &TopicConfig,
     pace: ValidationMode,
     mut checks: RecordChecks,
+    quick_check: Option<QuickCheck<'_>>,
 ) -> Result<RecordChecks, Refusal> {
     // The cleaner holds a batch in memory, and could not compact a log with a larger one.
     let cleaner_limit = if config.compact { memory_limit(config.max_message_bytes) } else { usize::MAX };
@@ -192,8 +202,17 @@ fn inspect(
         ValidationMode::InPassing => topic_limit.min(INLINE_BYTES).min(batch.size() as u64 * INLINE_RATIO),
         ValidationMode::Thorough => topic_limit,
     };
-    match batch.scan_records(Limits { max_decompressed_bytes }, |record| checks.check(record)) {
-        Ok(_) => checks.finish(),
+    let (limits, mut passes) = (Limits { max_decompressed_bytes }, true);
+    let scanned = match quick_check {
+        None => batch.scan_records(limits, |summary| checks.check(summary)),
+        Some(check) => batch.scan_and_lend(limits, |summary, record| {
+            checks.check(summary);
+            passes = passes && record.is_some_and(|record| check(&record));
+        }),
+    };
+    match scanned {
+        Ok(_) if passes => checks.finish(),
+        Ok(_) => checks.finish().and(Err(Refusal::new(RefusalKind::TakesLong, "A record needs a full check."))),
         Err(error @ BatchError::TooLarge { limit }) if limit < topic_limit => {
             Err(Refusal::new(RefusalKind::TakesLong, error.to_string()))
         }
