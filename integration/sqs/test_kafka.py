@@ -84,6 +84,12 @@ def test_an_attribute_sets_the_priority(node: Node) -> None:
         queue.send("job", MessageAttributes={"goatq-priority": text("high")})
 
 
+def test_the_maximum_size_follows_the_topic(cluster: Cluster, node: Node) -> None:
+    queue = Queue.create(node)
+    cluster.goatq("topic", "alter", queue.name, "-c", "max.message.bytes=2000")
+    until("the queue reports the topic's limit", lambda: queue.attributes()["MaximumMessageSize"] == "2000")
+
+
 def test_kafka_and_sqs_workers_share_the_jobs(cluster: Cluster, node: Node) -> None:
     queue = Queue(new_name(), node)
     cluster.goatq("queue", "create", queue.name, "--lock-duration=1h", "--backoff=0s")

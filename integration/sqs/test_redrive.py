@@ -90,6 +90,35 @@ def test_a_task_returns_each_message_to_its_source(cluster: Cluster, node: Node)
     dead_letters.expect()
 
 
+def test_a_message_without_a_source_does_not_hold_back_the_others(node: Node) -> None:
+    redrive = Redrive.create(node)
+    dead_letters = redrive.dead_letters
+    redrive.fail(numbered(12))
+    redrive.source.call("delete_queue")
+    dead_letters.send("no dead letter")
+    other = Queue.create(node, RedrivePolicy=dead_letters.as_dead_letter_queue(1))
+    other.send("other")
+    other.take(1, VisibilityTimeout=0)
+    dead_letters.expect(visible=14)
+
+    redrive.start()
+    task = redrive.await_end()
+    assert (task["Status"], task["ApproximateNumberOfMessagesMoved"]) == ("FAILED", 1)
+    assert redrive.source.name in task["FailureReason"] and "Messages that stay: 13." in task["FailureReason"]
+    assert bodies(other.take(1)) == ["other"]
+    assert [receive_count(message) for message in dead_letters.receive()] == [1] * 10
+
+
+def test_the_command_deletes_a_dead_letter_queue_whose_sources_are_gone(cluster: Cluster, node: Node) -> None:
+    used, unused = Redrive.create(node), Redrive.create(node)
+    used.fail(["poison"])
+    assert cluster.goatq("queue", "delete", used.dead_letters.name)["deleted_topics"] == []
+    cluster.goatq("queue", "delete", unused.source.name)
+    name = unused.dead_letters.name
+    assert cluster.goatq("queue", "delete", name)["deleted_topics"] == [name]
+    unused.dead_letters.sqs.create_queue(QueueName=name)
+
+
 def test_a_task_moves_to_another_destination_at_its_rate(node: Node) -> None:
     redrive, destination = Redrive.create(node), Queue.create(node)
     redrive.fail(numbered(15))

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use goatq_config::sqs;
+use goatq_controller::image::ConfigResource;
 use goatq_protocol::message::incremental_alter_configs::AlterableConfig;
 
 use crate::call::{Call, config};
@@ -57,12 +58,13 @@ pub(crate) fn no_policies(name: &str) -> Error {
 /// Returns the attributes that follow from the metadata.
 pub(crate) fn describe(call: &Call, queue: &Queue) -> BTreeMap<&'static str, String> {
     let seconds = |ms: i64| (ms / 1_000).to_string();
-    let settings = &queue.sqs;
+    let (settings, node) = (&queue.sqs, &call.sqs.node);
+    let topic = node.config.topic(node.image().config(&ConfigResource::topic(&*queue.topic)));
     let mut all = BTreeMap::from([
         ("CreatedTimestamp", seconds(settings.created_ms.unwrap_or(0))),
         ("DelaySeconds", seconds(queue.records.delay_ms)),
         ("LastModifiedTimestamp", seconds(settings.modified_ms.or(settings.created_ms).unwrap_or(0))),
-        ("MaximumMessageSize", settings.max_message_bytes.to_string()),
+        ("MaximumMessageSize", settings.max_message_bytes.min(topic.max_message_bytes).to_string()),
         ("MessageRetentionPeriod", seconds(queue.records.ttl_ms.unwrap_or(MAX_RETENTION_SECONDS * 1_000))),
         ("QueueArn", call.arn(&queue.name)),
         ("ReceiveMessageWaitTimeSeconds", seconds(settings.receive_wait_ms.cast_signed())),

@@ -141,9 +141,11 @@ async fn admit(client: &Client, action: Option<Action>, request: Request<Incomin
             return Err(error);
         }
     };
-    let (key_id, principal) = match key {
-        Some((signature, key)) => (Some(authenticate(client, &signature, &key, &body)?), key.principal),
-        None => (None, Login::ANONYMOUS.to_owned()),
+    let (key_id, principal, signature) = match key {
+        Some((signature, key)) => {
+            (Some(authenticate(client, &signature, &key, &body)?), key.principal, Some(signature))
+        }
+        None => (None, Login::ANONYMOUS.to_owned(), Signature::parse(&request).ok()),
     };
     let (sqs, channel) = (client.sqs.clone(), Channel { principal, kind: action.quota_channel() });
     if sqs.node.image().features.format_level() < KEEPING_LEVEL {
@@ -158,7 +160,7 @@ async fn admit(client: &Client, action: Option<Action>, request: Request<Incomin
             return Err(THROTTLED.because(format!("This user has exceeded a quota; retry in {} ms.", time.as_millis())));
         }
     }
-    let region = Signature::parse(&request).ok().map(|signature| signature.region).filter(|region| is_name(region));
+    let region = signature.map(|signature| signature.region).filter(|region| is_name(region));
     let (origin, region) = (origin(client, &request), region.unwrap_or(DEFAULT_REGION).to_owned());
     Ok((action, Call { sqs, user, key_id, origin, region, waits: client.waits.clone() }, body))
 }

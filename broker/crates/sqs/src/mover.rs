@@ -3,7 +3,7 @@
 //! A task is a worker: it receives messages, sends them on and then deletes them. A failure can repeat a message, but
 //! cannot lose one.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,6 +34,8 @@ const PAUSE: Duration = Duration::from_secs(1);
 const SAVE_INTERVAL: Duration = Duration::from_secs(2);
 /// A step's records fit in one batch of any destination.
 const MAX_STEP_BYTES: i32 = 512 << 10;
+/// A task fails at once if more messages than this cannot return to their sources.
+const MAX_STRANDED: usize = 1_000;
 const MAX_HEADERS: usize = 10_000;
 /// The headers that concern the message's earlier stay in a queue. A moved message is a new one.
 const DROPPED: [&str; 8] = [
@@ -82,6 +84,11 @@ struct Mover {
     call: Call,
     topic_id: Uuid,
     task: MoveTask,
+    /// The messages that cannot return to their sources, by partition and offset. They stay in flight, so that the task
+    /// reaches those behind them.
+    stranded: BTreeMap<(i32, i64), Receipt>,
+    /// Why the first of them cannot.
+    stranded_reason: Option<String>,
 }
 
 impl Mover {
@@ -90,14 +97,14 @@ impl Mover {
         let user = User { node: sqs.node.clone(), relay: sqs.relay.clone(), channel, peer: task.peer };
         let (key_id, (origin, region, waits)) = (task.key_id.clone(), Default::default());
         let call = Call { sqs: sqs.clone(), user, key_id, origin, region, waits };
-        Self { call, topic_id, task }
+        Self { call, topic_id, task, stranded: BTreeMap::new(), stranded_reason: None }
     }
 
     /// Returns the source's topic when the task has ended, or belongs to another broker.
     async fn run(mut self) -> Uuid {
         let (mut saved_at, mut progressed_at) = (Instant::now(), Instant::now());
         while let Some(stored) = self.stored_status() {
-            let (started, before) = (Instant::now(), self.task.moved);
+            let (started, before) = (Instant::now(), self.handled());
             match stored {
                 _ if !self.task.status.is_active() => {}
                 Status::Cancelling => self.task.status = Status::Cancelled,
@@ -107,6 +114,9 @@ impl Mover {
                     Err(error) => (self.task.status, self.task.failure) = (Status::Failed, Some(error.message)),
                 },
             }
+            if !self.task.status.is_active() {
+                self.release_stranded().await;
+            }
             if !self.task.status.is_active() || saved_at.elapsed() >= SAVE_INTERVAL {
                 saved_at = Instant::now();
                 if self.save().await.is_ok() && !self.task.status.is_active() {
@@ -114,7 +124,7 @@ impl Mover {
                     break;
                 }
             }
-            match (self.task.moved - before).unsigned_abs() {
+            match (self.handled() - before).max(0).unsigned_abs() {
                 0 => sleep(PAUSE).await,
                 moved => {
                     progressed_at = Instant::now();
@@ -124,6 +134,31 @@ impl Mover {
             }
         }
         self.topic_id
+    }
+
+    fn handled(&self) -> i64 {
+        self.task.moved + self.stranded.len() as i64
+    }
+
+    /// Makes the stranded messages visible again, and fails the task for them.
+    async fn release_stranded(&mut self) {
+        let stranded = std::mem::take(&mut self.stranded);
+        if let Some(reason) = self.stranded_reason.take().filter(|_| !stranded.is_empty())
+            && self.task.status == Status::Completed
+        {
+            let failure = format!("{reason} Messages that stay: {}.", stranded.len());
+            (self.task.status, self.task.failure) = (Status::Failed, Some(failure));
+        }
+        let Ok(source) = self.source() else { return };
+        // A lock that cannot be revoked ends by itself.
+        for chunk in Vec::from_iter(stranded.into_values()).chunks(MAX_RECORDS) {
+            self.call.change(&source, chunk.iter().map(|receipt| (*receipt, REVOKE)).collect()).await;
+        }
+    }
+
+    fn source(&self) -> Result<Arc<Queue>> {
+        let source = self.call.sqs.queue(&self.task.source).filter(|queue| queue.topic_id == self.topic_id);
+        source.ok_or_else(|| NOT_FOUND.because("The source queue no longer exists."))
     }
 
     fn stored_status(&self) -> Option<Status> {
@@ -157,10 +192,9 @@ impl Mover {
 
     /// Moves some messages, and returns the task's status.
     async fn step(&mut self, may_wait: bool) -> Result<Status> {
-        let source = self.call.sqs.queue(&self.task.source).filter(|queue| queue.topic_id == self.topic_id);
-        let source = source.ok_or_else(|| NOT_FOUND.because("The source queue no longer exists."))?;
+        let source = self.source()?;
         self.call.check_key()?;
-        let left = self.task.to_move - self.task.moved;
+        let left = self.task.to_move - self.handled();
         if left <= 0 {
             return Ok(Status::Completed);
         }
@@ -175,36 +209,48 @@ impl Mover {
         let taken = self.call.take(&source, &terms).await?;
         if taken.delivered.is_empty() {
             let [visible, in_flight, _] = self.call.count(&source).await?;
-            return Ok(if visible + in_flight > 0 && may_wait { Status::Running } else { Status::Completed });
+            let has_others = visible + in_flight > self.stranded.len() as i64;
+            return Ok(if has_others && may_wait { Status::Running } else { Status::Completed });
         }
         let (records, partition, holder) = (self.call.decode(&taken).await?, taken.partition, terms.holder);
         let mut sent = Vec::new();
-        let result = self.send_all(&source, partition, &records, &mut sent).await;
-        let changes = records.iter().map(|&RecordView { offset, .. }| {
+        for record in &records {
+            self.stranded.remove(&(partition, record.offset));
+        }
+        let result = self.send_all(&source, (partition, holder), &records, &mut sent).await;
+        let offsets = records.iter().map(|record| record.offset);
+        let offsets = Vec::from_iter(offsets.filter(|offset| !self.stranded.contains_key(&(partition, *offset))));
+        let changes = offsets.iter().map(|&offset| {
             (Receipt { partition, offset, holder }, if sent.contains(&offset) { DELETE } else { REVOKE })
         });
         let settled = self.call.change(&source, changes.collect()).await;
         // A message that could not be deleted comes again, and counts then.
-        let moved = records.iter().zip(&settled).filter(|(record, it)| it.is_ok() && sent.contains(&record.offset));
+        let moved = offsets.iter().zip(&settled).filter(|(offset, it)| it.is_ok() && sent.contains(offset));
         self.task.moved += moved.count() as i64;
         result.map(|()| Status::Running)
     }
 
-    /// Sends the records in order until one fails, and notes the offsets of those that were stored.
+    /// Sends the records in order until one fails, and notes the offsets of those that were stored or are stranded.
     async fn send_all(
-        &self,
+        &mut self,
         source: &Queue,
-        partition: i32,
+        (partition, holder): (i32, i64),
         records: &[RecordView],
         sent: &mut Vec<i64>,
     ) -> Result<()> {
-        for run in records.chunk_by(|a, b| self.destination_of(a) == self.destination_of(b)) {
-            let name = self.destination_of(&run[0]).ok_or_else(|| {
-                NOT_FOUND.because("CouldNotDetermineMessageSource: a message is no dead letter; give a DestinationArn.")
-            })?;
-            let unknown = || NOT_FOUND.because(format!("The destination queue {name} does not exist."));
-            let destination = self.call.find(name).await?.ok_or_else(unknown)?;
-            check_destination(&self.call, source, &destination)?;
+        let fixed = self.task.destination.clone();
+        for run in records.chunk_by(|a, b| fixed.is_some() || field(a, DLQ_GROUP) == field(b, DLQ_GROUP)) {
+            let may_strand = fixed.is_none() && self.stranded.len() + run.len() <= MAX_STRANDED;
+            let destination = match self.destination(source, fixed.as_deref().or(field(&run[0], DLQ_GROUP))).await {
+                Err(error) if may_strand && error.kind != UNAVAILABLE => {
+                    self.stranded_reason.get_or_insert(error.message);
+                    for &RecordView { offset, .. } in run {
+                        self.stranded.insert((partition, offset), Receipt { partition, offset, holder });
+                    }
+                    continue;
+                }
+                found => found?,
+            };
             let copies =
                 run.iter().map(|record| copy(record, source.position_id(partition, record.offset), &destination));
             let copies = copies.collect::<Result<Vec<_>>>()?;
@@ -215,8 +261,14 @@ impl Mover {
         Ok(())
     }
 
-    fn destination_of<'a>(&'a self, record: &'a RecordView) -> Option<&'a str> {
-        self.task.destination.as_deref().or_else(|| field(record, DLQ_GROUP))
+    async fn destination(&self, source: &Queue, name: Option<&str>) -> Result<Arc<Queue>> {
+        let name = name.ok_or_else(|| {
+            NOT_FOUND.because("CouldNotDetermineMessageSource: a message is no dead letter; give a DestinationArn.")
+        })?;
+        let unknown = || NOT_FOUND.because(format!("The destination queue {name} does not exist."));
+        let destination = self.call.find(name).await?.ok_or_else(unknown)?;
+        check_destination(&self.call, source, &destination)?;
+        Ok(destination)
     }
 }
 

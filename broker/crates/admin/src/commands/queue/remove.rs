@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use clap::Args;
 use goatq_config::queue::registry::NEW_TOPIC_CONFIGS;
 use goatq_config::queue::{DEAD_LETTERS_ENABLE, GroupQueue};
+use goatq_config::sqs;
 use serde_json::json;
 
 use super::configs::{self, if_found};
@@ -75,7 +76,7 @@ impl Delete {
             _ => {}
         }
         let read: BTreeSet<_> = group.iter().flat_map(Group::topics).chain(settings.topics).collect();
-        let (deleted, mut kept) = self.divide_topics(admin, args, read).await?;
+        let (deleted, mut kept) = self.divide_topics(admin, args, read, stored.contains_key(sqs::CREATED)).await?;
         kept.extend(settings.dead_letters.map(|letters| letters.topic));
         let jobs = queues::describe(admin, Some(queue)).await?.iter().map(|row| row.depth).sum::<i64>();
         let topics = if deleted.is_empty() { String::new() } else { format!(" and its topic {}", deleted.join(", ")) };
@@ -96,6 +97,7 @@ impl Delete {
         admin: &Admin,
         args: &ClientArgs,
         topics: BTreeSet<String>,
+        is_from_sqs: bool,
     ) -> anyhow::Result<(Vec<String>, Vec<String>)> {
         let (mut others, mut deleted, mut kept) = (admin.groups(None).await?, Vec::new(), Vec::new());
         others.retain(|group| group.listing.name != self.queue);
@@ -108,7 +110,10 @@ impl Delete {
             let Some(configs) = if_found(configs::overrides(admin, Resource::Topic(topic.clone())).await)? else {
                 continue;
             };
-            let is_shared = shared.contains(&topic) || configs.contains_key(DEAD_LETTERS_ENABLE);
+            // The topic of a dead-letter queue that SQS created holds only that queue's messages.
+            let keeps_dead_letters = configs.contains_key(DEAD_LETTERS_ENABLE)
+                && (!is_from_sqs || topic != self.queue || has_source(admin, &topic).await?);
+            let is_shared = shared.contains(&topic) || keeps_dead_letters;
             let is_own = topic == self.queue
                 || NEW_TOPIC_CONFIGS.iter().all(|(key, value)| configs.get(*key).is_some_and(|it| it == value));
             if is_own && knows_readers && !self.keep_topics && !is_shared {
@@ -119,4 +124,9 @@ impl Delete {
         }
         Ok((deleted, kept))
     }
+}
+
+/// Returns whether any queue sends its dead letters to a topic.
+async fn has_source(admin: &Admin, topic: &str) -> anyhow::Result<bool> {
+    Ok(queues::describe(admin, None).await?.iter().any(|row| row.dead_letter_topic.as_deref() == Some(topic)))
 }
