@@ -6,7 +6,7 @@ mod running;
 
 use std::path::{Path, PathBuf};
 
-use goatq_integration::cluster::{Cluster, send_request};
+use goatq_integration::cluster::{Cluster, partition, send_request};
 use goatq_protocol::message::AlterShareGroupOffsetsRequest;
 use goatq_protocol::message::alter_share_group_offsets::{AlterSharePartition, AlterShareTopic};
 use serde_json::json;
@@ -85,6 +85,30 @@ fn a_new_cluster_gets_the_same_offsets_configs_and_groups() {
     new.shows("group lag", "g t 0 4 8");
     new.shows("group lag", "s t 0 4 8");
     assert_eq!((&new.json("group describe s")["type"], new.json("mirror status")), (&json!("share"), json!([])));
+}
+
+#[test]
+fn a_backup_fails_while_a_group_has_no_coordinator() {
+    let settings = ["offsets.topic.num.partitions=1", "offsets.topic.replication.factor=1"];
+    let (mut cluster, (_dir, at)) = (Cluster::start_with(3, &settings).unwrap(), location());
+    let first = Cli::of(cluster.node(1));
+    first.ok("cluster wait --brokers 3");
+    first.ok("topic create t --partitions 1 --replication-factor 3");
+    first.ok("group reset-offsets g --to 0 --topic t -y");
+    let offsets = wait_until("the topic is known", || partition(cluster.node(1), "__consumer_offsets", 0)).unwrap();
+    let (coordinator, cli) = (offsets.leader_id, Cli::of(cluster.node(offsets.leader_id % 3 + 1)));
+    set_share_offset(cluster.node(coordinator), 0);
+
+    cluster.node(coordinator).terminate().unwrap();
+    let output = cli.output(&format!("backup create {at} --wait 2s"), b"");
+    assert!(
+        !output.status.success() && String::from_utf8_lossy(&output.stderr).contains("__consumer_offsets"),
+        "{output:?}"
+    );
+    cluster.node(coordinator).restart().unwrap();
+    cli.ok(&format!("backup create {at} --wait 1m"));
+    let (_node, new) = start();
+    assert_eq!(new.json(&format!("backup restore {at}"))["groups"], json!(["g", "s"]));
 }
 
 #[test]
