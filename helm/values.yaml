@@ -265,7 +265,7 @@ pdb:
 
 networkPolicy:
   enabled: true
-  # Labels of other namespaces that may reach the client, HTTP and registry ports. The release's namespace always may.
+  # Labels of other namespaces that may reach the client, HTTP, registry and SQS ports, as the release's own may.
   allowedNamespaceLabels: {}
 
 serviceAccount:
