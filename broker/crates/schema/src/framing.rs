@@ -7,6 +7,9 @@ pub const KEY_HEADER: &str = "__key_schema_id";
 /// The same for the value.
 pub const VALUE_HEADER: &str = "__value_schema_id";
 
+/// The magic byte and a 32-bit id.
+pub const ID_PREFIX_LEN: usize = 5;
+
 const ID_MAGIC: u8 = 0;
 const GUID_MAGIC: u8 = 1;
 
@@ -54,7 +57,6 @@ pub struct Framed<'a> {
 
 impl<'a> Framed<'a> {
     /// Reads the id from the record's last [`KEY_HEADER`] or [`VALUE_HEADER`], or else from the start of `data`.
-    #[inline]
     pub fn read(data: &'a [u8], header: Option<&'a [u8]>) -> Option<Self> {
         let (id, rest) = match header.unwrap_or(data).split_first()? {
             (&ID_MAGIC, rest) => {
@@ -69,6 +71,11 @@ impl<'a> Framed<'a> {
     pub fn payload(&self) -> std::borrow::Cow<'a, [u8]> {
         if self.parts[0].is_empty() { self.parts[1].into() } else { self.parts.concat().into() }
     }
+}
+
+/// Returns the prefix of a key or value, if it names a schema by number.
+pub fn id_prefix(data: &[u8]) -> Option<[u8; ID_PREFIX_LEN]> {
+    data.first_chunk().copied().filter(|prefix| prefix[0] == ID_MAGIC)
 }
 
 /// Returns a key or value with the prefix that names schema `id`.
@@ -94,7 +101,7 @@ mod tests {
     #[test]
     fn short_and_unknown_prefixes_name_no_schema() {
         for data in [&b""[..], &[0, 0, 0, 1], &[1; 16], b"{\"a\":1}"] {
-            assert_eq!(Framed::read(data, None), None);
+            assert_eq!((Framed::read(data, None), id_prefix(data)), (None, None));
         }
     }
 }

@@ -11,7 +11,7 @@ use goatq_partition::validate::{QuickCheck, Refusal, RefusalKind};
 use goatq_protocol::record::{Batch, Limits, RecordRef};
 use goatq_registry::{Registry, StoredSchema};
 use goatq_schema::Schema;
-use goatq_schema::framing::{Framed, KEY_HEADER, SchemaId, VALUE_HEADER};
+use goatq_schema::framing::{Framed, ID_PREFIX_LEN, KEY_HEADER, SchemaId, VALUE_HEADER, id_prefix};
 
 use super::replay::Snapshot;
 use super::{Caller, Schemas, Unavailable};
@@ -48,6 +48,8 @@ struct PartCheck<'a> {
     caller: Option<&'a Caller>,
     /// The schema of the previous record. It is parsed only if the rule needs that.
     last: Option<(SchemaId, StoredSchema, Option<Arc<Schema>>)>,
+    /// The id prefix of the last record that had one and passed the quick check.
+    passed_prefix: Option<[u8; ID_PREFIX_LEN]>,
 }
 
 fn needs_parsing(rule: Rule) -> bool {
@@ -63,11 +65,29 @@ impl PartCheck<'_> {
         part_name(self.is_key)
     }
 
+    /// Returns the key or value, and the header that names its schema.
     #[inline]
-    fn check(&mut self, record: &RecordRef<'_>) -> Result<(), String> {
+    fn read<'r>(&self, record: &RecordRef<'r>) -> (Option<&'r [u8]>, Option<&'r [u8]>) {
         let (data, header) = if self.is_key { (record.key, KEY_HEADER) } else { (record.value, VALUE_HEADER) };
-        let Some(data) = data else { return Ok(()) };
-        let framed = Framed::read(data, record.last_header(header));
+        (data, record.last_header(header))
+    }
+
+    /// For rules that need no parsing, under which records with the same id prefix have the same result.
+    #[inline]
+    fn passes_quickly(&mut self, record: &RecordRef<'_>) -> bool {
+        let (Some(data), None) = self.read(record) else { return self.check(record).is_ok() };
+        if self.passed_prefix.is_some_and(|prefix| data.starts_with(&prefix)) {
+            return true;
+        }
+        let passes = self.check(record).is_ok();
+        self.passed_prefix = id_prefix(data).filter(|_| passes);
+        passes
+    }
+
+    #[inline(never)]
+    fn check(&mut self, record: &RecordRef<'_>) -> Result<(), String> {
+        let (Some(data), header) = self.read(record) else { return Ok(()) };
+        let framed = Framed::read(data, header);
         let framed = framed.ok_or("names no schema; write it with a schema registry serializer")?;
         let id = framed.id;
         if self.last.as_ref().is_none_or(|(last, ..)| *last != id) {
@@ -104,7 +124,6 @@ impl PartCheck<'_> {
         Ok(())
     }
 
-    #[cold]
     fn look_up(&self, id: SchemaId) -> Result<(SchemaId, StoredSchema, Option<Arc<Schema>>), String> {
         let stored = self.registry.find(id, &self.topic_subject);
         let stored = stored.ok_or_else(|| format!("names schema {id}, which the registry does not have"))?;
@@ -129,7 +148,7 @@ impl Schemas {
         let is_quick = ![validation.key, validation.value].into_iter().flatten().any(needs_parsing);
         let snapshot = self.snapshot().filter(|_| is_quick)?;
         let mut parts = self.part_checks((&snapshot.registry, None), topic, validation);
-        Some(append(&mut |record| parts.iter_mut().flatten().all(|part| part.check(record).is_ok())))
+        Some(append(&mut |record| parts.iter_mut().flatten().all(|part| part.passes_quickly(record))))
     }
 
     fn part_checks<'a>(
@@ -140,7 +159,8 @@ impl Schemas {
     ) -> [Option<PartCheck<'a>>; 2] {
         [(true, validation.key), (false, validation.value)].map(|(is_key, rule)| {
             let (rule, topic_subject) = (rule?, [topic, part_name(is_key)].join("-"));
-            Some(PartCheck { is_key, rule, topic, topic_subject, schemas: self, registry, caller, last: None })
+            let (last, passed_prefix) = (None, None);
+            Some(PartCheck { is_key, rule, topic, topic_subject, schemas: self, registry, caller, last, passed_prefix })
         })
     }
 
