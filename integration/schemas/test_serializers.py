@@ -44,16 +44,16 @@ def test_the_id_check_covers_each_batch_of_a_transaction(cluster: Cluster, compr
     valid = (serialize(url, topic, "AVRO", "prefix").value or b"") + b"ab" * padding
     invalid = b"\0\x7f" + valid[2:]
     settings = {"bootstrap.servers": cluster.bootstrap, "transactional.id": topic, "compression.type": compression}
-    errors: list[int | None] = []
+    errors: list[KafkaError | None] = []
     for batches in [[[invalid]], [[valid], [valid, invalid]], [[valid], [valid]]]:
         with Producer(settings | {"linger.ms": 1_000}) as producer:
             producer.init_transactions(TIMEOUT_S)
             producer.begin_transaction()
             for batch in batches:
                 for value in batch:
-                    producer.produce(topic, value, on_delivery=lambda error, _: errors.append(error and error.code()))
+                    producer.produce(topic, value, on_delivery=lambda error, _: errors.append(error))
                 producer.flush(TIMEOUT_S)
             (producer.abort_transaction if errors[-1] else producer.commit_transaction)(TIMEOUT_S)
     assert [error is None for error in errors] == [False, True, False, False, True, True]
-    assert errors[0] == errors[3] == KafkaError.INVALID_RECORD
+    assert [error.code() for error in (errors[0], errors[3]) if error] == [KafkaError.INVALID_RECORD] * 2
     assert [record.value for record in read(cluster.bootstrap, topic)] == [valid, valid]
