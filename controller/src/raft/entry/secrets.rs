@@ -9,8 +9,8 @@ use crate::record::MetadataRecord;
 
 const HIDDEN: &str = "[hidden]";
 
-/// Returns a record's value with each secret replaced, or `None` if it is no metadata entry. The content decides, because
-/// a segment may have been copied out of its directory.
+/// Returns a record's value with each secret replaced, or `None` unless it is a metadata entry with secrets. The
+/// content decides, because a segment may have been copied out of its directory.
 pub fn hide_secrets(value: &Bytes, is_sensitive: impl Fn(ConfigKind, &str) -> bool) -> Option<Bytes> {
     let EntryData { based_on, records } = decode_data(value.clone())?;
     let (mut shown, mut has_secret) = (BytesMut::new(), false);
@@ -30,7 +30,7 @@ pub fn hide_secrets(value: &Bytes, is_sensitive: impl Fn(ConfigKind, &str) -> bo
         secrets.into_iter().for_each(|secret| *secret = HIDDEN.into());
         record.encode(&mut shown).ok()?;
     }
-    Some(if has_secret { encode_data(&EntryData { based_on, records: shown.freeze() }) } else { value.clone() })
+    has_secret.then(|| encode_data(&EntryData { based_on, records: shown.freeze() }))
 }
 
 #[cfg(test)]
