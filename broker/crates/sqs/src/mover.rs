@@ -84,9 +84,9 @@ struct Mover {
     call: Call,
     topic_id: Uuid,
     task: MoveTask,
-    /// The messages that cannot return to their sources, by partition and offset. They stay in flight, so that the task
-    /// reaches those behind them.
-    stranded: BTreeMap<(i32, i64), Receipt>,
+    /// The holder of each message that cannot return to its source, by partition and offset. These stay in flight, so
+    /// that the task reaches those behind them.
+    stranded: BTreeMap<(i32, i64), i64>,
     /// Why the first of them cannot.
     stranded_reason: Option<String>,
 }
@@ -150,9 +150,10 @@ impl Mover {
             (self.task.status, self.task.failure) = (Status::Failed, Some(failure));
         }
         let Ok(source) = self.source() else { return };
+        let receipts = stranded.into_iter().map(|((partition, offset), holder)| Receipt { partition, offset, holder });
         // A lock that cannot be revoked ends by itself.
-        for chunk in Vec::from_iter(stranded.into_values()).chunks(MAX_RECORDS) {
-            self.call.change(&source, chunk.iter().map(|receipt| (*receipt, REVOKE)).collect()).await;
+        for chunk in Vec::from_iter(receipts.map(|receipt| (receipt, REVOKE))).chunks(MAX_RECORDS) {
+            self.call.change(&source, chunk.to_vec()).await;
         }
     }
 
@@ -244,9 +245,7 @@ impl Mover {
             let destination = match self.destination(source, fixed.as_deref().or(field(&run[0], DLQ_GROUP))).await {
                 Err(error) if may_strand && error.kind != UNAVAILABLE => {
                     self.stranded_reason.get_or_insert(error.message);
-                    for &RecordView { offset, .. } in run {
-                        self.stranded.insert((partition, offset), Receipt { partition, offset, holder });
-                    }
+                    self.stranded.extend(run.iter().map(|record| ((partition, record.offset), holder)));
                     continue;
                 }
                 found => found?,
