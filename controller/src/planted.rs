@@ -40,9 +40,20 @@ pub enum Planted {
     /// Clean-up deletes every object under the cluster's id that its metadata does not list, even another cluster's.
     #[cfg(feature = "planted")]
     ForeignCleanUp,
+    /// Responses to followers wait for the memory that consumers hold.
+    #[cfg(feature = "planted")]
+    SharedFollowerBudget,
 }
 
 impl Planted {
+    /// Whether followers have no response memory of their own.
+    pub fn shares_follower_budget(self) -> bool {
+        #[cfg(feature = "planted")]
+        return self == Self::SharedFollowerBudget;
+        #[cfg(not(feature = "planted"))]
+        match self {}
+    }
+
     /// Whether a backup neither holds nor misses the records that are deleted while it runs.
     pub fn omits_deleted_records(self) -> bool {
         #[cfg(feature = "planted")]

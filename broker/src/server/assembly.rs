@@ -18,6 +18,7 @@ mod preflight;
 mod queues;
 mod recovery;
 mod replication;
+mod resources;
 mod restarts;
 mod sasl;
 mod schemas;

@@ -120,6 +120,7 @@ use goatq_protocol::header::{HeaderError, RequestHeader};
 use goatq_protocol::wire::{EncodeError, Part, Response};
 use goatq_rpc::PrivateApi;
 use goatq_runtime::budget::Charge;
+use goatq_runtime::resources::Holder;
 use goatq_storage::log::FileRange;
 
 /// Per-request context passed to a handler.
@@ -161,6 +162,12 @@ impl RequestContext {
     /// Returns the principal and client id, which select the client's quotas.
     fn quota_client(&self) -> (&str, &str) {
         (self.connection.login.principal(), self.client_id.as_deref().unwrap_or_default())
+    }
+
+    /// Returns the client in whose name the node holds memory for this request.
+    #[doc(hidden)]
+    pub fn holder(&self) -> Holder {
+        self.connection.holder(self.client_id.as_deref().unwrap_or_default())
     }
 
     /// Mutes the connection after the response, and returns the time as `throttle_time_ms`.

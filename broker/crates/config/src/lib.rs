@@ -24,6 +24,7 @@ pub mod layers;
 pub mod listener;
 pub mod live;
 pub mod machine;
+mod memory;
 pub mod overrides;
 pub mod partitioner;
 pub mod queue;

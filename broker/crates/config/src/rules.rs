@@ -34,6 +34,7 @@ pub(super) fn violations(layers: &Layers<'_>, config: &BrokerConfig) -> Vec<Viol
     rules.groups();
     rules.violations.extend(super::sasl::violations(layers, config));
     rules.violations.extend(super::tiering::violation(layers));
+    rules.violations.extend(super::memory::violation(layers));
     rules.violations
 }
 

@@ -10,6 +10,7 @@ use std::time::Duration;
 use goatq_auth::audit::Actor;
 use goatq_auth::login::Login;
 use goatq_config::http::HTTP_LISTENER;
+use goatq_runtime::resources::Holder;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -40,6 +41,16 @@ impl ConnectionInfo {
     /// Lets a waiting request find out that its peer has gone.
     pub fn departure(&self) -> &Departure {
         &self.keepsake.1
+    }
+
+    /// Returns the client of a request with this client id, in whose name the node holds memory.
+    #[doc(hidden)]
+    pub fn holder(&self, client_id: &str) -> Holder {
+        let mut latest = self.keepsake.2.lock();
+        if !latest.is(self.login.principal(), client_id) {
+            *latest = Holder::new(self.login.principal(), client_id);
+        }
+        latest.clone()
     }
 
     /// The id for a request of an HTTP client. Its `listener` only selects endpoints, and grants nothing.
@@ -108,7 +119,7 @@ impl ThrottleTime {
 
 /// Holds one value per type until the connection closes, so that its `Drop` can react to the disconnect.
 #[derive(Default)]
-pub struct DisconnectGuard(parking_lot::Mutex<Vec<Box<dyn Any + Send + Sync>>>, Departure);
+pub struct DisconnectGuard(parking_lot::Mutex<Vec<Box<dyn Any + Send + Sync>>>, Departure, Mutex<Holder>);
 
 impl DisconnectGuard {
     /// Stores the result of `make`, unless a value of its type is already stored.

@@ -5,6 +5,7 @@ pub mod budget;
 pub mod clock;
 pub mod purgatory;
 pub mod re2;
+pub mod resources;
 pub mod script_args;
 pub mod threads;
 pub mod throttle;

@@ -146,6 +146,8 @@ impl StartupContext {
         let authorizer =
             |access| Arc::new(Authorizer::new(access).with_listener_super_users(config.listener_super_users()));
         let tracker = TaskTracker::new();
+        let limits = super::resources::follow_config(config.clone(), metrics.resources.clone());
+        tracker.spawn(cancel.clone().run_until_cancelled_owned(limits));
         let background = Background::current(tracker.clone(), cancel.clone());
         Ok(Self {
             remote_store: super::tiering::store(&config, bucket, background, options.offload),

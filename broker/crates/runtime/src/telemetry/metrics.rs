@@ -28,6 +28,7 @@ use prometheus_client::collector::Collector;
 use prometheus_client::registry::Registry;
 
 use super::clients::ClientTelemetry;
+use crate::resources::Resources;
 use coordinator::GroupMetrics;
 use lag::remote::RemoteWatermarks;
 use network::NetworkMetrics;
@@ -58,6 +59,9 @@ pub struct Metrics {
     pub clients: ClientTelemetry,
     /// High watermarks of partitions that other brokers lead, for consumer lag.
     pub remote_watermarks: RemoteWatermarks,
+    /// The memory that clients share.
+    #[doc(hidden)]
+    pub resources: Arc<Resources>,
 }
 
 impl Metrics {
@@ -74,6 +78,7 @@ impl Metrics {
             shares: Arc::default(),
             clients: ClientTelemetry::default(),
             remote_watermarks: RemoteWatermarks::default(),
+            resources: Arc::default(),
         };
         metrics.collect_from(metrics.requests.clone());
         metrics.collect_from(metrics.topics.clone());

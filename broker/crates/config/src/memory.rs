@@ -1,0 +1,73 @@
+//! `memory.limits`: the sizes of the pools that clients share.
+
+use goatq_runtime::resources::Resource;
+
+use super::LiveConfig;
+use super::layers::Layers;
+use super::rules::Violation;
+
+const LIMITS: &str = "memory.limits";
+/// Kafka's key for the limit of requests. If it is set, responses get as much.
+const REQUEST_BYTES: &str = "queued.max.request.bytes";
+
+impl LiveConfig {
+    /// Returns the bytes that a resource may use on this node.
+    pub fn memory_limit(&self, resource: Resource) -> usize {
+        let memory = self.machine().memory;
+        let configured = self.with_layers(|layers| {
+            let items = layers.list(LIMITS).filter_map(|item| parse(item, memory).ok());
+            let listed = items.filter(|(named, _)| *named == resource).last().map(|(_, bytes)| bytes);
+            let queued = layers.get::<usize>(REQUEST_BYTES).ok().filter(|bytes| *bytes > 0);
+            listed.or(queued.filter(|_| matches!(resource, Resource::Requests | Resource::Responses)))
+        });
+        configured.unwrap_or_else(|| resource.default_limit(memory))
+    }
+}
+
+pub(super) fn violation(layers: &Layers<'_>) -> Option<Violation> {
+    layers.list(LIMITS).find_map(|item| parse(item, 0).err()).map(|message| (LIMITS, message))
+}
+
+/// Parses `groups:1048576`, `groups:64MiB` or `groups:10%`.
+fn parse(item: &str, memory: u64) -> Result<(Resource, usize), String> {
+    let (name, size) = item.split_once([':', '=']).unwrap_or((item, ""));
+    let resource = Resource::ALL.into_iter().find(|resource| resource.name().eq_ignore_ascii_case(name.trim()));
+    let resource = resource.ok_or_else(|| {
+        format!("names the unknown resource {name:?}; use one of {}", Resource::ALL.map(Resource::name).join(", "))
+    })?;
+    let bytes = parse_size(size.trim(), memory).ok_or_else(|| {
+        format!("has no valid size in {item:?}; write a size above 0, as in {0}:64MiB or {0}:10%", resource.name())
+    })?;
+    Ok((resource, bytes))
+}
+
+fn parse_size(size: &str, memory: u64) -> Option<usize> {
+    let (number, unit) = size.split_at(size.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(size.len()));
+    let number = number.parse::<f64>().ok().filter(|number| *number > 0.0)?;
+    let unit = match unit.trim().to_ascii_lowercase().as_str() {
+        "" | "b" => 1,
+        "k" | "kb" | "ki" | "kib" => 1 << 10,
+        "m" | "mb" | "mi" | "mib" => 1 << 20,
+        "g" | "gb" | "gi" | "gib" => 1 << 30,
+        "%" if number <= 100.0 => memory / 100,
+        _ => return None,
+    };
+    Some((number * unit as f64).ceil() as usize)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sizes_are_bytes_units_or_shares() {
+        for (item, bytes) in [("groups:7", 7), ("Groups = 1.5 KiB", 1536), ("groups:2g", 2 << 30), ("groups:10%", 100)]
+        {
+            assert_eq!(parse(item, 1000), Ok((Resource::Groups, bytes)), "{item}");
+        }
+        for item in ["groups", "groups:0", "groups:-1", "groups:101%", "groups:1x"] {
+            assert!(parse(item, 1000).unwrap_err().contains("groups:64MiB"), "{item}");
+        }
+        assert!(parse("group:1", 1000).unwrap_err().contains("connections, requests"));
+    }
+}

@@ -1,0 +1,100 @@
+//! Who holds how much of a pool, and who may take more.
+//!
+//! A client may grow until it holds [`CLIENT_FACTOR`] times what is left. Alone it can therefore use 80 % of a pool.
+//! As the pool fills, the client that holds the most is stopped first, and smaller ones still find room. The same rule
+//! with [`PRINCIPAL_FACTOR`] stops a principal that uses many client ids.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Holder;
+
+const CLIENT_FACTOR: usize = 4;
+const PRINCIPAL_FACTOR: usize = 15;
+
+#[derive(Debug, Default)]
+pub(super) struct Ledger {
+    pub(super) limit: usize,
+    used: usize,
+    principals: BTreeMap<Box<str>, Principal>,
+}
+
+#[derive(Debug, Default)]
+struct Principal {
+    held: usize,
+    clients: BTreeMap<Holder, usize>,
+    by_size: BTreeSet<(usize, Holder)>,
+}
+
+/// What a client's principal holds in all, and what the client holds. The order is that of eviction.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Holding {
+    pub(super) principal: usize,
+    pub(super) client: usize,
+}
+
+impl Ledger {
+    pub(super) fn used(&self) -> usize {
+        self.used
+    }
+
+    pub(super) fn free(&self) -> usize {
+        self.limit.saturating_sub(self.used)
+    }
+
+    pub(super) fn holding(&self, holder: &Holder) -> Holding {
+        let Some(principal) = self.principals.get(holder.principal()) else { return Holding::default() };
+        Holding { principal: principal.held, client: principal.clients.get(holder).copied().unwrap_or(0) }
+    }
+
+    /// Returns the most that `holder` may add now.
+    pub(super) fn room(&self, holder: &Holder) -> usize {
+        // The largest `more` with `held + more <= factor * (free - more)`.
+        let room = |held, factor: usize| self.free().saturating_mul(factor).saturating_sub(held) / (factor + 1);
+        let holding = self.holding(holder);
+        room(holding.client, CLIENT_FACTOR).min(room(holding.principal, PRINCIPAL_FACTOR))
+    }
+
+    /// Records that one of `holder`'s leases has changed its size.
+    pub(super) fn resize(&mut self, holder: &Holder, from: usize, to: usize) {
+        if from == to {
+            return;
+        }
+        self.used = self.used - from + to;
+        let principal = match self.principals.get_mut(holder.principal()) {
+            Some(principal) => principal,
+            None => self.principals.entry(holder.principal().into()).or_default(),
+        };
+        principal.held = principal.held - from + to;
+        let before = principal.clients.remove(holder).unwrap_or(0);
+        principal.by_size.remove(&(before, holder.clone()));
+        let after = before - from + to;
+        if after > 0 {
+            principal.clients.insert(holder.clone(), after);
+            principal.by_size.insert((after, holder.clone()));
+        } else if principal.held == 0 {
+            self.principals.remove(holder.principal());
+        }
+    }
+
+    /// Returns the largest client of the largest principal.
+    pub(super) fn largest(&self) -> Option<Holder> {
+        let principal = self.principals.values().max_by_key(|principal| principal.held)?;
+        principal.by_size.last().map(|(_, holder)| holder.clone())
+    }
+
+    pub(super) fn top_clients(&self, count: usize) -> Vec<(Holder, usize)> {
+        let clients = self.principals.values().flat_map(|principal| principal.by_size.iter().rev().take(count));
+        top(clients.map(|(held, holder)| (holder.clone(), *held)), count)
+    }
+
+    pub(super) fn top_principals(&self, count: usize) -> Vec<(String, usize)> {
+        top(self.principals.iter().map(|(name, principal)| (name.to_string(), principal.held)), count)
+    }
+}
+
+fn top<T>(all: impl Iterator<Item = (T, usize)>, count: usize) -> Vec<(T, usize)> {
+    let mut all: Vec<_> = all.collect();
+    all.sort_by_key(|(_, held)| std::cmp::Reverse(*held));
+    all.truncate(count);
+    all
+}

@@ -1,0 +1,298 @@
+//! A limited number of bytes, leased to clients by the rule in `ledger`.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::oneshot;
+
+use super::ledger::Ledger;
+use super::{Holder, Resource};
+
+/// What a node did because a pool had no room.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Shortage {
+    Delayed,
+    Evicted,
+    Refused,
+}
+
+impl Shortage {
+    /// In the order of their declaration.
+    pub const ALL: [Self; 3] = [Self::Delayed, Self::Evicted, Self::Refused];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Delayed => "delayed",
+            Self::Evicted => "evicted",
+            Self::Refused => "refused",
+        }
+    }
+}
+
+/// A refusal. Its text names no other client, so it can go into a response.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the broker's memory for {name} ({limit} bytes) has no room for {wanted} more bytes of this client; retry later, \
+     or raise {name} in memory.limits",
+    name = resource.name()
+)]
+pub struct Exhausted {
+    pub resource: Resource,
+    pub limit: usize,
+    pub wanted: usize,
+}
+
+/// The memory of one resource. Clones share it. It reads no clock, so state machines may use it.
+#[derive(Clone)]
+pub struct Pool(Arc<Shared>);
+
+struct Shared {
+    resource: Resource,
+    state: Mutex<State>,
+    shortages: [AtomicU64; Shortage::ALL.len()],
+}
+
+#[derive(Default)]
+struct State {
+    ledger: Ledger,
+    /// In the order of their arrival.
+    waiters: BTreeMap<u64, Waiter>,
+    next_ticket: u64,
+}
+
+struct Waiter {
+    holder: Holder,
+    bytes: usize,
+    grant: oneshot::Sender<Lease>,
+}
+
+impl State {
+    /// A waiter needs room for at most half of the pool, so that one of any size gets its turn.
+    fn admits_waiter(&self, holder: &Holder, bytes: usize) -> bool {
+        let needed = bytes.min(self.ledger.limit.div_ceil(2));
+        self.ledger.used() == 0 || (needed <= self.ledger.free() && needed <= self.ledger.room(holder))
+    }
+
+    /// Of the waiters that fit, removes the one whose client holds the least.
+    fn next_waiter(&mut self) -> Option<Waiter> {
+        let fitting = self.waiters.iter().filter(|(_, waiter)| self.admits_waiter(&waiter.holder, waiter.bytes));
+        let (&ticket, _) = fitting.min_by_key(|(_, waiter)| self.ledger.holding(&waiter.holder))?;
+        self.waiters.remove(&ticket)
+    }
+}
+
+impl Pool {
+    pub fn new(resource: Resource, limit: usize) -> Self {
+        let pool = Self(Arc::new(Shared { resource, state: Mutex::default(), shortages: Default::default() }));
+        pool.set_limit(limit);
+        pool
+    }
+
+    pub fn unlimited(resource: Resource) -> Self {
+        Self::new(resource, usize::MAX)
+    }
+
+    pub fn resource(&self) -> Resource {
+        self.0.resource
+    }
+
+    pub fn limit(&self) -> usize {
+        self.0.state.lock().ledger.limit
+    }
+
+    /// Changes the limit. Existing leases stay.
+    pub fn set_limit(&self, limit: usize) {
+        let mut state = self.0.state.lock();
+        state.ledger.limit = limit;
+        self.grant(state);
+    }
+
+    pub fn used(&self) -> usize {
+        self.0.state.lock().ledger.used()
+    }
+
+    pub fn held_by(&self, holder: &Holder) -> usize {
+        self.0.state.lock().ledger.holding(holder).client
+    }
+
+    /// Returns the most that `holder` may add now.
+    pub fn room(&self, holder: &Holder) -> usize {
+        self.0.state.lock().ledger.room(holder)
+    }
+
+    /// Checks that `holder` may add `bytes`, without taking them.
+    ///
+    /// # Errors
+    /// There is no room. The pool counts the refusal.
+    pub fn admit(&self, holder: &Holder, bytes: usize) -> Result<(), Exhausted> {
+        if bytes <= self.room(holder) { Ok(()) } else { Err(self.refuse(bytes)) }
+    }
+
+    /// Counts a refusal of `wanted` bytes, and returns its error.
+    pub fn refuse(&self, wanted: usize) -> Exhausted {
+        self.record(Shortage::Refused, 1);
+        Exhausted { resource: self.resource(), limit: self.limit(), wanted }
+    }
+
+    /// Takes `bytes` if `holder` has room for them. Otherwise the caller evicts, waits or refuses.
+    pub fn try_lease(&self, holder: &Holder, bytes: usize) -> Option<Lease> {
+        let mut lease = self.lease_of(holder.clone(), 0);
+        lease.try_resize(bytes).then_some(lease)
+    }
+
+    /// Takes `bytes` even beyond the limit, for what the node must hold anyway.
+    pub fn force(&self, holder: &Holder, bytes: usize) -> Lease {
+        let mut lease = self.lease_of(holder.clone(), 0);
+        lease.resize(bytes);
+        lease
+    }
+
+    /// Waits until `holder` has room. A lease of more than half of the pool can exceed the limit, one at a time.
+    /// Cancel-safe.
+    pub async fn lease(&self, holder: &Holder, bytes: usize) -> Lease {
+        let (_ticket, granted) = {
+            let mut state = self.0.state.lock();
+            if state.admits_waiter(holder, bytes) {
+                state.ledger.resize(holder, 0, bytes);
+                return self.lease_of(holder.clone(), bytes);
+            }
+            let (grant, granted) = oneshot::channel();
+            let number = state.next_ticket;
+            state.next_ticket += 1;
+            state.waiters.insert(number, Waiter { holder: holder.clone(), bytes, grant });
+            (Ticket { pool: self, number }, granted)
+        };
+        self.record(Shortage::Delayed, 1);
+        granted.await.expect("only a grant or its own ticket removes a waiter")
+    }
+
+    /// Returns how many callers of [`Pool::lease`] wait.
+    pub fn waiting(&self) -> usize {
+        self.0.state.lock().waiters.len()
+    }
+
+    /// Returns the client to evict from: the largest one of the largest principal.
+    pub fn largest(&self) -> Option<Holder> {
+        self.0.state.lock().ledger.largest()
+    }
+
+    /// Returns the `count` clients that hold the most, largest first.
+    pub fn top_clients(&self, count: usize) -> Vec<(Holder, usize)> {
+        self.0.state.lock().ledger.top_clients(count)
+    }
+
+    /// Returns the `count` principals that hold the most, largest first.
+    pub fn top_principals(&self, count: usize) -> Vec<(String, usize)> {
+        self.0.state.lock().ledger.top_principals(count)
+    }
+
+    /// Counts shortages for the metrics, the log and `cluster doctor`.
+    pub fn record(&self, shortage: Shortage, count: u64) {
+        self.0.shortages[shortage as usize].fetch_add(count, Ordering::Relaxed);
+    }
+
+    pub fn shortages(&self, shortage: Shortage) -> u64 {
+        self.0.shortages[shortage as usize].load(Ordering::Relaxed)
+    }
+
+    fn lease_of(&self, holder: Holder, bytes: usize) -> Lease {
+        Lease { pool: self.clone(), holder, bytes }
+    }
+
+    fn grant(&self, mut state: MutexGuard<'_, State>) {
+        let mut granted = Vec::new();
+        while let Some(waiter) = state.next_waiter() {
+            state.ledger.resize(&waiter.holder, 0, waiter.bytes);
+            granted.push(waiter);
+        }
+        // The lease of a waiter that has just gone is dropped here, which takes the lock.
+        drop(state);
+        for Waiter { holder, bytes, grant } in granted {
+            let _ = grant.send(self.lease_of(holder, bytes));
+        }
+    }
+}
+
+impl fmt::Debug for Pool {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Pool").field(&self.resource()).finish()
+    }
+}
+
+/// Removes a waiter that is cancelled.
+struct Ticket<'a> {
+    pool: &'a Pool,
+    number: u64,
+}
+
+impl Drop for Ticket<'_> {
+    fn drop(&mut self) {
+        self.pool.0.state.lock().waiters.remove(&self.number);
+    }
+}
+
+/// Bytes of a pool that one client holds, until this is dropped.
+#[derive(Debug)]
+pub struct Lease {
+    pool: Pool,
+    holder: Holder,
+    bytes: usize,
+}
+
+impl Lease {
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub fn holder(&self) -> &Holder {
+        &self.holder
+    }
+
+    pub fn pool(&self) -> &Pool {
+        &self.pool
+    }
+
+    /// Changes the size, even beyond the limit.
+    pub fn resize(&mut self, bytes: usize) {
+        if bytes == self.bytes {
+            return;
+        }
+        let before = std::mem::replace(&mut self.bytes, bytes);
+        let mut state = self.pool.0.state.lock();
+        state.ledger.resize(&self.holder, before, bytes);
+        if bytes < before {
+            self.pool.grant(state);
+        }
+    }
+
+    /// Changes the size if the holder has room for the growth. Returns whether it has.
+    #[must_use]
+    pub fn try_resize(&mut self, bytes: usize) -> bool {
+        if bytes <= self.bytes {
+            self.resize(bytes);
+            return true;
+        }
+        let mut state = self.pool.0.state.lock();
+        let has_room = bytes - self.bytes <= state.ledger.room(&self.holder);
+        if has_room {
+            state.ledger.resize(&self.holder, std::mem::replace(&mut self.bytes, bytes), bytes);
+        }
+        has_room
+    }
+
+    /// Passes the bytes to another client.
+    pub fn transfer(&mut self, holder: &Holder) {
+        if *holder != self.holder {
+            *self = self.pool.force(holder, self.bytes);
+        }
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        self.resize(0);
+    }
+}
