@@ -10,6 +10,7 @@ mod idle;
 mod kills;
 mod lost_disks;
 mod min_insync;
+mod neighbors;
 mod pipelined;
 mod racks;
 mod restarts;

@@ -17,6 +17,7 @@ pub(super) mod join;
 pub(super) mod mutation_quota;
 pub(super) mod owners;
 pub(super) mod partition_error;
+pub(super) mod peer;
 pub(super) mod request_quota;
 pub(super) mod schemas_topic;
 pub(super) mod share_group;

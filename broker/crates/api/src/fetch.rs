@@ -10,6 +10,7 @@
 
 mod follower;
 mod load;
+mod memory;
 mod rack;
 mod read;
 mod response;
@@ -19,10 +20,11 @@ use std::time::Duration;
 use bytestring::ByteString;
 use goatq_auth::quotas::QuotaType;
 use goatq_cluster::replica::in_sync::LAG_CHECKS;
+use goatq_controller::image::AclOperation;
 use goatq_net::{Outcome, Reply};
 use goatq_partition::fetch::planner::Isolation;
 use goatq_partition::fetch::session::{
-    FINAL_EPOCH, NO_SESSION, PartitionKey, Position, SessionError, SessionRequest, TopicKey,
+    FINAL_EPOCH, Kind, NO_SESSION, Owner, PartitionKey, Position, SessionError, SessionRequest, TopicKey,
 };
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::fetch::{FetchRequest, FetchResponse};
@@ -30,6 +32,7 @@ use goatq_rpc::fetch_ahead::SyncingPartition;
 
 use super::RequestContext;
 use follower::FollowerReport;
+use memory::FetchMemory;
 use read::{FetchOperation, FetchParams, Follower};
 
 /// First version with fetch sessions.
@@ -42,6 +45,8 @@ const TOPIC_ID_VERSION: i16 = 13;
 const REPLICA_STATE_VERSION: i16 = 15;
 /// Upper bound on `max_wait_ms`. A client that wants to wait longer fetches again.
 const MAX_WAIT: Duration = Duration::from_secs(300);
+/// How long a fetch that has no memory to wait for records is delayed instead, so that its client does not spin.
+const POLL_DELAY: Duration = Duration::from_millis(100);
 
 pub(crate) async fn handle(cx: &RequestContext, request: FetchRequest) -> Outcome {
     serve(cx, request, &[]).await
@@ -54,12 +59,22 @@ pub(super) async fn serve(cx: &RequestContext, request: FetchRequest, syncing: &
         _ => (request.replica_id, -1),
     };
     let allowance = || if replica_id < 0 { cx.fetch_allowance() } else { i32::MAX };
-    let request = FetchRequest { max_bytes: request.max_bytes.min(allowance()), ..request };
+    let is_follower = replica_id >= 0 && cx.may_on_cluster(AclOperation::ClusterAction);
+    let memory = FetchMemory::new(cx, is_follower);
+    let mut max_wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)).min(MAX_WAIT);
+    let wait_lease = match memory.lease_wait(request.topics.iter().map(|topic| topic.partitions.len()).sum()) {
+        Ok(lease) => lease,
+        Err(reason) => return Outcome::Close(reason),
+    };
+    if wait_lease.is_none() {
+        tokio::time::sleep(std::mem::take(&mut max_wait).min(POLL_DELAY)).await;
+    }
+    let request = FetchRequest { max_bytes: request.max_bytes.min(allowance()).min(memory.max_bytes()), ..request };
     let max_bytes = usize::try_from(request.max_bytes).unwrap_or(0).min(cx.node.fetch.max_bytes);
     let params = FetchParams {
         min_bytes: usize::try_from(request.min_bytes).unwrap_or(0).min(max_bytes),
         max_bytes: request.max_bytes,
-        max_wait: Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)).min(MAX_WAIT),
+        max_wait,
         isolation: isolation(replica_id, request.isolation_level),
         follower: (replica_id >= 0).then_some(Follower { node: replica_id, broker_epoch: replica_epoch }),
         any_replica: replica_id < 0 && cx.api_version >= RACK_ID_VERSION,
@@ -72,13 +87,13 @@ pub(super) async fn serve(cx: &RequestContext, request: FetchRequest, syncing: &
         let interval = cx.node.config.current().replication.max_lag / LAG_CHECKS;
         cx.node.fetch.wake_all_every(interval, request.session_id, now);
     }
-    let session = match cx.node.fetch.begin(session_request(cx.api_version, replica_id, params.isolation, request), now)
-    {
-        Ok(session) => session,
-        Err(error) => return session_error_reply(cx, error),
-    };
+    let session =
+        match cx.node.fetch.begin(session_request(cx.api_version, is_follower, params.isolation, request), now) {
+            Ok(session) => session,
+            Err(error) => return session_error_reply(cx, error),
+        };
     let kind = session.kind;
-    let mut operation = FetchOperation::new(cx, params, rack, report, session);
+    let mut operation = FetchOperation::new(cx, &memory, params, rack, report, session);
     operation.wait_for_min_bytes().await;
     operation.refresh_high_watermarks();
     // Other connections may have used up the quota during the wait.
@@ -86,7 +101,9 @@ pub(super) async fn serve(cx: &RequestContext, request: FetchRequest, syncing: &
         operation.withhold_records();
     }
     let (results, watch, charge) = operation.load().await;
-    let finished = cx.node.fetch.finish(kind, &response::summarize(&results), watch, cx.node.clock.monotonic());
+    let owner = if matches!(kind, Kind::New { .. }) { memory.session_owner() } else { Owner::default() };
+    let finished =
+        cx.node.fetch.finish_for(owner, kind, &response::summarize(&results), watch, cx.node.clock.monotonic());
     match finished {
         Ok(finished) => {
             // Follower fetches are never marked cold, because a lagging replica must catch up quickly.
@@ -132,7 +149,7 @@ fn session_error_reply(cx: &RequestContext, error: SessionError) -> Outcome {
     cx.reply(&FetchResponse { error_code: code.code(), session_id: NO_SESSION, ..FetchResponse::default() })
 }
 
-fn session_request(version: i16, replica_id: i32, isolation: Isolation, request: FetchRequest) -> SessionRequest {
+fn session_request(version: i16, privileged: bool, isolation: Isolation, request: FetchRequest) -> SessionRequest {
     let uses_ids = version >= TOPIC_ID_VERSION;
     let key = |id, name: &str| if uses_ids { TopicKey::Id(id) } else { TopicKey::Name(name.into()) };
     let mut partitions = Vec::new();
@@ -160,7 +177,7 @@ fn session_request(version: i16, replica_id: i32, isolation: Isolation, request:
         id: if has_session { request.session_id } else { NO_SESSION },
         epoch: if has_session { request.session_epoch } else { FINAL_EPOCH },
         uses_ids,
-        privileged: replica_id >= 0,
+        privileged,
         isolation,
         partitions,
         forgotten,

@@ -112,15 +112,16 @@ use std::time::Duration;
 use bytes::Bytes;
 use bytestring::ByteString;
 use goatq_auth::quotas::QuotaType;
+use goatq_net::service::Peer;
 use goatq_net::{Chunk, CloseReason, ConnectionInfo, Outcome, Reply, Service, Started};
 use goatq_node::Node;
 use goatq_protocol::ApiKey;
 use goatq_protocol::frame::encode_response_parts;
 use goatq_protocol::header::{HeaderError, RequestHeader};
-use goatq_protocol::wire::{EncodeError, Part, Response};
+use goatq_protocol::wire::{DECODED_FACTOR, EncodeError, Part, Response};
 use goatq_rpc::PrivateApi;
 use goatq_runtime::budget::Charge;
-use goatq_runtime::resources::Holder;
+use goatq_runtime::resources::{Holder, Resource};
 use goatq_storage::log::FileRange;
 
 /// Per-request context passed to a handler.
@@ -240,6 +241,17 @@ impl Dispatcher {
         Self { node, of_controller: true }
     }
 
+    /// Refuses a request that could outgrow the whole request pool when it is decoded. Records are not decoded.
+    fn check_decoded_size(&self, api_key: ApiKey, size: usize) -> Result<(), CloseReason> {
+        const ALWAYS_ALLOWED: usize = 8 << 20;
+        let pool = self.node.metrics.resources.pool(Resource::Requests);
+        let decoded = size.saturating_mul(DECODED_FACTOR);
+        if size <= ALWAYS_ALLOWED || matches!(api_key, ApiKey::Produce | ApiKey::Envelope) || decoded <= pool.limit() {
+            return Ok(());
+        }
+        Err(CloseReason::InvalidRequest(format!("{api_key} of {size} bytes: {}", pool.refuse(decoded))))
+    }
+
     fn start(&self, connection: &Arc<ConnectionInfo>, frame: Bytes) -> Result<Started, CloseReason> {
         if connection.login.expects_raw_token() {
             let step = sasl_authenticate::handle_raw_token(Arc::clone(&self.node), Arc::clone(connection), frame);
@@ -252,6 +264,7 @@ impl Dispatcher {
         })?;
         let RequestHeader { api_key, api_version, correlation_id, client_id } = header;
         self.node.sasl.admit(connection, api_key)?;
+        self.check_decoded_size(api_key, body.len())?;
         if !self.of_controller && self.node.is_fenced_unaware() && !is_served_while_fenced(api_key, api_version) {
             // Clients react to a closed connection by asking for metadata, whatever the request.
             return Err(CloseReason::Shutdown);
@@ -280,6 +293,14 @@ impl Service for Dispatcher {
     fn is_pipelined(&self, frame: &[u8]) -> bool {
         let key = frame.first_chunk().map(|key| i16::from_be_bytes(*key));
         key.and_then(table::find).is_some_and(|api| api.pipelined)
+    }
+
+    fn identify(&self, connection: &Arc<ConnectionInfo>, frame: &[u8]) -> Option<Peer> {
+        let client_id = common::peer::client_id(frame).filter(|_| connection.login.is_done())?;
+        connection.holder(client_id);
+        let (node, connection) = (Arc::clone(&self.node), Arc::clone(connection));
+        let client_id = Some(client_id.into());
+        Some(RequestContext { node, connection, api_version: 0, correlation_id: 0, client_id, size: 0 }.peer())
     }
 
     fn call(&self, connection: &Arc<ConnectionInfo>, frame: Bytes) -> Started {

@@ -6,6 +6,8 @@
 //! [`ConnectionConfig::max_in_flight`] requests, and [`ConnectionConfig::max_unread`] bytes of responses plus one
 //! response.
 
+mod reader;
+
 use std::collections::VecDeque;
 use std::pin::pin;
 use std::sync::Arc;
@@ -14,7 +16,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use goatq_runtime::budget::{Charge, MemoryBudget};
+use goatq_runtime::budget::Charge;
 use goatq_runtime::telemetry::metrics::network::NetworkMetrics;
 use goatq_runtime::threads::activity::{Activity, PendingAck};
 use goatq_runtime::threads::tuning::Tuning;
@@ -25,9 +27,11 @@ use super::close::CloseReason;
 use super::deadlines::{DeadlineConfig, Deadlines, Observation};
 use super::frames::Frames;
 use super::info::ConnectionInfo;
+use super::memory::{ConnectionMemory, Position, ServerMemory, Transfer};
 use super::outbox::Outbox;
 use super::service::{Outcome, Service, Started};
 use super::transport::{ReadSide, Stream};
+use reader::{PendingFrame, Reader};
 
 /// How often a connection with a partial frame or unread responses checks its deadlines.
 const BUSY_TICK: Duration = Duration::from_millis(500);
@@ -62,10 +66,7 @@ impl Default for ConnectionConfig {
 pub(super) struct Shared {
     pub(super) config: ConnectionConfig,
     pub(super) service: Arc<dyn Service>,
-    pub(super) budget: MemoryBudget,
-    /// A fallback budget for large non-pipelined requests. Produce requests waiting for replication may hold the entire
-    /// main budget, and they cannot complete until follower fetches get through.
-    pub(super) reserve: MemoryBudget,
+    pub(super) memory: Arc<ServerMemory>,
     pub(super) metrics: Arc<NetworkMetrics>,
     pub(super) tuning: Arc<Tuning>,
     /// Cancelled to stop reading requests.
@@ -76,7 +77,9 @@ pub(super) struct Shared {
 struct InFlight {
     progress: Progress,
     /// Held until the request completes.
-    _charge: Option<Charge>,
+    charge: Option<Charge>,
+    /// The size of a request without a charge.
+    uncharged_bytes: usize,
     _counted: InFlightGuard,
     _pending_ack: Option<PendingAck>,
 }
@@ -102,29 +105,17 @@ enum Progress {
     Done(Option<Outcome>),
 }
 
-/// A complete frame that cannot start yet.
-struct PendingFrame {
-    frame: Bytes,
-    charge: Option<Charge>,
-}
-
-struct Reader {
-    frames: Frames,
-    /// The charge for the partial frame, once it outgrows the first read.
-    charge: Option<Charge>,
-    /// Whether the charge comes from the reserve budget.
-    uses_reserve: bool,
-    /// Whether reading is blocked on the request budget. That time does not count against the peer.
-    waiting: bool,
-    eof: bool,
-}
-
 /// A connection's state without its socket.
 pub(super) struct Connection {
     info: Arc<ConnectionInfo>,
     shared: Arc<Shared>,
     activity: Arc<Activity>,
     reader: Reader,
+    memory: ConnectionMemory,
+    /// The sum over `in_flight`.
+    uncharged_bytes: usize,
+    receiving: Transfer,
+    sending: Transfer,
     in_flight: VecDeque<InFlight>,
     held: Option<PendingFrame>,
     /// Whether new requests must wait for the last in-flight request to complete.
@@ -141,14 +132,23 @@ pub(super) struct Connection {
 
 impl Connection {
     /// Creates the state for a new connection.
-    pub(super) fn new(info: Arc<ConnectionInfo>, shared: Arc<Shared>, activity: Arc<Activity>) -> Self {
+    pub(super) fn new(
+        info: Arc<ConnectionInfo>,
+        shared: Arc<Shared>,
+        activity: Arc<Activity>,
+        memory: ConnectionMemory,
+    ) -> Self {
         let frames = Frames::new(info.login.max_request_size(shared.config.max_frame));
         let deadlines = Deadlines::new(shared.config.deadlines.clone(), Duration::ZERO);
         Self {
             info,
             shared,
             activity,
-            reader: Reader { frames, charge: None, uses_reserve: false, waiting: false, eof: false },
+            reader: Reader::new(frames),
+            memory,
+            uncharged_bytes: 0,
+            receiving: Transfer::default(),
+            sending: Transfer::default(),
             in_flight: VecDeque::new(),
             held: None,
             exclusive: false,
@@ -179,7 +179,9 @@ impl Connection {
         let mut tick_is_short = self.is_busy();
         let mut gathered = false;
         loop {
-            self.start_requests();
+            while self.start_requests() {
+                tokio::task::yield_now().await;
+            }
             if let Some(reason) = self.finished() {
                 return reason;
             }
@@ -210,12 +212,12 @@ impl Connection {
                         Err(error) => return error.into(),
                     }
                 }
-                charge = shared.budget.charge(uncharged.unwrap_or(0)), if uncharged.is_some() => {
+                charge = self.memory.requests.charge_or_overdraw(uncharged.unwrap_or(0)), if uncharged.is_some() => {
                     if let Some(held) = &mut self.held {
                         held.charge = Some(charge);
                     }
                 }
-                filled = self.reader.fill(&mut read, &shared), if may_read => {
+                filled = self.reader.fill(&mut read, &self.memory, &*shared.service), if may_read => {
                     if let Err(error) = filled {
                         return error.into();
                     }
@@ -226,11 +228,8 @@ impl Connection {
                 () = wait_for_throttle(throttled_until), if throttled_until.is_some() => self.throttled_until = None,
                 () = &mut drained, if self.closing.is_none() => self.closing = Some(CloseReason::Shutdown),
                 () = &mut tick => {
-                    if let Some(reason) = self.deadlines.on_tick(self.observe(), self.started.elapsed()) {
+                    if let Some(reason) = self.on_tick() {
                         return reason;
-                    }
-                    if !self.is_busy() {
-                        self.reader.release();
                     }
                     tick_is_short = self.is_busy();
                     tick.as_mut().reset(Instant::now() + self.tick_period());
@@ -246,11 +245,39 @@ impl Connection {
         if !self.may_read() {
             return Ok(false);
         }
-        self.reader.fill(read, &self.shared).now_or_never().transpose().map(|filled| filled.is_some())
+        self.reader
+            .fill(read, &self.memory, &*self.shared.service)
+            .now_or_never()
+            .transpose()
+            .map(|filled| filled.is_some())
+    }
+
+    /// Returns a close reason if a deadline has passed, or if others need the connection's memory.
+    fn on_tick(&mut self) -> Option<CloseReason> {
+        let (observed, now) = (self.observe(), self.started.elapsed());
+        if self.reader.frames.pending() == 0 {
+            self.reader.release();
+        }
+        let position = |bytes| Position { requests: observed.requests, bytes };
+        // A partial frame also waits for the peer while unread responses keep the connection from reading.
+        let frame = if observed.unread { self.reader.frames.pending() } else { observed.frame };
+        let received = (frame > 0).then(|| position(frame as u64 + observed.written));
+        let receiving = self.receiving.on_tick(received, now);
+        let sending = self.sending.on_tick(observed.unread.then(|| position(observed.written)), now);
+        let response = sending.and_then(|_| self.outbox.share_buffers(&self.shared.memory.buffers));
+        // So do the requests whose responses come after the unread ones.
+        let held = self.held.as_ref().and_then(|held| held.charge.as_ref());
+        let request = self.in_flight.iter().find_map(|request| request.charge.as_ref()).or(held);
+        let delayed = [self.reader.charge.as_ref().zip(receiving), response.zip(sending), request.zip(sending)];
+        let evicted =
+            delayed.into_iter().flatten().find_map(|(charge, delay)| self.memory.evict(charge, delay, &self.info));
+        evicted
+            .or_else(|| self.memory.check_probation(now, &self.info))
+            .or_else(|| self.deadlines.on_tick(observed, now))
     }
 
     fn is_busy(&self) -> bool {
-        self.reader.frames.pending() > 0 || !self.outbox.is_empty()
+        self.reader.frames.pending() > 0 || !self.outbox.is_empty() || self.memory.is_on_probation()
     }
 
     fn tick_period(&self) -> Duration {
@@ -302,42 +329,64 @@ impl Connection {
         self.reader.eof.then_some(CloseReason::PeerClosed)
     }
 
-    /// Starts buffered requests as far as ordering and limits allow.
-    fn start_requests(&mut self) {
+    /// Starts buffered requests as far as ordering and limits allow. Returns true if the time slice ended first.
+    fn start_requests(&mut self) -> bool {
         while self.may_start() {
             // The previous frame may have advanced authentication.
             self.reader.frames.allow(self.info.login.max_request_size(self.shared.config.max_frame));
             self.reader.frames.set_raw_tokens(self.info.login.expects_raw_token());
             let held = match self.held.take() {
                 Some(held) => held,
-                None if self.closing.is_some() => return,
-                None => match self.reader.next_frame() {
+                None if self.closing.is_some() => break,
+                None => match self.next_frame() {
                     Ok(Some(held)) => held,
-                    Ok(None) => return,
+                    Ok(None) => break,
                     Err(reason) => {
                         self.closing = Some(reason);
-                        return;
+                        break;
                     }
                 },
             };
             let pipelined = self.shared.service.is_pipelined(&held.frame);
             if !pipelined && !self.in_flight.is_empty() {
                 self.held = Some(held);
-                return;
+                break;
             }
-            let charge = held.charge.or_else(|| self.shared.budget.try_charge(held.frame.len()));
-            // Produce requests waiting for replication may hold the entire budget, so follower fetches and other
-            // non-pipelined requests do not wait for it here.
-            if charge.is_none() && pipelined {
+            let is_covered =
+                held.charge.is_none() && self.uncharged_bytes + held.frame.len() <= self.memory.allowance();
+            let charge = match held.charge {
+                None if !is_covered => self.memory.requests.try_charge(held.frame.len()),
+                charge => charge,
+            };
+            // Produce requests waiting for replication may hold the entire budget, so other requests do not wait for
+            // it here.
+            if charge.is_none() && pipelined && !is_covered {
                 self.held = Some(PendingFrame { frame: held.frame, charge });
-                return;
+                break;
             }
             self.start(held.frame, charge, pipelined);
+            if !pipelined && self.reader.frames.pending() > 0 && self.activity.turns.is_over() {
+                return true;
+            }
         }
+        false
+    }
+
+    /// Returns the next complete frame. The first frames also show whose memory the connection uses.
+    fn next_frame(&mut self) -> Result<Option<PendingFrame>, CloseReason> {
+        let next = self.reader.next_frame()?;
+        if !self.memory.is_identified()
+            && let Some(frame) = next.as_ref().map(|next| &next.frame[..]).or(self.reader.frames.beginning())
+            && let Some(peer) = self.shared.service.identify(&self.info, frame)
+        {
+            self.memory.identify(peer, &self.info)?;
+        }
+        Ok(next)
     }
 
     fn start(&mut self, frame: Bytes, charge: Option<Charge>, pipelined: bool) {
         self.requests += 1;
+        let uncharged_bytes = if charge.is_none() { frame.len() } else { 0 };
         self.activity.record_request(frame.len());
         let (polled, exclusive) = match self.shared.service.call(&self.info, frame) {
             Started::Done(outcome) => (Ok(outcome), false),
@@ -357,11 +406,12 @@ impl Connection {
         // Only pipelined requests count as waiting; others may be waiting for data that has not been sent yet.
         let wait = (pipelined && matches!(progress, Progress::Running(_))).then(|| self.activity.pending_ack());
         let counted = InFlightGuard::new(&self.shared.metrics);
-        self.in_flight.push_back(InFlight { progress, _charge: charge, _counted: counted, _pending_ack: wait });
+        self.uncharged_bytes += uncharged_bytes;
+        self.in_flight.push_back(InFlight { progress, charge, uncharged_bytes, _counted: counted, _pending_ack: wait });
     }
 
     fn on_outcome(&mut self, outcome: Outcome) {
-        self.in_flight.pop_front();
+        self.uncharged_bytes -= self.in_flight.pop_front().map_or(0, |request| request.uncharged_bytes);
         // An exclusive request is always the last one in flight.
         self.exclusive &= !self.in_flight.is_empty();
         self.respond(outcome);
@@ -378,7 +428,10 @@ impl Connection {
             self.closing = Some(CloseReason::InvalidRequest("SASL authentication failed".to_owned()));
         }
         match outcome {
-            Outcome::Reply(reply) => {
+            Outcome::Reply(mut reply) => {
+                if let Err(reason) = self.memory.charge(&mut reply, &self.info) {
+                    return self.respond(Outcome::Close(reason));
+                }
                 if reply.cold
                     && let Some(rate) = self.shared.tuning.catch_up_rate()
                 {
@@ -416,60 +469,5 @@ async fn next_outcome(in_flight: &mut VecDeque<InFlight>) -> Outcome {
         Some(Progress::Running(future)) => future.await,
         Some(Progress::Done(outcome)) => outcome.take().unwrap_or(Outcome::NoReply),
         None => std::future::pending().await,
-    }
-}
-
-impl Reader {
-    /// Charges the buffer space that a read may need, then reads once. Cancel-safe.
-    async fn fill(&mut self, side: &mut ReadSide<'_>, shared: &Shared) -> std::io::Result<()> {
-        let needed = self.frames.required_capacity();
-        if self.frames.announced().is_ok_and(|size| size.is_some_and(|size| size > Frames::FIRST_READ)) {
-            self.waiting = true;
-            self.charge_buffer(needed, shared).await;
-            self.waiting = false;
-        }
-        if self.frames.is_released() {
-            side.readable().await?;
-            // Preallocate so that one read gets the whole frame. If the budget is short, start with a small buffer.
-            if let Some(capacity) = self.frames.ahead()
-                && let Some(charge) = shared.budget.try_charge(capacity)
-            {
-                (self.charge, self.uses_reserve) = (Some(charge), false);
-                self.frames.preallocate(capacity);
-            }
-        }
-        if side.read(self.frames.buffer_for_read()).await? == 0 {
-            self.eof = true;
-        }
-        Ok(())
-    }
-
-    async fn charge_buffer(&mut self, needed: usize, shared: &Shared) {
-        self.uses_reserve &= self.charge.is_some();
-        let more = needed.saturating_sub(self.charge.as_ref().map_or(0, Charge::bytes));
-        let is_unpipelined = self.frames.beginning().is_some_and(|prefix| !shared.service.is_pipelined(prefix));
-        if is_unpipelined && !self.uses_reserve {
-            match (shared.budget.try_charge(more), &mut self.charge) {
-                (Some(more), Some(charge)) => charge.add(more),
-                (Some(all), none) => *none = Some(all),
-                (None, _) => (self.charge, self.uses_reserve) = (Some(shared.reserve.charge(needed).await), true),
-            }
-            return;
-        }
-        let budget = if self.uses_reserve { &shared.reserve } else { &shared.budget };
-        match &mut self.charge {
-            Some(charge) => budget.grow(charge, more).await,
-            None => self.charge = Some(budget.charge(needed).await),
-        }
-    }
-
-    /// Frees the buffer and the charge kept for future frames.
-    fn release(&mut self) {
-        self.frames.release();
-        self.charge = None;
-    }
-
-    fn next_frame(&mut self) -> Result<Option<PendingFrame>, CloseReason> {
-        Ok(self.frames.next_frame()?.map(|frame| PendingFrame { frame, charge: self.charge.take() }))
     }
 }

@@ -46,11 +46,23 @@ impl ConnectionInfo {
     /// Returns the client of a request with this client id, in whose name the node holds memory.
     #[doc(hidden)]
     pub fn holder(&self, client_id: &str) -> Holder {
-        let mut latest = self.keepsake.2.lock();
+        let mut latest = self.keepsake.2.latest.lock();
         if !latest.is(self.login.principal(), client_id) {
             *latest = Holder::new(self.login.principal(), client_id);
         }
         latest.clone()
+    }
+
+    pub(crate) fn latest_holder(&self) -> Holder {
+        self.keepsake.2.latest.lock().clone()
+    }
+
+    pub(crate) fn set_node(&self) {
+        self.keepsake.2.is_node.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_node(&self) -> bool {
+        self.keepsake.2.is_node.load(Ordering::Relaxed)
     }
 
     /// The id for a request of an HTTP client. Its `listener` only selects endpoints, and grants nothing.
@@ -119,7 +131,13 @@ impl ThrottleTime {
 
 /// Holds one value per type until the connection closes, so that its `Drop` can react to the disconnect.
 #[derive(Default)]
-pub struct DisconnectGuard(parking_lot::Mutex<Vec<Box<dyn Any + Send + Sync>>>, Departure, Mutex<Holder>);
+pub struct DisconnectGuard(parking_lot::Mutex<Vec<Box<dyn Any + Send + Sync>>>, Departure, Identity);
+
+#[derive(Default)]
+struct Identity {
+    latest: Mutex<Holder>,
+    is_node: AtomicBool,
+}
 
 impl DisconnectGuard {
     /// Stores the result of `make`, unless a value of its type is already stored.

@@ -63,13 +63,15 @@ pub struct ConnectionLimits {
     /// Token bucket for the creation rate, holding up to one second's worth.
     tokens: f64,
     refilled_at: Duration,
+    /// Whether other nodes connect too.
+    pub(crate) expects_nodes: bool,
 }
 
 impl ConnectionLimits {
     /// Starts with no connections; `now` is monotonic.
     pub fn new(config: LimitConfig, now: Duration) -> Self {
         let tokens = f64::from(config.max_creation_rate);
-        Self { config, open: 0, per_ip: BTreeMap::new(), tokens, refilled_at: now }
+        Self { config, open: 0, per_ip: BTreeMap::new(), tokens, refilled_at: now, expects_nodes: false }
     }
 
     /// Updates the limits without closing open connections.
@@ -83,6 +85,17 @@ impl ConnectionLimits {
         self.open
     }
 
+    /// Returns how many connections beyond `max.connections` are accepted, in case they come from other nodes.
+    fn headroom(&self) -> usize {
+        let shares_listener = self.expects_nodes && self.config.exempt.is_none();
+        if shares_listener { (self.config.max_connections / 16).max(32) } else { 0 }
+    }
+
+    /// Returns whether the newest connection may stay only if it comes from another node.
+    pub(crate) fn is_exceeded(&self) -> bool {
+        self.headroom() > 0 && self.open > self.config.max_connections
+    }
+
     fn is_exempt(&self, listener: &str) -> bool {
         self.config.exempt.as_deref() == Some(listener)
     }
@@ -92,7 +105,7 @@ impl ConnectionLimits {
         if self.is_exempt(listener) {
             return Accepting::Now;
         }
-        if self.open >= self.config.max_connections {
+        if self.open >= self.config.max_connections.saturating_add(self.headroom()) {
             return Accepting::WhenOneCloses;
         }
         let rate = f64::from(self.config.max_creation_rate);

@@ -16,6 +16,7 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use futures_util::future::BoxFuture;
 use goatq_runtime::budget::Charge;
+use goatq_runtime::resources::{SharedBuffer, SharedBuffers};
 use goatq_storage::log::FileRange;
 use smallvec::SmallVec;
 use tokio::time::Instant;
@@ -37,6 +38,8 @@ const PAGE_CACHE_CHECK_BYTES: u64 = 4 << 20;
 const PAGE_CACHE_CHECK_TTL: Duration = Duration::from_millis(100);
 /// Bytes written before yielding to the thread's other connections.
 const YIELD_AFTER_BYTES: usize = 512 << 10;
+/// Smaller chunks are parts of a buffer that belongs to one response.
+const MIN_SHARED_BYTES: usize = (8 << 10) + 1;
 /// The longest delay of a cold response, which keeps a low rate limit from causing timeouts.
 const MAX_COLD_DELAY: Duration = Duration::from_secs(1);
 
@@ -45,6 +48,10 @@ const MAX_COLD_DELAY: Duration = Duration::from_secs(1);
 pub(super) struct Outbox {
     /// A response's memory charge is attached to its last chunk.
     chunks: VecDeque<(Chunk, Option<Charge>)>,
+    /// The large buffers of the first charged response, once that has proved slow.
+    shared: Option<Vec<SharedBuffer>>,
+    /// All of the first chunk, if only its rest is queued.
+    partly_written: Option<Bytes>,
     /// The in-progress load of the start of the first chunk.
     loading: Option<BoxFuture<'static, io::Result<Bytes>>>,
     /// The file position up to which the first chunk was in the page cache, and the time of that check.
@@ -78,6 +85,30 @@ impl Outbox {
                 self.chunks.push_back((chunk, charge));
             }
         }
+    }
+
+    /// Returns the first charge. Its large buffers are from now on charged once for all their readers. That takes a
+    /// lookup for each buffer, so only a response that waits for its reader pays for it.
+    pub(super) fn share_buffers(&mut self, buffers: &SharedBuffers) -> Option<&Charge> {
+        let last = self.chunks.iter().position(|(_, charge)| charge.is_some())?;
+        if self.shared.is_none() {
+            let mut charge = self.chunks[last].1.take()?;
+            let (lease, mut shared) = (charge.lease_mut(), Vec::new());
+            let mut own_bytes = lease.bytes();
+            for (index, (chunk, _)) in self.chunks.range(..=last).enumerate() {
+                if let Chunk::Memory(rest) = chunk
+                    && let bytes = self.partly_written.as_ref().filter(|_| index == 0).unwrap_or(rest)
+                    && (MIN_SHARED_BYTES..=own_bytes).contains(&bytes.len())
+                {
+                    shared.push(buffers.charge(bytes.clone(), lease.pool(), lease.holder()));
+                    own_bytes -= bytes.len();
+                }
+            }
+            lease.resize(own_bytes);
+            self.chunks[last].1 = Some(charge);
+            self.shared = Some(shared);
+        }
+        self.chunks[last].1.as_ref()
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -197,13 +228,19 @@ impl Outbox {
         while let Some((chunk, _)) = self.chunks.front_mut() {
             if chunk.len() > written {
                 match chunk {
-                    Chunk::Memory(bytes) => bytes.advance(written),
+                    Chunk::Memory(bytes) => {
+                        self.partly_written.get_or_insert_with(|| bytes.clone());
+                        bytes.advance(written);
+                    }
                     Chunk::File(range) => range.advance(written as u64),
                 }
                 return;
             }
             written -= chunk.len();
-            self.chunks.pop_front();
+            self.partly_written = None;
+            if self.chunks.pop_front().is_some_and(|(_, charge)| charge.is_some()) {
+                self.shared = None;
+            }
             self.cached_prefix = None;
         }
     }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use goatq_auth::login::Login;
 use goatq_runtime::budget::MemoryBudget;
+use goatq_runtime::resources::Resources;
 use goatq_runtime::telemetry::log_limiter::LogLimiter;
 use goatq_runtime::telemetry::metrics::network::{ListenerCounts, NetworkMetrics};
 use goatq_runtime::threads::sockets::ListedSocket;
@@ -25,6 +26,7 @@ use super::connection::{Connection, ConnectionConfig, Shared};
 use super::handshakes::Handshake;
 use super::info::{ConnectionInfo, DisconnectGuard, ThrottleTime};
 use super::limits::{Accepting, Admission, ConnectionLimits, LimitConfig};
+use super::memory::{ConnectionMemory, ServerMemory};
 use super::policy::ListenerPolicy;
 use super::service::Service;
 use super::timer::LazyTimer;
@@ -33,8 +35,8 @@ use super::transport::{Incoming, Listener, SocketConfig, Transport};
 /// Backoff after an accept error that is not specific to one connection, such as running out of file descriptors.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
-/// The reserve for non-produce requests is the request budget divided by this, in addition to that budget.
-const RESERVE_DIVISOR: usize = 8;
+/// A turn of this length is logged with its client.
+const LONG_TURN: Duration = Duration::from_millis(250);
 
 /// Listeners that are bound but not yet accepting, so that their ports are known before the node advertises them.
 #[derive(Debug, Default)]
@@ -42,6 +44,8 @@ pub struct BoundListeners {
     transport: Transport,
     listeners: Vec<(String, Listener, ListenerSecurity)>,
     policies: BTreeMap<String, Arc<ListenerPolicy>>,
+    resources: Option<Arc<Resources>>,
+    expects_nodes: bool,
 }
 
 /// The security requirements of a listener.
@@ -107,6 +111,14 @@ impl BoundListeners {
         self.policies.insert(name.to_owned(), Arc::new(policy));
     }
 
+    /// Charges connections, requests and responses to the node's pools, in place of [`NetConfig::request_budget`].
+    /// `expects_nodes` says whether other nodes connect to one of these listeners.
+    #[doc(hidden)]
+    pub fn set_resources(&mut self, resources: Arc<Resources>, expects_nodes: bool) {
+        self.resources = Some(resources);
+        self.expects_nodes = expects_nodes;
+    }
+
     /// Binds one more listener called `name`. Needs a runtime, which then runs its acceptor.
     ///
     /// # Errors
@@ -133,19 +145,21 @@ impl BoundListeners {
         service: Arc<dyn Service>,
         metrics: Arc<NetworkMetrics>,
     ) -> Server {
-        metrics.watch_memory(config.request_budget.clone());
+        let memory = Arc::new(ServerMemory::new(config.request_budget, self.resources.as_deref()));
+        metrics.watch_memory(memory.requests.clone());
+        let mut limits = ConnectionLimits::new(config.limits, Duration::ZERO);
+        limits.expects_nodes = self.expects_nodes;
         let shared = Shared {
             config: config.connection,
             service,
-            reserve: MemoryBudget::new(config.request_budget.total() / RESERVE_DIVISOR),
-            budget: config.request_budget,
+            memory,
             metrics,
             tuning: Arc::clone(workers.tuning()),
             drain: CancellationToken::new(),
         };
         let state = Arc::new(State {
             shared: Arc::new(shared),
-            limits: Mutex::new(ConnectionLimits::new(config.limits, Duration::ZERO)),
+            limits: Mutex::new(limits),
             slot_freed: Notify::new(),
             next_id: AtomicU64::new(1),
             workers,
@@ -179,7 +193,7 @@ impl Server {
 
     /// Returns the memory for requests in flight, which the node's other protocols share.
     pub fn request_budget(&self) -> &MemoryBudget {
-        &self.state.shared.budget
+        &self.state.shared.memory.requests
     }
 
     /// Returns the number of open connections.
@@ -255,6 +269,7 @@ impl Acceptor {
             let accepting = self.state.limits.lock().may_accept(&self.name, self.state.started.elapsed());
             let policy = self.policy.as_ref().filter(|_| accepting == Accepting::Now);
             match policy.map_or(accepting, |policy| policy.may_accept()) {
+                Accepting::Now if !self.state.shared.memory.may_accept() => tokio::time::sleep(ACCEPT_BACKOFF).await,
                 Accepting::Now => return listener.accept().await,
                 Accepting::WhenOneCloses => freed.await,
                 Accepting::After(time) => tokio::time::sleep(time).await,
@@ -303,7 +318,10 @@ impl Acceptor {
         let handshake = handshakes.map(|handshakes| handshakes.begin(id));
         let _listed = incoming.descriptor().map(|descriptor| state.workers.sockets(worker).list(descriptor, peer));
         let task = ConnectionTask { slot, worker, kill: self.kill.clone(), _listed };
-        state.workers.spawn_on(worker, self.tracker.track_future(Box::pin(task.run(handshake, incoming, info))));
+        let memory =
+            ConnectionMemory::new(&state.shared.memory, handshake.is_some(), state.limits.lock().is_exceeded());
+        let task = Box::pin(task.run(handshake, incoming, info, memory));
+        state.workers.spawn_connection(worker, self.tracker.track_future(task));
     }
 
     fn refuse(&self, peer: SocketAddr, limit: &'static str) {
@@ -324,19 +342,35 @@ struct ConnectionTask {
 
 impl ConnectionTask {
     /// Runs the TLS handshake, if there is one, and then the connection.
-    async fn run(self, handshake: Option<Handshake>, mut incoming: Incoming, mut info: ConnectionInfo) {
+    async fn run(
+        self,
+        handshake: Option<Handshake>,
+        mut incoming: Incoming,
+        mut info: ConnectionInfo,
+        memory: ConnectionMemory,
+    ) {
         let State { shared, workers, .. } = &*self.slot.state;
+        let activity = workers.activity(self.worker);
         if let Some(handshake) = handshake {
             let secured = handshake.run(incoming, &mut info, shared.config.deadlines.login, &self.slot.counts);
-            let Some(secured) = shared.drain.run_until_cancelled(Box::pin(secured)).await.flatten() else { return };
+            let secured = activity.turns.share(Box::pin(secured), |_| true);
+            let Some(secured) = shared.drain.run_until_cancelled(secured).await.flatten() else { return };
             incoming = secured;
         }
         let info = Arc::new(info);
         let connection =
-            Box::new(Connection::new(Arc::clone(&info), Arc::clone(shared), workers.activity(self.worker)));
+            Box::new(Connection::new(Arc::clone(&info), Arc::clone(shared), Arc::clone(&activity), memory));
+        let on_turn = |turn| {
+            if turn >= LONG_TURN
+                && let Some(suppressed) = self.slot.state.on_line("long_turn")
+            {
+                tracing::info!(peer = %info.peer, client = %info.latest_holder(), ?turn, suppressed, "a connection kept its network thread from serving others");
+            }
+            !info.is_node()
+        };
         let reason = match incoming.attach() {
             Ok(stream) => tokio::select! {
-                reason = connection.serve(stream) => reason,
+                reason = activity.turns.share(Box::pin(connection.serve(stream)), on_turn) => reason,
                 () = self.kill.cancelled() => CloseReason::Shutdown,
             },
             Err(error) => CloseReason::Broken(error.kind()),

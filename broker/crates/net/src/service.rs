@@ -19,6 +19,20 @@ pub trait Service: Send + Sync + 'static {
     /// Starts the request in `frame`. A pipelined request must do its order-sensitive work in this call or in the first
     /// poll of the returned future, which follows immediately.
     fn call(&self, connection: &Arc<ConnectionInfo>, frame: Bytes) -> Started;
+
+    /// Returns who sends a frame that starts with these bytes. After `None`, the connection asks again later.
+    #[doc(hidden)]
+    fn identify(&self, _connection: &Arc<ConnectionInfo>, _frame: &[u8]) -> Option<Peer> {
+        Some(Peer::Client)
+    }
+}
+
+/// Whose share of the node a connection uses.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Peer {
+    Client,
+    /// Another node, for replication, the quorum or a coordinator.
+    Node,
 }
 
 /// A request that was started.

@@ -8,21 +8,22 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use goatq_controller::planted::Planted;
 use goatq_runtime::budget::MemoryBudget;
 use goatq_runtime::purgatory::{Purgatory, Watch};
+use goatq_runtime::resources::{Holder, Pool, Resource, Resources};
 use goatq_storage::timed_mutex::{HoldTime, TimedGuard, TimedMutex};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio_util::sync::CancellationToken;
 
 use session::{
-    FetchContext, Finished, Kind, NO_SESSION, ReadSummary, SessionCache, SessionConfig, SessionError, SessionPartition,
-    SessionRequest, SessionStats, Watches,
+    FetchContext, Finished, Kind, NO_SESSION, Owner, ReadSummary, SessionCache, SessionConfig, SessionError,
+    SessionPartition, SessionRequest, SessionStats, Watches,
 };
 
-/// Maximum number of partition watchers for all fetches on a node. Half covers the partitions of all sessions, which
-/// keep their watchers between requests; the other half covers delayed sessionless fetches.
-const MAX_WATCHERS: usize = 1_000_000;
+/// The fewest slots for the sessions of followers, unless sessions are turned off. Each fetcher needs one.
+const FOLLOWER_SLOTS: usize = 10_000;
 
 /// How long the shards of the session cache have been locked.
 pub static SESSIONS_HOLD_TIME: HoldTime = HoldTime::zero();
@@ -45,11 +46,13 @@ pub struct FetchState {
     pub max_bytes: usize,
     /// Charged for records from when they are loaded until they are written to the socket.
     pub budget: MemoryBudget,
+    follower_budget: Option<MemoryBudget>,
+    follower_purgatory: Arc<Purgatory>,
     /// The purgatory for delayed fetches.
     pub purgatory: Arc<Purgatory>,
     /// Cancelled at shutdown, which completes delayed fetches with the data available.
     pub stopping: CancellationToken,
-    /// A session's id selects its shard.
+    /// A session's id selects its shard. The last shard is for followers only.
     shards: Vec<TimedMutex<Sessions>>,
     /// The shards take turns for requests without a session.
     next_shard: AtomicUsize,
@@ -69,22 +72,67 @@ impl FetchState {
     }
 
     /// Like [`Self::new`], but divides the sessions and their limits among this many locks.
-    pub fn sharded(limits: FetchLimits, shards: usize, mut seed: [u8; 32]) -> Self {
-        let count = u8::try_from(shards.min(limits.sessions.slots).max(1)).unwrap_or(u8::MAX);
+    pub fn sharded(limits: FetchLimits, shards: usize, seed: [u8; 32]) -> Self {
+        let resources = Resources::default();
+        resources.pool(Resource::Responses).set_limit(limits.response_memory);
+        Self::of_node(&limits, shards, seed, &resources, None)
+    }
+
+    /// Like [`Self::sharded`], with the memory of a node's pools.
+    #[doc(hidden)]
+    pub fn of_node(
+        limits: &FetchLimits,
+        shards: usize,
+        mut seed: [u8; 32],
+        resources: &Resources,
+        planted: Option<Planted>,
+    ) -> Self {
+        let whole = &limits.sessions;
+        let count = u8::try_from(shards.min(whole.slots).max(1)).unwrap_or(u8::MAX).min(u8::MAX - 1);
         let shard = |index| {
-            let (cache, random) = (SessionCache::shard(&limits.sessions, index, count), StdRng::from_seed(seed));
+            let (config, pool) = if index < count {
+                let part = |limit: usize| limit.saturating_add(usize::from(count - 1 - index)) / usize::from(count);
+                let config =
+                    SessionConfig { slots: part(whole.slots), max_partitions: part(whole.max_partitions), ..*whole };
+                (config, resources.pool(Resource::FetchSessions).clone())
+            } else {
+                let slots = if whole.slots == 0 { 0 } else { whole.slots.max(FOLLOWER_SLOTS) };
+                (SessionConfig { slots, ..*whole }, Pool::unlimited(Resource::FetchSessions))
+            };
+            let (cache, random) = (SessionCache::shard(config, pool, index, count + 1), StdRng::from_seed(seed));
             seed[0] = seed[0].wrapping_add(1);
             TimedMutex::new(Sessions { cache, random }, &SESSIONS_HOLD_TIME)
         };
+        let is_shared = planted.is_some_and(Planted::shares_follower_budget);
+        // Sessions keep their watchers between requests. The other half is for fetches without a session.
+        let max_watchers = whole.max_partitions.max(SessionConfig::default().max_partitions).saturating_mul(2);
         Self {
             max_bytes: limits.max_bytes,
-            budget: MemoryBudget::new(limits.response_memory),
-            purgatory: Purgatory::new(MAX_WATCHERS),
+            budget: MemoryBudget::of(resources.pool(Resource::Responses)),
+            follower_budget: (!is_shared).then(|| MemoryBudget::of(resources.pool(Resource::Replication))),
+            purgatory: Purgatory::new(max_watchers),
+            follower_purgatory: Purgatory::new(max_watchers),
             stopping: CancellationToken::new(),
-            shards: (0..count).map(shard).collect(),
+            shards: (0..=count).map(shard).collect(),
             next_shard: AtomicUsize::new(0),
             partition_polls: AtomicU64::new(0),
         }
+    }
+
+    /// Returns the budget for the records in a response.
+    #[doc(hidden)]
+    pub fn response_budget(&self, is_follower: bool, holder: &Holder) -> MemoryBudget {
+        match &self.follower_budget {
+            _ if !is_follower => self.budget.for_holder(holder),
+            Some(budget) => budget.for_holder(holder),
+            // The planted defect: a follower waits among the consumers that hold the most.
+            None => self.budget.for_holder(&self.budget.pool().largest().unwrap_or_default()),
+        }
+    }
+
+    #[doc(hidden)]
+    pub fn purgatory_of(&self, is_follower: bool) -> &Arc<Purgatory> {
+        if is_follower { &self.follower_purgatory } else { &self.purgatory }
     }
 
     /// Returns session statistics for metrics.
@@ -100,19 +148,23 @@ impl FetchState {
 
     fn shard(&self, session_id: i32) -> TimedGuard<'_, Sessions> {
         let number = match session_id {
-            NO_SESSION => self.next_shard.load(Ordering::Relaxed),
+            NO_SESSION => self.next_shard.load(Ordering::Relaxed) % (self.shards.len() - 1),
             id => id.unsigned_abs() as usize,
         };
         self.shards[number % self.shards.len()].lock()
     }
 
     fn shard_of(&self, kind: Kind) -> TimedGuard<'_, Sessions> {
-        self.shard(if let Kind::Incremental { id, .. } = kind { id } else { NO_SESSION })
+        match kind {
+            Kind::Incremental { id, .. } => self.shard(id),
+            Kind::New { privileged: true, .. } => self.shards[self.shards.len() - 1].lock(),
+            Kind::New { .. } | Kind::Sessionless => self.shard(NO_SESSION),
+        }
     }
 
     /// Returns the number of partition watchers held by delayed fetches and sessions.
     pub fn watcher_count(&self) -> usize {
-        self.purgatory.watchers()
+        self.purgatory.watchers() + self.follower_purgatory.watchers()
     }
 
     /// Returns the number of partition polls by all fetches since startup.
@@ -144,12 +196,24 @@ impl FetchState {
         watch: Watch,
         now: Duration,
     ) -> Result<Finished, SessionError> {
+        self.finish_for(Owner::default(), kind, results, watch, now)
+    }
+
+    #[doc(hidden)]
+    pub fn finish_for(
+        &self,
+        owner: Owner,
+        kind: Kind,
+        results: &[(&SessionPartition, ReadSummary)],
+        watch: Watch,
+        now: Duration,
+    ) -> Result<Finished, SessionError> {
         if !matches!(kind, Kind::Incremental { .. }) {
             self.next_shard.fetch_add(1, Ordering::Relaxed);
         }
         let mut sessions = self.shard_of(kind);
         let Sessions { cache, random } = &mut *sessions;
-        cache.finish(kind, results, watch, now, || random.random())
+        cache.finish_for(owner, kind, results, watch, now, || random.random())
     }
 }
 

@@ -197,9 +197,11 @@ fn quorum_runtime(starting: &StartupContext, is_standalone: bool) -> Result<Hand
     if is_standalone || starting.offload != Offload::Threads {
         return Ok(Handle::current());
     }
-    start_thread("quorum", starting.cancel.clone()).map_err(|error| {
-        goatq_controller::service::StartError::Raft(format!("failed to start the quorum thread: {error}")).into()
-    })
+    let runtime = start_thread("quorum", starting.cancel.clone()).map_err(|error| {
+        goatq_controller::service::StartError::Raft(format!("failed to start the quorum thread: {error}"))
+    })?;
+    runtime.spawn(starting.metrics.threads.sampler("quorum"));
+    Ok(runtime)
 }
 
 fn configured_controllers(config: &BrokerConfig) -> BTreeMap<u64, QuorumNode> {

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use goatq_cluster::inter_broker::InterBrokerClient;
 use goatq_cluster::lost::LostBrokers;
 use goatq_config::http::{HTTP_LISTENER, HttpConfig};
@@ -40,6 +41,9 @@ pub(super) async fn start_http(starting: &StartupContext) -> Result<Option<Start
     let mut thread = Background::current(starting.tracker.clone(), stopped.clone());
     if starting.offload == Offload::Threads {
         thread = thread.on_thread("http");
+        thread.spawn(
+            starting.cancel.clone().run_until_cancelled_owned(starting.metrics.threads.sampler("http")).map(drop),
+        );
     }
     let stop_thread = stopped.drop_guard();
     let server = bind(&thread, "http.listener", address).await?;

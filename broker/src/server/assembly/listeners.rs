@@ -12,6 +12,8 @@ use goatq_net::handshakes::Handshakes;
 use goatq_net::policy::ListenerPolicy;
 use goatq_net::server::{BoundListeners, ListenerSecurity, Server};
 use goatq_node::Node;
+use goatq_runtime::budget::MemoryBudget;
+use goatq_runtime::resources::Resource;
 use goatq_runtime::telemetry::metrics::idle::IdleCollector;
 use goatq_runtime::threads::workers::Workers;
 
@@ -47,7 +49,11 @@ pub(super) fn bind(
     starting.metrics.collect_from(starting.audit.clone());
     starting.metrics.collect_from(starting.certificates.clone());
     starting.tracker.spawn(starting.certificates.clone().watch(starting.offload, starting.cancel.clone()));
-    let (clients, client_addresses) = bind_all(starting, config, &config.network.listeners)?;
+    let (mut clients, client_addresses) = bind_all(starting, config, &config.network.listeners)?;
+    let resources = &starting.metrics.resources;
+    clients.set_resources(resources.clone(), !config.quorum.is_standalone(config.identity.node_id));
+    // The controller listeners start first, and the metric would otherwise show their budget.
+    starting.metrics.network.watch_memory(MemoryBudget::of(resources.pool(Resource::Requests)));
     let (nodes, controller_addresses) = bind_all(starting, config, &config.quorum.listeners)?;
     Ok((Bound { clients, nodes }, client_addresses, controller_addresses))
 }

@@ -1,9 +1,21 @@
-//! Sizes the node's memory pools.
+//! Sizes the node's memory pools, and watches them and the threads.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use goatq_config::LiveConfig;
-use goatq_runtime::resources::Resources;
+use goatq_partition::fetch::session::{PARTITION_BYTES, SessionConfig};
+use goatq_partition::fetch::{FetchLimits, FetchState};
+use goatq_runtime::resources::{Resource, Resources, ShortageReport};
+use goatq_runtime::telemetry::health::{MEMORY_CHECK, Problem};
+use goatq_runtime::threads::workers::Workers;
+use goatq_storage::io::lanes;
+
+use super::start::StartupContext;
+
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+/// The samples in one window of the threads' longest turns.
+const WINDOW_SAMPLES: usize = 30;
 
 /// Applies the limits at once. The future keeps them in step with `config`.
 pub(super) fn follow_config(config: Arc<LiveConfig>, resources: Arc<Resources>) -> impl Future<Output = ()> {
@@ -15,4 +27,41 @@ pub(super) fn follow_config(config: Arc<LiveConfig>, resources: Arc<Resources>) 
             apply();
         }
     }
+}
+
+/// Reports exhausted pools, and measures the main and network threads.
+pub(super) fn watch(starting: &StartupContext, workers: &Workers) {
+    let (metrics, health, clock) = (starting.metrics.clone(), starting.health.clone(), starting.clock.clone());
+    if workers.are_threads() {
+        for worker in 0..workers.count() {
+            metrics.threads.add(format!("net-{worker}"), workers.activity(worker).turns.longest.clone());
+        }
+        starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(metrics.threads.sampler("main")));
+    }
+    let samples = async move {
+        let mut reports = Resource::ALL.map(|_| ShortageReport::default());
+        loop {
+            for _ in 0..WINDOW_SAMPLES {
+                tokio::time::sleep(SAMPLE_INTERVAL).await;
+                let pools = reports.iter_mut().zip(metrics.resources.pools());
+                let texts = pools.filter_map(|(report, pool)| report.on_sample(pool, clock.monotonic()));
+                health.set_problems(MEMORY_CHECK, texts.map(Problem::degraded).collect());
+            }
+            metrics.threads.rotate();
+        }
+    };
+    starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(samples));
+}
+
+pub(super) fn fetch_state(starting: &mut StartupContext) -> FetchState {
+    let seed = starting.seed();
+    let (config, machine) = (starting.config.current(), starting.config.machine());
+    // Consumers reach their pool's limit first. Followers have one entry for each of their replicas.
+    let max_partitions = usize::try_from(machine.memory / 4).unwrap_or(usize::MAX) / PARTITION_BYTES;
+    let limits = FetchLimits {
+        max_bytes: config.fetch.max_bytes,
+        response_memory: starting.config.memory_limit(Resource::Responses),
+        sessions: SessionConfig { slots: config.fetch.session_slots, max_partitions, ..SessionConfig::default() },
+    };
+    FetchState::of_node(&limits, lanes(machine.cores), seed, &starting.metrics.resources, starting.injected_bug)
 }

@@ -69,6 +69,7 @@ pub(super) async fn check_port(starting: &StartupContext) -> Result<(), StartErr
 pub(super) async fn serve(starting: &mut StartupContext, node: &Arc<Node>) -> Result<Option<SocketAddr>, StartError> {
     let Some((address, config)) = address(starting).zip(starting.config.http()) else { return Ok(None) };
     let thread = Background::current(starting.tracker.clone(), starting.cancel.clone()).on_thread("schemas");
+    thread.spawn(starting.metrics.threads.sampler("schemas"));
     let port = bind(&thread, LISTENER, address).await?;
     let address = port.address();
     if !address.ip().is_loopback() && config.mechanisms.is_some() && !config.has_tls {

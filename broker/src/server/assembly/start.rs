@@ -36,8 +36,6 @@ use goatq_net::sasl::SaslServer;
 use goatq_node::Node;
 use goatq_objects::Bucket;
 use goatq_partition::directories::{Directories, recovery_thread_count};
-use goatq_partition::fetch::session::SessionConfig;
-use goatq_partition::fetch::{FetchLimits, FetchState};
 use goatq_partition::remote::RemoteStore;
 use goatq_partition::{Corruption, PartitionProposal, PartitionRegistry};
 use goatq_runtime::clock::Clock;
@@ -51,7 +49,7 @@ use goatq_runtime::threads::commit::run_commits;
 use goatq_runtime::threads::offload::Offload;
 use goatq_runtime::threads::workers::Workers;
 use goatq_runtime::throttle::Throttles;
-use goatq_storage::io::{Disk, lanes};
+use goatq_storage::io::Disk;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::sync::mpsc;
@@ -230,6 +228,7 @@ async fn start_all(options: NodeOptions, mut starting: StartupContext) -> Result
     let local_image = controller.image();
     let workers = Arc::new(options.workers);
     let disk_watch = super::disks::start(&starting, &dirs, &workers);
+    super::resources::watch(&starting, &workers);
     let follow = super::threads::follow_config(starting.config.clone(), workers.clone());
     starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(follow));
     let peers = serve_peers(&starting, &initial_config, &transport, &controller, &mut bound, &workers);
@@ -458,11 +457,7 @@ fn node(
         schemas: super::schemas::start(starting, &controller, &applied, &partitions),
         auto_create: AutoCreate::new(controller.clone(), config.clone(), applied.clone()),
         producer_ids,
-        fetch: FetchState::sharded(
-            fetch_limits(&initial_config),
-            lanes(starting.config.machine().cores),
-            starting.seed(),
-        ),
+        fetch: super::resources::fetch_state(starting),
         tiering: super::tiering::start(starting, (&controller, &applied), (&partitions, &directories)),
         commit_purgatory: starting.commit_purgatory.clone(),
         clock: starting.clock.clone(),
@@ -524,14 +519,6 @@ async fn open_directories(
     let dirs = starting.offload.run(move || open_dirs(&disk, &live, openers, &mut entropy)).await?;
     run_commits(&dirs.all(), workers, &starting.commits);
     Ok(dirs)
-}
-
-fn fetch_limits(config: &BrokerConfig) -> FetchLimits {
-    FetchLimits {
-        max_bytes: config.fetch.max_bytes,
-        response_memory: usize::try_from(config.network.request_memory_bytes).unwrap_or(usize::MAX),
-        sessions: SessionConfig { slots: config.fetch.session_slots, ..SessionConfig::default() },
-    }
 }
 
 /// Starts the background tasks and registers the metrics collector.

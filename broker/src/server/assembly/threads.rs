@@ -29,6 +29,10 @@ fn tune(config: &LiveConfig, workers: &Workers) {
     {
         setting.store(config.with_layers(|layers| layers.get(key)).unwrap_or(0), Ordering::Relaxed);
     }
+    if workers.are_threads() {
+        let slice_us = config.with_layers(|layers| layers.get("network.thread.time.slice.us")).unwrap_or(0);
+        (0..workers.count()).for_each(|worker| workers.activity(worker).turns.set_slice_us(slice_us));
+    }
     let interval: Option<u64> = config.with_layers(|layers| layers.get("log.group.commit.interval.us")).ok();
     *tuning.commit_interval.lock() = interval.map(Duration::from_micros);
 }

@@ -23,7 +23,7 @@ use super::topics::Topic;
 use super::{Admin, AdminError, ErrorKind, Result, Target, check, single};
 
 /// The values of [`Finding::check`].
-pub(crate) const CHECKS: [&str; 17] = [
+pub(crate) const CHECKS: [&str; 18] = [
     "quorum",
     "brokers",
     "addresses",
@@ -36,6 +36,7 @@ pub(crate) const CHECKS: [&str; 17] = [
     "disks",
     "clocks",
     "descriptors",
+    "memory",
     "transactions",
     "certificates",
     "mirrors",

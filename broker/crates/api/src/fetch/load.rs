@@ -18,14 +18,13 @@ use goatq_runtime::budget::{Charge, MemoryBudget};
 use goatq_runtime::purgatory::Watch;
 use goatq_runtime::telemetry::log_limiter::log_limited;
 use goatq_storage::log::{AbortedTxn, FileRange, Located, LogSlice};
-use tokio::time::Instant;
 
 use super::read::{FetchOperation, Target};
 use super::response::PartitionResult;
 use crate::common::partition_error::report_read_error;
 
-/// Minimum time a response waits for memory when the budget is exhausted.
-const MEMORY_WAIT: Duration = Duration::from_millis(500);
+/// How long a response waits for memory. A follower reconnects when a response is 3 seconds late.
+const MEMORY_WAIT: Duration = Duration::from_secs(2);
 
 /// File ranges up to this size are copied into the response.
 const MAX_COPY_BYTES: u64 = 8 << 10;
@@ -98,14 +97,14 @@ impl FetchOperation<'_> {
     /// Locates the records and loads those that cannot be sent in place. Also returns their charge against the response
     /// memory budget.
     pub(super) async fn load(self) -> (Vec<(SessionPartition, PartitionResult)>, Watch, Option<Charge>) {
-        let Self { cx, params, deadline, targets, mut watch, kind, report, .. } = self;
+        let Self { cx, memory, params, targets, mut watch, kind, report, .. } = self;
         let mut sources = Vec::with_capacity(targets.len());
         let mut parts = Vec::with_capacity(targets.len());
         let mut cold = 0;
         for target in targets {
             // In this order, because an ISR change after the check must fire the watch.
             let watched = kind != Kind::Sessionless
-                && target.is_idle(cx, params.isolation, &mut watch)
+                && target.is_idle(memory, params.isolation, &mut watch)
                 && params.follower.is_none_or(|follower| target.is_caught_up(follower));
             let Target { requested, partition, mut read, diverging, preferred_replica, .. } = target;
             let log_start = match (&partition, &read) {
@@ -133,7 +132,7 @@ impl FetchOperation<'_> {
             parts.push((requested, log_start, preferred_replica, part));
             sources.push(source);
         }
-        let charge = reserve_memory(&cx.node.fetch.budget, deadline, &mut sources).await;
+        let charge = reserve_memory(&memory.budget, &mut sources).await;
         copy_small_ranges(&mut sources);
         let mut results = Vec::with_capacity(parts.len());
         for ((requested, log_start_offset, preferred_replica, part), source) in parts.into_iter().zip(sources) {
@@ -220,7 +219,7 @@ async fn locate(
 
 /// Reserves memory for the records from the response budget. If only some is available, the response shrinks. If none
 /// becomes available in time, it keeps only the records sent directly from files.
-async fn reserve_memory(budget: &MemoryBudget, deadline: Instant, sources: &mut [Source]) -> Option<Charge> {
+async fn reserve_memory(budget: &MemoryBudget, sources: &mut [Source]) -> Option<Charge> {
     let (mut total, mut first) = (0_usize, 0);
     for memory_bytes in sources.iter().map(Source::memory_bytes) {
         total += memory_bytes;
@@ -228,14 +227,15 @@ async fn reserve_memory(budget: &MemoryBudget, deadline: Instant, sources: &mut 
             first = memory_bytes;
         }
     }
-    if total == 0 {
+    if total <= goatq_net::ALLOWANCE {
         return None;
     }
     let reserved = match budget.try_charge_between(first, total) {
         Some(reserved) => Some(reserved),
         None => {
-            let deadline = deadline.max(Instant::now() + MEMORY_WAIT);
-            tokio::time::timeout_at(deadline, budget.charge(first)).await.ok().map(|charge| (first, charge))
+            // The others would stay in memory without a charge.
+            trim_to_budget(sources, first, true);
+            tokio::time::timeout(MEMORY_WAIT, budget.charge_or_overdraw(first)).await.ok().map(|charge| (first, charge))
         }
     };
     let granted = reserved.as_ref().map_or(0, |(bytes, _)| *bytes);

@@ -18,6 +18,7 @@ use tokio::time::Instant;
 
 use super::super::RequestContext;
 use super::follower::FollowerReport;
+use super::memory::FetchMemory;
 use super::rack::select_replica;
 use crate::common::partition_error::{leader_code, not_hosted_code, read_code, report_read_error};
 
@@ -60,6 +61,7 @@ pub(super) struct Target {
 /// A fetch in progress.
 pub(super) struct FetchOperation<'a> {
     pub(super) cx: &'a RequestContext,
+    pub(super) memory: &'a FetchMemory<'a>,
     pub(super) params: FetchParams,
     pub(super) deadline: Instant,
     /// Sorted by session index.
@@ -79,6 +81,7 @@ pub(super) struct FetchOperation<'a> {
 impl<'a> FetchOperation<'a> {
     pub(super) fn new(
         cx: &'a RequestContext,
+        memory: &'a FetchMemory<'a>,
         params: FetchParams,
         rack: Option<ByteString>,
         report: FollowerReport,
@@ -90,6 +93,7 @@ impl<'a> FetchOperation<'a> {
             params.follower.map(|follower| (follower, broker_status(&cx.node.image(), follower.node)));
         Self {
             cx,
+            memory,
             params,
             deadline: Instant::now() + params.max_wait,
             targets,
@@ -143,7 +147,7 @@ impl<'a> FetchOperation<'a> {
         let partitions = self.targets.iter().flat_map(|target| &target.partition);
         let awaited =
             partitions.filter_map(|it| Some((it.high_watermark_gate(), self.report.awaited_high_watermark(it)?)));
-        awaited.map(|(gate, goal)| gate.wait_for(goal, self.watch.signal(), &self.cx.node.fetch.purgatory)).collect()
+        awaited.map(|(gate, goal)| gate.wait_for(goal, self.watch.signal(), self.memory.purgatory)).collect()
     }
 
     /// Gives a follower the current high watermarks, including those of partitions that were read before the wait.
@@ -282,7 +286,7 @@ impl<'a> FetchOperation<'a> {
     /// Registers a watch on each partition, to fire when it advances past the last read.
     fn register_watches(&mut self) -> Watched {
         for target in self.targets.iter_mut().filter(|target| !target.idle) {
-            match target.watch(self.cx, self.params.isolation, &mut self.watch) {
+            match target.watch(self.memory, self.params.isolation, &mut self.watch) {
                 Some(Watched::Placed) => target.idle = target.is_empty(self.params.isolation),
                 Some(other) => return other,
                 None => {}
@@ -308,8 +312,8 @@ fn targets(cx: &RequestContext, is_follower: bool, requested: Vec<SessionPartiti
 
 impl Target {
     /// Returns whether the partition had nothing to read and is being watched for new records.
-    pub(super) fn is_idle(&self, cx: &RequestContext, isolation: Isolation, watch: &mut Watch) -> bool {
-        self.idle || self.is_empty(isolation) && self.watch(cx, isolation, watch) == Some(Watched::Placed)
+    pub(super) fn is_idle(&self, memory: &FetchMemory<'_>, isolation: Isolation, watch: &mut Watch) -> bool {
+        self.idle || self.is_empty(isolation) && self.watch(memory, isolation, watch) == Some(Watched::Placed)
     }
 
     /// Returns whether an idle follower and the leader have nothing more to exchange: the follower is in the ISR, has
@@ -321,10 +325,10 @@ impl Target {
     }
 
     /// Registers a watch for records beyond the last read. Returns `None` if the partition failed.
-    fn watch(&self, cx: &RequestContext, isolation: Isolation, watch: &mut Watch) -> Option<Watched> {
+    fn watch(&self, memory: &FetchMemory<'_>, isolation: Isolation, watch: &mut Watch) -> Option<Watched> {
         let (partition, readable_end) = (self.partition.as_ref().ok()?, self.readable_end(isolation)?);
         let goal = readable_end.max(self.requested.position.fetch_offset).saturating_add(1);
-        Some(watch.register(self.requested.turn, gate(partition, isolation), goal, &cx.node.fetch.purgatory))
+        Some(watch.register(self.requested.turn, gate(partition, isolation), goal, memory.purgatory))
     }
 
     /// Returns whether there was nothing to read, regardless of size limits.

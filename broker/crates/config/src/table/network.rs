@@ -50,6 +50,9 @@ keys! { pub(super) KEYS:
     "network.thread.linger.us" Int Some("0"), Low Cluster Between(0, 10_000), Honoured
         "Microseconds that a network thread sleeps after small requests, so that one wake-up serves several. Saves CPU \
          time at high request rates, and adds as much latency.";
+    "network.thread.time.slice.us" Int Some("500"), Low Cluster AtLeast(0), Honoured
+        "A client connection that occupies its network thread for longer than this many microseconds at a time lets \
+         the other connections go first. 0 serves connections in the order in which they become ready.";
     "num.io.threads" Int Some("8"), High Cluster AtLeast(1), Inert OWN_THREADS;
     "num.network.threads" Int Some("3"), High Cluster AtLeast(1), Honoured
         "Number of network threads. Each reads, processes and responds to the requests on its own connections. \
@@ -57,7 +60,7 @@ keys! { pub(super) KEYS:
          higher, and applies to new connections.";
     "queued.max.request.bytes" Long Some("-1"), Medium ReadOnly Any, Honoured
         "Total memory for in-flight requests, in bytes. Must be at least socket.request.max.bytes. -1 uses a \
-         quarter of the host's or container's memory.";
+         tenth of the host's or container's memory.";
     "queued.max.requests" Int Some("500"), High ReadOnly AtLeast(1), Inert OWN_THREADS;
     "request.frame.timeout.ms" Long Some("30000"), Medium ReadOnly AtLeast(1), Honoured
         "The broker closes a connection whose incomplete request grows by less than 1 KiB in this time, plus one \

@@ -14,10 +14,11 @@
 mod cache;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use goatq_protocol::Uuid;
+use goatq_runtime::resources::{Holder, Lease};
 
 use super::planner::Isolation;
 
@@ -29,6 +30,19 @@ pub const NO_SESSION: i32 = 0;
 pub const INITIAL_EPOCH: i32 = 0;
 /// Epoch of a request that closes its session or uses none.
 pub const FINAL_EPOCH: i32 = -1;
+
+/// The memory for one partition in a session or a waiting fetch: its entries in the maps, and its watcher.
+pub const PARTITION_BYTES: usize = 448;
+/// The memory for a session without its partitions.
+const SESSION_BYTES: usize = 2048;
+
+/// The client that opens a session.
+#[derive(Debug, Default)]
+pub struct Owner {
+    pub holder: Holder,
+    /// Lives until the connection closes or opens another session.
+    pub connection: Option<Weak<()>>,
+}
 
 /// A topic identifier, whose form depends on the request version.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,6 +60,12 @@ pub struct PartitionKey {
     pub topic: TopicKey,
     /// The partition index.
     pub partition: i32,
+}
+
+impl PartitionKey {
+    fn memory_bytes(&self) -> usize {
+        PARTITION_BYTES + if let TopicKey::Name(name) = &self.topic { name.len() } else { 0 }
+    }
 }
 
 /// A client's fetch parameters for one partition.
@@ -237,11 +257,20 @@ struct Session<W> {
     ready: BTreeSet<u64>,
     /// `None` while borrowed by a request.
     watch: Option<W>,
+    /// The memory that the session needs. The cache makes the lease follow.
+    bytes: usize,
+    lease: Lease,
+    connection: Option<Weak<()>>,
 }
 
 impl<W: Watches> Session<W> {
     fn len(&self) -> usize {
         self.order.len()
+    }
+
+    /// A client may still continue such a session on another connection, but few do.
+    fn is_abandoned(&self) -> bool {
+        self.connection.as_ref().is_some_and(|connection| connection.strong_count() == 0)
     }
 
     fn set(&mut self, key: PartitionKey, position: Position) {
@@ -252,6 +281,7 @@ impl<W: Watches> Session<W> {
             self.ready.insert(*index);
             return;
         }
+        self.bytes += key.memory_bytes();
         self.append(CachedPartition::new(key, position));
     }
 
@@ -273,6 +303,7 @@ impl<W: Watches> Session<W> {
 
     fn forget(&mut self, key: &PartitionKey) {
         if let Some(index) = self.indexes.remove(key) {
+            self.bytes -= key.memory_bytes();
             self.order.remove(&index);
             self.ready.remove(&index);
             if let Some(watch) = &mut self.watch {

@@ -1,59 +1,80 @@
-//! A memory limit shared by several connections.
-//!
-//! In-flight requests are charged to one budget and responses waiting for slow readers to another, so that memory use
-//! is determined by the configuration, not by what peers send (invariant 7).
+//! A [`Pool`] as connections use it for requests and responses: with an overdraft, so that each gets its turn.
 
 use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use super::resources::{Holder, Lease, Pool, Resource};
+
 /// Bytes that may be in use at a time. Clones share the budget.
 #[derive(Debug, Clone)]
 pub struct MemoryBudget {
-    permits: Arc<Semaphore>,
+    pool: Pool,
+    holder: Holder,
     overdraft: Arc<Semaphore>,
-    total: usize,
 }
 
 /// Bytes reserved from a budget, released on drop.
 #[derive(Debug)]
 pub struct Charge {
-    permit: OwnedSemaphorePermit,
+    lease: Lease,
     overdraft: Option<OwnedSemaphorePermit>,
 }
 
+#[doc(hidden)]
 impl MemoryBudget {
-    /// Creates a budget of `bytes` (at least 1). A single charge is capped at 2^32 - 1.
+    /// Creates a budget that follows the pool's limit and order.
+    pub fn of(pool: &Pool) -> Self {
+        Self { pool: pool.clone(), holder: Holder::default(), overdraft: Arc::new(Semaphore::new(1)) }
+    }
+
+    /// Returns the same budget, with its charges in this client's name.
+    pub fn for_holder(&self, holder: &Holder) -> Self {
+        Self { pool: self.pool.clone(), holder: holder.clone(), overdraft: self.overdraft.clone() }
+    }
+
+    pub fn pool(&self) -> &Pool {
+        &self.pool
+    }
+
+    pub fn empty_charge(&self) -> Charge {
+        self.pool.force(&self.holder, 0).into()
+    }
+
+    /// Like [`Self::grow`], for a new charge. Smaller charges can therefore not starve it.
+    pub async fn charge_or_overdraw(&self, bytes: usize) -> Charge {
+        let mut charge = self.empty_charge();
+        self.grow(&mut charge, bytes).await;
+        charge
+    }
+}
+
+impl MemoryBudget {
+    /// Creates a budget of `bytes` (at least 1).
     pub fn new(bytes: usize) -> Self {
-        let total = bytes.clamp(1, Semaphore::MAX_PERMITS);
-        Self { permits: Arc::new(Semaphore::new(total)), overdraft: Arc::new(Semaphore::new(1)), total }
+        Self::of(&Pool::fifo(Resource::Requests, bytes.max(1)))
     }
 
     /// Returns the size of the budget in bytes.
     pub fn total(&self) -> usize {
-        self.total
+        self.pool.limit()
     }
 
     /// Returns the bytes currently free.
     pub fn available(&self) -> usize {
-        self.permits.available_permits()
-    }
-
-    fn clamp(&self, bytes: usize) -> u32 {
-        u32::try_from(bytes.min(self.total)).unwrap_or(u32::MAX)
+        self.pool.room(&self.holder)
     }
 
     /// Reserves `bytes` if they are free. A charge larger than the budget is clamped to it, so that a single large
     /// request can always be served.
     pub fn try_charge(&self, bytes: usize) -> Option<Charge> {
-        let permit = Arc::clone(&self.permits).try_acquire_many_owned(self.clamp(bytes)).ok()?;
-        Some(Charge { permit, overdraft: None })
+        self.pool.try_lease(&self.holder, bytes.min(self.total())).map(Charge::from)
     }
 
     /// Reserves as many free bytes as possible up to `max`. Returns `None` if fewer than `min` are free.
     pub fn try_charge_between(&self, min: usize, max: usize) -> Option<(usize, Charge)> {
-        let mut bytes = max.min(self.total);
-        let min = min.min(self.total);
+        let mut bytes = max.min(self.total());
+        let min = min.min(self.total());
         loop {
             if let Some(charge) = self.try_charge(bytes) {
                 return Some((bytes, charge));
@@ -69,40 +90,54 @@ impl MemoryBudget {
 
     /// Waits in FIFO order until `bytes` are free and reserves them. Cancel-safe.
     pub async fn charge(&self, bytes: usize) -> Charge {
-        let permit = Arc::clone(&self.permits).acquire_many_owned(self.clamp(bytes)).await;
-        Charge { permit: permit.expect("the semaphore is never closed"), overdraft: None }
+        self.pool.lease(&self.holder, bytes.min(self.total())).await.into()
     }
 
     /// Adds `bytes` to `charge`, waiting if necessary. While the budget is exhausted, one charge at a time may overdraw
     /// it; otherwise partially read frames that together hold the whole budget would deadlock. Cancel-safe: bytes not
     /// added stay in the budget.
     pub async fn grow(&self, charge: &mut Charge, bytes: usize) {
-        if charge.overdraft.is_some() || bytes == 0 {
-            return;
+        let wanted = charge.bytes().saturating_add(bytes);
+        if charge.overdraft.is_none() && !charge.lease.try_resize(wanted) {
+            // Boxed, because every connection would otherwise carry the state of this rare wait.
+            Box::pin(async {
+                tokio::select! {
+                    biased;
+                    more = self.charge(bytes) => charge.add(more),
+                    permit = Arc::clone(&self.overdraft).acquire_owned() => charge.overdraft = permit.ok(),
+                }
+            })
+            .await;
         }
-        let max = self.total.saturating_sub(charge.permit.num_permits());
-        let bytes = bytes.min(max);
-        if let Some(more) = self.try_charge(bytes) {
-            charge.permit.merge(more.permit);
-            return;
-        }
-        tokio::select! {
-            biased;
-            more = self.charge(bytes) => charge.permit.merge(more.permit),
-            lease = Arc::clone(&self.overdraft).acquire_owned() => charge.overdraft = lease.ok(),
-        }
+        charge.lease.resize(wanted);
+    }
+}
+
+impl From<Lease> for Charge {
+    fn from(lease: Lease) -> Self {
+        Self { lease, overdraft: None }
     }
 }
 
 impl Charge {
     /// Merges another charge from the same budget into this one.
     pub fn add(&mut self, more: Charge) {
-        self.permit.merge(more.permit);
+        self.lease.merge(more.lease);
     }
 
     /// Returns the bytes reserved by this charge.
     pub fn bytes(&self) -> usize {
-        self.permit.num_permits()
+        self.lease.bytes()
+    }
+
+    #[doc(hidden)]
+    pub fn lease(&self) -> &Lease {
+        &self.lease
+    }
+
+    #[doc(hidden)]
+    pub fn lease_mut(&mut self) -> &mut Lease {
+        &mut self.lease
     }
 }
 

@@ -4,14 +4,18 @@
 //! client takes a [`Lease`] in that client's name, and stores it beside what it keeps. Metrics and `cluster doctor`
 //! read the pools, so a new resource needs no reporting of its own.
 
+mod buffers;
 mod holder;
 mod ledger;
 mod pool;
+mod report;
 #[cfg(test)]
 mod tests;
 
+pub use buffers::{SharedBuffer, SharedBuffers};
 pub use holder::Holder;
 pub use pool::{Exhausted, Lease, Pool, Shortage};
+pub use report::ShortageReport;
 
 /// A kind of memory that peers can make a node hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,7 +26,7 @@ pub enum Resource {
     Requests,
     /// Responses that clients have not read.
     Responses,
-    /// Responses that followers have not read.
+    /// The requests and unread responses of other nodes.
     Replication,
     /// The fetch sessions of consumers.
     FetchSessions,

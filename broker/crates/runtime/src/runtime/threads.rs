@@ -4,6 +4,7 @@
 //! - `activity`: what a network thread is doing, for batching.
 //! - `commit`: the group commit threads.
 //! - `tuning`: optional delays and rate limits.
+//! - `turns`: how connections share a network thread.
 //! - [`offload`]: blocking work.
 
 pub mod activity;
@@ -13,4 +14,5 @@ pub mod offload;
 mod pacer;
 pub mod sockets;
 pub mod tuning;
+pub mod turns;
 pub mod workers;

@@ -7,6 +7,9 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
+/// The check of the memory pools. Its problems name users.
+pub const MEMORY_CHECK: &str = "memory";
+
 /// The lifecycle phase of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Phase {
@@ -98,10 +101,12 @@ impl Health {
         }
     }
 
-    /// Returns the text of every current problem.
+    /// Returns the text of every current problem, for the probes. Those need no login, so [`MEMORY_CHECK`] is left out.
     #[doc(hidden)]
     pub fn problems(&self) -> Vec<String> {
-        self.problems.lock().values().flatten().map(|problem| problem.text.clone()).collect()
+        let all = self.problems.lock();
+        let shown = all.iter().filter(|(check, _)| **check != MEMORY_CHECK).flat_map(|(_, problems)| problems);
+        shown.map(|problem| problem.text.clone()).collect()
     }
 
     /// Returns the current problems by the name of their check.

@@ -16,6 +16,7 @@ pub mod queues;
 pub mod quorum;
 pub mod replication;
 pub mod requests;
+pub mod resources;
 pub mod shares;
 pub mod topics;
 
@@ -62,6 +63,8 @@ pub struct Metrics {
     /// The memory that clients share.
     #[doc(hidden)]
     pub resources: Arc<Resources>,
+    #[doc(hidden)]
+    pub threads: Arc<resources::ThreadMetrics>,
 }
 
 impl Metrics {
@@ -79,6 +82,7 @@ impl Metrics {
             clients: ClientTelemetry::default(),
             remote_watermarks: RemoteWatermarks::default(),
             resources: Arc::default(),
+            threads: Arc::default(),
         };
         metrics.collect_from(metrics.requests.clone());
         metrics.collect_from(metrics.topics.clone());
@@ -86,6 +90,8 @@ impl Metrics {
         metrics.collect_from(metrics.replication.clone());
         metrics.collect_from(metrics.groups.clone());
         metrics.collect_from(metrics.shares.clone());
+        metrics.collect_from(metrics.resources.clone());
+        metrics.collect_from(metrics.threads.clone());
         metrics
     }
 

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use goatq_controller::Controller;
 use goatq_controller::raft::wire;
+use goatq_net::service::Peer;
 use goatq_net::{CloseReason, ConnectionInfo, Outcome, Reply, Service, Started};
 use goatq_protocol::Uuid;
 use goatq_protocol::wire::Versioned;
@@ -74,6 +75,14 @@ impl Service for PeerService {
             return true;
         }
         self.clients.borrow().as_ref().is_some_and(|clients| clients.is_pipelined(frame))
+    }
+
+    fn identify(&self, connection: &Arc<ConnectionInfo>, frame: &[u8]) -> Option<Peer> {
+        if frame::is_quorum_frame(frame) {
+            return connection.node.get().map(|_| Peer::Node);
+        }
+        let clients = self.clients.borrow().clone();
+        clients?.identify(connection, frame)
     }
 
     fn call(&self, connection: &Arc<ConnectionInfo>, frame: Bytes) -> Started {

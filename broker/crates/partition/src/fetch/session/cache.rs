@@ -3,9 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use goatq_runtime::resources::{Holder, Lease, Pool, Resource, Shortage};
+
 use super::{
-    CachedPartition, FINAL_EPOCH, FetchContext, Finished, INITIAL_EPOCH, Kind, NO_SESSION, PartitionKey, Position,
-    ReadSummary, Session, SessionError, SessionPartition, SessionRequest, Watches, next_epoch,
+    CachedPartition, FINAL_EPOCH, FetchContext, Finished, INITIAL_EPOCH, Kind, NO_SESSION, Owner, PartitionKey,
+    Position, ReadSummary, SESSION_BYTES, Session, SessionError, SessionPartition, SessionRequest, Watches, next_epoch,
 };
 
 /// Limits of the cache.
@@ -42,6 +44,7 @@ pub struct SessionStats {
 #[derive(Debug)]
 pub struct SessionCache<W> {
     config: SessionConfig,
+    pool: Pool,
     sessions: BTreeMap<i32, Session<W>>,
     /// By last use, least recent first.
     by_last_use: BTreeMap<(Duration, i32), ()>,
@@ -54,16 +57,21 @@ pub struct SessionCache<W> {
 impl<W: Watches> SessionCache<W> {
     /// Creates an empty cache.
     pub fn new(config: SessionConfig) -> Self {
-        Self::shard(&config, 0, 1)
+        Self::shard(config, Pool::unlimited(Resource::FetchSessions), 0, 1)
     }
 
-    /// Creates one of `count` shards, with its part of the limits.
-    pub(in crate::fetch) fn shard(whole: &SessionConfig, index: u8, count: u8) -> Self {
-        let part =
-            |limit: usize| limit / usize::from(count) + usize::from(usize::from(index) < limit % usize::from(count));
-        let config = SessionConfig { slots: part(whole.slots), max_partitions: part(whole.max_partitions), ..*whole };
+    /// Creates one of `count` shards.
+    pub(in crate::fetch) fn shard(config: SessionConfig, pool: Pool, index: u8, count: u8) -> Self {
         let shard = (index.into(), count.into());
-        Self { config, sessions: BTreeMap::new(), by_last_use: BTreeMap::new(), partitions: 0, evictions: 0, shard }
+        Self {
+            config,
+            pool,
+            sessions: BTreeMap::new(),
+            by_last_use: BTreeMap::new(),
+            partitions: 0,
+            evictions: 0,
+            shard,
+        }
     }
 
     /// Returns statistics for metrics.
@@ -105,7 +113,7 @@ impl<W: Watches> SessionCache<W> {
         session.last_used = now;
         self.by_last_use.insert((now, id), ());
         self.partitions = self.partitions - before + after;
-        if after == 0 || self.partitions > self.config.max_partitions {
+        if after == 0 || self.partitions > self.config.max_partitions || !session.lease.try_resize(session.bytes) {
             // The response carries no session id, so the client falls back to a full request.
             let partitions = session.partitions_at(session.order.keys().copied());
             self.remove(id);
@@ -148,11 +156,24 @@ impl<W: Watches> SessionCache<W> {
         now: Duration,
         fresh_id: impl FnMut() -> i32,
     ) -> Result<Finished, SessionError> {
+        self.finish_for(Owner::default(), kind, results, watch, now, fresh_id)
+    }
+
+    /// Like [`Self::finish`], with the owner for a new session.
+    pub(in crate::fetch) fn finish_for(
+        &mut self,
+        owner: Owner,
+        kind: Kind,
+        results: &[(&SessionPartition, ReadSummary)],
+        watch: W,
+        now: Duration,
+        fresh_id: impl FnMut() -> i32,
+    ) -> Result<Finished, SessionError> {
         let include_all = || vec![true; results.len()];
         match kind {
             Kind::Sessionless => Ok(Finished { session_id: NO_SESSION, include: include_all() }),
             Kind::New { .. } => {
-                let session_id = self.create(kind, results, watch, now, fresh_id);
+                let session_id = self.create(owner, kind, results, watch, now, fresh_id);
                 Ok(Finished { session_id, include: include_all() })
             }
             Kind::Incremental { id, epoch } => {
@@ -173,6 +194,7 @@ impl<W: Watches> SessionCache<W> {
 
     fn create(
         &mut self,
+        owner: Owner,
         kind: Kind,
         results: &[(&SessionPartition, ReadSummary)],
         watch: W,
@@ -181,10 +203,16 @@ impl<W: Watches> SessionCache<W> {
     ) -> i32 {
         let Kind::New { uses_ids, privileged, isolation } = kind else { return NO_SESSION };
         let size = results.len();
+        let bytes = SESSION_BYTES + results.iter().map(|(partition, _)| partition.key.memory_bytes()).sum::<usize>();
+        self.evict_abandoned(now, |cache| {
+            privileged || cache.sessions.len() >= cache.config.slots || cache.pool.room(&owner.holder) < bytes
+        });
         let fits = self.partitions.saturating_add(size) <= self.config.max_partitions;
-        if size == 0 || !fits || !self.try_free_slot(privileged, size, now) {
+        if size == 0 || !fits || !(self.try_free_slot(privileged, size, now) || self.evict_larger(&owner.holder, bytes))
+        {
             return NO_SESSION;
         }
+        let Some(lease) = self.lease(&owner.holder, bytes) else { return NO_SESSION };
         let ((index, count), random) = (self.shard, fresh_id().checked_abs().unwrap_or(1));
         let mut id = (random / count * count).checked_add(index).unwrap_or(index);
         while id == NO_SESSION || self.sessions.contains_key(&id) {
@@ -205,6 +233,9 @@ impl<W: Watches> SessionCache<W> {
             next_index: 0,
             ready: BTreeSet::new(),
             watch: None,
+            bytes,
+            lease,
+            connection: owner.connection,
         };
         for (partition, _) in results {
             // Keep the request's session indexes: watchers are already registered under them.
@@ -220,20 +251,54 @@ impl<W: Watches> SessionCache<W> {
         id
     }
 
+    /// Evicts abandoned and long idle sessions, least recently used first, while `needs_room` holds.
+    fn evict_abandoned(&mut self, now: Duration, needs_room: impl Fn(&Self) -> bool) {
+        while needs_room(self) {
+            let is_idle = |session: &Session<W>| now.saturating_sub(session.last_used) > self.config.eviction;
+            let Some(id) = self.least_recent(|session| session.is_abandoned() || is_idle(session)) else { return };
+            self.remove(id);
+            self.evictions += 1;
+        }
+    }
+
+    fn least_recent(&self, matches: impl Fn(&Session<W>) -> bool) -> Option<i32> {
+        self.by_last_use.keys().map(|(_, id)| *id).find(|id| self.sessions.get(id).is_some_and(&matches))
+    }
+
+    fn lease(&mut self, holder: &Holder, bytes: usize) -> Option<Lease> {
+        loop {
+            if let Some(lease) = self.pool.try_lease(holder, bytes) {
+                return Some(lease);
+            }
+            if !self.evict_larger(holder, bytes) {
+                self.pool.record(Shortage::Refused, 1);
+                return None;
+            }
+        }
+    }
+
+    /// Evicts a session of the largest client, if that holds over twice as much as `holder` would with `bytes` more.
+    /// Two clients therefore never evict each other in turn.
+    fn evict_larger(&mut self, holder: &Holder, bytes: usize) -> bool {
+        let wanted = self.pool.held_by(holder) + bytes;
+        let largest = self.pool.largest().filter(|largest| self.pool.held_by(largest) > 2 * wanted);
+        let victim = largest.and_then(|largest| self.least_recent(|session| *session.lease.holder() == largest));
+        let Some(id) = victim else { return false };
+        self.remove(id);
+        self.evictions += 1;
+        self.pool.record(Shortage::Evicted, 1);
+        true
+    }
+
     /// Returns whether a slot is free for a session of `size` partitions, evicting another session if allowed.
     fn try_free_slot(&mut self, privileged: bool, size: usize, now: Duration) -> bool {
         if self.sessions.len() < self.config.slots {
             return true;
         }
-        let Some(&(last_used, oldest)) = self.by_last_use.keys().next() else { return false };
-        let victim = if now.saturating_sub(last_used) > self.config.eviction {
-            Some(oldest)
-        } else {
-            let old = |session: &&Session<W>| now.saturating_sub(session.created) > self.config.eviction;
-            let candidates = self.sessions.values().filter(|s| old(s) || (privileged && !s.privileged));
-            let weakest = candidates.min_by_key(|s| (s.privileged, s.len(), s.id));
-            weakest.filter(|s| (s.privileged, s.len(), s.id) < (privileged, size, 0)).map(|s| s.id)
-        };
+        let old = |session: &&Session<W>| now.saturating_sub(session.created) > self.config.eviction;
+        let candidates = self.sessions.values().filter(|s| old(s) || (privileged && !s.privileged));
+        let weakest = candidates.min_by_key(|s| (s.privileged, s.len(), s.id));
+        let victim = weakest.filter(|s| (s.privileged, s.len(), s.id) < (privileged, size, 0)).map(|s| s.id);
         let Some(victim) = victim else { return false };
         self.remove(victim);
         self.evictions += 1;

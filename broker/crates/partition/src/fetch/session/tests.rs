@@ -381,3 +381,32 @@ fn shards_take_turns_and_find_their_sessions() {
     }
     assert_eq!(state.sessions(), SessionStats::default());
 }
+
+#[test]
+fn a_full_pool_evicts_abandoned_sessions_then_the_largest_client_and_never_a_follower() {
+    use goatq_runtime::resources::{Resource, Resources, Shortage};
+
+    use crate::fetch::{FetchLimits, FetchState};
+
+    let resources = Resources::default();
+    let pool = resources.pool(Resource::FetchSessions);
+    pool.set_limit(20 * SESSION_BYTES);
+    let limits = FetchLimits { max_bytes: 1, response_memory: 1, sessions: SessionConfig::default() };
+    let state = FetchState::of_node(&limits, 1, [7; 32], &resources, None);
+    let open = |client: &str| {
+        let first = SessionRequest { privileged: client == "follower", ..request(0, 0, &[("a", 0, 5)]) };
+        let (context, connection) = (state.begin(first, NOW).unwrap(), Arc::new(()));
+        let results: Vec<_> = context.partitions.iter().map(|partition| (partition, quiet(10))).collect();
+        let owner = Owner { holder: Holder::new("User:a", client), connection: Some(Arc::downgrade(&connection)) };
+        let id = state.finish_for(owner, context.kind, &results, context.watch, NOW).unwrap().session_id;
+        (id != NO_SESSION).then_some((id, connection))
+    };
+    let mut kept = vec![open("polite").unwrap()];
+    assert!((0..100).all(|_| open("killed").is_some()));
+    assert_eq!(pool.shortages(Shortage::Evicted), 0);
+    let greedy: Vec<_> = std::iter::from_fn(|| open("greedy")).collect();
+    kept.extend(["follower", "b", "c", "d", "e", "follower"].map(|client| open(client).unwrap()));
+    assert!(pool.shortages(Shortage::Evicted) > 0 && pool.used() <= pool.limit());
+    let exists = |(id, _): &(i32, Arc<()>)| state.begin(request(*id, 1, &[]), NOW).is_ok();
+    assert!(kept.iter().all(exists) && !greedy.iter().all(exists));
+}

@@ -25,8 +25,8 @@ struct Principal {
     by_size: BTreeSet<(usize, Holder)>,
 }
 
-/// What a client's principal holds in all, and what the client holds. The order is that of eviction.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+/// What a client's principal holds in all, and what the client holds.
+#[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Holding {
     pub(super) principal: usize,
     pub(super) client: usize,

@@ -61,6 +61,8 @@ struct State {
     /// In the order of their arrival.
     waiters: BTreeMap<u64, Waiter>,
     next_ticket: u64,
+    /// Whether callers are served in order and up to the limit, whatever they hold.
+    is_fifo: bool,
 }
 
 struct Waiter {
@@ -70,16 +72,34 @@ struct Waiter {
 }
 
 impl State {
+    fn room(&self, holder: &Holder) -> usize {
+        match self.is_fifo {
+            false => self.ledger.room(holder),
+            true if self.waiters.is_empty() => self.ledger.free(),
+            true => 0,
+        }
+    }
+
     /// A waiter needs room for at most half of the pool, so that one of any size gets its turn.
     fn admits_waiter(&self, holder: &Holder, bytes: usize) -> bool {
+        if self.is_fifo {
+            return bytes <= self.room(holder);
+        }
         let needed = bytes.min(self.ledger.limit.div_ceil(2));
         self.ledger.used() == 0 || (needed <= self.ledger.free() && needed <= self.ledger.room(holder))
     }
 
-    /// Of the waiters that fit, removes the one whose client holds the least.
+    /// Of the waiters that fit, removes the one whose client would then hold the least.
     fn next_waiter(&mut self) -> Option<Waiter> {
+        if self.is_fifo {
+            let first = self.waiters.first_entry()?;
+            return (first.get().bytes <= self.ledger.free()).then(|| first.remove());
+        }
         let fitting = self.waiters.iter().filter(|(_, waiter)| self.admits_waiter(&waiter.holder, waiter.bytes));
-        let (&ticket, _) = fitting.min_by_key(|(_, waiter)| self.ledger.holding(&waiter.holder))?;
+        let (&ticket, _) = fitting.min_by_key(|(_, waiter)| {
+            let holding = self.ledger.holding(&waiter.holder);
+            (holding.principal, holding.client + waiter.bytes)
+        })?;
         self.waiters.remove(&ticket)
     }
 }
@@ -88,6 +108,13 @@ impl Pool {
     pub fn new(resource: Resource, limit: usize) -> Self {
         let pool = Self(Arc::new(Shared { resource, state: Mutex::default(), shortages: Default::default() }));
         pool.set_limit(limit);
+        pool
+    }
+
+    /// Creates a pool that ignores who holds what.
+    pub(crate) fn fifo(resource: Resource, limit: usize) -> Self {
+        let pool = Self::new(resource, limit);
+        pool.0.state.lock().is_fifo = true;
         pool
     }
 
@@ -120,7 +147,7 @@ impl Pool {
 
     /// Returns the most that `holder` may add now.
     pub fn room(&self, holder: &Holder) -> usize {
-        self.0.state.lock().ledger.room(holder)
+        self.0.state.lock().room(holder)
     }
 
     /// Checks that `holder` may add `bytes`, without taking them.
@@ -230,7 +257,10 @@ struct Ticket<'a> {
 
 impl Drop for Ticket<'_> {
     fn drop(&mut self) {
-        self.pool.0.state.lock().waiters.remove(&self.number);
+        let mut state = self.pool.0.state.lock();
+        if state.waiters.remove(&self.number).is_some() && state.is_fifo {
+            self.pool.grant(state);
+        }
     }
 }
 
@@ -276,11 +306,20 @@ impl Lease {
             return true;
         }
         let mut state = self.pool.0.state.lock();
-        let has_room = bytes - self.bytes <= state.ledger.room(&self.holder);
+        let has_room = bytes - self.bytes <= state.room(&self.holder);
         if has_room {
             state.ledger.resize(&self.holder, std::mem::replace(&mut self.bytes, bytes), bytes);
         }
         has_room
+    }
+
+    /// Adds the bytes of another lease to this one.
+    pub(crate) fn merge(&mut self, mut other: Self) {
+        if Arc::ptr_eq(&self.pool.0, &other.pool.0) && self.holder == other.holder {
+            self.bytes += std::mem::take(&mut other.bytes);
+        } else {
+            self.resize(self.bytes + other.bytes);
+        }
     }
 
     /// Passes the bytes to another client.

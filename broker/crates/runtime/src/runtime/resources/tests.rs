@@ -62,3 +62,27 @@ fn each_resource_has_its_own_pool_and_the_shares_leave_room() {
     assert!(Resource::ALL.into_iter().all(|resource| resources.pool(resource).resource() == resource));
     assert_eq!(Resource::ALL.into_iter().map(|resource| resource.default_limit(100)).sum::<usize>(), 70);
 }
+
+#[test]
+fn a_buffer_is_charged_once_until_its_last_reader_is_done() {
+    let (pool, buffers) = (Pool::new(Resource::Responses, 1000), SharedBuffers::default());
+    let buffer = bytes::Bytes::from(vec![0; 100]);
+    let [first, second] = ["a", "b"].map(|id| buffers.charge(buffer.clone(), &pool, &client(id)));
+    assert_eq!(pool.used(), 100);
+    drop(first);
+    assert_eq!(pool.used(), 100);
+    drop(second);
+    assert_eq!(pool.used(), 0);
+}
+
+#[test]
+fn a_shortage_is_reported_with_its_holder_for_a_minute() {
+    let (pool, mut report) = (Pool::new(Resource::Groups, 1000), ShortageReport::default());
+    let mut sample = |second| report.on_sample(&pool, std::time::Duration::from_secs(second)).map(str::to_owned);
+    let _held = pool.force(&client("a. b"), 800);
+    assert_eq!(sample(1), None);
+    pool.refuse(1);
+    let text = sample(2).unwrap();
+    assert!(text.contains(r#"principal "User:app" holds 80%, and its largest client id is "a.\x20b""#), "{text}");
+    assert_eq!((sample(61), sample(62)), (Some(text), None));
+}

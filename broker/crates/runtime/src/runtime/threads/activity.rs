@@ -11,6 +11,7 @@ const SATURATION_REQUESTS: u64 = 32;
 /// The counters of one thread.
 #[derive(Debug, Default)]
 pub struct Activity {
+    pub turns: super::turns::Turns,
     small_requests: AtomicU64,
     pending_acks: AtomicU64,
 }

@@ -125,6 +125,13 @@ impl Workers {
     /// Spawns a future on runtime `worker`, modulo the runtime count. The future must create its own runtime-bound
     /// resources (sockets, timers).
     pub fn spawn_on(&self, worker: usize, future: impl Future<Output = ()> + Send + 'static) {
+        let (activity, future) = (self.activity(worker), Box::pin(future));
+        self.spawn_connection(worker, async move { activity.turns.measure(future).await });
+    }
+
+    /// Like [`Self::spawn_on`], for a task that takes its own turns.
+    #[doc(hidden)]
+    pub fn spawn_connection(&self, worker: usize, future: impl Future<Output = ()> + Send + 'static) {
         self.handles[worker % self.handles.len()].spawn(future);
     }
 }

@@ -110,7 +110,7 @@ impl Collector for NetworkMetrics {
                 metric.count(&[("listener", listener)], read(counts))?;
             }
         }
-        let memory = self.request_memory.get().map_or(0, |budget| budget.total().saturating_sub(budget.available()));
+        let memory = self.request_memory.get().map_or(0, |budget| budget.pool().used());
         let levels = [
             ("kafka_network_requestchannel_requestqueuesize", "Requests in flight.", self.requests_in_flight.get()),
             (

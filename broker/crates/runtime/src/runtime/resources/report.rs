@@ -1,0 +1,63 @@
+//! Turns a pool's shortages into a problem for the log and `cluster doctor`.
+
+use std::time::Duration;
+
+use super::{Pool, Shortage};
+
+/// How long a report outlasts the last shortage, and how long its text stays the same.
+const LIFETIME: Duration = Duration::from_secs(60);
+
+/// Watches one pool.
+#[derive(Debug, Default)]
+pub struct ShortageReport {
+    evicted: u64,
+    refused: u64,
+    had_waiters: bool,
+    last_shortage: Duration,
+    /// With the time at which it was written.
+    text: Option<(String, Duration)>,
+}
+
+impl ShortageReport {
+    /// Returns the pool's current problem. A brief wait is none, so waiters count only in two samples in a row.
+    pub fn on_sample(&mut self, pool: &Pool, now: Duration) -> Option<&str> {
+        let has_grown = |seen: &mut u64, count| std::mem::replace(seen, count) < count;
+        let has_waiters = pool.waiting() > 0;
+        let actions = [
+            (has_grown(&mut self.refused, pool.shortages(Shortage::Refused)), "refuses more"),
+            (has_grown(&mut self.evicted, pool.shortages(Shortage::Evicted)), "evicts some"),
+            (std::mem::replace(&mut self.had_waiters, has_waiters) && has_waiters, "makes clients wait"),
+        ];
+        if let Some((_, action)) = actions.into_iter().find(|(has_happened, _)| *has_happened) {
+            self.last_shortage = now;
+            if self.text.as_ref().is_none_or(|(_, written)| now >= *written + LIFETIME) {
+                self.text = Some((describe(pool, action), now));
+            }
+        } else if now >= self.last_shortage + LIFETIME {
+            self.text = None;
+        }
+        self.text.as_ref().map(|(text, _)| text.as_str())
+    }
+}
+
+fn describe(pool: &Pool, action: &str) -> String {
+    let (name, limit) = (pool.resource().name(), pool.limit());
+    let percent = |bytes: usize| bytes.saturating_mul(100) / limit.max(1);
+    // The doctor splits a problem into sentences, so a client's text gets no spaces.
+    let quoted = |text: &str| format!("{text:?}").replace(' ', "\\x20");
+    let holder = match pool.largest().zip(pool.top_principals(1).pop()) {
+        Some((holder, (_, total))) if holder.is_client() => format!(
+            "; principal {} holds {}%, and its largest client id is {} with {}%",
+            quoted(holder.principal()),
+            percent(total),
+            quoted(holder.client_id()),
+            percent(pool.held_by(&holder))
+        ),
+        Some((holder, (_, total))) => format!("; {holder} holds {}%", percent(total)),
+        None => String::new(),
+    };
+    format!(
+        "the memory for {name} ({limit} bytes) is exhausted, so the node {action}{holder}. Correct the client that \
+         causes it, add memory, or raise {name} in memory.limits"
+    )
+}

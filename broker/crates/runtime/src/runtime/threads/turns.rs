@@ -1,0 +1,183 @@
+//! Turns: how long a thread runs one task before it serves the next.
+//!
+//! A network thread runs its ready connections one after another, and only then looks for new input. Fifty connections
+//! with long turns would delay every request by fifty turns. So a connection whose turn has exceeded the time slice
+//! takes its next turns in a queue, and the thread serves all other connections between any two of those. A new
+//! connection starts in that queue, because its handshakes and first requests are its most expensive.
+
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::Poll;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+use tokio::time::Instant;
+
+/// The short turns in a row after which a connection leaves the queue. One request can take several turns.
+const QUEUED_TURNS: u8 = 4;
+/// How often [`LongestTurn::sample`] checks that its thread runs.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
+
+/// A thread's longest turn in the current and the previous window.
+#[derive(Debug, Default)]
+pub struct LongestTurn {
+    current_us: AtomicU64,
+    previous_us: AtomicU64,
+}
+
+impl LongestTurn {
+    fn record(&self, turn: Duration) {
+        self.current_us.fetch_max(u64::try_from(turn.as_micros()).unwrap_or(u64::MAX), Ordering::Relaxed);
+    }
+
+    pub fn get(&self) -> Duration {
+        Duration::from_micros(self.current_us.load(Ordering::Relaxed).max(self.previous_us.load(Ordering::Relaxed)))
+    }
+
+    /// Starts a new window.
+    pub fn rotate(&self) {
+        self.previous_us.store(self.current_us.swap(0, Ordering::Relaxed), Ordering::Relaxed);
+    }
+
+    /// Measures the caller's thread by how late a timer fires, which also covers the tasks of libraries.
+    pub async fn sample(&self) {
+        loop {
+            let due = Instant::now() + SAMPLE_INTERVAL;
+            tokio::time::sleep_until(due).await;
+            self.record(due.elapsed());
+        }
+    }
+}
+
+/// The turns of one network thread.
+#[derive(Debug)]
+pub struct Turns {
+    pub longest: std::sync::Arc<LongestTurn>,
+    /// `network.thread.time.slice.us`. Zero turns the queue off.
+    slice_us: AtomicU64,
+    queue: Semaphore,
+    started: Mutex<Option<Instant>>,
+}
+
+impl Default for Turns {
+    fn default() -> Self {
+        Self { longest: Default::default(), slice_us: 0.into(), queue: Semaphore::new(1), started: Mutex::default() }
+    }
+}
+
+impl Turns {
+    pub fn set_slice_us(&self, slice_us: u64) {
+        self.slice_us.store(slice_us, Ordering::Relaxed);
+    }
+
+    fn exceeds_slice(&self, turn: Duration) -> bool {
+        let slice = Duration::from_micros(self.slice_us.load(Ordering::Relaxed));
+        !slice.is_zero() && turn > slice
+    }
+
+    /// Returns whether the running task has used up its time slice, and should yield.
+    pub fn is_over(&self) -> bool {
+        self.started.lock().is_some_and(|started| self.exceeds_slice(started.elapsed()))
+    }
+
+    fn timed<T>(&self, poll: impl FnOnce() -> T) -> (T, Duration) {
+        let started = Instant::now();
+        *self.started.lock() = Some(started);
+        let result = poll();
+        let turn = started.elapsed();
+        self.longest.record(turn);
+        (result, turn)
+    }
+
+    /// Runs a task of the node itself, which is measured but never queues.
+    pub async fn measure<F: Future>(&self, task: F) -> F::Output {
+        let mut task = pin!(task);
+        poll_fn(|cx| self.timed(|| task.as_mut().poll(cx)).0).await
+    }
+
+    /// Runs a connection's task. `on_turn` gets the length of each turn, and returns whether the peer is a client.
+    pub async fn share<F: Future + Unpin>(&self, mut task: F, mut on_turn: impl FnMut(Duration) -> bool) -> F::Output {
+        let mut queued_turns = if self.slice_us.load(Ordering::Relaxed) == 0 { 0 } else { QUEUED_TURNS };
+        loop {
+            let mut place = None;
+            if queued_turns > 0 {
+                place = self.queue.acquire().await.ok();
+                // This returns after the thread has looked for input.
+                tokio::task::yield_now().await;
+            }
+            let (poll, turn) = poll_fn(|cx| Poll::Ready(self.timed(|| pin!(&mut task).poll(cx)))).await;
+            drop(place);
+            queued_turns = match on_turn(turn) {
+                false => 0,
+                true if self.exceeds_slice(turn) => QUEUED_TURNS,
+                true => queued_turns.saturating_sub(1),
+            };
+            match poll {
+                Poll::Ready(output) => return output,
+                Poll::Pending => next_wake_up().await,
+            }
+        }
+    }
+}
+
+/// Returns when the task is next polled. The caller has already registered its waker.
+async fn next_wake_up() {
+    let mut is_woken = false;
+    poll_fn(|_| if std::mem::replace(&mut is_woken, true) { Poll::Ready(()) } else { Poll::Pending }).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+
+    /// Returns the most turns that 20 busy connections take between two turns of another node's connection.
+    async fn longest_wait(slice_us: u64) -> u64 {
+        let (turns, taken) = (Arc::new(Turns::default()), Arc::new(AtomicU64::new(0)));
+        turns.set_slice_us(slice_us);
+        let mut busy = tokio::task::JoinSet::new();
+        for _ in 0..20 {
+            let (turns, taken) = (turns.clone(), taken.clone());
+            let work = Box::pin(async move {
+                while taken.fetch_add(1, Ordering::Relaxed) < u64::MAX {
+                    super::super::tuning::sleep(Duration::from_micros(50));
+                    tokio::task::yield_now().await;
+                }
+            });
+            busy.spawn(async move { turns.share(work, |_| true).await });
+        }
+        let light = Box::pin(async move {
+            let mut longest = 0;
+            for _ in 0..50 {
+                taken.store(0, Ordering::Relaxed);
+                tokio::task::yield_now().await;
+                longest = longest.max(taken.load(Ordering::Relaxed));
+            }
+            longest
+        });
+        let measured = turns.longest.clone();
+        let longest = tokio::spawn(async move { turns.share(light, |_| false).await }).await.unwrap();
+        assert!(measured.get() >= Duration::from_micros(50));
+        longest
+    }
+
+    #[tokio::test]
+    async fn others_are_served_between_long_turns() {
+        assert!(longest_wait(0).await >= 20);
+        assert!((1..=2).contains(&longest_wait(10).await));
+    }
+
+    #[test]
+    fn the_longest_turn_lasts_for_two_windows() {
+        let longest = LongestTurn::default();
+        longest.record(Duration::from_secs(2));
+        longest.rotate();
+        longest.record(Duration::from_secs(1));
+        assert_eq!(longest.get(), Duration::from_secs(2));
+        longest.rotate();
+        assert_eq!(longest.get(), Duration::from_secs(1));
+    }
+}
