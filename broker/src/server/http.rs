@@ -12,14 +12,16 @@
 //! Both health routes add a `degraded:` line for a lost quorum and for each full disk. The status code stays the same:
 //! a restart fixes neither, and the node can still serve reads.
 //!
-//! The server handles up to 64 connections at a time, each for up to a minute.
+//! The server handles up to 128 connections at a time, each for up to a minute. A further one replaces an old one.
 
 pub(super) mod connection;
 pub(super) mod error;
 pub(super) mod guard;
 pub(super) mod login;
+mod scrapes;
 mod sessions;
 
+use std::fmt;
 use std::future::IntoFuture;
 use std::io;
 use std::net::SocketAddr;
@@ -29,24 +31,26 @@ use std::time::Duration;
 use axum::Router;
 use axum::extract::{ConnectInfo, Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
-use axum::middleware::{Next, from_fn_with_state};
+use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use goatq_admin::ErrorKind;
 use goatq_net::certificates::ListenerTls;
 use goatq_net::transport::{SocketConfig, listen};
 use goatq_runtime::clock::Clock;
+use goatq_runtime::connection_table::RESERVED_CONNECTIONS;
 use goatq_runtime::telemetry::health::{Health, Phase};
 use goatq_runtime::telemetry::metrics::{Metrics, plain_text};
 use goatq_runtime::threads::offload::Offload;
 use tokio::net::TcpListener;
-use tokio::sync::Semaphore;
+use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use super::console::Console;
 use connection::{BoundedListener, ConnectionLimits, Peer};
 use error::HttpError;
 use login::Authenticator;
+use scrapes::UnreadScrapes;
 
 /// State shared by the HTTP handlers.
 #[derive(Clone)]
@@ -60,7 +64,7 @@ pub struct HttpState {
     /// Runs the `/metrics` encoding, which takes milliseconds with thousands of partitions.
     offload: Offload,
     /// Serializes scrapes so that they never occupy more than one thread.
-    scrape: Arc<Semaphore>,
+    scrape: Arc<Mutex<UnreadScrapes>>,
     access: Arc<Access>,
 }
 
@@ -68,6 +72,7 @@ pub struct HttpState {
 pub(super) struct Access {
     pub(super) tls: Option<Arc<ListenerTls>>,
     pub(super) protects_metrics: bool,
+    pub(super) max_metrics_bytes: usize,
     pub(super) has_console: bool,
     pub(super) services: OnceLock<NodeServices>,
 }
@@ -101,13 +106,40 @@ impl HttpState {
         offload: Offload,
         access: Arc<Access>,
     ) -> Self {
-        Self { health, metrics, clock, offload, scrape: Arc::new(Semaphore::new(1)), access }
+        Self { health, metrics, clock, offload, scrape: Arc::default(), access }
+    }
+
+    /// Waits for the earlier scrapes, runs `prepare`, and then `encode` on a blocking thread.
+    async fn scrape(
+        &self,
+        peer: &Peer,
+        content_type: &'static str,
+        prepare: impl Future<Output = ()>,
+        encode: impl FnOnce(&Metrics, Duration, usize) -> Result<String, fmt::Error> + Send + 'static,
+    ) -> Response {
+        // The thread keeps the lock even if the scraper leaves.
+        let mut unread = self.scrape.clone().lock_owned().await;
+        prepare.await;
+        let state = self.clone();
+        let eviction = peer.eviction();
+        let body = self.offload.run(move || {
+            let max_bytes = state.access.max_metrics_bytes;
+            encode(&state.metrics, state.clock.monotonic(), max_bytes).map(|text| unread.add(text, eviction, max_bytes))
+        });
+        match body.await {
+            Ok(body) => ([(header::CONTENT_TYPE, content_type)], body).into_response(),
+            Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")).into_response(),
+        }
     }
 }
 
-/// Connections are short, because probes may be waiting for a slot. Scrapers and probes reconnect.
-const LIMITS: ConnectionLimits =
-    ConnectionLimits { count: 64, idle_timeout: Duration::from_secs(15), lifetime: Some(Duration::from_secs(60)) };
+/// The port has only its reserve, which the clients of other ports cannot take. Scrapers and probes reconnect.
+const LIMITS: ConnectionLimits = ConnectionLimits {
+    port: "http.listener",
+    count: RESERVED_CONNECTIONS,
+    idle_timeout: Duration::from_secs(15),
+    lifetime: Some(Duration::from_secs(60)),
+};
 
 /// How long in-flight requests may take at shutdown.
 const GRACE: Duration = Duration::from_millis(500);
@@ -147,7 +179,7 @@ impl HttpServer {
 
     /// Serves until cancelled, then completes in-flight requests without waiting for idle connections.
     pub async fn serve(self, state: HttpState, cancel: CancellationToken) {
-        let listener = BoundedListener::new(self.listener, state.access.tls.clone(), LIMITS);
+        let listener = BoundedListener::new(self.listener, state.access.tls.clone(), LIMITS, &state.metrics.resources);
         let served = axum::serve(listener, router(state).into_make_service_with_connect_info::<Peer>());
         let served = served.with_graceful_shutdown(cancel.clone().cancelled_owned());
         let grace_period = async {
@@ -172,6 +204,7 @@ fn router(state: HttpState) -> Router {
         .route("/healthz", get(healthz))
         .route("/readyz", get(readyz))
         .fallback(console)
+        .layer(from_fn(connection::track))
         .with_state(state)
 }
 
@@ -197,29 +230,18 @@ async fn protect_metrics(
     next.run(request).await
 }
 
-async fn metrics(State(state): State<HttpState>, headers: HeaderMap) -> Response {
+async fn metrics(State(state): State<HttpState>, ConnectInfo(peer): ConnectInfo<Peer>, headers: HeaderMap) -> Response {
     let accept = headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok());
     let plain = accept.is_some_and(plain_text::is_requested);
     let content_type = if plain { plain_text::CONTENT_TYPE } else { OPENMETRICS };
     let convert = move |text: String| if plain { plain_text::from_openmetrics(&text) } else { text };
-    let permit = state.scrape.acquire().await;
-    state.metrics.remote_watermarks.refresh().await;
-    let (metrics, clock) = (state.metrics.clone(), state.clock.clone());
-    let text = state.offload.run(move || metrics.encode(clock.monotonic()).map(convert)).await;
-    drop(permit);
-    match text {
-        Ok(text) => ([(header::CONTENT_TYPE, content_type)], text).into_response(),
-        Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")).into_response(),
-    }
+    let encode = move |metrics: &Metrics, now, max_bytes| metrics.encode_within(now, max_bytes).map(convert);
+    state.scrape(&peer, content_type, state.metrics.remote_watermarks.refresh(), encode).await
 }
 
-async fn client_metrics(State(state): State<HttpState>) -> Response {
-    let _permit = state.scrape.acquire().await;
-    let (metrics, now) = (state.metrics.clone(), state.clock.monotonic());
-    match state.offload.run(move || metrics.clients.encode(now)).await {
-        Ok(text) => ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response(),
-        Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")).into_response(),
-    }
+async fn client_metrics(State(state): State<HttpState>, ConnectInfo(peer): ConnectInfo<Peer>) -> Response {
+    let encode = |metrics: &Metrics, now, max_bytes| metrics.clients.encode_within(now, max_bytes);
+    state.scrape(&peer, plain_text::CONTENT_TYPE, async {}, encode).await
 }
 
 /// One line per problem.

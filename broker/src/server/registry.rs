@@ -9,42 +9,44 @@ use axum::body::Body;
 use axum::extract::{ConnectInfo, Request, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::middleware::from_fn;
 use axum::response::IntoResponse;
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt;
 use goatq_admin::ErrorKind;
 use goatq_config::http::HTTP_LISTENER;
+use goatq_config::schemas::LISTENER;
 use goatq_net::certificates::ListenerTls;
 use goatq_node::schemas::{Call, Caller, MAX_BODY_BYTES, Response};
+use goatq_runtime::resources::{Exhausted, Holder, Lease, Pool, Resource, Resources};
 use tokio::net::TcpListener;
-use tokio::sync::{Semaphore, SemaphorePermit};
 
-use super::http::connection::{BoundedListener, ConnectionLimits, Peer};
+use super::http::connection::{BoundedListener, ConnectionLimits, Peer, track};
 use super::http::error::HttpError;
 use super::http::guard;
 use super::http::login::Authenticator;
 
 /// Each serializer keeps a connection. The idle timeout is longer than a call may take.
 const LIMITS: ConnectionLimits =
-    ConnectionLimits { count: 4096, idle_timeout: Duration::from_secs(30), lifetime: None };
-/// The limit on the bodies of all requests in progress.
-const MAX_BUFFERED_BYTES: usize = 64 << 20;
+    ConnectionLimits { port: LISTENER, count: 4096, idle_timeout: Duration::from_secs(30), lifetime: None };
+/// Smaller bodies are part of a connection's memory.
+const UNCHARGED_BYTES: usize = 16 << 10;
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 
 pub(super) struct RegistryServer {
     logins: Authenticator,
     allowed_hosts: Vec<String>,
-    buffered: Semaphore,
+    resources: Arc<Resources>,
 }
 
 impl RegistryServer {
-    pub(super) fn new(logins: Authenticator, allowed_hosts: Vec<String>) -> Self {
-        Self { logins, allowed_hosts, buffered: Semaphore::new(MAX_BUFFERED_BYTES) }
+    pub(super) fn new(logins: Authenticator, allowed_hosts: Vec<String>, resources: Arc<Resources>) -> Self {
+        Self { logins, allowed_hosts, resources }
     }
 
     pub(super) async fn serve(self, listener: TcpListener, tls: Option<Arc<ListenerTls>>) {
-        let service = Router::new().fallback(respond).with_state(Arc::new(self));
-        let listener = BoundedListener::new(listener, tls, LIMITS);
+        let listener = BoundedListener::new(listener, tls, LIMITS, &self.resources);
+        let service = Router::new().fallback(respond).layer(from_fn(track)).with_state(Arc::new(self));
         if let Err(error) =
             axum::serve(listener, service.into_make_service_with_connect_info::<Peer>()).into_future().await
         {
@@ -56,15 +58,20 @@ impl RegistryServer {
         self.check_browser(&request.headers).map_err(error_response)?;
         let visitor = self.logins.visitor(peer, &request.headers).map_err(error_response)?;
         let principal = visitor.identify().await.map_err(error_response)?;
-        let (body, _charge) = self.read_body(body).await?;
+        let caller = Caller { principal, peer: peer.address, listener: HTTP_LISTENER.to_owned() };
+        let holder = caller.holder();
+        let (body, _lease) = self.read_body(&holder, body).await?;
         peer.extend_deadline();
         let call = Call {
-            caller: Caller { principal, peer: peer.address, listener: HTTP_LISTENER.to_owned() },
+            caller,
             method: request.method.as_str().replace("HEAD", "GET"),
             target: request.uri.path_and_query().map_or("/", |target| target.as_str()).to_owned(),
             body,
         };
-        Ok(visitor.node.schemas.call(&call).await)
+        let Response { status, body } = visitor.node.schemas.call(&call).await;
+        let body =
+            charged(self.resources.pool(Resource::Responses), &holder, body).map_err(|error| overloaded(&error))?;
+        Ok(Response { status, body })
     }
 
     /// Keeps a web page from using its visitor's access. Other clients may use any host name.
@@ -76,23 +83,47 @@ impl RegistryServer {
     }
 
     /// Charges the bytes as they arrive, so that a slow client holds no more than it has sent.
-    async fn read_body(&self, body: Body) -> Result<(Bytes, Option<SemaphorePermit<'_>>), Response> {
-        let (mut chunks, mut bytes, mut charge) = (body.into_data_stream(), BytesMut::new(), None::<SemaphorePermit>);
+    async fn read_body(&self, holder: &Holder, body: Body) -> Result<(Bytes, Lease), Response> {
+        let (mut chunks, mut bytes) = (body.into_data_stream(), BytesMut::new());
+        let mut lease = self.resources.pool(Resource::Requests).force(holder, 0);
         while let Some(chunk) = chunks.next().await {
             let chunk = chunk.map_err(|_| Response::error(400, "The request's body is incomplete"))?;
-            let size = u32::try_from(chunk.len()).ok().filter(|_| bytes.len() + chunk.len() <= MAX_BODY_BYTES);
-            let too_large = || Response::error(413, format!("The limit on a request's body is {MAX_BODY_BYTES} bytes"));
-            let more = self.buffered.try_acquire_many(size.ok_or_else(too_large)?);
-            let more =
-                more.map_err(|_| Response::error(503, "The registry is receiving too many large requests; retry"))?;
-            match &mut charge {
-                Some(charge) => charge.merge(more),
-                None => charge = Some(more),
+            let size = bytes.len() + chunk.len();
+            if size > MAX_BODY_BYTES {
+                return Err(Response::error(413, format!("The limit on a request's body is {MAX_BODY_BYTES} bytes")));
+            }
+            if size > UNCHARGED_BYTES && !lease.try_resize(size) {
+                return Err(overloaded(&lease.pool().refuse(size)));
             }
             bytes.extend_from_slice(&chunk);
         }
-        Ok((bytes.freeze(), charge))
+        Ok((bytes.freeze(), lease))
     }
+}
+
+/// A body that counts against a pool until the client has read it.
+struct Charged {
+    body: Bytes,
+    _lease: Lease,
+}
+
+impl AsRef<[u8]> for Charged {
+    fn as_ref(&self) -> &[u8] {
+        &self.body
+    }
+}
+
+/// A body needs room for at most half of the pool, so that one of any size can be sent.
+fn charged(pool: &Pool, holder: &Holder, body: Bytes) -> Result<Bytes, Exhausted> {
+    if body.len() <= UNCHARGED_BYTES {
+        return Ok(body);
+    }
+    pool.admit(holder, body.len().min(pool.limit() / 2))?;
+    Ok(Bytes::from_owner(Charged { _lease: pool.force(holder, body.len()), body }))
+}
+
+fn overloaded(error: &Exhausted) -> Response {
+    Response::error(503, format!("The registry is overloaded: {error}"))
 }
 
 async fn respond(

@@ -29,9 +29,6 @@ use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 
-/// Maximum number of partitions with their own series; further ones count only toward the totals.
-const MAX_PARTITIONS: usize = 10_000;
-
 /// How long a scrape waits for a partition's locks, and how long once it knows that a disk hangs.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
 const SHORT_LOCK_TIMEOUT: Duration = Duration::from_millis(10);
@@ -87,7 +84,7 @@ fn by_partition(
     value: impl Fn(&Partition) -> i64,
 ) -> fmt::Result {
     let mut metric = Metric::gauge(encoder, name, help)?;
-    for partition in partitions.iter().take(MAX_PARTITIONS) {
+    for partition in partitions {
         let index = partition.index().to_string();
         metric.integer(&[("topic", partition.topic()), ("partition", &index)], value(partition))?;
     }
@@ -191,7 +188,7 @@ impl View {
         by_partition(encoder, "kafka_cluster_partition_insyncreplicascount", "In-sync replicas.", &led, in_sync)?;
         let name = "redpanda_kafka_under_replicated_replicas";
         let mut metric = Metric::gauge(encoder, name, "Replicas out of sync.")?;
-        for partition in led.iter().take(MAX_PARTITIONS) {
+        for partition in &led {
             let index = partition.index().to_string();
             let labels = [
                 ("redpanda_namespace", "kafka"),
@@ -243,7 +240,7 @@ impl Collector for StateCollector {
         let Some(node) = self.node.upgrade() else { return Ok(()) };
         let (all, any_blocked) = unlocked_partitions(&node);
         // A coordinator holds its own lock while it appends.
-        let mut groups = if any_blocked { Vec::new() } else { node.groups.groups(groups::MAX_GROUPS) };
+        let mut groups = if any_blocked { Vec::new() } else { node.groups.groups(usize::MAX) };
         groups.iter_mut().for_each(|group| shorten_label(&mut group.group));
         let (deleted, partitions): (Vec<_>, _) = all.into_iter().partition(|it| it.is_deleted());
         let view = View { image: node.image(), partitions, groups, node };

@@ -15,6 +15,7 @@ mod fetch;
 mod fetch_min_bytes;
 mod fetch_sessions;
 mod groups;
+mod http_limits;
 mod mirror;
 mod output;
 mod queues;

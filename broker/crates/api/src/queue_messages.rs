@@ -27,6 +27,7 @@ use tokio::time::timeout;
 
 use super::RequestContext;
 use super::common::partition_error::{find_leader_partition, report_read_error};
+use super::common::share_response::response_room;
 use super::common::share_state_error::to_wire_error;
 use super::common::submit::{WireError, error_fields, refusal};
 use super::queue_backlog::load;
@@ -130,13 +131,11 @@ impl Target<'_> {
             is_repeatable,
             keeps_order,
         };
-        let max_bytes = usize::try_from(terms.max_bytes).unwrap_or(0).min(MAX_BYTES);
+        let max_bytes = usize::try_from(terms.max_bytes).unwrap_or(0).min(MAX_BYTES).min(response_room(cx));
         let mut allowance = Allowance { records: records as i64, max_bytes, used_bytes: 0 };
         let Some(mut acquisition) = queue.receive(request, &mut allowance).map_err(to_wire_error)? else {
             return Ok(Response { is_limited: queue.is_at_lock_limit(), ..Default::default() });
         };
-        let charging = timeout(MAX_WAIT, cx.node.fetch.budget.charge(allowance.used_bytes));
-        let _charge = charging.await.map_err(|_| refusal(ErrorCode::RequestTimedOut))?;
         let batches = acquisition.load().await.map_err(|error| match error {
             // The queue is about to notice that the records were deleted, or that its leadership has ended.
             goatq_partition::PartitionReadError::OutOfRange { .. } => refusal(ErrorCode::NotLeaderOrFollower),

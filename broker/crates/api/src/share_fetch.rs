@@ -20,7 +20,6 @@ use goatq_protocol::message::share_fetch::{
 };
 use goatq_protocol::wire::Records;
 use goatq_protocol::{ErrorCode, Uuid};
-use goatq_runtime::budget::Charge;
 
 use super::RequestContext;
 use super::common::acknowledgements::{Acknowledger, PartitionAckResult, PartitionAcks, acknowledge, needs_no_session};
@@ -35,12 +34,12 @@ const MAX_WAIT: Duration = Duration::from_secs(300);
 
 pub(crate) async fn handle(cx: &RequestContext, request: ShareFetchRequest) -> Outcome {
     match process(cx, request).await {
-        Ok((mut response, charge)) => {
+        Ok(mut response) => {
             let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
             let records = partitions.filter_map(|partition| partition.records.as_ref());
             response.throttle_time_ms =
                 cx.record_quota_usage(QuotaType::Consumed, || records.map(|records| records.len() as u64).sum());
-            cx.reply_with_files(&response, Vec::new(), charge)
+            cx.reply(&response)
         }
         Err((code, message)) => cx.reply(&ShareFetchResponse {
             error_code: code.code(),
@@ -50,9 +49,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: ShareFetchRequest) -> O
     }
 }
 
-type ChargedResponse = (ShareFetchResponse, Option<Charge>);
-
-async fn process(cx: &RequestContext, mut request: ShareFetchRequest) -> Result<ChargedResponse, WireError> {
+async fn process(cx: &RequestContext, mut request: ShareFetchRequest) -> Result<ShareFetchResponse, WireError> {
     check(cx, &request)?;
     let (group, member) = (request.group_id.take().unwrap_or_default(), request.member_id.take().unwrap_or_default());
     let max_wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)).min(MAX_WAIT);
@@ -66,6 +63,7 @@ async fn process(cx: &RequestContext, mut request: ShareFetchRequest) -> Result<
         member: &member,
         epoch: request.share_session_epoch,
         connection: cx.connection.id,
+        holder: cx.holder(),
         partitions: partitions.collect(),
         forgotten: forgotten.collect(),
     };
@@ -83,7 +81,7 @@ async fn process(cx: &RequestContext, mut request: ShareFetchRequest) -> Result<
             Vec::new()
         }
         Err(error) => {
-            if error == SessionError::TooMany {
+            if matches!(error, SessionError::TooMany | SessionError::NoMemory) {
                 // Delay the error, or the client would retry in a tight loop.
                 tokio::time::sleep(max_wait).await;
             }
@@ -108,7 +106,7 @@ async fn process(cx: &RequestContext, mut request: ShareFetchRequest) -> Result<
     let should_fetch = !request.is_renew_ack && request.share_session_epoch != FINAL;
     let reader = Reader { cx, params };
     let fetching = reader.run(if should_fetch { partitions } else { Vec::new() });
-    let (ack_results, (fetched, charge)) =
+    let (ack_results, fetched) =
         futures_util::future::join(acknowledge(cx, &acknowledger, acknowledgements), fetching).await;
     if request.share_session_epoch == FINAL {
         cx.node.shares.end(&group, &member);
@@ -116,7 +114,7 @@ async fn process(cx: &RequestContext, mut request: ShareFetchRequest) -> Result<
         // Without its connection, librdkafka discards the acknowledgements of the jobs that it holds.
         cx.connection.departure().expect_silence(rules.lock);
     }
-    Ok((response(cx, fetched, ack_results, lock_timeout_ms(&rules)), charge))
+    Ok(response(cx, fetched, ack_results, lock_timeout_ms(&rules)))
 }
 
 /// Authorizes the request and runs the stateless checks.

@@ -18,6 +18,7 @@ const CLIENT_AUTH: &str = "ssl.client.auth";
 pub struct HttpConfig {
     pub has_tls: bool,
     pub protects_metrics: bool,
+    pub max_metrics_bytes: usize,
     /// `None` enables the console on loopback only.
     console: Option<bool>,
     pub allowed_hosts: Vec<String>,
@@ -63,6 +64,7 @@ impl LiveConfig {
             Some(HttpConfig {
                 has_tls: layers.flag("http.ssl.enable").unwrap_or(true),
                 protects_metrics: layers.flag("http.authentication.enable").unwrap_or(true),
+                max_metrics_bytes: layers.get("http.metrics.max.bytes").unwrap_or(usize::MAX),
                 console: layers.value("console.enable").and_then(|value| value.trim().to_lowercase().parse().ok()),
                 allowed_hosts: hosts.map(str::to_owned).collect(),
                 login_listener: listener.clone(),

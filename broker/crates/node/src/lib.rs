@@ -12,5 +12,6 @@ pub mod mirror;
 mod node;
 pub mod schemas;
 pub mod share;
+pub mod working_memory;
 
 pub use node::*;

@@ -5,6 +5,7 @@
 //! also serves [validation at produce](validate).
 
 mod follow;
+mod memory;
 mod ownership;
 mod replay;
 mod rights;
@@ -26,10 +27,13 @@ use goatq_partition::{Partition, PartitionRegistry};
 use goatq_protocol::Uuid;
 use goatq_registry::{Cache, Counts};
 use goatq_runtime::clock::Clock;
+use goatq_runtime::resources::{Holder, Lease, Resource, Resources};
 use goatq_runtime::telemetry::health::Health;
-use goatq_runtime::threads::offload::Offload;
+use goatq_runtime::threads::offload::{DecompressionSlots, Offload};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
+
+use crate::working_memory::{TooLarge, WorkingMemory};
 
 pub use self::rights::Caller;
 pub use self::serve::{Call, MAX_BODY_BYTES};
@@ -42,6 +46,8 @@ const MAX_COMPUTING: usize = 16;
 const MAX_VALIDATING: usize = 4;
 /// The most changes that a broker passes to the leader at a time.
 const MAX_FORWARDED: usize = 64;
+/// The working memory with which a request starts. It covers ordinary schemas and records.
+const FIRST_WORKING_BYTES: usize = 512 << 10;
 
 /// What the registry needs of its node.
 pub struct SchemaParts {
@@ -57,6 +63,7 @@ pub struct SchemaParts {
     pub access: Option<Arc<Authorizer>>,
     pub audit: Arc<AuditLog>,
     pub health: Arc<Health>,
+    pub resources: Arc<Resources>,
 }
 
 /// A broker's part of the schema registry. It does nothing until it is enabled or used.
@@ -64,11 +71,13 @@ pub struct Schemas {
     parts: SchemaParts,
     progress: follow::Progress,
     cache: Cache,
+    /// Covers the copy of the state and the cache.
+    lease: Mutex<Lease>,
     /// Held by the change that the leader is making.
     turn: tokio::sync::Mutex<()>,
     ownership: Mutex<ownership::Ownership>,
-    computing: Arc<Semaphore>,
-    validating: Arc<Semaphore>,
+    computing: Arc<DecompressionSlots>,
+    validating: Arc<DecompressionSlots>,
     forwarding: Semaphore,
     pub counters: Counters,
 }
@@ -147,13 +156,14 @@ impl Schemas {
     /// The caller must also spawn [`Self::run`].
     pub fn new(parts: SchemaParts) -> Arc<Self> {
         Arc::new(Self {
+            lease: Mutex::new(parts.resources.pool(Resource::Schemas).force(&Holder::default(), 0)),
             parts,
             progress: follow::Progress::default(),
             cache: Cache::default(),
             turn: tokio::sync::Mutex::default(),
             ownership: Mutex::default(),
-            computing: Arc::new(Semaphore::new(MAX_COMPUTING)),
-            validating: Arc::new(Semaphore::new(MAX_VALIDATING)),
+            computing: Arc::new(DecompressionSlots(Semaphore::new(MAX_COMPUTING))),
+            validating: Arc::new(DecompressionSlots(Semaphore::new(MAX_VALIDATING))),
             forwarding: Semaphore::new(MAX_FORWARDED),
             counters: Counters::default(),
         })
@@ -176,18 +186,23 @@ impl Schemas {
         partition.ok_or_else(|| Unavailable::new(format_args!("broker {node} is not ready to lead {TOPIC}")))
     }
 
-    /// Runs `work` on a thread. It keeps its place among the `slots` until it ends, even if the caller has left.
-    /// Returns `None` if it panics: schemas are users' input to large libraries.
+    /// Runs `work` on a thread, again if it needs more memory than estimated. Returns `None` if it panics: schemas are
+    /// users' input to large libraries.
     async fn on_thread<T: Send + 'static>(
         self: &Arc<Self>,
-        slots: &Arc<Semaphore>,
-        work: impl FnOnce(&Self) -> T + Send + 'static,
-    ) -> Option<T> {
-        let (slot, schemas) = (slots.clone().acquire_owned().await, self.clone());
+        slots: &Arc<DecompressionSlots>,
+        holder: Holder,
+        estimate: usize,
+        work: impl Fn(&Self) -> T + Send + Sync + 'static,
+    ) -> Result<Option<T>, TooLarge> {
+        let schemas = self.clone();
         let guarded = move || {
-            let _slot = slot;
-            std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| work(&schemas))).ok()
+            let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| work(&schemas))).ok();
+            schemas.count_memory();
+            result
         };
-        self.parts.offload.run(guarded).await
+        let pool = self.parts.resources.pool(Resource::Validation).clone();
+        let memory = WorkingMemory { pool, holder, slots: slots.clone(), offload: self.parts.offload };
+        memory.run(FIRST_WORKING_BYTES + estimate, guarded).await
     }
 }

@@ -14,6 +14,7 @@
 pub mod dead_letters;
 mod load;
 pub mod loaded;
+mod memory;
 pub mod partition;
 pub mod queue;
 pub mod readable;
@@ -39,6 +40,7 @@ use goatq_coordinator::runtime::machine::Now;
 use goatq_coordinator::share::state::ShareKey;
 use goatq_protocol::Uuid;
 use goatq_runtime::clock::Clock;
+use goatq_runtime::resources::{Pool, Resource, Resources};
 use goatq_runtime::telemetry::metrics::queues::QueueOutcomes;
 use goatq_runtime::telemetry::metrics::shares::ShareMetrics;
 use goatq_runtime::threads::offload::{DecompressionSlots, Offload};
@@ -51,7 +53,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::coordinators::share::ShareCoordinator;
 use dead_letters::DeadLetters;
-pub use load::Loaded;
+pub use load::{LoadError, Loaded};
 use queue::Queue;
 use scheduler::Holder;
 use session::{FIRST, SessionError, Sessions, ShareSessionRequest};
@@ -72,6 +74,7 @@ pub struct SharesParts {
     pub dead_letters: DeadLetters,
     pub setup: QueueSetup,
     pub planted: Option<Planted>,
+    pub resources: Arc<Resources>,
 }
 
 /// Manages the share partitions and share sessions of this node.
@@ -83,6 +86,7 @@ pub struct Shares {
     index_disk: Mutex<Arc<dyn Disk>>,
     offload: Offload,
     decompression: DecompressionSlots,
+    resources: Arc<Resources>,
     rng: Mutex<StdRng>,
     planted: Option<Planted>,
     clock: Arc<dyn Clock>,
@@ -102,7 +106,11 @@ pub struct Shares {
 impl Shares {
     pub fn new(parts: SharesParts) -> Self {
         Self {
-            sessions: Mutex::new(Sessions::new(parts.config.current().groups.shares.max_sessions)),
+            sessions: Mutex::new(Sessions::new(
+                parts.config.current().groups.shares.max_sessions,
+                parts.resources.pool(Resource::Queues).clone(),
+            )),
+            resources: parts.resources,
             coordinator: parts.coordinator,
             config: parts.config,
             images: parts.images,
@@ -121,6 +129,10 @@ impl Shares {
             partitions: Mutex::default(),
             missing_topics: Mutex::default(),
         }
+    }
+
+    fn pool(&self) -> &Pool {
+        self.resources.pool(Resource::Queues)
     }
 
     fn now(&self) -> Now {

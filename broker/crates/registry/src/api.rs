@@ -12,7 +12,7 @@ mod register;
 mod versions;
 mod view;
 
-use goatq_schema::SchemaType;
+use goatq_schema::{InvalidSchema, SchemaType, memory};
 use serde_json::json;
 
 use crate::access::Right;
@@ -38,6 +38,9 @@ type Handled = Result<Outcome, Refusal>;
 
 impl Registry {
     pub fn handle(&self, request: &Request, cx: &Context<'_>) -> Outcome {
+        if let Err(shortfall) = memory::reserve(memory::json_bytes(&request.body)) {
+            return Refusal::from(InvalidSchema::from(shortfall)).into();
+        }
         let call = Call { registry: self, cx, query: &request.query, body: &request.body };
         call.dispatch(&request.route).and_then(|outcome| self.finish(outcome)).unwrap_or_else(Outcome::from)
     }

@@ -14,6 +14,8 @@ use crate::json;
 
 /// In a reference or a request, the version that stands for the latest one.
 pub(crate) const LATEST: i32 = -1;
+/// A string's place in a list or a map. The allocator also rounds its length up, by an eighth on average.
+const PART_BYTES: usize = 96;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -62,15 +64,19 @@ pub(crate) struct Content {
     pub(crate) guid: Guid,
     /// The size of the definition's parts.
     pub(crate) bytes: usize,
+    /// The same with the structures that hold them.
+    pub(crate) memory: usize,
     definition: Arc<Definition>,
 }
 
 impl Content {
     pub(crate) fn new(definition: Definition) -> Self {
         let (mut md5, mut bytes) = (Md5::new(), 0);
+        let mut memory = size_of::<Definition>();
         let mut add = |part: &[u8]| {
             md5.update(part);
             bytes += part.len() + 1;
+            memory += part.len() + part.len() / 8 + PART_BYTES;
         };
         add(definition.schema.as_bytes());
         for reference in &definition.references {
@@ -86,7 +92,7 @@ impl Content {
             add(&[1]);
             rule_set.digest(&mut add);
         }
-        Self { guid: Guid(md5.finalize().into()), bytes, definition: Arc::new(definition) }
+        Self { guid: Guid(md5.finalize().into()), bytes, memory, definition: Arc::new(definition) }
     }
 }
 

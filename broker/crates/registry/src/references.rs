@@ -22,6 +22,13 @@ impl Registry {
         Ok(self.parse_stored(schema, cache)?.schema.clone())
     }
 
+    /// Like [`Self::parse`], for a schema that will validate values.
+    pub fn compile(&self, schema: &StoredSchema, cache: &Cache) -> Result<Arc<Schema>, InvalidSchema> {
+        let parsed = self.parse_stored(schema, cache)?;
+        cache.compile(&parsed);
+        Ok(parsed.schema.clone())
+    }
+
     pub(crate) fn parse_stored(&self, stored: &StoredSchema, cache: &Cache) -> Result<Arc<Parsed>, InvalidSchema> {
         match self.source(&stored.subject, &stored.content, Include::All, &|_| true) {
             Ok(source) => cache.parse(source),

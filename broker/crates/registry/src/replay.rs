@@ -8,9 +8,31 @@ use crate::record::{IdValue, Key, ModeValue, SchemaValue, VersionValue, decode};
 use crate::settings::Config;
 use crate::state::{Ids, Include, Place, Versions, select};
 use crate::subject::{Selection, Subject};
-use crate::{BadRecord, Registry, StoredSchema};
+use crate::{BadRecord, Record, Registry, StoredSchema, json};
+
+/// A version's nodes in all maps, and those of one of its references.
+const VERSION_BYTES: usize = 1280;
+const REFERENCE_BYTES: usize = 384;
+/// A node of a map, with the longest name.
+const SETTING_BYTES: usize = 1280;
 
 impl Registry {
+    /// Estimates the memory of this state.
+    pub fn bytes(&self) -> usize {
+        let settings = self.modes.size() + self.contexts.size() + self.ids.size() + self.spellings.size();
+        self.bytes + settings * SETTING_BYTES
+    }
+
+    /// Returns what a change would add to [`Self::bytes`].
+    pub fn growth(&self, records: &[Record]) -> usize {
+        let mut next = self.clone();
+        for Record { key, value } in records {
+            // A record that fails adds nothing.
+            let _ = next.apply(key, value.as_deref(), 0, 0);
+        }
+        next.bytes().saturating_sub(self.bytes())
+    }
+
     /// Replays one record without parsing its schema. It ignores unknown key types.
     ///
     /// After an error the registry goes on without the record, but does not hand out the record's id.
@@ -67,7 +89,10 @@ impl Registry {
     fn apply_value(&mut self, key: Key, value: &[u8]) -> Result<(), String> {
         match key {
             Key::Config(scope) => {
-                self.configs.insert_mut(scope, decode::<Config>(value, "value")?.without_empty_names())
+                let config = decode::<Config>(value, "value")?.without_empty_names();
+                self.remove_config(&scope);
+                self.bytes += config_bytes(&config);
+                self.configs.insert_mut(scope, config);
             }
             Key::Mode(scope) => self.modes.insert_mut(scope, decode::<ModeValue>(value, "value")?.mode),
             Key::Context(context) => self.contexts.insert_mut(context),
@@ -93,11 +118,23 @@ impl Registry {
     fn apply_tombstone(&mut self, key: Key) {
         match key {
             Key::Schema(subject, version) => self.remove(&(subject, version)),
-            Key::Config(scope) => _ = self.configs.remove_mut(&scope),
+            Key::Config(scope) => self.remove_config(&scope),
             Key::Mode(scope) => _ = self.modes.remove_mut(&scope),
             Key::Context(context) => _ = self.contexts.remove_mut(&context),
             Key::DeleteSubject(_) | Key::ClearSubject(_) | Key::HighestId(_) => {}
         }
+    }
+
+    fn remove_config(&mut self, scope: &Subject) {
+        self.bytes = self.bytes.saturating_sub(self.configs.get(scope).map_or(0, config_bytes));
+        self.configs.remove_mut(scope);
+    }
+
+    /// Returns the memory of a version that is not in the state. Versions with one id share their content.
+    fn version_bytes(&self, stored: &StoredSchema) -> usize {
+        let is_shared = self.holders(stored.subject.context(), SchemaId::Number(stored.id)).next().is_some();
+        let content = if is_shared { 0 } else { stored.content.memory };
+        VERSION_BYTES + stored.subject.as_str().len() + stored.content.references.len() * REFERENCE_BYTES + content
     }
 
     fn reserve_id(&mut self, context: &str, id: i32) {
@@ -110,6 +147,7 @@ impl Registry {
     fn insert(&mut self, stored: StoredSchema) {
         let place = stored.place();
         self.remove(&place);
+        self.bytes += self.version_bytes(&stored);
         self.reserve_id(stored.subject.context(), stored.id);
         if let Some(ids) = self.ids.get_mut(stored.subject.context()) {
             for id in ids_of(&stored) {
@@ -151,7 +189,12 @@ impl Registry {
                 unlink(&mut ids.holders, &id, place);
             }
         }
+        self.bytes = self.bytes.saturating_sub(self.version_bytes(&stored));
     }
+}
+
+fn config_bytes(config: &Config) -> usize {
+    SETTING_BYTES + goatq_schema::memory::json_bytes(json::encode(config).as_bytes())
 }
 
 fn ids_of(stored: &StoredSchema) -> [SchemaId; 2] {

@@ -96,6 +96,8 @@ pub struct Registry {
     /// Other registries' spellings of a key. Compaction keeps their records until each gets its own tombstone.
     pub(crate) spellings: Map<Bytes, Set<Bytes>>,
     pub(crate) counts: Counts,
+    /// The memory of the versions and the configs.
+    pub(crate) bytes: usize,
 }
 
 impl Registry {

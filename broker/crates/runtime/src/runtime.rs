@@ -3,6 +3,7 @@
 pub mod backoff;
 pub mod budget;
 pub mod clock;
+pub mod connection_table;
 pub mod purgatory;
 pub mod re2;
 pub mod resources;

@@ -16,7 +16,7 @@ mod validate;
 use std::sync::OnceLock;
 
 use crate::document::{Document, Numbers, Syntax};
-use crate::{Dependency, InvalidSchema, InvalidValue};
+use crate::{Dependency, InvalidSchema, InvalidValue, memory};
 use model::Graph;
 use resolve::Sources;
 use validate::Validator;
@@ -57,10 +57,22 @@ impl JsonSchema {
     }
 
     pub(crate) fn validate(&self, payload: &[u8]) -> Result<(), InvalidValue> {
-        match self.validator.get_or_init(|| Validator::new(&self.sources)) {
-            Ok(validator) => validator.validate(text_of(payload)?),
-            Err(error) => Err(invalid_value(format!("the schema cannot validate values: {error}"))),
-        }
+        self.validator()?.validate(text_of(payload)?)
+    }
+
+    pub(crate) fn compile(&self) {
+        let _ = self.validator();
+    }
+
+    fn validator(&self) -> Result<&Validator, InvalidValue> {
+        let built = if let Some(built) = self.validator.get() {
+            built
+        } else {
+            let built = Validator::new(&self.sources);
+            memory::check()?;
+            self.validator.get_or_init(|| built)
+        };
+        built.as_ref().map_err(|error| invalid_value(format!("the schema cannot validate values: {error}")))
     }
 
     pub(crate) fn decode(&self, payload: &[u8]) -> Result<String, InvalidValue> {

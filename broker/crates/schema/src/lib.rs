@@ -12,6 +12,7 @@ mod document;
 pub mod framing;
 mod json;
 pub mod limits;
+pub mod memory;
 mod protobuf;
 
 use std::fmt;
@@ -109,10 +110,16 @@ macro_rules! each_format {
     };
 }
 
+fn parsed_bytes(kind: SchemaType, text: &str, dependencies: &[Dependency<'_>]) -> usize {
+    let texts = dependencies.iter().map(|dependency| dependency.text).chain([text]);
+    texts.map(|text| memory::parsed_bytes(kind, text)).sum()
+}
+
 impl Schema {
     /// Parses a schema. Each dependency comes after those that it refers to.
     pub fn parse(kind: SchemaType, text: &str, dependencies: &[Dependency<'_>]) -> Result<Self, InvalidSchema> {
         limits::check(text, dependencies)?;
+        memory::reserve(parsed_bytes(kind, text, dependencies))?;
         Ok(Self(match kind {
             SchemaType::Avro => Parsed::Avro(avro::AvroSchema::parse(text, dependencies)?),
             SchemaType::Json => Parsed::Json(json::JsonSchema::parse(text, dependencies)?),
@@ -169,9 +176,18 @@ impl Schema {
         each_format!(self, schema => schema.record_name(payload))
     }
 
+    /// Builds what [`Self::validate`] would build for its first value. That also reports a failure.
+    pub fn compile(&self) {
+        match &self.0 {
+            Parsed::Avro(_) => {}
+            Parsed::Json(schema) => schema.compile(),
+            Parsed::Protobuf(schema) => schema.compile(),
+        }
+    }
+
     /// Checks that the whole payload is one value of this schema.
     pub fn validate(&self, payload: &[u8]) -> Result<(), InvalidValue> {
-        each_format!(self, schema => schema.validate(payload))
+        memory::scoped(|| each_format!(self, schema => schema.validate(payload))).0
     }
 
     /// Returns the payload as one line of JSON, which [`Self::encode`] accepts.

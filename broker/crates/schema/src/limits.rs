@@ -8,6 +8,8 @@ pub const MAX_SCHEMA_BYTES: usize = 1 << 20;
 pub const MAX_DEPENDENCIES: usize = 256;
 /// The text of those together.
 pub const MAX_DEPENDENCY_BYTES: usize = 8 << 20;
+/// The memory of one JSON value as a tree.
+pub const MAX_VALUE_MEMORY: usize = 512 << 20;
 /// Nesting within a schema or a value.
 pub const MAX_DEPTH: usize = 100;
 /// The steps of one compatibility check, or of reading one value beyond one step for each of its bytes.

@@ -31,6 +31,8 @@ pub(crate) struct ProtobufSchema {
     dependencies: Vec<Source>,
     /// Built for the first payload. A registry serves most schemas without reading one.
     codec: OnceLock<Result<Codec, InvalidSchema>>,
+    /// An estimate: twice the parsed schema.
+    codec_bytes: usize,
 }
 
 impl ProtobufSchema {
@@ -42,6 +44,7 @@ impl ProtobufSchema {
             root: read("", text)?,
             dependencies: dependencies.iter().map(read_dependency).collect::<Result<_, _>>()?,
             codec: OnceLock::new(),
+            codec_bytes: 2 * crate::parsed_bytes(crate::SchemaType::Protobuf, text, dependencies),
         };
         let printed = schema.print();
         if printed != text {
@@ -108,7 +111,14 @@ impl ProtobufSchema {
         Names::new(&self.root, &self.dependencies)
     }
 
+    pub(crate) fn compile(&self) {
+        let _ = self.codec();
+    }
+
     fn codec(&self) -> Result<&Codec, InvalidValue> {
+        if self.codec.get().is_none() {
+            crate::memory::reserve(self.codec_bytes)?;
+        }
         let codec = self.codec.get_or_init(|| Codec::new(&self.names()?));
         codec.as_ref().map_err(|error| {
             payload::invalid(format!("the schema breaks Protobuf's rules ({error}); register a corrected version"))

@@ -11,6 +11,7 @@ use goatq_protocol::message::incremental_alter_configs::{
 };
 use goatq_protocol::wire::Request;
 use goatq_runtime::backoff::ExponentialBackoff;
+use goatq_runtime::resources::Holder;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -97,6 +98,11 @@ pub(crate) fn config(name: &str, value: Option<&str>) -> AlterableConfig {
 }
 
 impl Call {
+    /// An SQS client has no client id, so its address stands for one.
+    pub(crate) fn holder(&self) -> Holder {
+        Holder::new(&self.user.channel.principal, &self.user.peer.ip().to_canonical().to_string())
+    }
+
     pub(crate) fn url(&self, queue: &str) -> String {
         format!("{}/{}/{queue}", self.origin, self.sqs.account_id)
     }

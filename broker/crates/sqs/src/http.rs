@@ -11,7 +11,7 @@ use goatq_auth::audit::Actor;
 use goatq_auth::login::Login;
 use goatq_config::http::HTTP_LISTENER;
 use goatq_config::queue::KEEPING_LEVEL;
-use goatq_runtime::budget::Charge;
+use goatq_runtime::resources::{Lease, Resource};
 use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
 use hyper::header::{CONTENT_TYPE, HOST, HeaderValue, ORIGIN};
@@ -33,11 +33,13 @@ use crate::signature::{Signature, TARGET};
 use crate::text::{is_name, uuid};
 
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a request waits for memory before it is throttled.
+pub(crate) const MEMORY_TIMEOUT: Duration = Duration::from_secs(20);
 /// How much of a refused body the broker still reads. A client that cannot finish sending misses the response.
 const MAX_DISCARDED_BYTES: usize = 64 << 20;
 /// A user who is throttled for longer gets an error instead.
 const MAX_THROTTLE_WAIT: Duration = Duration::from_secs(2);
-/// Smaller responses fit in the socket's buffer, and are not charged to the budget.
+/// Smaller bodies are part of a connection's memory.
 const UNCHARGED_BYTES: usize = 16 << 10;
 const DEFAULT_REGION: &str = "us-east-1";
 /// An old SDK can only show an error in its own protocol.
@@ -56,17 +58,14 @@ pub(crate) fn respond(client: Arc<Client>, request: Request<Incoming>) -> impl F
             Ok(running) => running.await,
             Err(error) => Err(error),
         };
-        Box::pin(to_response(&client, (action, is_json), result)).await
+        client.slot.set_busy(false);
+        to_response(&client, (action, is_json), result)
     }
 }
 
-async fn to_response(
-    client: &Client,
-    (action, is_json): (Option<Action>, bool),
-    result: Result<Vec<u8>>,
-) -> Response<Bytes> {
+fn to_response(client: &Client, (action, is_json): (Option<Action>, bool), result: Result<Vec<u8>>) -> Response<Bytes> {
     let mut response = match result {
-        Ok(json) => with_type(charged(&client.sqs, json).await, "application/x-amz-json-1.0"),
+        Ok(json) => with_type(charged(client, json), "application/x-amz-json-1.0"),
         Err(error) if is_json => error_response(&error),
         Err(_) => {
             let mut response = with_type(NO_QUERY_PROTOCOL.into(), "text/xml");
@@ -108,7 +107,7 @@ fn error_response(Error { kind, message }: &Error) -> Response<Bytes> {
 /// Bytes that count against a budget for as long as they exist.
 struct Charged {
     bytes: Vec<u8>,
-    _charge: Charge,
+    _lease: Lease,
 }
 
 impl AsRef<[u8]> for Charged {
@@ -117,11 +116,12 @@ impl AsRef<[u8]> for Charged {
     }
 }
 
-async fn charged(sqs: &Sqs, bytes: Vec<u8>) -> Bytes {
+fn charged(client: &Client, bytes: Vec<u8>) -> Bytes {
     if bytes.len() <= UNCHARGED_BYTES {
         return bytes.into();
     }
-    Bytes::from_owner(Charged { _charge: sqs.node.fetch.budget.charge(bytes.len()).await, bytes })
+    let lease = client.sqs.pool(Resource::Responses).force(&client.holder.lock(), bytes.capacity());
+    Bytes::from_owner(Charged { bytes, _lease: lease })
 }
 
 /// Reads and authenticates a request.
@@ -147,6 +147,7 @@ async fn admit(client: &Client, action: Option<Action>, request: Request<Incomin
         }
         None => (None, Login::ANONYMOUS.to_owned(), Signature::parse(&request).ok()),
     };
+    client.slot.set_busy(true);
     let (sqs, channel) = (client.sqs.clone(), Channel { principal, kind: action.quota_channel() });
     if sqs.node.image().features.format_level() < KEEPING_LEVEL {
         let remedy = "raise it with `goatq cluster upgrade`";
@@ -162,7 +163,9 @@ async fn admit(client: &Client, action: Option<Action>, request: Request<Incomin
     }
     let region = signature.map(|signature| signature.region).filter(|region| is_name(region));
     let (origin, region) = (origin(client, &request), region.unwrap_or(DEFAULT_REGION).to_owned());
-    Ok((action, Call { sqs, user, key_id, origin, region, waits: client.waits.clone() }, body))
+    let call = Call { sqs, user, key_id, origin, region, waits: client.waits.clone() };
+    *client.holder.lock() = call.holder();
+    Ok((action, call, body))
 }
 
 fn check_headers(client: &Client, action: Option<Action>, request: &Parts) -> Result<Action> {
@@ -181,6 +184,11 @@ fn origin(client: &Client, request: &Parts) -> String {
 }
 
 impl Sqs {
+    /// Counts a refusal for lack of memory. SDKs retry its error with a backoff.
+    pub(crate) fn refuse(&self, resource: Resource, bytes: usize) -> Error {
+        THROTTLED.because(format!("The request is throttled: {}.", self.pool(resource).refuse(bytes)))
+    }
+
     /// Returns an access key that is valid now.
     pub(crate) fn access_key(&self, id: &str) -> Result<AccessKey> {
         let key = AccessKey::find(&self.node.image(), id).ok_or_else(|| {
@@ -225,24 +233,34 @@ fn audit_failure(client: &Client, claimed: &str, error: &Error) {
     client.sqs.node.audit.login_failed(actor(client, claimed), "SigV4", error.kind.code);
 }
 
-/// Charges the bytes as they arrive, so that a slow client holds no more than it has sent.
+/// A large body waits for all of its memory once its first bytes have arrived. Bodies that grew step by step could wait
+/// for each other.
 async fn read_body(client: &Client, stream: &mut Incoming, limit: usize) -> Result<Bytes> {
     let too_large = || TOO_LARGE.because(format!("The body of this request must be shorter than {limit} bytes."));
     if stream.size_hint().lower() > limit as u64 {
         return Err(too_large());
     }
-    let budget = &client.port.request_budget;
-    let (mut bytes, mut charge) = (Vec::new(), budget.charge(0).await);
+    let expected = stream.size_hint().exact().map_or(limit, |bytes| bytes as usize);
+    let mut bytes = Vec::new();
+    let mut lease = None;
     while let Some(frame) = stream.frame().await {
         let frame = frame.map_err(|_| MALFORMED.because("The request's body is incomplete."))?;
         let chunk = frame.into_data().unwrap_or_default();
         if bytes.len() + chunk.len() > limit {
             return Err(too_large());
         }
-        budget.grow(&mut charge, chunk.len()).await;
+        if lease.is_none() && bytes.len() + chunk.len() > UNCHARGED_BYTES {
+            let holder = client.holder.lock().clone();
+            let leasing = timeout(MEMORY_TIMEOUT, client.sqs.pool(Resource::Requests).lease(&holder, expected));
+            lease = Some(leasing.await.map_err(|_| client.sqs.refuse(Resource::Requests, expected))?);
+            bytes.reserve_exact(expected.saturating_sub(bytes.len()));
+        }
         bytes.extend_from_slice(&chunk);
     }
-    Ok(Bytes::from_owner(Charged { bytes, _charge: charge }))
+    let Some(mut lease) = lease else { return Ok(bytes.into()) };
+    bytes.shrink_to_fit();
+    lease.resize(bytes.len());
+    Ok(Bytes::from_owner(Charged { bytes, _lease: lease }))
 }
 
 async fn discard(mut stream: Incoming) {

@@ -10,9 +10,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
+use goatq_config::sqs::LISTENER;
 use goatq_net::certificates::ListenerTls;
 use goatq_net::transport::{ByteStream, Incoming, Listener};
-use goatq_runtime::budget::MemoryBudget;
+use goatq_runtime::connection_table::{ConnectionTable, Slot};
+use goatq_runtime::resources::{Holder, Resource};
 use goatq_runtime::telemetry::log_limiter::log_limited;
 use goatq_runtime::threads::workers::Workers;
 use http_body_util::Full;
@@ -22,7 +24,7 @@ use hyper::service::service_fn;
 use hyper::{Request, Response, Version};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
-use tokio::sync::{Notify, Semaphore, mpsc};
+use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::task::TaskTracker;
@@ -40,6 +42,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(180);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Backoff after a failed accept, for example when out of file descriptors.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(200);
+/// The pause after a new connection has ended a request. It slows clients that displace each other by retrying.
+const INTERRUPTION_BACKOFF: Duration = Duration::from_millis(10);
 /// The limit on a request's headers, and on each read.
 const MAX_BUFFER_BYTES: usize = 32 << 10;
 
@@ -49,8 +53,6 @@ pub struct Port {
     /// Whether requests need an access key.
     pub checks_signatures: bool,
     pub max_connections: usize,
-    /// Memory for the bodies of requests in flight.
-    pub request_budget: MemoryBudget,
     pub workers: Arc<Workers>,
     /// Tracks the connections. Once the node is stopping, each ends after its current request.
     pub connections: TaskTracker,
@@ -61,6 +63,9 @@ pub(crate) struct Client {
     pub(crate) sqs: Arc<Sqs>,
     pub(crate) port: Arc<Port>,
     pub(crate) peer: SocketAddr,
+    pub(crate) slot: Slot,
+    /// The user of the latest authenticated request.
+    pub(crate) holder: Mutex<Holder>,
     /// The access key whose login the audit log has.
     pub(crate) audited_key: Mutex<String>,
     /// Notified when a long poll begins to wait.
@@ -76,17 +81,9 @@ impl Sqs {
 }
 
 async fn accept(sqs: Arc<Sqs>, listener: Listener, port: Arc<Port>) {
-    let slots = Arc::new(Semaphore::new(port.max_connections));
+    let pool = sqs.pool(Resource::Connections).clone();
+    let table = ConnectionTable::new(LISTENER, port.max_connections, port.tls.is_some(), pool);
     for number in 0.. {
-        if slots.available_permits() == 0 {
-            log_limited!(
-                sqs.node.log_limiter,
-                warn,
-                limit = port.max_connections,
-                "the SQS API is at sqs.max.connections; further clients wait"
-            );
-        }
-        let Ok(slot) = slots.clone().acquire_owned().await else { return };
         let incoming = match listener.accept().await {
             Ok(incoming) => incoming,
             Err(error) => {
@@ -96,14 +93,22 @@ async fn accept(sqs: Arc<Sqs>, listener: Listener, port: Arc<Port>) {
             }
         };
         let (peer, deadline, (audited_key, waits)) = (incoming.peer, Mutex::new(Instant::now()), Default::default());
-        let client = Arc::new(Client { sqs: sqs.clone(), port: port.clone(), peer, audited_key, waits, deadline });
+        let slot = table.admit(peer.ip().to_canonical());
+        let has_interrupted = slot.has_interrupted;
+        let holder = Mutex::new(slot.holder.clone());
+        let client =
+            Arc::new(Client { sqs: sqs.clone(), port: port.clone(), peer, slot, holder, audited_key, waits, deadline });
         let connection = async move {
-            let (_slot, _counted) = (slot, Counted::new(&client.sqs.metrics.connections));
-            if let Some(Err(error)) = client.sqs.cancel.run_until_cancelled(Box::pin(serve(&client, incoming))).await {
+            let _counted = Counted::new(&client.sqs.metrics.connections);
+            let serving = client.slot.evicted.run_until_cancelled(Box::pin(serve(&client, incoming)));
+            if let Some(Err(error)) = client.sqs.cancel.run_until_cancelled(serving).await.flatten() {
                 tracing::debug!(%peer, %error, "SQS connection closed");
             }
         };
         port.workers.spawn_on(port.workers.assign(number), port.connections.track_future(connection));
+        if has_interrupted {
+            sleep(INTERRUPTION_BACKOFF).await;
+        }
     }
 }
 
@@ -115,9 +120,11 @@ async fn serve(client: &Arc<Client>, incoming: Incoming) -> io::Result<()> {
     }
     while let Some((returned, parked)) = Box::pin(serve_requests(client, stream)).await? {
         stream = returned;
+        client.slot.set_parked(true);
         if !timeout(IDLE_TIMEOUT, parked.finish(&mut stream)).await?? {
             break;
         }
+        client.slot.set_parked(false);
     }
     Ok(())
 }

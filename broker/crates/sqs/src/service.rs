@@ -11,6 +11,7 @@ use goatq_controller::decide::sqs::{SqsSubject, SwapError, SwapSqsValue};
 use goatq_controller::decide::undelete::PurgeTopics;
 use goatq_controller::service::calls::LeaderRequest;
 use goatq_node::Node;
+use goatq_runtime::resources::{Pool, Resource};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -76,6 +77,10 @@ impl Sqs {
     /// Runs work on this thread until it ends or the node stops, whether or not its client stays.
     pub(crate) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
         self.tasks.spawn(self.cancel.clone().run_until_cancelled_owned(Box::pin(work)));
+    }
+
+    pub(crate) fn pool(&self, resource: Resource) -> &Pool {
+        self.node.metrics.resources.pool(resource)
     }
 
     pub(crate) fn random<const N: usize>(&self) -> [u8; N] {

@@ -117,6 +117,7 @@ fn shares(
         tasks: starting.tracker.clone(),
         cancel: starting.cancel.clone(),
         metrics: starting.metrics.shares.clone(),
+        resources: starting.metrics.resources.clone(),
         dead_letters,
         setup,
         planted: starting.injected_bug,

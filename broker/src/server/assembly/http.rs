@@ -51,6 +51,7 @@ pub(super) async fn start_http(starting: &StartupContext) -> Result<Option<Start
     let access = Arc::new(Access {
         tls: starting.certificates.of(HTTP_LISTENER),
         protects_metrics: config.protects_metrics,
+        max_metrics_bytes: config.max_metrics_bytes,
         has_console: config.has_console(address),
         services: OnceLock::new(),
     });

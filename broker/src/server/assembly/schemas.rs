@@ -48,6 +48,7 @@ pub(super) fn start(
         access: starting.access.clone(),
         audit: starting.audit.clone(),
         health: starting.health.clone(),
+        resources: starting.metrics.resources.clone(),
     });
     starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(schemas.clone().run()));
     schemas
@@ -76,7 +77,11 @@ pub(super) async fn serve(starting: &mut StartupContext, node: &Arc<Node>) -> Re
         tracing::warn!(%address, "logins to the schema registry are not encrypted; set http.ssl.enable=true or use a TLS proxy");
     }
     let allowed_hosts = config.allowed_hosts.clone();
-    let server = RegistryServer::new(Authenticator::new(node, config, starting.seed()), allowed_hosts);
+    let server = RegistryServer::new(
+        Authenticator::new(node, config, starting.seed()),
+        allowed_hosts,
+        node.metrics.resources.clone(),
+    );
     thread.spawn(server.serve(port.into_listener(), starting.certificates.of(HTTP_LISTENER)));
     tracing::info!(%address, "serving the schema registry");
     Ok(Some(address))

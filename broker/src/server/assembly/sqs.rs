@@ -8,7 +8,6 @@ use std::time::Duration;
 use goatq_cluster::lost::LostBrokers;
 use goatq_config::http::HTTP_LISTENER;
 use goatq_config::sqs::LISTENER;
-use goatq_net::server::Server;
 use goatq_net::transport::{Listener, SocketConfig};
 use goatq_node::Node;
 use goatq_runtime::threads::workers::Workers;
@@ -55,7 +54,7 @@ pub(super) fn check_port(starting: &StartupContext) -> Result<(), StartError> {
 pub(super) fn start(
     starting: &StartupContext,
     node: &Arc<Node>,
-    (clients, workers): (&Server, Arc<Workers>),
+    workers: Arc<Workers>,
 ) -> Result<Option<SqsPort>, StartError> {
     let config = node.config.current();
     if !config.quorum.is_broker {
@@ -81,7 +80,6 @@ pub(super) fn start(
         tls: starting.certificates.of(HTTP_LISTENER),
         checks_signatures,
         max_connections: own.max_connections.unwrap_or(default_limit.max(1) as usize),
-        request_budget: clients.request_budget().clone(),
         workers,
         connections: connections.clone(),
     };

@@ -265,7 +265,7 @@ async fn start_all(options: NodeOptions, mut starting: StartupContext) -> Result
     if let Some(registration) = &registration {
         start_broker_lifecycle(&starting, &node, registration, (receivers.misplaced, receivers.losses)).await?;
     }
-    let sqs = super::sqs::start(&starting, &node, (&servers.clients, workers))?;
+    let sqs = super::sqs::start(&starting, &node, workers)?;
     let stop_turn = restarts::start(&starting, &node);
     if !starting.stop.is_cancelled() {
         starting.health.enter(Phase::Serving);

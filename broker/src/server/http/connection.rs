@@ -1,31 +1,43 @@
 //! Accepts HTTP connections, with TLS if configured, and limits their number and lifetime.
 
-use std::io;
+use std::io::{self, IoSlice};
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use axum::extract::connect_info::Connected;
+use axum::extract::{ConnectInfo, Request};
+use axum::http::StatusCode;
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
 use axum::serve::{IncomingStream, Listener};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, MaybeDone};
 use goatq_net::certificates::ListenerTls;
 use goatq_net::transport::ByteStream;
+use goatq_runtime::connection_table::{ConnectionTable, Slot};
+use goatq_runtime::resources::{Resource, Resources};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, Sleep};
 use tokio_rustls::TlsAcceptor;
+use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 /// Backoff after a failed accept, for example when out of file descriptors.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(200);
+/// The most that a client may send before its request starts, and the most of one read. Both bound the buffer of the
+/// HTTP library.
+const MAX_HEAD_BYTES: usize = 64 << 10;
+const MAX_READ_BYTES: usize = 8 << 10;
 
 #[derive(Debug, Clone, Copy)]
 pub(in crate::server) struct ConnectionLimits {
-    /// Maximum concurrent connections; further ones wait to be accepted.
+    /// The config key of the port's address.
+    pub(in crate::server) port: &'static str,
+    /// Maximum concurrent connections. A further one replaces an old one.
     pub(in crate::server) count: usize,
     /// Closes a connection that has had no response within this time.
     pub(in crate::server) idle_timeout: Duration,
@@ -37,13 +49,19 @@ pub(in crate::server) struct ConnectionLimits {
 pub(in crate::server) struct BoundedListener {
     inner: TcpListener,
     tls: Option<Arc<ListenerTls>>,
-    permits: Arc<Semaphore>,
+    table: Arc<ConnectionTable>,
     limits: ConnectionLimits,
 }
 
 impl BoundedListener {
-    pub(in crate::server) fn new(inner: TcpListener, tls: Option<Arc<ListenerTls>>, limits: ConnectionLimits) -> Self {
-        Self { inner, tls, permits: Arc::new(Semaphore::new(limits.count)), limits }
+    pub(in crate::server) fn new(
+        inner: TcpListener,
+        tls: Option<Arc<ListenerTls>>,
+        limits: ConnectionLimits,
+        resources: &Resources,
+    ) -> Self {
+        let pool = resources.pool(Resource::Connections).clone();
+        Self { table: ConnectionTable::new(limits.port, limits.count, tls.is_some(), pool), inner, tls, limits }
     }
 }
 
@@ -53,12 +71,16 @@ impl Listener for BoundedListener {
 
     async fn accept(&mut self) -> (BoundedStream, SocketAddr) {
         loop {
-            // The semaphore is never closed. Accept only when a slot is free.
-            let Ok(permit) = Arc::clone(&self.permits).acquire_owned().await else { continue };
+            // Serve the accepted connections first, or a burst could replace a probe before its request is read.
+            tokio::task::yield_now().await;
             match self.inner.accept().await {
                 Ok((stream, address)) => {
                     let address = SocketAddr::new(address.ip().to_canonical(), address.port());
-                    let peer = Peer { address, certified_user: Arc::default(), is_active: Arc::default() };
+                    let slot = Arc::new(self.table.admit(address.ip()));
+                    let evicted = Box::pin(slot.evicted.clone().cancelled_owned());
+                    let head_room = Arc::new(AtomicUsize::new(MAX_HEAD_BYTES));
+                    let peer =
+                        Peer { address, slot, head_room, certified_user: Arc::default(), is_active: Arc::default() };
                     let inner = MaybeDone::Future(open(stream, self.tls.clone(), peer.clone()).boxed());
                     let deadline = Box::pin(tokio::time::sleep(self.limits.idle_timeout));
                     return (
@@ -68,7 +90,7 @@ impl Listener for BoundedListener {
                             limits: self.limits,
                             accepted_at: Instant::now(),
                             deadline,
-                            _permit: permit,
+                            evicted,
                         },
                         address,
                     );
@@ -93,6 +115,9 @@ pub(in crate::server) struct Peer {
     certified_user: Arc<OnceLock<String>>,
     /// Whether the connection has earned its full lifetime.
     is_active: Arc<AtomicBool>,
+    slot: Arc<Slot>,
+    /// How much more the client may send. It has no limit while a request runs.
+    head_room: Arc<AtomicUsize>,
 }
 
 impl Peer {
@@ -101,10 +126,28 @@ impl Peer {
         self.certified_user.get().map(String::as_str)
     }
 
+    /// Returns the token that closes the connection.
+    pub(super) fn eviction(&self) -> CancellationToken {
+        self.slot.evicted.clone()
+    }
+
+    fn set_busy(&self, is_busy: bool) {
+        self.slot.set_busy(is_busy);
+        self.head_room.store(if is_busy { usize::MAX } else { MAX_HEAD_BYTES }, Ordering::Relaxed);
+    }
+
     /// Lifts the idle timeout, for a request that may take longer.
     pub(in crate::server) fn extend_deadline(&self) {
         self.is_active.store(true, Ordering::Relaxed);
     }
+}
+
+/// Marks a connection as busy while its request runs. Every router of a [`BoundedListener`] needs this layer.
+pub(in crate::server) async fn track(ConnectInfo(peer): ConnectInfo<Peer>, request: Request, next: Next) -> Response {
+    peer.set_busy(true);
+    let response = peer.slot.evicted.run_until_cancelled(next.run(request)).await;
+    peer.set_busy(false);
+    response.unwrap_or_else(|| StatusCode::SERVICE_UNAVAILABLE.into_response())
 }
 
 impl Connected<IncomingStream<'_, BoundedListener>> for Peer {
@@ -127,7 +170,7 @@ async fn open(stream: TcpStream, tls: Option<Arc<ListenerTls>>, peer: Peer) -> i
     Ok(Box::new(stream))
 }
 
-/// A connection that fails once its deadline passes.
+/// A connection that fails once its deadline passes or it is evicted.
 pub(in crate::server) struct BoundedStream {
     /// The connection's own task drives the handshake, so that a slow client does not delay others.
     inner: MaybeDone<BoxFuture<'static, io::Result<Box<dyn ByteStream>>>>,
@@ -135,7 +178,7 @@ pub(in crate::server) struct BoundedStream {
     limits: ConnectionLimits,
     accepted_at: Instant,
     deadline: Pin<Box<Sleep>>,
-    _permit: OwnedSemaphorePermit,
+    evicted: Pin<Box<WaitForCancellationFutureOwned>>,
 }
 
 impl BoundedStream {
@@ -148,6 +191,9 @@ impl BoundedStream {
         if self.deadline.as_mut().poll(cx).is_ready() {
             return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
         }
+        if self.evicted.as_mut().poll(cx).is_ready() {
+            return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
+        }
         ready!(Pin::new(&mut self.inner).poll(cx));
         Poll::Ready(match &mut self.inner {
             MaybeDone::Done(Ok(socket)) => Ok(Pin::new(socket)),
@@ -158,7 +204,17 @@ impl BoundedStream {
 
 impl AsyncRead for BoundedStream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        ready!(self.socket(cx))?.poll_read(cx, buffer)
+        let room = self.peer.head_room.load(Ordering::Relaxed);
+        if room == 0 {
+            return Poll::Ready(Err(io::ErrorKind::InvalidData.into()));
+        }
+        let length = buffer.remaining().min(room).min(MAX_READ_BYTES);
+        let mut part = ReadBuf::new(buffer.initialize_unfilled_to(length));
+        ready!(ready!(self.socket(cx))?.poll_read(cx, &mut part))?;
+        let count = part.filled().len();
+        buffer.advance(count);
+        self.peer.head_room.store(room - count, Ordering::Relaxed);
+        Poll::Ready(Ok(()))
     }
 }
 
@@ -166,6 +222,20 @@ impl AsyncWrite for BoundedStream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.peer.extend_deadline();
         ready!(self.socket(cx))?.poll_write(cx, bytes)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        parts: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.peer.extend_deadline();
+        ready!(self.socket(cx))?.poll_write_vectored(cx, parts)
+    }
+
+    /// Otherwise the HTTP library copies each body into a buffer, and keeps that as long as the connection.
+    fn is_write_vectored(&self) -> bool {
+        true
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -184,15 +254,15 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn idle_connection_times_out_and_frees_its_slot() {
+    async fn idle_connection_times_out() {
         let inner = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = inner.local_addr().unwrap();
-        let limits = ConnectionLimits { count: 1, idle_timeout: Duration::from_millis(20), lifetime: None };
-        let mut listener = BoundedListener::new(inner, None, limits);
+        let limits =
+            ConnectionLimits { port: "port", count: 1, idle_timeout: Duration::from_millis(20), lifetime: None };
+        let mut listener = BoundedListener::new(inner, None, limits, &Resources::default());
         let (_first, _second) =
             (TcpStream::connect(address).await.unwrap(), TcpStream::connect(address).await.unwrap());
         let (mut silent, _) = listener.accept().await;
-        assert_eq!(listener.permits.available_permits(), 0);
         assert_eq!(silent.read(&mut [0; 8]).await.unwrap_err().kind(), io::ErrorKind::TimedOut);
         drop(silent);
         listener.accept().await;

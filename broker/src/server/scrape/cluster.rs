@@ -9,7 +9,7 @@ use goatq_controller::image::BrokerImage;
 use goatq_runtime::telemetry::metrics::encode::Metric;
 use prometheus_client::encoding::DescriptorEncoder;
 
-use super::{MAX_PARTITIONS, View, count};
+use super::{View, count};
 
 impl View {
     pub(super) fn cluster(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
@@ -79,7 +79,7 @@ impl View {
         }
         let help = "Partitions of the topic. Active controller only.";
         let mut metric = Metric::gauge(encoder, "kafka_topic_partitions", help)?;
-        for topic in self.image.topics.iter().take(MAX_PARTITIONS) {
+        for topic in self.image.topics.iter() {
             metric.integer(&[("topic", &topic.name)], topic.partition_count().into())?;
         }
         Ok(())

@@ -15,9 +15,7 @@ use prometheus_client::encoding::DescriptorEncoder;
 
 use super::{View, count, gauges};
 
-/// Maximum groups per scrape.
-pub(super) const MAX_GROUPS: usize = 5_000;
-/// Committed offsets that get series of their own, over all groups. The same limit applies to sums by topic.
+/// Committed offsets that get series of their own, over all groups.
 const MAX_OFFSETS: usize = 50_000;
 
 /// The high watermark history and the time of this scrape.
@@ -97,6 +95,9 @@ impl View {
     fn lag_gauges(&self, encoder: &mut DescriptorEncoder<'_>, watermarks: &Watermarks<'_>) -> fmt::Result {
         let groups = &self.groups;
         let lags = self.lags(groups, watermarks);
+        let omitted = groups.iter().map(|group| group.offsets.len()).sum::<usize>() - lags.len();
+        let help = "Committed offsets without series of their own. The sums of their groups include them.";
+        gauges(encoder, &[("goatq_metrics_omitted_offsets", help, count(omitted))])?;
         let name = "kafka_consumergroup_current_offset";
         let mut metric = Metric::gauge(encoder, name, "Offset the group has committed.")?;
         for lag in &lags {
@@ -136,7 +137,7 @@ impl View {
         let by_topic = sums.iter().flat_map(|(group, sums)| {
             sums.by_topic.iter().filter_map(move |(topic, sum)| Some((*group, *topic, (*sum)?)))
         });
-        for (group, topic, sum) in by_topic.take(MAX_OFFSETS) {
+        for (group, topic, sum) in by_topic {
             metric.integer(&[("consumergroup", group), ("topic", topic)], sum)?;
         }
         sums.retain(|(_, sums)| sums.unknown == 0);

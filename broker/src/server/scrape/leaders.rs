@@ -15,8 +15,6 @@ use goatq_runtime::telemetry::metrics::lag::GroupSource;
 use goatq_runtime::telemetry::metrics::lag::history::PartitionKey;
 use goatq_runtime::telemetry::metrics::lag::remote::{ReadableOffsets, WatermarkSource};
 
-use super::groups::MAX_GROUPS;
-
 /// How long a scrape waits for leaders; well below Prometheus's default scrape timeout of 10 s.
 const TIMEOUT: Duration = Duration::from_secs(2);
 const LIST_OFFSETS_VERSION: i16 = 7;
@@ -52,7 +50,7 @@ fn remote_partitions(node: &Node) -> BTreeMap<i32, Partitions> {
     if any_blocked {
         return leaders;
     }
-    for (topic, index, _) in node.groups.groups(MAX_GROUPS).into_iter().flat_map(|group| group.offsets) {
+    for (topic, index, _) in node.groups.groups(usize::MAX).into_iter().flat_map(|group| group.offsets) {
         let partition = image.topics.by_name(&topic).and_then(|topic| topic.partition(index));
         if let Some(partition) = partition.filter(|partition| partition.has_leader() && partition.leader != node.id) {
             leaders.entry(partition.leader).or_default().entry(topic).or_default().insert(index);

@@ -6,7 +6,7 @@ use goatq_rpc::describe_queues::QueuePartition;
 use goatq_runtime::telemetry::metrics::encode::{Metric, shorten_label};
 use prometheus_client::encoding::DescriptorEncoder;
 
-use super::{MAX_PARTITIONS, View, by_partition};
+use super::{View, by_partition};
 
 /// A name, a help text and a value.
 type Gauge = (&'static str, &'static str, fn(&QueuePartition) -> f64);
@@ -29,7 +29,7 @@ const GAUGES: [Gauge; 7] = [
 
 impl View {
     pub(super) fn queues(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
-        let mut rows = self.node.shares.describe_loaded(&self.node.partitions, MAX_PARTITIONS);
+        let mut rows = self.node.shares.describe_loaded(&self.node.partitions);
         rows.iter_mut().for_each(|row| shorten_label(&mut row.group));
         for (name, help, value) in GAUGES {
             let mut metric = Metric::gauge(encoder, name, help)?;
@@ -45,7 +45,7 @@ impl View {
             .outcomes
             .encode(encoder, &rows.iter().map(|row| (row.group.clone(), row.topic.clone())).collect())?;
         let replicas = self.partitions.iter().filter(|partition| partition.queue_config().is_some());
-        let replicas: Vec<_> = replicas.take(MAX_PARTITIONS).cloned().collect();
+        let replicas: Vec<_> = replicas.cloned().collect();
         let help =
             "1 if the replica keeps segments past their retention for unfinished or delayed records, or message ids.";
         by_partition(encoder, "goatq_queue_retention_held", help, &replicas, |replica| {

@@ -5,7 +5,7 @@ use std::fmt;
 use goatq_runtime::telemetry::metrics::encode::Metric;
 use prometheus_client::encoding::DescriptorEncoder;
 
-use super::{MAX_PARTITIONS, View, count, gauges};
+use super::{View, count, gauges};
 
 impl View {
     pub(super) fn waiting(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
@@ -44,14 +44,12 @@ impl View {
         let name = "kafka_server_fetcherlagmetrics_consumerlag";
         let mut lags = Metric::gauge(encoder, name, "Committed records that the local follower has yet to fetch.")?;
         let mut max_lag = 0;
-        for (at, partition) in self.partitions.iter().enumerate() {
+        for partition in &self.partitions {
             let Some(lag) = partition.lag() else { continue };
             max_lag = max_lag.max(lag);
-            if at < MAX_PARTITIONS {
-                let (leader, index) = (partition.leader().0, partition.index().to_string());
-                let client = format!("ReplicaFetcherThread-0-{leader}");
-                lags.integer(&[("clientId", &client), ("topic", partition.topic()), ("partition", &index)], lag)?;
-            }
+            let (leader, index) = (partition.leader().0, partition.index().to_string());
+            let client = format!("ReplicaFetcherThread-0-{leader}");
+            lags.integer(&[("clientId", &client), ("topic", partition.topic()), ("partition", &index)], lag)?;
         }
         let name = "kafka_server_replicafetchermanager_maxlag";
         Metric::gauge(encoder, name, "Maximum lag of any local follower, in records.")?

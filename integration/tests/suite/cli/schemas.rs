@@ -212,3 +212,24 @@ fn acls_on_subjects_decide_who_registers_and_decodes() {
     assert_eq!(column(&root.json("acl list --subject app."), "operation"), json!(["read", "write"]));
     root.fails("acl create --allow-principal app --operation create --subject s", 2, "subjects have no operation");
 }
+
+#[test]
+fn schemas_and_records_stay_within_their_memory() {
+    let limits = "memory.limits=schemas:64KiB,validation:16MiB";
+    let node = Node::start(&[&SMALL[..], &[REGISTRY, limits]].concat()).unwrap();
+    let cli = Cli::of(&node);
+    cli.ok("cluster wait");
+    let register = |code, subject: &str| {
+        let schema = json!({ "title": subject, "description": "x".repeat(30_000) }).to_string();
+        ends_with(&cli, code, &format!("schema register {subject} - --type json"), &schema).1
+    };
+    register(0, "readings-value");
+    assert!(register(1, "other").contains("raise schemas in memory.limits"));
+    register(0, "readings-value");
+
+    cli.ok("topic create readings -c value.schema.validation=payload");
+    let record = |objects| format!("\0\0\0\0\x01[{}0]\n", r#"{"v":1},"#.repeat(objects));
+    ends_with(&cli, 0, "topic produce readings", &record(10_000));
+    let (_, error) = ends_with(&cli, 1, "topic produce readings", &record(50_000));
+    assert!(error.contains("raise validation in memory.limits"), "{error}");
+}

@@ -115,8 +115,9 @@ pub fn check(code: i16, message: Option<&str>) -> Result<()> {
         return Ok(());
     }
     let mut error = AdminError::from(code);
-    let has_remedy =
-        matches!(error.kind, ErrorKind::Denied | ErrorKind::Conflict) || code == ErrorCode::MessageTooLarge;
+    let lacks_memory = message.is_some_and(|message| message.contains("memory.limits"));
+    let has_remedy = matches!(error.kind, ErrorKind::Denied | ErrorKind::Conflict)
+        || (code == ErrorCode::MessageTooLarge && !lacks_memory);
     if let Some(message) = message.filter(|message| !has_remedy && !message.is_empty() && *message != code.name()) {
         message.trim_end_matches('.').clone_into(&mut error.message);
     }

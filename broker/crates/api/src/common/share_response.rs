@@ -4,6 +4,7 @@ use goatq_config::group::ShareRules;
 use goatq_node::share::session::SessionError;
 use goatq_protocol::message::fetch::{LeaderIdAndEpoch, NodeEndpoint};
 use goatq_protocol::{ErrorCode, Uuid};
+use goatq_runtime::resources::Resource;
 
 use super::partition_error::leader_hint;
 use super::submit::WireError;
@@ -24,6 +25,11 @@ pub(crate) fn current_leader(
     hint.map(|hint| hint.into_current_leader(endpoints)).unwrap_or_default()
 }
 
+/// Returns how many bytes of records the client may acquire now. It always gets one batch.
+pub(crate) fn response_room(cx: &RequestContext) -> usize {
+    cx.node.metrics.resources.pool(Resource::Responses).room(&cx.holder()).max(1)
+}
+
 /// Returns the acquisition lock timeout.
 pub(crate) fn lock_timeout_ms(rules: &ShareRules) -> i32 {
     i32::try_from(rules.lock.as_millis()).unwrap_or(i32::MAX)
@@ -40,7 +46,7 @@ pub(crate) fn session_error(error: SessionError) -> WireError {
         SessionError::NotFound => ErrorCode::ShareSessionNotFound,
         SessionError::InvalidEpoch => ErrorCode::InvalidShareSessionEpoch,
         SessionError::TooManyPartitions => ErrorCode::InvalidRequest,
-        SessionError::TooMany => ErrorCode::ShareSessionLimitReached,
+        SessionError::TooMany | SessionError::NoMemory => ErrorCode::ShareSessionLimitReached,
     };
     (code, error.to_string().into())
 }

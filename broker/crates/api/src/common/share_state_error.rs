@@ -2,12 +2,18 @@
 //! see.
 
 use goatq_coordinator::share::error::ShareStateError;
+use goatq_node::share::LoadError;
 use goatq_protocol::ErrorCode;
 
 use super::submit::WireError;
 
 /// Converts an error for a client. As in Kafka, clients get less specific codes than brokers do.
-pub(crate) fn to_wire_error(error: ShareStateError) -> WireError {
+pub(crate) fn to_wire_error(error: impl Into<LoadError>) -> WireError {
+    let error = match error.into() {
+        LoadError::State(error) => error,
+        // Every share consumer retries this code.
+        LoadError::Memory(error) => return (ErrorCode::NotLeaderOrFollower, error.to_string().into()),
+    };
     let code = match error {
         ShareStateError::FencedLeader | ShareStateError::FencedState => ErrorCode::NotLeaderOrFollower,
         ShareStateError::UnknownPartition | ShareStateError::NegativePartition => ErrorCode::UnknownTopicOrPartition,

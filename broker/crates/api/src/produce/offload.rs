@@ -7,15 +7,18 @@
 use std::sync::Arc;
 
 use goatq_config::topic::TopicCompression;
-use goatq_partition::validate::ValidationMode;
+use goatq_node::working_memory::{WorkingMemory, reserve};
+use goatq_partition::validate::memory::codec_bytes;
+use goatq_partition::validate::{ValidationMode, single_batch};
 use goatq_partition::{AppendError, Appended, ClientAppend, Partition};
 use goatq_protocol::record::Compression;
 use goatq_protocol::wire::Records;
+use goatq_runtime::resources::Resource;
 use tokio::sync::oneshot;
 use tokio::task::JoinError;
 
 use super::super::RequestContext;
-use super::{append, batch_header, needs_offload};
+use super::{append, batch_header, count_failure, needs_offload};
 
 /// The [`cost`] after which a request's remaining compressed batches wait. Covers the Java client's default request
 /// size.
@@ -63,19 +66,21 @@ async fn append_offloaded(
     now_ms: i64,
 ) -> Result<Appended, AppendError> {
     let (log, options) = (Arc::clone(log), ClientAppend { pace: ValidationMode::Thorough, ..options });
-    let (decompression_lock, offload) = (Arc::clone(&cx.node.decompression_lock), cx.node.offload);
+    let offload = cx.node.offload;
+    let pool = cx.node.metrics.resources.pool(Resource::Validation).clone();
+    let memory = WorkingMemory { pool, holder: cx.holder(), slots: cx.node.decompression_lock.clone(), offload };
     // Run in a separate task: a connection polls a request only after it has sent the earlier responses, and it may
-    // close. Other connections wait for the slot.
+    // close. Other connections wait for the message ids.
     let (mut cancel, _cancel_on_drop) = oneshot::channel::<()>();
     let work = tokio::spawn(async move {
         if let Err(error) = log.load_message_ids(offload, now_ms).await {
             return Some(Err(AppendError::Log(std::io::Error::other(error).into())));
         }
-        let _slot = tokio::select! {
-            slot = decompression_lock.0.acquire() => slot,
-            () = cancel.closed() => return None,
-        };
-        Some(offload.run(move || append(&log, records, options, now_ms, None)).await)
+        tokio::select! {
+            biased;
+            () = cancel.closed() => None,
+            appended = append_metered(memory, log, records, options, now_ms) => Some(appended),
+        }
     });
     match work.await.map_err(JoinError::try_into_panic) {
         // The leader epoch or the config changed after the message ids were loaded. The producer retries.
@@ -85,4 +90,24 @@ async fn append_offloaded(
         // The connection has closed or the node is shutting down, so this future is not polled again.
         Ok(None) | Err(Err(_)) => std::future::pending().await,
     }
+}
+
+/// Waits for the memory to decompress a batch and, if need be, to rewrite it. Then appends it.
+async fn append_metered(
+    memory: WorkingMemory,
+    partition: Arc<Partition>,
+    records: Option<Records>,
+    options: ClientAppend,
+    now_ms: i64,
+) -> Result<Appended, AppendError> {
+    let size = records.as_ref().map_or(0, Records::len);
+    let bytes = single_batch(records.clone(), options.version).map_or(0, |batch| codec_bytes(&batch));
+    let target = partition.clone();
+    let work = move || {
+        // The result is discarded after a failed reservation.
+        reserve(bytes).map_err(|_| AppendError::NotLeader)?;
+        target.append_metered(records.clone(), options, now_ms, None, |more| reserve(more).is_ok())
+    };
+    let appended = memory.run(bytes, work).await.unwrap_or_else(|error| Err(AppendError::Refused(error.into())));
+    appended.inspect_err(|error| count_failure(partition.counts(), error, size))
 }

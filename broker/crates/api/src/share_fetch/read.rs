@@ -11,16 +11,15 @@ use futures_util::future::join_all;
 use goatq_config::group::ShareRules;
 use goatq_controller::image::AclOperation;
 use goatq_coordinator::share::state::ShareKey;
-use goatq_node::share::Loaded;
 use goatq_node::share::loaded::{FetchGuard, LoadedSharePartition};
 use goatq_node::share::partition::AcquireRequest;
 use goatq_node::share::readable::readable;
+use goatq_node::share::{LoadError, Loaded};
 use goatq_partition::fetch::batches::{slice, spans};
 use goatq_partition::fetch::planner::{Isolation, Planner};
 use goatq_partition::{Partition, PartitionReadError};
 use goatq_protocol::message::share_fetch::AcquiredRecords;
 use goatq_protocol::{ErrorCode, Uuid};
-use goatq_runtime::budget::Charge;
 use goatq_runtime::purgatory::{Signal, Watcher};
 use goatq_runtime::telemetry::log_limiter::log_limited;
 use goatq_storage::log::LogSlice;
@@ -28,13 +27,14 @@ use tokio::time::Instant;
 
 use super::super::RequestContext;
 use crate::common::partition_error::{find_leader_partition, report_read_error};
+use crate::common::share_response::response_room;
 use crate::common::share_state_error::to_wire_error;
 use crate::common::submit::WireError;
 
 /// Maximum bytes per partition read, unless the first batch is larger.
 const MAX_READ_BYTES: usize = 1 << 20;
-/// Minimum time a response waits for memory when the budget is exhausted.
-const MEMORY_WAIT: Duration = Duration::from_millis(500);
+/// Delays the refusal of a share partition, or the client would retry in a tight loop.
+const REFUSAL_DELAY: Duration = Duration::from_millis(100);
 
 /// Request-level fetch parameters.
 #[derive(Debug, Clone, Copy)]
@@ -91,12 +91,12 @@ type Opened = Vec<((Uuid, i32), Result<(Arc<Partition>, Loaded), WireError>)>;
 
 impl Reader<'_> {
     /// Polls until the member has acquired enough records, an error occurs or the wait expires.
-    pub(super) async fn run(&self, partitions: Partitions) -> (Vec<PartitionResult>, Option<Charge>) {
+    pub(super) async fn run(&self, partitions: Partitions) -> Vec<PartitionResult> {
         if partitions.is_empty() || self.params.max_records <= 0 || self.params.max_bytes <= 0 {
             let failed = partitions.into_iter().filter_map(|(topic, partition)| {
                 Some(PartitionResult { topic, partition, outcome: Err(self.find(topic, partition).err()?) })
             });
-            return (failed.collect(), None);
+            return failed.collect();
         }
         let deadline = Instant::now() + self.params.max_wait;
         let (lookahead_deadline, mut ends) = (deadline.min(Instant::now() + queues::LOOKAHEAD_WAIT), None);
@@ -104,7 +104,7 @@ impl Reader<'_> {
         loop {
             let opened = self.open(&partitions).await;
             let Some(_idle) = self.wait_in_queues(&opened, std::mem::take(&mut is_first)) else {
-                return (Vec::new(), None);
+                return Vec::new();
             };
             let is_last = Instant::now() >= deadline || self.cx.node.fetch.stopping.is_cancelled();
             let signal = Signal::default();
@@ -115,7 +115,7 @@ impl Reader<'_> {
             let ends: &[i64] = if looks_ahead { ends.get_or_insert_with(|| self.queue_ends(&opened)) } else { &[] };
             // A response has the records of queues or of plain partitions. The session's rotation gives each its turn.
             let queues_first = has_queues && !matches!(opened[0].1, Ok((_, Loaded::Plain(_))));
-            if queues_first && let Some(read) = self.read_queues(&opened, ends, deadline).await {
+            if queues_first && let Some(read) = self.read_queues(&opened, ends).await {
                 return read;
             }
             let (candidates, mut found) = self.poll_partitions(&opened);
@@ -123,16 +123,15 @@ impl Reader<'_> {
             if has_queues
                 && !queues_first
                 && bytes < self.params.min_bytes.max(1)
-                && let Some(read) = self.read_queues(&opened, ends, deadline).await
+                && let Some(read) = self.read_queues(&opened, ends).await
             {
                 return read;
             }
             let is_full = candidates.iter().any(Candidate::is_full);
             if bytes >= self.params.min_bytes.max(1) || is_full || is_last || !found.is_empty() {
-                let (acquired, charge) = self.acquire(candidates, deadline).await;
-                found.extend(acquired);
+                found.extend(self.acquire(candidates).await);
                 if !found.is_empty() || is_last {
-                    return (found, charge);
+                    return found;
                 }
                 if bytes > 0 {
                     // The batches had nothing deliverable, or another member acquired them first. Later records may
@@ -165,9 +164,11 @@ impl Reader<'_> {
     async fn open_partition(&self, topic: Uuid, index: i32) -> Result<(Arc<Partition>, Loaded), WireError> {
         let partition = self.find(topic, index)?;
         let key = ShareKey { group: self.params.group.clone(), topic, partition: index };
-        let share_partition =
-            self.cx.node.shares.get_or_load(key, &partition, &self.params.rules).await.map_err(to_wire_error)?;
-        Ok((partition, share_partition))
+        let loaded = self.cx.node.shares.get_or_load(key, &partition, &self.params.rules).await;
+        if matches!(loaded, Err(LoadError::Memory(_))) {
+            tokio::time::sleep(REFUSAL_DELAY).await;
+        }
+        Ok((partition, loaded.map_err(to_wire_error)?))
     }
 
     fn isolation(&self) -> Isolation {
@@ -208,7 +209,7 @@ impl Reader<'_> {
 
     /// Returns the partitions with records to read, and the errors of those that failed.
     fn poll_partitions<'a>(&self, opened: &'a Opened) -> (Vec<Candidate<'a>>, Vec<PartitionResult>) {
-        let mut planner = Planner::new(self.params.max_bytes, self.cx.node.fetch.max_bytes);
+        let mut planner = Planner::new(self.params.max_bytes, self.cx.node.fetch.max_bytes.min(response_room(self.cx)));
         let (mut candidates, mut found) = (Vec::new(), Vec::new());
         for ((topic, index), opened) in opened {
             let mut fail =
@@ -251,18 +252,10 @@ impl Reader<'_> {
     }
 
     /// Loads the candidates' batches and acquires the available records for the member.
-    async fn acquire(
-        &self,
-        candidates: Vec<Candidate<'_>>,
-        deadline: Instant,
-    ) -> (Vec<PartitionResult>, Option<Charge>) {
-        let bytes: usize = candidates.iter().map(|open_partition| open_partition.slice.max_len()).sum();
-        if bytes == 0 {
-            return (Vec::new(), None);
+    async fn acquire(&self, candidates: Vec<Candidate<'_>>) -> Vec<PartitionResult> {
+        if candidates.iter().all(|candidate| candidate.slice.max_len() == 0) {
+            return Vec::new();
         }
-        let memory_deadline = deadline.max(Instant::now() + MEMORY_WAIT);
-        let charge = tokio::time::timeout_at(memory_deadline, self.cx.node.fetch.budget.charge(bytes)).await;
-        let Ok(charge) = charge else { return (Vec::new(), None) };
         let (mut found, mut remaining) = (Vec::new(), self.params.max_records);
         for open_partition in candidates {
             if remaining <= 0 {
@@ -277,7 +270,7 @@ impl Reader<'_> {
             remaining -= acquired.map(|run| run.last_offset - run.first_offset + 1).sum::<i64>();
             found.push(PartitionResult { topic, partition, outcome });
         }
-        (found, Some(charge))
+        found
     }
 
     async fn acquire_partition(

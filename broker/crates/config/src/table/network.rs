@@ -25,6 +25,9 @@ keys! { pub(super) KEYS:
     "http.login.listener.name" Text None, Low ReadOnly Any, Honoured
         "The listener whose authentication and TLS settings apply to the HTTP server. By default, one that \
          authenticates clients if there is one.";
+    "http.metrics.max.bytes" Int Some("8388608"), Low ReadOnly AtLeast(1_048_576), Honoured
+        "Maximum size of a response of /metrics or /metrics/clients. Beyond it the largest metrics lose series, which \
+         goatq_metrics_omitted_series counts.";
     "http.ssl.enable" Boolean Some("false"), Medium ReadOnly Any, Honoured
         "Makes the HTTP server, the schema registry and the SQS API use TLS, with the login listener's key unless \
          listener.name.http.ssl.* gives another.";
@@ -96,6 +99,6 @@ keys! { pub(super) KEYS:
         "Address of the SQS API on a broker, such as 0.0.0.0:9324. The API is off without it. TLS follows the http.* \
          settings.";
     "sqs.max.connections" Int None, Low ReadOnly AtLeast(1), Honoured
-        "Maximum connections to the SQS API; further ones wait. By default a quarter of the limit on open files, up \
-         to 20,000.";
+        "Maximum connections to the SQS API; a further one replaces the longest idle one. By default a quarter of the \
+         limit on open files, up to 20,000.";
 }

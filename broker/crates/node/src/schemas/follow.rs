@@ -113,6 +113,7 @@ impl Schemas {
             _ => {}
         }
         self.progress.finished.send_replace((round, Some(Arc::new(working.clone()))));
+        self.count_memory();
         self.progress.is_overdue.store(false, Ordering::SeqCst);
     }
 

@@ -6,10 +6,12 @@ use goatq_auth::audit::Actor;
 use goatq_auth::authorizer::{CLUSTER, PrincipalContext};
 use goatq_config::schemas::SUBJECT_ACL_PREFIX;
 use goatq_controller::image::{AclOperation, ResourceType};
-use goatq_registry::{Access, Change, Context, Operation, Outcome, Request};
+use goatq_registry::{Access, Change, Context, Operation, Outcome, Request, Response};
+use goatq_runtime::resources::Holder;
 
 use super::Schemas;
 use super::replay::Snapshot;
+use super::serve::STORE_ERROR;
 
 /// The authenticated sender of a request.
 #[derive(Debug, Clone)]
@@ -26,6 +28,11 @@ impl From<Actor<'_>> for Caller {
 }
 
 impl Caller {
+    /// An HTTP client has no client id, so its address stands for one.
+    pub fn holder(&self) -> Holder {
+        Holder::new(&self.principal, &self.peer.ip().to_string())
+    }
+
     fn actor(&self) -> Actor<'_> {
         Actor { principal: &self.principal, peer: self.peer, listener: &self.listener }
     }
@@ -71,6 +78,12 @@ impl Schemas {
         if let Some((operation, subject)) = &outcome.denied {
             let (kind, name) = resource(subject.as_deref());
             self.parts.audit.denied(caller.actor(), format_args!("{operation:?}"), format_args!("{kind:?}:{name}"));
+        }
+        if !outcome.records.is_empty()
+            && let Err(error) = self.admit_change(&snapshot.registry, &outcome.records)
+        {
+            let message = format!("The registry is full: {error}. Deleting versions permanently also makes room");
+            return Response::error(STORE_ERROR, message).into();
         }
         outcome
     }

@@ -29,6 +29,8 @@ const RETRY_TIME: Duration = Duration::from_secs(10);
 pub(super) const STORE_ERROR: i32 = 50001;
 const TIMED_OUT: i32 = 50002;
 const NO_LEADER: i32 = 50004;
+/// Confluent's code for a schema that is too large.
+const TOO_LARGE: i32 = 42209;
 
 /// A request of the API, as it arrived.
 #[derive(Debug, Clone)]
@@ -112,13 +114,18 @@ impl Schemas {
             return self.decide(&snapshot, caller, request);
         }
         let (caller, request) = (caller.clone(), request.clone());
-        let outcome =
-            self.on_thread(&self.computing, move |schemas| schemas.decide(&snapshot, &caller, &request)).await;
-        outcome.unwrap_or_else(|| {
-            let response =
-                Response::error(500, "The registry failed on this request. The broker's log has the details");
-            Outcome { response, records: Vec::new(), change: None, denied: None }
-        })
+        let holder = caller.holder();
+        let work = move |schemas: &Self| schemas.decide(&snapshot, &caller, &request);
+        match self.on_thread(&self.computing, holder, 0, work).await {
+            Ok(Some(outcome)) => outcome,
+            Ok(None) => {
+                Response::error(500, "The registry failed on this request. The broker's log has the details").into()
+            }
+            Err(error) => {
+                let remedy = "Use a smaller schema, or raise validation in memory.limits";
+                Response::error(TOO_LARGE, format!("This request {error}. {remedy}")).into()
+            }
+        }
     }
 
     /// Has the leader make a change, and retries while that is safe.

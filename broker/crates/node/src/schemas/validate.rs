@@ -7,17 +7,22 @@ use std::time::Duration;
 
 use goatq_config::schemas::{LISTENER, Rule, SchemaValidation, SubjectStrategy, TOPIC};
 use goatq_partition::Partition;
+use goatq_partition::validate::memory::{codec_bytes, largest_record};
 use goatq_partition::validate::{QuickCheck, Refusal, RefusalKind};
-use goatq_protocol::record::{Batch, Limits, RecordRef};
+use goatq_protocol::record::{Batch, BatchError, Compression, Limits, RecordRef};
 use goatq_registry::{Registry, StoredSchema};
-use goatq_schema::Schema;
+use goatq_runtime::resources::Holder;
 use goatq_schema::framing::{Framed, ID_PREFIX_LEN, KEY_HEADER, SchemaId, VALUE_HEADER, id_prefix};
+use goatq_schema::{Schema, memory};
 
 use super::replay::Snapshot;
 use super::{Caller, Schemas, Unavailable};
 
 /// A batch may decompress to this, or to `max.message.bytes`.
 const MAX_DECODED_BYTES: usize = 64 << 20;
+/// A compressed batch of up to this size, and this ratio, is read without first looking for its largest record.
+const SMALL_BATCH_BYTES: usize = 1 << 20;
+const SMALL_BATCH_RATIO: usize = 32;
 /// How long the records of one batch may take to decode.
 const TIME_LIMIT: Duration = Duration::from_secs(10);
 /// The most invalid records that a refusal names.
@@ -130,7 +135,8 @@ impl PartCheck<'_> {
         if self.rule.strategy == SubjectStrategy::Topic && !self.registry.has_version(&self.topic_subject, &stored) {
             return Err(format!("names schema {id}, which is no version of subject {}", self.topic_subject));
         }
-        let parsed = needs_parsing(self.rule).then(|| self.registry.parse(&stored, &self.schemas.cache)).transpose();
+        let parse = if self.rule.checks_payload { Registry::compile } else { Registry::parse };
+        let parsed = needs_parsing(self.rule).then(|| parse(self.registry, &stored, &self.schemas.cache)).transpose();
         let unreadable = |_| format!("names schema {id}, which the broker cannot parse; `goatq schema check` says why");
         Ok((id, stored, parsed.map_err(unreadable)?))
     }
@@ -168,12 +174,14 @@ impl Schemas {
     pub async fn validate(
         self: &Arc<Self>,
         caller: Caller,
+        holder: Holder,
         partition: &Partition,
         validation: SchemaValidation,
         batch: Batch,
     ) -> Result<(), ValidationError> {
         batch.verify_crc().map_err(Refusal::from)?;
         let limit = partition.config().max_message_bytes.max(MAX_DECODED_BYTES);
+        let estimate = codec_bytes(&batch) + 2 * small_size(&batch);
         let check = async |snapshot: Arc<Snapshot>| {
             let (topic, batch, caller) = (partition.topic().to_owned(), batch.clone(), caller.clone());
             let limits = Limits { max_decompressed_bytes: limit as u64 };
@@ -185,14 +193,17 @@ impl Schemas {
                 )
             };
             let failed = || Err(invalid("The broker failed to check this batch. Its log has the details.", Vec::new()));
-            self.on_thread(&self.validating, work).await.unwrap_or_else(failed)
+            self.on_thread(&self.validating, holder.clone(), estimate, work).await.map(|it| it.unwrap_or_else(failed))
         };
-        if let Some(snapshot) = self.snapshot()
-            && check(snapshot).await.is_ok()
-        {
-            return Ok(());
-        }
-        let checked = check(self.current().await?).await;
+        let first = match self.snapshot() {
+            Some(snapshot) => Some(check(snapshot).await),
+            None => None,
+        };
+        let checked = match first {
+            Some(decided @ (Ok(Ok(())) | Err(_))) => decided,
+            _ => check(self.current().await?).await,
+        };
+        let checked = checked.unwrap_or_else(|too_large| Err(too_large.into()));
         self.counters.refused_batches.fetch_add(u64::from(checked.is_err()), Ordering::Relaxed);
         Ok(checked?)
     }
@@ -201,7 +212,7 @@ impl Schemas {
         let is_timed = parts.iter().flatten().any(|part| needs_parsing(part.rule));
         let deadline = is_timed.then(|| self.parts.clock.monotonic() + TIME_LIMIT);
         let mut errors = Vec::new();
-        batch.visit_records(limits, |record| {
+        visit_metered(batch, limits, |record| {
             let index = record.index;
             if deadline.is_some_and(|deadline| self.parts.clock.monotonic() > deadline) {
                 errors.push((
@@ -215,12 +226,50 @@ impl Schemas {
             {
                 errors.push((index, format!("The {part} of record {index} {reason:.MAX_MESSAGE_CHARS$}.")));
             }
-            if errors.len() < MAX_RECORD_ERRORS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            if errors.len() < MAX_RECORD_ERRORS && memory::check().is_ok() {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            }
         })?;
         match errors.first().cloned() {
             Some((_, message)) => Err(invalid(message, errors)),
             None => Ok(()),
         }
+    }
+}
+
+/// Returns how much of a batch is decompressed before its largest record must be known.
+fn small_size(batch: &Batch) -> usize {
+    match batch.header().compression() {
+        Ok(Compression::None) => 0,
+        _ => SMALL_BATCH_BYTES.min(batch.size() * SMALL_BATCH_RATIO),
+    }
+}
+
+/// Visits each record once. First reserves memory for the codec, and for one record in a buffer that doubles.
+fn visit_metered(
+    batch: &Batch,
+    limits: Limits,
+    mut visit: impl FnMut(RecordRef<'_>) -> ControlFlow<()>,
+) -> Result<(), Refusal> {
+    let reserve = |bytes| memory::reserve(bytes).map_err(|error| invalid(error.to_string(), Vec::new()));
+    let small = small_size(batch);
+    reserve(codec_bytes(batch) + 2 * small)?;
+    let mut next = 0;
+    let mut visit_new = |record: RecordRef<'_>| {
+        if record.index < next {
+            return ControlFlow::Continue(());
+        }
+        next += 1;
+        visit(record)
+    };
+    match batch.visit_records(Limits { max_decompressed_bytes: small as u64 }, &mut visit_new) {
+        Err(BatchError::TooLarge { .. }) => {
+            reserve(2 * largest_record(batch, limits).saturating_sub(small))?;
+            Ok(batch.visit_records(limits, visit_new)?)
+        }
+        visited => Ok(visited?),
     }
 }
 

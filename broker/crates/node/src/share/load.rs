@@ -17,17 +17,27 @@ use goatq_coordinator::share::state::ShareKey;
 use goatq_partition::{Partition, PartitionReadError};
 use goatq_rpc::queue_backlog::ProposedConfig;
 use goatq_rpc::queue_state::{QueueChange, QueueHead};
+use goatq_runtime::resources::Exhausted;
 use tokio::sync::OnceCell;
 
-use super::Shares;
 use super::loaded::{AcknowledgeError, LoadedSharePartition, initial_offset};
 use super::partition::AcknowledgeType;
 use super::queue::{Preview, Queue};
 use super::scheduler::ledger::Ledger;
 use super::scheduler::{Holder, QueueRules};
+use super::{Shares, memory};
 
 /// How often a plain share partition that is to become a queue is checked for the end of its last write.
 const CONVERSION_POLL: Duration = Duration::from_millis(5);
+
+/// Why a share partition is not loaded.
+#[derive(Debug, thiserror::Error)]
+pub enum LoadError {
+    #[error(transparent)]
+    State(#[from] ShareStateError),
+    #[error(transparent)]
+    Memory(#[from] Exhausted),
+}
 
 /// A share partition on its leader.
 #[derive(Clone)]
@@ -62,13 +72,13 @@ impl Shares {
     /// Returns a share partition, loading its state from the share coordinator on first use.
     ///
     /// # Errors
-    /// See [`ShareStateError`].
+    /// See [`LoadError`].
     pub async fn get_or_load(
         self: &Arc<Self>,
         key: ShareKey,
         partition: &Arc<Partition>,
         rules: &ShareRules,
-    ) -> Result<Loaded, ShareStateError> {
+    ) -> Result<Loaded, LoadError> {
         loop {
             let cell = self.partitions.lock().entry(key.clone()).or_default().clone();
             let found = cell.get_or_try_init(|| Box::pin(self.load(&key, partition, rules))).await;
@@ -148,13 +158,17 @@ impl Shares {
         key: &ShareKey,
         partition: &Arc<Partition>,
         rules: &ShareRules,
-    ) -> Result<Loaded, ShareStateError> {
+    ) -> Result<Loaded, LoadError> {
         let epoch = partition.leader_epoch();
         if partition.check_leader(epoch).is_err() || self.cancel.is_cancelled() {
-            return Err(ShareStateError::FencedLeader);
+            return Err(ShareStateError::FencedLeader.into());
         }
         let is_queue = self.has_queue_settings(&key.group, partition);
         let (mut stored, mut queue) = self.coordinator.read_state(key, epoch, is_queue).await?;
+        // One that has started must go on under every leader.
+        if stored.start_offset < 0 {
+            memory::admit(self.pool(), key)?;
+        }
         let start =
             if stored.start_offset < 0 { initial_offset(self, partition, rules).await } else { stored.start_offset };
         let can_note = self.images.borrow().features.format_level() >= KEEPING_LEVEL;
@@ -175,7 +189,7 @@ impl Shares {
         }
         let Some(ledger) = self.offload.run(move || Ledger::restore(&stored, &queue, start)).await else {
             tracing::error!(group = ?key.group, ?partition, "the stored state of a queue is malformed; reset the share group's offsets");
-            return Err(ShareStateError::Unexpected);
+            return Err(ShareStateError::Unexpected.into());
         };
         Ok(Loaded::Queue(Queue::start(self, key, (partition, epoch), ledger)))
     }

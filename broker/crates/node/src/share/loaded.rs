@@ -16,6 +16,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::Shares;
+use super::memory::{PLAIN_BYTES, PartitionMemory};
 use super::partition::{AcknowledgeType, AcquireRequest, AcquiredRange, InvalidAcknowledgement, SharePartition};
 
 /// The result of persisting share state.
@@ -39,10 +40,17 @@ pub struct LoadedSharePartition {
 
 struct State {
     machine: SharePartition,
+    memory: PartitionMemory,
     /// The group's configuration at the latest request. It applies when a connection closes.
     config: ShareRules,
     /// Acknowledgements waiting for a save, by save number. Bounded by the number of requests in flight.
     waiting: BTreeMap<u64, Vec<oneshot::Sender<SaveResult>>>,
+}
+
+impl State {
+    fn count_memory(&mut self) {
+        self.memory.set(self.machine.bytes());
+    }
 }
 
 /// Excludes other fetches of the group from reading until dropped.
@@ -77,6 +85,7 @@ impl LoadedSharePartition {
     ) -> Arc<Self> {
         let state = State {
             machine: SharePartition::new(stored, initial_offset, epoch),
+            memory: PartitionMemory::new(shares.pool(), &key, PLAIN_BYTES),
             config: *rules,
             waiting: BTreeMap::new(),
         };
@@ -208,6 +217,7 @@ impl LoadedSharePartition {
         let next = {
             let mut state = self.state.lock();
             state.config = rules;
+            state.count_memory();
             state.machine.next_save()
         };
         let Some(mut next) = next else { return };
@@ -241,6 +251,7 @@ impl LoadedSharePartition {
         let (waiters, next) = {
             let mut state = self.state.lock();
             state.machine.on_saved(save, saved.is_ok(), rules, shares.clock.monotonic());
+            state.count_memory();
             let waiters = state.waiting.remove(&save).unwrap_or_default();
             // After a failure, retry at once only if acknowledgements are waiting; otherwise on the next event.
             let save_again = !is_fatal && (saved.is_ok() || !state.waiting.is_empty());

@@ -138,6 +138,11 @@ pub(crate) struct SharePartition {
 }
 
 impl SharePartition {
+    /// Estimates the memory of the records' states, in a tree whose nodes are half full.
+    pub(crate) fn bytes(&self) -> usize {
+        2 * self.records.len() * size_of::<Run<Record>>()
+    }
+
     /// Restores the state stored by the share coordinator. A new group starts at `initial_offset`.
     pub(crate) fn new(stored: &ShareProgress, initial_offset: i64, leader_epoch: i32) -> Self {
         let start = if stored.start_offset < 0 { initial_offset } else { stored.start_offset };

@@ -32,6 +32,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Shares;
 use super::loaded::AcknowledgeError;
+use super::memory::{PartitionMemory, QUEUE_BYTES};
 use super::partition::AcknowledgeType;
 use super::scheduler::ledger::Ledger;
 use super::scheduler::{Allowance, Grant, Holder, QueueRules, Scheduler};
@@ -49,6 +50,8 @@ pub struct Queue {
     partition: Arc<Partition>,
     leader_epoch: i32,
     scheduler: Mutex<Scheduler>,
+    /// Locked after the scheduler.
+    memory: Mutex<PartitionMemory>,
     /// Callers that wait for the next write. Bounded by the number of requests in flight.
     flushing: Mutex<Vec<oneshot::Sender<Result<(), ShareStateError>>>>,
     /// Whether the last write failed. Members get no records then, because they could not acknowledge them.
@@ -94,6 +97,7 @@ impl Queue {
         }
         let queue = Arc::new(Self {
             shares: shares.clone(),
+            memory: Mutex::new(PartitionMemory::new(shares.pool(), &key, QUEUE_BYTES)),
             key,
             partition: partition.clone(),
             leader_epoch,
@@ -214,7 +218,9 @@ impl Queue {
     fn update<T>(&self, event: impl FnOnce(&mut Scheduler, Now) -> T) -> T {
         let (result, events) = {
             let mut scheduler = self.scheduler.lock();
-            (event(&mut scheduler, self.shares.now()), std::mem::take(&mut scheduler.events))
+            let result = event(&mut scheduler, self.shares.now());
+            self.memory.lock().set(scheduler.bytes());
+            (result, std::mem::take(&mut scheduler.events))
         };
         if events.available {
             self.wake_fetches();

@@ -21,6 +21,7 @@ mod delivery;
 pub(crate) mod entry;
 pub(crate) mod index;
 pub(crate) mod ledger;
+pub(crate) mod memory;
 pub mod receipts;
 #[cfg(test)]
 mod tests;
@@ -150,6 +151,7 @@ pub(crate) struct Scheduler {
     /// Whether the last acknowledgement came soon after its delivery.
     is_work_quick: bool,
     is_full: bool,
+    is_short_of_memory: bool,
     jitter: StdRng,
 }
 
@@ -177,6 +179,7 @@ impl Scheduler {
             paused_until_ms: None,
             is_work_quick: false,
             is_full: false,
+            is_short_of_memory: false,
             jitter,
         };
         for (offset, attempt) in open {
@@ -217,7 +220,7 @@ impl Scheduler {
 
     /// Returns the offset from which to read the log, unless there is no room for more records.
     pub(crate) fn next_scan(&self) -> Option<i64> {
-        if !self.has_room(self.rules.lookahead) || self.index.needs_spill() {
+        if !self.has_room(self.rules.lookahead) || self.index.needs_spill() || self.scan_lacks_memory() {
             return None;
         }
         self.ledger.next_unfinished(self.cursor).or((!self.ledger.is_full()).then_some(self.ledger.end()))
@@ -273,8 +276,7 @@ impl Scheduler {
     /// Ends the locks, delays and lifetimes that have run out.
     pub(crate) fn tick(&mut self, now: Now) {
         self.expire_locks(now);
-        // Records that fall due have room of their own, so that a backlog does not make them late.
-        while self.has_room(2 * self.rules.lookahead)
+        while self.has_room_for_due()
             && let Some(entry) = self.index.pop(now.wall_ms)
         {
             if self.ledger.is_unfinished(entry.offset) && !self.archiving.contains(&entry.offset) {
@@ -307,7 +309,7 @@ impl Scheduler {
 
     /// Returns the time until [`Self::tick`] has work.
     pub(crate) fn next_tick(&self, now: Now) -> Option<Duration> {
-        let indexed = self.index.next_ms().filter(|_| self.has_room(2 * self.rules.lookahead));
+        let indexed = self.index.next_ms().filter(|_| self.has_room_for_due());
         let wall = indexed.into_iter().chain(self.window.next_alarm_ms()).chain(self.paused_until_ms);
         let wall = wall.map(|at_ms| Duration::from_millis(at_ms.saturating_sub(now.wall_ms).try_into().unwrap_or(0)));
         let monotonic = self.next_lock_expiry.into_iter().chain(self.active.as_ref().map(|(_, until)| *until));
@@ -378,7 +380,7 @@ impl Scheduler {
             // Records behind locked ones move on by themselves.
             is_blocked: self.locks.is_empty()
                 && self.window.ready_count() == 0
-                && self.window.entries().len() >= STALLED_GROWTH * self.rules.lookahead,
+                && (self.window.entries().len() >= STALLED_GROWTH * self.rules.lookahead || self.scan_lacks_memory()),
         }
     }
 
@@ -411,10 +413,10 @@ impl Scheduler {
 
     /// Puts an unlocked record where it waits for delivery.
     fn place(&mut self, mut entry: Entry, now: Now) {
-        let mut may_leave_window = self.window.may_park(&entry);
+        let mut may_leave_window = self.window.may_park(&entry) && !(self.is_short_of_memory && entry.key.is_some());
         if let Some(retry_ms) = self.backoff_end_ms(entry.offset, now) {
             entry.due_ms = entry.due_ms.max(retry_ms);
-            may_leave_window &= self.ledger.attempts().len() <= MAX_ATTEMPTS;
+            may_leave_window &= self.ledger.attempts().len() <= MAX_ATTEMPTS && !self.is_short_of_memory;
             if retry_ms > now.wall_ms && self.rules.group.single_active_consumer && !self.rules.group.key_order {
                 self.paused_until_ms = self.paused_until_ms.max(Some(retry_ms));
             }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytestring::ByteString;
 use goatq_coordinator::own::own;
 use goatq_protocol::Uuid;
+use goatq_runtime::resources::{Holder, Lease, Pool, Shortage};
 
 /// Epoch of the request that opens a session.
 pub const FIRST: i32 = 0;
@@ -12,6 +13,12 @@ pub const FIRST: i32 = 0;
 pub const FINAL: i32 = -1;
 /// Partitions of one session.
 const MAX_PARTITIONS: usize = 100_000;
+/// A session without its names and partitions.
+const SESSION_BYTES: usize = 512;
+/// A partition in the session, and in the fetch that waits for it.
+const PARTITION_BYTES: usize = 256;
+/// Only their number limits sessions of this size, so that workers can drain the queues that fill the pool.
+const SMALL_SESSION_BYTES: usize = 4 << 10;
 
 /// Why a request's session was rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -22,6 +29,8 @@ pub enum SessionError {
     InvalidEpoch,
     #[error("The limit of share sessions has been reached.")]
     TooMany,
+    #[error("The broker has no memory for this share session; retry later, or raise queues in memory.limits.")]
+    NoMemory,
     #[error("A share session can have at most {MAX_PARTITIONS} partitions.")]
     TooManyPartitions,
 }
@@ -38,6 +47,7 @@ pub struct ShareSessionRequest<'a> {
     pub member: &'a ByteString,
     pub epoch: i32,
     pub connection: u64,
+    pub holder: Holder,
     /// Partitions to add.
     pub partitions: PartitionList,
     /// Partitions to remove.
@@ -55,12 +65,14 @@ struct Session {
     partitions: PartitionList,
     /// Rotates the read order, so that each partition is sometimes read first.
     rotation: usize,
+    lease: Lease,
 }
 
 /// All sessions of a node.
 #[derive(Debug)]
 pub(crate) struct Sessions {
     max: usize,
+    pool: Pool,
     all: BTreeMap<Member, Session>,
 }
 
@@ -80,27 +92,46 @@ fn updated(
     if partitions.len() > MAX_PARTITIONS { Err(SessionError::TooManyPartitions) } else { Ok(partitions) }
 }
 
+fn resize(lease: &mut Lease, key: &Member, partitions: usize) -> Result<(), SessionError> {
+    let bytes = SESSION_BYTES + key.0.len() + key.1.len() + partitions * PARTITION_BYTES;
+    if bytes <= SMALL_SESSION_BYTES {
+        lease.resize(bytes);
+    } else if !lease.try_resize(bytes) {
+        lease.pool().record(Shortage::Refused, 1);
+        return Err(SessionError::NoMemory);
+    }
+    Ok(())
+}
+
 impl Sessions {
-    pub(crate) fn new(max: usize) -> Self {
-        Self { max, all: BTreeMap::new() }
+    pub(crate) fn new(max: usize, pool: Pool) -> Self {
+        Self { max, pool, all: BTreeMap::new() }
     }
 
     /// Opens or updates a session and returns its partitions. A member that replaces its session keeps its acquired
     /// records.
     pub(crate) fn open(&mut self, request: ShareSessionRequest<'_>) -> Result<PartitionList, SessionError> {
-        let ShareSessionRequest { group, member, epoch, connection, partitions, forgotten } = request;
+        let ShareSessionRequest { group, member, epoch, connection, holder, partitions, forgotten } = request;
         let key = (own(group), own(member));
         if epoch == FIRST {
             if self.all.len() >= self.max && !self.all.contains_key(&key) {
                 return Err(SessionError::TooMany);
             }
             let partitions = updated(&[], partitions, Vec::new())?;
+            let mut lease = self.pool.force(&holder, 0);
+            if let Some(replaced) = self.all.get_mut(&key) {
+                resize(&mut replaced.lease, &key, partitions.len())?;
+                lease.resize(replaced.lease.bytes());
+            } else {
+                resize(&mut lease, &key, partitions.len())?;
+            }
             let session = Session {
                 epoch: next_epoch(FIRST),
                 connection,
                 fetched_on: connection,
                 partitions: partitions.clone(),
                 rotation: 0,
+                lease,
             };
             self.all.insert(key, session);
             return Ok(partitions);
@@ -112,7 +143,9 @@ impl Sessions {
         if epoch != session.epoch {
             return Err(SessionError::InvalidEpoch);
         }
-        session.partitions = updated(&session.partitions, partitions, forgotten)?;
+        let partitions = updated(&session.partitions, partitions, forgotten)?;
+        resize(&mut session.lease, &key, partitions.len())?;
+        session.partitions = partitions;
         (session.epoch, session.fetched_on) = (next_epoch(epoch), connection);
         session.rotation = session.rotation.wrapping_add(1);
         let mut rotated = session.partitions.clone();
@@ -162,6 +195,8 @@ impl Sessions {
 
 #[cfg(test)]
 mod tests {
+    use goatq_runtime::resources::Resource;
+
     use super::*;
 
     fn open(
@@ -173,13 +208,35 @@ mod tests {
         let partitions = indexes.into_iter().map(|index| (Uuid::ZERO, index)).collect();
         let (group, member) = (&"g".into(), &member.into());
         sessions
-            .open(ShareSessionRequest { group, member, epoch, connection: 1, partitions, forgotten: Vec::new() })
+            .open(ShareSessionRequest {
+                group,
+                member,
+                epoch,
+                connection: 1,
+                holder: Holder::default(),
+                partitions,
+                forgotten: Vec::new(),
+            })
             .map(|all| all.len())
     }
 
     #[test]
+    fn a_full_pool_refuses_only_large_sessions_that_are_new_or_grow() {
+        let pool = Pool::new(Resource::Queues, 1 << 20);
+        let mut sessions = Sessions::new(10, pool.clone());
+        assert_eq!(open(&mut sessions, "a", FIRST, 0..1_000), Ok(1_000));
+        pool.set_limit(1);
+        assert_eq!(open(&mut sessions, "b", FIRST, 0..1_000), Err(SessionError::NoMemory));
+        assert_eq!(open(&mut sessions, "b", FIRST, 0..4), Ok(4));
+        assert_eq!(open(&mut sessions, "a", 1, [1_000]), Err(SessionError::NoMemory));
+        assert_eq!(open(&mut sessions, "a", FIRST, 0..1_000), Ok(1_000));
+        sessions.on_disconnect(1);
+        assert_eq!(pool.used(), 0);
+    }
+
+    #[test]
     fn sessions_and_their_partitions_are_bounded() {
-        let mut sessions = Sessions::new(1);
+        let mut sessions = Sessions::new(1, Pool::unlimited(Resource::Queues));
         assert_eq!(open(&mut sessions, "a", FIRST, [0, 0, 1]), Ok(2));
         assert_eq!(open(&mut sessions, "b", FIRST, [0]), Err(SessionError::TooMany));
         assert_eq!(open(&mut sessions, "a", FIRST, 0..100_000), Ok(MAX_PARTITIONS));

@@ -66,7 +66,7 @@ impl Shares {
             Readers::new(image, &listed).publish(&replicas);
         }
         let led = self.load_led(listed, partitions, |_, _| true).await;
-        let rows = self.describe_loaded(partitions, usize::MAX);
+        let rows = self.describe_loaded(partitions);
         let obstacles = rows.iter().filter_map(|row| Some(format!("queue {:.249}: {}", row.group, row.obstacle()?)));
         problems.extend(obstacles.take(MAX_PROBLEMS));
         let allowed = rows.iter().filter(|row| self.dead_letters.authorize(image, &row.group, &row.topic).is_ok());
@@ -112,8 +112,8 @@ impl Shares {
         described
     }
 
-    /// Describes up to `limit` loaded queues.
-    pub fn describe_loaded(&self, partitions: &PartitionRegistry, limit: usize) -> Vec<QueuePartition> {
+    /// Describes the loaded queues.
+    pub fn describe_loaded(&self, partitions: &PartitionRegistry) -> Vec<QueuePartition> {
         let keys: Vec<_> = self.partitions.lock().keys().cloned().collect();
         let described = keys.iter().filter_map(|key| {
             let (Loaded::Queue(queue), partition) = (self.get(key)?, partitions.get_by_id(key.topic, key.partition)?)
@@ -122,7 +122,7 @@ impl Shares {
             };
             queue.is_current(&partition).then(|| self.report(&key.group, &partition, queue.stats()))
         });
-        described.take(limit).collect()
+        described.collect()
     }
 
     /// Returns the wanted share partitions that this node leads, and loads those that are queues.

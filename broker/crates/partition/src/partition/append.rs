@@ -67,6 +67,19 @@ impl Partition {
         now_ms: i64,
         quick_check: Option<QuickCheck<'_>>,
     ) -> Result<Appended, AppendError> {
+        self.append_metered(records, options, now_ms, quick_check, |_| true)
+    }
+
+    /// Like [`Self::append_checked`], but asks for memory before it rewrites the batch.
+    #[doc(hidden)]
+    pub fn append_metered(
+        &self,
+        records: Option<Records>,
+        options: ClientAppend,
+        now_ms: i64,
+        quick_check: Option<QuickCheck<'_>>,
+        reserve: super::validate::Reserve,
+    ) -> Result<Appended, AppendError> {
         let ClientAppend { version, all_in_sync, admission, pace } = options;
         let config = self.config();
         let batch = single_batch(records, version)?;
@@ -75,7 +88,7 @@ impl Partition {
             self.check_in_sync()?;
         }
         self.check_transaction(batch.header(), admission)?;
-        let accepted = validate_with(batch, &config, pace, now_ms, quick_check)?;
+        let accepted = validate_with(batch, &config, pace, now_ms, quick_check, reserve)?;
         let header = *accepted.batch.header();
         let bytes = accepted.batch.size() as u64;
         // Check again under the lock: a transaction marker may have been written in the meantime.

@@ -5,6 +5,7 @@
 //! its header may be wrong: the broker corrects the maximum timestamp and renumbers offset deltas. The decompressed
 //! size is not known in advance, so [`ValidationMode`] limits it on a thread that serves other connections.
 
+pub mod memory;
 pub(super) mod queue;
 mod records;
 
@@ -21,6 +22,8 @@ use self::records::RecordChecks;
 const INLINE_BYTES: u64 = 4 << 20;
 /// Most bytes that a network thread decompresses per byte received, so that many tiny batches cannot occupy it either.
 const INLINE_RATIO: u64 = 32;
+/// Most memory that a network thread uses to rewrite a batch.
+const INLINE_REWRITE_BYTES: usize = 16 << 20;
 /// Largest decompressed size of a batch that is rewritten in memory, as a multiple of `max.message.bytes`.
 const REWRITE_RATIO: usize = 128;
 /// The first Produce version that allows zstd (KIP-110).
@@ -69,6 +72,9 @@ pub enum ValidationMode {
 /// A further check of each record, made in the same pass. If a record fails it or is too large to be lent, the batch is
 /// refused with [`RefusalKind::TakesLong`], and the caller finds the reason on another thread.
 pub type QuickCheck<'a> = &'a mut dyn FnMut(&RecordRef<'_>) -> bool;
+
+/// Asks for memory to rewrite a batch. If it returns false, the batch is refused with [`RefusalKind::TakesLong`].
+pub type Reserve = fn(usize) -> bool;
 
 /// A batch that may be appended.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -141,7 +147,7 @@ pub fn single_batch(records: Option<Records>, version: i16) -> Result<Batch, Ref
 /// # Errors
 /// Returns [`Refusal`] if the batch is rejected.
 pub fn validate(batch: Batch, config: &TopicConfig, pace: ValidationMode, now_ms: i64) -> Result<Accepted, Refusal> {
-    validate_with(batch, config, pace, now_ms, None)
+    validate_with(batch, config, pace, now_ms, None, |_| true)
 }
 
 pub(super) fn validate_with(
@@ -150,6 +156,7 @@ pub(super) fn validate_with(
     pace: ValidationMode,
     now_ms: i64,
     quick_check: Option<QuickCheck<'_>>,
+    reserve: Reserve,
 ) -> Result<Accepted, Refusal> {
     if batch.header().base_offset != 0 {
         let message =
@@ -169,13 +176,19 @@ pub(super) fn validate_with(
         batch.set_max_timestamp(batch.header().max_timestamp);
     }
     let checks = RecordChecks::new(config, claims_append_time && config.log_append_time, now_ms);
-    let records = inspect(&batch, config, pace, checks, quick_check)?;
+    let (records, size) = inspect(&batch, config, pace, checks, quick_check)?;
     let target = target_codec(config, codec);
     let converted = target.is_some() || !records.consecutive;
     if converted {
         let (codec, level) = target.map_or((codec, None), |(codec, level)| (codec, Some(level)));
         let max_decompressed_bytes =
             config.max_message_bytes.saturating_mul(REWRITE_RATIO).min(memory_limit(config.max_message_bytes)) as u64;
+        let held =
+            if batch.header().compression()? == Compression::None { size } else { size.min(max_decompressed_bytes) };
+        let bytes = memory::rewrite_bytes(held as usize, codec, level);
+        if (pace == ValidationMode::InPassing && bytes > INLINE_REWRITE_BYTES) || !reserve(bytes) {
+            return Err(Refusal::new(RefusalKind::TakesLong, "Rewriting the batch needs more memory."));
+        }
         batch = batch.rewrite(codec, level, Limits { max_decompressed_bytes })?;
         check_size(&batch, config)?;
     }
@@ -187,14 +200,14 @@ pub(super) fn validate_with(
     Ok(Accepted { batch, converted })
 }
 
-/// Runs the checks on every record.
+/// Runs the checks on every record. Also returns the decompressed size.
 fn inspect(
     batch: &Batch,
     config: &TopicConfig,
     pace: ValidationMode,
     mut checks: RecordChecks,
     quick_check: Option<QuickCheck<'_>>,
-) -> Result<RecordChecks, Refusal> {
+) -> Result<(RecordChecks, u64), Refusal> {
     // The cleaner holds a batch in memory, and could not compact a log with a larger one.
     let cleaner_limit = if config.compact { memory_limit(config.max_message_bytes) } else { usize::MAX };
     let topic_limit = config.max_decompressed_message_bytes.min(cleaner_limit) as u64;
@@ -211,7 +224,7 @@ fn inspect(
         }),
     };
     match scanned {
-        Ok(_) if passes => checks.finish(),
+        Ok(size) if passes => Ok((checks.finish()?, size)),
         Ok(_) => checks.finish().and(Err(Refusal::new(RefusalKind::TakesLong, "A record needs a full check."))),
         Err(error @ BatchError::TooLarge { limit }) if limit < topic_limit => {
             Err(Refusal::new(RefusalKind::TakesLong, error.to_string()))

@@ -182,12 +182,23 @@ impl ClientTelemetry {
 
     /// Returns all samples in the Prometheus text format.
     pub fn encode(&self, now: Duration) -> Result<String, fmt::Error> {
+        self.encode_within(now, usize::MAX)
+    }
+
+    /// Like [`Self::encode`], but leaves out the instances with the most samples to stay within `max_bytes`.
+    #[doc(hidden)]
+    pub fn encode_within(&self, now: Duration, max_bytes: usize) -> Result<String, fmt::Error> {
+        const OMITTED: &str = "goatq_client_telemetry_omitted_samples";
+        const OMITTED_BYTES: usize = 256;
         let mut text = String::new();
         let mut state = self.state.lock();
         state.expire(now);
         state.encode_counters(&mut text)?;
-        let pushes: Vec<_> = state.instances.values().map(|instance| instance.samples.clone()).collect();
+        let mut pushes: Vec<_> = state.instances.values().map(|instance| instance.samples.clone()).collect();
         drop(state);
+        let omitted = samples::truncate(&mut pushes, max_bytes.saturating_sub(text.len() + OMITTED_BYTES));
+        writeln!(text, "# HELP {OMITTED} Samples that did not fit in http.metrics.max.bytes.")?;
+        writeln!(text, "# TYPE {OMITTED} gauge\n{OMITTED} {omitted}")?;
         samples::encode(&pushes, &mut text)?;
         Ok(text)
     }

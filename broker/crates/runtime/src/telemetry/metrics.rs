@@ -5,6 +5,7 @@
 //! cardinality.
 
 pub mod activity;
+mod bounded;
 pub mod coordinator;
 pub mod encode;
 pub mod histogram;
@@ -109,6 +110,15 @@ impl Metrics {
         let mut text = String::new();
         prometheus_client::encoding::text::encode(&mut text, &self.registry.lock())?;
         Ok(text)
+    }
+
+    /// Like [`Self::encode`], but leaves out series of the largest metrics to stay within `max_bytes`.
+    #[doc(hidden)]
+    pub fn encode_within(&self, now: Duration, max_bytes: usize) -> Result<String, fmt::Error> {
+        self.requests.rotate(now);
+        let mut text = bounded::BoundedText::new(max_bytes);
+        prometheus_client::encoding::text::encode_registry(&mut text, &self.registry.lock())?;
+        text.finish()
     }
 }
 

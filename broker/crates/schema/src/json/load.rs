@@ -14,9 +14,12 @@ use super::resolve::{Resolver, Sources, checked_uri};
 use crate::InvalidSchema;
 use crate::document::{Document, Numbers};
 use crate::limits::MAX_STEPS;
+use crate::memory;
 
 /// Each target of a `$ref` is loaded on its own, so targets within targets multiply the work.
 const MAX_LOADED_VALUES: usize = 2 * MAX_STEPS;
+/// An estimate of what one value of a target adds to the graph.
+const LOADED_VALUE_BYTES: usize = 160;
 
 type Loaded<T> = Result<T, InvalidSchema>;
 
@@ -34,11 +37,13 @@ pub(super) fn load(sources: &Sources) -> Loaded<Graph> {
     };
     let (mut targets, mut loaded) = (Vec::new(), 0);
     while let Some(target) = loader.resolver.target(targets.len()) {
-        loaded += target.value.weight();
+        let weight = target.value.weight();
+        loaded += weight;
         if loaded > MAX_LOADED_VALUES {
             let reason = format!("the targets of $ref hold more than the limit of {MAX_LOADED_VALUES} values");
             return Err(target.error(format!("{reason}; do not nest them in each other")));
         }
+        memory::reserve(weight * LOADED_VALUE_BYTES)?;
         targets.push(loader.node(&target)?);
     }
     Ok(Graph { root, targets })

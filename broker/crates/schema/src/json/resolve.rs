@@ -24,7 +24,7 @@ impl Sources {
                 .map_err(|error| InvalidSchema(format!("the reference {name:?} is no JSON schema: {error}")))?;
             Ok((name.to_owned(), document))
         });
-        Ok(Self { root, references: references.collect::<Result<_, _>>()? })
+        Ok(Self { root, references: references.collect::<Result<_, InvalidSchema>>()? })
     }
 }
 

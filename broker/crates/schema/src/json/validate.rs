@@ -14,19 +14,49 @@ use serde_json::{Value, json};
 
 use super::resolve::Sources;
 use super::{brief, invalid_value};
-use crate::limits::MAX_DEPTH;
+use crate::limits::{MAX_DEPTH, MAX_VALUE_MEMORY};
+use crate::memory;
 use crate::{InvalidSchema, InvalidValue};
 
 /// The compiled regular expressions of one schema together, and each one alone.
 const MAX_PATTERNS_BYTES: usize = 256 << 20;
 const MAX_PATTERN_BYTES: usize = 16 << 20;
+/// The first size limit with which a pattern is compiled.
+const MIN_PATTERN_BYTES: usize = 8 << 10;
 const MAX_BACKTRACKS: usize = 100_000;
 
 const BUNDLE_URI: &str = "urn:goatq:bundle";
 
-/// Returns the options for a schema that has this many regular expressions.
-pub(super) fn options<'a>(patterns: usize) -> ValidationOptions<'a> {
-    let bytes = (MAX_PATTERNS_BYTES / patterns.max(1)).min(MAX_PATTERN_BYTES);
+/// Returns the size limit of each regular expression in a schema that has this many.
+fn pattern_limit(patterns: usize) -> usize {
+    (MAX_PATTERNS_BYTES / patterns.max(1)).min(MAX_PATTERN_BYTES)
+}
+
+/// Compiles one of `patterns` regular expressions, and reserves its memory. The engine reports no size, so this tries
+/// growing limits.
+pub(super) fn compile_pattern(pattern: &str, patterns: usize) -> Option<jsonschema::Validator> {
+    let schema = json!({ "pattern": pattern });
+    // The limit applies to each automaton. There is one per direction, and each look-around has its own.
+    let look_arounds: usize = ["(?=", "(?!", "(?<=", "(?<!"].iter().map(|it| pattern.matches(it).count()).sum();
+    let automata = 2 * (1 + look_arounds);
+    let mut limit = 0;
+    while limit < pattern_limit(patterns) {
+        let next = (2 * limit).max(MIN_PATTERN_BYTES).min(pattern_limit(patterns));
+        memory::reserve(automata * (next - limit)).ok()?;
+        limit = next;
+        if let Ok(validator) = options(limit).build(&schema) {
+            return Some(validator);
+        }
+    }
+    None
+}
+
+fn unusable_pattern(pattern: &Value) -> InvalidSchema {
+    let pattern = brief(&pattern.to_string());
+    InvalidSchema(format!("the pattern {pattern} is too large, or needs more than the syntax of ECMA-262"))
+}
+
+fn options<'a>(bytes: usize) -> ValidationOptions<'a> {
     let limits = PatternOptions::fancy_regex().backtrack_limit(MAX_BACKTRACKS).size_limit(bytes);
     jsonschema::options().offline().with_pattern_options(limits)
 }
@@ -36,24 +66,32 @@ pub(super) struct Validator(jsonschema::Validator);
 impl Validator {
     pub(super) fn new(sources: &Sources) -> Result<Self, InvalidSchema> {
         let bundle = bundle::bundle(sources)?;
+        for pattern in &bundle.patterns {
+            compile_pattern(pattern, bundle.patterns.len()).ok_or_else(|| unusable_pattern(&json!(pattern)))?;
+        }
         // The crate checks only the root against a meta-schema, which is stricter than a registry.
         let registry = Registry::new().add(BUNDLE_URI, bundle.schema).and_then(|registry| registry.prepare());
         let registry = registry.map_err(|error| InvalidSchema(brief(&error.to_string())))?;
-        let options = options(bundle.patterns)
+        let options = options(pattern_limit(bundle.patterns.len()))
             .with_registry(&registry)
             .with_keyword(budget::KEYWORD, budget::keyword)
             .with_keyword(bundle::REFUSE_KEYWORD, bundle::refuse_keyword);
         let validator = budget::run(0, || options.build(&json!({ "$ref": BUNDLE_URI }))).map_err(InvalidSchema)?;
         validator.map(Self).map_err(|error| match error.kind() {
-            ValidationErrorKind::Format { .. } => InvalidSchema(format!(
-                "the pattern {} is too large, or needs more than the syntax of ECMA-262",
-                brief(&error.instance().to_string())
-            )),
+            ValidationErrorKind::Format { .. } => unusable_pattern(error.instance()),
             _ => InvalidSchema(brief(&error.to_string())),
         })
     }
 
     pub(super) fn validate(&self, text: &str) -> Result<(), InvalidValue> {
+        let bytes = memory::json_bytes(text.as_bytes());
+        if bytes > MAX_VALUE_MEMORY {
+            return Err(invalid_value(format!(
+                "checking the value would take {bytes} bytes of memory, and the limit is {MAX_VALUE_MEMORY}; split it \
+                 into smaller records"
+            )));
+        }
+        memory::reserve(bytes)?;
         let value = serde_json::from_str(text).map_err(|error| invalid_value(format!("invalid JSON: {error}")))?;
         if depth(&value) > MAX_DEPTH {
             return Err(invalid_value(format!("arrays and objects nest deeper than the limit of {MAX_DEPTH} levels")));

@@ -8,13 +8,15 @@ use goatq_controller::image::AclOperation;
 use goatq_protocol::record::RecordView;
 use goatq_rpc::queue_messages::{DeliveredRecord, MAX_RECORDS, QueueMessagesResponse, ReceiveTerms};
 use goatq_runtime::backoff::exponential_delay;
+use goatq_runtime::resources::{Lease, Resource};
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::done;
 use super::send::sequence_number;
 use crate::call::Call;
 use crate::error::{OVER_LIMIT, Result, UNSUPPORTED, invalid};
+use crate::http::MEMORY_TIMEOUT;
 use crate::input::{in_range, to_json};
 use crate::message_attributes::{self, JsonAttribute};
 use crate::queue::Queue;
@@ -24,6 +26,8 @@ use crate::text::{as_text, fingerprint, is_token, md5_hex};
 
 pub(super) const MAX_VISIBILITY_SECONDS: i64 = 43_200;
 const MAX_RESPONSE_BYTES: i32 = 4 << 20;
+/// A waiting poll, without its connection and the strings of its request.
+const POLL_BYTES: usize = 2 << 10;
 /// The backoff of a long poll that was woken, but found no message.
 const MIN_BACKOFF: Duration = Duration::from_millis(1);
 const MAX_BACKOFF: Duration = Duration::from_millis(100);
@@ -66,18 +70,23 @@ struct Message {
 /// The steps are boxed, so that they take no memory while the poll waits.
 pub(super) async fn receive(call: &Call, request: Receive) -> Result<Vec<u8>> {
     let queue = Box::pin(call.queue(&request.queue_url)).await?;
-    let terms = request.terms(call, &queue)?;
+    let mut terms = request.terms(call, &queue)?;
     let wait_seconds = in_range("WaitTimeSeconds", request.wait_time_seconds, 0..=20)?;
     let wait = Duration::from_millis(wait_seconds.map_or(queue.sqs.receive_wait_ms, |it| it.unsigned_abs() * 1_000));
     let (deadline, key) = (Instant::now() + wait, Box::pin(call.sqs.receipt_key()).await?);
     let receipts = Receipts { key, topic_id: queue.topic_id, queue: &queue.name };
+    let mut lease = None;
     for misses in 0.. {
+        terms.max_bytes = Box::pin(response_room(call)).await?;
         let taken = Box::pin(call.take(&queue, &terms)).await?;
         if !taken.delivered.is_empty() {
             return Box::pin(request.respond(call, &queue, (&receipts, terms.holder), &taken)).await;
         }
         if taken.is_limited && wait.is_zero() {
             return Err(OVER_LIMIT.because("The queue has as many messages in flight as it may; delete some."));
+        }
+        if lease.is_none() && !wait.is_zero() {
+            lease = Some(request.admit_poll(call)?);
         }
         let waiting = async {
             if misses > 0 {
@@ -96,7 +105,30 @@ pub(super) async fn receive(call: &Call, request: Receive) -> Result<Vec<u8>> {
     done()
 }
 
+/// Waits until the client has room for a response, and returns how much. It then gets at least one message.
+async fn response_room(call: &Call) -> Result<i32> {
+    let pool = call.sqs.pool(Resource::Responses);
+    let holder = call.holder();
+    let room = pool.room(&holder);
+    if room == 0 && timeout(MEMORY_TIMEOUT, pool.lease(&holder, 1)).await.is_err() {
+        return Err(call.sqs.refuse(Resource::Responses, 1));
+    }
+    Ok(i32::try_from(room).unwrap_or(i32::MAX).clamp(1, MAX_RESPONSE_BYTES))
+}
+
 impl Receive {
+    /// Takes the memory for waiting. Each client may have one poll in a full pool.
+    fn admit_poll(&self, call: &Call) -> Result<Lease> {
+        let lists = [&self.attribute_names, &self.message_system_attribute_names, &self.message_attribute_names];
+        let strings =
+            lists.into_iter().flatten().flatten().chain(&self.receive_request_attempt_id).chain([&self.queue_url]);
+        let bytes = POLL_BYTES + strings.map(|text| 2 * size_of::<String>() + text.len()).sum::<usize>();
+        let pool = call.sqs.pool(Resource::Queues);
+        let holder = call.holder();
+        let first = || (pool.held_by(&holder) == 0).then(|| pool.force(&holder, bytes));
+        pool.try_lease(&holder, bytes).or_else(first).ok_or_else(|| call.sqs.refuse(Resource::Queues, bytes))
+    }
+
     fn terms(&self, call: &Call, queue: &Queue) -> Result<ReceiveTerms> {
         call.require_on_queue(AclOperation::Read, queue)?;
         queue.check_writable()?;

@@ -10,10 +10,9 @@ use goatq_node::share::queue::Idle;
 use goatq_node::share::scheduler::{Allowance, Grant, Holder};
 use goatq_partition::PartitionReadError;
 use goatq_protocol::message::share_fetch::AcquiredRecords;
-use goatq_runtime::budget::Charge;
-use tokio::time::Instant;
 
-use super::{MEMORY_WAIT, Opened, PartitionResult, Reader, load_error};
+use super::{Opened, PartitionResult, Reader, load_error};
+use crate::common::share_response::response_room;
 
 /// Maximum bytes per response, unless the first record is larger.
 const MAX_BYTES: usize = 4 << 20;
@@ -46,15 +45,10 @@ impl Reader<'_> {
 
     /// Acquires and loads records, except from queues that are still looking ahead to their entry in `ends`. Returns
     /// `None` if no queue has a result. Otherwise the results include the partitions that failed to open.
-    pub(super) async fn read_queues(
-        &self,
-        opened: &Opened,
-        ends: &[i64],
-        deadline: Instant,
-    ) -> Option<(Vec<PartitionResult>, Option<Charge>)> {
+    pub(super) async fn read_queues(&self, opened: &Opened, ends: &[i64]) -> Option<Vec<PartitionResult>> {
         let max_bytes = usize::try_from(self.params.max_bytes).unwrap_or(0).min(self.cx.node.fetch.max_bytes);
-        let mut allowance =
-            Allowance { records: self.params.max_records, max_bytes: max_bytes.min(MAX_BYTES), used_bytes: 0 };
+        let max_bytes = max_bytes.min(MAX_BYTES).min(response_room(self.cx));
+        let mut allowance = Allowance { records: self.params.max_records, max_bytes, used_bytes: 0 };
         let queues = opened.iter().enumerate().filter_map(|(index, (_, opened))| {
             let Ok((partition, Loaded::Queue(queue))) = opened else { return None };
             (!ends.get(index).is_some_and(|end| queue.is_looking_ahead(*end))).then_some((partition, queue))
@@ -69,8 +63,6 @@ impl Reader<'_> {
         if acquisitions.is_empty() {
             return None;
         }
-        let charging = self.cx.node.fetch.budget.charge(allowance.used_bytes);
-        let charge = tokio::time::timeout_at(deadline.max(Instant::now() + MEMORY_WAIT), charging).await.ok()?;
         let mut loading = Vec::new();
         for (_, acquisition) in &mut acquisitions {
             loading.push(acquisition.load());
@@ -92,7 +84,7 @@ impl Reader<'_> {
         results.extend(opened.iter().filter_map(|&((topic, partition), ref opened)| {
             Some(PartitionResult { topic, partition, outcome: Err(opened.as_ref().err()?.clone()) })
         }));
-        Some((results, Some(charge)))
+        Some(results)
     }
 
     fn ranges(&self, grants: &[Grant]) -> Vec<AcquiredRecords> {

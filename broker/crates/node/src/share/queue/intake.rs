@@ -6,10 +6,14 @@ use std::time::Duration;
 use goatq_config::queue::filter::Filter;
 use goatq_partition::PartitionReadError;
 use goatq_runtime::purgatory::{Purgatory, Signal};
+use goatq_runtime::resources::Shortage;
 use goatq_runtime::telemetry::log_limiter::log_limited;
 
 use super::Queue;
 use super::index_file::IndexFile;
+use super::records::MAX_SCAN_RECORDS;
+use crate::share::scheduler::Scheduler;
+use crate::share::scheduler::memory::{RECORD_BYTES, SHORT_LOOKAHEAD};
 
 /// The longest sleep. It bounds how late the queue notices a jump of the wall clock or a new log start offset.
 const MAX_SLEEP: Duration = Duration::from_secs(1);
@@ -24,6 +28,16 @@ struct Intake {
 }
 
 impl Queue {
+    /// Tells the scheduler whether memory is short, and returns how many records the next scan may take in.
+    fn plan_scan(&self, scheduler: &mut Scheduler, log_end: i64) -> usize {
+        let records = scheduler.unscanned(log_end).clamp(1, MAX_SCAN_RECORDS);
+        let is_short = !self.memory.lock().has_room(records.min(scheduler.rules().lookahead) * RECORD_BYTES);
+        if scheduler.set_short_of_memory(is_short) {
+            self.shares.pool().record(Shortage::Delayed, 1);
+        }
+        if is_short { records.min(SHORT_LOOKAHEAD) } else { records }
+    }
+
     /// Runs until the leadership ends, or until the queue is drained and has no queue settings left.
     pub(super) async fn take_in(&self) {
         let (mut intake, purgatory) = (Intake::default(), Purgatory::new(1));
@@ -85,6 +99,8 @@ impl Intake {
     /// Does the most urgent I/O, and returns whether there may be more.
     async fn step(&mut self, queue: &Queue) -> bool {
         let now = queue.shares.clock.monotonic();
+        let log_end = queue.partition.high_watermark();
+        let records = queue.plan_scan(&mut queue.scheduler.lock(), log_end);
         if now >= self.paused_until
             && let Err(error) = self.file.spill(queue).await
         {
@@ -98,7 +114,8 @@ impl Intake {
         let (next, rules) = queue.update(|scheduler, _| (scheduler.next_scan(), scheduler.rules().clone()));
         let end = queue.partition.end_for(rules.isolation());
         let Some(from) = next.filter(|from| *from < end && now >= self.paused_until) else { return false };
-        match queue.scan(from, rules).await {
+        let _scanning = queue.memory.lock().reserve(records.min(rules.lookahead) * RECORD_BYTES);
+        match queue.scan_up_to(from, records, rules).await {
             Ok((to, entries)) => queue.update(|scheduler, now| scheduler.on_scanned(from..to, &entries, now)),
             Err(_) if from < queue.partition.log_start_offset() => {}
             Err(error) => {

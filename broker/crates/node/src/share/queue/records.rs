@@ -8,9 +8,12 @@ use goatq_config::queue::registry;
 use goatq_partition::PartitionReadError;
 use goatq_partition::fetch::batches::{Span, slice, spans};
 use goatq_partition::fetch::planner::Isolation;
+use goatq_partition::validate::memory::codec_bytes;
 use goatq_protocol::record::{Batch, BatchBuilder, BatchOptions, Compression, RecordViews};
+use goatq_runtime::resources::Resource;
 
 use super::Queue;
+use crate::share::memory;
 use crate::share::readable::readable;
 use crate::share::scheduler::entry::Entry;
 use crate::share::scheduler::{Grant, QueueRules};
@@ -18,7 +21,7 @@ use crate::share::scheduler::{Grant, QueueRules};
 /// Maximum bytes per read, unless the first batch is larger.
 const MAX_READ_BYTES: usize = 256 << 10;
 /// Maximum records per scan.
-const MAX_SCAN_RECORDS: usize = 8_192;
+pub(super) const MAX_SCAN_RECORDS: usize = 8_192;
 /// One read covers granted records that are at most this many offsets apart.
 const MAX_READ_GAP: i64 = 64;
 
@@ -31,11 +34,21 @@ fn undecodable(error: impl Display) -> PartitionReadError {
 impl Queue {
     /// Reads on from `from`, which the group may see. Returns the offset reached, and the deliverable records below it.
     pub(super) async fn scan(&self, from: i64, rules: Arc<QueueRules>) -> Result<(i64, Vec<Entry>)> {
+        self.scan_up_to(from, MAX_SCAN_RECORDS, rules).await
+    }
+
+    pub(super) async fn scan_up_to(
+        &self,
+        from: i64,
+        max_records: usize,
+        rules: Arc<QueueRules>,
+    ) -> Result<(i64, Vec<Entry>)> {
         let (chunks, spans, end) = self.read(from, MAX_READ_BYTES, rules.isolation()).await?;
         let found = readable(&self.partition, rules.share.read_committed, from, &spans).await?;
         let deliverable = spans.iter().zip(found).filter(|(_, batch)| batch.is_readable);
         let batches = deliverable.map(|(span, _)| parse(&chunks, span)).collect::<Result<Vec<_>>>()?;
-        let (group, is_cheap) = (self.key.group.clone(), batches.iter().all(is_cheap_to_decode));
+        let group = self.key.group.clone();
+        let bytes = batches.iter().filter_map(offloaded_bytes).max();
         let (partition, image) = (self.partition.clone(), self.shares.images.borrow().clone());
         let decode = move || {
             // A worker may have forwarded the header from another queue.
@@ -44,7 +57,7 @@ impl Queue {
             let mut entries = Vec::new();
             for record in batches.iter().flat_map(|batch| partition.decode(batch)) {
                 let record = record.map_err(undecodable)?;
-                if entries.len() >= MAX_SCAN_RECORDS.min(rules.lookahead) {
+                if entries.len() >= max_records.min(rules.lookahead) {
                     return Ok((record.offset, entries));
                 }
                 if record.offset >= from {
@@ -53,7 +66,7 @@ impl Queue {
             }
             Ok((end, entries))
         };
-        self.decode(is_cheap, decode).await
+        self.decode(bytes, decode).await
     }
 
     /// Returns batches that hold only the granted records, and the offsets that the log still has.
@@ -78,9 +91,10 @@ impl Queue {
                     batches.push(batch.to_bytes());
                     found.extend(wanted);
                 } else {
-                    let (is_cheap, partition) = (is_cheap_to_decode(&batch), self.partition.clone());
+                    let bytes = offloaded_bytes(&batch);
+                    let partition = self.partition.clone();
                     let (part, offsets) =
-                        self.decode(is_cheap, move || extract(&batch, partition.decode(&batch), &wanted)).await?;
+                        self.decode(bytes, move || extract(&batch, partition.decode(&batch), &wanted)).await?;
                     batches.extend(part);
                     found.extend(offsets);
                 }
@@ -104,18 +118,19 @@ impl Queue {
         Ok((chunks, spans, next))
     }
 
-    /// Runs `work` here if it is cheap, and otherwise on a blocking thread.
-    async fn decode<T: Send + 'static>(&self, is_cheap: bool, work: impl FnOnce() -> T + Send + 'static) -> T {
-        if is_cheap {
-            return work();
-        }
+    /// Runs `work` here if it is cheap, and otherwise on a blocking thread once there is memory for its codec.
+    async fn decode<T: Send + 'static>(&self, bytes: Option<usize>, work: impl FnOnce() -> T + Send + 'static) -> T {
+        let Some(bytes) = bytes else { return work() };
+        let _lease = self.shares.resources.pool(Resource::Validation).lease(&memory::holder(&self.key), bytes).await;
         let _slot = self.shares.decompression.0.acquire().await;
         self.shares.offload.run(work).await
     }
 }
 
-fn is_cheap_to_decode(batch: &Batch) -> bool {
-    matches!(batch.header().compression(), Ok(Compression::None)) && batch.size() <= MAX_READ_BYTES
+/// Returns the memory of a batch's codec, or `None` if the batch is cheap to decode.
+fn offloaded_bytes(batch: &Batch) -> Option<usize> {
+    let is_cheap = matches!(batch.header().compression(), Ok(Compression::None)) && batch.size() <= MAX_READ_BYTES;
+    (!is_cheap).then(|| codec_bytes(batch))
 }
 
 fn parse(chunks: &[Bytes], span: &Span) -> Result<Batch> {

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BinaryHeap};
 use bytes::Bytes;
 
 use super::entry::Entry;
+use super::memory::map_bytes;
 
 /// The most entries in the heap before it spills, and in a block.
 const MAX_HEAP: usize = 16_384;
@@ -31,6 +32,8 @@ pub(crate) struct Index {
     free_slots: Vec<u32>,
     heap_limit: usize,
     block_entries: usize,
+    /// Whether the heap may hold only a few blocks, to save memory.
+    pub(super) spills_early: bool,
 }
 
 impl Index {
@@ -38,15 +41,30 @@ impl Index {
     pub(super) fn new(lookahead: usize) -> Self {
         let heap_limit = lookahead.clamp(2, MAX_HEAP);
         let block_entries = (heap_limit / 4).clamp(1, MAX_BLOCK);
-        Self { heap: BinaryHeap::new(), blocks: BTreeMap::new(), free_slots: Vec::new(), heap_limit, block_entries }
+        Self {
+            heap: BinaryHeap::new(),
+            blocks: BTreeMap::new(),
+            free_slots: Vec::new(),
+            heap_limit,
+            block_entries,
+            spills_early: false,
+        }
     }
 
     pub(super) fn len(&self) -> usize {
         self.heap.len() + self.blocks.len() * self.block_entries
     }
 
+    pub(super) fn bytes(&self) -> usize {
+        self.heap.capacity() * size_of::<(i64, Entry)>() + map_bytes(&self.blocks) + size_of_val(&self.free_slots[..])
+    }
+
+    fn spill_limit(&self) -> usize {
+        if self.spills_early { self.heap_limit.min(4 * MAX_BLOCK) } else { self.heap_limit }
+    }
+
     pub(super) fn needs_spill(&self) -> bool {
-        self.heap.len() >= self.heap_limit
+        self.heap.len() >= self.spill_limit()
     }
 
     pub(crate) fn has_blocks(&self) -> bool {
@@ -65,6 +83,9 @@ impl Index {
     /// Removes the earliest entry if its time has come.
     pub(super) fn pop(&mut self, now_ms: i64) -> Option<Entry> {
         self.next_ms().filter(|wake_ms| *wake_ms <= now_ms)?;
+        if self.heap.len() < self.heap.capacity() / 4 {
+            self.heap.shrink_to(2 * self.heap.len());
+        }
         self.heap.pop().map(|Reverse((_, entry))| entry)
     }
 
@@ -75,7 +96,7 @@ impl Index {
         }
         let mut entries = std::mem::take(&mut self.heap).into_vec();
         entries.sort_unstable_by_key(|Reverse((wake_ms, entry))| (*wake_ms, entry.offset));
-        let spilled = (entries.len() - self.heap_limit / 2) / self.block_entries * self.block_entries;
+        let spilled = (entries.len() - self.spill_limit() / 2) / self.block_entries * self.block_entries;
         let (kept, spilled) = entries.split_at(entries.len() - spilled);
         self.heap = kept.to_vec().into();
         let mut blocks = Vec::new();

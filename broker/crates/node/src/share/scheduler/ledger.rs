@@ -15,6 +15,7 @@ use goatq_rpc::queue_backlog::QueueSnapshot;
 use goatq_rpc::queue_state::{QueueChange, QueueHead, QueuePage};
 
 use super::attempt::{Attempt, Phase};
+use super::memory::{map_bytes, set_bytes};
 
 /// Offsets per page.
 const PAGE: i64 = 1024;
@@ -123,6 +124,10 @@ impl Ledger {
 
     pub(super) fn is_full(&self) -> bool {
         self.pages.len() >= MAX_PAGES
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        map_bytes(&self.pages) + map_bytes(&self.attempts) + set_bytes(&self.dirty)
     }
 
     pub(super) fn is_unfinished(&self, offset: i64) -> bool {

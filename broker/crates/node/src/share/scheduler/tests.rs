@@ -1,6 +1,7 @@
 mod backlog;
 mod fixture;
 mod locks;
+mod memory;
 mod receipts;
 
 use std::collections::{BTreeMap, BTreeSet};

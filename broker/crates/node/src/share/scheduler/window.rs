@@ -6,6 +6,7 @@ use std::num::NonZeroU64;
 use std::ops::Bound::{Excluded, Included};
 
 use super::entry::Entry;
+use super::memory::{map_bytes, set_bytes};
 
 /// The most keys whose first records wait in the index. Each takes about 60 bytes of memory.
 const MAX_PARKED: usize = 2_000_000;
@@ -37,6 +38,11 @@ pub(super) struct Window {
 }
 
 impl Window {
+    pub(super) fn bytes(&self) -> usize {
+        let keys = set_bytes(&self.keys) + set_bytes(&self.held) + map_bytes(&self.parked);
+        map_bytes(&self.entries) + keys + set_bytes(&self.ready) + set_bytes(&self.alarms) + set_bytes(&self.overdue)
+    }
+
     pub(super) fn entries(&self) -> &BTreeMap<i64, Entry> {
         &self.entries
     }

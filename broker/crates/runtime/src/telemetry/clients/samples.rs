@@ -96,6 +96,23 @@ fn encode_labels(client: &Client, attributes: [&[KeyValue]; 2]) -> String {
     labels.iter().map(|(name, value)| format!("{name}=\"{value}\"")).collect::<Vec<_>>().join(",")
 }
 
+/// Removes the largest pushes until the text of the others fits in `max_bytes`. Returns how many samples they had.
+pub(super) fn truncate(pushes: &mut Vec<Arc<Samples>>, max_bytes: usize) -> usize {
+    /// The most that a line has besides a name and labels.
+    const LINE_BYTES: usize = 28;
+    pushes.sort_by_key(|samples| samples.bytes);
+    let mut names = std::collections::BTreeSet::new();
+    let mut bytes = 0;
+    let first_omitted = pushes.iter().position(|samples| {
+        for (name, labels) in samples.values.keys() {
+            let lines = 1 + usize::from(names.insert(name));
+            bytes += lines * (name.len() + LINE_BYTES) + labels.len();
+        }
+        bytes > max_bytes
+    });
+    first_omitted.map_or(0, |first| pushes.drain(first..).map(|samples| samples.count()).sum())
+}
+
 /// Appends the samples of all pushes, grouped by metric name.
 pub(super) fn encode(pushes: &[Arc<Samples>], text: &mut String) -> fmt::Result {
     let mut families: BTreeMap<&str, Vec<(&str, f64)>> = BTreeMap::new();

@@ -81,8 +81,8 @@ impl<'a> Check<'a> {
         let failed = || format!("the compatibility check cannot evaluate the pattern {}", brief(pattern));
         if !self.patterns.contains_key(pattern) {
             self.spend(MAX_STEPS / MAX_PATTERNS)?;
-            let schema = serde_json::json!({ "pattern": for_validator(pattern)? });
-            self.patterns.insert(pattern, validate::options(MAX_PATTERNS).build(&schema).map_err(|_| failed())?);
+            let compiled = validate::compile_pattern(&for_validator(pattern)?, MAX_PATTERNS);
+            self.patterns.insert(pattern, compiled.ok_or_else(failed)?);
         }
         match self.patterns[pattern].validate(&name.into()) {
             Ok(()) => Ok(true),

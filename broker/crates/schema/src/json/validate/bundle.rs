@@ -10,11 +10,11 @@ use jsonschema::{Keyword, ValidationError};
 use serde_json::{Map, Value, json};
 
 use super::{budget, chains};
-use crate::InvalidSchema;
 use crate::document::Document;
 use crate::json::pattern;
 use crate::json::place::{Draft, Place};
 use crate::json::resolve::{Resolver, Sources};
+use crate::{InvalidSchema, memory};
 
 pub(super) const DEFINITION_PREFIX: &str = "#/$defs/";
 
@@ -23,13 +23,15 @@ pub(super) const REFUSE_KEYWORD: &str = "goatq:refuse";
 
 /// A deeper subschema becomes a definition. This bounds the stack of compiling, and the stack between two guards.
 const MAX_INLINE_DEPTH: usize = 6;
+/// An estimate of one subschema, in the bundle and compiled.
+const SUBSCHEMA_BYTES: usize = 2 << 10;
 
 type Bundled<T = Value> = Result<T, InvalidSchema>;
 
 pub(super) struct Bundle {
     pub(super) schema: Value,
-    /// The number of regular expressions.
-    pub(super) patterns: usize,
+    /// The regular expressions, in the validator's syntax.
+    pub(super) patterns: BTreeSet<String>,
 }
 
 pub(super) fn bundle(sources: &Sources) -> Bundled<Bundle> {
@@ -46,7 +48,7 @@ pub(super) fn bundle(sources: &Sources) -> Bundled<Bundle> {
         chains::check(&definitions)?;
     }
     let schema = object([("allOf", vec![root].into()), ("$defs", definitions.into())]);
-    Ok(Bundle { schema, patterns: bundler.patterns.len() })
+    Ok(Bundle { schema, patterns: bundler.patterns })
 }
 
 fn object<const N: usize>(members: [(&str, Value); N]) -> Value {
@@ -78,7 +80,7 @@ fn current_name<'a>(keyword: &'a str, schema: &Place<'_>) -> Option<&'a str> {
 
 struct Bundler<'a> {
     resolver: Resolver<'a>,
-    patterns: BTreeSet<&'a str>,
+    patterns: BTreeSet<String>,
     has_unevaluated: bool,
 }
 
@@ -89,6 +91,7 @@ impl<'a> Bundler<'a> {
     }
 
     fn schema(&mut self, schema: &Place<'a>, depth: usize) -> Bundled {
+        memory::reserve(SUBSCHEMA_BYTES)?;
         if schema.value.as_object().is_none() {
             return Ok(schema.value.as_bool().unwrap_or(true).into());
         }
@@ -148,8 +151,9 @@ impl<'a> Bundler<'a> {
     }
 
     fn pattern(&mut self, pattern: &'a str, place: &Place<'a>) -> Bundled<String> {
-        self.patterns.insert(pattern);
-        pattern::for_validator(pattern).map_err(|reason| place.error(reason))
+        let pattern = pattern::for_validator(pattern).map_err(|reason| place.error(reason))?;
+        self.patterns.insert(pattern.clone());
+        Ok(pattern)
     }
 
     /// The crate's error for a union holds a copy of the value for each member. Under `if` it builds no such error.
@@ -179,7 +183,10 @@ fn allows_only_null(schema: &Place<'_>) -> bool {
 }
 
 fn copy(value: &Place<'_>) -> Bundled {
-    serde_json::from_str(&value.value.to_string()).map_err(|_| value.error("a number is too large for a double"))
+    let text = value.value.to_string();
+    // The validator makes a copy too.
+    memory::reserve(2 * memory::json_bytes(text.as_bytes()))?;
+    serde_json::from_str(&text).map_err(|_| value.error("a number is too large for a double"))
 }
 
 pub(super) fn refuse_keyword<'a>(

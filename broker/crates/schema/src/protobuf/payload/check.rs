@@ -4,9 +4,9 @@ use prost::encoding::WireType;
 use prost_reflect::{Cardinality, Kind, MessageDescriptor, Syntax};
 
 use super::{Codec, any_content, invalid, within};
-use crate::InvalidValue;
 use crate::limits::MAX_DEPTH;
 use crate::protobuf::wire::{self, Raw};
+use crate::{InvalidValue, memory};
 
 pub(super) struct Check<'a> {
     pub(super) codec: &'a Codec,
@@ -38,6 +38,17 @@ impl Member {
 
 /// The values of the fields that are messages, with their numbers.
 type Children<'a> = Vec<(u32, &'a [u8])>;
+
+/// Reserves memory before a long list grows. The limit on depth bounds the short ones.
+fn push<T>(list: &mut Vec<T>, item: T) -> Result<(), InvalidValue> {
+    const SHORT: usize = 256;
+    if list.len() >= SHORT && list.len() == list.capacity() {
+        // The list doubles, and sorting it takes as much again.
+        memory::reserve(2 * size_of_val(list.as_slice()))?;
+    }
+    list.push(item);
+    Ok(())
+}
 
 impl Check<'_> {
     /// Checks one message. It has several `parts` if its field occurs several times and is not repeated.
@@ -84,10 +95,10 @@ impl Check<'_> {
             })?;
             let Some(member) = Member::find(message, number) else { continue };
             if let Some(bytes) = value(message, &member, raw).map_err(|reason| at(number, reason))? {
-                children.push((number, bytes));
+                push(&mut children, (number, bytes))?;
             }
             if member.cardinality == Cardinality::Required {
-                present.push(number);
+                push(&mut present, number)?;
             }
         }
         present.sort_unstable();
