@@ -362,6 +362,8 @@ const GROUP_SETTINGS: &[(&str, &str)] = &[
     ("group.consumer.session.timeout.ms", "1000"),
     ("group.consumer.min.heartbeat.interval.ms", "250"),
     ("group.consumer.heartbeat.interval.ms", "250"),
+    ("group.consumer.assignment.interval.ms", "100"),
+    ("group.share.assignment.interval.ms", "100"),
     ("group.share.min.session.timeout.ms", "5000"),
     ("group.share.session.timeout.ms", "5000"),
     ("group.share.min.heartbeat.interval.ms", "500"),

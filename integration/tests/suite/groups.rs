@@ -7,14 +7,15 @@
 //!
 //! Each line has a request's label, the versions that gave the same response, and that response.
 //! `GOATQ_ORACLE=host:port cargo test -p goatq-integration --test suite groups::NAME` runs a test against another
-//! broker and rewrites its transcript. That broker needs `group.initial.rebalance.delay.ms=0` and must be fresh each
-//! time.
+//! broker and rewrites its transcript. That broker needs `group.initial.rebalance.delay.ms=0` and
+//! `group.consumer.assignment.interval.ms=0`, and must be fresh each time.
 
 mod authorization;
 mod consumers;
 mod lapses;
 mod mixed;
 mod requests;
+mod scale;
 mod scheduling;
 pub(crate) mod shares;
 mod show;
@@ -51,7 +52,7 @@ fn compare(golden: &str, walk: fn(&str) -> String) {
         std::fs::write(golden, walk(&oracle)).unwrap();
         return;
     }
-    let node = Node::start(&["group.initial.rebalance.delay.ms=0"]).unwrap();
+    let node = Node::start(&["group.initial.rebalance.delay.ms=0", "group.consumer.assignment.interval.ms=0"]).unwrap();
     let (kafka, ours) = (std::fs::read_to_string(golden).unwrap(), walk(&node.bootstrap()));
     let differences: Vec<_> = diff(&kafka, &ours).collect();
     assert!(differences.is_empty(), "responses differ from Kafka's:\n{}", differences.join("\n"));

@@ -96,7 +96,7 @@ async fn reset_offsets(
         return Ok(BTreeMap::new());
     }
     let ShareGroupResponse::Epoch(epoch) =
-        cx.node.groups.share(group, ShareGroupRequest::ResetOffsets(group.clone())).await?
+        cx.node.groups.share_for(cx.holder(), group, ShareGroupRequest::ResetOffsets(group.clone())).await?
     else {
         return Err(GroupError::Unexpected);
     };

@@ -11,7 +11,6 @@ use goatq_controller::feature::GROUP_VERSION;
 use goatq_controller::image::{AclOperation, ResourceType};
 use goatq_coordinator::group::error::GroupError;
 use goatq_coordinator::group::request::{ConsumerHeartbeat, ConsumerLeave, HeartbeatResult, TopicFilter};
-use goatq_node::coordinators::group::GroupCoordinator;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, MemberAssignment,
@@ -19,7 +18,7 @@ use goatq_protocol::message::consumer_group_heartbeat::{
 
 use super::RequestContext;
 use super::common::group_error::error_code;
-use super::common::group_membership::{client_host, encode_partitions, group_settings};
+use super::common::group_membership::{client_host, consumer_assignment, encode_partitions, group_settings};
 
 /// Member epoch a static member sends to leave temporarily. Epoch -1 leaves permanently.
 const LEAVE_GROUP_STATIC_MEMBER_EPOCH: i32 = -2;
@@ -73,16 +72,17 @@ async fn leave(cx: &RequestContext, request: ConsumerGroupHeartbeatRequest) -> H
 }
 
 async fn join_or_heartbeat(cx: &RequestContext, request: ConsumerGroupHeartbeatRequest) -> HeartbeatOutcome {
-    let image = cx.node.image();
-    if let Some(pattern) = &request.subscribed_topic_regex {
-        GroupCoordinator::check_pattern(pattern, &image, || cx.node.clock.monotonic())?;
+    if let Some(pattern) = request.subscribed_topic_regex.clone().filter(|pattern| !pattern.is_empty()) {
+        cx.node.groups.check_pattern(pattern, cx.node.clock.clone()).await?;
     }
+    let image = cx.node.image();
     let owned = request.topic_partitions.map(|topics| {
         let topics = topics.into_iter().filter(|topic| !topic.partitions.is_empty());
         topics.map(|topic| (topic.topic_id, topic.partitions.into_iter().collect::<BTreeSet<_>>())).collect()
     });
     let heartbeat = ConsumerHeartbeat {
         timeouts: group_settings(cx, &request.group_id).consumers,
+        assignment: consumer_assignment(cx, &request.group_id),
         group: request.group_id,
         member: request.member_id,
         epoch: request.member_epoch,
@@ -99,7 +99,7 @@ async fn join_or_heartbeat(cx: &RequestContext, request: ConsumerGroupHeartbeatR
         owned,
         image,
     };
-    cx.node.groups.consumer_heartbeat(heartbeat).await
+    cx.node.groups.consumer_heartbeat(cx.holder(), heartbeat).await
 }
 
 /// Lets the coordinator check which topics the client may describe.

@@ -47,7 +47,7 @@ async fn init(cx: &RequestContext, request: &InitProducerIdRequest) -> Result<Pr
         return match u128::try_from(request.transaction_timeout_ms) {
             _ if id.is_empty() => Err(ErrorCode::InvalidRequest),
             Ok(timeout) if timeout > 0 && timeout <= max.as_millis() => {
-                let producer = cx.node.txns.init(id, request.transaction_timeout_ms, previous).await;
+                let producer = cx.node.txns.init(&cx.holder(), id, request.transaction_timeout_ms, previous).await;
                 producer.map_err(|error| code_for(error, cx.api_version >= PRODUCER_FENCED_VERSION))
             }
             _ => Err(ErrorCode::InvalidTransactionTimeout),

@@ -15,7 +15,7 @@ use goatq_protocol::message::join_group::{
 
 use super::RequestContext;
 use super::common::group_error::error_code;
-use super::common::group_membership::client_host;
+use super::common::group_membership::{client_host, consumer_assignment};
 
 pub(crate) async fn handle(cx: &RequestContext, request: JoinGroupRequest) -> JoinGroupResponse {
     if let Err(error) = cx.check_group(AclOperation::Read, &request.group_id) {
@@ -26,21 +26,25 @@ pub(crate) async fn handle(cx: &RequestContext, request: JoinGroupRequest) -> Jo
     tracing::debug!(group = %request.group_id, member = %request.member_id, reason, "received JoinGroup request");
     // Version 0 uses the session timeout as the rebalance timeout.
     let rebalance_timeout_ms = if version == 0 { request.session_timeout_ms } else { request.rebalance_timeout_ms };
-    let joined = cx.node.groups.join(JoinRequest {
-        group: request.group_id,
-        member: request.member_id,
-        instance: request.group_instance_id,
-        client_id: cx.client_id.clone().unwrap_or_default(),
-        client_host: client_host(cx),
-        session_timeout_ms: request.session_timeout_ms,
-        rebalance_timeout_ms,
-        protocol_type: request.protocol_type,
-        protocols: distinct(request.protocols),
-        new_member: ByteString::new(),
-        requires_known_member_id: version >= 4,
-        supports_skip_assignment: version >= 9,
-        image: cx.node.image(),
-    });
+    let joined = cx.node.groups.join(
+        cx.holder(),
+        JoinRequest {
+            assignment: consumer_assignment(cx, &request.group_id),
+            group: request.group_id,
+            member: request.member_id,
+            instance: request.group_instance_id,
+            client_id: cx.client_id.clone().unwrap_or_default(),
+            client_host: client_host(cx),
+            session_timeout_ms: request.session_timeout_ms,
+            rebalance_timeout_ms,
+            protocol_type: request.protocol_type,
+            protocols: distinct(request.protocols),
+            new_member: ByteString::new(),
+            requires_known_member_id: version >= 4,
+            supports_skip_assignment: version >= 9,
+            image: cx.node.image(),
+        },
+    );
     match joined.await {
         Ok(joined) => JoinGroupResponse {
             generation_id: joined.generation,

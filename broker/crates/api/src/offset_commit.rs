@@ -24,7 +24,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: OffsetCommitRequest) ->
         transaction: None,
         topics: Vec::new(),
     };
-    let write = |commit| async move { cx.node.groups.commit(commit).await.map_err(error_code) };
+    let write = |commit| async move { cx.node.groups.commit(cx.holder(), commit).await.map_err(error_code) };
     let topics = commit_existing(cx, commit, &request.topics, cx.api_version >= TOPIC_ID_VERSION, write).await;
     OffsetCommitResponse { topics, ..OffsetCommitResponse::default() }
 }

@@ -17,7 +17,7 @@ use goatq_runtime::telemetry::log_limiter::log_limited;
 
 use super::RequestContext;
 use super::common::group_error::error_code;
-use super::common::group_membership::{client_host, encode_partitions, group_settings};
+use super::common::group_membership::{client_host, encode_partitions, group_settings, share_assignment};
 use super::common::share_group::{is_valid_member_id, share_groups_enabled};
 use super::common::share_states::{delete_state, initialize_subscribed};
 
@@ -84,6 +84,7 @@ async fn join_or_heartbeat(
         client_host: client_host(cx),
         topics: request.subscribed_topic_names,
         timeouts: group_settings(cx, &group).sharers,
+        assignment: share_assignment(cx, &group),
         image: cx.node.image(),
     };
     let ShareHeartbeatResult { result, missing } = send_heartbeat(cx, heartbeat.clone()).await?;
@@ -101,7 +102,7 @@ async fn join_or_heartbeat(
 
 async fn send_heartbeat(cx: &RequestContext, heartbeat: ShareHeartbeat) -> Result<ShareHeartbeatResult, GroupError> {
     let group = heartbeat.group.clone();
-    match cx.node.groups.share(&group, ShareGroupRequest::Heartbeat(heartbeat)).await? {
+    match cx.node.groups.share_for(cx.holder(), &group, ShareGroupRequest::Heartbeat(heartbeat)).await? {
         ShareGroupResponse::Heartbeat(result) => Ok(result),
         _ => Err(GroupError::Unexpected),
     }

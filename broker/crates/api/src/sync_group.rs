@@ -19,16 +19,19 @@ pub(crate) async fn handle(cx: &RequestContext, request: SyncGroupRequest) -> Sy
     if let Err(error) = cx.check_group(AclOperation::Read, &request.group_id) {
         return SyncGroupResponse { error_code: error.code(), ..SyncGroupResponse::default() };
     }
-    let synced = cx.node.groups.sync(SyncRequest {
-        group: request.group_id,
-        member: request.member_id,
-        instance: request.group_instance_id,
-        generation: request.generation_id,
-        protocol_type: request.protocol_type,
-        protocol: request.protocol_name,
-        assignments: request.assignments.into_iter().map(|entry| (entry.member_id, entry.assignment)).collect(),
-        image: cx.node.image(),
-    });
+    let synced = cx.node.groups.sync(
+        cx.holder(),
+        SyncRequest {
+            group: request.group_id,
+            member: request.member_id,
+            instance: request.group_instance_id,
+            generation: request.generation_id,
+            protocol_type: request.protocol_type,
+            protocol: request.protocol_name,
+            assignments: request.assignments.into_iter().map(|entry| (entry.member_id, entry.assignment)).collect(),
+            image: cx.node.image(),
+        },
+    );
     match synced.await {
         Ok(synced) => SyncGroupResponse {
             protocol_type: synced.protocol_type,

@@ -85,10 +85,10 @@ async fn write_offsets(
         return Err(client_error_code(error, cx.api_version));
     }
     let commit = CommitRequest { transaction: Some(TxnWriter { producer, admission }), ..commit };
-    cx.node.groups.commit(commit).await.map_err(|error| match error {
+    cx.node.groups.commit(cx.holder(), commit).await.map_err(|error| match error {
         // A new leader epoch or a repeated marker revoked the admission; the transaction may well be open.
         GroupError::ProducerFenced if !log.is_producer_fenced(producer) => retry_code(cx.api_version),
-        GroupError::Loading => retry_code(cx.api_version),
+        GroupError::Loading | GroupError::MemoryExhausted => retry_code(cx.api_version),
         error => error_code(error),
     })
 }

@@ -1,5 +1,6 @@
 //! The typed view of one group's configuration.
 
+pub mod assignment;
 pub mod streams;
 
 use std::collections::BTreeMap;

@@ -29,7 +29,6 @@ const BY_FEATURE: &str = "The finalized features (group.version, share.version, 
 const UNCLEAN_ELECTION: &str = "Whether the controller elects an out-of-sync replica when no in-sync or eligible replica is alive. \
  Acknowledged records that the new leader lacks are lost.";
 const NO_2PC: &str = "Two-phase commit (KIP-939) is not implemented.";
-const OWN_ASSIGNMENT: &str = "Assignments are recomputed immediately after every change.";
 const ONE_ASSIGNOR: &str = "Share groups always use the simple assignor.";
 const OWN_SHARE_INIT: &str = "Share partitions are initialized as soon as a member subscribes to them.";
 const OWN_STATES: &str =

@@ -9,6 +9,7 @@
 
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
 
+mod footprint;
 pub mod group;
 pub mod own;
 pub mod runtime;

@@ -4,6 +4,7 @@
 //! short per-shard lock, while one task per shard waits for commits and timers. The group, transaction and share
 //! coordinators each implement [`machine::StateMachine`].
 
+pub mod background;
 mod batch;
 mod driver;
 mod load;
@@ -27,9 +28,10 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use background::Background;
 use load_tracker::LoadTracker;
 use log::{CoordinatorLog, WriteError};
-use machine::{Now, StateMachine};
+use machine::{Job, Now, StateMachine};
 use shard::{CallError, LeadershipLost, ShardCore, ShardLimits, Wakeup};
 
 /// Creates an empty state machine for a partition and leader epoch.
@@ -43,6 +45,8 @@ pub struct RuntimeParts<M: StateMachine> {
     pub clock: Arc<dyn Clock>,
     /// Per-shard limits.
     pub limits: ShardLimits,
+    /// Runs the jobs of all shards.
+    pub background: Background,
     /// Tracks the shard tasks.
     pub tasks: TaskTracker,
     /// Stops all shards.
@@ -65,6 +69,8 @@ struct Shard<M: StateMachine> {
     phase: Mutex<Phase<M>>,
     /// Wakes the driver when there is an earlier deadline or a new commit to wait for.
     wake: Notify,
+    /// Wakes the driver when there is a job to run.
+    has_jobs: Notify,
     cancel: CancellationToken,
 }
 
@@ -89,6 +95,7 @@ impl<M: StateMachine> Runtime<M> {
             epoch,
             phase: Mutex::new(Phase::Loading),
             wake: Notify::new(),
+            has_jobs: Notify::new(),
             cancel: self.parts.cancel.child_token(),
         });
         {
@@ -106,6 +113,7 @@ impl<M: StateMachine> Runtime<M> {
             log,
             clock: self.parts.clock.clone(),
             limits: self.parts.limits,
+            background: self.parts.background.clone(),
             make: self.parts.make.clone(),
         };
         self.parts.tasks.spawn(driver.run(self.loads.begin()));
@@ -145,6 +153,25 @@ impl<M: StateMachine> Runtime<M> {
         let shard = self.shards.read().get(&partition).cloned().ok_or(CallError::NotCoordinator)?;
         let receiver = shard.call(request, &*self.parts.clock)?;
         receiver.await.unwrap_or(Err(CallError::NotCoordinator))
+    }
+
+    /// Sends a request to every shard, and returns the responses in partition order. Other tasks run between the
+    /// shards.
+    pub async fn call_all(&self, request: impl Fn() -> M::Request) -> Vec<Result<M::Response, CallError>> {
+        let shards: Vec<_> = self.shards.read().values().cloned().collect();
+        let mut receivers = Vec::new();
+        for shard in shards {
+            receivers.push(shard.call(request(), &*self.parts.clock));
+            tokio::task::yield_now().await;
+        }
+        let mut responses = Vec::new();
+        for receiver in receivers {
+            responses.push(match receiver {
+                Ok(receiver) => receiver.await.unwrap_or(Err(CallError::NotCoordinator)),
+                Err(error) => Err(error),
+            });
+        }
+        responses
     }
 
     /// Writes a transaction marker to a shard's log and waits for it to commit.
@@ -213,6 +240,9 @@ impl<M: StateMachine> Shard<M> {
         };
         let before = core.next_wakeup();
         let (receiver, result) = core.call(request, now(clock));
+        if core.has_jobs() {
+            self.has_jobs.notify_one();
+        }
         let sooner = core.next_wakeup().sooner_than(&before);
         if result.is_err() {
             drop(phase);
@@ -254,10 +284,29 @@ impl<M: StateMachine> Shard<M> {
         match &mut *self.phase.lock() {
             Phase::Active(core) => {
                 core.tick(now)?;
+                if core.has_jobs() {
+                    self.has_jobs.notify_one();
+                }
                 Ok(core.next_wakeup())
             }
             Phase::Loading | Phase::Closed => Err(LeadershipLost),
         }
+    }
+
+    fn next_job(&self) -> Option<Job<M::Request>> {
+        match &mut *self.phase.lock() {
+            Phase::Active(core) => core.next_job(),
+            Phase::Loading | Phase::Closed => None,
+        }
+    }
+
+    fn finish_job(&self, result: M::Request, clock: &dyn Clock) -> Result<(), LeadershipLost> {
+        match &mut *self.phase.lock() {
+            Phase::Active(core) => core.finish_job(result, now(clock))?,
+            Phase::Loading | Phase::Closed => return Err(LeadershipLost),
+        }
+        self.wake.notify_one();
+        Ok(())
     }
 
     fn close(&self) {

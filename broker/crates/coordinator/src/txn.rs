@@ -4,6 +4,7 @@
 //! `state` holds the logic for one id, `shard` dispatches events, and `records` defines the log format.
 
 pub mod error;
+pub mod memory;
 mod records;
 pub mod request;
 pub mod shard;

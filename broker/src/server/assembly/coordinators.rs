@@ -9,6 +9,7 @@ use goatq_cluster::lost::LostBrokers;
 use goatq_cluster::metadata::applied::AppliedMetadata;
 use goatq_config::group::streams::StreamsSettings;
 use goatq_controller::Controller;
+use goatq_coordinator::runtime::background::Background;
 use goatq_node::coordinators::group::{GroupCoordinator, GroupParts};
 use goatq_node::coordinators::placement;
 use goatq_node::coordinators::producer_ids::ProducerIds;
@@ -19,6 +20,7 @@ use goatq_node::share::dead_letters::DeadLetters;
 use goatq_node::share::setup::QueueSetup;
 use goatq_node::share::{Shares, SharesParts};
 use goatq_partition::PartitionRegistry;
+use goatq_runtime::resources::Resource;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
@@ -49,11 +51,14 @@ pub(super) fn start(
     let config = starting.config.current();
     let node_id = config.identity.node_id;
     let streams = starting.config.with_layers(|layers| StreamsSettings::build(None, layers));
+    let threads = starting.config.with_layers(|layers| layers.get("group.coordinator.background.threads"));
     let groups = Arc::new(GroupCoordinator::new(GroupParts {
         node_id,
         groups: config.groups.clone(),
         streams_session_timeout: streams.timeouts.session_timeout,
         offsets: config.offsets.clone(),
+        memory: starting.metrics.resources.pool(Resource::Groups).clone(),
+        background: Background::new(starting.offload, threads.unwrap_or(1)),
         clock: starting.clock.clone(),
         metrics: starting.metrics.groups.clone(),
         images: applied.watch(),
@@ -71,6 +76,7 @@ pub(super) fn start(
     let txns = Arc::new(TxnCoordinator::new(TxnParts {
         node_id,
         config: config.transactions.clone(),
+        memory: starting.metrics.resources.pool(Resource::Transactions).clone(),
         clock: starting.clock.clone(),
         images: applied.watch(),
         producer_ids: producer_ids.clone(),
@@ -82,6 +88,7 @@ pub(super) fn start(
     let share_states = Arc::new(ShareCoordinator::new(ShareParts {
         node_id,
         config: config.share_states.clone(),
+        memory: starting.metrics.resources.pool(Resource::Groups).clone(),
         clock: starting.clock.clone(),
         images: applied.watch(),
         inter_broker: new_client(("share groups", config.share_states.write_timeout)),

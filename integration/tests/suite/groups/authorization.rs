@@ -31,6 +31,7 @@ fn start() -> (Node, Connection) {
         "sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_ada=\"secret\";",
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "super.users=User:ANONYMOUS",
+        "group.consumer.assignment.interval.ms=0",
     ];
     let settings = [&security[..], &SMALL_INTERNAL_TOPICS].concat();
     let node = Node::start_with_listener(Some(&format!("SASL_PLAINTEXT://{address}")), &settings).unwrap();

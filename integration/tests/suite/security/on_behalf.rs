@@ -286,6 +286,7 @@ const NO_RECORDS: &str = "
     queue.ordering queue.retry.backoff.jitter queue.retry.backoff.max.ms queue.retry.backoff.ms
     queue.retry.backoff.multiplier queue.single.active.consumer share.heartbeat.interval.ms share.isolation.level
     share.partition.max.record.locks share.renew.acknowledge.enable share.session.timeout.ms
+    consumer.assignment.interval.ms share.assignment.interval.ms
     streams.assignment.interval.ms streams.heartbeat.interval.ms streams.initial.rebalance.delay.ms
     streams.num.standby.replicas streams.rack.aware.assignment.tags streams.session.timeout.ms
     streams.task.offset.interval.ms";

@@ -33,7 +33,7 @@ pub(crate) fn error_code(error: GroupError) -> ErrorCode {
         GroupError::UnstableOffset => ErrorCode::UnstableOffsetCommit,
         GroupError::ProducerFenced => ErrorCode::InvalidProducerEpoch,
         GroupError::NotCoordinator => ErrorCode::NotCoordinator,
-        GroupError::Loading => ErrorCode::CoordinatorLoadInProgress,
+        GroupError::Loading | GroupError::MemoryExhausted => ErrorCode::CoordinatorLoadInProgress,
         GroupError::NotAvailable => ErrorCode::CoordinatorNotAvailable,
         GroupError::Unexpected => ErrorCode::UnknownServerError,
     }

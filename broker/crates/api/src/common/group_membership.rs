@@ -2,6 +2,7 @@
 
 use bytestring::ByteString;
 use goatq_config::GroupSettings;
+use goatq_config::group::assignment::AssignmentSettings;
 use goatq_controller::image::{ConfigKind, ConfigResource};
 use goatq_coordinator::group::consumer::Partitions;
 use goatq_protocol::message::consumer_group_heartbeat::HeldPartitions;
@@ -12,6 +13,18 @@ use crate::RequestContext;
 pub(crate) fn group_settings(cx: &RequestContext, group: &str) -> GroupSettings {
     let resource = ConfigResource { kind: ConfigKind::Group, name: group.to_owned() };
     cx.node.config.group(cx.node.image().config(&resource))
+}
+
+pub(crate) fn consumer_assignment(cx: &RequestContext, group: &str) -> AssignmentSettings {
+    let image = cx.node.image();
+    let overrides = image.config(&ConfigResource::group(group));
+    cx.node.config.with_layers(|layers| AssignmentSettings::of_consumer_group(overrides, layers))
+}
+
+pub(crate) fn share_assignment(cx: &RequestContext, group: &str) -> AssignmentSettings {
+    let image = cx.node.image();
+    let overrides = image.config(&ConfigResource::group(group));
+    cx.node.config.with_layers(|layers| AssignmentSettings::of_share_group(overrides, layers))
 }
 
 /// Formats the client's address as Java does, which is what Kafka's tools show.

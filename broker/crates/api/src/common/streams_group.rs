@@ -41,7 +41,7 @@ pub(crate) async fn call(
     group: &ByteString,
     request: StreamsRequest,
 ) -> Result<StreamsResponse, WireError> {
-    cx.node.groups.streams(group, request).await.map_err(|error| {
+    cx.node.groups.streams(cx.holder(), group, request).await.map_err(|error| {
         let code = match error {
             StreamsError::Group(error) => error_code(error),
             StreamsError::OtherGroupType(_) => ErrorCode::GroupIdNotFound,

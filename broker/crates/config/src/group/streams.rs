@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::assignment::is_enabled;
 use super::{MemberTimes, Values};
 use crate::check::list_items;
 use crate::layers::Layers;
@@ -13,6 +14,7 @@ pub struct StreamsSettings {
     pub timeouts: MemberTimes,
     pub initial_rebalance_delay: Duration,
     pub assignment_interval_ms: i64,
+    pub offloads_assignor: bool,
     pub task_offset_interval_ms: i32,
     pub standby_replicas: usize,
     pub rack_aware_tags: Vec<String>,
@@ -28,6 +30,7 @@ impl StreamsSettings {
             timeouts: values.times("streams.session.timeout.ms", "streams.heartbeat.interval.ms"),
             initial_rebalance_delay: Duration::from_millis(values.number("streams.initial.rebalance.delay.ms")),
             assignment_interval_ms: values.number("streams.assignment.interval.ms"),
+            offloads_assignor: is_enabled("group.streams.assignor.offload.enable", layers),
             task_offset_interval_ms: values.number("streams.task.offset.interval.ms"),
             standby_replicas: values.number("streams.num.standby.replicas"),
             rack_aware_tags: list_items(values.text("streams.rack.aware.assignment.tags")).map(str::to_owned).collect(),

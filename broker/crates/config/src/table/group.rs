@@ -1,12 +1,13 @@
 //! Group config keys, and the broker keys that set their defaults and bounds.
 
-use super::{NO_WARMUP, OWN_ASSIGNMENT, STICKY_ONLY};
+use super::{NO_WARMUP, STICKY_ONLY};
 use crate::key::Valid::{Any, AtLeast, Between, OneOf, Ratio, ShareStart};
 use crate::key::keys;
 use crate::queue::MAX_DELAY_MS;
 
 keys! { pub(super) KEYS:
-    "consumer.assignment.interval.ms" Int Some("1000"), Medium Cluster AtLeast(0), Inert OWN_ASSIGNMENT;
+    "consumer.assignment.interval.ms" Int Some("1000"), Medium Cluster AtLeast(0), Honoured
+        "Minimum time between two assignments of the consumer group.";
     "consumer.heartbeat.interval.ms" Int Some("5000"), Medium Cluster AtLeast(1), Honoured
         "Heartbeat interval for members of the consumer group.";
     "consumer.session.timeout.ms" Int Some("45000"), Medium Cluster AtLeast(1), Honoured
@@ -69,7 +70,8 @@ keys! { pub(super) KEYS:
     "queue.ttl.ms" Long Some("-1"), Medium Cluster AtLeast(-1), Honoured
         "Time from when a record is due until it expires for this share group; -1 for the topic's \
          queue.message.ttl.ms.";
-    "share.assignment.interval.ms" Int Some("1000"), Medium Cluster AtLeast(0), Inert OWN_ASSIGNMENT;
+    "share.assignment.interval.ms" Int Some("1000"), Medium Cluster AtLeast(0), Honoured
+        "Minimum time between two assignments of the share group.";
     "share.auto.offset.reset" Text Some("latest"), Medium Cluster ShareStart, Honoured
         "The share group's initial position in a partition: latest, earliest, or by_duration:PnDTnHnMn.nS before \
          the current time. A partition that is added to a topic which the group already reads starts at offset 0.";
@@ -124,6 +126,12 @@ pub struct Bounds {
 
 pub(super) const BOUNDS: &[Bounds] = &[
     Bounds {
+        group: "consumer.assignment.interval.ms",
+        default: "group.consumer.assignment.interval.ms",
+        min: "group.consumer.min.assignment.interval.ms",
+        max: "group.consumer.max.assignment.interval.ms",
+    },
+    Bounds {
         group: "consumer.heartbeat.interval.ms",
         default: "group.consumer.heartbeat.interval.ms",
         min: "group.consumer.min.heartbeat.interval.ms",
@@ -134,6 +142,12 @@ pub(super) const BOUNDS: &[Bounds] = &[
         default: "group.consumer.session.timeout.ms",
         min: "group.consumer.min.session.timeout.ms",
         max: "group.consumer.max.session.timeout.ms",
+    },
+    Bounds {
+        group: "share.assignment.interval.ms",
+        default: "group.share.assignment.interval.ms",
+        min: "group.share.min.assignment.interval.ms",
+        max: "group.share.max.assignment.interval.ms",
     },
     Bounds {
         group: "share.delivery.count.limit",

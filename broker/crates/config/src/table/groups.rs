@@ -13,7 +13,8 @@ keys! { pub(super) KEYS:
         "Maximum bytes of records in a Fetch response. A single larger batch is still returned.";
     "fetch.purgatory.purge.interval.requests" Int Some("1000"), Medium ReadOnly Any, Inert OWN_PURGATORY;
     "group.coordinator.append.linger.ms" Int Some("-1"), Medium ReadOnly AtLeast(-1), Inert OWN_RUNTIME;
-    "group.coordinator.background.threads" Int Some("2"), High ReadOnly AtLeast(1), Inert OWN_RUNTIME;
+    "group.coordinator.background.threads" Int Some("2"), High ReadOnly AtLeast(1), Honoured
+        "Maximum threads that compute large assignments and check regular expressions at a time.";
     "group.coordinator.cached.buffer.max.bytes" Int Some("1048588"), Medium Cluster AtLeast(524288), Inert OWN_RUNTIME;
     "group.coordinator.rebalance.protocols" List Some("classic,consumer,streams"),
         Medium ReadOnly ListOf(&["consumer", "classic", "share", "streams"]),

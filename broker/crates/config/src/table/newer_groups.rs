@@ -1,8 +1,8 @@
 //! The newer group protocols: consumer (KIP-848), share (KIP-932), streams (KIP-1071).
 
 use super::{
-    NO_JAVA, NO_WARMUP, ONE_ASSIGNOR, OWN_ASSIGNMENT, OWN_PURGATORY, OWN_RUNTIME, OWN_SHARE_INIT, OWN_STATES,
-    OWN_SUBSCRIPTIONS, STICKY_ONLY,
+    NO_JAVA, NO_WARMUP, ONE_ASSIGNOR, OWN_PURGATORY, OWN_RUNTIME, OWN_SHARE_INIT, OWN_STATES, OWN_SUBSCRIPTIONS,
+    STICKY_ONLY,
 };
 use crate::key::Valid::{Any, AtLeast, Between, ListOf, OneOfIgnoringCase};
 use crate::key::keys;
@@ -13,14 +13,16 @@ keys! { pub(super) KEYS:
     "errors.deadletterqueue.topic.name.prefix" Text Some("dlq."), Medium Cluster Any, Honoured
         "Prefix that the name of a dead-letter topic must have, unless it is a queue itself; empty for no \
          restriction.";
-    "group.consumer.assignment.interval.ms" Int Some("1000"), Medium Cluster AtLeast(0), Inert OWN_ASSIGNMENT;
-    "group.consumer.assignor.offload.enable" Boolean Some("true"), Medium ReadOnly Any, Inert OWN_RUNTIME;
+    "group.consumer.assignment.interval.ms" Int Some("1000"), Medium Cluster AtLeast(0), Honoured
+        "Default minimum time between two assignments of a consumer group.";
+    "group.consumer.assignor.offload.enable" Boolean Some("true"), Medium ReadOnly Any, Honoured
+        "Whether background threads compute the assignments of large consumer groups.";
     "group.consumer.assignors" List Some("uniform,range"), Medium ReadOnly ListOf(&["uniform", "range"]), Honoured
         "Server-side assignors available to consumer groups: uniform and range. The first is the default.";
     "group.consumer.heartbeat.interval.ms" Int Some("5000"), Medium ReadOnly AtLeast(1), Honoured
         "Default heartbeat interval for consumer group members.";
-    "group.consumer.max.assignment.interval.ms" Int Some("15000"), Medium ReadOnly AtLeast(0),
-        Inert OWN_ASSIGNMENT;
+    "group.consumer.max.assignment.interval.ms" Int Some("15000"), Medium ReadOnly AtLeast(0), Honoured
+        "Maximum value of the group config consumer.assignment.interval.ms.";
     "group.consumer.max.heartbeat.interval.ms" Int Some("15000"), Medium ReadOnly AtLeast(1), Honoured
         "Maximum value of the group config consumer.heartbeat.interval.ms.";
     "group.consumer.max.session.timeout.ms" Int Some("60000"), Medium ReadOnly AtLeast(1), Honoured
@@ -32,7 +34,8 @@ keys! { pub(super) KEYS:
         Honoured "Online migration between group protocols. UPGRADE converts a classic group when a member with \
          group.protocol=consumer joins, DOWNGRADE converts it back when the last such member leaves, \
          BIDIRECTIONAL allows both, and DISABLED allows neither.";
-    "group.consumer.min.assignment.interval.ms" Int Some("0"), Medium ReadOnly AtLeast(0), Inert OWN_ASSIGNMENT;
+    "group.consumer.min.assignment.interval.ms" Int Some("0"), Medium ReadOnly AtLeast(0), Honoured
+        "Minimum value of the group config consumer.assignment.interval.ms.";
     "group.consumer.min.heartbeat.interval.ms" Int Some("5000"), Medium ReadOnly AtLeast(1), Honoured
         "Minimum value of the group config consumer.heartbeat.interval.ms.";
     "group.consumer.min.session.timeout.ms" Int Some("45000"), Medium ReadOnly AtLeast(1), Honoured
@@ -41,8 +44,10 @@ keys! { pub(super) KEYS:
         Inert OWN_SUBSCRIPTIONS;
     "group.consumer.session.timeout.ms" Int Some("45000"), Medium ReadOnly AtLeast(1), Honoured
         "Default session timeout for consumer groups. A member that sends no heartbeat for this long is removed.";
-    "group.share.assignment.interval.ms" Int Some("1000"), Medium Cluster AtLeast(0), Inert OWN_ASSIGNMENT;
-    "group.share.assignor.offload.enable" Boolean Some("true"), Medium ReadOnly Any, Inert OWN_RUNTIME;
+    "group.share.assignment.interval.ms" Int Some("1000"), Medium Cluster AtLeast(0), Honoured
+        "Default minimum time between two assignments of a share group.";
+    "group.share.assignor.offload.enable" Boolean Some("true"), Medium ReadOnly Any, Honoured
+        "Whether background threads compute the assignments of large share groups.";
     "group.share.assignors" List Some("simple"), Medium ReadOnly ListOf(&["simple"]), Inert ONE_ASSIGNOR;
     "group.share.delivery.count.limit" Int Some("5"), Medium ReadOnly Between(2, 10), Honoured
         "Maximum number of delivery attempts before a share group archives a record.";
@@ -50,7 +55,8 @@ keys! { pub(super) KEYS:
     "group.share.heartbeat.interval.ms" Int Some("5000"), Medium ReadOnly AtLeast(1), Honoured
         "Default heartbeat interval for share group members.";
     "group.share.initialize.retry.interval.ms" Int Some("30000"), Low ReadOnly AtLeast(1), Inert OWN_SHARE_INIT;
-    "group.share.max.assignment.interval.ms" Int Some("15000"), Medium ReadOnly AtLeast(0), Inert OWN_ASSIGNMENT;
+    "group.share.max.assignment.interval.ms" Int Some("15000"), Medium ReadOnly AtLeast(0), Honoured
+        "Maximum value of the group config share.assignment.interval.ms.";
     "group.share.max.delivery.count.limit" Int Some("10"), Medium ReadOnly Between(5, 25), Honoured
         "Maximum value of the group config share.delivery.count.limit.";
     "group.share.max.heartbeat.interval.ms" Int Some("15000"), Medium ReadOnly AtLeast(1), Honoured
@@ -65,7 +71,8 @@ keys! { pub(super) KEYS:
         "Maximum number of share sessions on this broker.";
     "group.share.max.size" Int Some("200"), Medium ReadOnly Between(1, 1000), Honoured
         "Maximum number of members in a share group.";
-    "group.share.min.assignment.interval.ms" Int Some("0"), Medium ReadOnly AtLeast(0), Inert OWN_ASSIGNMENT;
+    "group.share.min.assignment.interval.ms" Int Some("0"), Medium ReadOnly AtLeast(0), Honoured
+        "Minimum value of the group config share.assignment.interval.ms.";
     "group.share.min.delivery.count.limit" Int Some("2"), Medium ReadOnly Between(2, 5), Honoured
         "Minimum value of the group config share.delivery.count.limit.";
     "group.share.min.heartbeat.interval.ms" Int Some("5000"), Medium ReadOnly AtLeast(1), Honoured
@@ -86,7 +93,8 @@ keys! { pub(super) KEYS:
     "group.streams.acceptable.recovery.lag" Long Some("10000"), Medium ReadOnly AtLeast(0), Inert NO_WARMUP;
     "group.streams.assignment.interval.ms" Int Some("1000"), Medium Cluster AtLeast(0), Honoured
         "Default minimum time between two task assignments of a streams group.";
-    "group.streams.assignor.offload.enable" Boolean Some("true"), Medium ReadOnly Any, Inert OWN_RUNTIME;
+    "group.streams.assignor.offload.enable" Boolean Some("true"), Medium ReadOnly Any, Honoured
+        "Whether background threads compute the assignments of large streams groups.";
     "group.streams.assignors" List Some("sticky"), Medium ReadOnly Any, Inert STICKY_ONLY;
     "group.streams.heartbeat.interval.ms" Int Some("5000"), Medium ReadOnly AtLeast(1), Honoured
         "Default heartbeat interval for streams group members.";

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use super::{live, map};
+use crate::group::assignment::AssignmentSettings;
 use crate::group::streams::StreamsSettings;
 use crate::key::{Key, Status, Valid};
 use crate::layers::Layers;
@@ -31,7 +32,12 @@ fn is_supported(key: &&Key) -> bool {
 fn views(overrides: &BTreeMap<String, String>, layers: &Layers<'_>) -> String {
     let topic =
         (TopicConfig::build(overrides, layers), TopicTiering::build(overrides, layers), TopicQueue::build(overrides));
-    let group = (GroupSettings::build(overrides, layers), StreamsSettings::build(Some(overrides), layers));
+    let group = (
+        GroupSettings::build(overrides, layers),
+        StreamsSettings::build(Some(overrides), layers),
+        AssignmentSettings::of_consumer_group(Some(overrides), layers),
+        AssignmentSettings::of_share_group(Some(overrides), layers),
+    );
     let apis = (SchemaValidation::build(overrides), SqsSettings::build(overrides));
     format!("{topic:?} {group:?} {apis:?} {:?} {}", GroupQueue::build(overrides), lookahead_records(Some(overrides)))
 }

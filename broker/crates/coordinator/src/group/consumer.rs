@@ -1,8 +1,8 @@
 //! Consumer groups (KIP-848): members report their subscriptions and owned partitions in heartbeats, and the
 //! coordinator computes the assignment.
 //!
-//! The *group epoch* is bumped whenever the members, their subscriptions or the subscribed topics change. For each
-//! epoch, `assignor` computes a *target assignment*. Each member converges on it independently (`reconcile`): it first
+//! The *group epoch* is bumped whenever the members, their subscriptions or the subscribed topics change. From time
+//! to time, `target` computes a *target assignment*. Each member converges on it independently (`reconcile`): it first
 //! revokes the partitions it is losing, then receives new ones as their previous owners release them. A partition
 //! therefore never has two owners, and unaffected members keep consuming. Each member's own epoch identifies stale
 //! requests.
@@ -15,12 +15,14 @@ mod assignor;
 mod classic;
 mod describe;
 pub(super) mod embedded;
+mod growth;
 mod heartbeat;
 mod leave;
 mod offsets;
 mod reconcile;
 mod resolve;
 pub(super) mod subscription;
+mod target;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,6 +34,7 @@ use super::records::consumer::Change;
 use super::state::consumer::{ConsumerState, CurrentAssignment, Subscriber};
 pub use super::state::partitions::Partitions;
 pub use super::state::partitions::iter_partitions;
+use super::table::{Table, Usage};
 use subscription::CachedTopics;
 
 /// A consumer group. A member exists if it has a [`Subscriber`] record; after compaction, its other records may be
@@ -44,9 +47,15 @@ pub struct ConsumerGroup {
     topics_hash: i64,
     /// The epoch of the target assignment.
     pub(super) assignment_epoch: i32,
-    members: BTreeMap<ByteString, Arc<Subscriber>>,
-    targets: BTreeMap<ByteString, Partitions>,
-    current_assignments: BTreeMap<ByteString, CurrentAssignment>,
+    members: Table<Arc<Subscriber>>,
+    targets: Table<Partitions>,
+    current_assignments: Table<CurrentAssignment>,
+    /// The subscribed topic names.
+    names: Usage,
+    patterns: Usage,
+    /// The number of classic protocol members, and the protocols that they support.
+    classic_members: usize,
+    classic_protocols: Usage,
     /// Maps static instance ids to member ids.
     static_members: BTreeMap<ByteString, ByteString>,
     /// Each partition's current owner, including owners that have yet to revoke it.
@@ -64,6 +73,10 @@ impl ConsumerGroup {
             Change::Epoch(value) => (self.epoch, self.topics_hash) = value.unwrap_or_default(),
             Change::AssignedEpoch(value) => self.assignment_epoch = value.unwrap_or_default(),
             Change::Member(id, Some(subscriber)) => {
+                self.names.add(&subscriber.topics);
+                self.patterns.add(&subscriber.pattern);
+                self.classic_members += usize::from(subscriber.classic.is_some());
+                self.classic_protocols.add(protocol_names(&subscriber));
                 self.remove_member(&id);
                 if let Some(instance) = &subscriber.instance {
                     self.static_members.insert(instance.clone(), id.clone());
@@ -75,6 +88,8 @@ impl ConsumerGroup {
                 self.pending_classic.remove(&id);
                 if self.members.is_empty() {
                     self.cached_topics = None;
+                } else if let Some(cached) = &mut self.cached_topics {
+                    cached.remove_member(&id);
                 }
             }
             Change::Target(id, Some(target)) => drop(self.targets.insert(id, target)),
@@ -84,10 +99,24 @@ impl ConsumerGroup {
     }
 
     fn remove_member(&mut self, id: &ByteString) {
-        let instance = self.members.remove(id).and_then(|gone| gone.instance.clone());
-        if let Some(instance) = instance.filter(|instance| self.static_members.get(instance) == Some(id)) {
-            self.static_members.remove(&instance);
+        let Some(gone) = self.members.remove(id) else { return };
+        self.names.subtract(&gone.topics);
+        self.patterns.subtract(&gone.pattern);
+        self.classic_members -= usize::from(gone.classic.is_some());
+        self.classic_protocols.subtract(protocol_names(&gone));
+        if let Some(instance) = gone.instance.as_ref().filter(|instance| self.static_members.get(*instance) == Some(id))
+        {
+            self.static_members.remove(instance);
         }
+    }
+
+    pub(super) fn has_only_classic_members(&self) -> bool {
+        !self.is_empty() && self.classic_members == self.members.len()
+    }
+
+    /// Forgets what was computed for records that the log then refused.
+    pub(super) fn clear_caches(&mut self) {
+        self.cached_topics = None;
     }
 
     fn set_current_assignment(&mut self, id: ByteString, current_assignment: Option<CurrentAssignment>) {
@@ -152,6 +181,10 @@ impl ConsumerGroup {
         let parts = ids.into_iter().flat_map(member_tombstones);
         parts.chain([Change::AssignedEpoch(None), Change::Epoch(None)]).collect()
     }
+}
+
+fn protocol_names(member: &Subscriber) -> BTreeSet<&ByteString> {
+    member.classic.iter().flat_map(|classic| &classic.protocols).map(|protocol| &protocol.name).collect()
 }
 
 /// Returns the tombstones that delete a member.

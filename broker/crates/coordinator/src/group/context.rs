@@ -8,11 +8,11 @@ use bytestring::ByteString;
 
 use super::error::GroupError;
 use super::records::{GroupRecord, consumer, share, streams};
-use super::request::{GroupResponse, JoinRefused, Joined};
+use super::request::{GroupRequest, GroupResponse, JoinRefused, Joined};
 use super::rules::GroupRules;
 use super::state::classic::Member;
 use super::state::millis;
-use crate::runtime::machine::{CallId, Now, Release, TimerChange};
+use crate::runtime::machine::{CallId, Job, Now, Release, TimerChange};
 
 /// Identifies a timer.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,6 +33,20 @@ pub enum GroupTimer {
     Expiry,
 }
 
+impl GroupTimer {
+    pub(super) fn group(&self) -> Option<&ByteString> {
+        match self {
+            Self::Session(group, _)
+            | Self::Member(group, _)
+            | Self::Rebalance(group, _)
+            | Self::Join(group)
+            | Self::Sync(group)
+            | Self::Store(group) => Some(group),
+            Self::Expiry => None,
+        }
+    }
+}
+
 /// The group leader's assignment for each member.
 pub(super) type Assignments = BTreeMap<ByteString, Bytes>;
 
@@ -41,12 +55,26 @@ pub(super) type Assignments = BTreeMap<ByteString, Bytes>;
 pub enum Written {
     /// A new group, which is discarded if the write fails.
     Created { group: ByteString, call: CallId },
+    /// The changes of a heartbeat, which the caches and the job of its group already reflect.
+    Heartbeat { group: ByteString },
     /// A group that became empty.
     Emptied { group: ByteString },
     /// The leader's assignment.
     Assigned { group: ByteString, generation: i32, assignments: Assignments },
     /// A static member rejoined a stable group with a new member id.
     Replaced { group: ByteString, member: ByteString, before: Box<Replaced>, call: CallId, skips_assignment: bool },
+}
+
+impl Written {
+    pub(super) fn group(&self) -> &ByteString {
+        match self {
+            Self::Created { group, .. }
+            | Self::Heartbeat { group }
+            | Self::Emptied { group }
+            | Self::Assigned { group, .. }
+            | Self::Replaced { group, .. } => group,
+        }
+    }
 }
 
 /// The static member and group leader before a replacement, kept for rollback.
@@ -73,6 +101,7 @@ pub(super) struct GroupEffects {
     pub(super) written: Option<Written>,
     pub(super) replies: Vec<(CallId, GroupResponse, Release)>,
     pub(super) timers: Vec<TimerChange<GroupTimer>>,
+    pub(super) job: Option<Job<GroupRequest>>,
 }
 
 /// Metric increments from one event.

@@ -80,6 +80,12 @@ pub enum GroupError {
     /// The coordinator is loading or overloaded; the client should retry.
     #[error("the coordinator is loading")]
     Loading,
+    /// The client has no room in the node's memory for groups.
+    #[error(
+        "the coordinator's memory for groups is full; retry later, delete unused groups, or raise groups in \
+         memory.limits"
+    )]
+    MemoryExhausted,
     /// The coordinator cannot currently write to its log.
     #[error("the coordinator is not available")]
     NotAvailable,

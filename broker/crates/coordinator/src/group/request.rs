@@ -1,5 +1,6 @@
 //! Group coordinator requests and responses, with one version-independent type per API.
 
+pub(super) mod assigned;
 mod heartbeat;
 pub mod share;
 pub mod streams;
@@ -8,8 +9,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use bytestring::ByteString;
+use goatq_config::group::assignment::AssignmentSettings;
 use goatq_controller::image::MetadataImage;
 use goatq_protocol::Uuid;
+use goatq_runtime::resources::Holder;
 
 use super::error::GroupError;
 use super::state::classic::GroupState;
@@ -43,6 +46,8 @@ pub struct JoinRequest {
     pub requires_known_member_id: bool,
     /// Whether the client supports `skip_assignment` (KIP-814).
     pub supports_skip_assignment: bool,
+    /// Applies if the group is a consumer group.
+    pub assignment: AssignmentSettings,
     /// The current metadata image.
     pub image: Arc<MetadataImage>,
 }
@@ -274,6 +279,7 @@ pub struct ConsumerHeartbeat {
     pub owned: Option<Partitions>,
     /// The group's session timeout and heartbeat interval.
     pub timeouts: MemberTimes,
+    pub assignment: AssignmentSettings,
     /// The current metadata image.
     pub image: Arc<MetadataImage>,
 }
@@ -344,6 +350,17 @@ pub enum GroupRequest {
     TopicsDeleted(Vec<(ByteString, Uuid)>),
     /// Moves the offsets of hidden and undeleted topics to the names in this image.
     FollowRenames(Arc<MetadataImage>),
+    /// A request that is refused if its client has no room for what it adds.
+    Charged(Holder, Box<GroupRequest>),
+    /// Deletes some groups that have neither members nor offsets, to free memory.
+    Evict,
+    Assigned(assigned::Assigned),
+}
+
+impl GroupRequest {
+    pub fn charged_to(self, holder: Holder) -> Self {
+        Self::Charged(holder, Box::new(self))
+    }
 }
 
 /// The response to the [`GroupRequest`] variant of the same name.
@@ -367,6 +384,9 @@ pub enum GroupResponse {
     Describe(Result<DescribedGroup, GroupError>),
     List(Vec<ListedGroup>),
     TopicsDeleted,
+    /// Refuses [`GroupRequest::Charged`].
+    MemoryExhausted,
+    Evicted,
     /// Unless complete, the request must be repeated after a transaction has ended.
     RenamesFollowed {
         is_complete: bool,

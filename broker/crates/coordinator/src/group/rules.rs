@@ -13,10 +13,6 @@ pub struct GroupRules {
     pub initial_rebalance_delay: Duration,
     /// `group.max.size`.
     pub max_members: usize,
-    /// Maximum member ids per group that have been issued but not yet used to join. Kafka has no such limit.
-    pub max_pending_members: usize,
-    /// Maximum groups per shard. Kafka has no such limit.
-    pub max_groups: usize,
     /// How long a new member's first JoinGroup may wait, during which it cannot heartbeat. Five minutes in Kafka.
     pub new_member_timeout: Duration,
     /// `offset.metadata.max.bytes`.

@@ -2,25 +2,28 @@
 //! protocols.
 //!
 //! This file holds the data. `dispatch` receives every event. `classic`, `consumer`, `share` and `streams` find or
-//! create the group for a request, and `migration` converts a group between protocols. `offsets`, `renames`, `expiry`
-//! and `describe` serve groups of every type.
+//! create the group for a request, and `migration` converts a group between protocols. `offsets`, `renames`, `expiry`,
+//! `assignments`, `memory` and `describe` serve groups of every type.
 
+mod assignments;
 mod classic;
 mod consumer;
 mod describe;
 mod dispatch;
 mod expiry;
+mod memory;
 mod migration;
 mod offsets;
 mod renames;
 mod share;
 mod streams;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytestring::ByteString;
-use goatq_controller::image::MetadataImage;
+use goatq_controller::image::{MetadataDelta, MetadataImage, TopicImage};
+use goatq_runtime::resources::{Holder, Pool};
 use goatq_runtime::telemetry::metrics::coordinator::GroupMetrics;
 
 use super::classic::Group;
@@ -28,6 +31,7 @@ use super::consumer::ConsumerGroup;
 use super::offsets::OffsetStore;
 use super::records::StoredGroup;
 use super::rules::GroupRules;
+use super::schedule::Schedule;
 use super::share::ShareGroup;
 use super::streams::{StreamsGroup, VolatileStates};
 use super::uncommitted::UncommittedOffsets;
@@ -58,11 +62,21 @@ pub struct GroupShard {
     pub(super) metadata: Arc<MetadataImage>,
     /// The last group examined by the current expiry scan.
     pub(super) expiry_cursor: Option<ByteString>,
+    /// The first image with the topic names and partition counts of `metadata`. Subscriptions are resolved against it,
+    /// so that other changes of the metadata cost a group nothing.
+    topics: Arc<MetadataImage>,
+    schedules: BTreeMap<ByteString, Schedule>,
+    pool: Pool,
+    accounts: BTreeMap<ByteString, memory::Account>,
+    /// The groups that have neither members nor offsets.
+    evictable: BTreeSet<ByteString>,
+    /// The client of the current event, until the event's records are replayed.
+    requester: Holder,
 }
 
 impl GroupShard {
     /// Creates an empty shard.
-    pub fn new(rules: Arc<GroupRules>, metrics: Arc<GroupMetrics>) -> Self {
+    pub fn new(rules: Arc<GroupRules>, metrics: Arc<GroupMetrics>, pool: Pool) -> Self {
         Self {
             rules,
             metrics,
@@ -75,17 +89,21 @@ impl GroupShard {
             uncommitted: UncommittedOffsets::default(),
             metadata: Arc::default(),
             expiry_cursor: None,
+            topics: Arc::default(),
+            schedules: BTreeMap::new(),
+            pool,
+            accounts: BTreeMap::new(),
+            evictable: BTreeSet::new(),
+            requester: Holder::default(),
         }
-    }
-
-    /// Returns whether the shard has reached its limit on groups of all types.
-    pub(super) fn is_full(&self) -> bool {
-        self.groups.len() + self.consumers.len() + self.shares.len() + self.streams.len() >= self.rules.max_groups
     }
 
     /// Adopts `image` if it is newer than the current one. Requests can arrive out of order.
     pub(super) fn update_metadata(&mut self, image: &Arc<MetadataImage>) {
         if image.changed_index > self.metadata.changed_index {
+            if self.schedules.is_empty() || have_other_topics(&self.metadata, image) {
+                self.topics = image.clone();
+            }
             self.metadata = image.clone();
         }
     }
@@ -104,4 +122,11 @@ impl GroupShard {
             || self.shares.contains_key(id)
             || self.streams.contains_key(id)
     }
+}
+
+fn have_other_topics(before: &MetadataImage, after: &MetadataImage) -> bool {
+    let shape = |topic: &Arc<TopicImage>| (topic.name.clone(), topic.partition_count());
+    let differs = |id| before.topics.by_id(&id).map(shape) != after.topics.by_id(&id).map(shape);
+    before.topics.len() != after.topics.len()
+        || MetadataDelta::between(before, after).topics.iter().any(|change| differs(change.id))
 }

@@ -3,14 +3,15 @@
 //!
 //! The share coordinator must *initialize* a partition before it is assigned. The group reports uninitialized
 //! partitions (`partitions`), and the API handler initializes them and notifies the group. There is no revocation, so a
-//! member moves to the group epoch on its next heartbeat, and the assignment depends only on the members and partitions
-//! (`assignor`).
+//! member moves to the latest `target` on its next heartbeat. The target depends only on the members and partitions
+//! (`assignor`), so it is not stored.
 
 mod assignor;
 mod heartbeat;
 mod partitions;
+mod target;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytestring::ByteString;
@@ -18,22 +19,37 @@ use bytestring::ByteString;
 use super::records::share::Change;
 pub use super::request::share as request;
 use super::state::share::{ShareAssignment, ShareMember, StatePartitions};
+use super::table::{Table, Usage};
+use crate::footprint::{Footprint, tree_entry};
+use partitions::SubscribedPartitions;
+use target::Target;
 
 /// Kafka's name for the share group assignor.
 pub const ASSIGNOR: &str = "simple";
 
-/// A share group. Everything except `last_refresh` is durable and changes only through [`ShareGroup::replay`].
+/// A share group. Everything except the caches is durable and changes only through [`ShareGroup::replay`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ShareGroup {
     /// The group epoch, bumped by every change that requires a new assignment.
     epoch: i32,
     /// Hash of the assignable partitions at that epoch.
     partitions_hash: i64,
-    members: BTreeMap<ByteString, Arc<ShareMember>>,
-    assignments: BTreeMap<ByteString, ShareAssignment>,
+    members: Table<Arc<ShareMember>>,
+    assignments: Table<ShareAssignment>,
     states: StatePartitions,
-    /// The metadata index and group epoch at which the group was last up to date. Not durable.
-    last_refresh: Option<(i64, i32)>,
+    state_bytes: usize,
+    /// The subscribed topic names.
+    names: Usage,
+    cached_partitions: Option<Arc<SubscribedPartitions>>,
+    cached_target: Target,
+}
+
+impl Footprint for ShareGroup {
+    fn footprint(&self) -> usize {
+        let members = self.members.footprint() + self.assignments.footprint() + self.names.footprint();
+        let cached = self.cached_partitions.as_ref().map_or(0, |it| it.bytes) + self.cached_target.members.footprint();
+        tree_entry::<Self>() + members + self.state_bytes + cached
+    }
 }
 
 impl ShareGroup {
@@ -41,20 +57,33 @@ impl ShareGroup {
     pub(super) fn replay(&mut self, change: Change) {
         match change {
             Change::Epoch(value) => (self.epoch, self.partitions_hash) = value.unwrap_or_default(),
-            Change::Member(id, Some(member)) => drop(self.members.insert(id, member)),
-            Change::Member(id, None) => drop(self.members.remove(&id)),
+            Change::Member(id, member) => {
+                let has_new_names = member.as_ref().is_some_and(|member| self.names.add(&member.topics));
+                let has_unused_names = self.members.set(id, member).is_some_and(|it| self.names.subtract(&it.topics));
+                if self.is_empty() {
+                    self.clear_caches();
+                } else if has_new_names || has_unused_names {
+                    self.cached_partitions = None;
+                }
+            }
             Change::Assignment(id, Some(share)) => drop(self.assignments.insert(id, share)),
             Change::Assignment(id, None) => drop(self.assignments.remove(&id)),
             Change::StatePartitions(states) => {
                 self.states = states.unwrap_or_default();
-                self.last_refresh = None;
+                self.state_bytes = self.states.footprint();
+                self.cached_partitions = None;
             }
         }
     }
 
     /// Returns only the durable state, for comparison with a replay of the log.
     pub fn durable(&self) -> Self {
-        Self { last_refresh: None, ..self.clone() }
+        Self { cached_partitions: None, cached_target: Target::default(), ..self.clone() }
+    }
+
+    pub(super) fn clear_caches(&mut self) {
+        self.cached_partitions = None;
+        self.cached_target = Target::default();
     }
 
     pub fn is_empty(&self) -> bool {

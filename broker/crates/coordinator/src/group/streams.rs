@@ -11,10 +11,12 @@
 mod assignor;
 mod describe;
 mod endpoints;
+mod growth;
 mod heartbeat;
 mod leave;
 mod offsets;
 mod reconcile;
+mod target;
 #[cfg(test)]
 mod tests;
 mod topics;
@@ -33,7 +35,9 @@ use super::error::GroupError;
 use super::records::streams::Change;
 pub use super::request::streams as request;
 use super::state::streams::{CurrentAssignment, GroupMetadata, MemberMetadata, TargetMetadata, Tasks, Topology};
-use crate::own::own_bytes;
+use super::table::Table;
+use crate::footprint::Footprint;
+use crate::own::{own, own_bytes};
 use topics::ResolvedTopology;
 
 /// The group epoch and assignment epoch of a new group.
@@ -46,10 +50,14 @@ pub const STATIC_LEAVE_EPOCH: i32 = -2;
 pub struct StreamsGroup {
     metadata: GroupMetadata,
     topology: Arc<Topology>,
-    members: BTreeMap<ByteString, Arc<MemberMetadata>>,
+    members: Table<Arc<MemberMetadata>>,
     target_metadata: TargetMetadata,
-    targets: BTreeMap<ByteString, Arc<Tasks>>,
-    assignments: BTreeMap<ByteString, Arc<CurrentAssignment>>,
+    targets: Table<Arc<Tasks>>,
+    assignments: Table<Arc<CurrentAssignment>>,
+    /// Maps static instance ids to member ids.
+    static_members: Table<ByteString>,
+    members_with_endpoint: usize,
+    topology_bytes: usize,
 }
 
 /// The state of a group that is not in the log. It lasts while the group has members on this coordinator.
@@ -63,8 +71,11 @@ pub(super) struct VolatileState {
     resolved: Option<(i64, Arc<ResolvedTopology>)>,
     /// Cleared whenever the group changes.
     endpoints: Option<Arc<Endpoints>>,
-    task_offsets: BTreeMap<ByteString, ReportedOffsets>,
+    task_offsets: Table<ReportedOffsets>,
     description: Option<TopologyDescription>,
+    description_bytes: usize,
+    /// Whether the tasks were assigned as of the last heartbeat.
+    has_assigned: bool,
     /// When the coordinator may next request the description from a member.
     request_description_after: Duration,
 }
@@ -98,10 +109,13 @@ impl Default for StreamsGroup {
         Self {
             metadata: GroupMetadata { epoch: FIRST_EPOCH, ..GroupMetadata::default() },
             topology: Arc::default(),
-            members: BTreeMap::new(),
+            members: Table::default(),
             target_metadata: TargetMetadata { assignment_epoch: FIRST_EPOCH, assignment_timestamp: 0 },
-            targets: BTreeMap::new(),
-            assignments: BTreeMap::new(),
+            targets: Table::default(),
+            assignments: Table::default(),
+            static_members: Table::default(),
+            members_with_endpoint: 0,
+            topology_bytes: 0,
         }
     }
 }
@@ -109,21 +123,32 @@ impl Default for StreamsGroup {
 impl StreamsGroup {
     /// Applies a log record.
     pub(super) fn replay(&mut self, change: Change) {
-        fn set<V>(map: &mut BTreeMap<ByteString, V>, id: ByteString, value: Option<V>) {
-            match value {
-                Some(value) => map.insert(id, value),
-                None => map.remove(&id),
-            };
-        }
         match change {
             Change::Metadata(value) => self.metadata = value.unwrap_or_else(|| Self::default().metadata),
-            Change::Topology(value) => self.topology = value.unwrap_or_default(),
+            Change::Topology(value) => {
+                self.topology = value.unwrap_or_default();
+                self.topology_bytes = self.topology.subtopologies.footprint();
+            }
             Change::TargetMetadata(value) => {
                 self.target_metadata = value.unwrap_or_else(|| Self::default().target_metadata);
             }
-            Change::Member(id, value) => set(&mut self.members, id, value),
-            Change::Target(id, value) => set(&mut self.targets, id, value),
-            Change::Assignment(id, value) => set(&mut self.assignments, id, value),
+            Change::Member(id, value) => self.set_member(id, value),
+            Change::Target(id, value) => drop(self.targets.set(id, value)),
+            Change::Assignment(id, value) => drop(self.assignments.set(id, value)),
+        }
+    }
+
+    fn set_member(&mut self, id: ByteString, member: Option<Arc<MemberMetadata>>) {
+        if let Some(before) = self.members.set(id.clone(), member.clone()) {
+            self.members_with_endpoint -= usize::from(before.user_endpoint.is_some());
+            if let Some(instance) = before.instance_id.as_ref().filter(|it| self.static_member(it) == Some(&id)) {
+                self.static_members.remove(instance);
+            }
+        }
+        let Some(member) = member else { return };
+        self.members_with_endpoint += usize::from(member.user_endpoint.is_some());
+        if let Some(instance) = &member.instance_id {
+            self.static_members.insert(own(instance), id);
         }
     }
 
@@ -173,7 +198,7 @@ impl StreamsGroup {
 
     /// Returns the id of the member with this instance id.
     fn static_member(&self, instance: &ByteString) -> Option<&ByteString> {
-        self.members.iter().find(|(_, member)| member.instance_id.as_ref() == Some(instance)).map(|(id, _)| id)
+        self.static_members.get(instance)
     }
 }
 

@@ -3,6 +3,7 @@
 mod chaos;
 mod classic_client;
 mod consumers;
+mod memory;
 mod scripts;
 mod sharing;
 mod show;
@@ -15,6 +16,7 @@ use goatq_controller::image::MetadataImage;
 use goatq_controller::record::{MetadataRecord, PartitionRecord, TopicRecord};
 use goatq_controller::replay::replay;
 use goatq_protocol::Uuid;
+use goatq_runtime::resources::{Pool, Resource};
 use goatq_runtime::telemetry::metrics::coordinator::GroupMetrics;
 
 use super::rules::{Assignor, ConsumerRules, GroupRules};
@@ -32,8 +34,6 @@ pub(super) fn rules() -> GroupRules {
         max_session_timeout_ms: 1_800_000,
         initial_rebalance_delay: Duration::from_secs(3),
         max_members: usize::MAX,
-        max_pending_members: 3,
-        max_groups: 100,
         new_member_timeout: Duration::from_mins(5),
         max_offset_metadata: 16,
         offsets_retention_ms: 86_400_000,
@@ -80,8 +80,12 @@ fn topic_id(name: &str) -> Uuid {
 }
 
 pub(super) fn shard(rules: GroupRules) -> TestShard<GroupShard> {
+    shard_in(Pool::unlimited(Resource::Groups), rules)
+}
+
+fn shard_in(pool: Pool, rules: GroupRules) -> TestShard<GroupShard> {
     let (rules, metrics) = (Arc::new(rules), Arc::new(GroupMetrics::default()));
-    TestShard::new(move || GroupShard::new(rules.clone(), metrics.clone()))
+    TestShard::new(move || GroupShard::new(rules.clone(), metrics.clone(), pool.clone()))
 }
 
 /// Checks two invariants: durable state equals a replay of the log, and an idle group matches its stored record.

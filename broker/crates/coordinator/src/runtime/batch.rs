@@ -13,6 +13,8 @@ use super::machine::EncodedRecord;
 const RECORD_OVERHEAD: usize = 48;
 /// Size of the batch header.
 const BATCH_OVERHEAD: usize = 61;
+/// The size at which divisible records start a new batch: Kafka's default of `max.message.bytes`.
+const SPLIT_BYTES: usize = 1_048_588;
 
 /// Takes the records of the next batch: all of them or, if `divisible`, those that stay within `max_bytes`.
 /// It encodes little more than fits, because every record repeats an id of up to 32 KiB.
@@ -22,13 +24,14 @@ pub(super) fn encode_next<E: Display>(
     max_bytes: usize,
 ) -> Result<Vec<EncodedRecord>, WriteError> {
     let (mut part, mut payload) = (Vec::new(), 0);
+    let split_at = max_bytes.min(SPLIT_BYTES);
     for record in records {
         let record = record.map_err(|error| {
             tracing::warn!(%error, "failed to encode coordinator record; rejecting the write");
             WriteError::TooLarge
         })?;
         payload += record.key.len() + record.value.as_ref().map_or(0, Bytes::len);
-        if divisible && !part.is_empty() && BATCH_OVERHEAD + payload + (part.len() + 1) * RECORD_OVERHEAD > max_bytes {
+        if divisible && !part.is_empty() && BATCH_OVERHEAD + payload + (part.len() + 1) * RECORD_OVERHEAD > split_at {
             break;
         }
         if payload > max_bytes {

@@ -1,11 +1,13 @@
-//! The per-shard task, which loads the shard and then waits for its commits and timers.
+//! The per-shard task, which loads the shard and then waits for its commits and timers and runs its jobs.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use goatq_runtime::backoff::ExponentialBackoff;
 use goatq_runtime::clock::Clock;
 
+use super::background::Background;
 use super::load::{self, LoadError, Loaded};
 use super::load_tracker::LoadGuard;
 use super::log::{CoordinatorLog, WriteError};
@@ -23,6 +25,7 @@ pub(super) struct Driver<M: StateMachine> {
     pub(super) log: Arc<dyn CoordinatorLog>,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) limits: ShardLimits,
+    pub(super) background: Background,
     pub(super) make: MakeMachine<M>,
 }
 
@@ -80,7 +83,7 @@ impl<M: StateMachine> Driver<M> {
         }
     }
 
-    async fn try_drive(&self, loading: LoadGuard) -> Result<std::convert::Infallible, DriveError> {
+    async fn try_drive(&self, loading: LoadGuard) -> Result<Infallible, DriveError> {
         let started = self.clock.monotonic();
         let (machine, loaded) = self.load().await?;
         let took_ms = u64::try_from(self.clock.monotonic().saturating_sub(started).as_millis()).unwrap_or(u64::MAX);
@@ -90,6 +93,24 @@ impl<M: StateMachine> Driver<M> {
         loading.done(&loaded);
         let core = ShardCore::new(machine, self.log.clone(), self.limits, loaded.end);
         self.shard.activate(core, now(&*self.clock))?;
+        tokio::select! {
+            biased;
+            ended = self.run_ticks() => ended,
+            ended = self.run_jobs() => ended,
+        }
+    }
+
+    /// Runs one job at a time, so that the shards take turns on the background threads.
+    async fn run_jobs(&self) -> Result<Infallible, DriveError> {
+        loop {
+            match self.shard.next_job() {
+                Some(job) => self.shard.finish_job(self.background.run(job).await, &*self.clock)?,
+                None => self.shard.has_jobs.notified().await,
+            }
+        }
+    }
+
+    async fn run_ticks(&self) -> Result<Infallible, DriveError> {
         loop {
             let wakeup = self.shard.tick(now(&*self.clock))?;
             self.wait(wakeup).await?;

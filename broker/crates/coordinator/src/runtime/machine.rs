@@ -70,6 +70,9 @@ pub(crate) enum TimerChange<T> {
     Cancel(T),
 }
 
+/// Long work on a snapshot of a machine's state. Its result returns to the machine as a request without a caller.
+pub(crate) type Job<R> = Box<dyn FnOnce() -> R + Send>;
+
 /// The effects of one event. The runtime applies them in order: timers, records (append, then replay), responses.
 pub struct Effects<M: StateMachine + ?Sized> {
     /// Written atomically as one batch, unless `divisible` is set.
@@ -84,6 +87,8 @@ pub struct Effects<M: StateMachine + ?Sized> {
     pub replies: Vec<(CallId, M::Response, Release)>,
     /// Timer updates.
     pub(crate) timers: Vec<TimerChange<M::Timer>>,
+    /// Runs in the background, even if the append fails. The machine must bound its unfinished jobs.
+    pub(crate) job: Option<Job<M::Request>>,
 }
 
 impl<M: StateMachine> Default for Effects<M> {
@@ -95,6 +100,7 @@ impl<M: StateMachine> Default for Effects<M> {
             written: None,
             replies: Vec::new(),
             timers: Vec::new(),
+            job: None,
         }
     }
 }

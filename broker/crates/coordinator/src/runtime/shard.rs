@@ -9,13 +9,17 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use goatq_runtime::telemetry::log_limiter::{SharedLogLimiter, log_limited};
 use goatq_storage::transaction::{TxnEnd, TxnWriter};
 use tokio::sync::oneshot;
 
 use super::batch;
 use super::log::{CoordinatorLog, WriteError};
-use super::machine::{CallId, Effects, Now, Position, Release, StateMachine, TimerChange};
+use super::machine::{CallId, Effects, Job, Now, Position, Release, StateMachine, TimerChange};
 use super::timer::TimerQueue;
+
+/// Timers per tick, which bounds how long the shard lock is held when many sessions expire together.
+const TIMERS_PER_TICK: usize = 256;
 
 /// The reason a call got no response from the state machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -119,6 +123,8 @@ pub(super) struct ShardCore<M: StateMachine> {
     calls: BTreeMap<CallId, oneshot::Sender<Result<M::Response, CallError>>>,
     next_call: u64,
     in_flight: VecDeque<InFlight<M>>,
+    jobs: VecDeque<Job<M::Request>>,
+    log_limiter: SharedLogLimiter,
     /// The log end offset after this shard's last append or load.
     appended: i64,
 }
@@ -134,6 +140,8 @@ impl<M: StateMachine> ShardCore<M> {
             calls: BTreeMap::new(),
             next_call: 0,
             in_flight: VecDeque::new(),
+            jobs: VecDeque::new(),
+            log_limiter: SharedLogLimiter::default(),
             appended: loaded_end,
         }
     }
@@ -151,13 +159,29 @@ impl<M: StateMachine> ShardCore<M> {
             let _ = sender.send(Err(CallError::Overloaded));
             return (receiver, Ok(()));
         }
+        self.calls.insert(CallId(self.next_call), sender);
+        (receiver, self.dispatch(request, now))
+    }
+
+    pub(super) fn has_jobs(&self) -> bool {
+        !self.jobs.is_empty()
+    }
+
+    pub(super) fn next_job(&mut self) -> Option<Job<M::Request>> {
+        self.jobs.pop_front()
+    }
+
+    /// Passes a job's result to the machine, however many calls are pending.
+    pub(super) fn finish_job(&mut self, result: M::Request, now: Now) -> Result<(), LeadershipLost> {
+        self.dispatch(result, now)
+    }
+
+    fn dispatch(&mut self, request: M::Request, now: Now) -> Result<(), LeadershipLost> {
         let call = CallId(self.next_call);
         self.next_call = self.next_call.wrapping_add(1);
-        self.calls.insert(call, sender);
         self.machine.on_committed(self.log.high_watermark());
         let effects = self.machine.on_request(call, request, now);
-        let result = self.run(effects, now);
-        (receiver, result)
+        self.run(effects, now)
     }
 
     /// Appends and replays a transaction marker. Returns the offset the high watermark must reach for it to be
@@ -174,7 +198,7 @@ impl<M: StateMachine> ShardCore<M> {
     pub(super) fn tick(&mut self, now: Now) -> Result<(), LeadershipLost> {
         self.run(Effects::default(), now)?;
         // Bound the loop so that a timer that keeps rescheduling itself for now cannot starve other work.
-        for _ in 0..self.timers.len() {
+        for _ in 0..self.timers.len().min(TIMERS_PER_TICK) {
             let Some(timer) = self.timers.pop_due(now.monotonic) else { break };
             let effects = self.machine.on_timer(timer, now);
             self.run(effects, now)?;
@@ -256,10 +280,20 @@ impl<M: StateMachine> ShardCore<M> {
                 TimerChange::Cancel(key) => self.timers.cancel(&key),
             }
         }
+        self.jobs.extend(effects.job);
         let written = match self.append(effects.records, (effects.divisible, effects.transaction), now) {
             Ok(()) => effects.written,
             Err(WriteError::NotLeader) => return Err(LeadershipLost),
             Err(error) => {
+                if error == WriteError::TooLarge {
+                    log_limited!(
+                        self.log_limiter,
+                        warn,
+                        limit = self.log.max_batch_bytes(),
+                        "a coordinator refused a request whose records are too large; raise max.message.bytes of its \
+                         internal topic above the limit"
+                    );
+                }
                 if let Some(token) = effects.written {
                     queue.push_back(self.machine.on_written(token, Err(error), now));
                 }

@@ -197,6 +197,16 @@ impl<M: StateMachine> TestShard<M> {
         self.tick();
     }
 
+    /// Runs the waiting jobs, and returns their number.
+    pub(crate) fn run_jobs(&mut self) -> usize {
+        let mut count = 0;
+        while let Some(job) = self.core.next_job() {
+            self.core.finish_job(job(), self.now).expect("the test shard keeps its leadership");
+            count += 1;
+        }
+        count
+    }
+
     /// Processes commits and due timers.
     pub(crate) fn tick(&mut self) {
         self.core.tick(self.now).expect("the test shard keeps its leadership");

@@ -84,6 +84,7 @@ impl StateMachine for Adder {
 fn runtime() -> Runtime<Adder> {
     Runtime::new(RuntimeParts {
         name: "adder",
+        background: super::background::Background::inline(),
         clock: Arc::new(SystemClock::new()),
         limits: ShardLimits { write_timeout: Duration::from_secs(60), max_calls: 3, load_bytes: 100 },
         tasks: TaskTracker::new(),

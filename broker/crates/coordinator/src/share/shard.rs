@@ -6,17 +6,17 @@ use std::convert::Infallible;
 use bytes::Bytes;
 use goatq_protocol::Uuid;
 use goatq_rpc::queue_state::QueueChange;
+use goatq_runtime::resources::{Holder, Lease, Pool, Resource};
 
 use super::error::ShareStateError;
 use super::queue::QueueState;
 use super::records::{ShareRecord, ShareValue};
-use super::state::{ShareKey, ShareProgress, ShareState, StateChange};
+use super::runs::Run;
+use super::state::{Delivery, ShareKey, ShareProgress, ShareState, StateChange};
+use crate::footprint::{Footprint, tree, tree_entry};
 use crate::own::own;
 use crate::runtime::log::WriteError;
 use crate::runtime::machine::{CallId, Effects, EncodedRecord, Now, Position, RecordError, Release, StateMachine};
-
-/// Maximum share partitions per shard.
-const MAX_STATES: usize = 1_000_000;
 
 /// A request to a share coordinator shard.
 #[derive(Debug, Clone)]
@@ -57,13 +57,38 @@ impl From<ShareProgress> for ShareReply {
 pub type ShareStateResult = Result<ShareReply, ShareStateError>;
 
 /// The share partitions stored in one partition of the state topic. All of this state is durable.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct ShareShard {
+    /// Brokers send the requests, so no client is known.
+    lease: Lease,
     states: BTreeMap<ShareKey, ShareState>,
     queues: BTreeMap<ShareKey, QueueState>,
 }
 
+impl Default for ShareShard {
+    fn default() -> Self {
+        Self::new(&Pool::unlimited(Resource::Groups))
+    }
+}
+
+fn state_bytes(key: &ShareKey, runs: usize) -> usize {
+    tree_entry::<(ShareKey, ShareState)>() + key.group.footprint() + tree::<Run<Delivery>>(runs)
+}
+
 impl ShareShard {
+    /// Creates an empty shard. It refuses new share partitions while `pool` has no room.
+    pub fn new(pool: &Pool) -> Self {
+        Self { lease: pool.force(&Holder::default(), 0), states: BTreeMap::new(), queues: BTreeMap::new() }
+    }
+
+    /// Returns the memory of a share partition. Of its queue's pages, only `page` counts with its content.
+    fn bytes(&self, key: &ShareKey, page: Option<i64>) -> usize {
+        let state = self.states.get(key).map_or(0, |state| state_bytes(key, state.progress.records.len()));
+        let Some(queue) = self.queues.get(key) else { return state };
+        let content = page.and_then(|page| queue.pages.get(&page)).map_or(0, Footprint::footprint);
+        state + state_bytes(key, 0) + tree::<(i64, Bytes)>(queue.pages.len()) + content
+    }
+
     /// Returns the durable state, for comparison with a replay of the log.
     pub fn durable(&self) -> (&BTreeMap<ShareKey, ShareState>, &BTreeMap<ShareKey, QueueState>) {
         (&self.states, &self.queues)
@@ -81,7 +106,7 @@ impl ShareShard {
         let records = match request {
             ShareRequest::Initialize { key, state_epoch, start_offset } => {
                 let before = self.states.get(&key);
-                if before.is_none() && self.states.len() >= MAX_STATES {
+                if before.is_none() && self.lease.pool().admit(self.lease.holder(), state_bytes(&key, 0)).is_err() {
                     return Err(ShareStateError::NotAvailable);
                 }
                 let initialized = ShareState::initialize(before, state_epoch, start_offset, now_ms)?;
@@ -162,11 +187,13 @@ impl StateMachine for ShareShard {
     }
 
     fn replay(&mut self, _at: Position, ShareRecord { key, value }: ShareRecord) {
+        let page = if let ShareValue::QueuePage(number, _) = &value { Some(*number) } else { None };
+        let others = self.lease.bytes() - self.bytes(&key, page);
         match value {
-            ShareValue::State(Some(state)) => drop(self.states.insert(key, *state)),
+            ShareValue::State(Some(state)) => drop(self.states.insert(key.clone(), *state)),
             ShareValue::State(None) => drop(self.states.remove(&key)),
-            ShareValue::QueueHead(head) => self.change_queue(key, |queue| queue.head = head),
-            ShareValue::QueuePage(number, data) => self.change_queue(key, |queue| match data {
+            ShareValue::QueueHead(head) => self.change_queue(key.clone(), |queue| queue.head = head),
+            ShareValue::QueuePage(number, data) => self.change_queue(key.clone(), |queue| match data {
                 Some(data) => drop(queue.pages.insert(number, data)),
                 None => drop(queue.pages.remove(&number)),
             }),
@@ -176,6 +203,7 @@ impl StateMachine for ShareShard {
                 }
             }
         }
+        self.lease.resize(others + self.bytes(&key, page));
     }
 
     fn replay_transaction_end(&mut self, _at: i64, _producer_id: i64, _committed: bool) {

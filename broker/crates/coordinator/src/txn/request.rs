@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytestring::ByteString;
+use goatq_runtime::resources::Holder;
 use goatq_storage::transaction::{ProducerEpoch, TxnEnd};
 
 use super::error::TxnError;
@@ -12,6 +13,7 @@ use super::state::{EndRequest, TopicPartition, Txn, TxnState};
 /// InitProducerId, from a producer that is starting or recovering from an error.
 #[derive(Debug, Clone)]
 pub struct InitRequest {
+    pub holder: Holder,
     pub id: ByteString,
     pub timeout_ms: i32,
     /// The id and epoch of a recovering producer.

@@ -7,9 +7,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use bytestring::ByteString;
+use goatq_runtime::resources::Holder;
 use goatq_storage::transaction::TxnEnd;
 
 use super::error::TxnError;
+use super::memory::{TxnLease, TxnMemory};
 use super::records::TxnRecord;
 use super::request::{AddRequest, InitRequest, ListedTxn, PreparedTxn, TxnFilter, TxnRequest, TxnResponse};
 use super::state::{EndRequest, Transition, Txn, TxnState};
@@ -31,8 +33,7 @@ const MAX_PREPARED_PER_RESPONSE: usize = 1_000;
 /// Transaction limits.
 #[derive(Debug, Clone)]
 pub struct TxnRules {
-    /// Maximum transactional ids per shard.
-    pub max_ids: usize,
+    pub memory: TxnMemory,
     /// `transactional.id.expiration.ms`.
     pub id_expiration_ms: i64,
     /// `transaction.remove.expired.transaction.cleanup.interval.ms`.
@@ -59,6 +60,7 @@ struct TxnEntry {
     prepared_number: Option<u64>,
     /// Whether an empty commit has been deferred in this state. Not persisted.
     commit_deferred: bool,
+    lease: TxnLease,
 }
 
 /// The transactional ids of one partition. The ids are the durable state, and the queue of prepared transactions is
@@ -75,6 +77,8 @@ pub struct TxnShard {
     marker_sender: Option<(CallId, u64)>,
     /// The last id examined by the current expiry scan.
     expiry_cursor: Option<ByteString>,
+    /// The id and client of the last InitProducerId, until its record is replayed.
+    initializing: Option<(ByteString, Holder)>,
 }
 
 fn respond(call: CallId, response: TxnResponse) -> Effects<TxnShard> {
@@ -96,6 +100,7 @@ impl TxnShard {
             last_prepared_number: 0,
             marker_sender: None,
             expiry_cursor: None,
+            initializing: None,
         }
     }
 
@@ -103,13 +108,14 @@ impl TxnShard {
         self.ids.get(id).map(|entry| &entry.txn)
     }
 
-    fn init(&self, call: CallId, request: &InitRequest, now: Now) -> Effects<Self> {
-        let InitRequest { id, timeout_ms, previous, new_producer_id } = request;
+    fn init(&mut self, call: CallId, request: &InitRequest, now: Now) -> Effects<Self> {
+        let InitRequest { holder, id, timeout_ms, previous, new_producer_id } = request;
+        self.initializing = Some((own(id), holder.clone()));
         let (step, was_ongoing) = match self.get(id) {
             Some(txn) => {
                 (txn.init(*timeout_ms, *previous, *new_producer_id, now.wall_ms), txn.state == TxnState::Ongoing)
             }
-            None if self.ids.len() >= self.rules.max_ids => (Err(TxnError::NotAvailable), false),
+            None if self.rules.memory.admit_id(holder, id).is_err() => (Err(TxnError::Loading), false),
             None => {
                 let new = new_producer_id.map(|new_producer_id| {
                     Transition::To(Box::new(Txn::new(new_producer_id, *timeout_ms, now.wall_ms)))
@@ -139,6 +145,9 @@ impl TxnShard {
         let AddRequest { id, producer, partitions, bumps_epoch } = request;
         let txn = self.get(id).ok_or(TxnError::UnknownProducer);
         match txn.and_then(|txn| txn.add(*producer, partitions, *bumps_epoch, now.wall_ms)) {
+            Ok(Transition::To(next)) if !self.has_room_for(id, &next) => {
+                respond(call, TxnResponse::Added(Err(TxnError::Loading)))
+            }
             Ok(Transition::To(next)) => {
                 let begins = txn.is_ok_and(|txn| txn.state != TxnState::Ongoing);
                 let timeout = begins.then(|| timeout(id, &next, now));
@@ -149,6 +158,10 @@ impl TxnShard {
             Ok(Transition::Unchanged | Transition::NeedsProducerId) => respond(call, TxnResponse::Added(Ok(()))),
             Err(error) => respond(call, TxnResponse::Added(Err(error))),
         }
+    }
+
+    fn has_room_for(&self, id: &str, next: &Txn) -> bool {
+        self.ids.get(id).is_some_and(|entry| self.rules.memory.admit_partitions(&entry.lease, next).is_ok())
     }
 
     fn verify(&self, call: CallId, request: &AddRequest) -> Effects<Self> {
@@ -357,16 +370,20 @@ impl StateMachine for TxnShard {
     }
 
     fn replay(&mut self, _at: Position, TxnRecord { id, txn }: TxnRecord) {
-        if let Some(before) = self.ids.remove(&id).and_then(|entry| entry.prepared_number) {
-            self.prepared.remove(&before);
+        let before = self.ids.remove(&id);
+        if let Some(number) = before.as_ref().and_then(|entry| entry.prepared_number) {
+            self.prepared.remove(&number);
         }
         let Some(txn) = txn else { return };
+        let mut lease = before.map_or_else(|| self.rules.memory.lease(), |entry| entry.lease);
+        let holder = self.initializing.take().filter(|(known, _)| *known == id).map(|(_, holder)| holder);
+        lease.update(&id, &txn, holder.as_ref());
         let prepared_txn = txn.state.is_prepared().then(|| {
             self.last_prepared_number += 1;
             self.prepared.insert(self.last_prepared_number, id.clone());
             self.last_prepared_number
         });
-        self.ids.insert(id, TxnEntry { txn: *txn, prepared_number: prepared_txn, commit_deferred: false });
+        self.ids.insert(id, TxnEntry { txn: *txn, prepared_number: prepared_txn, commit_deferred: false, lease });
     }
 
     fn replay_transaction_end(&mut self, _at: i64, _producer_id: i64, _committed: bool) {

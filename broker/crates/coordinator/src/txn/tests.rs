@@ -9,10 +9,12 @@ use std::time::Duration;
 
 use bytestring::ByteString;
 use goatq_protocol::record::{Batch, Limits};
+use goatq_runtime::resources::{Holder, Pool, Resource};
 use goatq_runtime::script_args::Args;
 use goatq_storage::transaction::ProducerEpoch;
 
 use super::error::TxnError;
+use super::memory::TxnMemory;
 use super::records::TxnRecord;
 use super::request::{AddRequest, InitRequest, TxnFilter, TxnRequest, TxnResponse};
 use super::shard::{TxnRules, TxnShard};
@@ -30,6 +32,45 @@ fn scripts() {
             other => panic!("no such directive: {other}"),
         });
     });
+}
+
+#[test]
+fn a_full_pool_refuses_new_ids_and_large_transactions() {
+    let pool = Pool::new(Resource::Transactions, 20_000);
+    let memory = TxnMemory::new(pool.clone());
+    let rules = Arc::new(TxnRules { memory, id_expiration_ms: 1_000, expiry_interval: Duration::from_hours(1) });
+    let mut shard = TestShard::new(move || TxnShard::new(rules.clone(), 5));
+    let mut is_served = |request| match shard.call(request).try_recv().unwrap().unwrap() {
+        TxnResponse::Producer(Ok(_)) | TxnResponse::Added(Ok(())) => true,
+        TxnResponse::Producer(Err(TxnError::Loading)) | TxnResponse::Added(Err(TxnError::Loading)) => false,
+        other => panic!("unexpected response {other:?}"),
+    };
+    let init = |client, number: i64| {
+        TxnRequest::Init(InitRequest {
+            holder: Holder::new("user", client),
+            id: number.to_string().into(),
+            timeout_ms: 1_000,
+            previous: None,
+            new_producer_id: Some(number),
+        })
+    };
+    let add = |number: i64, count| {
+        TxnRequest::Add(AddRequest {
+            id: number.to_string().into(),
+            producer: ProducerEpoch { id: number, epoch: 0 },
+            partitions: (0..count).map(|index| ("t".into(), index)).collect(),
+            bumps_epoch: true,
+        })
+    };
+    assert!((0..100).filter(|number| is_served(init("churn", *number))).count() < 50);
+    assert!(is_served(init("other", 100)));
+    assert_eq!(pool.largest(), Some(Holder::new("user", "churn")));
+
+    pool.set_limit(10_000);
+    assert!(is_served(init("churn", 0)) && is_served(add(1, 2)) && is_served(add(2, 2)));
+    assert!(!is_served(add(3, 100)));
+    drop(shard);
+    assert_eq!(pool.used(), 0);
 }
 
 fn next(step: Result<Transition, TxnError>) -> Txn {
@@ -98,8 +139,11 @@ fn partitions(args: &Args) -> Vec<TopicPartition> {
 
 impl Script {
     fn new() -> Self {
-        let rules =
-            Arc::new(TxnRules { max_ids: 10, id_expiration_ms: 604_800_000, expiry_interval: Duration::from_hours(1) });
+        let rules = Arc::new(TxnRules {
+            memory: TxnMemory::new(Pool::unlimited(Resource::Transactions)),
+            id_expiration_ms: 604_800_000,
+            expiry_interval: Duration::from_hours(1),
+        });
         let shard = TestShard::new(move || TxnShard::new(rules.clone(), 5));
         Self { shard, waiting: VecDeque::new(), shown: 0 }
     }
@@ -161,6 +205,7 @@ fn request(directive: &str, args: &Args) -> TxnRequest {
     };
     match directive {
         "init" => TxnRequest::Init(InitRequest {
+            holder: Holder::default(),
             id,
             timeout_ms: args.or("timeout", 60_000),
             previous: producer_arg("was"),

@@ -1,6 +1,7 @@
 //! [`GroupCoordinator`] routes each request to the group's shard: the `__consumer_offsets` partition that the group id
 //! hashes to. It supplies the clock, the random ids and the metadata that the shards need.
 
+mod pattern;
 #[cfg(test)]
 mod tests;
 
@@ -24,11 +25,12 @@ use goatq_coordinator::group::request::{
 };
 use goatq_coordinator::group::rules::{Assignor, ConsumerRules, GroupRules};
 use goatq_coordinator::group::shard::GroupShard;
+use goatq_coordinator::runtime::background::Background;
 use goatq_coordinator::runtime::shard::{CallError, ShardLimits};
 use goatq_coordinator::runtime::{Runtime, RuntimeParts};
 use goatq_protocol::Uuid;
 use goatq_runtime::clock::Clock;
-use goatq_runtime::re2::{Alphabet, Pattern, PatternError};
+use goatq_runtime::resources::{Holder, Pool};
 use goatq_runtime::telemetry::metrics::coordinator::GroupMetrics;
 use goatq_runtime::telemetry::metrics::lag::{GroupSnapshot, GroupSource};
 use goatq_storage::transaction::TxnEnd;
@@ -43,16 +45,6 @@ use super::placement::{Coordinator, Placement};
 
 /// How long a new member's first JoinGroup may wait, as in Kafka.
 const NEW_MEMBER_TIMEOUT: Duration = Duration::from_mins(5);
-/// Maximum member ids per group that have been issued but not yet used to join.
-const MAX_PENDING_MEMBERS: usize = 10_000;
-/// Maximum total size of a consumer's subscribed topic names, which must fit in one record.
-const MAX_SUBSCRIPTION_BYTES: usize = 512 << 10;
-/// Time limit for matching a subscription regex against all topics.
-const REGEX_MATCH_TIMEOUT: Duration = Duration::from_millis(50);
-/// Attempts to stay within that time. The error is fatal to a consumer, so one scheduling pause must not cause it.
-const MATCH_ATTEMPTS: u32 = 3;
-/// Maximum groups per shard.
-const MAX_GROUPS: usize = 1_000_000;
 /// Maximum pending calls per shard. Most are members waiting in a rebalance.
 const MAX_CALLS: usize = 1_000_000;
 
@@ -66,6 +58,10 @@ pub struct GroupParts {
     pub streams_session_timeout: Duration,
     /// Offset storage settings.
     pub offsets: OffsetsConfig,
+    /// The memory for groups and offsets.
+    pub memory: Pool,
+    /// Computes large assignments and checks regular expressions.
+    pub background: Background,
     /// Source of time.
     pub clock: Arc<dyn Clock>,
     /// Group metrics.
@@ -86,6 +82,7 @@ pub struct GroupCoordinator {
     placement: Placement,
     rng: Mutex<StdRng>,
     runtime: Runtime<GroupShard>,
+    background: Background,
     /// The deletions that each shard's offsets are known to reflect.
     followed: Mutex<BTreeMap<i32, DeletionsImage>>,
 }
@@ -97,6 +94,7 @@ impl GroupCoordinator {
         let (for_shards, metrics) = (rules.clone(), parts.metrics);
         let runtime = Runtime::new(RuntimeParts {
             name: "group",
+            background: parts.background.clone(),
             clock: parts.clock,
             limits: ShardLimits {
                 write_timeout: parts.offsets.commit_timeout,
@@ -105,7 +103,7 @@ impl GroupCoordinator {
             },
             tasks: parts.tasks,
             cancel: parts.cancel,
-            make: Arc::new(move |_, _| GroupShard::new(for_shards.clone(), metrics.clone())),
+            make: Arc::new(move |_, _| GroupShard::new(for_shards.clone(), metrics.clone(), parts.memory.clone())),
         });
         let placement = Placement {
             node_id: parts.node_id,
@@ -113,7 +111,14 @@ impl GroupCoordinator {
             partitions: parts.offsets.partitions,
             images: parts.images,
         };
-        Self { rules, placement, rng: Mutex::new(parts.rng), runtime, followed: Mutex::default() }
+        Self {
+            rules,
+            placement,
+            rng: Mutex::new(parts.rng),
+            runtime,
+            background: parts.background,
+            followed: Mutex::default(),
+        }
     }
 
     /// Checks each idle shard's durable state against a replay of its log. Returns the partition, the leader epoch and
@@ -142,7 +147,7 @@ impl GroupCoordinator {
     }
 
     /// Handles JoinGroup, generating an id for a new member. Waits until the join phase completes.
-    pub async fn join(&self, mut request: JoinRequest) -> Result<Joined, JoinRefused> {
+    pub async fn join(&self, holder: Holder, mut request: JoinRequest) -> Result<Joined, JoinRefused> {
         let refused = |error| JoinRefused { error, member: request.member.clone() };
         if request.group.is_empty() {
             return Err(refused(GroupError::InvalidGroupId));
@@ -156,7 +161,7 @@ impl GroupCoordinator {
             request.new_member = format!("{prefix}-{}", self.new_uuid()).into();
         }
         let (group, member) = (request.group.clone(), request.member.clone());
-        match self.call(&group, GroupRequest::Join(request)).await {
+        match self.call(&group, GroupRequest::Join(request).charged_to(holder)).await {
             Ok(GroupResponse::Join(result)) => result,
             Ok(_) => Err(JoinRefused { error: GroupError::Unexpected, member }),
             Err(error) => Err(JoinRefused { error, member }),
@@ -164,11 +169,14 @@ impl GroupCoordinator {
     }
 
     /// Handles SyncGroup. Waits until the group leader's assignment is committed to the log.
-    pub async fn sync(&self, request: SyncRequest) -> Result<Synced, GroupError> {
+    pub async fn sync(&self, holder: Holder, request: SyncRequest) -> Result<Synced, GroupError> {
         let group = require_group_id(&request.group)?;
-        match self.call(&group, GroupRequest::Sync(request)).await? {
-            GroupResponse::Sync(result) => result,
-            _ => Err(GroupError::Unexpected),
+        match self.call(&group, GroupRequest::Sync(request).charged_to(holder)).await {
+            Ok(GroupResponse::Sync(result)) => result,
+            Ok(_) => Err(GroupError::Unexpected),
+            // Consumers do not retry SyncGroup on COORDINATOR_LOAD_IN_PROGRESS.
+            Err(GroupError::MemoryExhausted) => Err(GroupError::NotAvailable),
+            Err(error) => Err(error),
         }
     }
 
@@ -184,16 +192,17 @@ impl GroupCoordinator {
     }
 
     /// Handles ConsumerGroupHeartbeat from a joining or existing member.
-    pub async fn consumer_heartbeat(&self, request: ConsumerHeartbeat) -> Result<HeartbeatResult, GroupError> {
-        if request.topics.iter().flatten().map(|name| name.len() + 5).sum::<usize>() > MAX_SUBSCRIPTION_BYTES {
-            return Err(GroupError::Unexpected);
-        }
+    pub async fn consumer_heartbeat(
+        &self,
+        holder: Holder,
+        request: ConsumerHeartbeat,
+    ) -> Result<HeartbeatResult, GroupError> {
         if let Some(assignor) = &request.assignor {
             let known = Assignor::from_name(assignor).filter(|known| self.rules.consumers.assignors.contains(known));
             known.ok_or(GroupError::UnsupportedAssignor)?;
         }
         let group = request.group.clone();
-        match self.call(&group, GroupRequest::ConsumerHeartbeat(request)).await? {
+        match self.call(&group, GroupRequest::ConsumerHeartbeat(request).charged_to(holder)).await? {
             GroupResponse::ConsumerHeartbeat(result) => result,
             _ => Err(GroupError::Unexpected),
         }
@@ -218,31 +227,29 @@ impl GroupCoordinator {
     }
 
     /// Checks that a subscription regex is valid and cheap to match against all topics, since the group re-evaluates it
-    /// on every metadata change. `now` is a monotonic clock.
-    pub fn check_pattern(text: &str, image: &MetadataImage, now: impl Fn() -> Duration) -> Result<(), GroupError> {
-        let pattern = Pattern::new(text, Alphabet::Ascii).map_err(GroupError::InvalidPattern)?;
-        let is_fast = |_| {
-            let started = now();
-            image.topics.iter().all(|topic| {
-                std::hint::black_box(pattern.matches(&topic.name));
-                now().saturating_sub(started) <= REGEX_MATCH_TIMEOUT
-            })
-        };
-        if (0..MATCH_ATTEMPTS).any(is_fast) { Ok(()) } else { Err(GroupError::InvalidPattern(PatternError::TooLarge)) }
+    /// whenever the topics change.
+    pub async fn check_pattern(&self, text: ByteString, clock: Arc<dyn Clock>) -> Result<(), GroupError> {
+        let image = self.placement.images.borrow().clone();
+        self.background.run(move || pattern::check(&text, &image, &*clock)).await.map_err(GroupError::InvalidPattern)
     }
 
     /// Routes a share group request to the group's shard.
     pub async fn share(&self, group: &ByteString, request: ShareGroupRequest) -> ShareGroupResult {
+        self.share_for(Holder::default(), group, request).await
+    }
+
+    /// Like [`Self::share`], and charges what the request adds to a client.
+    pub async fn share_for(&self, holder: Holder, group: &ByteString, request: ShareGroupRequest) -> ShareGroupResult {
         let group = require_group_id(group)?;
-        match self.call(&group, GroupRequest::Share(request)).await? {
+        match self.call(&group, GroupRequest::Share(request).charged_to(holder)).await? {
             GroupResponse::Share(result) => result,
             _ => Err(GroupError::Unexpected),
         }
     }
 
     /// Routes a streams group request to the group's shard.
-    pub async fn streams(&self, group: &ByteString, request: StreamsRequest) -> StreamsResult {
-        match self.call(&require_group_id(group)?, GroupRequest::Streams(request)).await? {
+    pub async fn streams(&self, holder: Holder, group: &ByteString, request: StreamsRequest) -> StreamsResult {
+        match self.call(&require_group_id(group)?, GroupRequest::Streams(request).charged_to(holder)).await? {
             GroupResponse::Streams(result) => result,
             _ => Err(GroupError::Unexpected.into()),
         }
@@ -272,9 +279,10 @@ impl GroupCoordinator {
     }
 
     /// Handles OffsetCommit. An empty group id is allowed for backward compatibility.
-    pub async fn commit(&self, request: CommitRequest) -> Result<TopicOutcomes, GroupError> {
+    pub async fn commit(&self, holder: Holder, request: CommitRequest) -> Result<TopicOutcomes, GroupError> {
         let group = request.group.clone();
-        match self.call(&group, GroupRequest::Commit(request)).await? {
+        self.follow_renames(self.partition_of(&group)).await?;
+        match self.call(&group, GroupRequest::Commit(request).charged_to(holder)).await? {
             GroupResponse::Commit(result) => result,
             _ => Err(GroupError::Unexpected),
         }
@@ -339,14 +347,9 @@ impl GroupCoordinator {
         if !self.placement.local_partitions().into_iter().all(|partition| self.runtime.has_shard(partition)) {
             return Err(GroupError::Loading);
         }
-        let partitions = self.runtime.partitions();
-        let calls = partitions.iter().map(|(partition, _)| {
-            let request = GroupRequest::List(filter.clone());
-            async move { self.runtime.call(*partition, request).await.map_err(GroupError::from) }
-        });
         let mut listed = Vec::new();
-        for result in join_all(calls).await {
-            match result {
+        for result in self.runtime.call_all(|| GroupRequest::List(filter.clone())).await {
+            match result.map_err(GroupError::from) {
                 Ok(GroupResponse::List(groups)) => listed.extend(groups),
                 Ok(_) => return Err(GroupError::Unexpected),
                 // The shard moved to another broker during the listing.
@@ -358,10 +361,29 @@ impl GroupCoordinator {
     }
 
     async fn call(&self, group: &str, request: GroupRequest) -> Result<GroupResponse, GroupError> {
-        if matches!(request, GroupRequest::Commit(_) | GroupRequest::Fetch(_) | GroupRequest::DeleteOffsets { .. }) {
+        if matches!(request, GroupRequest::Fetch(_) | GroupRequest::DeleteOffsets { .. }) {
             self.follow_renames(self.partition_of(group)).await?;
         }
-        Ok(self.call_shard(group, request).await?)
+        match self.call_shard(group, request).await? {
+            GroupResponse::MemoryExhausted => {
+                self.evict().await;
+                Err(GroupError::MemoryExhausted)
+            }
+            response => Ok(response),
+        }
+    }
+
+    /// Frees the memory of unused groups, so that the retry of a refused request finds room.
+    async fn evict(&self) {
+        let mut found = false;
+        self.runtime.inspect(|shard| {
+            found = shard.has_evictable_groups();
+            if found { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        });
+        if found {
+            // If a shard fails, the next refusal tries again.
+            self.runtime.call_all(|| GroupRequest::Evict).await;
+        }
     }
 
     /// Brings a shard's offsets up to date with the topics that have been hidden or undeleted.
@@ -448,8 +470,6 @@ fn rules(groups: &GroupConfig, offsets: &OffsetsConfig, streams_session_timeout:
         max_session_timeout_ms: ms32(groups.max_session_timeout),
         initial_rebalance_delay: groups.initial_rebalance_delay,
         max_members: groups.max_size,
-        max_pending_members: MAX_PENDING_MEMBERS,
-        max_groups: MAX_GROUPS,
         new_member_timeout: NEW_MEMBER_TIMEOUT,
         max_offset_metadata: offsets.metadata_max_bytes,
         offsets_retention_ms: ms(offsets.retention),

@@ -9,8 +9,9 @@ use goatq_coordinator::runtime::log::{CoordinatorLog, LogReadError, WriteError};
 use goatq_partition::{CommitError, InternalAppendError, Partition, PartitionReadError};
 use goatq_storage::transaction::{TxnEnd, VerificationGuard};
 
-/// Kafka's default of `max.message.bytes`, which internal topics keep.
-const MAX_BATCH_BYTES: usize = 1_048_588;
+/// A coordinator may write a batch of this size even if its topic's `max.message.bytes` is lower. One record holds all
+/// subscriptions of a classic group, and this fits 1,000 members on 300 topics with long names.
+const MIN_BATCH_LIMIT: usize = 16 << 20;
 
 /// A partition that this node leads in one epoch.
 pub(crate) struct PartitionLog {
@@ -44,7 +45,8 @@ pub(super) fn write_error(error: InternalAppendError) -> WriteError {
 impl CoordinatorLog for PartitionLog {
     fn append(&self, batch: Bytes, admission: Option<VerificationGuard>, now_ms: i64) -> Result<i64, WriteError> {
         self.check_leader()?;
-        Ok(self.partition.append_internal(batch, admission, now_ms).map_err(write_error)?.base_offset)
+        let appended = self.partition.append_internal_within(self.max_batch_bytes(), batch, admission, now_ms);
+        Ok(appended.map_err(write_error)?.base_offset)
     }
 
     fn end_transaction(&self, end: &TxnEnd, now_ms: i64) -> Result<i64, WriteError> {
@@ -90,6 +92,6 @@ impl CoordinatorLog for PartitionLog {
     }
 
     fn max_batch_bytes(&self) -> usize {
-        MAX_BATCH_BYTES
+        self.partition.config().max_message_bytes.max(MIN_BATCH_LIMIT)
     }
 }

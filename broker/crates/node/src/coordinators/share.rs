@@ -13,6 +13,7 @@ use goatq_config::broker::ShareStateConfig;
 use goatq_config::internal_topic::InternalTopic;
 use goatq_controller::format::BASE_FORMAT_LEVEL;
 use goatq_controller::image::{MetadataDelta, MetadataImage};
+use goatq_coordinator::runtime::background::Background;
 use goatq_coordinator::runtime::shard::ShardLimits;
 use goatq_coordinator::runtime::{Runtime, RuntimeParts};
 use goatq_coordinator::share::error::ShareStateError;
@@ -22,6 +23,7 @@ use goatq_coordinator::share::state::{ShareKey, ShareProgress, StateChange};
 use goatq_protocol::Uuid;
 use goatq_rpc::queue_state::QueueChange;
 use goatq_runtime::clock::Clock;
+use goatq_runtime::resources::Pool;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -37,6 +39,8 @@ const MAX_ATTEMPTS: u32 = 100;
 
 /// The share coordinator's dependencies.
 pub struct ShareParts {
+    /// The memory for groups, which includes their share state.
+    pub memory: Pool,
     /// `node.id`.
     pub node_id: i32,
     /// Limits and state topic settings.
@@ -70,11 +74,12 @@ impl ShareCoordinator {
         };
         let runtime = Runtime::new(RuntimeParts {
             name: "share",
+            background: Background::inline(),
             clock: parts.clock,
             limits,
             tasks: parts.tasks,
             cancel: parts.cancel,
-            make: Arc::new(|_, _| ShareShard::default()),
+            make: Arc::new(move |_, _| ShareShard::new(&parts.memory)),
         });
         let placement = Placement {
             node_id: parts.node_id,

@@ -12,18 +12,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytestring::ByteString;
-use futures_util::future::join_all;
 use goatq_cluster::inter_broker::InterBrokerClient;
 use goatq_config::broker::TransactionConfig;
 use goatq_config::internal_topic::InternalTopic;
 use goatq_controller::image::MetadataImage;
+use goatq_coordinator::runtime::background::Background;
 use goatq_coordinator::runtime::shard::ShardLimits;
 use goatq_coordinator::runtime::{Runtime, RuntimeParts};
 use goatq_coordinator::txn::error::TxnError;
+use goatq_coordinator::txn::memory::TxnMemory;
 use goatq_coordinator::txn::request::{AddRequest, InitRequest, ListedTxn, TxnFilter, TxnRequest, TxnResponse};
 use goatq_coordinator::txn::shard::{TxnRules, TxnShard};
 use goatq_coordinator::txn::state::{EndRequest, Txn, TxnState};
 use goatq_runtime::clock::Clock;
+use goatq_runtime::resources::{Holder, Pool};
 use goatq_storage::transaction::ProducerEpoch;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -35,8 +37,6 @@ use super::producer_ids::ProducerIds;
 use marker_sender::MarkerSender;
 use markers::Markers;
 
-/// Maximum transactional ids per shard.
-const MAX_IDS: usize = 1_000_000;
 /// Maximum pending calls per shard.
 const MAX_CALLS: usize = 100_000;
 /// How long a response may wait for a commit.
@@ -48,6 +48,8 @@ pub struct TxnParts {
     pub node_id: i32,
     /// Transaction limits.
     pub config: TransactionConfig,
+    /// The memory for transactional ids.
+    pub memory: Pool,
     /// Source of time.
     pub clock: Arc<dyn Clock>,
     /// Metadata image updates.
@@ -78,7 +80,7 @@ impl TxnCoordinator {
     pub fn new(parts: TxnParts) -> Self {
         let config = &parts.config;
         let rules = Arc::new(TxnRules {
-            max_ids: MAX_IDS,
+            memory: TxnMemory::new(parts.memory.clone()),
             id_expiration_ms: i64::try_from(config.id_lifetime.as_millis()).unwrap_or(i64::MAX),
             expiry_interval: config.expiry_interval,
         });
@@ -86,6 +88,7 @@ impl TxnCoordinator {
             ShardLimits { write_timeout: WRITE_TIMEOUT, max_calls: MAX_CALLS, load_bytes: config.load_buffer_bytes };
         let runtime = Runtime::new(RuntimeParts {
             name: "transaction",
+            background: Background::inline(),
             clock: parts.clock.clone(),
             limits,
             tasks: parts.tasks.clone(),
@@ -125,6 +128,7 @@ impl TxnCoordinator {
     /// Handles InitProducerId for a transactional id, first aborting any ongoing transaction.
     pub async fn init(
         &self,
+        holder: &Holder,
         id: &ByteString,
         timeout_ms: i32,
         previous: Option<ProducerEpoch>,
@@ -132,7 +136,13 @@ impl TxnCoordinator {
         let mut new_retry = self.new_retry();
         loop {
             let make_request = |new_producer_id| {
-                TxnRequest::Init(InitRequest { id: id.clone(), timeout_ms, previous, new_producer_id })
+                TxnRequest::Init(InitRequest {
+                    holder: holder.clone(),
+                    id: id.clone(),
+                    timeout_ms,
+                    previous,
+                    new_producer_id,
+                })
             };
             let result = self.with_producer_id(id, make_request).await;
             if !new_retry.should_retry(result.as_ref().err()).await {
@@ -187,14 +197,9 @@ impl TxnCoordinator {
 
     /// Handles ListTransactions across this node's shards.
     pub async fn list(&self, filter: &TxnFilter) -> Result<Vec<ListedTxn>, TxnError> {
-        let partitions = self.runtime.partitions();
-        let calls = partitions.iter().map(|(partition, _)| {
-            let request = TxnRequest::List(filter.clone());
-            async move { self.runtime.call(*partition, request).await.map_err(TxnError::from) }
-        });
         let mut listed = Vec::new();
-        for result in join_all(calls).await {
-            match result {
+        for result in self.runtime.call_all(|| TxnRequest::List(filter.clone())).await {
+            match result.map_err(TxnError::from) {
                 Ok(TxnResponse::Listed(txns)) => listed.extend(txns),
                 Ok(_) => return Err(TxnError::Unexpected),
                 // The shard moved to another broker during the listing.

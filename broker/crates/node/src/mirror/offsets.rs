@@ -13,6 +13,7 @@ use goatq_protocol::message::{ListGroupsRequest, OffsetFetchRequest};
 use goatq_protocol::record::NO_LEADER_EPOCH;
 use goatq_protocol::{ErrorCode, Uuid};
 use goatq_rpc::mirror::{CopiedOffsets, EndOffsets, MirrorError};
+use goatq_runtime::resources::Holder;
 
 use super::link::Link;
 use super::source::{Address, SourceMetadata, check};
@@ -211,7 +212,7 @@ impl Mirrors {
             transaction: None,
             topics: vec![topic],
         };
-        let outcomes = self.groups.commit(request).await?;
+        let outcomes = self.groups.commit(Holder::default(), request).await?;
         outcomes.into_iter().flat_map(|(_, partitions)| partitions).find_map(|(_, error)| error).map_or(Ok(()), Err)
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use goatq_protocol::record::{Batch, split};
 use goatq_protocol::wire::Records;
-use goatq_runtime::purgatory::{OffsetGate, Signal};
+use goatq_runtime::purgatory::{OffsetGate, Purgatory, Signal};
 use goatq_storage::log::{AppendOptions, Origin};
 use goatq_storage::transaction::VerificationGuard;
 
@@ -160,11 +160,22 @@ impl Partition {
         admission: Option<VerificationGuard>,
         now_ms: i64,
     ) -> Result<Appended, InternalAppendError> {
+        self.append_internal_within(self.config().max_message_bytes, batch, admission, now_ms)
+    }
+
+    /// Like [`Self::append_internal`], with `limit` in place of the topic's `max.message.bytes`.
+    #[doc(hidden)]
+    pub fn append_internal_within(
+        &self,
+        limit: usize,
+        batch: Bytes,
+        admission: Option<VerificationGuard>,
+        now_ms: i64,
+    ) -> Result<Appended, InternalAppendError> {
         let mut batches = split(&batch);
         let (Some(Ok(batch)), None) = (batches.next(), batches.next()) else {
             return Err(InternalAppendError::Invalid("expected exactly one batch".to_owned()));
         };
-        let limit = self.config().max_message_bytes;
         if batch.size() > limit {
             let message = format!("batch of {} bytes exceeds the limit of {limit}", batch.size());
             return Err(InternalAppendError::Invalid(message));
@@ -182,7 +193,7 @@ impl Partition {
     /// # Errors
     /// See [`CommitError`].
     pub async fn wait_committed(&self, offset: i64, leader_epoch: i32) -> Result<(), CommitError> {
-        self.wait_at_gate(&self.high_watermark, offset, leader_epoch, || false).await
+        self.wait_at_gate(&self.high_watermark, self.context.commits.reserve(), offset, leader_epoch, || false).await
     }
 
     /// Waits until the record at `offset`, which was appended in `leader_epoch`, is on this node's disk. Cancel-safe.
@@ -190,7 +201,7 @@ impl Partition {
     /// # Errors
     /// See [`CommitError`].
     pub async fn wait_durable(&self, offset: i64, leader_epoch: i32) -> Result<(), CommitError> {
-        self.wait_at_gate(&self.durable, offset, leader_epoch, || false).await
+        self.wait_at_gate(&self.durable, self.context.commits.reserve(), offset, leader_epoch, || false).await
     }
 
     /// Like [`Self::wait_committed`] with `all_in_sync`, else like [`Self::wait_durable`], but also fails when the disk
@@ -203,7 +214,10 @@ impl Partition {
         leader_epoch: i32,
     ) -> Result<(), CommitError> {
         let gate = if all_in_sync { &self.high_watermark } else { &self.durable };
-        self.wait_at_gate(gate, offset, leader_epoch, || self.is_replicated() && self.is_stalled()).await
+        self.wait_at_gate(gate, &self.context.commits, offset, leader_epoch, || {
+            self.is_replicated() && self.is_stalled()
+        })
+        .await
     }
 
     /// Wakes the callers of [`Self::wait_acknowledged`], without taking the partition's locks.
@@ -231,13 +245,14 @@ impl Partition {
     async fn wait_at_gate(
         &self,
         gate: &Arc<OffsetGate>,
+        purgatory: &Arc<Purgatory>,
         offset: i64,
         leader_epoch: i32,
         gives_up: impl Fn() -> bool,
     ) -> Result<(), CommitError> {
         let target = offset.saturating_add(1);
         let signal = Signal::default();
-        while let Some(_watcher) = gate.wait_for(target, &signal, &self.context.commits) {
+        while let Some(_watcher) = gate.wait_for(target, &signal, purgatory) {
             // The waiter is registered, so an epoch change after this check wakes it.
             if !self.leads_in(leader_epoch) {
                 return Err(CommitError::NotLeader);

@@ -270,7 +270,7 @@ impl Partition {
 
     /// Like [`Self::wait_all_durable`], for the records below `offset`.
     pub async fn wait_durable_below(&self, offset: i64) {
-        self.durable.pass(offset.min(self.log().log_end_offset()), &self.context.commits).await;
+        self.durable.pass(offset.min(self.log().log_end_offset()), self.context.commits.reserve()).await;
     }
 
     /// Stops all reads and writes, because continuing would lose committed records (invariant 2).

@@ -320,6 +320,19 @@ fn registry_changes_leave_a_readers_topic_unchanged() {
 }
 
 #[test]
+fn producers_cannot_take_the_place_of_a_coordinator_that_waits() {
+    let fixture = leading(Durability::Fsync);
+    let partition = &fixture.partition;
+    partition.append_internal(batch(&["a"]), None, NOW).expect("appended");
+    let mut producers: Vec<_> = (0..1001).map(|_| Box::pin(partition.wait_acknowledged(true, 0, 5))).collect();
+    assert_eq!(producers.iter_mut().filter_map(|waiting| waiting.now_or_never()).count(), 1, "the purgatory is full");
+    let mut coordinator = Box::pin(partition.wait_committed(0, 5));
+    assert_eq!(coordinator.as_mut().now_or_never(), None);
+    fixture.sync();
+    assert_eq!(coordinator.now_or_never(), Some(Ok(())));
+}
+
+#[test]
 fn coordinators_append_one_whole_batch() {
     let fixture = leading(Durability::Fsync);
     let partition = &fixture.partition;

@@ -25,6 +25,7 @@ pub struct Purgatory {
     watchers: AtomicUsize,
     limit: usize,
     total_registered: AtomicU64,
+    reserve: Option<Arc<Purgatory>>,
 }
 
 /// Wakes a waiter. Remembers one wake-up that arrives before the waiter sleeps.
@@ -75,7 +76,16 @@ pub struct Watcher {
 impl Purgatory {
     /// Creates a purgatory for up to `limit` watchers.
     pub fn new(limit: usize) -> Arc<Self> {
-        Arc::new(Self { watchers: AtomicUsize::new(0), limit, total_registered: AtomicU64::new(0) })
+        let new = |limit, reserve| {
+            Arc::new(Self { watchers: AtomicUsize::new(0), limit, total_registered: AtomicU64::new(0), reserve })
+        };
+        new(limit, Some(new(usize::MAX, None)))
+    }
+
+    /// Returns the purgatory for the node's own tasks, which clients cannot fill. Those tasks bound their number.
+    #[doc(hidden)]
+    pub fn reserve(self: &Arc<Self>) -> &Arc<Self> {
+        self.reserve.as_ref().unwrap_or(self)
     }
 
     /// Returns the current number of watchers.

@@ -9,10 +9,14 @@ use bytestring::ByteString;
 use goatq_protocol::message::internal::{ConsumerProtocolSubscription, split_version};
 use goatq_protocol::wire::Versioned;
 
+use crate::footprint::{Footprint, tree, tree_entry};
 use crate::group::error::GroupError;
 use crate::group::records::{GroupRecord, StoredGroup, StoredMember};
+use crate::group::request::{JoinRequest, SyncRequest};
+use crate::group::sizes::Growth;
 use crate::group::state::classic::{GroupState, Member, Protocol, deep_copy_protocols};
 use crate::group::state::millis;
+use crate::group::table::Table;
 use crate::own::own;
 
 /// The consumer protocol type, the only one whose metadata the coordinator parses.
@@ -49,7 +53,7 @@ pub struct Group {
     /// Maps static instance ids to member ids.
     static_members: BTreeMap<ByteString, ByteString>,
     /// Member ids that have been issued but not yet used to join.
-    pub(in crate::group) pending_joins: BTreeSet<ByteString>,
+    pub(in crate::group) pending_joins: Table<()>,
     /// Members of this generation that have not sent SyncGroup yet.
     pub(super) pending_syncs: BTreeSet<ByteString>,
     /// The generation whose assignment was last written.
@@ -64,6 +68,19 @@ pub struct Group {
     pub(in crate::group) stored: Option<Arc<StoredGroup>>,
     /// Whether the group became empty but writing that record failed.
     pub(in crate::group) needs_store: bool,
+    member_bytes: usize,
+    topic_bytes: usize,
+    /// The size of `stored`, which also has the members' assignments.
+    stored_bytes: usize,
+}
+
+impl Footprint for Group {
+    fn footprint(&self) -> usize {
+        let members =
+            tree::<(ByteString, Member)>(self.members.len()) + tree::<(ByteString, usize)>(self.support.len());
+        let contents = self.member_bytes + self.topic_bytes + self.stored_bytes + self.protocol_type.footprint();
+        tree_entry::<Self>() + members + contents + self.pending_joins.footprint()
+    }
 }
 
 impl Group {
@@ -81,7 +98,7 @@ impl Group {
             leader: None,
             members: BTreeMap::new(),
             static_members: BTreeMap::new(),
-            pending_joins: BTreeSet::new(),
+            pending_joins: Table::default(),
             pending_syncs: BTreeSet::new(),
             assigned: None,
             topics: None,
@@ -89,6 +106,9 @@ impl Group {
             support: BTreeMap::new(),
             stored: None,
             needs_store: false,
+            member_bytes: 0,
+            topic_bytes: 0,
+            stored_bytes: 0,
         }
     }
 
@@ -121,9 +141,30 @@ impl Group {
         if group.leader.is_some() && stored.leader.as_ref().is_some_and(|id| group.members.contains_key(id)) {
             group.leader = stored.leader.clone();
         }
-        group.topics = group.read_topics();
-        group.stored = Some(stored.clone());
+        group.update_topics();
+        group.set_stored(stored.clone());
         group
+    }
+
+    pub(in crate::group) fn set_stored(&mut self, stored: Arc<StoredGroup>) {
+        self.stored_bytes = stored.footprint();
+        self.stored = Some(stored);
+    }
+
+    pub(in crate::group) fn update_topics(&mut self) {
+        self.topics = self.read_topics();
+        self.topic_bytes = self.topics.footprint();
+    }
+
+    pub(in crate::group) fn join_growth(&self, request: &JoinRequest) -> Growth {
+        let replaced = request.instance.as_ref().and_then(|instance| self.static_member(instance));
+        let known = self.member(replaced.unwrap_or(&request.member)).map(|member| member.protocols.footprint());
+        let pending = self.pending_joins.contains_key(&request.member).then_some(0);
+        Growth::of_member(known.or(pending), request.protocols.footprint())
+    }
+
+    pub(in crate::group) fn sync_growth(&self, request: &SyncRequest) -> Growth {
+        Growth::Existing(request.assignments.footprint().saturating_sub(self.stored_bytes))
     }
 
     /// Enters a state.
@@ -241,6 +282,10 @@ impl Group {
         let step = |count: usize| {
             if present { count.saturating_add(1) } else { count.saturating_sub(1) }
         };
+        // The member id repeats the instance id or the client id.
+        let ids = 2 * (member.instance.footprint() + member.client_id.footprint());
+        let bytes = ids + member.client_host.footprint() + member.protocols.footprint();
+        self.member_bytes = if present { self.member_bytes + bytes } else { self.member_bytes - bytes };
         if member.joining.is_some() {
             self.joining = step(self.joining);
         }
@@ -322,7 +367,7 @@ impl Group {
     }
 
     /// Parses the members' subscribed topics for the current protocol.
-    pub(in crate::group) fn read_topics(&self) -> Option<BTreeSet<ByteString>> {
+    fn read_topics(&self) -> Option<BTreeSet<ByteString>> {
         if !self.is_consumer_group() {
             return None;
         }
@@ -331,12 +376,16 @@ impl Group {
         }
         self.protocol.as_ref()?;
         let mut topics = BTreeSet::new();
+        let mut previous = Vec::new();
         for member in self.members.values() {
             let metadata = member.metadata(self.protocol.as_ref());
             // Every subscription version starts with the topic list, so decode it as version 0.
             let (_, body) = split_version(metadata).ok()?;
             let subscription = ConsumerProtocolSubscription::from_bytes(body, 0).ok()?;
-            topics.extend(subscription.topics.iter().map(own));
+            if subscription.topics != previous {
+                topics.extend(subscription.topics.iter().map(own));
+                previous = subscription.topics;
+            }
         }
         Some(topics)
     }

@@ -35,7 +35,7 @@ impl Group {
 
     /// Handles the session timeout of a member, or of a pending member that never joined.
     pub(in crate::group) fn on_session_timer(&mut self, cx: &mut EventContext<'_>, id: &ByteString) {
-        if self.pending_joins.remove(id) {
+        if self.pending_joins.remove(id).is_some() {
             self.try_complete_join(cx);
             return;
         }

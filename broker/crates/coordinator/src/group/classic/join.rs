@@ -23,7 +23,7 @@ impl Group {
             cx.reject_join(call, GroupError::InconsistentProtocol, &request.member);
         } else if request.member.is_empty() {
             self.join_new(cx, call, request);
-        } else if self.pending_joins.contains(&request.member) {
+        } else if self.pending_joins.contains_key(&request.member) {
             // Pending member ids are issued only to dynamic members.
             if request.instance.is_some() {
                 cx.reject_join(call, GroupError::UnknownMember, &request.member);
@@ -59,12 +59,10 @@ impl Group {
             }
         } else if !request.requires_known_member_id {
             self.add(cx, call, &id, request);
-        } else if self.pending_joins.len() >= cx.rules.max_pending_members {
-            cx.reject_join(call, GroupError::GroupFull, &ByteString::new());
         } else {
             // A client that does not rejoin with its id within the session timeout has given up, and must not block the
             // rebalance.
-            self.pending_joins.insert(id.clone());
+            self.pending_joins.insert(id.clone(), ());
             let session = GroupTimer::Session(self.id.clone(), id.clone());
             cx.set_timer(session, millis(request.session_timeout_ms));
             // Respond as soon as a new group's record is appended, without waiting for commit. A client that times out

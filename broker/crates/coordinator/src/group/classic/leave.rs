@@ -23,7 +23,7 @@ impl Group {
         let id = if leaving.member.is_empty() {
             let instance = leaving.instance.as_ref().ok_or(GroupError::UnknownMember)?;
             self.static_member(instance).ok_or(GroupError::UnknownMember)?.clone()
-        } else if self.pending_joins.contains(&leaving.member) {
+        } else if self.pending_joins.contains_key(&leaving.member) {
             leaving.member.clone()
         } else {
             self.check_member(&leaving.member, leaving.instance.as_ref())?;

@@ -94,7 +94,7 @@ impl Group {
         }
         self.generation = self.generation.checked_add(1).unwrap_or(0);
         self.protocol = self.elect_protocol();
-        self.topics = self.read_topics();
+        self.update_topics();
         self.pending_syncs.clear();
         if self.member_count() == 0 {
             self.enter(GroupState::Empty, cx.now.wall_ms);

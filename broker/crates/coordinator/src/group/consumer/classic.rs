@@ -8,8 +8,8 @@ use bytestring::ByteString;
 use goatq_config::group::MemberTimes;
 use goatq_controller::image::MetadataImage;
 
-use super::ConsumerGroup;
 use super::embedded::{CONSUMER, by_id, decode_subscription, encode_classic_assignment};
+use super::{ConsumerGroup, protocol_names};
 use crate::group::context::{EventContext, GroupTimer};
 use crate::group::error::GroupError;
 use crate::group::request::{ConsumerHeartbeat, HeartbeatRequest, JoinRequest, SyncRequest, Synced, TopicFilter};
@@ -55,6 +55,7 @@ impl ConsumerGroup {
             assignor: None,
             owned: Some(by_id(decoded.owned_partitions.iter().map(|entry| (&entry.topic, &entry.partitions)), image)),
             timeouts: MemberTimes { session_timeout: millis(request.session_timeout_ms), heartbeat_interval_ms: 0 },
+            assignment: request.assignment,
             image: request.image.clone(),
             classic: Some(classic),
         })
@@ -67,11 +68,11 @@ impl ConsumerGroup {
 
     /// Returns whether all other classic members support one of these protocols, which a later downgrade requires.
     fn supports(&self, member: &str, protocols: &[Protocol]) -> bool {
-        let others = self.members.iter().filter(|(id, _)| **id != *member);
-        let others: Vec<&ClassicMetadata> = others.filter_map(|(_, other)| other.classic.as_ref()).collect();
-        let knows =
-            |other: &ClassicMetadata, name: &ByteString| other.protocols.iter().any(|known| known.name == *name);
-        protocols.iter().any(|offer| others.iter().all(|other| knows(other, &offer.name)))
+        let known = self.members.get(member).filter(|known| known.classic.is_some());
+        let own = known.map(|known| protocol_names(known)).unwrap_or_default();
+        let others = self.classic_members - usize::from(known.is_some());
+        let support = |name: &ByteString| self.classic_protocols.count(name) - usize::from(own.contains(name));
+        protocols.iter().any(|offer| support(&offer.name) == others)
     }
 
     /// Looks up a classic protocol member and validates its generation.
@@ -134,7 +135,8 @@ impl ConsumerGroup {
         }
         let (id, member) = (own(&request.group), own(&request.member));
         // A revoking member has already rejoined for this epoch, and rejoins again once it has revoked.
-        if current.epoch < self.epoch && current.state != MemberState::Revoking {
+        // A rejoin gains nothing while the next assignment is still to come.
+        if current.epoch < self.assignment_epoch && current.state != MemberState::Revoking {
             let timeout_ms = subscriber.rebalance_timeout_ms;
             self.schedule_rejoin_timeout(cx, &id, &member, timeout_ms);
             return Err(GroupError::RebalanceInProgress);

@@ -1,20 +1,22 @@
 //! Handles ConsumerGroupHeartbeat from joining and existing members.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytestring::ByteString;
 use goatq_controller::image::MetadataImage;
 
-use super::assignor::Assignee;
 use super::reconcile::{TargetAssignment, reconcile_member};
-use super::subscription::{CachedTopics, Members, SubscribedTopics};
+use super::subscription::{CachedTopics, SubscribedTopics, SubscriptionChange};
+use super::target::{Snapshot, target_records};
 use super::{ConsumerGroup, member_tombstones};
 use crate::group::context::{EventContext, GroupTimer};
 use crate::group::error::GroupError;
 use crate::group::records::consumer::Change;
+use crate::group::request::assigned::Targets;
 use crate::group::request::{ConsumerHeartbeat, HeartbeatResult};
-use crate::group::rules::{Assignor, ConsumerRules};
+use crate::group::rules::ConsumerRules;
+use crate::group::schedule::{Schedule, Turn, waiting_interval_ms};
 use crate::group::state::consumer::{CurrentAssignment, MemberState, STATIC_LEAVE_EPOCH, Subscriber};
 use crate::group::state::millis;
 use crate::group::state::partitions::{Partitions, is_subset};
@@ -34,6 +36,8 @@ pub(in crate::group) struct HeartbeatEffects {
     rebalance_timeout_ms: i32,
     /// Whether the group epoch was bumped.
     bumped: bool,
+    /// Whether the member waits for its first target.
+    is_waiting: bool,
     cached_topics: Option<CachedTopics>,
 }
 
@@ -76,9 +80,14 @@ impl HeartbeatEffects {
         if let Some(group) = group {
             group.cached_topics = self.cached_topics;
         }
+        let interval_ms = request.timeouts.heartbeat_interval_ms;
         HeartbeatResult {
             epoch: self.current.epoch,
-            interval_ms: request.timeouts.heartbeat_interval_ms,
+            interval_ms: if self.is_waiting {
+                waiting_interval_ms(request.assignment, interval_ms)
+            } else {
+                interval_ms
+            },
             assignment: (self.assignment_changed || request.is_full()).then_some(self.current.assigned),
         }
     }
@@ -98,10 +107,11 @@ impl ConsumerGroup {
         if is_full && !is_known { Err(GroupError::GroupFull) } else { Ok(()) }
     }
 
-    /// Computes the effects of a heartbeat without changing the group.
+    /// Computes the effects of a heartbeat without changing the group. Starts an assignment if one is due.
     pub(in crate::group) fn compute_heartbeat(
         &self,
-        rules: &ConsumerRules,
+        cx: &mut EventContext<'_>,
+        schedule: &mut Schedule,
         request: &ConsumerHeartbeat,
         image: &MetadataImage,
     ) -> Result<HeartbeatEffects, GroupError> {
@@ -110,30 +120,25 @@ impl ConsumerGroup {
         let mut effects = HeartbeatEffects::default();
         effects.changes.extend(found.replaces.iter().flat_map(member_tombstones));
         let known = found.before.clone().unwrap_or_default();
-        // A joining member sends all fields, so nothing is inherited.
-        let base = if request.epoch == 0 { Arc::default() } else { known.clone() };
-        let updated = Arc::new(request.applied_to(&base));
+        let updated = request.updated(&known);
         effects.rebalance_timeout_ms = updated.rebalance_timeout_ms;
-        if found.before.is_none() || found.replaces.is_some() || *updated != *known {
+        if found.before.is_none() || found.replaces.is_some() || updated != known {
             effects.changes.push(Change::Member(id.clone(), Some(updated.clone())));
         }
-        let members = || -> Members<'_> {
-            let others = self
-                .members
-                .iter()
-                .filter(|(member_id, _)| **member_id != id && Some(*member_id) != found.replaces.as_ref());
-            others.chain([(&id, &updated)]).collect()
-        };
         let is_new = self.members.is_empty() && self.epoch == FIRST_EPOCH;
-        let (topics, member_changed) = self.resolve(request, (&known, &updated), members, image);
+        let replaces = found.replaces.as_ref();
+        let change = SubscriptionChange { group: self, request, replaces, before: &known, after: &updated };
+        let (topics, member_changed) = self.resolve(&change, image);
         let topics_changed = topics.hash != self.topics_hash && !(is_new && topics.partitions.is_empty());
         // An epoch that still awaits its assignment, as after a member left, also covers a change of topics.
-        let bumps = member_changed
-            || (topics_changed && (is_new || self.epoch <= self.assignment_epoch))
-            // The log may have refused the assignment that took a denied topic away.
-            || found.target.keys().any(|topic| topics.is_denied(&id, topic));
+        let is_covered = !is_new && self.epoch > self.assignment_epoch && !schedule.is_running();
+        // The log may have refused the assignment that took a denied topic away.
+        let has_denied = found.target.keys().any(|topic| topics.is_denied(&id, topic));
+        // A running assignment knows a static member under its old id.
+        let is_renamed = replaces.is_some() && schedule.is_running();
+        let bumps = member_changed || is_renamed || (!is_covered && (topics_changed || has_denied));
         let epoch = self.epoch.saturating_add(i32::from(bumps));
-        effects.cached_topics = Some(CachedTopics { at: image.changed_index, epoch, topics: topics.clone() });
+        effects.cached_topics = Some(CachedTopics { at: image.changed_index, is_stale: false, topics: topics.clone() });
         effects.bumped = bumps;
         if bumps || is_new || topics_changed {
             effects.changes.push(Change::Epoch(Some((epoch, topics.hash))));
@@ -142,32 +147,53 @@ impl ConsumerGroup {
         if found.replaces.is_some() {
             effects.changes.push(Change::Target(id.clone(), Some(target.clone())));
         }
-        let assigned_epoch = if epoch > self.assignment_epoch {
-            let mut targets = self.assign(rules, &members(), &topics, (&id, &target));
-            for (member_id, new) in &targets {
-                let before = if *member_id == id { Some(&target) } else { self.targets.get(member_id) };
-                if before != Some(new) || (*member_id == id && found.before.is_none()) {
-                    effects.changes.push(Change::Target(member_id.clone(), Some(new.clone())));
-                }
+        let mut assigned_epoch = self.assignment_epoch;
+        if epoch > assigned_epoch
+            && let Some(turn) = self.next_turn(cx, schedule, request, &topics)
+        {
+            let snapshot = Snapshot::new(self, &effects.changes, &topics, &cx.rules.consumers);
+            if turn == Turn::Background {
+                schedule
+                    .offload(cx, own(&request.group), move || Targets::Consumer { epoch, changed: snapshot.assign() });
+            } else {
+                let changed = snapshot.assign();
+                target = changed.iter().find(|(member, _)| *member == id).map_or(target, |(_, new)| new.clone());
+                effects.changes.extend(target_records(epoch, changed));
+                assigned_epoch = epoch;
             }
-            target = targets.remove(&id).unwrap_or_default();
-            effects.changes.push(Change::AssignedEpoch(Some(epoch)));
-            epoch
-        } else {
-            self.assignment_epoch
-        };
+        }
+        if epoch > assigned_epoch {
+            effects.is_waiting = !self.targets.contains_key(replaces.unwrap_or(&id));
+            // An outdated target may have topics that the member has left or may not describe.
+            if !target.is_empty() {
+                let allowed = topics.for_member(&id, &updated);
+                target.retain(|topic, _| allowed.contains(topic));
+            }
+        }
         let subscribed = member_changed.then(|| topics.for_member(&id, &updated));
         let goal = TargetAssignment { epoch: assigned_epoch, target: &target, subscribed };
-        let is_taken = |topic, partition| {
-            let owner = self.owners.get(&(topic, partition));
-            owner.is_some_and(|owner| *owner != id && Some(owner) != found.replaces.as_ref())
-        };
+        let is_other = |owner: &ByteString| *owner != id && Some(owner) != replaces;
+        let is_taken = |topic, partition| self.owners.get(&(topic, partition)).is_some_and(is_other);
         effects.current = reconcile_member(&found.current, &goal, request.owned.as_ref(), is_taken);
         if effects.current != found.current || found.replaces.is_some() {
             effects.changes.push(Change::CurrentAssignment(id, Some(effects.current.clone())));
         }
         effects.assignment_changed = effects.current.assigned != found.current.assigned;
         Ok(effects)
+    }
+
+    fn next_turn(
+        &self,
+        cx: &EventContext<'_>,
+        schedule: &mut Schedule,
+        request: &ConsumerHeartbeat,
+        topics: &SubscribedTopics,
+    ) -> Option<Turn> {
+        let members = self.members.len() + usize::from(!self.members.contains_key(&request.member));
+        let partitions: usize = topics.partitions.values().map(|count| usize::try_from(*count).unwrap_or(0)).sum();
+        let turn = schedule.start(request.assignment, cx.now.monotonic, members, partitions.max(self.names.len()));
+        // A member cannot wait in epoch 0, which means that it joins.
+        if self.assignment_epoch == 0 { Some(Turn::Inline) } else { turn }
     }
 
     /// Resolves the requesting member, validating its instance id and epoch.
@@ -212,39 +238,6 @@ impl ConsumerGroup {
         }
         Ok(ResolvedMember { before, current, target, replaces: None })
     }
-
-    /// Computes the target assignment. The heartbeating member may not be in the group yet.
-    fn assign(
-        &self,
-        rules: &ConsumerRules,
-        members: &Members<'_>,
-        topics: &SubscribedTopics,
-        (newest, previous_target): (&ByteString, &Partitions),
-    ) -> BTreeMap<ByteString, Partitions> {
-        let assignees = members.iter().map(|(id, member)| Assignee {
-            id,
-            instance: member.instance.as_ref(),
-            topics: topics.for_member(id, member),
-            previous: if *id == newest { previous_target.clone() } else { self.target(id) },
-        });
-        select_assignor(rules, members.values().copied()).assign(assignees.collect(), &topics.partitions)
-    }
-
-    /// Returns the assignor preferred by the most members.
-    pub(super) fn assignor(&self, rules: &ConsumerRules) -> Assignor {
-        select_assignor(rules, self.members.values())
-    }
-}
-
-/// Selects the assignor preferred by the most members. Ties go to the one configured first.
-fn select_assignor<'a>(rules: &ConsumerRules, members: impl Iterator<Item = &'a Arc<Subscriber>>) -> Assignor {
-    let mut votes: BTreeMap<Assignor, usize> = BTreeMap::new();
-    for preferred in members.filter_map(|member| member.assignor.as_deref().and_then(Assignor::from_name)) {
-        *votes.entry(preferred).or_default() += 1;
-    }
-    let votes = |assignor: &Assignor| votes.get(assignor).copied().unwrap_or(0);
-    let max_votes = rules.assignors.iter().map(votes).max().unwrap_or(0);
-    rules.assignors.iter().copied().find(|assignor| votes(assignor) == max_votes).unwrap_or(Assignor::Uniform)
 }
 
 impl ConsumerHeartbeat {
@@ -252,6 +245,25 @@ impl ConsumerHeartbeat {
     fn is_full(&self) -> bool {
         let subscribes = self.topics.is_some() || self.pattern.is_some();
         self.epoch == 0 || (self.rebalance_timeout_ms.is_some() && subscribes && self.owned.is_some())
+    }
+
+    /// Returns the member's metadata after this heartbeat. A usual heartbeat copies nothing.
+    pub(super) fn updated(&self, known: &Arc<Subscriber>) -> Arc<Subscriber> {
+        // A joining member sends all fields, so nothing is inherited.
+        if self.epoch == 0 {
+            return Arc::new(self.applied_to(&Subscriber::default()));
+        }
+        let keeps = |sent: &Option<ByteString>, known: &Option<ByteString>| sent.is_none() || sent == known;
+        let is_unchanged = self.topics.is_none()
+            && keeps(&self.pattern, &known.pattern)
+            && keeps(&self.instance, &known.instance)
+            && keeps(&self.rack, &known.rack)
+            && keeps(&self.assignor, &known.assignor)
+            && self.rebalance_timeout_ms.is_none_or(|timeout| timeout == known.rebalance_timeout_ms)
+            && self.client_id == known.client_id
+            && self.client_host == known.client_host
+            && self.classic == known.classic;
+        if is_unchanged { known.clone() } else { Arc::new(self.applied_to(known)) }
     }
 
     /// Merges the heartbeat into the member's known metadata. Omitted fields are unchanged.

@@ -84,7 +84,7 @@ impl ConsumerGroup {
 
     pub(super) fn check_identity(&self, member: &ByteString, instance: Option<&ByteString>) -> Result<(), GroupError> {
         let holder = match instance {
-            None => self.members.get_key_value(member).map(|(id, _)| id),
+            None => self.members.contains_key(member).then_some(member),
             Some(instance) => self.static_members.get(instance),
         };
         match holder {
@@ -108,7 +108,7 @@ impl ConsumerGroup {
 
     /// Starts every member's timers after a load, giving each a full session timeout.
     pub(in crate::group) fn start_member_timers(&self, cx: &mut EventContext<'_>, id: &ByteString) {
-        for (member, subscriber) in &self.members {
+        for (member, subscriber) in self.members.iter() {
             let classic = subscriber.classic.as_ref().map(|classic| millis(classic.session_timeout_ms));
             cx.reset_consumer_session(id, member, classic.unwrap_or(cx.rules.consumers.session_timeout));
             if !self.current_assignment(member).revoking.is_empty() {

@@ -28,12 +28,13 @@ impl ConsumerGroup {
         if uses_member_epoch && !request.supports_group_not_found {
             return Err(GroupError::TooOld);
         }
-        let current = self.current_assignment(&request.member);
+        let none = CurrentAssignment::default();
+        let current = self.current_assignments.get(&request.member).unwrap_or(&none);
         match uses_member_epoch {
             _ if request.generation == current.epoch => Ok(()),
             // The member may have missed the response with the new epoch. It can still commit partitions it has owned
             // throughout.
-            _ if request.generation < current.epoch && owned_since_epoch(&current, request, image) => Ok(()),
+            _ if request.generation < current.epoch && owned_since_epoch(current, request, image) => Ok(()),
             true => Err(GroupError::StaleEpoch),
             false => Err(GroupError::IllegalGeneration),
         }

@@ -17,30 +17,50 @@ use goatq_controller::image::MetadataImage;
 use goatq_protocol::Uuid;
 use goatq_runtime::re2::Pattern;
 
+use super::ConsumerGroup;
+use crate::footprint::{Footprint, tree};
 use crate::group::request::ConsumerHeartbeat;
 use crate::group::state::consumer::Subscriber;
 use crate::group::state::partitions::hash;
+use crate::group::table::Table;
+use crate::own::own;
 
-/// The members of a group, by id.
-pub(super) type Members<'a> = BTreeMap<&'a ByteString, &'a Arc<Subscriber>>;
+/// A heartbeat's change to its member, and the group before it.
+pub(super) struct SubscriptionChange<'a> {
+    pub(super) group: &'a ConsumerGroup,
+    pub(super) request: &'a ConsumerHeartbeat,
+    /// The static member that the sender replaces.
+    pub(super) replaces: Option<&'a ByteString>,
+    pub(super) before: &'a Subscriber,
+    pub(super) after: &'a Subscriber,
+}
 
 /// The last result of [`SubscribedTopics::resolve`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct CachedTopics {
     /// [`MetadataImage::changed_index`].
     pub(super) at: i64,
-    /// The group epoch at that time.
-    pub(super) epoch: i32,
+    /// Whether a member has left since.
+    pub(super) is_stale: bool,
     pub(super) topics: Arc<SubscribedTopics>,
 }
 
+impl CachedTopics {
+    pub(super) fn remove_member(&mut self, id: &str) {
+        self.is_stale = true;
+        if self.topics.denied.contains_key(id) {
+            Arc::make_mut(&mut self.topics).denied.remove(id);
+        }
+    }
+}
+
 /// The resolved subscriptions of all members.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(in crate::group) struct SubscribedTopics {
     /// The topics that each expression matches, before authorization.
-    matched: BTreeMap<ByteString, BTreeMap<Uuid, ByteString>>,
+    matched: Table<Arc<BTreeMap<Uuid, ByteString>>>,
     /// By member, the matched topics that it was not allowed to describe at its last heartbeat.
-    denied: BTreeMap<ByteString, BTreeSet<Uuid>>,
+    denied: Table<Arc<BTreeSet<Uuid>>>,
     by_name: BTreeMap<ByteString, Uuid>,
     /// The topics to assign, with their partition counts.
     pub(in crate::group) partitions: BTreeMap<Uuid, i32>,
@@ -48,58 +68,73 @@ pub(in crate::group) struct SubscribedTopics {
     pub(in crate::group) hash: i64,
 }
 
+impl Footprint for SubscribedTopics {
+    fn footprint(&self) -> usize {
+        let resolved = tree::<(ByteString, Uuid)>(self.by_name.len()) + tree::<(Uuid, i32)>(self.partitions.len());
+        resolved + self.matched.footprint() + self.denied.footprint()
+    }
+}
+
 impl SubscribedTopics {
-    /// Finds the topics that members subscribe to by name.
-    pub(in crate::group) fn named<'a>(
-        members: impl Iterator<Item = &'a Arc<Subscriber>>,
-        image: &MetadataImage,
-    ) -> Self {
-        let names: BTreeSet<&ByteString> = members.flat_map(|member| &member.topics).collect();
-        let by_name = names.into_iter().filter_map(|name| Some((name.clone(), image.topics.id_of(name)?))).collect();
-        let mut topics = Self { by_name, ..Self::default() };
-        topics.include(&topics.by_name.values().copied().collect(), image);
+    /// Finds the topics with these names.
+    pub(in crate::group) fn named<'a>(names: impl Iterator<Item = &'a ByteString>, image: &MetadataImage) -> Self {
+        let found: Vec<_> = names.filter_map(|name| image.topics.by_name(name)).collect();
+        let by_name = found.iter().map(|topic| (topic.name.clone(), topic.id)).collect();
+        let partitions = found.iter().map(|topic| (topic.id, topic.partition_count())).collect();
+        let mut topics = Self { by_name, partitions, ..Self::default() };
+        topics.include(&BTreeSet::new(), image);
         topics
     }
 
-    /// Resolves the topics of `members` for a heartbeat that changes its member from `before` to `after`. `assigned`
-    /// holds the topics of the target assignment. Also returns whether the change needs a new assignment.
-    pub(super) fn resolve(
-        request: &ConsumerHeartbeat,
-        (before, after): (&Subscriber, &Subscriber),
-        members: Members<'_>,
-        assigned: &BTreeSet<&Uuid>,
-        cached: Option<&CachedTopics>,
-        image: &MetadataImage,
-    ) -> (Arc<Self>, bool) {
+    /// Resolves the group's topics after a change, and returns whether the change needs a new assignment. The cost
+    /// follows the group's distinct topics, not its members.
+    pub(super) fn resolve(change: &SubscriptionChange<'_>, image: &MetadataImage) -> (Arc<Self>, bool) {
+        let SubscriptionChange { group, request, before, after, .. } = *change;
+        let cached = group.cached_topics.as_ref();
         let same_image = cached.filter(|cached| cached.at == image.changed_index);
-        let mut topics = Self::named(members.values().copied(), image);
-        for text in members.values().filter_map(|member| member.pattern.as_ref()).chain(&before.pattern) {
-            topics.matched.entry(text.clone()).or_insert_with(|| {
-                let known = same_image.and_then(|cached| cached.topics.matched.get(text));
-                known.cloned().unwrap_or_else(|| matching_topics(text, image))
-            });
+        let mut topics = Self::named(group.names.with_change(&before.topics, &after.topics), image);
+        for text in group.patterns.keys().chain(after.pattern.iter().filter(|text| group.patterns.count(text) == 0)) {
+            let known = same_image.and_then(|cached| cached.topics.matched.get(text)).cloned();
+            topics.matched.insert(text.clone(), known.unwrap_or_else(|| Arc::new(matching_topics(text, image))));
         }
-        let was_denied = |id: &str, topic: &Uuid| cached.is_some_and(|cached| cached.topics.is_denied(id, topic));
         let mut included = BTreeSet::new();
-        for (id, member) in members {
-            let is_sender = *id == request.member;
-            let mut denied = BTreeSet::new();
-            for (topic, name) in topics.matches(member) {
-                let is_denied = if is_sender { !request.describable.allows(name) } else { was_denied(id, topic) };
-                if is_denied {
-                    denied.insert(*topic);
-                } else if is_sender || assigned.contains(topic) {
+        let mut denied = BTreeSet::new();
+        for (topic, name) in topics.matches(after) {
+            let set = if request.describable.allows(name) { &mut included } else { &mut denied };
+            set.insert(*topic);
+        }
+        let id = &request.member;
+        topics.denied = cached.map(|cached| cached.topics.denied.clone()).unwrap_or_default();
+        topics.denied.set(own(id), (!denied.is_empty()).then(|| Arc::new(denied)));
+        topics.keep_matches_of_others(change, &mut included);
+        topics.include(&included, image);
+        let was_denied = |topic: &Uuid| cached.is_some_and(|cached| cached.topics.is_denied(id, topic));
+        let subscription_changed =
+            before.topics != after.topics || topics.for_member(id, before) != topics.for_member(id, after);
+        let permissions_changed = topics.partitions.keys().any(|one| was_denied(one) != topics.is_denied(id, one));
+        (Arc::new(topics), subscription_changed || permissions_changed)
+    }
+
+    /// Adds the topics that are already in the group, and that another member matches and is not known to be denied.
+    fn keep_matches_of_others(&self, change: &SubscriptionChange<'_>, included: &mut BTreeSet<Uuid>) {
+        let group = change.group;
+        let known: BTreeSet<&Uuid> = match &group.cached_topics {
+            _ if group.patterns.is_empty() => return,
+            Some(cached) => cached.topics.partitions.keys().collect(),
+            None => group.targets.values().flat_map(BTreeMap::keys).collect(),
+        };
+        let others = || group.members().filter(|(id, _)| **id != change.request.member && Some(*id) != change.replaces);
+        for (text, matched) in self.matched.iter() {
+            let uses = |member: &Subscriber| member.pattern.as_ref() == Some(text);
+            let users = group.patterns.count(text) - usize::from(uses(change.before));
+            let is_allowed =
+                |topic| users > self.denied.len() || others().any(|(id, it)| uses(it) && !self.is_denied(id, topic));
+            for topic in matched.keys().filter(|topic| users > 0 && known.contains(topic)) {
+                if !included.contains(topic) && is_allowed(topic) {
                     included.insert(*topic);
                 }
             }
-            topics.denied.insert(id.clone(), denied);
         }
-        topics.include(&included, image);
-        let id = &request.member;
-        let subscription_changed =
-            before.topics != after.topics || topics.for_member(id, before) != topics.for_member(id, after);
-        let permissions_changed = topics.partitions.keys().any(|one| was_denied(id, one) != topics.is_denied(id, one));
-        (Arc::new(topics), subscription_changed || permissions_changed)
     }
 
     fn include(&mut self, ids: &BTreeSet<Uuid>, image: &MetadataImage) {
@@ -110,7 +145,7 @@ impl SubscribedTopics {
 
     /// The topics that a member subscribes to through its expression alone, before authorization.
     fn matches<'a>(&'a self, member: &'a Subscriber) -> impl Iterator<Item = (&'a Uuid, &'a ByteString)> {
-        let matched = member.pattern.iter().filter_map(|pattern| self.matched.get(pattern)).flatten();
+        let matched = member.pattern.iter().filter_map(|pattern| self.matched.get(pattern)).flat_map(|it| it.iter());
         matched.filter(|(_, name)| !member.topics.contains(*name))
     }
 

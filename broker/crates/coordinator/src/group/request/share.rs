@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytestring::ByteString;
 use goatq_config::group::MemberTimes;
+use goatq_config::group::assignment::AssignmentSettings;
 use goatq_controller::image::MetadataImage;
 use goatq_protocol::Uuid;
 
@@ -26,6 +27,7 @@ pub struct ShareHeartbeat {
     pub topics: Option<Vec<ByteString>>,
     /// The group's session timeout and heartbeat interval.
     pub timeouts: MemberTimes,
+    pub assignment: AssignmentSettings,
     /// The current metadata image.
     pub image: Arc<MetadataImage>,
 }

@@ -27,10 +27,6 @@ impl GroupShard {
             cx.reject_join(call, GroupError::UnknownMember, &request.member);
             return;
         }
-        if self.is_full() {
-            cx.reject_join(call, GroupError::GroupFull, &ByteString::new());
-            return;
-        }
         let streams = self.streams.get(&request.group);
         if self.shares.contains_key(&request.group) || streams.is_some_and(|streams| !streams.is_empty()) {
             cx.reject_join(call, GroupError::InconsistentProtocol, &ByteString::new());
@@ -66,7 +62,7 @@ impl GroupShard {
                 let Some(group) = self.groups.remove(id) else { return };
                 cx.cancel_timer(GroupTimer::Join(id.clone()));
                 cx.cancel_timer(GroupTimer::Sync(id.clone()));
-                for member in group.member_ids().iter().chain(&group.pending_joins) {
+                for member in group.member_ids().iter().chain(group.pending_joins.keys()) {
                     cx.cancel_session(id, member);
                 }
             }

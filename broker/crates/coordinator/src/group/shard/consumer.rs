@@ -13,6 +13,7 @@ use crate::group::records::consumer::Change;
 use crate::group::request::{
     ConsumerHeartbeat, ConsumerLeave, DescribedConsumers, GroupResponse, HeartbeatResult, JoinRequest, Joined,
 };
+use crate::group::schedule::Schedule;
 use crate::group::state::millis;
 use crate::own::own;
 use crate::runtime::machine::CallId;
@@ -33,11 +34,20 @@ impl GroupShard {
         cx: &mut EventContext<'_>,
         request: &ConsumerHeartbeat,
     ) -> Result<HeartbeatResult, GroupError> {
+        self.with_schedule(cx, &request.group, |shard, cx, schedule| shard.apply_heartbeat(cx, schedule, request))
+    }
+
+    fn apply_heartbeat(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        schedule: &mut Schedule,
+        request: &ConsumerHeartbeat,
+    ) -> Result<HeartbeatResult, GroupError> {
         let id = own(&request.group);
         let upgraded = self.admit_consumer(request)?;
         let new = ConsumerGroup::first();
         let group = upgraded.as_ref().map(|(group, _)| group).or(self.consumers.get(&id)).unwrap_or(&new);
-        let effects = group.compute_heartbeat(&cx.rules.consumers, request, &self.metadata)?;
+        let effects = group.compute_heartbeat(cx, schedule, request, &self.topics)?;
         if self.groups.get(&id).is_some_and(|classic| classic.stored.is_some()) && effects.has_changes() {
             cx.write(GroupRecord::group_tombstone(&id));
         }
@@ -63,10 +73,8 @@ impl GroupShard {
             return Err(GroupError::GroupNotFound);
         }
         let upgraded = self.upgraded(&request.group)?;
-        match &upgraded {
-            Some((group, _)) => group.admit(&self.rules.consumers, request)?,
-            None if self.is_full() => return Err(GroupError::GroupFull),
-            None => {}
+        if let Some((group, _)) = &upgraded {
+            group.admit(&self.rules.consumers, request)?;
         }
         Ok(upgraded)
     }
@@ -117,17 +125,22 @@ impl GroupShard {
         self.consumers.get(id).map(|group| group.describe(&self.rules.consumers)).ok_or(GroupError::GroupNotFound)
     }
 
-    pub(super) fn replay_consumer(&mut self, id: ByteString, change: Change) {
+    pub(super) fn replay_consumer(&mut self, id: &ByteString, change: Change) {
+        let removes_member = matches!(change, Change::Member(_, None));
         let deletes_group = matches!(change, Change::Epoch(None));
-        if let Some(group) = self.consumers.get_mut(&id) {
+        if let Some(group) = self.consumers.get_mut(id) {
             group.replay(change);
         } else if !change.is_tombstone() {
             // Any classic group with this id was a simple group that held only offsets.
-            self.groups.remove(&id);
+            self.groups.remove(id);
             self.consumers.entry(id.clone()).or_default().replay(change);
         }
         if deletes_group {
-            self.consumers.remove(&id);
+            self.consumers.remove(id);
         }
+        if removes_member {
+            self.drop_unused_schedule(id);
+        }
+        self.charge(id);
     }
 }

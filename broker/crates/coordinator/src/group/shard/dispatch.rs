@@ -1,8 +1,11 @@
 //! The entry points of the shard: each request, timer, write result and record goes to its handler.
 
 use bytes::Bytes;
+use bytestring::ByteString;
+use goatq_runtime::resources::Holder;
 
 use super::GroupShard;
+use super::memory::group_of;
 use crate::group::classic::Group;
 use crate::group::context::{EventContext, GroupEffects, GroupTimer, Written};
 use crate::group::records::GroupRecord;
@@ -11,17 +14,68 @@ use crate::runtime::log::WriteError;
 use crate::runtime::machine::{CallId, Effects, EncodedRecord, Now, Position, RecordError, StateMachine};
 
 impl GroupShard {
-    /// Runs an event handler and collects its effects.
-    fn run_event(&mut self, now: Now, handler: impl FnOnce(&mut Self, &mut EventContext<'_>)) -> Effects<Self> {
+    /// Runs an event handler and collects its effects. The handler may change the size of `group`.
+    fn run_event(
+        &mut self,
+        now: Now,
+        group: Option<ByteString>,
+        handler: impl FnOnce(&mut Self, &mut EventContext<'_>),
+    ) -> Effects<Self> {
         let rules = self.rules.clone();
         let mut cx = EventContext::new(&rules, now);
+        self.requester = Holder::default();
         handler(self, &mut cx);
+        if let Some(group) = group {
+            self.charge(&group);
+        }
         self.metrics.rebalances.add(cx.counts.rebalances);
         self.metrics.offset_commits.add(cx.counts.commits);
         self.metrics.offset_expirations.add(cx.counts.expirations);
         self.metrics.offset_deletions.add(cx.counts.deletions);
-        let GroupEffects { records, divisible, written, replies, timers } = cx.effects;
-        Effects { records, divisible, transaction: None, written, replies, timers }
+        let GroupEffects { records, divisible, written, replies, timers, job } = cx.effects;
+        Effects { records, divisible, transaction: None, written, replies, timers, job }
+    }
+
+    fn handle(&mut self, cx: &mut EventContext<'_>, call: CallId, request: GroupRequest) {
+        match request {
+            GroupRequest::Join(request) => self.join(cx, call, &request),
+            GroupRequest::Sync(request) => self.sync(cx, call, &request),
+            GroupRequest::Heartbeat(request) => self.heartbeat(cx, call, &request),
+            GroupRequest::ConsumerHeartbeat(request) => self.consumer_heartbeat(cx, call, &request),
+            GroupRequest::ConsumerLeave(request) => self.consumer_leave(cx, call, &request),
+            GroupRequest::DescribeConsumers(group) => {
+                cx.reply(call, GroupResponse::DescribeConsumers(self.describe_consumers(&group)));
+            }
+            GroupRequest::Share(request) => self.on_share_request(cx, call, request),
+            GroupRequest::Streams(request) => self.on_streams_request(cx, call, request),
+            GroupRequest::Leave { group, members } => self.leave(cx, call, &group, &members),
+            GroupRequest::Commit(request) => self.commit(cx, call, &request),
+            GroupRequest::Fetch(request) => {
+                let topics = GroupResponse::Fetch(self.fetch(&request));
+                // A stable fetch reads the latest writes, so its response waits until they are committed.
+                if request.require_stable { cx.reply_committed(call, topics) } else { cx.reply(call, topics) }
+            }
+            GroupRequest::DeleteOffsets { group, topics } => self.delete_offsets(cx, call, &group, &topics),
+            GroupRequest::DeleteGroups(groups) => self.delete_groups(cx, call, &groups),
+            // Describe and List return the current state without waiting for commit, because operators need them most
+            // when replication is slow.
+            GroupRequest::Describe(group) => cx.reply(call, GroupResponse::Describe(self.describe(&group))),
+            GroupRequest::List(filter) => cx.reply(call, GroupResponse::List(self.list(&filter))),
+            GroupRequest::FollowRenames(image) => self.follow_renames(cx, call, &image),
+            GroupRequest::TopicsDeleted(topics) => self.delete_topics(cx, call, &topics),
+            GroupRequest::Charged(holder, request) => match self.admit(&holder, &request) {
+                Ok(()) => {
+                    self.requester = holder;
+                    self.handle(cx, call, *request);
+                }
+                Err(_) => cx.reply(call, GroupResponse::MemoryExhausted),
+            },
+            GroupRequest::Evict => {
+                self.evict(cx);
+                cx.reply(call, GroupResponse::Evicted);
+            }
+            GroupRequest::Assigned(assigned) => self.on_assigned(cx, assigned),
+        }
     }
 }
 
@@ -33,39 +87,14 @@ impl StateMachine for GroupShard {
     type Written = Written;
 
     fn on_request(&mut self, call: CallId, request: GroupRequest, now: Now) -> Effects<Self> {
-        let transaction = if let GroupRequest::Commit(commit) = &request { commit.transaction } else { None };
-        let effects = self.run_event(now, |shard, cx| match request {
-            GroupRequest::Join(request) => shard.join(cx, call, &request),
-            GroupRequest::Sync(request) => shard.sync(cx, call, &request),
-            GroupRequest::Heartbeat(request) => shard.heartbeat(cx, call, &request),
-            GroupRequest::ConsumerHeartbeat(request) => shard.consumer_heartbeat(cx, call, &request),
-            GroupRequest::ConsumerLeave(request) => shard.consumer_leave(cx, call, &request),
-            GroupRequest::DescribeConsumers(group) => {
-                cx.reply(call, GroupResponse::DescribeConsumers(shard.describe_consumers(&group)));
-            }
-            GroupRequest::Share(request) => shard.on_share_request(cx, call, request),
-            GroupRequest::Streams(request) => shard.on_streams_request(cx, call, request),
-            GroupRequest::Leave { group, members } => shard.leave(cx, call, &group, &members),
-            GroupRequest::Commit(request) => shard.commit(cx, call, &request),
-            GroupRequest::Fetch(request) => {
-                let topics = GroupResponse::Fetch(shard.fetch(&request));
-                // A stable fetch reads the latest writes, so its response waits until they are committed.
-                if request.require_stable { cx.reply_committed(call, topics) } else { cx.reply(call, topics) }
-            }
-            GroupRequest::DeleteOffsets { group, topics } => shard.delete_offsets(cx, call, &group, &topics),
-            GroupRequest::DeleteGroups(groups) => shard.delete_groups(cx, call, &groups),
-            // Describe and List return the current state without waiting for commit, because operators need them most
-            // when replication is slow.
-            GroupRequest::Describe(group) => cx.reply(call, GroupResponse::Describe(shard.describe(&group))),
-            GroupRequest::List(filter) => cx.reply(call, GroupResponse::List(shard.list(&filter))),
-            GroupRequest::FollowRenames(image) => shard.follow_renames(cx, call, &image),
-            GroupRequest::TopicsDeleted(topics) => shard.delete_topics(cx, call, &topics),
-        });
+        let inner = if let GroupRequest::Charged(_, inner) = &request { inner } else { &request };
+        let transaction = if let GroupRequest::Commit(commit) = inner { commit.transaction } else { None };
+        let effects = self.run_event(now, group_of(inner).cloned(), |shard, cx| shard.handle(cx, call, request));
         Effects { transaction, ..effects }
     }
 
     fn on_timer(&mut self, timer: GroupTimer, now: Now) -> Effects<Self> {
-        self.run_event(now, |shard, cx| match timer {
+        self.run_event(now, timer.group().cloned(), |shard, cx| match timer {
             GroupTimer::Expiry => shard.expire(cx),
             GroupTimer::Session(group, member) => {
                 if let Some(group) = shard.groups.get_mut(&group) {
@@ -108,7 +137,10 @@ impl StateMachine for GroupShard {
     }
 
     fn on_written(&mut self, token: Written, result: Result<(), WriteError>, now: Now) -> Effects<Self> {
-        self.run_event(now, |shard, cx| match token {
+        self.run_event(now, Some(token.group().clone()), |shard, cx| match token {
+            // A timed-out write is already in the log.
+            Written::Heartbeat { .. } if matches!(result, Ok(()) | Err(WriteError::TimedOut)) => {}
+            Written::Heartbeat { group } => shard.on_heartbeat_refused(&group),
             Written::Created { group, call } => shard.on_created(cx, &group, call, result),
             Written::Emptied { group } => {
                 if let Some(group) = shard.groups.get_mut(&group) {
@@ -129,7 +161,7 @@ impl StateMachine for GroupShard {
     }
 
     fn on_loaded(&mut self, now: Now) -> Effects<Self> {
-        self.run_event(now, |shard, cx| {
+        self.run_event(now, None, |shard, cx| {
             for group in shard.groups.values_mut() {
                 if let Some(stored) = group.stored.clone() {
                     *group = Group::from_stored(&group.id, &stored);
@@ -144,6 +176,7 @@ impl StateMachine for GroupShard {
             shard.consumers.iter().for_each(|(id, group)| group.start_member_timers(cx, id));
             shard.shares.iter().for_each(|(id, group)| group.start_member_timers(cx, id));
             shard.streams.iter().for_each(|(id, group)| group.start_member_timers(cx, id));
+            shard.charge_loaded_groups();
             cx.set_timer(GroupTimer::Expiry, cx.rules.expiry_interval);
         })
     }
@@ -152,9 +185,11 @@ impl StateMachine for GroupShard {
         match record {
             GroupRecord::Group { group, value: None } => {
                 self.groups.remove(&group);
+                self.charge(&group);
             }
-            GroupRecord::Group { group, value } => {
-                self.groups.entry(group).or_insert_with_key(|id| Group::new(id, None)).stored = value;
+            GroupRecord::Group { group, value: Some(stored) } => {
+                self.groups.entry(group.clone()).or_insert_with_key(|id| Group::new(id, None)).set_stored(stored);
+                self.charge(&group);
             }
             GroupRecord::Offset { group, topic, partition, value } => {
                 // Offsets with no group record belong to a simple group.
@@ -165,11 +200,13 @@ impl StateMachine for GroupShard {
                 if position.producer_id.is_none() && self.uncommitted.is_uncommitted(position.offset) {
                     self.uncommitted.record_change(position.offset, key.clone(), self.offsets.value(&key).cloned());
                 }
-                self.offsets.replay(position, key, value);
+                if self.offsets.replay(position, &key, value) {
+                    self.charge(&key.0);
+                }
             }
-            GroupRecord::Consumer { group, change } => self.replay_consumer(group, change),
-            GroupRecord::Share { group, change } => self.replay_share(group, change),
-            GroupRecord::Streams { group, change } => self.replay_streams(group, change),
+            GroupRecord::Consumer { group, change } => self.replay_consumer(&group, change),
+            GroupRecord::Share { group, change } => self.replay_share(&group, change),
+            GroupRecord::Streams { group, change } => self.replay_streams(&group, change),
         }
     }
 
@@ -184,10 +221,12 @@ impl StateMachine for GroupShard {
                 self.uncommitted.record_change(offset, key, before);
             }
         }
+        self.requester = Holder::default();
         for group in self.offsets.replay_transaction_end(producer_id, committed) {
-            if !self.has_group(&group) {
+            if committed && self.offsets.for_group(&group).is_some() && !self.has_group(&group) {
                 self.groups.insert(group.clone(), Group::new(&group, None));
             }
+            self.charge(&group);
         }
     }
 

@@ -22,6 +22,8 @@ use crate::runtime::machine::CallId;
 
 /// Groups examined per pass, which bounds how long the shard lock is held.
 const GROUPS_PER_PASS: usize = 500;
+/// A pass also ends once it has examined offsets that take this much memory: about 10,000 of them.
+const OFFSET_BYTES_PER_PASS: usize = 2 << 20;
 /// Delay between the passes of one expiry scan.
 const PASS_PAUSE: Duration = Duration::from_millis(20);
 
@@ -68,8 +70,8 @@ impl GroupShard {
         let consumers = self.consumers.range(remaining).map(|(id, _)| id).take(GROUPS_PER_PASS);
         let mut ids: Vec<ByteString> = classic.chain(consumers).chain(streams).cloned().collect();
         ids.sort_unstable();
-        ids.truncate(GROUPS_PER_PASS);
-        for id in &ids {
+        let mut examined = 0;
+        for (count, id) in (1..).zip(&ids) {
             if let Some(group) = self.groups.get(id) {
                 self.expire_group(cx, group);
             } else if let Some(group) = self.streams.get(id) {
@@ -77,13 +79,14 @@ impl GroupShard {
             } else {
                 self.expire_consumers(cx, id);
             }
+            examined += self.offsets.bytes(id);
+            if count == GROUPS_PER_PASS || examined >= OFFSET_BYTES_PER_PASS {
+                self.expiry_cursor = Some(id.clone());
+                break;
+            }
         }
-        if ids.len() == GROUPS_PER_PASS {
-            self.expiry_cursor = ids.last().cloned();
-            cx.set_timer(GroupTimer::Expiry, PASS_PAUSE);
-        } else {
-            cx.set_timer(GroupTimer::Expiry, cx.rules.expiry_interval);
-        }
+        let pause = if self.expiry_cursor.is_some() { PASS_PAUSE } else { cx.rules.expiry_interval };
+        cx.set_timer(GroupTimer::Expiry, pause);
         cx.effects.divisible = true;
     }
 
@@ -105,7 +108,8 @@ impl GroupShard {
 
     fn expire_consumers(&self, cx: &mut EventContext<'_>, id: &ByteString) {
         let Some(group) = self.consumers.get(id) else { return };
-        let kept = self.expire_offsets(cx, id, &ExpiryBasis::SinceCommit, group.subscribes());
+        let topics = self.offsets.for_group(id).into_iter().flat_map(BTreeMap::keys);
+        let kept = self.expire_offsets(cx, id, &ExpiryBasis::SinceCommit, group.subscribes(topics));
         if !kept && group.is_empty() {
             cx.write_consumer_changes(id, group.tombstones());
         }
@@ -148,21 +152,25 @@ impl GroupShard {
     /// Handles DeleteGroups, returning one result per group.
     pub(super) fn delete_groups(&self, cx: &mut EventContext<'_>, call: CallId, ids: &[ByteString]) {
         let distinct: BTreeSet<&ByteString> = ids.iter().collect();
-        for id in distinct.into_iter().filter(|id| self.deletion_error(id).is_none()) {
-            for (topic, partition) in self.offsets.partitions_of(id) {
+        for id in distinct.into_iter().filter(|id| self.deletion_error(id).is_none()).map(own) {
+            for (topic, partition) in self.offsets.partitions_of(&id, |_| true) {
                 cx.counts.deletions = cx.counts.deletions.saturating_add(1);
-                cx.write(GroupRecord::offset_tombstone(&own(id), &topic, partition));
+                cx.write(GroupRecord::offset_tombstone(&id, &topic, partition));
             }
-            match (self.consumers.get(id), self.shares.get(id), self.streams.get(id)) {
-                (Some(group), ..) => cx.write_consumer_changes(&own(id), group.tombstones()),
-                (_, Some(group), _) => cx.write_share_changes(&own(id), group.tombstones()),
-                (.., Some(group)) => cx.write_streams_changes(&own(id), group.tombstones()),
-                (None, None, None) => cx.write(GroupRecord::group_tombstone(&own(id))),
-            }
+            self.write_group_tombstones(cx, &id);
         }
         cx.effects.divisible = true;
         let outcomes = ids.iter().map(|id| self.deletion_error(id)).collect();
         cx.reply_committed(call, GroupResponse::DeleteGroups(outcomes));
+    }
+
+    pub(super) fn write_group_tombstones(&self, cx: &mut EventContext<'_>, id: &ByteString) {
+        match (self.consumers.get(id), self.shares.get(id), self.streams.get(id)) {
+            (Some(group), ..) => cx.write_consumer_changes(&own(id), group.tombstones()),
+            (_, Some(group), _) => cx.write_share_changes(&own(id), group.tombstones()),
+            (.., Some(group)) => cx.write_streams_changes(&own(id), group.tombstones()),
+            (None, None, None) => cx.write(GroupRecord::group_tombstone(&own(id))),
+        }
     }
 
     fn deletion_error(&self, id: &ByteString) -> Option<GroupError> {
@@ -183,7 +191,7 @@ impl GroupShard {
         let deleted: BTreeMap<&ByteString, Uuid> = deleted.iter().map(|(topic, id)| (topic, *id)).collect();
         let groups: BTreeSet<&ByteString> = self.offsets.groups().collect();
         for group in groups {
-            for (topic, partition) in self.offsets.partitions_of(group) {
+            for (topic, partition) in self.offsets.partitions_of(group, |topic| deleted.contains_key(topic)) {
                 let newer = |id: &Uuid| !self.offsets.may_belong_to(group, &topic, partition, *id);
                 if deleted.get(&topic).is_some_and(|id| !newer(id)) {
                     cx.write(GroupRecord::offset_tombstone(group, &topic, partition));

@@ -54,7 +54,7 @@ impl GroupShard {
     /// JoinGroup.
     pub(super) fn downgrade(&mut self, cx: &mut EventContext<'_>, call: CallId, id: &ByteString, joins: bool) {
         let Some(group) = self.consumers.get(id) else { return };
-        let is_classic = !group.is_empty() && group.members().all(|(_, member)| member.classic.is_some());
+        let is_classic = group.has_only_classic_members();
         if !is_classic || !cx.rules.consumers.downgrades || group.member_count() > cx.rules.max_members {
             return;
         }
@@ -92,7 +92,8 @@ fn upgrade_records(classic: &Group, image: &MetadataImage) -> Result<Vec<Change>
         );
         members.insert(&member.id, Arc::new(subscriber(member, &decoded)));
     }
-    let topics = SubscribedTopics::named(members.values(), image);
+    let names: BTreeSet<_> = members.values().flat_map(|member| &member.topics).collect();
+    let topics = SubscribedTopics::named(names.into_iter(), image);
     let mut taken: BTreeSet<_> = ownership.values().flat_map(|(_, assigned)| iter_partitions(assigned)).collect();
     // If any partition is unassigned, such as a new one, store a stale hash so that the next heartbeat recomputes the
     // assignment.
@@ -162,7 +163,7 @@ fn as_classic(group: &ConsumerGroup, id: &ByteString, image: &MetadataImage, now
         });
     }
     classic.protocol = classic.elect_protocol();
-    classic.topics = classic.read_topics();
+    classic.update_topics();
     classic.enter(GroupState::Stable, now_ms);
     for (member, _) in group.members() {
         let protocol = classic.protocol.clone();

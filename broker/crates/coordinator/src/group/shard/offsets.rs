@@ -46,8 +46,7 @@ impl GroupShard {
         }
         match self.groups.get(&request.group) {
             Some(group) => group.check_commit(request),
-            None if request.generation < 0 && self.groups.len() < self.rules.max_groups => Ok(()),
-            None if request.generation < 0 => Err(GroupError::GroupFull),
+            None if request.generation < 0 => Ok(()),
             None if request.supports_group_not_found => Err(GroupError::GroupNotFound),
             None => Err(GroupError::IllegalGeneration),
         }
@@ -162,9 +161,13 @@ impl GroupShard {
     }
 
     /// Checks that the group allows offset deletion, and returns a predicate for the topics it subscribes to.
-    fn offsets_in_use(&self, id: &ByteString) -> Result<IsUsed<'_>, GroupError> {
+    fn offsets_in_use<'a>(
+        &'a self,
+        id: &ByteString,
+        topics: &'a [(ByteString, Vec<i32>)],
+    ) -> Result<IsUsed<'a>, GroupError> {
         if let Some(group) = self.consumers.get(id) {
-            return Ok(Box::new(group.subscribes()));
+            return Ok(Box::new(group.subscribes(topics.iter().map(|(name, _)| name))));
         }
         if let Some(group) = self.streams.get(id) {
             return Ok(Box::new(|topic| group.is_subscribed(topic)));
@@ -181,7 +184,7 @@ impl GroupShard {
         id: &ByteString,
         topics: &[(ByteString, Vec<i32>)],
     ) {
-        let outcomes = self.offsets_in_use(id).map(|in_use| {
+        let outcomes = self.offsets_in_use(id, topics).map(|in_use| {
             let (group, mut deleted) = (own(id), BTreeSet::new());
             let delete = |(topic, partitions): &(ByteString, Vec<i32>)| {
                 let used = in_use(topic).then_some(GroupError::SubscribedToTopic);

@@ -21,7 +21,12 @@ impl GroupShard {
             }
             ShareGroupRequest::Describe(id) => self.share_group(&id).map(ShareGroup::describe),
             ShareGroupRequest::Initialized { group: id, partitions, image } => {
-                self.share_group(&id).map(|group| group.mark_initialized(cx, &id, &partitions, &image))
+                let result = self.share_group(&id).map(|group| group.mark_initialized(cx, &id, &partitions, &image));
+                // The heartbeat that found these partitions is still waiting for them.
+                if let Some(schedule) = self.schedules.get_mut(&id).filter(|_| !cx.effects.records.is_empty()) {
+                    schedule.skip_interval();
+                }
+                result
             }
             ShareGroupRequest::ResetOffsets(id) => self.reset_offsets(cx, &id),
             ShareGroupRequest::ValidateRestart(id) => self.restart_epoch(&id).map(|_| ShareGroupResponse::Done),
@@ -47,8 +52,11 @@ impl GroupShard {
         self.admit_share_member(request)?;
         self.update_metadata(&request.image);
         let new = ShareGroup::default();
-        let effects = self.shares.get(&request.group).unwrap_or(&new).compute_heartbeat(request, &self.metadata)?;
-        Ok(effects.apply(cx, request, self.shares.get_mut(&request.group)))
+        self.with_schedule(cx, &request.group, |shard, cx, schedule| {
+            let group = shard.shares.get(&request.group).unwrap_or(&new);
+            let effects = group.compute_heartbeat(cx, schedule, request, &shard.metadata)?;
+            Ok(effects.apply(cx, request, shard.shares.get_mut(&request.group)))
+        })
     }
 
     /// Checks that the group exists or can be created, and has capacity for the member.
@@ -59,7 +67,7 @@ impl GroupShard {
         if request.epoch != 0 || self.has_group(&request.group) {
             return Err(GroupError::GroupNotFound);
         }
-        if self.is_full() { Err(GroupError::GroupFull) } else { Ok(()) }
+        Ok(())
     }
 
     /// Bumps the group epoch for an offset reset. The share coordinator discards older state when it sees the new
@@ -75,20 +83,24 @@ impl GroupShard {
         match self.shares.get(id) {
             Some(group) => group.restart_epoch(),
             None if self.has_group(id) => Err(GroupError::GroupNotFound),
-            None if self.is_full() => Err(GroupError::GroupFull),
             None => Ok((1, 0)),
         }
     }
 
-    pub(super) fn replay_share(&mut self, id: ByteString, change: Change) {
+    pub(super) fn replay_share(&mut self, id: &ByteString, change: Change) {
+        let removes_member = matches!(change, Change::Member(_, None));
         let deletes_group = matches!(change, Change::Epoch(None));
-        if let Some(group) = self.shares.get_mut(&id) {
+        if let Some(group) = self.shares.get_mut(id) {
             group.replay(change);
         } else if !change.is_tombstone() {
             self.shares.entry(id.clone()).or_default().replay(change);
         }
         if deletes_group {
-            self.shares.remove(&id);
+            self.shares.remove(id);
         }
+        if removes_member {
+            self.drop_unused_schedule(id);
+        }
+        self.charge(id);
     }
 }

@@ -10,6 +10,7 @@ use crate::group::records::GroupRecord;
 use crate::group::records::streams::Change;
 use crate::group::request::GroupResponse;
 use crate::group::request::streams::{StreamsError, StreamsHeartbeat, StreamsRequest, StreamsResponse, StreamsResult};
+use crate::group::schedule::Schedule;
 use crate::group::state::classic::GroupState;
 use crate::group::streams::StreamsGroup;
 use crate::own::own;
@@ -21,7 +22,11 @@ impl GroupShard {
             StreamsRequest::Heartbeat(heartbeat) if heartbeat.request.member_epoch < 0 => {
                 self.streams_leave(cx, &heartbeat.request)
             }
-            StreamsRequest::Heartbeat(heartbeat) => self.streams_heartbeat(cx, &heartbeat),
+            StreamsRequest::Heartbeat(heartbeat) => {
+                self.update_metadata(&heartbeat.image);
+                let id = &heartbeat.request.group_id;
+                self.with_schedule(cx, id, |shard, cx, schedule| shard.streams_heartbeat(cx, schedule, &heartbeat))
+            }
             StreamsRequest::Describe { group, with_description, image } => {
                 self.update_metadata(&image);
                 self.describe_streams(&group, with_description)
@@ -34,12 +39,22 @@ impl GroupShard {
         }
     }
 
-    fn streams_heartbeat(&mut self, cx: &mut EventContext<'_>, heartbeat: &StreamsHeartbeat) -> StreamsResult {
-        self.update_metadata(&heartbeat.image);
+    fn streams_heartbeat(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        schedule: &mut Schedule,
+        heartbeat: &StreamsHeartbeat,
+    ) -> StreamsResult {
         self.check_streams_group(&heartbeat.request)?;
         let id = own(&heartbeat.request.group_id);
-        let (response, changes) =
-            StreamsGroup::heartbeat(self.streams.get(&id), cx, heartbeat, &mut self.streams_volatile, &self.metadata)?;
+        let (response, changes) = StreamsGroup::heartbeat(
+            self.streams.get(&id),
+            cx,
+            heartbeat,
+            &mut self.streams_volatile,
+            schedule,
+            &self.topics,
+        )?;
         if self.groups.get(&id).is_some_and(|classic| classic.stored.is_some()) {
             cx.write(GroupRecord::group_tombstone(&id));
         }
@@ -58,7 +73,6 @@ impl GroupShard {
             _ if request.member_epoch != 0 => Err(GroupError::GroupNotFound.into()),
             Some(classic) if classic.state == GroupState::Empty => Ok(()),
             _ if self.has_group(id) => Err(StreamsError::OtherGroupType(id.clone())),
-            _ if self.is_full() => Err(GroupError::GroupFull.into()),
             _ => Ok(()),
         }
     }
@@ -91,18 +105,23 @@ impl GroupShard {
         }
     }
 
-    pub(super) fn replay_streams(&mut self, id: ByteString, change: Change) {
-        if let Some(volatile) = self.streams_volatile.get_mut(&id) {
+    pub(super) fn replay_streams(&mut self, id: &ByteString, change: Change) {
+        let removes_member = matches!(change, Change::Member(_, None));
+        if let Some(volatile) = self.streams_volatile.get_mut(id) {
             volatile.clear_endpoints();
         }
         if matches!(change, Change::Metadata(None)) {
-            self.streams.remove(&id);
-        } else if let Some(group) = self.streams.get_mut(&id) {
+            self.streams.remove(id);
+        } else if let Some(group) = self.streams.get_mut(id) {
             group.replay(change);
         } else if !change.is_tombstone() {
             // Any classic group with this id was a simple group that held only offsets.
-            self.groups.remove(&id);
-            self.streams.entry(id).or_default().replay(change);
+            self.groups.remove(id);
+            self.streams.entry(id.clone()).or_default().replay(change);
         }
+        if removes_member {
+            self.drop_unused_schedule(id);
+        }
+        self.charge(id);
     }
 }

@@ -1,25 +1,27 @@
 //! Share group membership: join, heartbeat, leave and describe.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytestring::ByteString;
 use goatq_controller::image::MetadataImage;
-use goatq_protocol::Uuid;
 
-use super::assignor::assign;
 use super::partitions::SubscribedPartitions;
+use super::target::{Target, compute};
 use super::{ShareGroup, member_tombstones};
+use crate::footprint::Footprint;
 use crate::group::context::{EventContext, GroupTimer};
 use crate::group::error::GroupError;
 use crate::group::records::share::Change;
 use crate::group::request::HeartbeatResult;
+use crate::group::request::assigned::Targets;
 use crate::group::request::share::{
     ShareGroupDescription, ShareGroupResponse, ShareHeartbeat, ShareHeartbeatResult, ShareMemberDescription,
     UninitializedPartitions,
 };
-use crate::group::state::partitions::Partitions;
+use crate::group::schedule::{Schedule, Turn, waiting_interval_ms};
+use crate::group::sizes::{Growth, assignment_bytes};
 use crate::group::state::share::{ShareAssignment, ShareMember};
 use crate::own::own;
 
@@ -34,8 +36,8 @@ pub(in crate::group) struct HeartbeatEffects {
     send_assignment: bool,
     bumped: bool,
     missing: UninitializedPartitions,
-    /// The metadata index and group epoch for which the group is up to date.
-    last_refresh: (i64, i32),
+    subscribed: Arc<SubscribedPartitions>,
+    target: Target,
 }
 
 impl HeartbeatEffects {
@@ -51,11 +53,16 @@ impl HeartbeatEffects {
         cx.counts.rebalances += u64::from(self.bumped);
         cx.write_share_changes(&id, self.changes);
         if let Some(group) = group {
-            group.last_refresh = Some(self.last_refresh);
+            group.cached_partitions = Some(self.subscribed);
+            group.cached_target = self.target;
+        }
+        let mut interval_ms = request.timeouts.heartbeat_interval_ms;
+        if self.assignment.partitions.is_empty() && self.assignment.epoch < self.missing.epoch {
+            interval_ms = waiting_interval_ms(request.assignment, interval_ms);
         }
         let result = HeartbeatResult {
             epoch: self.assignment.epoch,
-            interval_ms: request.timeouts.heartbeat_interval_ms,
+            interval_ms,
             assignment: self.send_assignment.then_some(self.assignment.partitions),
         };
         ShareGroupResponse::Heartbeat(ShareHeartbeatResult { result, missing: self.missing })
@@ -108,10 +115,54 @@ impl ShareGroup {
         self.assignments.get(id).cloned().unwrap_or_default()
     }
 
-    pub(in crate::group) fn compute_heartbeat(
+    pub(in crate::group) fn heartbeat_growth(&self, request: &ShareHeartbeat) -> Growth {
+        let known = self.members.get(&request.member);
+        let updated = request.applied_to(known);
+        if known.map_or(request.epoch != 0, |known| *known == updated) {
+            return Growth::Existing(0);
+        }
+        let added = updated.topics.iter().filter(|name| self.names.count(name) == 0);
+        Growth::of_member(
+            known.map(Footprint::footprint),
+            updated.footprint() + assignment_bytes(added, &request.image),
+        )
+    }
+
+    /// Returns the group's partitions once the sender's metadata is `updated`.
+    fn resolve(
         &self,
         request: &ShareHeartbeat,
+        updated: &ShareMember,
         image: &MetadataImage,
+    ) -> Arc<SubscribedPartitions> {
+        let none = BTreeSet::new();
+        let before = self.members.get(&request.member).map_or(&none, |member| &member.topics);
+        let names_change = request.topics.is_some() && self.names.is_changed_by(before, &updated.topics);
+        let cached = self.cached_partitions.clone().filter(|cached| cached.at == image.changed_index && !names_change);
+        cached.unwrap_or_else(|| {
+            Arc::new(self.subscribed_partitions(&request.group, self.names.with_change(before, &updated.topics), image))
+        })
+    }
+
+    fn next_turn(
+        &self,
+        cx: &EventContext<'_>,
+        schedule: &mut Schedule,
+        request: &ShareHeartbeat,
+        subscribed: &SubscribedPartitions,
+    ) -> Option<Turn> {
+        let members = self.members.len() + usize::from(!self.members.contains_key(&request.member));
+        let partitions: usize = subscribed.ready.values().map(BTreeSet::len).sum();
+        schedule.start(request.assignment, cx.now.monotonic, members, partitions.max(self.names.len()))
+    }
+
+    /// Computes the effects of a heartbeat without changing the group. Starts an assignment if one is due.
+    pub(in crate::group) fn compute_heartbeat(
+        &self,
+        cx: &mut EventContext<'_>,
+        schedule: &mut Schedule,
+        request: &ShareHeartbeat,
+        image: &Arc<MetadataImage>,
     ) -> Result<HeartbeatEffects, GroupError> {
         let id = own(&request.member);
         let (before, previous) = (self.members.get(&id), self.assignment(&id));
@@ -123,57 +174,50 @@ impl ShareGroup {
                 return Err(GroupError::FencedEpoch);
             }
         }
-        let updated = Arc::new(request.applied_to(before));
+        let updated = request.applied_to(before);
         let mut changes = Vec::new();
         if before != Some(&updated) {
             changes.push(Change::Member(id.clone(), Some(updated.clone())));
         }
-        let mut bumped = before.is_none_or(|before| before.topics != updated.topics);
+        let mut bumped = before.is_none_or(|before| request.topics.is_some() && before.topics != updated.topics);
         // A member that sends the previous epoch has missed the current assignment.
         let send_assignment = joins || request.topics.is_some() || request.epoch != previous.epoch;
-        let fresh = (image.changed_index, self.epoch);
-        if !bumped && self.last_refresh == Some(fresh) && previous.epoch == self.epoch {
-            let missing = UninitializedPartitions::default();
-            return Ok(HeartbeatEffects {
-                changes,
-                assignment: previous,
-                send_assignment,
-                bumped,
-                missing,
-                last_refresh: fresh,
-            });
-        }
-        let others = self.members.iter().filter(|(other, _)| **other != id);
-        let members: BTreeMap<&ByteString, &Arc<ShareMember>> = others.chain([(&id, &updated)]).collect();
-        let SubscribedPartitions { ready, missing, open, hash } =
-            self.subscribed_partitions(&request.group, members.values().copied(), image);
-        // An epoch that no member has reached, as after a member left, also covers a change of partitions.
-        let partitions_changed = hash != self.partitions_hash;
-        bumped |= partitions_changed && self.assignments.values().any(|assignment| assignment.epoch == self.epoch);
+        let subscribed = self.resolve(request, &updated, image);
+        let mut target = self.cached_target.clone();
+        // An epoch that still awaits its assignment, as after a member left, also covers a change of partitions.
+        let partitions_changed = subscribed.hash != self.partitions_hash;
+        let is_reached = || self.assignments.values().any(|assignment| assignment.epoch == self.epoch);
+        bumped =
+            bumped || (partitions_changed && (schedule.is_running() || target.epoch == self.epoch || is_reached()));
         let epoch = self.epoch.saturating_add(i32::from(bumped));
         if bumped || partitions_changed {
-            changes.push(Change::Epoch(Some((epoch, hash))));
+            changes.push(Change::Epoch(Some((epoch, subscribed.hash))));
         }
-        let assignment = if epoch == previous.epoch {
-            previous.clone()
-        } else {
-            let partitions = assigned_to(&id, &members, (&ready, &open), image);
-            ShareAssignment { epoch, previous_epoch: previous.epoch, partitions }
-        };
-        let send_assignment = send_assignment || assignment.partitions != previous.partitions;
-        if assignment != previous {
+        if previous.epoch.max(target.epoch) < epoch
+            && let Some(turn) = self.next_turn(cx, schedule, request, &subscribed)
+        {
+            let mut members = self.members.clone();
+            members.insert(id.clone(), updated.clone());
+            let (subscribed, image) = (subscribed.clone(), image.clone());
+            let assign = move || compute(&members, &subscribed.ready, &image);
+            match turn {
+                Turn::Inline => target = Target::new(epoch, assign()),
+                Turn::Background => {
+                    schedule.offload(cx, own(&request.group), move || Targets::Share { epoch, all: assign() })
+                }
+            }
+        }
+        // A new member waits in the epoch before its own, so that its first target changes its epoch.
+        let reached = if previous.epoch == 0 { target.epoch.max(epoch - 1) } else { target.epoch };
+        let mut assignment = previous.clone();
+        if reached > previous.epoch {
+            let partitions = target.for_member(&id, &updated, &subscribed, image);
+            assignment = ShareAssignment { epoch: reached, previous_epoch: previous.epoch, partitions };
             changes.push(Change::Assignment(id, Some(assignment.clone())));
         }
-        // Refresh on every heartbeat while any partition is uninitialized.
-        let last_refresh = (if missing.is_empty() { fresh.0 } else { -1 }, epoch);
-        Ok(HeartbeatEffects {
-            changes,
-            assignment,
-            send_assignment,
-            bumped,
-            missing: self.missing(epoch, missing),
-            last_refresh,
-        })
+        let send_assignment = send_assignment || assignment.partitions != previous.partitions;
+        let missing = self.missing(epoch, subscribed.missing.clone());
+        Ok(HeartbeatEffects { changes, assignment, send_assignment, bumped, missing, subscribed, target })
     }
 
     fn drop_member(&self, cx: &mut EventContext<'_>, id: &ByteString, member: &ByteString, reason: &str) {
@@ -193,31 +237,21 @@ impl ShareGroup {
     }
 }
 
-fn assigned_to(
-    id: &ByteString,
-    members: &BTreeMap<&ByteString, &Arc<ShareMember>>,
-    (ready, open): (&Partitions, &BTreeSet<Uuid>),
-    image: &MetadataImage,
-) -> Partitions {
-    let topics = |member: &ShareMember| -> BTreeSet<Uuid> {
-        member.topics.iter().filter_map(|name| image.topics.id_of(name)).collect()
-    };
-    let own = members.get(id).map(|member| topics(member)).unwrap_or_default();
-    let members = members.iter().map(|(id, member)| (*id, topics(member))).collect();
-    let mut assigned = assign(&members, ready).remove(id).unwrap_or_default();
-    assigned.extend(own.intersection(open).filter_map(|topic| Some((*topic, ready.get(topic)?.clone()))));
-    assigned
-}
-
 impl ShareHeartbeat {
     /// Merges the heartbeat into the member's known metadata. Omitted fields are unchanged.
-    fn applied_to(&self, known: Option<&Arc<ShareMember>>) -> ShareMember {
+    fn applied_to(&self, known: Option<&Arc<ShareMember>>) -> Arc<ShareMember> {
+        if let Some(known) = known.filter(|it| it.client_id == self.client_id && it.client_host == self.client_host)
+            && self.topics.is_none()
+            && (self.rack.is_none() || self.rack == known.rack)
+        {
+            return known.clone();
+        }
         let topics = self.topics.as_ref().map(|topics| topics.iter().map(own).collect());
-        ShareMember {
+        Arc::new(ShareMember {
             rack: self.rack.as_ref().map(own).or_else(|| known?.rack.clone()),
             client_id: own(&self.client_id),
             client_host: own(&self.client_host),
             topics: topics.or_else(|| known.map(|known| known.topics.clone())).unwrap_or_default(),
-        }
+        })
     }
 }

@@ -1,7 +1,6 @@
 //! Tracks the initialization and deletion of a share group's partitions on the share coordinator.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use bytestring::ByteString;
 use goatq_config::queue::{GroupQueue, TopicQueue};
@@ -9,16 +8,20 @@ use goatq_controller::image::MetadataImage;
 use goatq_protocol::Uuid;
 
 use super::ShareGroup;
+use crate::footprint::Footprint;
 use crate::group::context::EventContext;
 use crate::group::error::GroupError;
 use crate::group::records::share::Change;
 use crate::group::request::share::{ShareGroupResponse, UninitializedPartitions};
 use crate::group::state::partitions::{Partitions, hash};
-use crate::group::state::share::ShareMember;
 use crate::own::own;
 
 /// The partitions of all subscribed topics.
+#[derive(Debug, PartialEq, Eq)]
 pub(super) struct SubscribedPartitions {
+    /// [`MetadataImage::changed_index`].
+    pub(super) at: i64,
+    pub(super) bytes: usize,
     /// Initialized partitions, which can be assigned.
     pub(super) ready: Partitions,
     /// Partitions the share coordinator has not initialized yet.
@@ -112,13 +115,12 @@ impl ShareGroup {
     pub(super) fn subscribed_partitions<'a>(
         &self,
         group: &str,
-        members: impl Iterator<Item = &'a Arc<ShareMember>>,
+        names: impl Iterator<Item = &'a ByteString>,
         image: &MetadataImage,
     ) -> SubscribedPartitions {
-        let names: BTreeSet<&ByteString> = members.flat_map(|member| &member.topics).collect();
         let (mut ready, mut missing) = (Partitions::new(), Partitions::new());
         let (queue, mut open) = (GroupQueue::of(image, group), BTreeSet::new());
-        for topic in names.into_iter().filter_map(|name| image.topics.by_name(name)) {
+        for topic in names.filter_map(|name| image.topics.by_name(name)) {
             // The first single active consumer would otherwise take all partitions.
             if !queue.single_active_consumer && (!queue.is_plain() || TopicQueue::of(image, &topic.name).is_some()) {
                 open.insert(topic.id);
@@ -132,7 +134,8 @@ impl ShareGroup {
         }
         let partitions = ready.iter().flat_map(|(topic, all)| all.iter().map(move |partition| (topic, *partition)));
         let hash = hash(partitions.chain(open.iter().map(|topic| (topic, -1))));
-        SubscribedPartitions { ready, missing, open, hash }
+        let bytes = ready.footprint() + missing.footprint() + open.footprint();
+        SubscribedPartitions { at: image.changed_index, bytes, ready, missing, open, hash }
     }
 
     pub(super) fn missing(&self, epoch: i32, partitions: Partitions) -> UninitializedPartitions {

@@ -7,6 +7,7 @@ use goatq_protocol::message::streams_group_describe::{Assignment, DescribedGroup
 use goatq_protocol::message::streams_group_heartbeat::TopicInfo;
 
 use super::{StreamsGroup, VolatileState, VolatileStates, assignor, deep_copy_message};
+use crate::footprint::Footprint;
 use crate::group::error::GroupError;
 use crate::group::request::streams::{StreamsError, StreamsResponse, StreamsResult};
 use crate::group::state::streams::{Tasks, encode};
@@ -56,7 +57,9 @@ impl StreamsGroup {
             return Err(StreamsError::InvalidRequest(message));
         }
         let description = deep_copy_message(request)?.topology_description;
-        volatile.entry(own(&request.group_id)).or_default().description = Some(description);
+        let volatile = volatile.entry(own(&request.group_id)).or_default();
+        volatile.description_bytes = description.footprint();
+        volatile.description = Some(description);
         Ok(StreamsResponse::UpdateDescription)
     }
 

@@ -14,15 +14,15 @@ use crate::group::state::streams::{TaskId, Tasks, encode};
 impl StreamsGroup {
     /// Returns one entry per endpoint, with the tasks of all members that share it.
     pub(super) fn endpoints(&self, image: &MetadataImage) -> Endpoints {
+        if self.members_with_endpoint == 0 {
+            return Endpoints::default();
+        }
         let mut by_endpoint: BTreeMap<_, Tasks> = BTreeMap::new();
-        for (id, member) in &self.members {
+        for (id, member) in self.members.iter() {
             let Some(Endpoint { host, port }) = member.user_endpoint.clone() else { continue };
             let (tasks, current) = (by_endpoint.entry((host, port)).or_default(), self.assignment(id));
             tasks.active.extend(current.assigned.active.iter().cloned());
             tasks.standby.extend(current.assigned.standby.iter().cloned());
-        }
-        if by_endpoint.is_empty() {
-            return Endpoints::default();
         }
         let entries = by_endpoint.into_iter().map(|((host, port), tasks)| EndpointToPartitions {
             user_endpoint: Endpoint { host, port },

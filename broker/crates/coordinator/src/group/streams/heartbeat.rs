@@ -5,20 +5,26 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytestring::ByteString;
+use goatq_config::group::assignment::AssignmentSettings;
 use goatq_controller::image::MetadataImage;
 use goatq_protocol::message::streams_group_heartbeat::{KeyValue, Status, TaskOffset};
 use goatq_protocol::message::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 
-use super::assignor::{MemberSpec, assign};
+use super::target::client_tag;
 use super::topics::{ResolvedTopology, resolve};
 use super::topology::normalize;
-use super::{STATIC_LEAVE_EPOCH, StreamsGroup, VolatileState, VolatileStates, deep_copy_message, member_tombstones};
+use super::{
+    ReportedOffsets, STATIC_LEAVE_EPOCH, StreamsGroup, VolatileState, VolatileStates, deep_copy_message,
+    member_tombstones,
+};
 use crate::group::context::{EventContext, GroupTimer};
 use crate::group::error::GroupError;
 use crate::group::records::streams::Change;
+use crate::group::request::assigned::Targets;
 use crate::group::request::streams::{StatusCode, StreamsError, StreamsHeartbeat, StreamsResponse, summarize};
+use crate::group::schedule::{Schedule, Turn};
 use crate::group::state::millis;
-use crate::group::state::streams::{GroupMetadata, MemberMetadata, TargetMetadata, Tasks, encode};
+use crate::group::state::streams::{GroupMetadata, MemberMetadata, Tasks, encode};
 use crate::own::own;
 use crate::runtime::machine::Now;
 
@@ -43,6 +49,7 @@ impl StreamsGroup {
         cx: &mut EventContext<'_>,
         heartbeat: &StreamsHeartbeat,
         volatile: &mut VolatileStates,
+        schedule: &mut Schedule,
         image: &MetadataImage,
     ) -> Result<(StreamsResponse, Vec<Change>), StreamsError> {
         let request = &heartbeat.request;
@@ -69,7 +76,8 @@ impl StreamsGroup {
         }
         volatile.resolved = Some((image.changed_index, resolved.clone()));
         volatile.record(request);
-        let delay = update.update_targets(&resolved, volatile, cx.now);
+        let delay = update.update_targets(cx, schedule, &resolved, volatile);
+        volatile.has_assigned = !update.group.targets.is_empty();
         if let Some(next) = update.group.reconcile(&member, update.owned.as_ref()) {
             if let Some(metadata) = update.group.members.get(&member).filter(|_| !next.revoking.is_empty()) {
                 cx.set_timer(GroupTimer::Rebalance(id.clone(), member.clone()), millis(metadata.rebalance_timeout_ms));
@@ -83,6 +91,28 @@ impl StreamsGroup {
         let missing_topics = resolved.missing_topics.clone();
         Ok((StreamsResponse::Heartbeat { response: Box::new(response), missing_topics }, update.changes))
     }
+
+    /// Merges the heartbeat into the member's metadata. Omitted fields are unchanged.
+    pub(super) fn member_metadata(&self, heartbeat: &StreamsHeartbeat) -> MemberMetadata {
+        let request = &heartbeat.request;
+        let known = self.members.get(&request.member_id).map(|known| (**known).clone()).unwrap_or_default();
+        let mut client_tags = request.client_tags.clone().unwrap_or(known.client_tags);
+        client_tags.sort_by(|one, other| one.key.cmp(&other.key));
+        MemberMetadata {
+            instance_id: request.instance_id.clone().or(known.instance_id),
+            rack_id: request.rack_id.clone().or(known.rack_id),
+            client_id: heartbeat.client_id.clone(),
+            client_host: heartbeat.client_host.clone(),
+            rebalance_timeout_ms: match request.rebalance_timeout_ms {
+                ..0 => known.rebalance_timeout_ms,
+                timeout => timeout,
+            },
+            topology_epoch: request.topology.as_ref().map_or(known.topology_epoch, |topology| topology.epoch),
+            process_id: request.process_id.clone().unwrap_or(known.process_id),
+            user_endpoint: request.user_endpoint.clone().or(known.user_endpoint),
+            client_tags,
+        }
+    }
 }
 
 impl VolatileState {
@@ -93,14 +123,18 @@ impl VolatileState {
             tracing::warn!(%group, %member, "streams group member requested the shutdown of its application");
             self.shutdown_requester = Some(own(member));
         }
+        // Leaving is never refused, so it must not add memory.
+        if request.member_epoch < 0 {
+            return;
+        }
         let copy = |offsets: &[TaskOffset]| {
             offsets.iter().map(|task| TaskOffset { subtopology_id: own(&task.subtopology_id), ..*task }).collect()
         };
-        if let Some(offsets) = &request.task_offsets {
-            self.task_offsets.entry(own(&request.member_id)).or_default().restored = copy(offsets);
-        }
-        if let Some(offsets) = &request.task_end_offsets {
-            self.task_offsets.entry(own(&request.member_id)).or_default().end = copy(offsets);
+        if request.task_offsets.is_some() || request.task_end_offsets.is_some() {
+            let known = self.task_offsets.remove(&request.member_id).unwrap_or_default();
+            let restored = request.task_offsets.as_deref().map_or(known.restored, copy);
+            let end = request.task_end_offsets.as_deref().map_or(known.end, copy);
+            self.task_offsets.insert(own(&request.member_id), ReportedOffsets { restored, end });
         }
     }
 }
@@ -166,28 +200,6 @@ impl Update<'_> {
         Ok(resolved)
     }
 
-    /// Merges the heartbeat into the member's metadata. Omitted fields are unchanged.
-    fn member_metadata(&self) -> MemberMetadata {
-        let request = &self.heartbeat.request;
-        let known = self.group.members.get(&self.member).map(|known| (**known).clone()).unwrap_or_default();
-        let mut client_tags = request.client_tags.clone().unwrap_or(known.client_tags);
-        client_tags.sort_by(|one, other| one.key.cmp(&other.key));
-        MemberMetadata {
-            instance_id: request.instance_id.clone().or(known.instance_id),
-            rack_id: request.rack_id.clone().or(known.rack_id),
-            client_id: self.heartbeat.client_id.clone(),
-            client_host: self.heartbeat.client_host.clone(),
-            rebalance_timeout_ms: match request.rebalance_timeout_ms {
-                ..0 => known.rebalance_timeout_ms,
-                timeout => timeout,
-            },
-            topology_epoch: request.topology.as_ref().map_or(known.topology_epoch, |topology| topology.epoch),
-            process_id: request.process_id.clone().unwrap_or(known.process_id),
-            user_endpoint: request.user_endpoint.clone().or(known.user_endpoint),
-            client_tags,
-        }
-    }
-
     /// Stores the member, and bumps the group epoch if an input of the assignor changed. Returns whether it did.
     fn update_membership(
         &mut self,
@@ -205,7 +217,7 @@ impl Update<'_> {
                 config("rack.aware.assignment.tags", settings.rack_aware_tags.join(",")),
             ]),
         };
-        let member = self.member_metadata();
+        let member = self.group.member_metadata(self.heartbeat);
         let member_changed = self.group.members.get(&self.member).is_none_or(|known| **known != member);
         if !member_changed && metadata == self.group.metadata {
             return Ok(false);
@@ -225,10 +237,12 @@ impl Update<'_> {
     /// Computes the target assignment if it is outdated. Returns the name of the setting that delays it, if any.
     fn update_targets(
         &mut self,
-        resolved: &ResolvedTopology,
+        cx: &mut EventContext<'_>,
+        schedule: &mut Schedule,
+        resolved: &Arc<ResolvedTopology>,
         volatile: &VolatileState,
-        now: Now,
     ) -> Option<&'static str> {
+        let now = cx.now;
         let (settings, group) = (&self.heartbeat.settings, &self.group);
         if group.target_metadata.assignment_epoch >= group.metadata.epoch {
             return None;
@@ -240,19 +254,20 @@ impl Update<'_> {
         if (0..settings.assignment_interval_ms).contains(&age_ms) {
             return Some("streams.assignment.interval.ms");
         }
-        let no_tasks = Tasks::default();
-        let specs = group.members.iter().map(|(id, member)| MemberSpec {
-            process: &member.process_id,
-            tags: settings.rack_aware_tags.iter().map(|key| client_tag(member, key)).collect(),
-            previous: group.targets.get(id).map_or(&no_tasks, Arc::as_ref),
-            offsets: volatile.task_offsets.get(id).map_or(&[], |offsets| &offsets.restored),
-        });
-        let targets = assign(&specs.collect::<Vec<_>>(), &resolved.tasks, settings.standby_replicas);
-        let changed = group.members.keys().zip(targets).filter(|(id, target)| *group.target(id) != *target);
-        let mut changes: Vec<_> = changed.map(|(id, tasks)| Change::Target(id.clone(), Some(tasks.into()))).collect();
-        let metadata = TargetMetadata { assignment_epoch: group.metadata.epoch, assignment_timestamp: now.wall_ms };
-        changes.push(Change::TargetMetadata(Some(metadata)));
-        changes.into_iter().for_each(|change| self.apply(change));
+        // The stored timestamp has already enforced the interval.
+        let timing = AssignmentSettings { interval: Duration::ZERO, offloads: settings.offloads_assignor };
+        let copies = resolved.task_count().saturating_mul(settings.standby_replicas + 1);
+        let turn = schedule.start(timing, now.monotonic, group.member_count(), copies)?;
+        let epoch = group.metadata.epoch;
+        let assign =
+            StreamsGroup::clone(group).into_assignor(resolved.clone(), volatile.task_offsets.clone(), settings.clone());
+        match turn {
+            Turn::Inline => group.adopt_targets(epoch, assign(), now).into_iter().for_each(|change| self.apply(change)),
+            Turn::Background => {
+                let id = own(&self.heartbeat.request.group_id);
+                schedule.offload(cx, id, move || Targets::Streams { epoch, changed: assign() });
+            }
+        }
         None
     }
 
@@ -322,8 +337,4 @@ impl Update<'_> {
         }
         statuses
     }
-}
-
-fn client_tag<'a>(member: &'a MemberMetadata, key: &str) -> Option<&'a str> {
-    member.client_tags.iter().find(|tag| tag.key == key).map(|tag| &*tag.value)
 }

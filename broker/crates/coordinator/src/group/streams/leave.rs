@@ -92,7 +92,7 @@ impl StreamsGroup {
 
     /// Starts every member's timers after a load, giving each a full session timeout.
     pub(in crate::group) fn start_member_timers(&self, cx: &mut EventContext<'_>, id: &ByteString) {
-        for (member, metadata) in &self.members {
+        for (member, metadata) in self.members.iter() {
             cx.set_timer(GroupTimer::Member(id.clone(), member.clone()), cx.rules.streams_session_timeout);
             if !self.assignment(member).revoking.is_empty() {
                 cx.set_timer(GroupTimer::Rebalance(id.clone(), member.clone()), millis(metadata.rebalance_timeout_ms));

@@ -38,6 +38,9 @@ impl StreamsGroup {
         let current = self.assignment(member);
         active.retain(|task| !current.revoking.active.contains(task));
         for (id, other) in self.assignments.iter().filter(|(id, _)| *id != member) {
+            if active.is_empty() && standby.is_empty() {
+                break;
+            }
             let is_sibling = process(id) == process(member);
             for held in [&other.assigned, &other.revoking] {
                 active.retain(|task| if is_sibling { !held.contains(task) } else { !held.active.contains(task) });

@@ -38,6 +38,7 @@ impl App {
             timeouts: TIMEOUTS,
             initial_rebalance_delay: Duration::ZERO,
             assignment_interval_ms: 0,
+            offloads_assignor: false,
             task_offset_interval_ms: 60_000,
             standby_replicas,
             rack_aware_tags: Vec::new(),
@@ -114,7 +115,10 @@ impl App {
     }
 
     fn converge(&mut self, members: &[&str]) {
-        members.repeat(5).iter().for_each(|member| drop(self.send(member, |_| {})));
+        for member in members.repeat(5) {
+            drop(self.send(member, |_| {}));
+            self.shard.run_jobs();
+        }
         assert_eq!(self.group().state(), "Stable");
         assert!(members.iter().all(|member| self.members[*member].1 == *self.group().target(member)));
         check_replay(&self.shard);

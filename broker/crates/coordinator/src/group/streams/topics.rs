@@ -33,6 +33,12 @@ pub(super) struct ResolvedTopology {
     pub(super) tasks: BTreeMap<ByteString, TaskCount>,
 }
 
+impl ResolvedTopology {
+    pub(super) fn task_count(&self) -> usize {
+        self.tasks.values().map(|tasks| usize::try_from(tasks.count).unwrap_or(0)).sum()
+    }
+}
+
 /// Resolves a validated topology.
 pub(super) fn resolve(topology: &Topology, image: &MetadataImage) -> Result<ResolvedTopology, StreamsError> {
     let subtopologies = &topology.subtopologies;

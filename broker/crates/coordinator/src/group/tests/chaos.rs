@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use bytestring::ByteString;
+use goatq_config::group::assignment::AssignmentSettings;
 use proptest::prelude::*;
 
 use super::super::error::GroupError;
@@ -153,6 +154,7 @@ impl Client {
             protocols: vec![Protocol { name: "range".into(), metadata }],
             new_member: format!("m{}", sim.members).into(),
             requires_known_member_id: self.number < 3,
+            assignment: AssignmentSettings::default(),
             supports_skip_assignment: true,
             image: Arc::default(),
         };

@@ -160,6 +160,7 @@ impl ClassicClient {
             protocols: vec![Protocol { name: "range".into(), metadata }],
             new_member: format!("old{}", sim.started).into(),
             requires_known_member_id: true,
+            assignment: sim.assignment,
             supports_skip_assignment: true,
             image: sim.metadata.clone(),
         };

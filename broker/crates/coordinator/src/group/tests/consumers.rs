@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytestring::ByteString;
+use goatq_config::group::assignment::AssignmentSettings;
 use goatq_controller::image::MetadataImage;
 use proptest::prelude::*;
 
@@ -112,7 +113,8 @@ impl Client {
         }
         if self.next <= now {
             self.next = now + HEARTBEAT;
-            self.response = Some(sim.shard.call(GroupRequest::ConsumerHeartbeat(self.heartbeat(&sim.metadata))));
+            let heartbeat = self.heartbeat(sim);
+            self.response = Some(sim.shard.call(GroupRequest::ConsumerHeartbeat(heartbeat)));
         }
     }
 
@@ -132,7 +134,7 @@ impl Client {
         }
     }
 
-    fn heartbeat(&mut self, metadata: &Arc<MetadataImage>) -> ConsumerHeartbeat {
+    fn heartbeat(&mut self, sim: &Simulation) -> ConsumerHeartbeat {
         // Defer full heartbeats while revoking.
         let full = self.epoch == 0 || (self.goal.is_none() && std::mem::take(&mut self.full));
         // Do not report owned partitions while revoking.
@@ -153,7 +155,8 @@ impl Client {
             classic: None,
             owned: report_owned.then(|| self.owned.clone()),
             timeouts: super::TIMEOUTS,
-            image: metadata.clone(),
+            assignment: sim.assignment,
+            image: sim.metadata.clone(),
         }
     }
 }
@@ -163,6 +166,7 @@ pub(super) struct Simulation {
     pub(super) metadata: Arc<MetadataImage>,
     partitions: i32,
     pub(super) started: usize,
+    pub(super) assignment: AssignmentSettings,
 }
 
 /// A client of either protocol.
@@ -210,9 +214,9 @@ struct Chaos {
 }
 
 impl Chaos {
-    fn new(cooperative: bool) -> Self {
+    fn new(cooperative: bool, assignment: AssignmentSettings) -> Self {
         let shard = super::shard(super::rules());
-        let mut sim = Simulation { shard, metadata: Arc::default(), partitions: 5, started: 0 };
+        let mut sim = Simulation { shard, metadata: Arc::default(), partitions: 5, started: 0, assignment };
         sim.update_metadata();
         Self { sim, clients: BTreeMap::new(), cooperative }
     }
@@ -260,6 +264,10 @@ impl Chaos {
                 client.poll(&mut self.sim);
             }
             self.check_ownership();
+            // A job takes up to three seconds.
+            if self.sim.shard.now.monotonic.as_secs().is_multiple_of(4) {
+                self.sim.shard.run_jobs();
+            }
             self.sim.shard.advance(POLL.min(until - self.sim.shard.now.monotonic));
         }
     }
@@ -323,9 +331,11 @@ proptest! {
     #[test]
     fn each_partition_has_exactly_one_owner(
         cooperative in any::<bool>(),
+        interval in (0_u64..3).prop_map(Duration::from_secs),
+        offloads in any::<bool>(),
         actions in prop::collection::vec(action(), 1..60),
     ) {
-        let mut chaos = Chaos::new(cooperative);
+        let mut chaos = Chaos::new(cooperative, AssignmentSettings { interval, offloads });
         for action in actions {
             chaos.act(action);
         }

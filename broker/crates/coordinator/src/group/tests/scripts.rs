@@ -9,8 +9,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use bytestring::ByteString;
+use goatq_config::group::assignment::AssignmentSettings;
 use goatq_controller::image::MetadataImage;
 use goatq_protocol::Uuid;
+use goatq_runtime::resources::Holder;
 use goatq_runtime::script_args::Args;
 use goatq_storage::transaction::{ProducerEpoch, TxnEnd, TxnWriter};
 
@@ -36,8 +38,8 @@ fn scripts() {
     });
 }
 
-struct Script {
-    shard: TestShard<GroupShard>,
+pub(super) struct Script {
+    pub(super) shard: TestShard<GroupShard>,
     waiting: VecDeque<(String, PendingResponse<GroupResponse>)>,
     shown: usize,
     /// Counter for generating member ids.
@@ -48,6 +50,7 @@ struct Script {
 
 /// Group-specific script argument parsing.
 pub(super) trait GroupArgs {
+    fn assignment(&self) -> AssignmentSettings;
     fn text(&self, name: &str) -> Option<ByteString>;
     fn group(&self) -> ByteString;
     fn texts(&self, name: &str) -> Vec<String>;
@@ -59,6 +62,10 @@ pub(super) trait GroupArgs {
 }
 
 impl GroupArgs for Args {
+    fn assignment(&self) -> AssignmentSettings {
+        AssignmentSettings { interval: Duration::from_millis(self.or("interval", 0)), offloads: self.has("offload") }
+    }
+
     fn text(&self, name: &str) -> Option<ByteString> {
         self.get::<String>(name).map(ByteString::from)
     }
@@ -101,11 +108,11 @@ fn topic_id(number: u8) -> Uuid {
 }
 
 impl Script {
-    fn new(rules: super::GroupRules) -> Self {
+    pub(super) fn new(rules: super::GroupRules) -> Self {
         Self { shard: super::shard(rules), waiting: VecDeque::new(), shown: 0, members: 0, metadata: Arc::default() }
     }
 
-    fn run(&mut self, input: &str) -> String {
+    pub(super) fn run(&mut self, input: &str) -> String {
         input.lines().flat_map(|line| self.line(line)).map(|line| line + "\n").collect()
     }
 
@@ -136,6 +143,7 @@ impl Script {
             "rules" => self.change_rules(args),
             "clock" => self.shard.now.may_expire = args.or("confirmed", true),
             "advance" => self.shard.advance(Duration::from_millis(args.or("ms", 0))),
+            "jobs" => assert_eq!(self.shard.run_jobs(), args.or("count", 1)),
             "reload" => self.shard.reload(),
             "hold" => self.shard.log.stall_commits(true),
             "release" => self.shard.log.stall_commits(false),
@@ -154,7 +162,8 @@ impl Script {
             }
             _ => {
                 let name = args.or("as", directive.to_owned());
-                let request = self.request(directive, args);
+                let holder = Holder::new("user", &args.or("holder", String::new()));
+                let request = self.request(directive, args).charged_to(holder);
                 self.waiting.push_back((name, self.shard.call(request)));
             }
         }
@@ -163,7 +172,6 @@ impl Script {
     fn change_rules(&mut self, args: &Args) {
         let mut rules = super::rules();
         rules.max_members = args.or("max-members", rules.max_members);
-        rules.max_groups = args.or("max-groups", rules.max_groups);
         rules.consumers.upgrades = !args.has("no-upgrades");
         rules.consumers.downgrades = !args.has("no-downgrades");
         rules.initial_rebalance_delay = Duration::from_millis(args.or("initial-delay", 3_000));
@@ -205,6 +213,7 @@ impl Script {
                 instance: args.text("instance"),
                 is_temporary: args.has("for-a-while"),
             }),
+            "evict" => GroupRequest::Evict,
             "describe-consumers" => GroupRequest::DescribeConsumers(group),
             "describe" => GroupRequest::Describe(group),
             "list" => GroupRequest::List(ListFilter {
@@ -242,6 +251,7 @@ impl Script {
             classic: None,
             owned,
             timeouts: super::TIMEOUTS,
+            assignment: args.assignment(),
             image: self.metadata.clone(),
         }
     }
@@ -267,6 +277,7 @@ impl Script {
         }
         let new_member = format!("{}-{}", instance.as_ref().unwrap_or(&client_id), self.members).into();
         GroupRequest::Join(JoinRequest {
+            assignment: args.assignment(),
             group,
             member,
             instance,

@@ -29,6 +29,7 @@ pub(super) fn request(
             client_host: "/host".into(),
             topics: args.has("topics").then(|| args.texts("topics").into_iter().map(Into::into).collect()),
             timeouts: super::TIMEOUTS,
+            assignment: args.assignment(),
             image: image.clone(),
         }),
         "stop-sharing" => ShareGroupRequest::Leave { group, member: args.text("id").expect("a member id") },

@@ -163,7 +163,10 @@ pub(super) fn format_response(reply: Result<GroupResponse, CallError>) -> String
         }
         GroupResponse::Streams(reply) => format!("{reply:?}"),
         GroupResponse::Share(reply) => sharing::format_response(reply),
-        GroupResponse::TopicsDeleted | GroupResponse::RenamesFollowed { .. } => "done".to_owned(),
+        GroupResponse::MemoryExhausted => "MemoryExhausted".to_owned(),
+        GroupResponse::Evicted | GroupResponse::TopicsDeleted | GroupResponse::RenamesFollowed { .. } => {
+            "done".to_owned()
+        }
     }
 }
 

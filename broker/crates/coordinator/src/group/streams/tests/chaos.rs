@@ -18,6 +18,7 @@ fn no_task_runs_twice() {
         let rng = &mut StdRng::seed_from_u64(seed);
         let partitions = rng.random_range(1..10);
         let mut app = App::new(partitions, 1);
+        app.settings.offloads_assignor = seed % 2 == 0;
         app.heartbeat(MEMBERS[0]);
         for _ in 0..250 {
             app.shard.log.fail_appends(rng.random_bool(0.1).then_some(WriteError::TooLarge));
@@ -29,6 +30,7 @@ fn no_task_runs_twice() {
                 3..5 => drop(app.send(member, |request| request.member_epoch = -1)),
                 5..8 => drop(app.call(app.request(member))),
                 8..10 => app.shard.advance(Duration::from_secs(rng.random_range(1..15))),
+                10..14 => _ = app.shard.run_jobs(),
                 _ => drop(app.send(member, |_| {})),
             }
             let (mut active, mut by_process) = (BTreeSet::new(), BTreeSet::new());
