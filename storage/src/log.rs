@@ -9,6 +9,7 @@
 //! | `async` methods | anywhere |
 //! | [`Log::open`], [`Log::truncate_to`], [`Log::retain`], [`Log::purge`], [`Log::cleanable`], [`Log::compact`], [`Log::abandon`], [`Log::checkpoint`], [`Log::close`] | on a thread that may block |
 
+mod activity;
 pub(crate) mod cleanup;
 mod epochs;
 mod files;
@@ -64,6 +65,7 @@ pub struct Log {
     resources: Arc<LogResources>,
     checkpoints: Arc<dyn Checkpoints>,
     mark: DirtyMark,
+    activity: activity::Activity,
     listener: Mutex<Arc<dyn DurableListener>>,
     /// Held during listener calls to keep them in order.
     notify_lock: Mutex<()>,
@@ -147,6 +149,7 @@ impl Log {
             resources: resources.clone(),
             checkpoints,
             mark: commit.register(me.clone()),
+            activity: activity::Activity::new(me.clone()),
             listener: Mutex::new(listener),
             notify_lock: Mutex::new(()),
             structure: Mutex::new(()),
@@ -164,7 +167,7 @@ impl Log {
             hints: Hints::default(),
         });
         log.state.lock().history = log.mark.begin_history();
-        resources.register(Arc::downgrade(&log));
+        log.wake();
         Ok((log, unsynced))
     }
 
@@ -363,14 +366,6 @@ impl Log {
         self.write_done_async.notify_waiters();
     }
 
-    /// Evicts tail cache batches that exceed the shared budget, unless the log is locked.
-    pub(crate) fn trim_tail(&self) {
-        if let Some(mut state) = self.state.try_lock() {
-            let pinned = state.pinned();
-            state.tail.trim(&self.resources.tails, pinned);
-        }
-    }
-
     /// Returns whether another thread holds the log's lock for all of `timeout`, as it does when a write hangs.
     pub fn is_locked_for(&self, timeout: Duration) -> bool {
         self.state.try_lock_for(timeout).is_none()
@@ -399,11 +394,12 @@ impl Log {
         }
     }
 
-    /// Publishes the offsets for lock-free readers.
+    /// Publishes the offsets for lock-free readers and for maintenance.
     fn publish(&self, state: &State) {
         self.start.store(state.start, Ordering::Release);
         self.end.store(state.end, Ordering::Release);
         self.durable.store(state.durable, Ordering::Release);
+        self.on_change(state);
     }
 }
 

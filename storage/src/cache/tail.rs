@@ -196,6 +196,10 @@ impl Tail {
         }
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.batches.is_empty()
+    }
+
     /// Evicts everything, after the log has been truncated or closed.
     pub(crate) fn clear(&mut self) {
         self.batches = VecDeque::new();

@@ -8,6 +8,7 @@ use std::sync::{
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
+use super::activity::ActiveLogs;
 use crate::cache::ahead::ReadAhead;
 use crate::cache::blocks::BlockCache;
 use crate::cache::files::FileCache;
@@ -37,6 +38,8 @@ pub struct LogResources {
     /// Set once the disk has rejected direct I/O for segments.
     direct_io_unsupported: AtomicBool,
     may_extend: AtomicBool,
+    pub(crate) active: ActiveLogs,
+    /// The logs with batches in their tail caches.
     logs: Mutex<Vec<Weak<Log>>>,
 }
 
@@ -53,6 +56,7 @@ impl LogResources {
             writeback_lock: Mutex::default(),
             direct_io_unsupported: AtomicBool::new(false),
             may_extend: AtomicBool::new(false),
+            active: ActiveLogs::default(),
             logs: Mutex::default(),
         })
     }
@@ -103,7 +107,7 @@ impl LogResources {
     pub(crate) fn register(&self, log: Weak<Log>) {
         let mut logs = self.logs.lock();
         if logs.len() == logs.capacity() {
-            // Prune only when the vector is full, because startup registers thousands of logs.
+            // Prune only when the vector is full, so that a registration takes constant time.
             logs.retain(|log| log.strong_count() > 0);
         }
         logs.push(log);
@@ -111,9 +115,7 @@ impl LogResources {
 
     /// Trims the tail caches of idle logs to the shared budget. Skips busy logs, which trim their own.
     pub(crate) fn sweep_tails(&self) {
-        let Some(logs) = self.logs.try_lock() else { return };
-        for log in logs.iter().filter_map(Weak::upgrade) {
-            log.trim_tail();
-        }
+        let Some(mut logs) = self.logs.try_lock() else { return };
+        logs.retain(|log| log.upgrade().is_some_and(|log| log.trim_tail()));
     }
 }

@@ -131,6 +131,15 @@ impl LogDir {
         self.logs.lock().values().cloned().collect()
     }
 
+    /// Returns the open logs that have changed since the last maintenance or have work left, ordered by directory name.
+    /// The others need neither [`Log::flush`] nor [`Log::purge`].
+    #[doc(hidden)]
+    pub fn active_logs(&self) -> Vec<Arc<Log>> {
+        let mut active = self.resources.active.list();
+        active.retain(|log| self.logs.lock().get(log.name()).is_some_and(|open| Arc::ptr_eq(open, log)));
+        active
+    }
+
     /// Opens or creates one log; see [`LogDir::open_logs`].
     pub fn open_log(&self, request: LogRequest, now_ms: i64) -> Result<Arc<Log>, OpenLogError> {
         let name = partition_dir(&request.topic, request.partition);
@@ -189,6 +198,7 @@ impl LogDir {
             }
             self.unopened.lock().remove(&name);
             self.logs.lock().insert(name, log.clone());
+            log.wake();
             Ok(log)
         };
         opened.into_iter().enumerate().map(register).collect()
@@ -321,12 +331,14 @@ impl LogDir {
             self.resources.sweep_tails();
         }
         self.prepare_journal();
+        self.resources.active.begin_round();
         self.commit.maintain();
         self.health.check_space()?;
         // Delete before writing anything, so that a full disk cannot prevent freeing space.
         let removed = self.purge_deleted_logs(now_ms);
         if !self.health.is_poisoned() {
             self.checkpoint_logs(now_ms, false)?;
+            self.resources.active.end_round();
         }
         Ok(removed?)
     }
@@ -353,12 +365,17 @@ impl LogDir {
             return Ok(());
         }
         let stamp = self.checkpoints.begin_round();
-        let logs = self.logs();
+        let logs = self.active_logs();
         let moved = moved_starts(&logs);
-        moved
-            .iter()
-            .for_each(|(log, _)| self.checkpoints.propose(log.name(), stamp, offsets_of(log, log.recovery_point())));
+        moved.iter().for_each(|(log, _)| self.propose(log, stamp, log.recovery_point()));
         Ok(self.write_offsets(moved)?)
+    }
+
+    /// Proposes a log's offsets. If they may be stale, the next round tries again.
+    fn propose(&self, log: &Log, stamp: u64, recovery_point: i64) {
+        if !self.checkpoints.propose(log.name(), stamp, offsets_of(log, recovery_point)) {
+            log.wake();
+        }
     }
 
     /// Writes the proposed offsets. A full disk must not hold up DeleteRecords, which frees space.
@@ -370,15 +387,15 @@ impl LogDir {
         written
     }
 
-    /// Runs every second over all logs, so it must cost little for a log that is not due.
+    /// Checkpoints all logs, or the active ones that are due.
     fn checkpoint_logs(&self, now_ms: i64, all: bool) -> Result<(), MaintenanceError> {
         // Begin the round first, so that it rejects the offsets of any listed log that is then deleted.
         let stamp = self.checkpoints.begin_round();
-        let logs = self.logs();
+        let logs = if all { self.logs() } else { self.active_logs() };
         let moved = moved_starts(&logs);
         let mut backlog = Backlog::default();
         for (index, log) in logs.iter().enumerate() {
-            self.checkpoints.propose(log.name(), stamp, offsets_of(log, log.recovery_point()));
+            self.propose(log, stamp, log.recovery_point());
             backlog.add(index, log.checkpoint_due(now_ms), log.uncheckpointed_bytes());
         }
         let due = match all {
@@ -401,8 +418,7 @@ impl LogDir {
         checkpoint: impl Fn(&Log) -> Result<i64, LogError> + Sync,
     ) -> FailedLogs {
         let failures = parallel::map(self.recovery_threads(), logs, |log| {
-            let proposed =
-                checkpoint(&log).map(|point| self.checkpoints.propose(log.name(), stamp, offsets_of(&log, point)));
+            let proposed = checkpoint(&log).map(|point| self.propose(&log, stamp, point));
             proposed.err().map(|error| (log.name().to_owned(), error))
         });
         FailedLogs(failures.into_iter().flatten().collect())

@@ -15,7 +15,7 @@ use std::{
     sync::Arc,
 };
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::health::DirHealth;
 use crate::layout::names::{parse_partition_dir, partition_dir};
@@ -134,6 +134,8 @@ struct Tables {
     clock: u64,
     /// The clock value at which each log's recovery point was last lowered in the current round.
     lowered: BTreeMap<String, u64>,
+    /// Whether nothing has changed since the last write, which spares the next one a comparison of all entries.
+    is_written: bool,
 }
 
 impl Tables {
@@ -186,8 +188,17 @@ impl OffsetCheckpoints {
         let is_gone = |(name, end): &(&String, &i64)| **end > 0 && !logs.contains(*name);
         let vanished: BTreeSet<String> = entries.filter(is_gone).map(|(name, _)| name.clone()).collect();
         let lowered = BTreeMap::new();
-        let mut tables =
-            Tables { recovery, start, cleaner, high_watermarks, lost, vanished: BTreeSet::new(), clock: 0, lowered };
+        let mut tables = Tables {
+            recovery,
+            start,
+            cleaner,
+            high_watermarks,
+            lost,
+            vanished: BTreeSet::new(),
+            clock: 0,
+            lowered,
+            is_written: false,
+        };
         // Keep the entries of vanished logs until the logs are recreated or deleted.
         let is_known = |name: &String| logs.contains(name) || vanished.contains(name);
         tables.all().into_iter().for_each(|table| table.current.retain(|name, _| is_known(name)));
@@ -198,6 +209,13 @@ impl OffsetCheckpoints {
             checkpoints.write_table(&mut checkpoints.tables.lock().recovery)?;
         }
         Ok(checkpoints)
+    }
+
+    /// Locks the tables for a change.
+    fn tables_mut(&self) -> MutexGuard<'_, Tables> {
+        let mut tables = self.tables.lock();
+        tables.is_written = false;
+        tables
     }
 
     pub(super) fn offsets(&self, name: &str) -> CheckpointedOffsets {
@@ -220,7 +238,7 @@ impl OffsetCheckpoints {
 
     /// Records that the log which the checkpoints of this name describe is missing.
     pub(super) fn mark_vanished(&self, name: &str) {
-        let mut tables = self.tables.lock();
+        let mut tables = self.tables_mut();
         tables.lost.remove(name);
         tables.vanished.insert(name.to_owned());
     }
@@ -228,7 +246,7 @@ impl OffsetCheckpoints {
     /// Records that a log has arrived without a recovery point, so that recovery does not truncate it at old
     /// corruption.
     pub(super) fn mark_recovery_point_lost(&self, name: &str) {
-        self.tables.lock().lost.insert(name.to_owned());
+        self.tables_mut().lost.insert(name.to_owned());
     }
 
     /// Returns whether the files still have entries of an earlier log with this name, because
@@ -248,26 +266,29 @@ impl OffsetCheckpoints {
     }
 
     /// Stores the offsets that a log reported. Ignores them as possibly stale if its recovery point was lowered or
-    /// removed after `stamp`.
-    pub(super) fn propose(&self, name: &str, stamp: u64, values: CheckpointedOffsets) {
+    /// removed after `stamp`, and then returns false.
+    pub(super) fn propose(&self, name: &str, stamp: u64, values: CheckpointedOffsets) -> bool {
         let mut tables = self.tables.lock();
         if tables.lowered.get(name).is_some_and(|lowered| *lowered > stamp) {
-            return;
+            return false;
         }
         let recovery_point = values.recovery_point.unwrap_or(0);
-        tables.lost.remove(name);
+        let mut has_changed = tables.lost.remove(name);
         let values = [recovery_point, values.log_start_offset, values.first_dirty_offset];
         for (table, value) in tables.log_tables().into_iter().zip(values) {
             match table.current.get_mut(name) {
-                Some(stored) => *stored = value,
-                None => table.current.extend((value > 0).then(|| (name.to_owned(), value))),
+                Some(stored) => has_changed |= std::mem::replace(stored, value) != value,
+                None if value > 0 => has_changed |= table.current.insert(name.to_owned(), value).is_none(),
+                None => {}
             }
         }
+        tables.is_written &= !has_changed;
+        true
     }
 
     /// Stores the offsets of a newly opened log, overriding any round in progress.
     pub(super) fn insert(&self, name: &str, values: CheckpointedOffsets) {
-        let mut tables = self.tables.lock();
+        let mut tables = self.tables_mut();
         // Reports from a round that started earlier do not apply to this log.
         tables.lower(name);
         let values = [values.recovery_point.unwrap_or(0), values.log_start_offset, values.first_dirty_offset];
@@ -283,7 +304,7 @@ impl OffsetCheckpoints {
 
     /// Records high watermarks. The next [`OffsetCheckpoints::write`] persists them.
     pub(super) fn set_high_watermarks<'a>(&self, offsets: impl Iterator<Item = (&'a str, i64)>) {
-        let mut tables = self.tables.lock();
+        let mut tables = self.tables_mut();
         for (name, offset) in offsets {
             match tables.high_watermarks.current.get_mut(name) {
                 Some(stored) => *stored = offset,
@@ -294,7 +315,7 @@ impl OffsetCheckpoints {
 
     /// Removes the entries of a deleted log. The next [`OffsetCheckpoints::write`] persists the removal.
     pub(super) fn forget(&self, name: &str) {
-        let mut tables = self.tables.lock();
+        let mut tables = self.tables_mut();
         tables.lower(name);
         tables.lost.remove(name);
         tables.vanished.remove(name);
@@ -315,7 +336,7 @@ impl OffsetCheckpoints {
 
     /// Carries out step 2 of [`super::rename`]. Pass each log's entries to [`Self::finish_rename`], even on failure.
     pub(super) fn begin_rename(&self, sources: &[String], targets: &[String]) -> (Vec<Entries>, io::Result<()>) {
-        let tables = &mut *self.tables.lock();
+        let tables = &mut *self.tables_mut();
         let mut entries = Vec::new();
         for (source, target) in sources.iter().zip(targets) {
             let offsets = tables.all().map(|table| table.current.get(source).copied());
@@ -334,7 +355,7 @@ impl OffsetCheckpoints {
 
     /// Stores a log's entries under the name that its folder has.
     pub(super) fn finish_rename(&self, name: &str, entries: Entries) {
-        let mut tables = self.tables.lock();
+        let mut tables = self.tables_mut();
         tables.lost.extend(entries.is_lost.then(|| name.to_owned()));
         for (table, offset) in tables.all().into_iter().zip(entries.offsets) {
             table.current.extend(offset.map(|offset| (name.to_owned(), offset)));
@@ -344,7 +365,7 @@ impl OffsetCheckpoints {
     /// If the log `source` has vanished, records the same for `target`.
     pub(super) fn copy_vanished(&self, source: &str, target: &str) {
         if let Some(end) = self.vanished(source) {
-            self.tables.lock().recovery.current.insert(target.to_owned(), end);
+            self.tables_mut().recovery.current.insert(target.to_owned(), end);
             self.mark_vanished(target);
         }
     }
@@ -352,11 +373,16 @@ impl OffsetCheckpoints {
     /// Writes the files whose content changed. Durable when it returns.
     pub(super) fn write(&self) -> io::Result<()> {
         let mut tables = self.tables.lock();
+        if tables.is_written {
+            return Ok(());
+        }
         let none_lost = tables.lost.is_empty();
         let changed =
             |table: &&mut Table| table.current != table.on_disk && (none_lost || table.file != RECOVERY_POINTS);
         let all = tables.all();
-        all.into_iter().filter(changed).try_for_each(|table| self.write_table(table))
+        all.into_iter().filter(changed).try_for_each(|table| self.write_table(table))?;
+        tables.is_written = true;
+        Ok(())
     }
 
     fn write_table(&self, table: &mut Table) -> io::Result<()> {
@@ -377,7 +403,7 @@ impl OffsetCheckpoints {
 
 impl Checkpoints for OffsetCheckpoints {
     fn lower_recovery_point(&self, log: &str, offset: i64) -> io::Result<()> {
-        let mut tables = self.tables.lock();
+        let mut tables = self.tables_mut();
         tables.lower(log);
         if let Some(point) = tables.recovery.current.get_mut(log) {
             *point = (*point).min(offset);
@@ -389,7 +415,7 @@ impl Checkpoints for OffsetCheckpoints {
     }
 
     fn lower_high_watermark(&self, log: &str, offset: i64) -> io::Result<()> {
-        let table = &mut self.tables.lock().high_watermarks;
+        let table = &mut self.tables_mut().high_watermarks;
         if let Some(stored) = table.current.get_mut(log) {
             *stored = (*stored).min(offset);
         }

@@ -299,3 +299,27 @@ fn unwritten_unjournaled_data_is_not_durable() {
     let next = log.begin_sync().unwrap();
     assert_eq!((next.staged.len(), next.end), (1, 1), "in-flight data is not durable until its write completes");
 }
+
+#[test]
+fn maintenance_visits_a_log_only_while_it_has_work() {
+    let dir = open(&SimDisk::new(1)).unwrap();
+    let logs: Vec<_> = (0..20).map(|partition| dir.open_log(request(partition), 0).unwrap()).collect();
+    let active_at = |now_ms| {
+        for _ in 0..3 {
+            dir.maintain(now_ms).unwrap();
+        }
+        dir.active_logs().len()
+    };
+    assert_eq!(active_at(0), 0);
+    append(&logs[7], 10);
+    block_on(dir.commit().commit_round());
+    assert_eq!([active_at(1), active_at(100_000)], [1, 0], "active until its checkpoint");
+    assert_eq!(dir.checkpoints.offsets("t-7").recovery_point, Some(1));
+    logs[7].advance_start_offset(1, 1).unwrap();
+    assert_eq!((active_at(100_000), logs[7].saved_start_offset()), (0, 1));
+    assert_eq!(logs[7].retain(100_000, 1).unwrap().segments, 1);
+    dir.checkpoint(100_000).unwrap();
+    assert_eq!(active_at(100_000), 1, "active until its deleted segment is removed");
+    logs[7].purge(i64::MAX).unwrap();
+    assert_eq!(active_at(100_000), 0);
+}

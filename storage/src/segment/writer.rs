@@ -259,6 +259,11 @@ impl SegmentWriter {
         Ok(trimmed)
     }
 
+    /// Returns whether the file may end with zero padding.
+    pub(crate) fn is_padded(&self) -> bool {
+        self.padded
+    }
+
     /// Seals the segment by completing its indexes.
     pub(crate) fn seal(&mut self) -> io::Result<()> {
         self.builder.add_time();

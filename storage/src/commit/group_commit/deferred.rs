@@ -129,19 +129,23 @@ impl GroupCommit {
         journal.release(&due)
     }
 
-    /// Runs periodic maintenance, about once a second: schedules writes of old staged data, retries failed attempts and
-    /// frees unused buffers.
+    /// Runs periodic maintenance, about once a second: retries failed attempts and frees unused buffers.
     pub(crate) fn maintain(&self) {
         self.shared.buffers.pool.trim();
-        let slots: Vec<Arc<Slot>> = self.shared.queue.lock().logs.values().cloned().collect();
-        for slot in slots {
-            if slot.log.upgrade().is_some_and(|log| log.upkeep()) {
-                self.shared.schedule_write(&slot);
-                // Also retry data that is not journaled yet because there was no space.
-                self.shared.mark(&slot);
-            }
-        }
         self.shared.journal_offered.notify_one();
+    }
+}
+
+impl super::DirtyMark {
+    /// Returns a number that no other log of this group commit has.
+    pub(crate) fn id(&self) -> u64 {
+        self.slot.id
+    }
+
+    /// Schedules the write of the log's staged data, and retries data that the journal had no space for.
+    pub(crate) fn write_staged(&self) {
+        self.shared.schedule_write(&self.slot);
+        self.mark();
     }
 }
 

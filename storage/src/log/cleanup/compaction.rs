@@ -151,6 +151,7 @@ impl Log {
                 let mut state = self.state.lock();
                 if state.truncated_at == truncated_at {
                     state.first_dirty = first_dirty.max(state.start);
+                    self.wake();
                 }
                 done.first_dirty_offset = state.first_dirty;
             }

@@ -194,6 +194,7 @@ impl Log {
     pub(in crate::log) fn schedule_deletion(&self, state: &mut State, segment: Arc<Segment>, now_ms: i64) {
         let due_ms = now_ms.saturating_add(state.config.file_delete_delay_ms);
         state.pending_deletions.push_back(DeletedSegment { due_ms, segment });
+        self.wake();
     }
 
     /// Immediately removes the files pending deletion at these base offsets, because their names are about to be
@@ -204,6 +205,7 @@ impl Log {
             let (same, others): (VecDeque<_>, VecDeque<_>) =
                 pending.into_iter().partition(|pending| pending.segment.base_offset == base_offset);
             self.state.lock().pending_deletions.extend(others);
+            self.wake();
             for pending in same {
                 pending.segment.remove()?;
             }
@@ -227,6 +229,7 @@ impl Log {
                 Ok(files) => removed += files,
                 Err(error) => {
                     self.state.lock().pending_deletions.push_back(pending);
+                    self.wake();
                     outcome = Err(error);
                 }
             }

@@ -122,6 +122,7 @@ impl Log {
             state.snapshots.insert(end);
             state.durable_snapshot = end;
             state.recovery_point = end;
+            self.wake();
             // The last segment was active at planning time. If it has been sealed since, its final state is not synced.
             let sealed = plan.segments.split_last().map_or(&[][..], |(_, sealed)| sealed);
             state.uncheckpointed.retain(|segment| !sealed.iter().any(|synced| Arc::ptr_eq(synced, segment)));

@@ -69,7 +69,7 @@ fn maintain(parts: &TaskParts, dir: &LogDir, log_limiter: &SharedLogLimiter) {
     if let Some(error) = dir.maintain(now_ms).err().filter(|error| !matches!(error, MaintenanceError::Poisoned)) {
         log_limited!(log_limiter, warn, dir = %dir.path().display(), %error, "log directory maintenance failed; retrying");
     }
-    for log in dir.logs() {
+    for log in dir.active_logs() {
         if log.flush_needed(now_ms) {
             log.flush();
         }
