@@ -12,6 +12,7 @@ use std::{collections::BTreeMap, fmt};
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    capacity::Capacity,
     entropy::Entropy,
     feature::SupportedFeatures,
     image::{ConfigKind, ConfigResource, MetadataImage},
@@ -58,6 +59,10 @@ const LOG_DURABILITY: &str = "log.durability";
 pub trait Command: Clone + Send + 'static {
     /// The response type.
     type Response: Send + 'static;
+
+    /// Whether the cluster needs the command to stay available. It then overtakes the commands of clients.
+    #[doc(hidden)]
+    const IS_URGENT: bool = false;
 
     /// Decides the command. Never fails: errors are part of the response.
     fn decide(self, cx: &mut Context<'_>) -> Decision<Self::Response>;
@@ -162,6 +167,12 @@ pub trait ConfigValidator: Send + Sync + fmt::Debug {
         changed: &[&str],
     ) -> Result<(), InvalidConfig> {
         self.validate(resource, values, changed)
+    }
+
+    /// Returns how much metadata clients may create.
+    #[doc(hidden)]
+    fn capacity(&self) -> Capacity {
+        Capacity::UNLIMITED
     }
 
     /// Returns the value that APPEND and SUBTRACT start from when a list config has no dynamic value. Returns `None` if

@@ -17,6 +17,8 @@
 
 mod addresses;
 pub mod balance;
+#[doc(hidden)]
+pub mod capacity;
 pub mod clocks;
 mod compat;
 pub mod decide;

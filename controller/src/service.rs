@@ -23,7 +23,7 @@ use openraft::raft::{AppendEntriesResponse, VoteResponse};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::{
-    sync::{mpsc, oneshot, watch},
+    sync::{oneshot, watch},
     task::JoinHandle,
     time::Instant,
 };
@@ -58,6 +58,7 @@ mod formation;
 mod full_brokers;
 mod leader;
 mod links;
+mod queue;
 mod rejoin;
 mod restarts;
 mod sessions;
@@ -75,7 +76,7 @@ use calls::LeaderRequest;
 pub use clocks::CompareClock;
 pub use restarts::RecentAddresses;
 pub(crate) use start::open_storage;
-use writer::{Job, Submission};
+use writer::Submission;
 
 /// This node's identity and quorum settings.
 #[derive(Clone, Debug)]
@@ -279,7 +280,7 @@ const SHUTDOWN_GRACE: Duration = Duration::from_secs(2);
 /// State shared by the handles.
 struct Running {
     raft: MetadataQuorum,
-    queue: mpsc::Sender<Box<dyn Job>>,
+    queue: queue::JobSender,
     images: watch::Receiver<SharedImage>,
     stop: watch::Sender<bool>,
     writer: tokio::sync::Mutex<Option<JoinHandle<()>>>,
@@ -433,7 +434,7 @@ impl Controller {
     pub async fn submit_here<C: Command>(&self, command: C) -> Result<C::Response, SubmitError> {
         let (reply, response) = oneshot::channel();
         let job = Submission::new(command, reply);
-        self.running.queue.send(Box::new(job)).await.map_err(|_| SubmitError::Stopped)?;
+        self.running.queue.send(Box::new(job)).await?;
         response.await.unwrap_or(Err(SubmitError::Stopped))
     }
 

@@ -1,13 +1,13 @@
 //! Creating and deleting ACLs.
 
-use std::collections::BTreeSet;
+use std::{cmp::Ordering, collections::BTreeSet};
 
 use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 
 use super::{Command, Context, Decision, MAX_CONFIGS_PER_REQUEST};
 use crate::{
-    image::{Acl, AclOperation, PatternType, ResourceType},
+    image::{Acl, AclOperation, AclsImage, PatternType, ResourceType},
     record::{AclRecord, MetadataRecord},
 };
 
@@ -65,6 +65,18 @@ pub enum NamePattern {
 }
 
 impl AclFilter {
+    /// Iterates over the matching ACLs. A filter with a resource type and an exact name reads no other resource's.
+    #[doc(hidden)]
+    pub fn find<'a>(&self, acls: &'a AclsImage) -> impl Iterator<Item = &'a Acl> {
+        let name = self.resource_name.as_ref().filter(|_| self.pattern != NamePattern::Match);
+        let locate = move |acl: &Acl| match (self.resource_type, name) {
+            (Some(kind), Some(name)) => (acl.resource_type, &acl.resource_name).cmp(&(kind, name)),
+            (Some(kind), None) => acl.resource_type.cmp(&kind),
+            (None, _) => Ordering::Equal,
+        };
+        acls.map().equal_range(locate).map(|(acl, ())| acl).filter(|acl| self.matches(acl))
+    }
+
     /// Whether the filter matches `acl`.
     pub fn matches(&self, acl: &Acl) -> bool {
         fn field_matches<T: PartialEq>(expected: &Option<T>, actual: &T) -> bool {
@@ -111,7 +123,7 @@ impl Command for DeleteAcls {
     fn decide(self, cx: &mut Context<'_>) -> Decision<Self::Response> {
         let (mut found, mut matches) = (Vec::new(), 0);
         for filter in &self.filters {
-            let matched: Vec<Acl> = cx.image.acls.iter().filter(|acl| filter.matches(acl)).cloned().collect();
+            let matched: Vec<Acl> = filter.find(&cx.image.acls).cloned().collect();
             matches += matched.len();
             if matches > MAX_MATCHES {
                 return Decision::unchanged(Err(TooManyAcls));
@@ -166,8 +178,12 @@ mod tests {
             acl("go", PatternType::Prefixed),
             acl("sheep", PatternType::Literal),
         ];
+        let mut image = AclsImage::default();
+        acls.iter().for_each(|acl| image.add(acl.clone()));
         let found = |pattern, name: Option<&str>| {
             let filter = AclFilter { pattern, resource_name: name.map(Into::into), ..AclFilter::default() };
+            let typed = AclFilter { resource_type: Some(ResourceType::Topic), ..filter.clone() };
+            assert!(typed.find(&image).eq(image.iter().filter(|acl| filter.matches(acl))));
             acls.iter().filter(|acl| filter.matches(acl)).map(|acl| &*acl.resource_name).collect::<Vec<_>>()
         };
         assert_eq!(found(NamePattern::Any, None), ["*", "goats", "go", "sheep"]);

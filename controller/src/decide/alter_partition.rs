@@ -90,6 +90,7 @@ pub type AlteredPartitions = Vec<(Uuid, i32, Result<AlteredPartition, AlterParti
 
 impl Command for AlterPartition {
     type Response = Result<AlteredPartitions, UnknownBroker>;
+    const IS_URGENT: bool = true;
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<Self::Response> {
         if let Err(unknown) = registered(cx.image, self.broker_id, self.broker_epoch) {

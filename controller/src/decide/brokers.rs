@@ -134,6 +134,7 @@ pub enum RegisterBrokerError {
 impl Command for RegisterBroker {
     /// The broker epoch.
     type Response = Result<i64, RegisterBrokerError>;
+    const IS_URGENT: bool = true;
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<Self::Response> {
         if let Err(error) = self.check(cx.image) {
@@ -289,6 +290,7 @@ pub enum BrokerChange {
 
 impl Command for ChangeBroker {
     type Response = Result<(), UnknownBroker>;
+    const IS_URGENT: bool = true;
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<Self::Response> {
         let broker = match registered(cx.image, self.id, self.epoch) {

@@ -206,9 +206,12 @@ fn clear_stale_elrs(cx: &Context<'_>, changes: &[MetadataRecord]) -> Vec<Metadat
     };
     let names: BTreeSet<ByteString> = changes.iter().filter_map(changed).collect();
     let cluster_wide = names.iter().any(|name| name.is_empty());
-    let topics = cx.image.topics.all().filter(|topic| cluster_wide || names.contains(&topic.name));
+    let topics: Vec<_> = match cluster_wide {
+        true => cx.image.topics.all().collect(),
+        false => names.iter().filter_map(|name| cx.image.topics.any_by_name(name)).collect(),
+    };
     let mut records = Vec::new();
-    for topic in topics.filter(|_| !names.is_empty()) {
+    for topic in topics {
         for (index, _) in (0..).zip(&topic.partitions).filter(|(_, partition)| !partition.elr.is_empty()) {
             let record = PartitionChangeRecord {
                 topic_id: topic.id,

@@ -42,6 +42,7 @@ impl ReportDirectories {
 
 impl Command for ReportDirectories {
     type Response = Result<(), UnknownBroker>;
+    const IS_URGENT: bool = true;
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<Self::Response> {
         let broker = match registered(cx.image, self.id, self.epoch) {
@@ -100,6 +101,7 @@ pub struct PlacedReplica {
 
 impl Command for AssignDirectories {
     type Response = Result<(), UnknownBroker>;
+    const IS_URGENT: bool = true;
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<Self::Response> {
         let broker = match registered(cx.image, self.id, self.epoch) {

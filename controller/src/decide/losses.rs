@@ -51,6 +51,7 @@ pub struct ReportLosses {
 
 impl Command for ReportLosses {
     type Response = Result<(), UnknownBroker>;
+    const IS_URGENT: bool = true;
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<Self::Response> {
         if let Err(unknown) = registered(cx.image, self.id, self.epoch) {

@@ -41,6 +41,7 @@ pub enum AllocateProducerIdsError {
 
 impl Command for AllocateProducerIds {
     type Response = Result<ProducerIdBlock, AllocateProducerIdsError>;
+    const IS_URGENT: bool = true;
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<Self::Response> {
         if let Err(unknown) = super::brokers::registered(cx.image, self.broker_id, self.broker_epoch) {

@@ -143,6 +143,26 @@ impl AclsImage {
         differs
     }
 
+    /// Calls `visit` with each ACL that only one of the images has, and with whether that is `after`.
+    #[doc(hidden)]
+    pub fn changes(&self, after: &AclsImage, mut visit: impl FnMut(&Acl, bool)) {
+        self.acls.diff(&after.acls, |acl, before, now| {
+            if before != now {
+                visit(acl, now.is_some());
+            }
+        });
+    }
+
+    /// Returns the number of ACLs.
+    #[doc(hidden)]
+    pub fn count(&self) -> usize {
+        self.acls.len()
+    }
+
+    pub(crate) fn map(&self) -> &OrderedMap<Acl, ()> {
+        &self.acls
+    }
+
     pub(crate) fn add(&mut self, acl: Acl) {
         self.acls.insert(acl, ());
     }

@@ -140,6 +140,22 @@ impl ConfigsImage {
         self.by_resource.iter().map(|(resource, values)| (resource, &**values))
     }
 
+    /// Like [`Self::iter`], without reading the resources of other types.
+    #[doc(hidden)]
+    pub fn of_kind(&self, kind: ConfigKind) -> impl Iterator<Item = (&ConfigResource, &BTreeMap<String, String>)> + '_ {
+        let found = self.by_resource.equal_range(move |resource| resource.kind.cmp(&kind));
+        found.map(|(resource, values)| (resource, &**values))
+    }
+
+    /// Returns the resources whose overrides differ in `after`, in sort order.
+    #[doc(hidden)]
+    pub fn changed(&self, after: &Self) -> Vec<ConfigResource> {
+        let mut changed = Vec::new();
+        self.by_resource
+            .diff(&after.by_resource, |resource, old, new| changed.extend((old != new).then(|| resource.clone())));
+        changed
+    }
+
     /// Returns the number of resources with overrides.
     pub fn len(&self) -> usize {
         self.by_resource.len()

@@ -54,11 +54,7 @@ impl MetadataDelta {
                 delta.brokers.push(*id);
             }
         });
-        before.configs.map().diff(after.configs.map(), |resource, old, new| {
-            if old != new {
-                delta.configs.push(resource.clone());
-            }
-        });
+        delta.configs = before.configs.changed(&after.configs);
         delta
     }
 

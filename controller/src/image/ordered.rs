@@ -101,6 +101,28 @@ impl<K: Ord, V> OrderedMap<K, V> {
         self.get(key).is_some()
     }
 
+    /// Returns the last entry whose key is `key` or less.
+    #[doc(hidden)]
+    pub fn floor<Q: Ord + ?Sized>(&self, key: &Q) -> Option<(&K, &V)>
+    where
+        K: Borrow<Q>,
+    {
+        let is_within = |(candidate, _): &(K, V)| candidate.borrow() <= key;
+        let chunks = self.chunks.partition_point(|chunk| chunk.first().is_some_and(is_within));
+        let chunk = self.chunks.get(chunks.checked_sub(1)?)?;
+        chunk.get(chunk.partition_point(is_within).checked_sub(1)?).map(|(key, value)| (key, value))
+    }
+
+    /// Returns the entries for which `locate` gives `Equal`. It must order the keys as the map does.
+    #[doc(hidden)]
+    pub fn equal_range(&self, locate: impl Fn(&K) -> Ordering) -> impl Iterator<Item = (&K, &V)> {
+        let is_before = |(key, _): &(K, V)| locate(key).is_lt();
+        let first = self.chunks.partition_point(|chunk| chunk.last().is_some_and(is_before));
+        let skip = self.chunks.get(first).map_or(0, |chunk| chunk.partition_point(is_before));
+        let entries = self.chunks.iter().skip(first).flat_map(|chunk| chunk.iter()).skip(skip);
+        entries.take_while(move |(key, _)| locate(key).is_eq()).map(|(key, value)| (key, value))
+    }
+
     /// Entries whose key is `from` or greater, in order.
     pub fn range_from<Q: Ord + ?Sized>(&self, from: &Q) -> impl Iterator<Item = (&K, &V)> + '_
     where
@@ -177,7 +199,7 @@ impl<K: Ord, V> OrderedMap<K, V> {
     /// Chunks that both share are skipped; values of other chunks are all visited, so `visit` compares them itself if
     /// it matters.
     pub fn diff<'a>(&'a self, after: &'a Self, mut visit: impl FnMut(&'a K, Option<&'a V>, Option<&'a V>)) {
-        let (old, new) = unshared(&self.chunks, &after.chunks);
+        let [old, new] = unshared(&self.chunks, &after.chunks).map(Vec::into_iter);
         let mut old = old.flat_map(|chunk| chunk.iter()).peekable();
         let mut new = new.flat_map(|chunk| chunk.iter()).peekable();
         loop {
@@ -196,27 +218,26 @@ impl<K: Ord, V> OrderedMap<K, V> {
     }
 }
 
-type Chunks<'a, K, V> = Box<dyn Iterator<Item = &'a Chunk<K, V>> + 'a>;
-
-/// The chunks of each side that the other side does not have.
-fn unshared<'a, K: Ord, V>(
-    old: &'a Arc<Vec<Chunk<K, V>>>,
-    new: &'a Arc<Vec<Chunk<K, V>>>,
-) -> (Chunks<'a, K, V>, Chunks<'a, K, V>) {
-    if Arc::ptr_eq(old, new) {
-        return (Box::new(std::iter::empty()), Box::new(std::iter::empty()));
+/// Returns the chunks of each side that the other side does not have. A shared chunk costs one pointer comparison.
+fn unshared<'a, K: Ord, V>(mut old: &'a [Chunk<K, V>], mut new: &'a [Chunk<K, V>]) -> [Vec<&'a Chunk<K, V>>; 2] {
+    let (mut only_old, mut only_new) = (Vec::new(), Vec::new());
+    if std::ptr::eq(old, new) {
+        return [only_old, only_new];
     }
-    (Box::new(missing_in(old, new)), Box::new(missing_in(new, old)))
-}
-
-/// The chunks of `of` that are not in `other`, found by their first key.
-fn missing_in<'a, K: Ord, V>(of: &'a [Chunk<K, V>], other: &'a [Chunk<K, V>]) -> impl Iterator<Item = &'a Chunk<K, V>> {
-    of.iter().filter(move |chunk| {
-        let same = |candidate: &&Chunk<K, V>| Arc::ptr_eq(candidate, chunk);
-        let Some((first, _)) = chunk.first() else { return false };
-        let at = other.partition_point(|candidate| candidate.first().is_some_and(|(key, _)| key < first));
-        other.get(at).filter(same).is_none()
-    })
+    while let ([left, old_rest @ ..], [right, new_rest @ ..]) = (old, new) {
+        if Arc::ptr_eq(left, right) {
+            (old, new) = (old_rest, new_rest);
+        } else if left.first().map(|(key, _)| key) <= right.first().map(|(key, _)| key) {
+            only_old.push(left);
+            old = old_rest;
+        } else {
+            only_new.push(right);
+            new = new_rest;
+        }
+    }
+    only_old.extend(old);
+    only_new.extend(new);
+    [only_old, only_new]
 }
 
 impl<K: Ord + Clone, V: Clone> FromIterator<(K, V)> for OrderedMap<K, V> {

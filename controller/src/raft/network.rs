@@ -29,7 +29,7 @@ use super::{
 use crate::{
     image::Endpoint,
     service::SubmitError,
-    service::calls::{is_beacon, is_heartbeat},
+    service::calls::{is_beacon, is_heartbeat, is_urgent},
 };
 
 /// Soft limit on the record bytes in one append request.
@@ -85,6 +85,12 @@ impl LeaderCall {
     /// Whether this is a beacon. It must not queue behind any request that can wait for a disk, as a heartbeat can.
     pub fn is_beacon(&self) -> bool {
         is_beacon(&self.name)
+    }
+
+    /// Whether this is a command that must not queue behind those of clients, such as an ISR change.
+    #[doc(hidden)]
+    pub fn is_urgent(&self) -> bool {
+        is_urgent(&self.name)
     }
 }
 

@@ -160,6 +160,11 @@ macro_rules! calls {
             }
         })*
 
+        /// Whether the named call is an urgent command.
+        pub(crate) fn is_urgent(name: &str) -> bool {
+            [$((stringify!($command), <$command as Command>::IS_URGENT)),*].contains(&(name, true))
+        }
+
         /// Dispatches another node's call by name.
         async fn dispatch_call(controller: &Controller, call: &LeaderCall) -> Result<Bytes, SubmitError> {
             match &*call.name {

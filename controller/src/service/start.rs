@@ -23,7 +23,7 @@ use super::{
     ClusterConfig, Controller, LocalNode, MetadataQuorum, MetadataStorage, QuorumNode, QuorumTiming, Running,
     StartError, SubmitError, UNKNOWN_NODE,
     formation::JoinState,
-    writer::{QUEUE_CAPACITY, Rules, Writer},
+    writer::{Rules, Writer},
 };
 use crate::{
     decide::{ConfigValidator, cluster::FormCluster},
@@ -73,7 +73,7 @@ async fn open_and_run(
     let network = Network::new(transport.clone(), members.clone(), guard.clone());
     let raft =
         MetadataQuorum::new(u64::from(node_id), raft_config, network, log_store, machine).await.map_err(raft_error)?;
-    let (queue, jobs) = mpsc::channel(QUEUE_CAPACITY);
+    let (queue, jobs) = super::queue::channel();
     let (stop, stopped) = watch::channel(false);
     let rules = rules(&config, validator);
     let (stale_sender, stale_receiver) = stale_record_channel(&config);
@@ -130,7 +130,13 @@ async fn open_and_run(
 
 fn rules(config: &ClusterConfig, validator: Arc<dyn ConfigValidator>) -> Rules {
     let entropy = Entropy::from_seed(config.seed);
-    Rules { validator, defaults: config.topic_defaults, supported: config.features.clone(), entropy }
+    Rules {
+        footprint: crate::capacity::Footprint::default(),
+        validator,
+        defaults: config.topic_defaults,
+        supported: config.features.clone(),
+        entropy,
+    }
 }
 
 type StaleRecordChannel = (Option<mpsc::UnboundedSender<Bytes>>, Option<mpsc::UnboundedReceiver<Bytes>>);

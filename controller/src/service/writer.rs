@@ -15,8 +15,9 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
-use super::{CommitTotals, MetadataQuorum, SubmitError};
+use super::{CommitTotals, MetadataQuorum, SubmitError, queue::JobReceiver};
 use crate::{
+    capacity::Footprint,
     decide::{Command, ConfigValidator, Context, TopicDefaults},
     entropy::Entropy,
     feature::SupportedFeatures,
@@ -26,10 +27,6 @@ use crate::{
     replay::replay,
 };
 
-/// Maximum queued commands. Senders wait when the queue is full.
-pub(crate) const QUEUE_CAPACITY: usize = 1_024;
-/// Maximum commands per entry.
-const MAX_BATCH_COMMANDS: usize = 256;
 /// An entry accepts no more commands once its records reach this size.
 const BATCH_BYTES: usize = 1 << 20;
 /// Maximum attempts to decide a command when the image changes underneath it. Each retry implies a leader change.
@@ -37,6 +34,9 @@ const MAX_ATTEMPTS: usize = 16;
 
 /// A queued command and its reply channel.
 pub(crate) trait Job: Send {
+    /// See [`Command::IS_URGENT`].
+    fn is_urgent(&self) -> bool;
+
     /// Decides the command. May be called again when the image has changed.
     fn decide(&mut self, cx: &mut Context<'_>) -> Vec<MetadataRecord>;
 
@@ -58,6 +58,10 @@ impl<C: Command> Submission<C> {
 }
 
 impl<C: Command> Job for Submission<C> {
+    fn is_urgent(&self) -> bool {
+        C::IS_URGENT
+    }
+
     fn decide(&mut self, cx: &mut Context<'_>) -> Vec<MetadataRecord> {
         let decision = self.command.clone().decide(cx);
         self.response = Some(decision.response);
@@ -78,12 +82,13 @@ pub(crate) struct Rules {
     pub(crate) defaults: TopicDefaults,
     pub(crate) supported: SupportedFeatures,
     pub(crate) entropy: Entropy,
+    pub(crate) footprint: Footprint,
 }
 
 /// The writer.
 pub(crate) struct Writer {
     pub(crate) raft: MetadataQuorum,
-    pub(crate) queue: mpsc::Receiver<Box<dyn Job>>,
+    pub(crate) queue: JobReceiver,
     pub(crate) images: watch::Receiver<SharedImage>,
     pub(crate) stop: watch::Receiver<bool>,
     pub(crate) rules: Rules,
@@ -114,11 +119,7 @@ impl Writer {
                 let Some(job) = job else { return };
                 waiting.push_back(job);
             }
-            while waiting.len() < MAX_BATCH_COMMANDS
-                && let Ok(job) = self.queue.try_recv()
-            {
-                waiting.push_back(job);
-            }
+            self.queue.fill(&mut waiting);
             self.write_batch(&mut waiting, &commits).await;
         }
     }
@@ -129,7 +130,7 @@ impl Writer {
             if let Err(error) = self.wait_until_ready().await {
                 return complete_all(waiting.drain(..), Err(error));
             }
-            let decided = self.decide(waiting);
+            let decided = self.decide(waiting).await;
             if decided.records.is_empty() {
                 return complete_all(decided.jobs, self.confirm_current(decided.based_on).await);
             }
@@ -189,8 +190,8 @@ impl Writer {
         }
     }
 
-    /// Decides commands from the front of the queue until the entry is full.
-    fn decide(&mut self, waiting: &mut VecDeque<Box<dyn Job>>) -> DecidedBatch {
+    /// Decides commands from the front of the queue until the entry is full, or an urgent command waits.
+    async fn decide(&mut self, waiting: &mut VecDeque<Box<dyn Job>>) -> DecidedBatch {
         let image = self.images.borrow().clone();
         let based_on = image.changed_index;
         let mut newest = MetadataImage::clone(&image);
@@ -200,6 +201,7 @@ impl Writer {
         while out.len() < BATCH_BYTES
             && let Some(mut job) = waiting.pop_front()
         {
+            let is_urgent = job.is_urgent();
             match self.decide_one(&mut *job, &newest, &mut out) {
                 Ok((after, records)) => {
                     newest = after;
@@ -207,6 +209,13 @@ impl Writer {
                     jobs.push(job);
                 }
                 Err(error) => job.complete(Err(error)),
+            }
+            if !is_urgent && !waiting.is_empty() {
+                // Raft and heartbeats share this thread.
+                tokio::task::yield_now().await;
+                if self.queue.has_urgent() {
+                    break;
+                }
             }
         }
         DecidedBatch { jobs, based_on, records: out.freeze(), unclean_elections }
@@ -219,7 +228,7 @@ impl Writer {
         image: &MetadataImage,
         out: &mut BytesMut,
     ) -> Result<(MetadataImage, Vec<MetadataRecord>), SubmitError> {
-        let Rules { validator, defaults, supported, entropy } = &mut self.rules;
+        let Rules { validator, defaults, supported, entropy, footprint } = &mut self.rules;
         let mut cx = Context { image, validator: &**validator, defaults, supported, entropy };
         let records = job.decide(&mut cx);
         let mut after = image.clone();
@@ -236,6 +245,10 @@ impl Writer {
                 out.truncate(start);
                 return Err(error);
             }
+        }
+        if let Err(reason) = footprint.admit(image, &records, &after, || validator.capacity()) {
+            out.truncate(start);
+            return Err(SubmitError::TooLarge(reason));
         }
         Ok((after, records))
     }

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use goatq_auth::quotas::entity::Entity;
+use goatq_controller::capacity::Capacity;
 use goatq_controller::decide::{ConfigValidator, InvalidConfig};
 use goatq_controller::image::{ConfigKind, ConfigResource, MetadataImage};
 
@@ -19,6 +20,9 @@ use super::{GroupSettings, LiveConfig, check, client_metrics, overrides, queue, 
 pub struct TableValidator {
     config: Arc<LiveConfig>,
 }
+
+/// The memory that a broker needs for each replica, unless `max.replicas.per.broker` is set.
+const MEMORY_PER_REPLICA: usize = 16 << 10;
 
 type Checked = Result<(), InvalidConfig>;
 
@@ -201,6 +205,17 @@ impl ConfigValidator for TableValidator {
             schemas::validate(&resource.name, values, level).map_err(InvalidConfig)?;
         }
         self.config.with_layers(|layers| queue::validate(resource.kind, values, layers, level)).map_err(InvalidConfig)
+    }
+
+    fn capacity(&self) -> Capacity {
+        let configured = |key| self.config.with_layers(|layers| layers.get::<usize>(key).ok());
+        let memory = usize::try_from(self.config.machine().memory).unwrap_or(usize::MAX);
+        // The memory of a dedicated controller says nothing about the brokers.
+        let replicas = if self.config.current().quorum.is_broker { memory / MEMORY_PER_REPLICA } else { usize::MAX };
+        Capacity {
+            bytes: configured("max.metadata.bytes").unwrap_or(memory / 8),
+            replicas_per_broker: configured("max.replicas.per.broker").unwrap_or(replicas),
+        }
     }
 
     fn list_base(&self, resource: &ConfigResource, key: &str) -> Option<String> {

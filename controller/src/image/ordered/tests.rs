@@ -54,6 +54,9 @@ proptest! {
         prop_assert!(marked_map.iter().eq(marked_model.iter()), "a copy changed with its original");
         for from in [0, 1, 77, 300, 599, 700] {
             prop_assert!(map.range_from(&from).eq(model.range(from..)));
+            prop_assert_eq!(map.floor(&from), model.range(..=from).next_back());
+            let hundred = model.iter().filter(|(key, _)| **key / 100 == from / 100);
+            prop_assert!(map.equal_range(|key| (key / 100).cmp(&(from / 100))).eq(hundred));
         }
         let mut replayed = marked_model;
         marked_map.diff(&map, |key, before, after| {

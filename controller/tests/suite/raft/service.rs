@@ -336,3 +336,24 @@ async fn the_same_seed_makes_the_same_metadata() {
     assert_eq!(run(1).await, run(1).await);
     assert_ne!(run(1).await, run(2).await);
 }
+
+#[tokio::test]
+async fn a_registration_overtakes_a_full_queue_of_client_commands() {
+    let controller = with_three_topics(&SimDisk::new(1)).await;
+    let mut flood = tokio::task::JoinSet::new();
+    for number in 0..2_000 {
+        let controller = controller.clone();
+        flood.spawn(async move { create(&controller, &format!("t{number}")).await });
+    }
+    // A task, so that it starts after the others.
+    let urgent = async move {
+        controller
+            .submit(RegisterBroker { id: 2, log_dirs: vec![support::directory_id(2)], ..broker(2) })
+            .await
+            .unwrap()
+            .unwrap();
+        controller.image().topics.len()
+    };
+    let created_before = tokio::spawn(urgent).await.unwrap();
+    assert!(created_before < 1_000, "{created_before}");
+}

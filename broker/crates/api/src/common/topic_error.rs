@@ -31,7 +31,7 @@ pub(crate) fn auto_create_code(error: &AutoCreateError) -> ErrorCode {
         }
         AutoCreateError::Refused(error) => create_error_code(error),
         AutoCreateError::Unavailable(error) => match submit_code(error) {
-            ErrorCode::NotController => ErrorCode::UnknownTopicOrPartition,
+            ErrorCode::NotController | ErrorCode::PolicyViolation => ErrorCode::UnknownTopicOrPartition,
             code => code,
         },
         AutoCreateError::NotOpen => ErrorCode::LeaderNotAvailable,

@@ -8,7 +8,7 @@ use goatq_controller::Controller;
 use goatq_controller::decide::elect_leaders::{ElectLeaders, ElectedLeaders, Election};
 use goatq_controller::decide::{Command, Context, Decision};
 use goatq_controller::election::{ElectionType, elect};
-use goatq_controller::image::{ConfigResource, MetadataImage, NO_LEADER, PartitionImage};
+use goatq_controller::image::{ConfigResource, MetadataDelta, MetadataImage, NO_LEADER, PartitionImage};
 
 const KEY: &str = "unclean.leader.election.enable";
 
@@ -25,6 +25,18 @@ pub struct UncleanElections {
 
 fn is_true(value: &str) -> bool {
     value.trim().eq_ignore_ascii_case("true")
+}
+
+/// Returns whether a change can make an election due, if none was before.
+fn may_need_election(before: &MetadataImage, after: &MetadataImage) -> bool {
+    let delta = MetadataDelta::between(before, after);
+    let mut partitions = delta.topics.iter().flat_map(|change| &change.after).flat_map(|topic| &topic.partitions);
+    !delta.brokers.is_empty()
+        || delta
+            .configs
+            .iter()
+            .any(|resource| before.configs.value(resource, KEY) != after.configs.value(resource, KEY))
+        || partitions.any(|partition| !partition.has_leader())
 }
 
 impl UncleanElections {
@@ -58,8 +70,16 @@ impl UncleanElections {
         loop {
             let image = images.borrow_and_update().clone();
             if self.due(&image).is_empty() {
-                if images.changed().await.is_err() {
-                    return;
+                let mut before = image;
+                loop {
+                    if images.changed().await.is_err() {
+                        return;
+                    }
+                    let after = images.borrow_and_update().clone();
+                    if may_need_election(&before, &after) {
+                        break;
+                    }
+                    before = after;
                 }
             } else if controller.status().leader == Some(self.node_id) {
                 // The next scan retries whatever fails here.
@@ -76,6 +96,7 @@ impl UncleanElections {
 
 impl Command for UncleanElections {
     type Response = ElectedLeaders;
+    const IS_URGENT: bool = true;
 
     /// Reads the config again, so that no election follows a change that turned it off.
     fn decide(self, cx: &mut Context<'_>) -> Decision<ElectedLeaders> {

@@ -41,7 +41,7 @@ pub fn has_wider_range(name: &str) -> bool {
 }
 
 fn groups(image: &MetadataImage) -> impl Iterator<Item = (&str, &Overrides)> {
-    let groups = image.configs.iter().filter(|(resource, _)| resource.kind == ConfigKind::Group);
+    let groups = image.configs.of_kind(ConfigKind::Group);
     groups.map(|(group, overrides)| (group.name.as_str(), overrides))
 }
 

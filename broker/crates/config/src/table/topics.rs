@@ -17,6 +17,12 @@ keys! { pub(super) KEYS:
     "deleted.topic.retention.ms" Long Some("0"), Medium Cluster AtLeast(0), Honoured
         "How long a deleted topic stays recoverable with `goatq topic undelete`, unless a disk runs short of space. \
          With 0, a deletion is final.";
+    "max.metadata.bytes" Long Some("-1"), Low Cluster AtLeast(-1), Honoured
+        "Memory that topics, ACLs, configs, users and tokens may take on each node. Beyond it, the active controller \
+         refuses to add any. -1 means an eighth of that node's memory.";
+    "max.replicas.per.broker" Int Some("-1"), Medium Cluster AtLeast(-1), Honoured
+        "The active controller refuses new partitions that would give a broker more replicas than this. -1 means one \
+         for every 16 KiB of that node's memory if it is a broker too, and otherwise no limit.";
     "max.request.partition.size.limit" Int Some("2000"), Medium ReadOnly AtLeast(1), Honoured
         "Maximum number of partitions in a DescribeTopicPartitions response.";
     "min.insync.replicas" Int Some("1"), High Cluster AtLeast(1), Honoured

@@ -1,6 +1,6 @@
 //! Sends the controller's requests to other nodes. Responses on a connection are ordered, so a slow request blocks
-//! later ones. Raft, heartbeats and beacons therefore each have their own connection, and other requests to the leader
-//! use the least loaded of a small pool.
+//! later ones. Raft, heartbeats, beacons and urgent commands therefore each have their own connection, and other
+//! requests to the leader use the least loaded of a small pool.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -37,13 +37,14 @@ enum LaneKind {
     Raft,
     Heartbeats,
     Beacons,
+    Urgent,
     Calls(u8),
 }
 
 /// Connections per node for potentially slow calls.
 const CALLS: u8 = 3;
 /// Total connections per node.
-const LANES: usize = 3 + CALLS as usize;
+const LANES: usize = 4 + CALLS as usize;
 
 impl LaneKind {
     /// Returns the lanes that may carry a request.
@@ -51,6 +52,7 @@ impl LaneKind {
         match request {
             QuorumRequest::Call(call) if call.is_beacon() => vec![Self::Beacons],
             QuorumRequest::Call(call) if call.is_heartbeat() => vec![Self::Heartbeats],
+            QuorumRequest::Call(call) if call.is_urgent() => vec![Self::Urgent],
             // On a slow link, log entries must not delay the leader's heartbeats.
             QuorumRequest::Append(append) if append.entries.is_empty() => vec![Self::Heartbeats],
             QuorumRequest::Call(_) => (0..CALLS).map(Self::Calls).collect(),
@@ -227,5 +229,22 @@ impl QuorumTransport for Peers {
     fn tell_losses(&self, listener: LossListener) {
         // The node's only controller sets this once.
         self.inner.shared.losses.set(listener).ok();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use goatq_controller::raft::network::LeaderCall;
+
+    use super::*;
+
+    #[test]
+    fn isr_changes_share_no_connection_with_the_commands_of_clients() {
+        let lanes = |name: &str| {
+            let call = LeaderCall { name: name.into(), body: Bytes::new(), deadline: Duration::ZERO, relayed: false };
+            LaneKind::for_request(&QuorumRequest::Call(call))
+        };
+        assert_eq!(lanes("AlterPartition"), [LaneKind::Urgent]);
+        assert!(["CreateTopics", "CreateAcls"].into_iter().all(|name| !lanes(name).contains(&LaneKind::Urgent)));
     }
 }
