@@ -5,10 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
-use std::ops::Bound;
 use std::sync::Arc;
 
 use bytestring::ByteString;
+use goatq_controller::image::ordered::OrderedMap;
 use goatq_controller::image::{Acl, AclOperation, AclsImage, PatternType, ResourceType};
 use ipnet::IpNet;
 use parking_lot::RwLock;
@@ -50,14 +50,20 @@ pub struct Authorizer {
     rules: RwLock<Arc<Rules>>,
 }
 
-/// ACLs indexed by resource type and name.
-#[derive(Debug, Default)]
+/// The rules of each resource name or prefix, sorted by principal and never empty.
+type Names = OrderedMap<ByteString, Arc<Vec<Rule>>>;
+
+/// ACLs indexed by resource type and name. A copy shares what it does not change.
+#[derive(Debug, Default, Clone)]
 struct Rules {
-    literal: BTreeMap<ResourceType, BTreeMap<ByteString, Vec<Rule>>>,
-    prefixed: BTreeMap<ResourceType, BTreeMap<ByteString, Vec<Rule>>>,
+    acls: AclsImage,
+    literal: BTreeMap<ResourceType, Names>,
+    prefixed: BTreeMap<ResourceType, Names>,
+    /// The resource patterns for which each principal has rules.
+    by_principal: OrderedMap<(ByteString, ResourceType, PatternType, ByteString), ()>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone, PartialEq)]
 struct Rule {
     principal: ByteString,
     /// `None` matches no client.
@@ -67,7 +73,7 @@ struct Rule {
 }
 
 /// The host of an ACL.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Hosts {
     Any,
     Network(IpNet),
@@ -112,23 +118,41 @@ impl Rule {
     }
 }
 
+/// Returns the rules of a resource that name this principal.
+fn naming<'a>(rules: &'a [Rule], principal: &str) -> impl Iterator<Item = &'a Rule> {
+    let first = rules.partition_point(|rule| &*rule.principal < principal);
+    rules[first..].iter().take_while(move |rule| &*rule.principal == principal)
+}
+
 impl Rules {
-    fn new<'a>(acls: impl Iterator<Item = &'a Acl>) -> Self {
-        let mut rules = Self::default();
-        for acl in acls {
-            // As in Kafka, a host name matches no client, but the resource then has an ACL.
-            let hosts = Hosts::parse(&acl.host);
-            rules.names(acl).entry(acl.resource_name.clone()).or_default().push(Rule {
-                principal: acl.principal.clone(),
-                hosts,
-                operation: acl.operation,
-                allows: acl.allows,
-            });
+    /// Adds a new ACL, or removes an existing one.
+    fn change(&mut self, acl: &Acl, is_new: bool) {
+        // As in Kafka, a host name matches no client, but the resource then has an ACL.
+        let hosts = Hosts::parse(&acl.host);
+        let rule = Rule { principal: acl.principal.clone(), hosts, operation: acl.operation, allows: acl.allows };
+        let names = self.names(acl);
+        let mut rules = Arc::unwrap_or_clone(names.remove(&acl.resource_name).unwrap_or_default());
+        let first = rules.partition_point(|other| other.principal < acl.principal);
+        if is_new {
+            // Most resources have few rules.
+            rules.reserve_exact(1);
+            rules.insert(first, rule);
+        } else if let Some(at) = rules[first..].iter().position(|other| *other == rule) {
+            rules.remove(first + at);
         }
-        rules
+        let is_named = naming(&rules, &acl.principal).next().is_some();
+        if !rules.is_empty() {
+            names.insert(acl.resource_name.clone(), Arc::new(rules));
+        }
+        let pattern = (acl.principal.clone(), acl.resource_type, acl.pattern_type, acl.resource_name.clone());
+        if is_named {
+            self.by_principal.insert(pattern, ());
+        } else {
+            self.by_principal.remove(&pattern);
+        }
     }
 
-    fn names(&mut self, acl: &Acl) -> &mut BTreeMap<ByteString, Vec<Rule>> {
+    fn names(&mut self, acl: &Acl) -> &mut Names {
         let types = match acl.pattern_type {
             PatternType::Literal => &mut self.literal,
             PatternType::Prefixed => &mut self.prefixed,
@@ -136,21 +160,20 @@ impl Rules {
         types.entry(acl.resource_type).or_default()
     }
 
-    /// Calls `visit` for each rule that matches the resource, until it returns true.
-    fn visit_matching(&self, kind: ResourceType, name: &str, mut visit: impl FnMut(&Rule) -> bool) {
+    /// Calls `visit` with the rules of each pattern that matches the resource, until it returns true.
+    fn visit_matching(&self, kind: ResourceType, name: &str, mut visit: impl FnMut(&[Rule]) -> bool) {
         let literal = self.literal.get(&kind);
-        let named = [name, WILDCARD].into_iter().filter_map(|name| literal?.get(name));
-        if named.flatten().any(&mut visit) {
+        let mut named = [name, WILDCARD].into_iter().filter_map(|name| literal?.get(name));
+        if named.any(|rules| visit(rules)) {
             return;
         }
         let Some(prefixes) = self.prefixed.get(&kind) else { return };
         // Scan backwards from the name, skipping entries that are not prefixes of it.
         let mut end = name;
-        while let Some((prefix, rules)) = prefixes.range::<str, _>((Bound::Unbounded, Bound::Included(end))).next_back()
-        {
+        while let Some((prefix, rules)) = prefixes.floor(end) {
             let common = name.chars().zip(prefix.chars()).take_while(|(a, b)| a == b).map(|(a, _)| a.len_utf8()).sum();
             if common == prefix.len() {
-                if rules.iter().any(&mut visit) || prefix.is_empty() {
+                if visit(rules) || prefix.is_empty() {
                     return;
                 }
                 // The next matching prefix must be shorter.
@@ -178,9 +201,12 @@ impl Authorizer {
             || self.listener_super_users.get(listener).is_some_and(|users| users.contains(principal))
     }
 
-    /// Replaces the ACLs with those in the metadata.
+    /// Replaces the ACLs with those in the metadata, at the cost of those that differ.
     pub fn update(&self, acls: &AclsImage) {
-        *self.rules.write() = Arc::new(Rules::new(acls.iter()));
+        let before = Arc::clone(&self.rules.read());
+        let mut rules = Rules { acls: acls.clone(), ..Rules::clone(&before) };
+        before.acls.changes(acls, |acl, is_new| rules.change(acl, is_new));
+        *self.rules.write() = Arc::new(rules);
     }
 
     /// Returns whether the client may perform the operation on the resource.
@@ -196,9 +222,10 @@ impl Authorizer {
         }
         let rules = Arc::clone(&self.rules.read());
         let (mut allowed, mut denied, mut has_rules) = (false, false, false);
-        rules.visit_matching(kind, name, |rule| {
+        rules.visit_matching(kind, name, |rules| {
             has_rules = true;
-            if rule.applies_to(client, operation) {
+            let named = naming(rules, client.principal).chain(naming(rules, WILDCARD_PRINCIPAL));
+            for rule in named.filter(|rule| rule.applies_to(client, operation)) {
                 allowed |= rule.allows;
                 denied |= !rule.allows;
             }
@@ -210,10 +237,15 @@ impl Authorizer {
     /// Returns whether the client may perform the operation on any resource of this type, existing or not.
     pub fn allows_any(&self, client: PrincipalContext<'_>, operation: AclOperation, kind: ResourceType) -> bool {
         let rules = Arc::clone(&self.rules.read());
-        let literal = rules.literal.get(&kind).into_iter().flatten().map(|(name, _)| name.to_string());
-        // Test each prefix with a suffix that no rule names.
-        let prefixed = rules.prefixed.get(&kind).into_iter().flatten().map(|(name, _)| format!("{name}{UNUSED_NAME}"));
-        let mut names = literal.chain(prefixed).chain([UNUSED_NAME.to_owned()]);
+        let patterns = [client.principal, WILDCARD_PRINCIPAL].into_iter().flat_map(|wanted| {
+            rules.by_principal.equal_range(move |(principal, other, ..)| (&**principal, *other).cmp(&(wanted, kind)))
+        });
+        let names = patterns.map(|((.., pattern, name), ())| match pattern {
+            PatternType::Literal => name.to_string(),
+            // Test each prefix with a suffix that no rule names.
+            PatternType::Prefixed => format!("{name}{UNUSED_NAME}"),
+        });
+        let mut names = names.chain([UNUSED_NAME.to_owned()]);
         names.any(|name| self.allows(client, operation, kind, &name))
     }
 
@@ -229,10 +261,12 @@ impl Authorizer {
         let rules = Arc::clone(&self.rules.read());
         let mut named = BTreeMap::<ByteString, BTreeSet<IpAddr>>::new();
         for (kind, name) in resources {
-            rules.visit_matching(*kind, name, |rule| {
-                let addresses = named.entry(rule.principal.clone()).or_default();
-                if let Some(Hosts::Network(network)) = rule.hosts {
-                    addresses.extend([network.network(), network.broadcast()]);
+            rules.visit_matching(*kind, name, |rules| {
+                for rule in rules {
+                    let addresses = named.entry(rule.principal.clone()).or_default();
+                    if let Some(Hosts::Network(network)) = rule.hosts {
+                        addresses.extend([network.network(), network.broadcast()]);
+                    }
                 }
                 false
             });
@@ -252,6 +286,8 @@ mod tests {
     use AclOperation::{
         All, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, Read, Write,
     };
+    use goatq_controller::{image::MetadataImage, record::AclRecord, replay::replay};
+    use proptest::collection::vec;
     use proptest::prelude::*;
 
     use super::*;
@@ -265,8 +301,48 @@ mod tests {
     fn authorizer(acls: &[Acl], open_without_rules: bool) -> Authorizer {
         let authorizer =
             Authorizer::new(AccessConfig { super_users: BTreeSet::from(["User:root".to_owned()]), open_without_rules });
-        *authorizer.rules.write() = Arc::new(Rules::new(acls.iter()));
+        authorizer.update(&image(acls));
         authorizer
+    }
+
+    fn image(acls: &[Acl]) -> AclsImage {
+        let mut image = MetadataImage::default();
+        for Acl { resource_type, resource_name, pattern_type, principal, host, operation, allows } in
+            acls.iter().cloned()
+        {
+            let record = AclRecord {
+                resource_type: resource_type.id(),
+                resource_name,
+                pattern_type: pattern_type.id(),
+                principal,
+                host,
+                operation: operation.id(),
+                allows,
+                removed: false,
+            };
+            replay(&mut image, &record.into()).unwrap();
+        }
+        image.acls
+    }
+
+    #[test]
+    fn a_new_acl_keeps_the_rules_of_other_resources() {
+        let acls = ["a", "b"].map(|name| Acl {
+            resource_type: ResourceType::Topic,
+            resource_name: name.into(),
+            pattern_type: PatternType::Literal,
+            principal: "User:ada".into(),
+            host: "*".into(),
+            operation: Read,
+            allows: true,
+        });
+        let authorizer = authorizer(&acls[..1], false);
+        let rules_of = |name: &str| authorizer.rules.read().literal[&ResourceType::Topic].get(name).cloned();
+        let before = rules_of("a").unwrap();
+        authorizer.update(&image(&acls));
+        assert!(Arc::ptr_eq(&before, &rules_of("a").unwrap()) && rules_of("b").is_some());
+        authorizer.update(&image(&[]));
+        assert!(rules_of("a").is_none() && authorizer.rules.read().by_principal.is_empty());
     }
 
     /// A straightforward reference implementation that scans all ACLs.
@@ -309,8 +385,9 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_rules_are_kafkas(acls in proptest::collection::vec(acl(), 0..8), open: bool) {
-            let access = authorizer(&acls, open);
+        fn the_rules_are_kafkas(acls in vec(acl(), 0..8), deleted in vec(acl(), 0..8), open: bool) {
+            let access = authorizer(&[&deleted, &acls[..acls.len() / 2]].concat(), open);
+            access.update(&image(&acls));
             for (user_name, from) in [("User:ada", "10.0.0.1"), ("User:eve", "10.0.0.2")] {
                 let caller = PrincipalContext { principal: user_name, address: from.parse().unwrap() };
                 for operation in OPERATIONS.into_iter().skip(1) {

@@ -14,10 +14,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytestring::ByteString;
-use goatq_controller::image::MetadataImage;
+use goatq_controller::image::{ConfigKind, ConfigResource, ConfigsImage, MetadataImage};
 use goatq_runtime::throttle::{Throttle, ThrottleConfig};
 use goatq_storage::timed_mutex::HoldTime;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 
 use bucket::TokenBucket;
 use entity::{Entity, EntityName, parse_ip};
@@ -26,8 +26,10 @@ use meters::Meters;
 /// How long the shards of the quota meters have been locked.
 pub static METERS_HOLD_TIME: HoldTime = HoldTime::zero();
 
-/// Clients that are measured one by one. Further clients share one meter per configured quota.
+/// Clients that are measured one by one, per GiB of memory. Further clients share one meter per configured quota.
 const MAX_METERS: usize = 10_000;
+/// Memory beyond this many GiB adds no meters, because one request removes all idle ones.
+const MAX_SCALE: u64 = 16;
 /// Clients with a longer client id also use the shared meter.
 const MAX_NAME: usize = 256;
 /// One percent of a second.
@@ -72,6 +74,8 @@ pub struct ClientQuotas {
     mutation_burst: Duration,
     config: ThrottleConfig,
     limits: RwLock<Limits>,
+    /// The configs that `limits` reflects.
+    loaded: Mutex<ConfigsImage>,
     meters: Meters<Throttle>,
     buckets: Meters<TokenBucket>,
 }
@@ -89,33 +93,44 @@ impl ClientQuotas {
             mutation_burst,
             config,
             limits: RwLock::default(),
+            loaded: Mutex::default(),
             meters: Meters::new(config.window, |meter, now| meter.rate(now) > 0),
             buckets: Meters::new(config.window, |bucket, now| !bucket.is_full(now)),
         }
     }
 
-    /// Loads the quotas from the metadata, keeping existing measurements.
+    /// Measures more clients one by one on a machine with more than 1 GiB of memory.
+    pub fn scaled_to(mut self, memory: u64) -> Self {
+        let limit = MAX_METERS * (memory >> 30).clamp(1, MAX_SCALE) as usize;
+        (self.meters.limit, self.buckets.limit) = (limit, limit);
+        self
+    }
+
+    /// Loads the quotas that have changed in the metadata, keeping existing measurements.
     pub fn update(&self, image: &MetadataImage) {
-        let mut limits = BTreeMap::new();
-        let quotas =
-            image.configs.iter().filter_map(|(resource, values)| Some((Entity::from_resource(resource)?, values)));
-        for (mut entity, values) in quotas {
-            if let Some(EntityName::Named(name)) = &entity.ip
-                && let Some(ip) = parse_ip(name)
-            {
-                entity = Entity::of_ip(Some(ip));
-            }
+        let mut loaded = self.loaded.lock();
+        let changed = loaded.changed(&image.configs);
+        *loaded = image.configs.clone();
+        let mut limits = self.limits.write();
+        let mut has_addresses = false;
+        for resource in &changed {
+            let Some(entity) = canonical_entity(resource) else { continue };
+            has_addresses |= entity.ip.is_some();
             for quota_type in QuotaType::ALL {
-                if let Some(rate) = values.get(quota_type.key()).and_then(|value| value.parse().ok()) {
-                    limits.insert((quota_type, entity.clone()), rate);
-                }
+                limits.0.remove(&(quota_type, entity.clone()));
             }
+            limits.load(resource, image);
         }
-        let mut current = self.limits.write();
-        self.is_set.store(!limits.is_empty(), Ordering::Relaxed);
-        let has_request_quota = limits.keys().any(|(quota_type, _)| *quota_type == QuotaType::RequestTime);
+        if has_addresses {
+            // Several entities can spell the same address, and the last one applies.
+            let all = image.configs.of_kind(ConfigKind::ClientQuota).map(|(resource, _)| resource);
+            all.filter(|resource| resource.name.starts_with(entity::IP))
+                .for_each(|resource| limits.load(resource, image));
+        }
+        self.is_set.store(!limits.0.is_empty(), Ordering::Relaxed);
+        let first = limits.0.range((QuotaType::RequestTime, Entity::default())..).next();
+        let has_request_quota = first.is_some_and(|((quota_type, _), _)| *quota_type == QuotaType::RequestTime);
         self.limits_request_time.store(has_request_quota, Ordering::Relaxed);
-        *current = Limits(limits);
     }
 
     /// Returns whether any quota is configured.
@@ -194,7 +209,28 @@ impl ClientQuotas {
     }
 }
 
+/// Parses a quota entity, and spells its address as peers' addresses are spelled.
+fn canonical_entity(resource: &ConfigResource) -> Option<Entity> {
+    let entity = Entity::from_resource(resource)?;
+    if let Some(EntityName::Named(name)) = &entity.ip
+        && let Some(ip) = parse_ip(name)
+    {
+        return Some(Entity::of_ip(Some(ip)));
+    }
+    Some(entity)
+}
+
 impl Limits {
+    /// Adds the quotas that the metadata has for a resource.
+    fn load(&mut self, resource: &ConfigResource, image: &MetadataImage) {
+        let Some((entity, values)) = canonical_entity(resource).zip(image.config(resource)) else { return };
+        for quota_type in QuotaType::ALL {
+            if let Some(rate) = values.get(quota_type.key()).and_then(|value| value.parse().ok()) {
+                self.0.insert((quota_type, entity.clone()), rate);
+            }
+        }
+    }
+
     /// Finds the most specific quota that matches a client, in Kafka's order of precedence.
     fn quota_of(&self, quota_type: QuotaType, user: &str, client_id: &str) -> Option<(Entity, f64)> {
         let (user, client_id) = (ByteString::from(user), ByteString::from(client_id));
@@ -244,7 +280,7 @@ struct Quota {
 
 #[cfg(test)]
 mod tests {
-    use goatq_controller::image::{ConfigKind, ConfigResource};
+    use goatq_controller::{record::ConfigRecord, replay::replay};
     use goatq_runtime::throttle::UNLIMITED;
 
     use super::*;
@@ -383,5 +419,26 @@ mod tests {
             let rate = total / now.as_secs();
             assert!((850..=highest).contains(&rate), "{rate} bytes a second with batches of {batch}");
         }
+    }
+
+    #[test]
+    fn updates_follow_the_metadata() {
+        let (quotas, mut image) = (quotas(&[]), MetadataImage::default());
+        let mut set = |name: &str, quota_type: QuotaType, value: Option<&str>| {
+            let record = ConfigRecord {
+                resource_type: ConfigKind::ClientQuota.id(),
+                resource_name: name.into(),
+                key: quota_type.key().into(),
+                value: value.map(Into::into),
+            };
+            replay(&mut image, &record.into()).unwrap();
+            quotas.update(&image);
+            (quotas.limits.read().0.values().map(|rate| *rate as u64).sum::<u64>(), quotas.limits_request_time())
+        };
+        assert_eq!(set("user=ada", QuotaType::RequestTime, Some("1")), (1, true));
+        assert_eq!(set("ip=::1", QuotaType::Connections, Some("10")), (11, true));
+        assert_eq!(set("ip=[::1]", QuotaType::Connections, Some("20")), (21, true));
+        assert_eq!(set("user=ada", QuotaType::RequestTime, None), (20, false));
+        assert_eq!(set("ip=[::1]", QuotaType::Connections, None), (10, false));
     }
 }

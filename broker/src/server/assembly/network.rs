@@ -28,6 +28,7 @@ pub(super) fn client_quotas(config: &LiveConfig) -> ClientQuotas {
     let keys = ["controller.quota.window.num", "controller.quota.window.size.seconds"];
     let burst = config.with_layers(|layers| keys.iter().filter_map(|key| layers.get::<u64>(key).ok()).product());
     ClientQuotas::new(config.current().network.quota_windows, Duration::from_secs(burst))
+        .scaled_to(config.machine().memory)
 }
 
 /// Returns the socket options.

@@ -20,6 +20,7 @@ pub(super) struct Meters<T> {
     shards: [TimedMutex<BTreeMap<Key, T>>; SHARDS],
     /// Threads that add meters at the same moment can each exceed the limit by one.
     count: AtomicUsize,
+    pub(super) limit: usize,
     /// When idle meters were last removed.
     swept: Mutex<Duration>,
     sweep_interval: Duration,
@@ -29,7 +30,14 @@ pub(super) struct Meters<T> {
 impl<T> Meters<T> {
     pub(super) fn new(sweep_interval: Duration, is_active: fn(&mut T, Duration) -> bool) -> Self {
         let shards = std::array::from_fn(|_| TimedMutex::new(BTreeMap::new(), &METERS_HOLD_TIME));
-        Self { shards, count: AtomicUsize::new(0), swept: Mutex::default(), sweep_interval, is_active }
+        Self {
+            shards,
+            limit: MAX_METERS,
+            count: AtomicUsize::new(0),
+            swept: Mutex::default(),
+            sweep_interval,
+            is_active,
+        }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -46,7 +54,7 @@ impl<T> Meters<T> {
     ) -> R {
         self.sweep(now);
         let mut shard = self.shard(&key);
-        if self.len() >= MAX_METERS && !shard.contains_key(&key) {
+        if self.len() >= self.limit && !shard.contains_key(&key) {
             drop(shard);
             key.1 = shared;
             shard = self.shard(&key);
@@ -63,7 +71,7 @@ impl<T> Meters<T> {
 
     /// Removes idle meters, at most once per interval, so that a client cycling through ids cannot slow down others.
     fn sweep(&self, now: Duration) {
-        let Some(mut swept) = (self.len() >= MAX_METERS).then(|| self.swept.try_lock()).flatten() else { return };
+        let Some(mut swept) = (self.len() >= self.limit).then(|| self.swept.try_lock()).flatten() else { return };
         if now.saturating_sub(*swept) < self.sweep_interval {
             return;
         }
