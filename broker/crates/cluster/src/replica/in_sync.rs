@@ -59,7 +59,7 @@ impl IsrUpdater {
             ticks.tick().await;
             let image = self.applied.image();
             let broker_status = |id| broker_status(&image, id);
-            for partition in self.partitions.all().iter().filter(|partition| partition.is_leader()) {
+            for partition in self.partitions.snapshot().iter().filter(|it| it.is_leader() && it.is_replicated()) {
                 partition.on_tick(broker_status, self.clock.monotonic());
             }
         }

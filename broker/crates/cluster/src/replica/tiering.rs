@@ -202,7 +202,7 @@ impl Tiering {
     fn update_tasks(self: &Arc<Self>, config: &TieringConfig) {
         let (mut tasks, image) = (self.state.tasks.lock(), self.applied.image());
         let mut ended = std::mem::take(&mut *tasks);
-        for partition in self.partitions.all().into_iter().filter(|partition| partition.remote().is_some()) {
+        for partition in self.partitions.snapshot().iter().filter(|partition| partition.remote().is_some()).cloned() {
             let key = (partition.topic_id(), partition.index());
             // A deleted topic that can be recovered is not found here, so it only replicates.
             let assigned = image.topics.by_id(&key.0).and_then(|topic| topic.partition(key.1));

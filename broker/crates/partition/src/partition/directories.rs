@@ -129,6 +129,9 @@ impl Directories {
 
     /// Counts the logs in each directory.
     pub fn log_counts(&self) -> Vec<usize> {
+        if self.open().len() == 1 {
+            return vec![self.locations().len()];
+        }
         let mut counts = vec![0; self.open().len()];
         self.locations().values().for_each(|location| counts[location.dir_index] += 1);
         counts

@@ -1,7 +1,7 @@
 //! Lookup of the partitions hosted on this node.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use goatq_controller::topic_name::is_hidden;
@@ -48,6 +48,8 @@ pub struct PartitionRegistry {
 struct Topics {
     by_name: HashMap<Arc<str>, Arc<TopicPartitions>>,
     by_id: HashMap<Uuid, Arc<TopicPartitions>>,
+    /// All partitions in order, once a caller has needed them since the last change.
+    sorted: Arc<OnceLock<Arc<[Arc<Partition>]>>>,
 }
 
 impl PartitionRegistry {
@@ -98,9 +100,22 @@ impl PartitionRegistry {
 
     /// Returns all local partitions, ordered by topic name and index (for retention, metrics and DescribeLogDirs).
     pub fn all(&self) -> Vec<Arc<Partition>> {
-        let mut topics: Vec<_> = self.topics.read().by_id.values().cloned().collect();
+        self.snapshot().to_vec()
+    }
+
+    /// Like [`Self::all`], without a copy. For timers.
+    #[doc(hidden)]
+    pub fn snapshot(&self) -> Arc<[Arc<Partition>]> {
+        let (sorted, mut topics) = {
+            let topics = self.topics.read();
+            if let Some(sorted) = topics.sorted.get() {
+                return sorted.clone();
+            }
+            (topics.sorted.clone(), topics.by_id.values().cloned().collect::<Vec<_>>())
+        };
+        // Sort outside the lock, which every request needs.
         topics.sort_by(|a, b| a.name.cmp(&b.name));
-        topics.iter().flat_map(|topic| topic.partitions.values().cloned()).collect()
+        sorted.get_or_init(|| topics.iter().flat_map(|topic| topic.partitions.values().cloned()).collect()).clone()
     }
 
     /// Adds a partition, replacing any with the same topic id and index.
@@ -132,6 +147,7 @@ impl Topics {
     /// Takes a topic out to change it. Copies it only if a reader holds it: a copy per partition would make opening or
     /// deleting a topic quadratic.
     fn take(&mut self, id: Uuid) -> Option<TopicPartitions> {
+        self.sorted = Arc::default();
         let topic = self.by_id.remove(&id)?;
         // A recreated topic has the same name as the deleted one, and the name must resolve to the new topic.
         if self.by_name.get(&topic.name).is_some_and(|named| named.id == id) {

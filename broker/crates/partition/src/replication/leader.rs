@@ -390,6 +390,11 @@ impl Leader {
 
     /// Proposes removing lagging replicas from the ISR. Call several times per `replica.lag.time.max.ms`.
     pub fn on_tick(&mut self, log_end: i64, status: impl Fn(i32) -> Option<BrokerStatus>, now: Duration) -> Effects {
+        let is_idle = self.followers.values().all(|follower| follower.end == Some(log_end) && !follower.joining);
+        if is_idle && self.high_watermark == log_end && self.durable_end == log_end {
+            self.straggler = None;
+            return Effects { high_watermark: None, proposal: None };
+        }
         for (id, follower) in &mut self.followers {
             let waited_for =
                 follower.is_eligible(status(*id)) && follower.keeps_up(log_end, self.max_lag / JOIN_LAG_DIVISOR, now);

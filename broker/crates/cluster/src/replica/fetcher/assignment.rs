@@ -1,8 +1,10 @@
 //! Assigns followed partitions to fetchers, and fetchers to threads.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use goatq_controller::image::{MetadataDelta, MetadataImage};
+use goatq_partition::Partition;
 use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
@@ -20,16 +22,46 @@ struct Running {
     _stop: DropGuard,
 }
 
+/// A followed partition, as its fetcher last heard of it.
+struct Placement {
+    fetcher: FetcherId,
+    leader_epoch: i32,
+    partition: Arc<Partition>,
+}
+
+impl PartialEq for Placement {
+    fn eq(&self, other: &Self) -> bool {
+        self.fetcher == other.fetcher
+            && self.leader_epoch == other.leader_epoch
+            && Arc::ptr_eq(&self.partition, &other.partition)
+    }
+}
+
 /// All replica fetchers of a node.
 pub struct ReplicaFetchers {
     parts: FetcherParts,
     tasks: TaskTracker,
     running: BTreeMap<FetcherId, Running>,
+    placed: BTreeMap<PartitionId, Placement>,
+    /// The metadata that `placed` reflects.
+    image: Arc<MetadataImage>,
+    /// The value of `num.replica.fetchers` that `placed` reflects.
+    fetchers: u32,
+    /// Partitions that differed from the metadata, for example because their log was not open yet.
+    unsettled: BTreeSet<PartitionId>,
 }
 
 impl ReplicaFetchers {
     pub fn new(parts: FetcherParts) -> Self {
-        Self { parts, tasks: TaskTracker::new(), running: BTreeMap::new() }
+        Self {
+            parts,
+            tasks: TaskTracker::new(),
+            running: BTreeMap::new(),
+            placed: BTreeMap::new(),
+            image: Arc::default(),
+            fetchers: 0,
+            unsettled: BTreeSet::new(),
+        }
     }
 
     /// Tracks the applied metadata, which includes dynamic configs, until cancelled. Returns once all fetchers have
@@ -37,8 +69,8 @@ impl ReplicaFetchers {
     pub async fn run(mut self, cancel: CancellationToken) {
         let mut images = self.parts.applied.watch();
         loop {
-            images.borrow_and_update();
-            self.reconcile(&cancel);
+            let image = images.borrow_and_update().clone();
+            self.reconcile(image, &cancel);
             tokio::select! {
                 () = cancel.cancelled() => break,
                 changed = images.changed() => if changed.is_err() { break },
@@ -49,23 +81,58 @@ impl ReplicaFetchers {
         self.tasks.wait().await;
     }
 
-    /// Starts and stops fetchers so that exactly those with partitions run.
-    fn reconcile(&mut self, cancel: &CancellationToken) {
-        let fetchers = self.parts.live_config.replica_fetchers();
-        let mut assignments: BTreeMap<FetcherId, Followed> = BTreeMap::new();
-        for partition in self.parts.partitions.all() {
-            let (leader, _) = partition.leader();
-            if leader >= 0 && leader != self.parts.config.node_id {
-                let key = (partition.topic_id(), partition.index());
-                assignments.entry((leader, fetcher_of(key, fetchers))).or_default().insert(key, partition);
-            }
+    /// Moves the partitions that have changed to their fetchers, so that exactly the fetchers with partitions run.
+    fn reconcile(&mut self, image: Arc<MetadataImage>, cancel: &CancellationToken) {
+        let mut keys = std::mem::take(&mut self.unsettled);
+        for change in MetadataDelta::between(&self.image, &image).topics {
+            keys.extend(change.partitions.iter().map(|index| (change.id, *index)));
         }
-        self.running.retain(|id, _| assignments.contains_key(id));
-        for (id, followed) in assignments {
+        self.image = image;
+        let fetchers = self.parts.live_config.replica_fetchers();
+        if std::mem::replace(&mut self.fetchers, fetchers) != fetchers {
+            keys.extend(self.placed.keys());
+        }
+        let mut changed = BTreeMap::new();
+        for key in keys {
+            self.place(key, &mut changed);
+        }
+        self.running.retain(|id, _| changed.get(id).is_none_or(|followed| !followed.is_empty()));
+        for (id, followed) in changed.into_iter().filter(|(_, followed)| !followed.is_empty()) {
             match self.running.get(&id) {
                 Some(running) => drop(running.partitions.send_replace(Arc::new(followed))),
                 None => self.start(id, followed, cancel.child_token()),
             }
+        }
+    }
+
+    /// Updates one partition's placement. `changed` collects the new assignments of the fetchers that this affects.
+    fn place(&mut self, key: PartitionId, changed: &mut BTreeMap<FetcherId, Followed>) {
+        let node_id = self.parts.config.node_id;
+        let local = self.parts.partitions.any_by_id(key.0, key.1);
+        let (leader, leader_epoch) = local.as_ref().map_or((-1, -1), |partition| partition.leader());
+        let assigned = self.image.topics.any_by_id(&key.0).and_then(|topic| topic.partition(key.1));
+        let assigned = assigned.filter(|assigned| assigned.replicas.contains(&node_id));
+        if assigned.map_or((-1, -1), |it| (it.leader, it.leader_epoch)) != (leader, leader_epoch) {
+            self.unsettled.insert(key);
+        }
+        let fetcher = (leader, fetcher_of(key, self.fetchers));
+        let new = local.filter(|_| leader >= 0 && leader != node_id).map(|partition| Placement {
+            fetcher,
+            leader_epoch,
+            partition,
+        });
+        if self.placed.get(&key) == new.as_ref() {
+            return;
+        }
+        let current = |id: &FetcherId| {
+            self.running.get(id).map(|running| Followed::clone(&running.partitions.borrow())).unwrap_or_default()
+        };
+        if let Some(old) = self.placed.remove(&key) {
+            changed.entry(old.fetcher).or_insert_with_key(current).remove(&key);
+        }
+        if let Some(new) = new {
+            changed.entry(fetcher).or_insert_with_key(current).insert(key, new.partition.clone());
+            self.placed.insert(key, new);
         }
     }
 

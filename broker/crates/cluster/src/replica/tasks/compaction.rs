@@ -99,7 +99,9 @@ fn choose(parts: &TaskParts, schedule: &Mutex<Schedule>) -> Option<Arc<Partition
         partitions.find(|partition| dirty_ratio(partition).is_some())
     };
     let partition = next(due).or_else(|| {
-        due.extend(parts.responsive_partitions().collect::<Vec<_>>().iter().filter_map(|partition| {
+        let all = parts.partitions.snapshot();
+        let compacted = all.iter().filter(|it| it.config().log.cleanup_policy.compact && !it.is_stalled());
+        due.extend(compacted.filter_map(|partition| {
             Some(DueLog {
                 dirty_ratio: dirty_ratio(partition)?,
                 topic_id: partition.topic_id(),

@@ -27,7 +27,7 @@ pub(super) async fn run(parts: TaskParts, dir: Arc<LogDir>) {
 
 /// Returns the count and the sum of the high watermarks. They only increase, so any change alters the result.
 fn fingerprint(partitions: &PartitionRegistry) -> (usize, i64) {
-    let all = partitions.all();
+    let all = partitions.snapshot();
     let replicated = all.iter().filter(|partition| partition.is_replicated());
     replicated.fold((0, 0), |(count, sum), partition| (count + 1, sum.wrapping_add(partition.high_watermark())))
 }
@@ -35,7 +35,7 @@ fn fingerprint(partitions: &PartitionRegistry) -> (usize, i64) {
 /// Records the high watermarks of replicated partitions. Unreplicated ones need no checkpoint, because all their
 /// durable records are committed.
 pub fn checkpoint<'a>(partitions: &PartitionRegistry, dirs: impl Iterator<Item = &'a LogDir>) {
-    let all = partitions.all();
+    let all = partitions.snapshot();
     let replicated = all.iter().filter(|partition| partition.is_replicated());
     let known: Vec<_> = replicated.map(|partition| (partition.log(), partition.high_watermark())).collect();
     for dir in dirs {
