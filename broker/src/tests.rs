@@ -3,6 +3,7 @@
 mod clocks;
 mod directories;
 mod fetcher;
+mod metadata;
 mod moves;
 mod purge;
 mod reconcile;

@@ -22,7 +22,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: DescribeAclsRequest) ->
     };
     let image = cx.node.image();
     let mut resources: Vec<DescribeAclsResource> = Vec::new();
-    for acl in image.acls.iter().filter(|acl| acl_filter.matches(acl)) {
+    for acl in acl_filter.find(&image.acls) {
         let description = AclDescription {
             principal: acl.principal.clone(),
             host: acl.host.clone(),

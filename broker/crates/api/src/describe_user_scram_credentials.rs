@@ -29,7 +29,7 @@ pub(crate) async fn handle(
         *requested.entry(user.name).or_default() += 1;
     }
     if requested.is_empty() {
-        let known = image.configs.iter().filter(|(resource, _)| resource.kind == ConfigKind::ScramUser);
+        let known = image.configs.of_kind(ConfigKind::ScramUser);
         let known =
             known.filter(|(user, _)| Hash::ALL.iter().any(|hash| credential(&image, *hash, &user.name).is_some()));
         requested = known.map(|(resource, _)| (resource.name.as_str().into(), 1)).collect();

@@ -33,7 +33,7 @@ fn resources(image: &MetadataImage, kind: i8) -> Vec<ConfigResource> {
             image.brokers.iter().map(|broker| resource(&broker.id.to_string())).collect()
         }
         Some(requested) => {
-            let set = image.configs.iter().filter(|(found, _)| found.kind == requested);
+            let set = image.configs.of_kind(requested);
             set.map(|(found, _)| resource(&found.name)).collect()
         }
     }

@@ -116,7 +116,7 @@ fn export(cx: &RequestContext, kinds: &[ConfigKind], known: &str) -> Result<Expo
     }
     if kinds.contains(&ConfigKind::Group) {
         // To a standby, a hidden group would look like a deleted one.
-        for (group, _) in image.configs.iter().filter(|(resource, _)| resource.kind == ConfigKind::Group) {
+        for (group, _) in image.configs.of_kind(ConfigKind::Group) {
             cx.check_group(AclOperation::DescribeConfigs, &group.name)
                 .map_err(|code| denied(code, "group configs needs DescribeConfigs on all groups"))?;
         }

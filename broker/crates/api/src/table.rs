@@ -7,6 +7,7 @@ use goatq_protocol::ApiKey;
 use goatq_protocol::wire::{VersionRange, Versioned};
 use goatq_rpc::PrivateApi;
 
+use super::common::listings::{self, Listing};
 use super::{RequestContext, Stage, Stopwatch};
 
 /// Decodes a request body and starts handling it.
@@ -65,15 +66,34 @@ fn decode<M: Versioned>(body: Bytes, version: i16) -> Result<M, Outcome> {
     M::from_bytes(body, version).map_err(|error| Outcome::Close(CloseReason::InvalidRequest(error.to_string())))
 }
 
-/// Builds the table from the handler modules. Each entry has one of three kinds:
+/// Builds the table from the handler modules. Each entry has one of four kinds:
 ///
 /// - `plain`: the module exports `handle(&RequestContext, XRequest) -> XResponse`.
+/// - `listing`: like `plain`, but a large [`Listing`] leaves the network thread.
 /// - `whole`: `handle` builds the [`Outcome`] itself, because it may have memory to account for.
 /// - `staged`: the module exports `start(RequestContext, XRequest) -> Stage`, which creates a future only if the
 ///   request has to wait.
 macro_rules! apis {
     (@reply plain $cx:ident, $response:expr) => { $cx.throttled_reply($response) };
     (@reply whole $cx:ident, $response:expr) => { $response };
+    (@handle $key:ident $module:ident listing) => {
+        |cx, body| {
+            let watch = Stopwatch::start(&cx, ApiKey::$key);
+            let handler_future = async move {
+                let request = match decode(body, cx.api_version) {
+                    Ok(request) => request,
+                    Err(close) => return close,
+                };
+                let offloaded = Listing::is_large(&request, &cx).then(|| cx.clone());
+                let handler = async move { apis!(@reply plain cx, super::$module::handle(&cx, request).await) }.boxed();
+                match offloaded {
+                    Some(cx) => listings::offload(cx, ApiKey::$key, handler).await,
+                    None => handler.await,
+                }
+            };
+            Started::Running(watch.run(handler_future).boxed())
+        }
+    };
     (@handle $key:ident $module:ident staged) => {
         |cx, body| {
             let watch = Stopwatch::start(&cx, ApiKey::$key);
@@ -118,7 +138,7 @@ apis! {
     Produce => produce staged, pipelined = true;
     Fetch => fetch whole;
     ListOffsets => list_offsets plain;
-    Metadata => metadata plain;
+    Metadata => metadata listing;
     OffsetCommit => offset_commit plain;
     OffsetFetch => offset_fetch plain;
     FindCoordinator => find_coordinator plain;
@@ -140,28 +160,28 @@ apis! {
     EndTxn => end_txn plain;
     WriteTxnMarkers => write_txn_markers plain;
     TxnOffsetCommit => txn_offset_commit plain;
-    DescribeAcls => describe_acls plain;
+    DescribeAcls => describe_acls listing;
     CreateAcls => create_acls plain;
     DeleteAcls => delete_acls plain;
-    DescribeConfigs => describe_configs plain;
+    DescribeConfigs => describe_configs listing;
     AlterConfigs => alter_configs plain;
     AlterReplicaLogDirs => alter_replica_log_dirs plain;
-    DescribeLogDirs => describe_log_dirs plain;
+    DescribeLogDirs => describe_log_dirs listing;
     SaslAuthenticate => sasl_authenticate plain;
     CreatePartitions => create_partitions plain;
     CreateDelegationToken => create_delegation_token plain;
     RenewDelegationToken => renew_delegation_token plain;
     ExpireDelegationToken => expire_delegation_token plain;
-    DescribeDelegationToken => describe_delegation_token plain;
+    DescribeDelegationToken => describe_delegation_token listing;
     DeleteGroups => delete_groups plain;
     ElectLeaders => elect_leaders plain;
     IncrementalAlterConfigs => incremental_alter_configs plain;
     AlterPartitionReassignments => alter_partition_reassignments plain;
-    ListPartitionReassignments => list_partition_reassignments plain;
+    ListPartitionReassignments => list_partition_reassignments listing;
     OffsetDelete => offset_delete plain;
-    DescribeClientQuotas => describe_client_quotas plain;
+    DescribeClientQuotas => describe_client_quotas listing;
     AlterClientQuotas => alter_client_quotas plain;
-    DescribeUserScramCredentials => describe_user_scram_credentials plain;
+    DescribeUserScramCredentials => describe_user_scram_credentials listing;
     AlterUserScramCredentials => alter_user_scram_credentials plain;
     DescribeQuorum => describe_quorum plain;
     UpdateFeatures => update_features plain;
@@ -174,8 +194,8 @@ apis! {
     ConsumerGroupDescribe => consumer_group_describe plain;
     GetTelemetrySubscriptions => get_telemetry_subscriptions plain;
     PushTelemetry => push_telemetry plain;
-    ListConfigResources => list_config_resources plain;
-    DescribeTopicPartitions => describe_topic_partitions plain;
+    ListConfigResources => list_config_resources listing;
+    DescribeTopicPartitions => describe_topic_partitions listing;
     ShareGroupHeartbeat => share_group_heartbeat plain;
     ShareGroupDescribe => share_group_describe plain;
     ShareFetch => share_fetch whole;

@@ -66,6 +66,9 @@ pub struct Node {
     /// Sends transaction requests to other brokers.
     pub inter_broker: Arc<InterBrokerClient>,
     pub auto_create: AutoCreate,
+    /// Bounds the large listings, such as Metadata for all topics, that are built at a time.
+    #[doc(hidden)]
+    pub listing_slots: Arc<tokio::sync::Semaphore>,
     pub applied: AppliedMetadata,
     pub loggers: Loggers,
     /// Limits the lines that every retry of a request would log.

@@ -21,7 +21,7 @@ use crate::RequestContext;
 use crate::table::{Api, Handler};
 
 impl RequestContext {
-    fn has_request_quota(&self, key: ApiKey) -> bool {
+    pub(super) fn has_request_quota(&self, key: ApiKey) -> bool {
         self.node.quotas.limits_request_time() && self.connection.login.is_done() && !self.is_exempt(key)
     }
 
@@ -71,7 +71,7 @@ impl RequestContext {
         result
     }
 
-    fn metered_future(self, mut rest: BoxFuture<'static, Outcome>) -> BoxFuture<'static, Outcome> {
+    pub(super) fn metered_future(self, mut rest: BoxFuture<'static, Outcome>) -> BoxFuture<'static, Outcome> {
         poll_fn(move |task| self.metered(|| rest.poll_unpin(task))).boxed()
     }
 }

@@ -97,7 +97,7 @@ impl Subscriptions {
             return;
         }
         self.metadata_index = Some(image.changed_index);
-        let resources = image.configs.iter().filter(|(resource, _)| resource.kind == ConfigKind::ClientMetrics);
+        let resources = image.configs.of_kind(ConfigKind::ClientMetrics);
         let configs: Vec<Configs> = resources.map(|(_, configs)| configs.clone()).collect();
         if configs != self.configs {
             // The controller has validated them.
