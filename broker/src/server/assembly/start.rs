@@ -447,7 +447,7 @@ fn node(
         coordinators::start(starting, &controller, &partitions, (&applied, &lost));
     Arc::new(Node {
         id: initial_config.identity.node_id,
-        listing_slots: Arc::new(tokio::sync::Semaphore::new(lanes(config.machine().cores))),
+        listing_slots: Arc::new(tokio::sync::Semaphore::new(goatq_storage::io::lanes(config.machine().cores))),
         health: starting.health.clone(),
         mirrors: super::mirrors::start(
             starting,

@@ -45,7 +45,7 @@ pub struct ReplicaFetchers {
     placed: BTreeMap<PartitionId, Placement>,
     /// The metadata that `placed` reflects.
     image: Arc<MetadataImage>,
-    /// The value of `num.replica.fetchers` that `placed` reflects.
+    /// The value of `num.replica.fetchers` that `placed` reflects; 0 at first.
     fetchers: u32,
     /// Partitions that differed from the metadata, for example because their log was not open yet.
     unsettled: BTreeSet<PartitionId>,
@@ -90,7 +90,7 @@ impl ReplicaFetchers {
         self.image = image;
         let fetchers = self.parts.live_config.replica_fetchers();
         if std::mem::replace(&mut self.fetchers, fetchers) != fetchers {
-            keys.extend(self.placed.keys());
+            keys.extend(self.parts.partitions.snapshot().iter().map(|it| (it.topic_id(), it.index())));
         }
         let mut changed = BTreeMap::new();
         for key in keys {
