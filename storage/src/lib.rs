@@ -27,3 +27,5 @@ mod types;
 
 #[doc(hidden)]
 pub use compat::*;
+#[doc(hidden)]
+pub use producer::account as producer_account;

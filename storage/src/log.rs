@@ -50,6 +50,7 @@ use crate::commit::group_commit::{DirtyMark, DurableListener, GroupCommit};
 use crate::config::LogConfig;
 use crate::error::{AppendError, LogError, OpenError, ReadError};
 use crate::health::DirHealth;
+use crate::producer::account::LoadPermit;
 use crate::segment::reader::Range;
 use read::slice::Hints;
 pub use resources::LogResources;
@@ -136,7 +137,8 @@ impl Log {
         let topic_id = options.topic_id;
         let name = dir.file_name().and_then(|name| name.to_str()).unwrap_or_default().to_owned();
         let checkpointed = options.recovery_point;
-        let (state, unsynced, loss) = recovery::open::load(resources, options, hints, now_ms)?;
+        let mut permit = LoadPermit::new(&resources.large_load);
+        let (state, unsynced, loss) = recovery::open::load(resources, options, hints, now_ms, &mut permit)?;
         if checkpointed.is_some_and(|point| point > state.end) {
             // The old recovery point must not cover records that will be appended below it.
             checkpoints.lower_recovery_point(&name, state.end)?;
@@ -168,6 +170,8 @@ impl Log {
         });
         log.state.lock().history = log.mark.begin_history();
         log.wake();
+        resources.register_producers(Arc::downgrade(&log));
+        resources.enforce_producer_limit();
         Ok((log, unsynced))
     }
 
@@ -309,6 +313,18 @@ impl Log {
         self.state.lock().producers.describe()
     }
 
+    /// Returns the state of the producers with an open transaction.
+    #[doc(hidden)]
+    pub fn open_transactions(&self) -> Vec<ProducerInfo> {
+        self.state.lock().producers.describe_open()
+    }
+
+    /// Returns what the log shares with the others of its directory.
+    #[doc(hidden)]
+    pub fn resources(&self) -> &LogResources {
+        &self.resources
+    }
+
     /// Returns the state of a producer, if it is known.
     pub fn producer(&self, id: i64) -> Option<ProducerInfo> {
         self.state.lock().producers.describe_one(id)
@@ -359,6 +375,7 @@ impl Log {
         // A failed close may have reopened the log meanwhile.
         state.closed = true;
         state.tail.clear();
+        state.producers.set_account(None);
         state.unsynced.clear();
         state.staging.clear();
         state.segments().for_each(|segment| segment.close());

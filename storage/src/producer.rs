@@ -3,5 +3,6 @@
 //! The state is a function of the log. [`state`] is pure, and appends, recovery and truncation all drive it the same
 //! way. [`snapshot`] saves it in Kafka's format to shorten the replay.
 
+pub mod account;
 pub(crate) mod snapshot;
 pub(crate) mod state;

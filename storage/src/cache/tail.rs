@@ -82,7 +82,7 @@ impl TailBudget {
     }
 
     /// Charges `cost` bytes to the budget. Returns their stamp and whether a sweep of all tail caches is due.
-    fn charge(&self, cost: u64) -> (u64, bool) {
+    pub(crate) fn charge(&self, cost: u64) -> (u64, bool) {
         let before = self.front.fetch_add(cost, Ordering::Relaxed);
         let quarter = (self.base() / 4).max(1);
         let after = before + cost;
@@ -184,8 +184,8 @@ impl Tail {
         while self.batches.front().is_some_and(is_evictable) {
             self.batches.pop_front();
         }
-        if self.batches.is_empty() {
-            self.batches.shrink_to(16);
+        if self.batches.len() < self.batches.capacity() / 4 {
+            self.batches.shrink_to((2 * self.batches.len()).max(16));
         }
     }
 

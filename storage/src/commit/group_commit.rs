@@ -198,12 +198,14 @@ impl DirtyMark {
     /// Returns whether staged bytes are so far above the limit of [`DirtyMark::at_soft_staging_limit`] that no log may
     /// add more while its disk is busy.
     pub(crate) fn at_hard_staging_limit(&self) -> bool {
+        let memory = self.shared.staging_memory.load(Ordering::Relaxed).saturating_mul(2);
         self.shared.staged.load(Ordering::Relaxed)
-            >= self.max_staged_bytes().saturating_mul(4).max(MIN_HARD_LIMIT_BYTES)
+            >= self.max_staged_bytes().saturating_mul(4).min(memory).max(MIN_HARD_LIMIT_BYTES)
     }
 
     fn max_staged_bytes(&self) -> u64 {
-        self.shared.journal.as_ref().map_or(0, |journal| journal.max_staged_bytes())
+        let memory = self.shared.staging_memory.load(Ordering::Relaxed);
+        self.shared.journal.as_ref().map_or(0, |journal| journal.max_staged_bytes().min(memory))
     }
 
     /// Returns the minimum write size for which direct I/O pays off.
@@ -283,6 +285,8 @@ struct Shared {
     write_scheduled: Notify,
     file_commits: FileCommits,
     staged: Arc<AtomicU64>,
+    /// See [`GroupCommit::limit_staging`].
+    staging_memory: AtomicU64,
     arrived: AtomicU64,
     /// A log was dropped with data that only the journal holds.
     orphaned: AtomicBool,
@@ -339,6 +343,12 @@ impl fmt::Debug for GroupCommit {
 }
 
 impl GroupCommit {
+    /// Lowers the memory for staged data. While the disk is busy, logs may use twice as much, and at least 64 MiB.
+    #[doc(hidden)]
+    pub fn limit_staging(&self, bytes: u64) {
+        self.shared.staging_memory.store(bytes, Ordering::Relaxed);
+    }
+
     /// Creates the group commit of a directory without a journal.
     pub fn new(health: Arc<DirHealth>) -> GroupCommit {
         GroupCommit::with(health, None)
@@ -359,6 +369,7 @@ impl GroupCommit {
                 write_scheduled: Notify::new(),
                 file_commits: FileCommits::default(),
                 staged: Arc::default(),
+                staging_memory: AtomicU64::new(u64::MAX),
                 arrived: AtomicU64::new(0),
                 orphaned: AtomicBool::new(false),
                 next_history: AtomicU64::new(0),

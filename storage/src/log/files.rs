@@ -15,6 +15,7 @@ use super::{
 use crate::error::OpenError;
 use crate::io::{Disk, OpenMode, read_small_file, replace_file};
 use crate::layout::partition_metadata;
+use crate::producer::account::{LARGE_LOAD, LoadPermit};
 use crate::producer::snapshot;
 use crate::producer::snapshot::MAX_SNAPSHOT_BYTES;
 use crate::producer::state::ProducerState;
@@ -56,9 +57,19 @@ fn snapshot_path(dir: &Path, offset: i64) -> PathBuf {
 }
 
 /// Reads the producer snapshot at `offset`. Returns `None` if it is missing or corrupt.
-pub(super) fn read_snapshot(disk: &dyn Disk, dir: &Path, offset: i64) -> io::Result<Option<ProducerState>> {
+pub(super) fn read_snapshot(
+    disk: &dyn Disk,
+    dir: &Path,
+    offset: i64,
+    permit: &mut LoadPermit<'_>,
+) -> io::Result<Option<ProducerState>> {
     let path = snapshot_path(dir, offset);
-    let content = match read_small_file(disk, &path, MAX_SNAPSHOT_BYTES) {
+    let mut content = read_small_file(disk, &path, LARGE_LOAD * snapshot::ENTRY_SIZE);
+    if content.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::FileTooLarge) {
+        permit.cover(usize::MAX);
+        content = read_small_file(disk, &path, MAX_SNAPSHOT_BYTES);
+    }
+    let content = match content {
         Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::FileTooLarge) => return Ok(None),
         other => other?,
     };

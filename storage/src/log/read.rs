@@ -66,7 +66,7 @@ impl Log {
     /// has replaced `segment`, the one that now covers `offset`.
     pub(super) fn next_read_target(&self, segment: &Arc<Segment>, offset: i64) -> Option<ReadTarget> {
         let state = self.state.lock();
-        let live = state.segments().any(|live| Arc::ptr_eq(live, segment));
+        let live = Arc::ptr_eq(&state.segment_at(segment.base_offset), segment);
         let next = if live { state.segment_after(segment.base_offset)? } else { state.segment_at(offset) };
         Some(read_target(&state, next))
     }

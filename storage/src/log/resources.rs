@@ -1,9 +1,10 @@
 //! Resources shared by the logs of one directory.
 
 use std::sync::{
-    Arc, Weak,
+    Arc, OnceLock, Weak,
     atomic::{AtomicBool, Ordering},
 };
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -14,6 +15,7 @@ use crate::cache::blocks::BlockCache;
 use crate::cache::files::FileCache;
 use crate::cache::reads::{ReadCounters, ReadCounts};
 use crate::cache::tail::TailBudget;
+use crate::producer::account::{ProducerAccount, ProducerEntry};
 use crate::{
     config::CacheLimits,
     io::{Disk, lanes},
@@ -23,6 +25,9 @@ use crate::{
 /// The concurrent cold reads for each of [`lanes`], excluding read-ahead. Enough to keep a disk busy without delaying
 /// writes for long.
 const COLD_READS: usize = 2;
+
+/// How long an eviction waits for a log, whose disk may hang.
+const EVICTION_LOCK_TIMEOUT: Duration = Duration::from_millis(10);
 
 /// The disk and bounded caches shared by the logs of one directory.
 #[derive(Debug)]
@@ -39,6 +44,11 @@ pub struct LogResources {
     direct_io_unsupported: AtomicBool,
     may_extend: AtomicBool,
     pub(crate) active: ActiveLogs,
+    producer_account: OnceLock<Arc<dyn ProducerAccount>>,
+    /// Held while a log with many producers is opened.
+    pub(crate) large_load: Mutex<()>,
+    /// All open logs, for the eviction of producers.
+    open_logs: Mutex<Vec<Weak<Log>>>,
     /// The logs with batches in their tail caches.
     logs: Mutex<Vec<Weak<Log>>>,
 }
@@ -57,6 +67,9 @@ impl LogResources {
             direct_io_unsupported: AtomicBool::new(false),
             may_extend: AtomicBool::new(false),
             active: ActiveLogs::default(),
+            producer_account: OnceLock::new(),
+            large_load: Mutex::default(),
+            open_logs: Mutex::default(),
             logs: Mutex::default(),
         })
     }
@@ -75,6 +88,55 @@ impl LogResources {
 
     pub(crate) fn may_extend(&self) -> bool {
         self.may_extend.load(Ordering::Relaxed)
+    }
+
+    /// Reports the producer state of the logs to `account`. Call it once, before a log is opened.
+    #[doc(hidden)]
+    pub fn set_producer_account(&self, account: Arc<dyn ProducerAccount>) {
+        self.producer_account.get_or_init(|| account);
+    }
+
+    #[doc(hidden)]
+    pub fn producer_account(&self) -> Option<&Arc<dyn ProducerAccount>> {
+        self.producer_account.get()
+    }
+
+    /// Includes a log in [`Self::evict_producers`].
+    pub(crate) fn register_producers(&self, log: Weak<Log>) {
+        let mut logs = self.open_logs.lock();
+        if logs.len() == logs.capacity() {
+            logs.retain(|log| log.strong_count() > 0);
+        }
+        logs.push(log);
+    }
+
+    pub(crate) fn enforce_producer_limit(&self) {
+        if let Some(account) = self.producer_account() {
+            account.enforce_limit();
+        }
+    }
+
+    /// Offers each log's producers without an open transaction to `select`, under that log's lock. Removes the selected
+    /// ones and returns their number.
+    #[doc(hidden)]
+    pub fn evict_producers(&self, select: &mut dyn FnMut(ProducerEntry) -> bool) -> usize {
+        let logs = self.open_logs.lock().clone();
+        let mut evicted = 0;
+        for log in logs.iter().filter_map(Weak::upgrade) {
+            if let Some(mut state) = log.state.try_lock_for(EVICTION_LOCK_TIMEOUT).filter(|state| !state.closed) {
+                evicted += state.producers.evict(&mut *select);
+            }
+        }
+        evicted
+    }
+
+    /// Charges the tail cache for bytes that were not appended, but share a buffer with batches that were.
+    #[doc(hidden)]
+    pub fn charge_shared_buffer(&self, bytes: usize) {
+        let (_, sweep) = self.tails.charge(bytes as u64);
+        if sweep {
+            self.sweep_tails();
+        }
     }
 
     /// Returns the disk.

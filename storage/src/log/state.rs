@@ -5,6 +5,7 @@ use std::{
     sync::Arc,
 };
 
+use super::LogResources;
 use super::epochs::Epochs;
 use super::write::staging::Staging;
 use crate::cache::tail::Tail;
@@ -106,6 +107,12 @@ pub(super) struct State {
 }
 
 impl State {
+    /// Replaces the producer state. The new one is counted first, so the account never forgets a producer of both.
+    pub(super) fn set_producers(&mut self, mut producers: ProducerState, resources: &LogResources) {
+        producers.set_account(resources.producer_account().cloned());
+        self.producers = producers;
+    }
+
     /// Returns the segment that contains `offset`, or else the first one after it.
     pub(super) fn segment_at(&self, offset: i64) -> Arc<Segment> {
         if offset >= self.writer.segment.base_offset {

@@ -8,16 +8,16 @@
 //! section that the CRC covers and Kafka ignores: `gqb1`, producer count i32, then per producer the ID i64, a count u8
 //! and that many earlier batches of 24 bytes (last sequence i32, last offset i64, offset delta i32, timestamp i64).
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
-use super::state::{BatchMetadata, Producer, ProducerState, RETAINED_BATCHES};
+use super::state::{BatchMetadata, Producer, ProducerState, RETAINED_BATCHES, RecentBatches};
 
 const VERSION: i16 = 1;
 const HEADER_SIZE: usize = 10;
-const ENTRY_SIZE: usize = 46;
+pub(crate) const ENTRY_SIZE: usize = 46;
 const EARLIER_MAGIC: &[u8; 4] = b"gqb1";
 
-/// Maximum accepted snapshot size: several times what [`super::state::MAX_PRODUCERS`] producers need.
+/// Maximum accepted snapshot size: enough for the most producers that a log keeps.
 pub(crate) const MAX_SNAPSHOT_BYTES: usize = 64 << 20;
 
 /// The reason a snapshot is invalid.
@@ -70,7 +70,7 @@ fn put_batch(bytes: &mut Vec<u8>, batch: &BatchMetadata) {
 fn put_entry(bytes: &mut Vec<u8>, id: i64, producer: &Producer) {
     let none =
         BatchMetadata { last_sequence: -1, last_offset: -1, offset_delta: 0, timestamp: producer.last_timestamp };
-    let mut last = producer.batches.back().copied().unwrap_or(none);
+    let mut last = producer.batches.last().copied().unwrap_or(none);
     // Transaction markers also update this timestamp.
     last.timestamp = producer.last_timestamp;
     bytes.extend_from_slice(&id.to_be_bytes());
@@ -147,7 +147,8 @@ impl Cursor<'_> {
             coordinator_epoch,
             last_timestamp: last.timestamp,
             txn_first_offset: (txn_first_offset >= 0).then_some(txn_first_offset),
-            batches: if has_batch { VecDeque::from([last]) } else { VecDeque::new() },
+            batches: has_batch.then_some(last).into_iter().collect(),
+            active_secs: 0,
         };
         Ok((id, producer))
     }
@@ -167,7 +168,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<ProducerState, SnapshotError> {
     let mut producers = BTreeMap::new();
     for _ in 0..cursor.count(ENTRY_SIZE)? {
         let (id, producer) = cursor.entry()?;
-        producers.insert(id, producer);
+        producers.insert(id, Box::new(producer));
     }
     if cursor.rest.starts_with(EARLIER_MAGIC) {
         cursor.rest = &cursor.rest[EARLIER_MAGIC.len()..];
@@ -176,23 +177,23 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<ProducerState, SnapshotError> {
     Ok(ProducerState::from_producers(producers))
 }
 
-fn earlier(cursor: &mut Cursor<'_>, producers: &mut BTreeMap<i64, Producer>) -> Result<(), SnapshotError> {
+fn earlier(cursor: &mut Cursor<'_>, producers: &mut BTreeMap<i64, Box<Producer>>) -> Result<(), SnapshotError> {
     for _ in 0..cursor.count(9)? {
         let id = cursor.i64()?;
         let [count] = cursor.take::<1>()?;
-        let mut batches = VecDeque::with_capacity(RETAINED_BATCHES);
+        let mut batches = RecentBatches::EMPTY;
         for _ in 0..count {
             let batch = cursor.batch()?;
             if batch.last_sequence < -1 || batch.offset_delta < 0 || batch.last_offset < i64::from(batch.offset_delta) {
                 return Err(SnapshotError::Field("earlier batch"));
             }
-            batches.push_back(batch);
+            batches.push(batch);
         }
         if usize::from(count) >= RETAINED_BATCHES {
             return Err(SnapshotError::Field("earlier batches"));
         }
         let Some(producer) = producers.get_mut(&id) else { continue };
-        batches.append(&mut producer.batches);
+        producer.batches.iter().for_each(|batch| batches.push(*batch));
         producer.batches = batches;
     }
     Ok(())
@@ -205,7 +206,7 @@ mod tests {
 
     use super::*;
 
-    fn batches() -> impl Strategy<Value = VecDeque<BatchMetadata>> {
+    fn batches() -> impl Strategy<Value = RecentBatches> {
         let batch = (-1..i32::MAX, 0..1000_i32, 0..1_i64 << 40, any::<i64>()).prop_map(
             |(last_sequence, offset_delta, offset, timestamp)| BatchMetadata {
                 last_sequence,
@@ -214,20 +215,21 @@ mod tests {
                 timestamp,
             },
         );
-        proptest::collection::vec_deque(batch, 0..=RETAINED_BATCHES)
+        proptest::collection::vec(batch, 0..=RETAINED_BATCHES).prop_map(RecentBatches::from_iter)
     }
 
     fn producer() -> impl Strategy<Value = Producer> {
         (batches(), any::<i16>(), any::<i32>(), any::<i64>(), proptest::option::of(0..1_i64 << 40)).prop_map(
             |(batches, epoch, coordinator_epoch, time, txn_first_offset)| {
-                let last_timestamp = batches.back().map_or(time, |batch| batch.timestamp);
-                Producer { epoch, coordinator_epoch, last_timestamp, txn_first_offset, batches }
+                let last_timestamp = batches.last().map_or(time, |batch| batch.timestamp);
+                Producer { epoch, coordinator_epoch, last_timestamp, txn_first_offset, batches, active_secs: 0 }
             },
         )
     }
 
     fn state() -> impl Strategy<Value = ProducerState> {
-        proptest::collection::btree_map(0..i64::MAX, producer(), 0..20).prop_map(ProducerState::from_producers)
+        proptest::collection::btree_map(0..i64::MAX, producer().prop_map(Box::new), 0..20)
+            .prop_map(ProducerState::from_producers)
     }
 
     proptest! {

@@ -9,18 +9,25 @@
 //!
 //! Replicated batches are not validated, because the leader has done that.
 
+mod batches;
+mod memory;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 
 use goatq_protocol::record::BatchHeader;
 
+pub(crate) use self::batches::RecentBatches;
+use super::account::ProducerAccount;
 use crate::error::AppendError;
 use crate::types::{AbortedTxn, Origin, ProducerInfo};
 
 /// The number of batches retained per producer for duplicate detection.
 pub(crate) const RETAINED_BATCHES: usize = 5;
 
-/// Maximum number of producers per log. Above it, the longest-idle producers are evicted as if they had expired.
-pub(crate) const MAX_PRODUCERS: usize = 100_000;
+/// Beyond this many unreplicated transactions, as in a long replay, the oldest two count as one. That can only hold
+/// the last stable offset back.
+const MAX_UNREPLICATED: usize = 4096;
 
 /// Metadata of one of a producer's recent batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,7 +74,9 @@ pub(crate) struct Producer {
     /// First offset of the open transaction.
     pub(crate) txn_first_offset: Option<i64>,
     /// The producer's last batches, oldest first, up to [`RETAINED_BATCHES`].
-    pub(crate) batches: VecDeque<BatchMetadata>,
+    pub(crate) batches: RecentBatches,
+    /// When this node last wrote or loaded the entry, on the clock of its account.
+    pub(crate) active_secs: u64,
 }
 
 impl Producer {
@@ -77,7 +86,8 @@ impl Producer {
             coordinator_epoch: -1,
             last_timestamp: -1,
             txn_first_offset: None,
-            batches: VecDeque::new(),
+            batches: RecentBatches::EMPTY,
+            active_secs: 0,
         }
     }
 
@@ -85,7 +95,7 @@ impl Producer {
         ProducerInfo {
             producer_id: id,
             producer_epoch: self.epoch,
-            last_sequence: self.batches.back().map_or(-1, |batch| batch.last_sequence),
+            last_sequence: self.batches.last().map_or(-1, |batch| batch.last_sequence),
             last_timestamp: self.last_timestamp,
             coordinator_epoch: self.coordinator_epoch,
             current_txn_start_offset: self.txn_first_offset.unwrap_or(-1),
@@ -95,15 +105,12 @@ impl Producer {
     fn begin_epoch(&mut self, epoch: i16) {
         if self.epoch != epoch {
             self.epoch = epoch;
-            self.batches.clear();
+            self.batches = RecentBatches::EMPTY;
         }
     }
 
     fn push(&mut self, batch: BatchMetadata) {
-        if self.batches.len() == RETAINED_BATCHES {
-            self.batches.pop_front();
-        }
-        self.batches.push_back(batch);
+        self.batches.push(batch);
         self.last_timestamp = batch.timestamp;
     }
 
@@ -125,7 +132,7 @@ impl Producer {
         } else if header.producer_epoch != self.epoch {
             0
         } else {
-            match self.batches.back() {
+            match self.batches.last() {
                 Some(last) if last.last_sequence == i32::MAX => 0,
                 Some(last) => last.last_sequence + 1,
                 None => 0,
@@ -158,18 +165,22 @@ struct CompletedTxn {
 /// The state changes of a pending append; see [`ProducerState::stage`].
 #[derive(Debug, Default)]
 pub(crate) struct Changes {
-    producers: Vec<(i64, Producer)>,
+    producers: BTreeMap<i64, Box<Producer>>,
     completed: Vec<CompletedTxn>,
 }
 
 /// The producer state of one log.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default)]
 pub(crate) struct ProducerState {
-    producers: BTreeMap<i64, Producer>,
+    producers: BTreeMap<i64, Box<Producer>>,
     /// Open transactions: first offset to producer ID.
     open: BTreeMap<i64, i64>,
-    /// Completed transactions whose marker may still be above the high watermark: first offset to marker offset.
-    unreplicated: BTreeMap<i64, i64>,
+    /// Completed transactions whose marker may still be above the high watermark: first offset and marker offset.
+    /// Both ascend, because a transaction that lies within another is left out.
+    unreplicated: VecDeque<(i64, i64)>,
+    /// If positive, no producer's last timestamp is lower.
+    min_timestamp: i64,
+    account: Option<Arc<dyn ProducerAccount>>,
 }
 
 /// Validates batches against the state and collects their changes, without applying them.
@@ -199,15 +210,8 @@ impl AppendValidator<'_> {
             return Ok(());
         }
         let id = header.producer_id;
-        let index = match self.changes.producers.iter().position(|(staged, _)| *staged == id) {
-            Some(at) => at,
-            None => {
-                let producer = self.state.producers.get(&id).cloned().unwrap_or_else(Producer::unknown);
-                self.changes.producers.push((id, producer));
-                self.changes.producers.len() - 1
-            }
-        };
-        let (_, producer) = &mut self.changes.producers[index];
+        let current = || self.state.producers.get(&id).cloned().unwrap_or_else(|| Box::new(Producer::unknown()));
+        let producer = self.changes.producers.entry(id).or_insert_with(current);
         match marker {
             Some(marker) => {
                 let completed = end_txn(producer, header, marker, self.origin)?;
@@ -279,7 +283,7 @@ fn end_txn(
 
 impl ProducerState {
     /// Builds the state from snapshot entries.
-    pub(crate) fn from_producers(producers: impl IntoIterator<Item = (i64, Producer)>) -> ProducerState {
+    pub(crate) fn from_producers(producers: impl IntoIterator<Item = (i64, Box<Producer>)>) -> ProducerState {
         let mut state = ProducerState::default();
         for (id, producer) in producers {
             if let Some(first) = producer.txn_first_offset {
@@ -299,7 +303,7 @@ impl ProducerState {
     /// index.
     pub(crate) fn aborted(&self, changes: &Changes) -> Vec<AbortedTxn> {
         let ended: BTreeSet<i64> = changes.completed.iter().map(|txn| txn.first_offset).collect();
-        let begun = changes.producers.iter().filter_map(|(_, producer)| producer.txn_first_offset);
+        let begun = changes.producers.values().filter_map(|producer| producer.txn_first_offset);
         let before = self.open.keys().find(|first| !ended.contains(first)).copied();
         let mut first_open = begun.chain(before).min().unwrap_or(i64::MAX);
         let mut aborted = Vec::new();
@@ -325,13 +329,21 @@ impl ProducerState {
             if let Some(first) = producer.txn_first_offset {
                 self.open.entry(first).or_insert(id);
             }
-            self.producers.insert(id, producer);
+            self.store(id, producer);
         }
         for txn in changes.completed {
             self.open.remove(&txn.first_offset);
-            self.unreplicated.insert(txn.first_offset, txn.last_offset);
+            self.add_unreplicated(txn);
         }
-        self.evict_excess();
+    }
+
+    fn add_unreplicated(&mut self, txn: CompletedTxn) {
+        self.unreplicated.truncate(self.unreplicated.partition_point(|(first, _)| *first < txn.first_offset));
+        if self.unreplicated.len() == MAX_UNREPLICATED {
+            self.unreplicated[1].0 = self.unreplicated[0].0;
+            self.unreplicated.pop_front();
+        }
+        self.unreplicated.push_back((txn.first_offset, txn.last_offset));
     }
 
     /// Applies a batch from the log during recovery. Returns the transaction that it aborts, if any.
@@ -345,25 +357,16 @@ impl ProducerState {
         aborted
     }
 
-    /// Evicts the longest-idle tenth of the producers if there are too many. Producers with open transactions are kept.
-    fn evict_excess(&mut self) {
-        if self.producers.len() <= MAX_PRODUCERS {
-            return;
-        }
-        let idle = self.producers.iter().filter(|(_, producer)| producer.txn_first_offset.is_none());
-        let mut oldest: Vec<(i64, i64)> = idle.map(|(id, producer)| (producer.last_timestamp, *id)).collect();
-        oldest.sort_unstable();
-        for (_, id) in oldest.into_iter().take(MAX_PRODUCERS / 10) {
-            self.producers.remove(&id);
-        }
-    }
-
     /// Returns the first offset of the earliest transaction that is open or whose marker is not below the high
     /// watermark.
     pub(crate) fn first_unstable_offset(&mut self, high_watermark: i64) -> Option<i64> {
-        self.unreplicated.retain(|_, last| *last >= high_watermark);
+        let replicated = self.unreplicated.partition_point(|(_, last)| *last < high_watermark);
+        self.unreplicated.drain(..replicated);
+        if self.unreplicated.is_empty() {
+            self.unreplicated.shrink_to(4);
+        }
         let open = self.open.first_key_value().map(|(first, _)| *first);
-        let unreplicated = self.unreplicated.first_key_value().map(|(first, _)| *first);
+        let unreplicated = self.unreplicated.front().map(|(first, _)| *first);
         open.into_iter().chain(unreplicated).min()
     }
 
@@ -372,23 +375,9 @@ impl ProducerState {
         self.open.is_empty() && self.unreplicated.is_empty()
     }
 
-    /// Expires producers that have no open transaction and whose last record is older than `expiration_ms`. Returns
-    /// their number.
-    pub(crate) fn expire(&mut self, now_ms: i64, expiration_ms: i64) -> usize {
-        let before = self.producers.len();
-        self.producers.retain(|_, producer| {
-            // Without a timestamp, idle time counts from this check. Expiring now would let a retry be appended twice.
-            if producer.last_timestamp < 0 {
-                producer.last_timestamp = now_ms;
-            }
-            producer.txn_first_offset.is_some() || now_ms.saturating_sub(producer.last_timestamp) < expiration_ms
-        });
-        before - self.producers.len()
-    }
-
     /// Iterates over all producers in ID order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (i64, &Producer)> {
-        self.producers.iter().map(|(id, producer)| (*id, producer))
+        self.producers.iter().map(|(id, producer)| (*id, &**producer))
     }
 
     /// Returns the number of producers.
@@ -399,6 +388,11 @@ impl ProducerState {
     /// Describes all producers, for DescribeProducers.
     pub(crate) fn describe(&self) -> Vec<ProducerInfo> {
         self.iter().map(|(id, producer)| producer.describe(id)).collect()
+    }
+
+    /// Describes the producers with an open transaction, oldest transaction first.
+    pub(crate) fn describe_open(&self) -> Vec<ProducerInfo> {
+        self.open.values().filter_map(|id| self.describe_one(*id)).collect()
     }
 
     /// Describes one producer, if it is known.

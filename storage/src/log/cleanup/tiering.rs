@@ -9,6 +9,7 @@ use goatq_protocol::record::split;
 use crate::error::LogError;
 use crate::log::write::append::end_marker;
 use crate::log::{Log, files};
+use crate::producer::account::LoadPermit;
 use crate::producer::snapshot;
 use crate::producer::state::ProducerState;
 
@@ -40,7 +41,9 @@ impl Log {
         let snapshots: Vec<i64> = self.state.lock().snapshots.range(..=offset).rev().copied().collect();
         let (mut next, mut producers) = (self.log_start_offset(), ProducerState::default());
         for at in snapshots {
-            if let Some(found) = files::read_snapshot(self.resources.disk().as_ref(), &self.dir, at)? {
+            if let Some(found) =
+                files::read_snapshot(self.resources.disk().as_ref(), &self.dir, at, &mut LoadPermit::default())?
+            {
                 (next, producers) = (next.max(at), found);
                 break;
             }

@@ -13,6 +13,7 @@ use crate::log::recovery::open::Loader;
 use crate::log::recovery::{Trust, replay};
 use crate::log::state::State;
 use crate::log::{Log, OpenOptions, files};
+use crate::producer::account::LoadPermit;
 use crate::producer::snapshot;
 use crate::producer::state::ProducerState;
 use crate::segment::Segment;
@@ -158,7 +159,7 @@ impl Log {
         }
         state.writer = self.new_segment(state, offset)?;
         (state.start, state.first_dirty) = (offset, offset);
-        state.producers = producers;
+        state.set_producers(producers, &self.resources);
         files::remove_snapshots(disk, &self.dir, &mut state.snapshots, |at| !has_producers || at != offset)?;
         state.unsynced.clear();
         self.finish_truncation(state, offset)
@@ -194,9 +195,9 @@ impl Log {
         files::remove_snapshots(disk, &self.dir, &mut state.snapshots, |snapshot| snapshot > end)?;
         state.end = end;
         let first = state.segments().next().map_or(end, |segment| segment.base_offset);
-        let (from, producers) = replay::load_snapshot(disk, &self.dir, state, first, end)?;
-        state.producers = producers;
-        replay::replay(&self.resources, state, from, end)?;
+        let (from, producers) = replay::load_snapshot(disk, &self.dir, state, first, end, &mut LoadPermit::default())?;
+        state.set_producers(producers, &self.resources);
+        replay::replay(&self.resources, state, from, end, &mut LoadPermit::default())?;
         self.finish_truncation(state, end)
     }
 

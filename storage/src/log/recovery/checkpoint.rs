@@ -40,7 +40,7 @@ impl Log {
         let interval = i64::try_from(CHECKPOINT_INTERVAL.as_millis()).unwrap_or(i64::MAX);
         let due = !state.closed
             && state.recovery_point < state.end
-            && (state.uncheckpointed_bytes >= CHECKPOINT_BYTES || waited >= interval);
+            && (state.uncheckpointed_bytes >= CHECKPOINT_BYTES || waited / intervals_to_wait(&state) >= interval);
         due.then_some(state.last_checkpoint_ms)
     }
 
@@ -173,6 +173,15 @@ impl Log {
             tracing::warn!(log = %self.name, %error, "failed to remove old producer snapshots; retrying at the next checkpoint");
         }
     }
+}
+
+/// Returns how many intervals pass between checkpoints. Each writes all the producers, so a large snapshot waits for
+/// appends of a similar size.
+fn intervals_to_wait(state: &State) -> i64 {
+    const SMALL_SNAPSHOT_BYTES: u64 = 64 << 10;
+    const MAX_INTERVALS: u64 = 10;
+    let snapshot_bytes = (state.producers.len() * snapshot::ENTRY_SIZE) as u64;
+    (snapshot_bytes / state.uncheckpointed_bytes.max(SMALL_SNAPSHOT_BYTES)).clamp(1, MAX_INTERVALS) as i64
 }
 
 /// Returns whether a checkpoint would have nothing new to write. A log that has never held a record needs none.

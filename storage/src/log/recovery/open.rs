@@ -20,6 +20,7 @@ use crate::io::{Disk, DiskFile, OpenMode};
 use crate::log::LogResources;
 use crate::log::state::State;
 use crate::log::{OpenOptions, files, recovery};
+use crate::producer::account::LoadPermit;
 use crate::segment::Segment;
 use crate::segment::cursor::{Cursor, HEADER_WINDOW};
 use crate::segment::format::{FileKind, FileName, Suffix};
@@ -197,6 +198,7 @@ pub(in crate::log) fn load(
     options: OpenOptions,
     hints: &OpenHints,
     now_ms: i64,
+    permit: &mut LoadPermit<'_>,
 ) -> Result<(State, Unsynced, Option<Loss>), OpenError> {
     let loader = Loader { resources, options: &options, now_ms };
     let names = loader.ensure_dir(hints)?;
@@ -238,7 +240,7 @@ pub(in crate::log) fn load(
         uncleanable: None,
         closed: false,
     };
-    replay::rebuild_producers(&loader, &mut state)?;
+    replay::rebuild_producers(&loader, &mut state, permit)?;
     state.epochs.truncate_start(first);
     Ok((state, syncs.files, loss))
 }

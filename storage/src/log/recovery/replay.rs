@@ -13,6 +13,7 @@ use crate::log::epochs::Epochs;
 use crate::log::state::State;
 use crate::log::write::append::end_marker;
 use crate::log::{AbortedTxn, files};
+use crate::producer::account::LoadPermit;
 use crate::producer::state::{EndMarker, ProducerState};
 use crate::segment::Segment;
 use crate::segment::cursor::{Cursor, HEADER_WINDOW, ScanError, ScannedBatch};
@@ -23,7 +24,11 @@ use crate::segment::reader::Reader;
 ///
 /// Every snapshot up to the log end is valid, because one that covers records lost in a crash is removed before the
 /// next append. The transaction indexes are durable only up to the recovery point, so they are rebuilt from there.
-pub(in crate::log) fn rebuild_producers(loader: &Loader<'_>, state: &mut State) -> Result<(), OpenError> {
+pub(in crate::log) fn rebuild_producers(
+    loader: &Loader<'_>,
+    state: &mut State,
+    permit: &mut LoadPermit<'_>,
+) -> Result<(), OpenError> {
     let (dir, end) = (loader.dir(), state.end);
     let first = state.segments().next().map_or(end, |segment| segment.base_offset);
     let checkpointed = match (loader.options.clean, loader.options.recovery_point) {
@@ -36,19 +41,19 @@ pub(in crate::log) fn rebuild_producers(loader: &Loader<'_>, state: &mut State) 
     if files::remove_snapshots(loader.disk(), dir, &mut state.snapshots, |offset| offset > end)? {
         loader.disk().sync_dir(dir)?;
     }
-    let (from, mut producers) = load_snapshot(loader.disk(), dir, state, first, checkpointed)?;
+    let (from, mut producers) = load_snapshot(loader.disk(), dir, state, first, checkpointed, permit)?;
     // Expire before the replay: producers of later batches may have old timestamps and still be about to retry.
     producers.expire(loader.now_ms, loader.options.config.producer_id_expiration_ms);
     if from > checkpointed {
         // Only the snapshot has the producers whose records were deleted, and only the batches have the transactions.
-        replay(loader.resources, state, first, checkpointed)?;
-        state.producers = producers;
-        replay(loader.resources, state, from, i64::MAX)?;
+        replay(loader.resources, state, first, checkpointed, permit)?;
+        state.set_producers(producers, loader.resources);
+        replay(loader.resources, state, from, i64::MAX, permit)?;
     } else {
-        state.producers = producers;
+        state.set_producers(producers, loader.resources);
         // Past the recovery point, the transaction index may have entries for records lost in a crash. Leave
         // checkpointed entries untouched, because nothing would sync them again.
-        replay(loader.resources, state, from, checkpointed)?;
+        replay(loader.resources, state, from, checkpointed, permit)?;
     }
     if loader.options.clean && from == end {
         state.durable_snapshot = end;
@@ -65,6 +70,7 @@ pub(in crate::log) fn load_snapshot(
     state: &State,
     first: i64,
     checkpointed: i64,
+    permit: &mut LoadPermit<'_>,
 ) -> Result<(i64, ProducerState), std::io::Error> {
     let snapshots = &state.snapshots;
     let inside = snapshots.range(first..=checkpointed.max(first)).rev();
@@ -72,7 +78,7 @@ pub(in crate::log) fn load_snapshot(
     let before = snapshots.range(..first).rev();
     let offsets: Vec<i64> = inside.chain(after).chain(before).copied().collect();
     for offset in offsets {
-        if let Some(producers) = files::read_snapshot(disk, dir, offset)? {
+        if let Some(producers) = files::read_snapshot(disk, dir, offset, permit)? {
             return Ok((offset, producers));
         }
     }
@@ -86,17 +92,18 @@ pub(in crate::log) fn replay(
     state: &mut State,
     from: i64,
     reindex_from: i64,
+    permit: &mut LoadPermit<'_>,
 ) -> Result<(), std::io::Error> {
     let segments: Vec<Arc<Segment>> = state.segments().cloned().collect();
     let first = segments.iter().rposition(|segment| segment.base_offset <= from).unwrap_or(0);
-    for segment in segments.iter().skip(first) {
-        let successor = segments.iter().find(|next| next.base_offset > segment.base_offset);
+    for (index, segment) in segments.iter().enumerate().skip(first) {
+        let successor = segments[index..].iter().find(|next| next.base_offset > segment.base_offset);
         let end = successor.map_or(i64::MAX, |next| next.base_offset);
         if end > reindex_from {
             truncate_txn_index(segment, reindex_from)?;
         }
         if segment.size() > 0 && from < end.min(state.end) {
-            let aborted = replay_segment(resources, state, segment, from)?;
+            let aborted = replay_segment(resources, state, segment, from, permit)?;
             let aborted: Vec<AbortedTxn> = aborted.into_iter().filter(|txn| txn.last_offset >= reindex_from).collect();
             if !aborted.is_empty() {
                 segment.add_aborted(&aborted)?;
@@ -111,6 +118,7 @@ fn replay_segment(
     state: &mut State,
     segment: &Arc<Segment>,
     from: i64,
+    permit: &mut LoadPermit<'_>,
 ) -> Result<Vec<AbortedTxn>, std::io::Error> {
     let reader = Reader {
         blocks: &resources.blocks,
@@ -141,6 +149,7 @@ fn replay_segment(
         }
         let marker = if found.header.is_control() { block_on(load_marker(&mut cursor, &found))? } else { None };
         aborted.extend(state.producers.replay(&found.header, marker));
+        permit.cover(state.producers.len());
     }
 }
 

@@ -29,6 +29,7 @@ use crate::{
 struct AfterUnlock {
     sync: bool,
     sweep: bool,
+    has_more_producers: bool,
     bytes: u64,
 }
 
@@ -48,7 +49,9 @@ impl Log {
         let mut after_unlock = AfterUnlock::default();
         let result = {
             let mut state = self.state.lock();
+            let producers = state.producers.len();
             let result = self.append_locked(&mut state, batches, options, &mut after_unlock);
+            after_unlock.has_more_producers = state.producers.len() > producers;
             self.publish(&state);
             result
         };
@@ -57,6 +60,9 @@ impl Log {
         }
         if after_unlock.bytes > 0 {
             self.health().appended(after_unlock.bytes);
+        }
+        if after_unlock.has_more_producers && options.origin != Origin::Client {
+            self.resources.enforce_producer_limit();
         }
         if after_unlock.sweep {
             self.resources.sweep_tails();
@@ -137,6 +143,8 @@ impl Log {
         let mut next = state.end;
         for batch in run.iter_mut() {
             if let Some(duplicate) = find_duplicate(&stage, batch, options.origin, state.start) {
+                // The batch may share its buffer with batches that other logs cache.
+                after_unlock.sweep |= self.resources.tails.charge(batch.size() as u64).1;
                 return Ok(Some(duplicate));
             }
             assign_offsets(batch, next, options)?;

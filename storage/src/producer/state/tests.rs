@@ -5,6 +5,12 @@ use super::*;
 const TRANSACTIONAL: i16 = 0x10;
 const CONTROL: i16 = 0x20;
 
+impl PartialEq for ProducerState {
+    fn eq(&self, other: &Self) -> bool {
+        self.producers == other.producers && self.open == other.open && self.unreplicated == other.unreplicated
+    }
+}
+
 /// A batch of two records.
 fn batch(producer_id: i64, producer_epoch: i16, base_sequence: i32, base_offset: i64) -> BatchHeader {
     BatchHeader {
@@ -111,4 +117,26 @@ fn idle_producers_expire_unless_a_transaction_is_open() {
     append(&mut state, BatchHeader { max_timestamp: -1, ..batch(3, 0, 0, 4) }).unwrap();
     assert_eq!([1_499, 1_500, 1_998, 1_999].map(|now_ms| state.expire(now_ms, 500)), [0, 1, 0, 1]);
     assert_eq!(state.iter().map(|(id, _)| id).collect::<Vec<_>>(), [2]);
+}
+
+#[test]
+fn a_long_replay_keeps_few_transactions_and_exposes_none_early() {
+    let mut state = ProducerState::default();
+    let end = 6 * MAX_UNREPLICATED as i64;
+    for offset in (0..end).step_by(3) {
+        state.replay(&transactional(1, offset), None);
+        state.replay(&marker(1, offset + 2), Some(EndMarker { commit: true, coordinator_epoch: 0 }));
+    }
+    assert_eq!(state.unreplicated.len(), MAX_UNREPLICATED);
+    assert_eq!([2, end - 1, end].map(|offset| state.first_unstable_offset(offset)), [Some(0), Some(end - 3), None]);
+}
+
+#[test]
+fn a_full_log_evicts_producers_of_one_batch_first() {
+    let mut state = ProducerState::default();
+    for header in [transactional(0, 0), batch(1, 0, 0, 2), batch(1, 0, 2, 4)] {
+        append(&mut state, header).unwrap();
+    }
+    (2..110_000).for_each(|id| append(&mut state, batch(id, 0, 0, 3 * id)).unwrap());
+    assert_eq!(state.iter().map(|(id, _)| id).take(3).collect::<Vec<_>>(), [0, 1, 10_002]);
 }

@@ -77,3 +77,18 @@ fn a_marker_rejected_by_a_full_disk_leaves_the_transaction_open() {
         assert_eq!((aborted[0].first_offset, aborted[0].last_offset, aborted[0].last_stable_offset), (0, 1, 2));
     }
 }
+
+#[test]
+fn a_lookup_reads_little_of_a_large_index() {
+    const COUNT: i64 = 3_000;
+    let bench = Bench::new(1, LogConfig::default());
+    let mut run: Vec<_> = (0..COUNT).flat_map(|id| [records(id, "a"), abort(id)]).collect();
+    run.iter_mut().zip(0..).for_each(|(batch, offset)| batch.assign(offset, 0).unwrap());
+    bench.log.append(run, AppendOptions { leader_epoch: 0, origin: Origin::Replication, now_ms: 1_000 }).unwrap();
+    for from in (0..2 * COUNT).step_by(37).chain(2 * COUNT - 140..2 * COUNT) {
+        let before = bench.disk.counters().read_bytes;
+        let found = wait(bench.log.aborted_transactions(from, from + 1)).unwrap();
+        assert_eq!(found.iter().map(|txn| txn.producer_id).collect::<Vec<_>>(), [from / 2]);
+        assert!(bench.disk.counters().read_bytes - before < 5_000);
+    }
+}

@@ -46,7 +46,7 @@ pub(crate) type LastBatches = BTreeMap<i64, (Option<i64>, i16)>;
 
 /// Collects the last batch of every producer.
 pub(crate) fn last_batches(producers: &ProducerState) -> LastBatches {
-    let last = |producer: &crate::producer::state::Producer| producer.batches.back().map(|batch| batch.last_offset);
+    let last = |producer: &crate::producer::state::Producer| producer.batches.last().map(|batch| batch.last_offset);
     producers.iter().map(|(id, producer)| (id, (last(producer), producer.epoch))).collect()
 }
 
