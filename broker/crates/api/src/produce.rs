@@ -47,6 +47,8 @@ const LEADER_HINTS_VERSION: i16 = 10;
 const TOPIC_ID_VERSION: i16 = 13;
 /// Most invalid records that a response names. Its partitions get equal shares, but at least one each.
 const MAX_RECORD_ERRORS: usize = 100_000;
+/// The bytes of a request beside its batches that the tail cache need not count.
+const UNCOUNTED_BYTES: usize = 1024;
 /// The error message of a batch that would overtake a refused one.
 const FOLLOWS_REFUSED: &str = "the producer's previous batch for this partition was refused; retry both in order";
 
@@ -183,6 +185,7 @@ pub(crate) fn start(cx: RequestContext, request: ProduceRequest) -> Stage<impl F
         now_ms,
         partitions: request.topic_data.iter().map(|topic| topic.partition_data.len()).sum(),
         cost: 0,
+        unused_bytes: usize::try_from(cx.size).unwrap_or(0),
         refusals: Refusals::of(&cx.connection),
         not_appended: Vec::new(),
         pending: Vec::new(),
@@ -192,10 +195,11 @@ pub(crate) fn start(cx: RequestContext, request: ProduceRequest) -> Stage<impl F
     };
     let topics = request.topic_data.into_iter().enumerate();
     let mut responses: Vec<_> = topics.map(|(position, topic)| append.topic(position, topic)).collect();
+    append.charge_unused_bytes();
     let AppendStage { mut pending, handovers, mut unverified, offloaded, cost, not_appended, .. } = append;
     let blocks_connection = !unverified.is_empty() || !offloaded.is_empty();
     if !blocks_connection {
-        pipeline::record_refusals(&cx.connection, &not_appended, &responses);
+        pipeline::record_refusals(&cx, &not_appended, &responses);
     }
     // If this uses up the budget, the connection yields before it reads its next request.
     offload::charge(cost).now_or_never();
@@ -214,7 +218,7 @@ pub(crate) fn start(cx: RequestContext, request: ProduceRequest) -> Stage<impl F
             pending.extend(transaction::verify_and_append(&cx, &id, acks, unverified, &mut responses).await);
         }
         if blocks_connection {
-            pipeline::record_refusals(&cx.connection, &not_appended, &responses);
+            pipeline::record_refusals(&cx, &not_appended, &responses);
         }
         if acks == Acks::None {
             return complete_without_acks(&cx, responses);
@@ -274,6 +278,8 @@ struct AppendStage<'a> {
     partitions: usize,
     /// The [`offload::cost`] of the batches validated so far.
     cost: usize,
+    /// The bytes of the request that are not in an appended batch.
+    unused_bytes: usize,
     refusals: Option<Refusals>,
     not_appended: Vec<NotAppended>,
     pending: Vec<PendingAck>,
@@ -299,10 +305,12 @@ impl AppendStage<'_> {
         for data in topic.partition_data {
             let (index, batch) = (data.index, SequencedBatch::of(key, &data));
             let response_index = (position, responses.len());
+            let bytes = data.records.as_ref().map_or(0, Records::len);
             let appended = allowed.map_err(Failure::from);
             let appended = appended.and_then(|()| self.partition(name, found.as_deref(), response_index, data, batch));
             let response = match appended {
                 Ok((log, appended)) => {
+                    self.unused_bytes = self.unused_bytes.saturating_sub(bytes);
                     let response = success(index, &appended);
                     self.pending.push(PendingAck::new(response_index, log, &appended));
                     response
@@ -315,6 +323,13 @@ impl AppendStage<'_> {
             responses.push(response);
         }
         TopicProduceResponse { topic_id: topic.topic_id, name: topic.name, partition_responses: responses }
+    }
+
+    /// A cached batch keeps its whole request in memory, so the tail cache must count the rest too.
+    fn charge_unused_bytes(&self) {
+        if let Some(first) = self.pending.first().filter(|_| self.unused_bytes > UNCOUNTED_BYTES) {
+            first.log.log().resources().charge_shared_buffer(self.unused_bytes);
+        }
     }
 
     fn find(&self, topic: &TopicProduceData) -> Option<Arc<TopicPartitions>> {
@@ -349,6 +364,7 @@ impl AppendStage<'_> {
             }
             return Err(Failure { message: Some(FOLLOWS_REFUSED.into()), ..error.into() });
         }
+        admit_producer(self.cx, partition, data.records.as_ref())?;
         let cost = offload::cost(partition, data.records.as_ref());
         let must_wait = cost > 0 && self.cost >= offload::FIRST_STAGE_COST;
         schemas::admit_producer(self.cx, partition)?;
@@ -390,6 +406,15 @@ impl AppendStage<'_> {
             Err(error) => Err(error.into()),
         }
     }
+}
+
+/// Refuses a producer that the node has no memory for, with a code that every producer retries in order.
+fn admit_producer(cx: &RequestContext, partition: &Partition, records: Option<&Records>) -> Result<(), Failure> {
+    let Some(header) = batch_header(records) else { return Ok(()) };
+    partition.admit_producer(&header, || cx.holder()).map_err(|exhausted| {
+        partition.counts().failed_produce_requests.add(1);
+        Failure { message: Some(exhausted.to_string().into()), ..ErrorCode::NotEnoughReplicas.into() }
+    })
 }
 
 /// Returns the header of a partition's batch. Decoded records are one chunk. The append refuses a malformed header and

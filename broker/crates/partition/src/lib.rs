@@ -10,7 +10,9 @@
 mod compat;
 pub mod fetch;
 mod partition;
+mod producer_memory;
 pub mod remote;
 pub mod replication;
 
 pub use partition::*;
+pub use producer_memory::ProducerMemory;

@@ -58,6 +58,7 @@ use goatq_storage::log::Log;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::mpsc;
 
+use crate::ProducerMemory;
 use crate::replication::follower::Follower;
 use crate::replication::leader::Leader;
 use sequence_gaps::SequenceGaps;
@@ -143,6 +144,7 @@ pub struct Partition {
     is_leader: AtomicBool,
     leader_id: AtomicI32,
     leader_epoch: AtomicI32,
+    memory: Arc<ProducerMemory>,
     /// Producers that may begin a transaction here.
     admissions: Mutex<VerificationGuards>,
     sequence_gaps: Mutex<SequenceGaps>,
@@ -197,6 +199,7 @@ impl Partition {
             counts,
             follower: Mutex::new(None),
             leader: Mutex::new(None),
+            memory: ProducerMemory::of(log.resources()).unwrap_or_default(),
             admissions: Mutex::default(),
             sequence_gaps: Mutex::default(),
             queue: queue::QueueState::default(),

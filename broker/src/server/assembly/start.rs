@@ -518,6 +518,8 @@ async fn open_directories(
     let openers = recovery_thread_count(&config, starting.offload);
     let live = starting.config.clone();
     let dirs = starting.offload.run(move || open_dirs(&disk, &live, openers, &mut entropy)).await?;
+    let shared: Vec<_> = dirs.data.iter().map(|dir| dir.resources().clone()).collect();
+    goatq_partition::ProducerMemory::attach(starting.metrics.resources.clone(), &shared);
     run_commits(&dirs.all(), workers, &starting.commits);
     Ok(dirs)
 }

@@ -107,6 +107,7 @@ pub(super) fn open_dirs(
             Err(error) => return Err(error),
         };
         dir.resources().scale_to(live.machine().cores);
+        dir.commit().limit_staging(memory_per_dir(live) / 16);
         if is_metadata {
             metadata = Some(dir.clone());
         }
@@ -127,6 +128,10 @@ pub(super) fn is_disk_failure(error: &LogDirError) -> bool {
     matches!(error, LogDirError::Poisoned { .. } | LogDirError::Io { .. })
 }
 
+fn memory_per_dir(live: &LiveConfig) -> u64 {
+    live.machine().memory / live.current().log.dirs.len().max(1) as u64
+}
+
 fn dir_config(
     live: &LiveConfig,
     cluster_id: &str,
@@ -142,13 +147,14 @@ fn dir_config(
     let tail_bytes = live.tail_cache_bytes() / config.log.dirs.len().max(1) as u64;
     // Most file descriptors are reserved for connections. The directories split the remainder.
     let open_files = caches.open_files.min(config.log.open_files / config.log.dirs.len().max(1));
+    let index_bytes = caches.index_bytes.min((memory_per_dir(live) / 64).try_into().unwrap_or(caches.index_bytes));
     let journal = JournalLimits::default();
     LogDirConfig {
         cluster_id: cluster_id.to_owned(),
         node_id: config.identity.node_id,
         fresh_directory_id: entropy.uuid(),
         reserve: Reserve { bytes: config.log.reserve_bytes, percent: config.log.reserve_percent },
-        caches: CacheLimits { open_files: open_files.max(16), tail_bytes, ..caches },
+        caches: CacheLimits { open_files: open_files.max(16), tail_bytes, index_bytes },
         recovery_threads: recovery_thread_count,
         journal: JournalLimits { files: journal.files.min(open_files.max(64) * 4), ..journal },
     }

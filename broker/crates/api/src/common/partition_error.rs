@@ -9,6 +9,7 @@ use goatq_partition::validate::RefusalKind;
 use goatq_partition::{AppendError, CommitError, LeaderError, Partition, PartitionReadError};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::fetch::{LeaderIdAndEpoch, NodeEndpoint};
+use goatq_runtime::resources::Exhausted;
 use goatq_storage::error::AppendError as LogAppendError;
 
 use crate::RequestContext;
@@ -125,7 +126,9 @@ pub(crate) fn append_code(error: &AppendError) -> ErrorCode {
             LogAppendError::Malformed(_) => ErrorCode::InvalidRecord,
             LogAppendError::Closed => ErrorCode::NotLeaderOrFollower,
             // As for a concurrent transaction: every producer retries this code.
-            LogAppendError::Io(error) if error.get_ref().is_some_and(|cause| cause.is::<OpenTransaction>()) => {
+            LogAppendError::Io(error)
+                if error.get_ref().is_some_and(|cause| cause.is::<OpenTransaction>() || cause.is::<Exhausted>()) =>
+            {
                 ErrorCode::NotEnoughReplicas
             }
             // Not retriable, so that the application gets the reason and not a timeout.

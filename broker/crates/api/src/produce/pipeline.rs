@@ -18,12 +18,18 @@ use goatq_net::ConnectionInfo;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::produce::{PartitionProduceData, TopicProduceData, TopicProduceResponse};
 use goatq_protocol::record::add_sequence;
+use goatq_runtime::resources::{Lease, Resource, Shortage};
 use parking_lot::Mutex;
 
 use super::batch_header;
+use crate::RequestContext;
 
 /// Maximum number of refusals that a connection remembers, one per producer and partition.
 const MAX_REFUSALS: usize = 10_000;
+/// The refusals that each connection may remember, whatever the others use.
+const RESERVED_REFUSALS: usize = 64;
+/// The memory of a refusal in its map.
+const REFUSAL_BYTES: usize = 72;
 
 /// The errors after which every producer sends the batch again.
 const RETRIED: [ErrorCode; 6] = [
@@ -80,16 +86,14 @@ pub(super) struct NotAppended {
 }
 
 /// Lets the connection remember the batches that their producers will retry. Call this after the request's last append.
-pub(super) fn record_refusals(
-    connection: &ConnectionInfo,
-    batches: &[NotAppended],
-    responses: &[TopicProduceResponse],
-) {
+pub(super) fn record_refusals(cx: &RequestContext, batches: &[NotAppended], responses: &[TopicProduceResponse]) {
     if batches.is_empty() {
         return;
     }
-    connection.keepsake.keep(Refusals::default);
-    let Some(refusals) = Refusals::of(connection) else { return };
+    let pool = cx.node.metrics.resources.pool(Resource::Connections);
+    let holder = cx.holder();
+    cx.connection.keepsake.keep(|| Refusals::new(pool.force(&holder, 0)));
+    let Some(refusals) = Refusals::of(&cx.connection) else { return };
     for &NotAppended { response_index: (topic, partition), batch } in batches {
         if let Some(response) = responses.get(topic).and_then(|topic| topic.partition_responses.get(partition)) {
             refusals.record(batch, response.error_code);
@@ -98,8 +102,8 @@ pub(super) fn record_refusals(
 }
 
 /// The refused batches that a connection's producers have not followed with another batch yet.
-#[derive(Debug, Clone, Default)]
-pub(super) struct Refusals(Arc<Mutex<BTreeMap<SequenceKey, Refusal>>>);
+#[derive(Debug, Clone)]
+pub(super) struct Refusals(Arc<Mutex<(BTreeMap<SequenceKey, Refusal>, Lease)>>);
 
 #[derive(Debug)]
 struct Refusal {
@@ -109,6 +113,10 @@ struct Refusal {
 }
 
 impl Refusals {
+    fn new(lease: Lease) -> Self {
+        Self(Arc::new(Mutex::new((BTreeMap::new(), lease))))
+    }
+
     /// Returns the connection's refusals, or `None` if all its batches were appended at once.
     pub(super) fn of(connection: &ConnectionInfo) -> Option<Self> {
         connection.keepsake.get()
@@ -117,17 +125,25 @@ impl Refusals {
     /// Records the error code of a batch that was not appended.
     fn record(&self, batch: SequencedBatch, error_code: i16) {
         let Some(error) = RETRIED.into_iter().find(|error| error.code() == error_code) else { return };
-        let mut refusals = self.0.lock();
-        if refusals.len() >= MAX_REFUSALS && !refusals.contains_key(&batch.key) {
+        let (refusals, lease) = &mut *self.0.lock();
+        // The client must still be able to connect.
+        let has_room = || refusals.len() < MAX_REFUSALS && lease.pool().room(lease.holder()) > lease.pool().limit() / 8;
+        if refusals.len() >= RESERVED_REFUSALS && !has_room() && !refusals.contains_key(&batch.key) {
             // The lowest producer id is the oldest.
             refusals.pop_first();
+            if refusals.len() + 1 < MAX_REFUSALS {
+                lease.pool().record(Shortage::Evicted, 1);
+            }
         }
         refusals.insert(batch.key, Refusal { epoch: batch.epoch, next_sequence: batch.next_sequence, error });
+        lease.resize(refusals.len() * REFUSAL_BYTES);
     }
 
     /// Forgets the refusal of the producer's previous batch. Returns its error if `batch` directly follows it.
     pub(super) fn take(&self, batch: SequencedBatch) -> Option<ErrorCode> {
-        let refusal = self.0.lock().remove(&batch.key)?;
+        let (refusals, lease) = &mut *self.0.lock();
+        let refusal = refusals.remove(&batch.key)?;
+        lease.resize(refusals.len() * REFUSAL_BYTES);
         (refusal.epoch == batch.epoch && refusal.next_sequence == batch.base_sequence).then_some(refusal.error)
     }
 }
@@ -135,6 +151,7 @@ impl Refusals {
 #[cfg(test)]
 mod tests {
     use goatq_protocol::record::{BatchBuilder, BatchOptions, NewRecord};
+    use goatq_runtime::resources::{Holder, Pool};
 
     use super::*;
 
@@ -154,8 +171,12 @@ mod tests {
         batch_in("t", 0, (7, 0), base_sequence).unwrap()
     }
 
+    fn within(bytes: usize) -> Refusals {
+        Refusals::new(Pool::new(Resource::Connections, bytes).force(&Holder::default(), 0))
+    }
+
     fn after(refused: SequencedBatch, error: ErrorCode) -> Refusals {
-        let refusals = Refusals::default();
+        let refusals = within(usize::MAX);
         refusals.record(refused, error.code());
         refusals
     }
@@ -192,10 +213,13 @@ mod tests {
 
     #[test]
     fn refusals_are_bounded() {
-        let refusals = Refusals::default();
+        let refusals = within(usize::MAX);
         let from = |producer: usize, sequence| batch_in("t", 0, (producer as i64, 0), sequence).unwrap();
         (0..=MAX_REFUSALS).for_each(|producer| refusals.record(from(producer, 0), NOT_LEADER.code()));
-        assert_eq!(refusals.0.lock().len(), MAX_REFUSALS);
+        assert_eq!(refusals.0.lock().0.len(), MAX_REFUSALS);
         assert_eq!((refusals.take(from(0, 2)), refusals.take(from(MAX_REFUSALS, 2))), (None, Some(NOT_LEADER)));
+        let few = within(1);
+        (0..100).for_each(|producer| few.record(from(producer, 0), NOT_LEADER.code()));
+        assert_eq!(few.0.lock().1.bytes(), RESERVED_REFUSALS * REFUSAL_BYTES);
     }
 }

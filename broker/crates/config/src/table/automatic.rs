@@ -9,6 +9,7 @@ const DEFAULTS: &[(&str, &str)] = &[
     ("auto.create.topics.enable", "true if all client listeners are on loopback, or else false"),
     ("broker.id", "the value of node.id"),
     ("default.replication.factor", BROKER_COUNT),
+    ("log.cleaner.dedupe.buffer.size", "a sixteenth of the memory, from 32 to 128 MiB"),
     ("log.dirs", "the value of log.dir, which defaults to goatq-data in the working directory"),
     (
         "log.group.commit.interval.us",
@@ -23,6 +24,7 @@ const DEFAULTS: &[(&str, &str)] = &[
     ("num.replica.fetchers", "one for every four cores, from 1 to 8"),
     ("offsets.topic.replication.factor", BROKER_COUNT),
     ("queued.max.request.bytes", "a tenth of the memory"),
+    ("remote.log.cache.bytes", "a sixteenth of the memory, from 32 to 64 MiB"),
     ("remote.log.storage.system.enable", "true if remote.log.storage.url is set, or else false"),
     ("sasl.mechanism.controller.protocol", FIRST_MECHANISM),
     ("sasl.mechanism.inter.broker.protocol", FIRST_MECHANISM),

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use goatq_protocol::record::{Batch, split};
+use goatq_protocol::record::{Batch, BatchHeader, split};
 use goatq_protocol::wire::Records;
 use goatq_runtime::purgatory::{OffsetGate, Purgatory, Signal};
+use goatq_runtime::resources::{Exhausted, Holder};
 use goatq_storage::log::{AppendOptions, Origin};
 use goatq_storage::transaction::VerificationGuard;
 
@@ -103,6 +104,26 @@ impl Partition {
             self.counts.produce_conversions.add(1);
         }
         Ok(appended)
+    }
+
+    /// Checks that the node has memory for a batch's producer. Call it before the append.
+    ///
+    /// # Errors
+    /// The producer is new to this partition, and its client has no room.
+    #[doc(hidden)]
+    pub fn admit_producer(&self, header: &BatchHeader, holder: impl FnOnce() -> Holder) -> Result<(), Exhausted> {
+        let may_append = header.has_producer_id() && self.is_leader() && !self.is_stalled();
+        if !may_append || self.log().producer(header.producer_id).is_some() {
+            return Ok(());
+        }
+        self.memory.admit(header, &holder())
+    }
+
+    /// Frees the verification guards and sequence gaps of producers that no longer retry.
+    #[doc(hidden)]
+    pub fn expire_producer_notes(&self) {
+        self.admissions.lock().expire(&self.memory);
+        self.sequence_gaps.lock().expire(&self.memory);
     }
 
     fn check_in_sync(&self) -> Result<(), AppendError> {

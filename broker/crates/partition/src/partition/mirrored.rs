@@ -81,8 +81,8 @@ impl Partition {
 
     /// Returns the source's producers that have an open transaction.
     pub fn mirrored_transactions(&self, ids: ProducerIdRanges) -> Vec<ProducerInfo> {
-        let mut producers = self.log().producers();
-        producers.retain(|producer| producer.current_txn_start_offset >= 0 && ids.is_mirrored(producer.producer_id));
+        let mut producers = self.log().open_transactions();
+        producers.retain(|producer| ids.is_mirrored(producer.producer_id));
         producers
     }
 

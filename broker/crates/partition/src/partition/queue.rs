@@ -19,6 +19,7 @@ use goatq_config::queue::TopicQueue;
 use goatq_config::queue::headers::QueueHeaders;
 use goatq_protocol::record::control::end_txn_marker;
 use goatq_protocol::record::{Batch, BatchHeader, Limits, RecordViews, memory_limit, split};
+use goatq_runtime::resources::{Holder, Resource};
 use goatq_runtime::telemetry::metrics::topics::Count;
 use goatq_runtime::threads::offload::Offload;
 use goatq_storage::error::AppendError as LogAppendError;
@@ -121,6 +122,7 @@ impl Partition {
             known.expire(end, now_ms);
             let duplicates = known.duplicates(&ids, transaction, now_ms);
             let duplicates = duplicates.map_err(|open| LogAppendError::Io(io::Error::other(open)))?;
+            known.admit(ids.len() - duplicates.len()).map_err(|full| LogAppendError::Io(io::Error::other(full)))?;
             if duplicates != removed {
                 // Compression must not block other producers, so the check repeats afterwards.
                 drop(state);
@@ -134,6 +136,7 @@ impl Partition {
                 for (delta, id) in ids.iter().filter(|(delta, _)| removed.binary_search(delta).is_err()) {
                     known.insert(*id, appended.base_offset + delta, transaction, now_ms);
                 }
+                known.update_lease();
                 self.queue.duplicates.add(removed.len() as u64);
             }
             return Ok(appended);
@@ -169,9 +172,12 @@ impl Partition {
         let end = self.log_end_offset();
         let first = self.log().offset_for_timestamp((now_ms - config.deduplication_window_ms).max(0)).await?;
         let mut next = first.map_or(end, |first| first.offset).max(end - config.deduplication_max_records);
+        // Many clients share a window, so its topic holds the memory.
+        let holder = Holder::new("(message ids)", self.topic());
+        let lease = self.memory.resources().pool(Resource::Queues).force(&holder, 0);
         let partition = self.clone();
         let load = move || {
-            let mut known = Box::new(MessageIds::new(&config));
+            let mut known = Box::new(MessageIds::new(&config, lease));
             while partition.is_leader() && partition.leader_epoch() == epoch {
                 let mut state = partition.queue.deduplication.lock();
                 if next >= end.max(state.markers_end).min(partition.log_end_offset()) {
@@ -181,6 +187,7 @@ impl Partition {
                 drop(state);
                 for batch in partition.next_batches(&mut next, partition.log_end_offset())? {
                     replay(&mut known, &batch, partition.decode(&batch), now_ms);
+                    known.evict_excess();
                 }
             }
             Ok(())

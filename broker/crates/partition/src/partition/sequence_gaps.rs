@@ -5,23 +5,30 @@
 //! producer. The first makes librdkafka duplicate records in other partitions (librdkafka #4953), and the second makes
 //! it report the missing batch as delivered. A retriable error makes it send both batches in order.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use goatq_protocol::record::{BatchHeader, NO_SEQUENCE, add_sequence};
+use goatq_storage::producer_account::ProducerAccount;
 
 use super::{AppendError, Partition};
+use crate::producer_memory::{Note, ProducerMemory};
 
-/// Maximum number of producers that get a retriable error per leader epoch. The log alone checks further ones.
-const MAX_PRODUCERS: usize = 10_000;
-
-/// The producers that have had their retriable error in this leader epoch.
+/// The producers that have had their retriable error in this leader epoch, and when.
 #[derive(Debug, Default)]
-pub(super) struct SequenceGaps(BTreeSet<i64>);
+pub(super) struct SequenceGaps(BTreeMap<i64, (u64, Note)>);
 
 impl SequenceGaps {
-    /// Records a gap and returns whether it is the producer's first.
-    fn is_first(&mut self, producer_id: i64) -> bool {
-        self.0.len() < MAX_PRODUCERS && self.0.insert(producer_id)
+    /// Records a gap and returns whether it is the producer's first. Without memory for that, the log alone checks.
+    fn is_first(&mut self, producer_id: i64, memory: &ProducerMemory) -> bool {
+        let is_first = !self.0.contains_key(&producer_id) && !memory.must_evict_note(self.0.len());
+        if is_first {
+            self.0.insert(producer_id, (memory.now_secs(), memory.note()));
+        }
+        is_first
+    }
+
+    pub(super) fn expire(&mut self, memory: &ProducerMemory) {
+        self.0.retain(|_, (secs, _)| !memory.is_past_retries(*secs));
     }
 }
 
@@ -47,7 +54,7 @@ impl Partition {
             _ => NO_SEQUENCE,
         };
         let BatchHeader { producer_id, base_sequence, .. } = *header;
-        if skips(last_sequence, base_sequence) && self.sequence_gaps.lock().is_first(producer_id) {
+        if skips(last_sequence, base_sequence) && self.sequence_gaps.lock().is_first(producer_id, &self.memory) {
             tracing::debug!(partition = ?self, producer_id, last_sequence, base_sequence, "producer skipped a sequence; asking it to retry");
             return Err(AppendError::NotLeader);
         }
@@ -71,7 +78,12 @@ mod tests {
 
     #[test]
     fn producers_are_bounded() {
-        let mut gaps = SequenceGaps::default();
-        assert_eq!((0..=MAX_PRODUCERS as i64).filter(|id| gaps.is_first(*id)).count(), MAX_PRODUCERS);
+        let memory = ProducerMemory::with_room_for_notes(500);
+        let fill = |gaps: &mut SequenceGaps| (0..1000).filter(|id| gaps.is_first(*id, &memory)).count();
+        let (mut gaps, mut other) = Default::default();
+        assert_eq!((fill(&mut gaps), fill(&mut other)), (500, 16));
+        memory.tick(301);
+        gaps.expire(&memory);
+        assert_eq!(fill(&mut other), 484);
     }
 }

@@ -1,5 +1,6 @@
 //! Tests partitions with a real log on a simulated disk.
 
+mod producer_memory;
 mod sequence_gaps;
 mod transactions;
 
@@ -11,6 +12,7 @@ use futures_util::FutureExt;
 use goatq_config::throttled::ThrottledReplicas;
 use goatq_config::topic::TopicCompression;
 use goatq_protocol::record::{BatchBuilder, BatchOptions, NewRecord};
+use goatq_runtime::resources::{Resource, Resources};
 use goatq_storage::commit::group_commit::NoListener;
 use goatq_storage::commit::journal::JournalLimits;
 use goatq_storage::config::{CacheLimits, Durability};
@@ -50,7 +52,10 @@ fn topic_config(durability: Durability) -> TopicConfig {
 }
 
 fn fixture(durability: Durability) -> Fixture {
-    let disk = SimDisk::new(1);
+    fixture_on(SimDisk::new(1), durability, usize::MAX)
+}
+
+fn fixture_on(disk: SimDisk, durability: Durability, producer_bytes: usize) -> Fixture {
     let config = LogDirConfig {
         cluster_id: "cluster".to_owned(),
         node_id: NODE,
@@ -61,6 +66,9 @@ fn fixture(durability: Durability) -> Fixture {
         journal: JournalLimits::default(),
     };
     let dir = LogDir::open(Arc::new(disk.clone()), Path::new("/data"), config).expect("a fresh directory");
+    let resources = Arc::new(Resources::default());
+    resources.pool(Resource::Producers).set_limit(producer_bytes);
+    ProducerMemory::attach(resources, std::slice::from_ref(dir.resources()));
     let config = topic_config(durability);
     let topic_id = Uuid::from_u128(2000);
     let request = LogRequest {

@@ -8,12 +8,11 @@ use goatq_protocol::record::control::EndTxnMarker;
 use goatq_protocol::record::{BatchHeader, NO_SEQUENCE};
 use goatq_storage::error::AppendError as LogAppendError;
 use goatq_storage::log::Origin;
+use goatq_storage::producer_account::ProducerAccount;
 use goatq_storage::transaction::{ProducerEpoch, TxnEnd, VerificationGuard};
 
 use super::{AppendError, Appended, InternalAppendError, Partition};
-
-/// Maximum number of producers per partition with verification state.
-const MAX_GUARDS: usize = 10_000;
+use crate::producer_memory::{Note, ProducerMemory};
 
 /// The verification state of one producer.
 #[derive(Debug)]
@@ -21,6 +20,9 @@ struct VerificationState {
     admission: VerificationGuard,
     /// The lowest first sequence that the producer has attempted.
     sequence: i32,
+    /// The time of its last attempt.
+    active_secs: u64,
+    _note: Note,
 }
 
 /// The valid verification guards of a partition.
@@ -29,22 +31,27 @@ pub(super) struct VerificationGuards {
     issued: u64,
     /// By producer id and epoch. Epochs are unverified here, so one must not displace another.
     by_producer: BTreeMap<(i64, i16), VerificationState>,
+    by_age: BTreeMap<VerificationGuard, (i64, i16)>,
 }
 
 impl VerificationGuards {
-    fn admit(&mut self, producer: ProducerEpoch, sequence: i32) -> VerificationGuard {
+    fn admit(&mut self, producer: ProducerEpoch, sequence: i32, memory: &ProducerMemory) -> VerificationGuard {
         if let Some(known) = self.by_producer.get_mut(&(producer.id, producer.epoch)) {
             known.sequence = known.sequence.min(sequence);
+            known.active_secs = memory.now_secs();
             return known.admission;
         }
-        if self.by_producer.len() >= MAX_GUARDS {
-            // Evict the oldest guard; its producer can retry.
-            let oldest = self.by_producer.iter().min_by_key(|(_, known)| known.admission).map(|(id, _)| *id);
-            oldest.map(|id| self.by_producer.remove(&id));
+        // The oldest guard has most likely been used. Otherwise its producer retries.
+        if memory.must_evict_note(self.by_age.len())
+            && let Some((_, oldest)) = self.by_age.pop_first()
+        {
+            self.by_producer.remove(&oldest);
         }
         self.issued += 1;
         let admission = VerificationGuard::new(self.issued);
-        self.by_producer.insert((producer.id, producer.epoch), VerificationState { admission, sequence });
+        let state = VerificationState { admission, sequence, active_secs: memory.now_secs(), _note: memory.note() };
+        self.by_producer.insert((producer.id, producer.epoch), state);
+        self.by_age.insert(admission, (producer.id, producer.epoch));
         admission
     }
 
@@ -61,7 +68,8 @@ impl VerificationGuards {
     fn end(&mut self, end: &TxnEnd) {
         let ProducerEpoch { id, epoch } = end.producer;
         let last_ended = if end.has_bumped_epoch() { epoch.saturating_sub(1) } else { epoch };
-        while let Some((&key, _)) = self.by_producer.range((id, i16::MIN)..=(id, last_ended)).next() {
+        while let Some((&key, known)) = self.by_producer.range((id, i16::MIN)..=(id, last_ended)).next() {
+            self.by_age.remove(&known.admission);
             self.by_producer.remove(&key);
         }
     }
@@ -69,13 +77,20 @@ impl VerificationGuards {
     /// Invalidates all guards, because another leader may have ended any of the transactions.
     pub(super) fn end_all(&mut self) {
         self.by_producer.clear();
+        self.by_age.clear();
+    }
+
+    /// Drops old guards. No marker revokes that of a producer which its coordinator refused.
+    pub(super) fn expire(&mut self, memory: &ProducerMemory) {
+        self.by_producer.retain(|_, known| !memory.is_past_retries(known.active_secs));
+        self.by_age.retain(|_, key| self.by_producer.contains_key(key));
     }
 }
 
 impl Partition {
     /// Returns a guard for beginning a transaction at `sequence`. Call this before verifying with the coordinator.
     pub fn admit(&self, producer: ProducerEpoch, sequence: i32) -> VerificationGuard {
-        self.admissions.lock().admit(producer, sequence)
+        self.admissions.lock().admit(producer, sequence, &self.memory)
     }
 
     /// Checks that the batch is non-transactional, belongs to an open transaction, or may begin one.
@@ -151,42 +166,49 @@ impl Partition {
 mod tests {
     use super::*;
 
+    const MAX_GUARDS: usize = 500;
     const SEVEN: ProducerEpoch = ProducerEpoch { id: 7, epoch: 3 };
 
     #[test]
     fn guard_is_invalidated_when_the_transaction_ends() {
+        let memory = ProducerMemory::with_room_for_notes(MAX_GUARDS);
         let mut guards = VerificationGuards::default();
-        let first = guards.admit(SEVEN, 0);
-        assert_eq!(guards.admit(SEVEN, 0), first);
+        let first = guards.admit(SEVEN, 0, &memory);
+        assert_eq!(guards.admit(SEVEN, 0, &memory), first);
         assert_eq!(guards.first_sequence(SEVEN, first), Some(0));
         assert_eq!(guards.first_sequence(ProducerEpoch { id: 8, epoch: 3 }, first), None);
         guards.end(&TxnEnd { producer: SEVEN, committed: true, coordinator_epoch: 0, has_later_epoch: false });
         assert_eq!(guards.first_sequence(SEVEN, first), None);
-        let second = guards.admit(SEVEN, 0);
+        let second = guards.admit(SEVEN, 0, &memory);
         assert_eq!((guards.first_sequence(SEVEN, first), guards.first_sequence(SEVEN, second)), (None, Some(0)));
         guards.end_all();
         assert_eq!(guards.first_sequence(SEVEN, second), None);
-        assert_ne!(guards.admit(SEVEN, 0), second);
+        assert_ne!(guards.admit(SEVEN, 0, &memory), second);
     }
 
     #[test]
     fn lowest_attempted_sequence_must_come_first() {
+        let memory = ProducerMemory::with_room_for_notes(MAX_GUARDS);
         let mut guards = VerificationGuards::default();
-        let admission = guards.admit(SEVEN, 10);
-        assert_eq!(guards.admit(SEVEN, 20), admission);
+        let admission = guards.admit(SEVEN, 10, &memory);
+        assert_eq!(guards.admit(SEVEN, 20, &memory), admission);
         assert_eq!(guards.first_sequence(SEVEN, admission), Some(10));
         let next = ProducerEpoch { epoch: 4, ..SEVEN };
-        let later = guards.admit(next, 20);
+        let later = guards.admit(next, 20, &memory);
         assert_eq!((guards.first_sequence(SEVEN, admission), guards.first_sequence(next, later)), (Some(10), Some(20)));
     }
 
     #[test]
     fn guard_count_is_bounded() {
+        let memory = ProducerMemory::with_room_for_notes(MAX_GUARDS);
         let mut guards = VerificationGuards::default();
         let producers = (0..=MAX_GUARDS as i64).map(|id| ProducerEpoch { id, epoch: 0 });
-        let all: Vec<_> = producers.map(|producer| (producer, guards.admit(producer, 0))).collect();
+        let all: Vec<_> = producers.map(|producer| (producer, guards.admit(producer, 0, &memory))).collect();
         let valid = all.iter().filter(|(producer, admission)| guards.first_sequence(*producer, *admission).is_some());
         assert_eq!(valid.count(), MAX_GUARDS);
         assert_eq!(guards.first_sequence(all[0].0, all[0].1), None);
+        memory.tick(301);
+        guards.expire(&memory);
+        assert!(guards.by_producer.is_empty() && guards.by_age.is_empty());
     }
 }

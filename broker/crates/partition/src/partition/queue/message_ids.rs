@@ -4,6 +4,14 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use aws_lc_rs::digest::{SHA256, digest};
 use goatq_config::queue::TopicQueue;
+use goatq_runtime::resources::{Exhausted, Lease, Shortage};
+
+/// The memory of an id in both collections.
+const ID_BYTES: usize = 128;
+/// The ids that each partition may hold, whatever the others use.
+const RESERVED_IDS: usize = 64;
+/// Up to this much, no id is refused or evicted, however low the limit is.
+const MIN_BYTES: usize = 1 << 20;
 
 /// 128 bits of a message id's SHA-256.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,16 +46,18 @@ pub(super) struct MessageIds {
     by_offset: VecDeque<(i64, MessageId)>,
     /// The first offset with an id in each producer's open transaction.
     transactions: BTreeMap<i64, i64>,
+    lease: Lease,
 }
 
 impl MessageIds {
-    pub(super) fn new(config: &TopicQueue) -> Self {
+    pub(super) fn new(config: &TopicQueue, lease: Lease) -> Self {
         Self {
             window_ms: config.deduplication_window_ms,
             max_records: config.deduplication_max_records,
             first_copies: BTreeMap::new(),
             by_offset: VecDeque::new(),
             transactions: BTreeMap::new(),
+            lease,
         }
     }
 
@@ -70,6 +80,36 @@ impl MessageIds {
             }
         }
         Ok(duplicates)
+    }
+
+    /// Checks that there is memory for `count` more ids. They leave an eighth of the pool to the queues' consumers.
+    pub(super) fn admit(&self, count: usize) -> Result<(), Exhausted> {
+        let (pool, bytes) = (self.lease.pool(), count * ID_BYTES);
+        let has_room = count == 0
+            || self.by_offset.len() + count <= RESERVED_IDS
+            || bytes + pool.limit() / 8 <= pool.room(self.lease.holder())
+            || pool.used() < MIN_BYTES;
+        if has_room { Ok(()) } else { Err(pool.refuse(bytes)) }
+    }
+
+    /// Counts the ids after [`Self::insert`].
+    pub(super) fn update_lease(&mut self) {
+        self.lease.resize(self.by_offset.len() * ID_BYTES);
+    }
+
+    /// Evicts the oldest ids while the pool is over its limit. A new leader cannot refuse those in its log.
+    pub(super) fn evict_excess(&mut self) {
+        self.update_lease();
+        let pool = self.lease.pool();
+        let excess = pool.used().saturating_sub(pool.limit().max(2 * MIN_BYTES)).div_ceil(ID_BYTES);
+        let count = excess.min(self.by_offset.len().saturating_sub(RESERVED_IDS));
+        pool.record(Shortage::Evicted, count as u64);
+        for (offset, id) in self.by_offset.drain(..count) {
+            if self.first_copies.get(&id).is_some_and(|first| first.offset == offset) {
+                self.first_copies.remove(&id);
+            }
+        }
+        self.update_lease();
     }
 
     /// Notes an appended record. Offsets must ascend.
@@ -97,13 +137,16 @@ impl MessageIds {
         while let Some((offset, id)) = self.by_offset.front() {
             if let Some(first) = self.first_copies.get(id).filter(|first| first.offset == *offset) {
                 if self.is_recent(first, now_ms) && log_end - offset <= self.max_records {
-                    return;
+                    break;
                 }
                 self.first_copies.remove(id);
             }
             self.by_offset.pop_front();
         }
-        self.by_offset.shrink_to_fit();
+        if self.by_offset.len() <= self.by_offset.capacity() / 4 {
+            self.by_offset.shrink_to_fit();
+        }
+        self.update_lease();
     }
 
     fn is_recent(&self, first: &FirstCopy, now_ms: i64) -> bool {
@@ -113,6 +156,8 @@ impl MessageIds {
 
 #[cfg(test)]
 mod tests {
+    use goatq_runtime::resources::{Holder, Pool, Resource};
+
     use super::*;
 
     /// One id per letter.
@@ -122,9 +167,23 @@ mod tests {
 
     fn window(ids: &str, transaction: Option<i64>) -> MessageIds {
         let config = TopicQueue { deduplication_window_ms: 100, deduplication_max_records: 3, ..TopicQueue::default() };
-        let mut known = MessageIds::new(&config);
+        let mut known =
+            MessageIds::new(&config, Pool::new(Resource::Queues, 2 * MIN_BYTES).force(&Holder::default(), 0));
         batch(ids).into_iter().for_each(|(offset, id)| known.insert(id, offset, transaction, offset));
         known
+    }
+
+    #[test]
+    fn a_full_pool_refuses_new_ids_and_shortens_a_loaded_window() {
+        let mut known = window("a", None);
+        let pool = known.lease.pool().clone();
+        (1..20_000_i64).for_each(|offset| known.insert(MessageId::new(&offset.to_be_bytes()), offset, None, 0));
+        known.insert(MessageId::new(b"b"), 20_000, None, 0);
+        known.evict_excess();
+        assert_eq!((pool.used(), known.duplicates(&batch("ab"), None, 0)), (pool.limit(), Ok(vec![1])));
+        assert!(known.admit(1).is_err() && known.admit(0).is_ok());
+        known.expire(20_001, 100);
+        assert_eq!((pool.used(), known.admit(1000)), (0, Ok(())));
     }
 
     #[test]
