@@ -3,6 +3,7 @@
 pub(crate) mod combined;
 pub(crate) mod lasting;
 pub(crate) mod mirror;
+pub(crate) mod neighbors;
 pub(crate) mod queue;
 pub(crate) mod tiered;
 pub(crate) mod undeleter;

@@ -39,6 +39,8 @@ impl Defect {
         ("incomplete-backup", Self::Node(Planted::IncompleteBackup)),
         #[cfg(feature = "planted")]
         ("foreign-clean-up", Self::Node(Planted::ForeignCleanUp)),
+        #[cfg(feature = "planted")]
+        ("shared-follower-budget", Self::Node(Planted::SharedFollowerBudget)),
     ];
 
     /// Looks up a defect by name.

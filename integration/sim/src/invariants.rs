@@ -6,6 +6,7 @@ pub(crate) mod backup;
 pub mod coordinators;
 pub mod high_watermark;
 pub mod in_sync;
+pub(super) mod memory;
 pub mod metadata;
 pub(super) mod mirror;
 pub mod one_leader;

@@ -377,7 +377,7 @@ const GROUP_SETTINGS: &[(&str, &str)] = &[
 ];
 
 /// Returns the node settings. Timeouts are shortened so that a short run contains many elections.
-fn settings(id: i32, spec: &ClusterSpec) -> Vec<(&'static str, String)> {
+pub(super) fn settings(id: i32, spec: &ClusterSpec) -> Vec<(&'static str, String)> {
     let voters: Vec<_> = (1..=spec.machines).map(|id| format!("{id}@{}:9093", host(id))).collect();
     let servers: Vec<_> = (1..=spec.machines).map(|id| format!("{}:9093", host(id))).collect();
     // A node that joins later uses bootstrap servers and starts as an observer.

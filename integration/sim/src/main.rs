@@ -9,7 +9,7 @@ use clap::{Args, Parser, Subcommand};
 use goatq_sim::defect::Defect;
 use goatq_sim::lasting::log_lines;
 use goatq_sim::simulation::{
-    Options, Report, run, run_backup, run_combined, run_lasting, run_mirror, run_queue, run_tiered,
+    Options, Report, run, run_backup, run_combined, run_lasting, run_mirror, run_queue, run_scarce, run_tiered,
 };
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -49,6 +49,10 @@ struct Cli {
     /// Draw any combination of tiering, backups, a mirror, undelete, queues and operator mistakes.
     #[arg(long, global = true, conflicts_with_all = ["operator", "mirror", "tiered", "queue", "backup", "lasting"])]
     combined: bool,
+    /// Give the nodes tiny memory budgets, and add clients that use them up.
+    #[arg(long, global = true)]
+    #[arg(conflicts_with_all = ["operator", "mirror", "tiered", "queue", "backup", "lasting", "combined"])]
+    scarce: bool,
 }
 
 /// The kind of simulation.
@@ -62,6 +66,7 @@ enum Mode {
     Backup,
     Lasting,
     Combined,
+    Scarce,
 }
 
 impl Mode {
@@ -71,6 +76,7 @@ impl Mode {
             _ if defect.needs_operator() => Self::Operator,
             Some(planted) if planted.forgets_queue_locks() => Self::Queue,
             Some(planted) if planted.omits_deleted_records() || planted.cleans_up_foreign_objects() => Self::Combined,
+            Some(planted) if planted.shares_follower_budget() => Self::Scarce,
             _ if defect.needs_tiering() => Self::Tiered,
             _ if defect.needs_lasting_fault() => Self::Lasting,
             _ => Self::Faults,
@@ -87,6 +93,7 @@ impl Mode {
             Self::Backup => Some("--backup"),
             Self::Lasting => Some("--lasting"),
             Self::Combined => Some("--combined"),
+            Self::Scarce => Some("--scarce"),
         }
     }
 }
@@ -145,7 +152,7 @@ struct SeedArgs {
 }
 
 fn main() -> anyhow::Result<ExitCode> {
-    let Cli { command, operator, mirror, tiered, queue, backup, lasting, combined } = Cli::parse();
+    let Cli { command, operator, mirror, tiered, queue, backup, lasting, combined, scarce } = Cli::parse();
     let modes = [
         (operator, Mode::Operator),
         (mirror, Mode::Mirror),
@@ -154,6 +161,7 @@ fn main() -> anyhow::Result<ExitCode> {
         (backup, Mode::Backup),
         (lasting, Mode::Lasting),
         (combined, Mode::Combined),
+        (scarce, Mode::Scarce),
     ];
     let mode = modes.into_iter().find_map(|(is_set, mode)| is_set.then_some(mode)).unwrap_or(Mode::Faults);
     let (run_once, run_twice) = (|seed| run_once(seed, mode), |seed| run_twice(seed, mode));
@@ -176,6 +184,10 @@ fn replay(seed: u64, mode: Mode, options: Options) -> ExitCode {
         .with(matches!(mode, Mode::Lasting).then(log_lines::layer))
         .init();
     let mut scenario = None;
+    let mut described = |(report, line): (Report, String)| {
+        scenario = Some(line);
+        report
+    };
     let report = match mode {
         Mode::Faults => run(seed, options),
         Mode::Operator => goatq_sim::operator::run(seed, options),
@@ -183,12 +195,9 @@ fn replay(seed: u64, mode: Mode, options: Options) -> ExitCode {
         Mode::Tiered => run_tiered(seed, options),
         Mode::Queue => run_queue(seed, options),
         Mode::Backup => run_backup(seed, options),
-        Mode::Lasting | Mode::Combined => {
-            let run = if matches!(mode, Mode::Lasting) { run_lasting } else { run_combined };
-            let (report, line) = run(seed, options);
-            scenario = Some(line);
-            report
-        }
+        Mode::Lasting => described(run_lasting(seed, options)),
+        Mode::Combined => described(run_combined(seed, options)),
+        Mode::Scarce => described(run_scarce(seed, options)),
     };
     let Report { trace, elapsed: lasted, faults, acked, violations, lines, .. } = report;
     let verdict = if violations.is_empty() { "good" } else { "BAD" };

@@ -1,5 +1,7 @@
 //! Implements the node and client network interfaces on turmoil.
 
+pub(crate) mod windowed;
+
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;

@@ -13,6 +13,7 @@ mod lasting;
 mod mirror;
 mod network;
 mod queue;
+mod scarce;
 mod scenarios;
 mod tiered;
 
@@ -21,6 +22,7 @@ pub use combined::run_combined;
 pub use lasting::run_lasting;
 pub use mirror::run_mirror;
 pub use queue::run_queue;
+pub use scarce::run_scarce;
 pub use tiered::run_tiered;
 
 use std::cell::Cell;
@@ -34,6 +36,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use turmoil::{Builder, Sim};
 
+use super::clients::neighbors::Neighbors;
 use super::crash_budget::CrashBudget;
 use super::defect::Defect;
 use super::invariants::coordinators::StateMatchesLog;
@@ -150,6 +153,8 @@ struct Simulation {
     store: Option<FaultyStore>,
     /// In a combined run, the operator's mistakes.
     mistakes: Option<combined::Mistakes>,
+    /// In a scarce run, the clients that use up the nodes' memory.
+    neighbors: Option<Rc<Neighbors>>,
     is_queue: bool,
     /// How much longer than usual the faults last.
     extra_load: Duration,
@@ -244,6 +249,7 @@ impl Simulation {
             destination: None,
             store: None,
             mistakes: None,
+            neighbors: None,
             is_queue: false,
             extra_load: Duration::ZERO,
             clock_jump: |by_ms| by_ms,
@@ -258,6 +264,7 @@ impl Simulation {
         self.run_until("the cluster has started", |simulation| {
             simulation.shared.ready.get() && simulation.all_serving()
         })?;
+        self.await_neighbors()?;
         let end = self.sim.elapsed() + Duration::from_millis(self.rng.random_range(4_000..12_000)) + self.extra_load;
         while self.sim.elapsed() < end {
             let next = self.sim.elapsed() + self.nemesis.pause();
@@ -277,6 +284,7 @@ impl Simulation {
         self.run_until("all nodes are serving", |simulation| simulation.all_serving())?;
         self.run_until("all partitions are fully replicated", |simulation| simulation.fully_replicated())?;
         self.run_until("all clients have finished", |simulation| simulation.shared.working.get() == 0)?;
+        self.outlast_neighbors()?;
         self.run_until("all partitions are fully replicated", |simulation| simulation.fully_replicated())
     }
 

@@ -16,6 +16,7 @@ use rand::{RngExt, SeedableRng};
 
 use self::backups::{Backups, Restore};
 pub(super) use self::mistakes::Mistakes;
+use super::scarce::Scarcity;
 use super::{MACHINES, MAX_PAUSE_MS, Options, Report, Simulation, add_host, new_network, tiered};
 use crate::clients::combined::table::TABLE;
 use crate::clients::combined::{Ledger, configs, purger, schemas, table, topics};
@@ -51,6 +52,7 @@ enum Feature {
     SwappedStore,
     Schemas,
     Sqs,
+    Scarcity,
 }
 
 impl Feature {
@@ -78,6 +80,7 @@ pub fn run_combined(seed: u64, options: Options) -> (Report, String) {
     // The other draws do not depend on these, so the seeds that tests replay keep their faults.
     features.extend((seed % 2 == 1).then_some(Feature::Schemas));
     features.extend((seed % 2 == 1 && features.contains(&Feature::Queue)).then_some(Feature::Sqs));
+    features.extend(seed.is_multiple_of(7).then_some(Feature::Scarcity));
     let line = format!("{features:?}");
     let mut run = CombinedRun::new(rng, features, options);
     run.simulation.note(&line);
@@ -105,7 +108,12 @@ impl CombinedRun {
         let shared = Shared::new(config, Rc::new(SimClientEnv), rng.random());
         shared.history.borrow_mut().trace.loud = loud;
         let (mut sim, store) = (new_network(&mut rng), FaultyStore::new(rng.random(), rng.random_range(0.0..0.05)));
-        let machines: Vec<_> = (1..=MACHINES).map(|id| Machine::new(id, &spec, rng.random())).collect();
+        let mut scarcity = has(Feature::Scarcity).then(|| Scarcity::draw(rng.random()));
+        let machine = |id| match &mut scarcity {
+            Some(scarcity) => scarcity.machine(id, &spec, rng.random()),
+            None => Machine::new(id, &spec, rng.random()),
+        };
+        let machines: Vec<_> = (1..=MACHINES).map(machine).collect();
         for machine in &machines {
             let mut state = machine.state.lock();
             state.operator.settings = vec![
@@ -143,6 +151,9 @@ impl CombinedRun {
         simulation.invariants.push(Box::new(RecordedBeforeDeleted(shared)));
         if has(Feature::Mirror) {
             simulation.add_destination(&STANDBY, ledger.topics().join("|"), false, Duration::from_secs(14));
+        }
+        if let Some(scarcity) = scarcity {
+            simulation.add_neighbors(scarcity);
         }
         Self { simulation, features, ledger, queue, restores: Rc::default() }
     }

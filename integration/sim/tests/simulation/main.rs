@@ -62,6 +62,12 @@ fn a_half_broken_node_does_not_stop_the_others() {
     simulator(&["run", "--lasting", "--first", "17", "--seeds", "4"]);
 }
 
+/// Seed 1 finds a planted defect, so it must pass without it.
+#[test]
+fn clients_that_use_up_the_memory_do_not_stop_the_others() {
+    simulator(&["run", "--scarce", "--seeds", "3"]);
+}
+
 /// A voter with a new disk restarts, so the leader handles two of its announcements at once.
 #[test]
 fn a_voter_that_announces_twice_regains_its_vote() {
