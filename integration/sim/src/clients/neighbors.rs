@@ -31,7 +31,7 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
 const WRITES: usize = 5;
 const WRITE_INTERVAL: Duration = Duration::from_millis(600);
 /// The batches that each partition starts with. Together they are as large as the budget.
-const BACKLOG_BATCHES: usize = 16;
+const BACKLOG_BATCHES: usize = 6;
 const FETCH: i16 = 12;
 const PRODUCE: i16 = 9;
 const INIT_PRODUCER_ID: i16 = 4;
@@ -109,7 +109,7 @@ impl Neighbors {
             random_sleep(&mut client.rng, 200).await;
         }
         for _ in 0..WRITES {
-            if timeout(WRITE_TIMEOUT, self.write(&mut client, partition, self.budget / 4)).await.is_err() {
+            if timeout(WRITE_TIMEOUT, self.write(&mut client, partition, self.budget / 3)).await.is_err() {
                 let message = format!("beside the neighbors, {TOPIC}-{partition} took no write for {WRITE_TIMEOUT:?}");
                 self.shared.history.borrow_mut().violation(self.shared.now(), message);
             }

@@ -58,7 +58,7 @@ pub fn run_scarce(seed: u64, Options { loud, defect }: Options) -> (Report, Stri
         newcomer: None,
         replication: spec.replication,
         max_pause_ms: 2 * MAX_PAUSE_MS,
-        padding: if rng.random_bool(0.3) { 1_000 } else { 0 },
+        padding: if rng.random_bool(0.3) { 2_000 } else { 0 },
         extra_clients: rng.random_bool(0.4),
         load_configs: Vec::new(),
     };
@@ -104,7 +104,7 @@ impl Scarcity {
             limits += &format!(",requests:{budget},responses:{budget}");
         }
         settings.push(("memory.limits", limits));
-        let readers = rng.random_range(4..=8);
+        let readers = rng.random_range(6..=9);
         let slow = rng.random_range(0..=readers);
         let mut habits = vec![(Habit::SlowReader, slow), (Habit::StalledReader, readers - slow)];
         for (habit, share, count) in
