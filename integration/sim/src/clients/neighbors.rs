@@ -30,8 +30,10 @@ pub(crate) const CLIENT_ID: &str = "neighbor";
 const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
 const WRITES: usize = 5;
 const WRITE_INTERVAL: Duration = Duration::from_millis(600);
-/// The batches that each partition starts with. Together they are as large as the budget.
-const BACKLOG_BATCHES: usize = 6;
+/// The batches that each partition starts with. Each reader has its own, because a node charges a shared one once.
+const BACKLOG_BATCHES: usize = 18;
+/// More than a connection's own lease covers, and too little for a node to send it straight from a file.
+pub(crate) const BATCH_BYTES: usize = 7 << 10;
 const FETCH: i16 = 12;
 const PRODUCE: i16 = 9;
 const INIT_PRODUCER_ID: i16 = 4;
@@ -39,7 +41,7 @@ const INIT_PRODUCER_ID: i16 = 4;
 /// What a neighbor does with each of its connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Habit {
-    /// Fetches the backlog, and reads about 4 KiB of it per second.
+    /// Fetches the backlog, and reads about 2 KiB of it per second.
     SlowReader,
     /// Fetches the backlog, and reads nothing.
     StalledReader,
@@ -83,8 +85,7 @@ impl Neighbors {
         let mut neighbors = Vec::new();
         for network in self.networks.values() {
             for (number, &habit) in self.habits.iter().enumerate() {
-                let client_id = format!("{CLIENT_ID}-{}", number % self.client_ids);
-                neighbors.push(self.repeat(habit, network, client_id, rng()));
+                neighbors.push(self.repeat(habit, network, number, rng()));
             }
         }
         tokio::select! {
@@ -98,7 +99,7 @@ impl Neighbors {
     async fn fill(&self, partition: i32, rng: StdRng) {
         let mut client = Client::new(&self.shared, rng);
         for _ in 0..BACKLOG_BATCHES {
-            self.write(&mut client, partition, self.budget / BACKLOG_BATCHES).await;
+            self.write(&mut client, partition, BATCH_BYTES).await;
         }
     }
 
@@ -134,24 +135,26 @@ impl Neighbors {
     }
 
     /// Connects again whenever the node closes the connection or the neighbor's own timeout passes.
-    async fn repeat(&self, habit: Habit, network: &WindowedNetwork, client_id: String, mut rng: StdRng) {
+    async fn repeat(&self, habit: Habit, network: &WindowedNetwork, number: usize, mut rng: StdRng) {
+        let client_id = format!("{CLIENT_ID}-{}", number % self.client_ids);
+        let offset = i64::try_from(number % BACKLOG_BATCHES).unwrap_or(0);
         loop {
             random_sleep(&mut rng, 400).await;
             let Some(stream) = network.open() else { continue };
             let connection = Connection { stream, codec: ClientCodec::new(client_id.as_str()) };
             let limit = Duration::from_millis(rng.random_range(3_000..15_000));
-            let _ = timeout(limit, self.visit(habit, connection)).await;
+            let _ = timeout(limit, self.visit(habit, offset, connection)).await;
         }
     }
 
-    async fn visit(&self, habit: Habit, mut connection: Connection) -> Option<()> {
+    async fn visit(&self, habit: Habit, offset: i64, mut connection: Connection) -> Option<()> {
         match habit {
             Habit::SlowReader => {
-                connection.send(&fetch(self.budget), FETCH).await?;
-                connection.receive(Duration::from_millis(250)).await.map(drop)
+                connection.send(&fetch(offset), FETCH).await?;
+                connection.receive(Duration::from_millis(500)).await.map(drop)
             }
             Habit::StalledReader => {
-                connection.send(&fetch(self.budget), FETCH).await?;
+                connection.send(&fetch(offset), FETCH).await?;
                 // Without records there is nothing to hold.
                 connection.stream.read_u32().await.ok().filter(|size| *size as usize > Connection::CHUNK_BYTES)?;
                 pending().await
@@ -163,9 +166,8 @@ impl Neighbors {
                 connection.stream.read_u8().await.ok().map(drop)
             }
             Habit::SessionChurn => {
-                let mut request = FetchRequest { session_epoch: 0, ..fetch(1) };
                 // An offset out of range keeps the request from waiting behind the readers.
-                request.topics[0].partitions.iter_mut().for_each(|partition| partition.fetch_offset = i64::MAX);
+                let request = FetchRequest { session_epoch: 0, ..fetch(i64::MAX) };
                 connection.call(&request, FETCH).await.map(drop)
             }
             Habit::ProducerChurn => {
@@ -194,10 +196,11 @@ impl Neighbors {
     }
 }
 
-/// Asks for the start of every partition. The node returns those that it leads.
-fn fetch(bytes: usize) -> FetchRequest {
-    let partition_max_bytes = i32::try_from(bytes).unwrap_or(i32::MAX);
-    let partition = |partition| FetchPartition { partition, partition_max_bytes, ..FetchPartition::default() };
+/// Asks for every partition. The node returns those that it leads.
+fn fetch(fetch_offset: i64) -> FetchRequest {
+    let partition_max_bytes = 1 << 20;
+    let partition =
+        |partition| FetchPartition { partition, fetch_offset, partition_max_bytes, ..FetchPartition::default() };
     let partitions = (0..PARTITIONS).map(partition).collect();
     let topic = FetchTopic { topic: TOPIC.into(), partitions, ..FetchTopic::default() };
     FetchRequest { max_wait_ms: 300, min_bytes: 1, topics: vec![topic], ..FetchRequest::default() }

@@ -17,7 +17,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::{MACHINES, MAX_PAUSE_MS, Options, Report, Simulation, add_host, new_network};
-use crate::clients::neighbors::{Habit, Neighbors, Phase};
+use crate::clients::neighbors::{BATCH_BYTES, Habit, Neighbors, Phase};
 use crate::invariants::memory;
 use crate::machine::{self, ClusterSpec, DiskMode, Machine};
 use crate::net::SimClientEnv;
@@ -90,7 +90,7 @@ pub(super) struct Scarcity {
 impl Scarcity {
     pub(super) fn draw(seed: u64) -> Self {
         let mut rng = StdRng::seed_from_u64(seed);
-        let budget: usize = rng.random_range(64 << 10..=192 << 10);
+        let budget: usize = rng.random_range(48 << 10..=80 << 10);
         let limit = |(resource, least): (Resource, usize)| {
             format!("{}:{}KiB", resource.name(), rng.random_range(least..=4 * least))
         };
@@ -104,7 +104,8 @@ impl Scarcity {
             limits += &format!(",requests:{budget},responses:{budget}");
         }
         settings.push(("memory.limits", limits));
-        let readers = rng.random_range(6..=9);
+        // Half as many again as the budget has room for.
+        let readers = budget * 3 / 2 / BATCH_BYTES;
         let slow = rng.random_range(0..=readers);
         let mut habits = vec![(Habit::SlowReader, slow), (Habit::StalledReader, readers - slow)];
         for (habit, share, count) in
