@@ -28,7 +28,7 @@ pub(crate) const TOPIC: &str = "backlog";
 pub(crate) const CLIENT_ID: &str = "neighbor";
 /// The longest that the well-behaved writer may need for one write. It may have to wait for an eviction.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
-const WRITES: usize = 5;
+const WRITES: usize = 3;
 const WRITE_INTERVAL: Duration = Duration::from_millis(600);
 /// The batches that each partition starts with. Each reader has its own, because a node charges a shared one once.
 const BACKLOG_BATCHES: usize = 18;

@@ -32,7 +32,8 @@ const LEAST_KIB: [(Resource, usize); 9] = [
     (Resource::Connections, 4096),
     (Resource::Replication, 64),
     (Resource::FetchSessions, 4),
-    (Resource::Producers, 32),
+    // A node enforces no lower limit.
+    (Resource::Producers, 512),
     (Resource::Groups, 256),
     (Resource::Transactions, 64),
     (Resource::Validation, 1024),

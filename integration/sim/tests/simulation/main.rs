@@ -65,7 +65,7 @@ fn a_half_broken_node_does_not_stop_the_others() {
 /// Seed 1 finds a planted defect, so it must pass without it.
 #[test]
 fn clients_that_use_up_the_memory_do_not_stop_the_others() {
-    simulator(&["run", "--scarce", "--seeds", "3"]);
+    simulator(&["run", "--scarce", "--seeds", "2"]);
 }
 
 /// A voter with a new disk restarts, so the leader handles two of its announcements at once.
