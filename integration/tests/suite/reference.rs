@@ -136,6 +136,8 @@ fn metrics_page_is_current() {
         for node in cluster.nodes.iter().chain([&standby]) {
             add_scrape(&mut families, &node.get("/metrics")?);
         }
+        // Only a truncated scrape has samples of this one.
+        families.get_mut("goatq_metrics_omitted_series").unwrap().labels = Some(["`metric`".to_owned()].into());
         match families.iter().find(|(_, family)| family.labels.is_none()) {
             Some((name, _)) => {
                 anyhow::bail!("{name} has no sample, so its labels are unknown; extend generate_traffic")

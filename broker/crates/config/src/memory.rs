@@ -9,6 +9,8 @@ use super::rules::Violation;
 const LIMITS: &str = "memory.limits";
 /// Kafka's key for the limit of requests. If it is set, responses get as much.
 const REQUEST_BYTES: &str = "queued.max.request.bytes";
+/// An operator must be able to connect, to correct a limit that is too low.
+const MIN_CONNECTION_BYTES: usize = 2 << 20;
 
 impl LiveConfig {
     /// Returns the bytes that a resource may use on this node.
@@ -20,7 +22,8 @@ impl LiveConfig {
             let queued = layers.get::<usize>(REQUEST_BYTES).ok().filter(|bytes| *bytes > 0);
             listed.or(queued.filter(|_| matches!(resource, Resource::Requests | Resource::Responses)))
         });
-        configured.unwrap_or_else(|| resource.default_limit(memory))
+        let least = if resource == Resource::Connections { MIN_CONNECTION_BYTES } else { 1 };
+        configured.unwrap_or_else(|| resource.default_limit(memory)).max(least)
     }
 }
 

@@ -90,6 +90,8 @@ pub(super) struct ConnectionMemory {
 
 impl ConnectionMemory {
     pub(super) fn new(server: &Arc<ServerMemory>, has_tls: bool, exceeds_max_connections: bool) -> Self {
+        // The request pool's limit can change at run time.
+        server.reserve.pool().set_limit(server.requests.total() / RESERVE_DIVISOR);
         let holder = unidentified();
         let bytes = if has_tls { 2 * CONNECTION_BYTES } else { CONNECTION_BYTES };
         let pool = server.pools.as_ref().map(|pools| &pools.connections);
@@ -156,7 +158,9 @@ impl ConnectionMemory {
     }
 
     fn close(&self, pool: &Pool, shortage: Shortage, info: &ConnectionInfo) -> CloseReason {
-        pool.record(shortage, 1);
+        // The reserve has no metrics of its own.
+        let counted = if pool.resource() == Resource::Requests { self.server.requests.pool() } else { pool };
+        counted.record(shortage, 1);
         let name = pool.resource().name();
         log_limited!(self.server.log, warn, peer = %info.peer, client = %self.holder, "connection closed: the memory for {name} is exhausted; correct the client, or raise {name} in memory.limits");
         CloseReason::Broken(std::io::ErrorKind::OutOfMemory)

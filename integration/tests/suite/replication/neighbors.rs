@@ -106,9 +106,9 @@ fn unfinished_requests_are_evicted_for_a_producer() {
 
 #[test]
 fn a_client_that_leaks_connections_is_refused_and_named() {
-    let node = Node::start(&["memory.limits=connections:2MiB"]).unwrap();
+    let node = Node::start(&["memory.limits=connections:15"]).unwrap();
     let leaked: Vec<_> = (0..500).map_while(|_| connect_as(&node, "leaky")).collect();
-    assert_eq!(leaked.len(), 102);
+    assert_eq!(leaked.len(), 102, "the limit is at least 2 MiB");
     let doctor = || {
         let mut command = std::process::Command::new(node.command(&[]).unwrap().get_program());
         String::from_utf8(command.args(["cluster", "doctor", "-b", &node.bootstrap()]).output().unwrap().stdout)

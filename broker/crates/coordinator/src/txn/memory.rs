@@ -13,7 +13,7 @@ use crate::footprint::{Footprint, HOLDER, tree_entry};
 #[derive(Debug, Clone)]
 pub struct TxnMemory {
     pool: Pool,
-    /// Counts the part of `pool` that open transactions hold.
+    /// Counts the part of `pool` that open transactions hold, by transactional id.
     open: Pool,
 }
 
@@ -52,7 +52,10 @@ impl TxnMemory {
         let wanted: usize = next.partitions.iter().map(partition_bytes).sum();
         let others = self.open.used() - lease.open.bytes();
         // A transaction leaves as much of the guaranteed half as it takes.
-        if others == 0 || others + 2 * wanted <= self.pool.limit() / 2 {
+        let may_start = others == 0 || others + 2 * wanted <= self.pool.limit() / 2;
+        // Open transactions get more, and the largest always grows. Otherwise they would wait for each other.
+        let is_largest = || self.open.largest().as_ref() == Some(lease.open.holder());
+        if may_start || (lease.open.bytes() > 0 && (others + wanted <= self.pool.limit() || is_largest())) {
             return Ok(());
         }
         self.pool.admit(lease.all.holder(), wanted.saturating_sub(lease.open.bytes()))
@@ -64,6 +67,11 @@ impl TxnLease {
     pub(super) fn update(&mut self, id: &ByteString, txn: &Txn, holder: Option<&Holder>) {
         if let Some(holder) = holder {
             self.all.transfer(holder);
+        }
+        if txn.partitions.is_empty() {
+            self.open.transfer(&Holder::default());
+        } else if !self.open.holder().is_client() {
+            self.open.transfer(&Holder::new("", id));
         }
         self.open.resize(txn.partitions.iter().map(partition_bytes).sum());
         self.all.resize(id_bytes(id) + self.open.bytes());

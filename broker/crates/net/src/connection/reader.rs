@@ -42,6 +42,8 @@ impl Reader {
         let is_large = self.frames.announced().is_ok_and(|size| size.is_some_and(|size| size > Frames::FIRST_READ));
         // The allowance lets the header arrive, which shows whose budget applies.
         if is_large && needed > memory.allowance() {
+            // A peer that has stopped sending must not wait for memory, because that would keep it from eviction.
+            side.readable().await?;
             self.waiting = true;
             self.charge_buffer(needed, memory, service).await;
             self.waiting = false;

@@ -6,7 +6,7 @@
 //!    of the pool free.
 //! 4. Existing members may use that part, and so may members that replace others.
 //! 5. Beyond the limit, as after a failover, existing members may still double their group. They can therefore
-//!    rebalance and commit.
+//!    rebalance and commit. A group with offsets may also take some members.
 //! 6. Only groups without members and offsets are evicted. The next expiry scan would delete them anyway.
 
 use bytestring::ByteString;
@@ -26,6 +26,8 @@ use crate::own::own;
 
 /// Groups evicted per request, which bounds how long the shard lock is held.
 const EVICTIONS_PER_REQUEST: usize = 100;
+/// What the members of a group with offsets may hold in a full pool, so that a known application can start.
+const RESUMING_BYTES: usize = 256 << 10;
 
 /// The memory of one group.
 pub(super) struct Account {
@@ -51,7 +53,12 @@ impl GroupShard {
         let Some(account) = self.accounts.get(id) else { return self.pool.admit(holder, overhead(id) + bytes) };
         let size = account.lease.bytes() + bytes;
         let is_within_limit = self.pool.used().saturating_add(bytes) <= self.pool.limit();
+        let is_resuming = self.offsets.bytes(id) > 0 && size <= self.offsets.bytes(id) + RESUMING_BYTES;
+        // No assignment bounds what a client commits from outside the group.
+        let is_unbounded = matches!(request, GroupRequest::Commit(commit) if commit.generation < 0);
         match growth {
+            _ if is_unbounded && self.pool.held_by(holder) > self.pool.limit() / 2 => self.pool.admit(holder, bytes),
+            Growth::New(_) if is_resuming && self.pool.used() / 2 < self.pool.limit() => Ok(()),
             Growth::Existing(_) if is_within_limit || size <= 2 * account.baseline => Ok(()),
             Growth::New(_) if size <= account.baseline || (is_within_limit && size <= account.peak) => Ok(()),
             _ => self.pool.admit(holder, bytes),

@@ -72,3 +72,13 @@ fn only_groups_without_members_and_offsets_are_evicted() {
     assert_eq!(kept, ["active", "idle", "pending"]);
     assert_eq!(pool.shortages(Shortage::Evicted), 2);
 }
+
+#[test]
+fn a_group_with_offsets_takes_members_in_a_full_pool() {
+    let (mut script, pool) = script();
+    script.run("commit offsets=t/0:1\nreload");
+    let _full = pool.force(&Holder::new("user", "storm"), LIMIT);
+    assert!(script.run("commit offsets=t/1:1,t/2:1 holder=storm").contains(REFUSED));
+    assert!(script.run("beat id=a topics=t").contains("uses [t/0 t/1]"));
+    assert!(script.run("beat group=new id=a topics=t").contains(REFUSED));
+}

@@ -54,6 +54,16 @@ impl Ledger {
         room(holding.client, CLIENT_FACTOR).min(room(holding.principal, PRINCIPAL_FACTOR))
     }
 
+    /// Returns whether a small client may add `bytes` although loaded state fills the pool. A restart or a failover
+    /// forgets who caused that state, and it must not lock everyone out.
+    pub(super) fn admits_beside_loaded(&self, holder: &Holder, bytes: usize) -> bool {
+        let of_clients = self.used - self.holding(&Holder::default()).client;
+        holder.is_client()
+            && self.holding(holder).client + bytes <= self.limit / 32
+            && of_clients + bytes <= self.limit / 4
+            && self.used / 2 < self.limit
+    }
+
     /// Records that one of `holder`'s leases has changed its size.
     pub(super) fn resize(&mut self, holder: &Holder, from: usize, to: usize) {
         if from == to {

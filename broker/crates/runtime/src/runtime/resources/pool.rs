@@ -155,7 +155,8 @@ impl Pool {
     /// # Errors
     /// There is no room. The pool counts the refusal.
     pub fn admit(&self, holder: &Holder, bytes: usize) -> Result<(), Exhausted> {
-        if bytes <= self.room(holder) { Ok(()) } else { Err(self.refuse(bytes)) }
+        let has_room = bytes <= self.room(holder) || self.0.state.lock().ledger.admits_beside_loaded(holder, bytes);
+        if has_room { Ok(()) } else { Err(self.refuse(bytes)) }
     }
 
     /// Counts a refusal of `wanted` bytes, and returns its error.

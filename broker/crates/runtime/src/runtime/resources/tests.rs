@@ -86,3 +86,13 @@ fn a_shortage_is_reported_with_its_holder_for_a_minute() {
     assert!(text.contains(r#"principal "User:app" holds 80%, and its largest client id is "a.\x20b""#), "{text}");
     assert_eq!((sample(61), sample(62)), (Some(text), None));
 }
+
+#[test]
+fn loaded_state_does_not_lock_out_small_clients() {
+    let pool = Pool::new(Resource::Groups, 3200);
+    let mut loaded = pool.force(&Holder::default(), 4000);
+    let _held = pool.force(&client("greedy"), 100);
+    assert!(pool.admit(&client("polite"), 100).is_ok() && pool.admit(&client("greedy"), 1).is_err());
+    loaded.resize(6400);
+    assert!(pool.admit(&client("polite"), 1).is_err());
+}
