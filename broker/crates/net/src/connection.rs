@@ -114,6 +114,8 @@ pub(super) struct Connection {
     memory: ConnectionMemory,
     /// The sum over `in_flight`.
     uncharged_bytes: usize,
+    /// The partial frame, also while it waits for memory.
+    partial_frame: Transfer,
     receiving: Transfer,
     sending: Transfer,
     in_flight: VecDeque<InFlight>,
@@ -147,6 +149,7 @@ impl Connection {
             reader: Reader::new(frames),
             memory,
             uncharged_bytes: 0,
+            partial_frame: Transfer::default(),
             receiving: Transfer::default(),
             sending: Transfer::default(),
             in_flight: VecDeque::new(),
@@ -259,6 +262,10 @@ impl Connection {
             self.reader.release();
         }
         let position = |bytes| Position { requests: observed.requests, bytes };
+        let partial = self.partial_frame.on_tick((self.reader.frames.pending() > 0).then(|| position(0)), now);
+        if let Some(reason) = self.memory.evict_waiter(partial, self.reader.waiting, &self.info) {
+            return Some(reason);
+        }
         // A partial frame also waits for the peer while unread responses keep the connection from reading.
         let frame = if observed.unread { self.reader.frames.pending() } else { observed.frame };
         let received = (frame > 0).then(|| position(frame as u64 + observed.written));

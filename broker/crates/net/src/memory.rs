@@ -86,6 +86,8 @@ pub(super) struct ConnectionMemory {
     has_tls: bool,
     exceeds_max_connections: bool,
     is_on_probation: bool,
+    /// The evictions from the request pool before the current partial frame.
+    earlier_evictions: u64,
 }
 
 impl ConnectionMemory {
@@ -103,6 +105,7 @@ impl ConnectionMemory {
             server: Arc::clone(server),
             holder,
             peer: None,
+            earlier_evictions: 0,
             has_tls,
             exceeds_max_connections,
         }
@@ -138,7 +141,12 @@ impl ConnectionMemory {
             self.reserve = self.requests.clone();
             return Ok(());
         }
-        self.lease = pools.connections.try_lease(&self.holder, bytes);
+        let pool = &pools.connections;
+        if peer == Peer::Operator && pool.used() < pool.limit() {
+            self.lease = Some(pool.force(&self.holder, bytes));
+            return Ok(());
+        }
+        self.lease = pool.try_lease(&self.holder, bytes);
         if self.lease.is_none() || self.exceeds_max_connections { Err(self.refuse(info)) } else { Ok(()) }
     }
 
@@ -193,6 +201,26 @@ impl ConnectionMemory {
             }
         }
         Ok(())
+    }
+
+    /// Closes a connection whose partial frame has long waited for memory that stalled senders held. The node does not
+    /// read from it, so it cannot see whether this peer has stalled too. Finding that out for one peer after another
+    /// would hold up the others for minutes. Waits behind a slow disk evict nobody.
+    pub(super) fn evict_waiter(
+        &mut self,
+        frame: Option<Delay>,
+        is_waiting: bool,
+        info: &ConnectionInfo,
+    ) -> Option<CloseReason> {
+        let evictions = self.server.requests.pool().shortages(Shortage::Evicted);
+        let Some(delay) = frame else {
+            self.earlier_evictions = evictions;
+            return None;
+        };
+        let is_evicted =
+            is_waiting && delay.total >= 2 * STALL_GRACE && evictions > self.earlier_evictions && !info.is_node();
+        // Not counted as an eviction, which would spread to the next waiters.
+        is_evicted.then(|| self.close(self.server.requests.pool(), Shortage::Refused, info))
     }
 
     /// Closes the connection if others need the memory of its unfinished request or response.

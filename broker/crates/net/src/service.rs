@@ -31,6 +31,8 @@ pub trait Service: Send + Sync + 'static {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Peer {
     Client,
+    /// The command line of a user who may change the limits. It can connect until the pool is completely full.
+    Operator,
     /// Another node, for replication, the quorum or a coordinator.
     Node,
 }

@@ -9,6 +9,8 @@ use crate::RequestContext;
 const CLIENT_ID_POSITION: usize = 8;
 /// The purposes of connections on which a broker relays the requests of its clients.
 const RELAYS: [&str; 3] = ["sqs", "sqs-waits", "console"];
+/// The client id of the `goatq` commands.
+const COMMAND_LINE: &str = "goatq-cluster";
 
 /// Returns the client id of a request, once the start of its frame contains it.
 pub(crate) fn client_id(frame: &[u8]) -> Option<&str> {
@@ -27,7 +29,12 @@ impl RequestContext {
     pub(crate) fn peer(&self) -> Peer {
         let is_node =
             self.client_id.as_deref().is_some_and(names_a_broker) && self.may_on_cluster(AclOperation::ClusterAction);
-        if is_node { Peer::Node } else { Peer::Client }
+        if is_node {
+            return Peer::Node;
+        }
+        let is_operator =
+            self.client_id.as_deref() == Some(COMMAND_LINE) && self.may_on_cluster(AclOperation::AlterConfigs);
+        if is_operator { Peer::Operator } else { Peer::Client }
     }
 }
 

@@ -59,6 +59,9 @@ pub(crate) async fn submit<C: LeaderRequest>(
     };
     match tokio::time::timeout(timeout, cx.node.submit(command)).await {
         Ok(Ok(response)) => Ok(response),
+        Ok(Err(SubmitError::TooLarge(reason))) => {
+            Err((ErrorCode::PolicyViolation, format!("the metadata has no room for the change: {reason}").into()))
+        }
         Ok(Err(error)) => Err((submit_code(&error), error.to_string().into())),
         Err(_) => Err((ErrorCode::RequestTimedOut, "The request timed out.".into())),
     }

@@ -7,7 +7,7 @@ use goatq_coordinator::share::state::ShareKey;
 use goatq_runtime::resources::{Exhausted, Holder, Lease, Pool};
 
 /// Stands for the principal in the holder of a share partition, whose client id is the group.
-const PRINCIPAL: &str = "share groups";
+const PRINCIPAL: &str = "(share-groups)";
 /// Leases change in steps of this size, so that few events take the pool's lock.
 const STEP_BYTES: usize = 2 << 10;
 /// An empty share partition, and an empty queue with its task.

@@ -173,7 +173,7 @@ impl Partition {
         let first = self.log().offset_for_timestamp((now_ms - config.deduplication_window_ms).max(0)).await?;
         let mut next = first.map_or(end, |first| first.offset).max(end - config.deduplication_max_records);
         // Many clients share a window, so its topic holds the memory.
-        let holder = Holder::new("(message ids)", self.topic());
+        let holder = Holder::new("(message-ids)", self.topic());
         let lease = self.memory.resources().pool(Resource::Queues).force(&holder, 0);
         let partition = self.clone();
         let load = move || {
