@@ -53,7 +53,14 @@ fn describe(pool: &Pool, action: &str) -> String {
             quoted(holder.client_id()),
             percent(pool.held_by(&holder))
         ),
-        Some((holder, (_, total))) => format!("; {holder} holds {}%", percent(total)),
+        Some((loaded, (_, total))) => {
+            let largest = pool.top_clients(2).into_iter().find(|(holder, _)| holder.is_client());
+            let largest = largest.map(|(holder, bytes)| {
+                let (id, principal) = (quoted(holder.client_id()), quoted(holder.principal()));
+                format!(", and client id {id} of principal {principal} holds {}%", percent(bytes))
+            });
+            format!("; {loaded} holds {}%{}", percent(total), largest.unwrap_or_default())
+        }
         None => String::new(),
     };
     format!(

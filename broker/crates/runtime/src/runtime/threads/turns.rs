@@ -1,9 +1,9 @@
 //! Turns: how long a thread runs one task before it serves the next.
 //!
 //! A network thread runs its ready connections one after another, and only then looks for new input. Fifty connections
-//! with long turns would delay every request by fifty turns. So a connection whose turn has exceeded the time slice
-//! takes its next turns in a queue, and the thread serves all other connections between any two of those. A new
-//! connection starts in that queue, because its handshakes and first requests are its most expensive.
+//! with long turns would delay every request by fifty turns. So a connection whose turns exceed the time slice
+//! takes its next turns in a queue, and the thread serves all other connections after each slice of queued turns. A new
+//! connection starts in a second queue, because its handshakes and first requests are its most expensive.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -12,10 +12,9 @@ use std::task::Poll;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-/// The short turns in a row after which a connection leaves the queue. One request can take several turns.
+/// The queued turns of a new connection, and the short turns that make up for a long one. One request can take several.
 const QUEUED_TURNS: u8 = 4;
 /// How often [`LongestTurn::sample`] checks that its thread runs.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
@@ -51,20 +50,18 @@ impl LongestTurn {
     }
 }
 
+/// Serves its waiters in order. It holds the time that they have used since the thread last looked for input.
+type Queue = tokio::sync::Mutex<Duration>;
+
 /// The turns of one network thread.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Turns {
     pub longest: std::sync::Arc<LongestTurn>,
     /// `network.thread.time.slice.us`. Zero turns the queue off.
     slice_us: AtomicU64,
-    queue: Semaphore,
+    new: Queue,
+    busy: Queue,
     started: Mutex<Option<Instant>>,
-}
-
-impl Default for Turns {
-    fn default() -> Self {
-        Self { longest: Default::default(), slice_us: 0.into(), queue: Semaphore::new(1), started: Mutex::default() }
-    }
 }
 
 impl Turns {
@@ -99,21 +96,28 @@ impl Turns {
 
     /// Runs a connection's task. `on_turn` gets the length of each turn, and returns whether the peer is a client.
     pub async fn share<F: Future + Unpin>(&self, mut task: F, mut on_turn: impl FnMut(Duration) -> bool) -> F::Output {
-        let mut queued_turns = if self.slice_us.load(Ordering::Relaxed) == 0 { 0 } else { QUEUED_TURNS };
+        let mut new_turns = if self.slice_us.load(Ordering::Relaxed) == 0 { 0 } else { QUEUED_TURNS };
+        let mut debt = 0;
         loop {
+            // One long turn is forgiven, because the kernel may have interrupted it.
+            let queue = if new_turns > 0 { Some(&self.new) } else { (debt > QUEUED_TURNS).then_some(&self.busy) };
             let mut place = None;
-            if queued_turns > 0 {
-                place = self.queue.acquire().await.ok();
-                // This returns after the thread has looked for input.
-                tokio::task::yield_now().await;
+            if let Some(queue) = queue {
+                let used = place.insert(queue.lock().await);
+                if self.exceeds_slice(**used) {
+                    **used = Duration::ZERO;
+                    // This returns after the thread has looked for input.
+                    tokio::task::yield_now().await;
+                }
             }
             let (poll, turn) = poll_fn(|cx| Poll::Ready(self.timed(|| pin!(&mut task).poll(cx)))).await;
-            drop(place);
-            queued_turns = match on_turn(turn) {
-                false => 0,
-                true if self.exceeds_slice(turn) => QUEUED_TURNS,
-                true => queued_turns.saturating_sub(1),
-            };
+            if let Some(mut used) = place {
+                *used += turn;
+            }
+            let is_client = on_turn(turn);
+            new_turns = if is_client { new_turns.saturating_sub(1) } else { 0 };
+            let is_long = is_client && self.exceeds_slice(turn);
+            debt = if is_long { (debt + QUEUED_TURNS).min(2 * QUEUED_TURNS) } else { debt.saturating_sub(1) };
             match poll {
                 Poll::Ready(output) => return output,
                 Poll::Pending => next_wake_up().await,
@@ -151,7 +155,7 @@ mod tests {
         }
         let light = Box::pin(async move {
             let mut longest = 0;
-            for _ in 0..50 {
+            for _ in 0..200 {
                 taken.store(0, Ordering::Relaxed);
                 tokio::task::yield_now().await;
                 longest = longest.max(taken.load(Ordering::Relaxed));
@@ -167,7 +171,7 @@ mod tests {
     #[tokio::test]
     async fn others_are_served_between_long_turns() {
         assert!(longest_wait(0).await >= 20);
-        assert!((1..=2).contains(&longest_wait(10).await));
+        assert!((1..=4).contains(&longest_wait(10).await));
     }
 
     #[test]
