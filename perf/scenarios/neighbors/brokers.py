@@ -119,6 +119,8 @@ def create(admin: AdminClient, topics: dict[str, int], configs: dict[str, str]) 
         return NewTopic(name, topics[name], 3, config=configs | sizes)
 
     def is_served() -> bool:
+        # Without this, librdkafka remembers that a node did not know a new topic yet.
+        admin.list_topics(timeout=10)
         latest = OffsetSpec.latest()  # type: ignore[no-untyped-call]
         ends = {TopicPartition(name, index): latest for name in topics for index in range(topics[name])}
         return all(end.result().offset == 0 for end in admin.list_offsets(ends, request_timeout=10).values())
