@@ -40,7 +40,10 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("integration", &["goatq-protocol", "goatq-security", "goatq-controller", "goatq-launcher", "goatq-traffic"]),
     ("integration/differential", &["goatq-protocol", "goatq-launcher"]),
     ("integration/rust-launcher", &[]),
-    ("integration/sim", &["goatq-protocol", "goatq-storage", "goatq-controller", "goatq-broker", "goatq-traffic"]),
+    (
+        "integration/sim",
+        &["goatq-protocol", "goatq-storage", "goatq-controller", "goatq-broker", "goatq-runtime", "goatq-traffic"],
+    ),
     ("integration/tidy", &[]),
     ("integration/traffic", &["goatq-protocol"]),
     ("perf", &["goatq-protocol", "goatq-security"]),
@@ -118,9 +121,9 @@ const UNFINISHED: &[&str] = &["TODO", "FIXME", "XXX", "todo!(", "unimplemented!(
 const LAYERS: &[(&str, &str)] = &[
     ("broker/src/", "main lib compat cli server"),
     ("broker/crates/admin/src/", "lib commands admin"),
-    ("broker/crates/node/src/", "lib node schemas mirror share coordinators"),
+    ("broker/crates/node/src/", "lib node schemas mirror share coordinators working_memory"),
     ("broker/crates/cluster/src/", "lib replica cluster"),
-    ("broker/crates/partition/src/", "lib compat partition remote fetch replication"),
+    ("broker/crates/partition/src/", "lib compat partition producer_memory remote fetch replication"),
     ("broker/crates/runtime/src/", "lib compat telemetry runtime"),
     (
         "storage/src/",

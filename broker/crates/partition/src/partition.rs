@@ -58,7 +58,7 @@ use goatq_storage::log::Log;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::mpsc;
 
-use crate::ProducerMemory;
+use crate::producer_memory::ProducerMemory;
 use crate::replication::follower::Follower;
 use crate::replication::leader::Leader;
 use sequence_gaps::SequenceGaps;

@@ -176,7 +176,7 @@ mod tests {
     }
 
     fn after(refused: SequencedBatch, error: ErrorCode) -> Refusals {
-        let refusals = within(usize::MAX);
+        let refusals = within(1 << 30);
         refusals.record(refused, error.code());
         refusals
     }
@@ -213,7 +213,7 @@ mod tests {
 
     #[test]
     fn refusals_are_bounded() {
-        let refusals = within(usize::MAX);
+        let refusals = within(1 << 30);
         let from = |producer: usize, sequence| batch_in("t", 0, (producer as i64, 0), sequence).unwrap();
         (0..=MAX_REFUSALS).for_each(|producer| refusals.record(from(producer, 0), NOT_LEADER.code()));
         assert_eq!(refusals.0.lock().0.len(), MAX_REFUSALS);
