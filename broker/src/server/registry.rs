@@ -101,25 +101,13 @@ impl RegistryServer {
     }
 }
 
-/// A body that counts against a pool until the client has read it.
-struct Charged {
-    body: Bytes,
-    _lease: Lease,
-}
-
-impl AsRef<[u8]> for Charged {
-    fn as_ref(&self) -> &[u8] {
-        &self.body
-    }
-}
-
 /// A body needs room for at most half of the pool, so that one of any size can be sent.
 fn charged(pool: &Pool, holder: &Holder, body: Bytes) -> Result<Bytes, Exhausted> {
     if body.len() <= UNCHARGED_BYTES {
         return Ok(body);
     }
     pool.admit(holder, body.len().min(pool.limit() / 2))?;
-    Ok(Bytes::from_owner(Charged { _lease: pool.force(holder, body.len()), body }))
+    Ok(pool.force(holder, body.len()).attach(body))
 }
 
 fn overloaded(error: &Exhausted) -> Response {

@@ -103,11 +103,7 @@ impl LogResources {
 
     /// Includes a log in [`Self::evict_producers`].
     pub(crate) fn register_producers(&self, log: Weak<Log>) {
-        let mut logs = self.open_logs.lock();
-        if logs.len() == logs.capacity() {
-            logs.retain(|log| log.strong_count() > 0);
-        }
-        logs.push(log);
+        push_pruning(&mut self.open_logs.lock(), log);
     }
 
     pub(crate) fn enforce_producer_limit(&self) {
@@ -167,12 +163,7 @@ impl LogResources {
 
     /// Registers a log whose tail cache counts against the shared budget.
     pub(crate) fn register(&self, log: Weak<Log>) {
-        let mut logs = self.logs.lock();
-        if logs.len() == logs.capacity() {
-            // Prune only when the vector is full, so that a registration takes constant time.
-            logs.retain(|log| log.strong_count() > 0);
-        }
-        logs.push(log);
+        push_pruning(&mut self.logs.lock(), log);
     }
 
     /// Trims the tail caches of idle logs to the shared budget. Skips busy logs, which trim their own.
@@ -180,4 +171,12 @@ impl LogResources {
         let Some(mut logs) = self.logs.try_lock() else { return };
         logs.retain(|log| log.upgrade().is_some_and(|log| log.trim_tail()));
     }
+}
+
+fn push_pruning(logs: &mut Vec<Weak<Log>>, log: Weak<Log>) {
+    if logs.len() == logs.capacity() {
+        // Prune only when the vector is full, so that a registration takes constant time.
+        logs.retain(|log| log.strong_count() > 0);
+    }
+    logs.push(log);
 }

@@ -74,26 +74,18 @@ fn decode<M: Versioned>(body: Bytes, version: i16) -> Result<M, Outcome> {
 /// - `staged`: the module exports `start(RequestContext, XRequest) -> Stage`, which creates a future only if the
 ///   request has to wait.
 macro_rules! apis {
-    (@reply plain $cx:ident, $response:expr) => { $cx.throttled_reply($response) };
-    (@reply whole $cx:ident, $response:expr) => { $response };
-    (@handle $key:ident $module:ident listing) => {
-        |cx, body| {
-            let watch = Stopwatch::start(&cx, ApiKey::$key);
-            let handler_future = async move {
-                let request = match decode(body, cx.api_version) {
-                    Ok(request) => request,
-                    Err(close) => return close,
-                };
-                let offloaded = Listing::is_large(&request, &cx).then(|| cx.clone());
-                let handler = async move { apis!(@reply plain cx, super::$module::handle(&cx, request).await) }.boxed();
-                match offloaded {
-                    Some(cx) => listings::offload(cx, ApiKey::$key, handler).await,
-                    None => handler.await,
-                }
-            };
-            Started::Running(watch.run(handler_future).boxed())
-        }
+    (@reply plain $key:ident $module:ident $cx:ident $request:ident) => {
+        $cx.throttled_reply(super::$module::handle(&$cx, $request).await)
     };
+    (@reply whole $key:ident $module:ident $cx:ident $request:ident) => { super::$module::handle(&$cx, $request).await };
+    (@reply listing $key:ident $module:ident $cx:ident $request:ident) => {{
+        let offloaded = Listing::is_large(&$request, &$cx).then(|| $cx.clone());
+        let handler = async move { apis!(@reply plain $key $module $cx $request) }.boxed();
+        match offloaded {
+            Some(cx) => listings::offload(cx, ApiKey::$key, handler).await,
+            None => handler.await,
+        }
+    }};
     (@handle $key:ident $module:ident staged) => {
         |cx, body| {
             let watch = Stopwatch::start(&cx, ApiKey::$key);
@@ -119,7 +111,7 @@ macro_rules! apis {
                     Ok(request) => request,
                     Err(close) => return close,
                 };
-                apis!(@reply $kind cx, super::$module::handle(&cx, request).await)
+                apis!(@reply $kind $key $module cx request)
             };
             Started::Running(watch.run(handler_future).boxed())
         }

@@ -81,7 +81,7 @@ pub(super) struct ConnectionMemory {
     pub(super) requests: MemoryBudget,
     pub(super) reserve: MemoryBudget,
     holder: Holder,
-    peer: Option<Peer>,
+    is_identified: bool,
     lease: Option<Lease>,
     has_tls: bool,
     exceeds_max_connections: bool,
@@ -104,7 +104,7 @@ impl ConnectionMemory {
             reserve: server.reserve.for_holder(&holder),
             server: Arc::clone(server),
             holder,
-            peer: None,
+            is_identified: false,
             earlier_evictions: 0,
             has_tls,
             exceeds_max_connections,
@@ -112,7 +112,7 @@ impl ConnectionMemory {
     }
 
     pub(super) fn is_identified(&self) -> bool {
-        self.peer.is_some()
+        self.is_identified
     }
 
     pub(super) fn is_on_probation(&self) -> bool {
@@ -129,7 +129,7 @@ impl ConnectionMemory {
     /// The peer is a client, and has no room for another connection.
     pub(super) fn identify(&mut self, peer: Peer, info: &ConnectionInfo) -> Result<(), CloseReason> {
         self.holder = info.latest_holder();
-        self.peer = Some(peer);
+        self.is_identified = true;
         self.is_on_probation = false;
         self.requests = self.requests.for_holder(&self.holder);
         self.reserve = self.reserve.for_holder(&self.holder);

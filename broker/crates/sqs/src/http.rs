@@ -11,7 +11,7 @@ use goatq_auth::audit::Actor;
 use goatq_auth::login::Login;
 use goatq_config::http::HTTP_LISTENER;
 use goatq_config::queue::KEEPING_LEVEL;
-use goatq_runtime::resources::{Lease, Resource};
+use goatq_runtime::resources::Resource;
 use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
 use hyper::header::{CONTENT_TYPE, HOST, HeaderValue, ORIGIN};
@@ -104,24 +104,12 @@ fn error_response(Error { kind, message }: &Error) -> Response<Bytes> {
     response
 }
 
-/// Bytes that count against a budget for as long as they exist.
-struct Charged {
-    bytes: Vec<u8>,
-    _lease: Lease,
-}
-
-impl AsRef<[u8]> for Charged {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
-}
-
 fn charged(client: &Client, bytes: Vec<u8>) -> Bytes {
     if bytes.len() <= UNCHARGED_BYTES {
         return bytes.into();
     }
     let lease = client.sqs.pool(Resource::Responses).force(&client.holder.lock(), bytes.capacity());
-    Bytes::from_owner(Charged { bytes, _lease: lease })
+    lease.attach(bytes)
 }
 
 /// Reads and authenticates a request.
@@ -260,7 +248,7 @@ async fn read_body(client: &Client, stream: &mut Incoming, limit: usize) -> Resu
     let Some(mut lease) = lease else { return Ok(bytes.into()) };
     bytes.shrink_to_fit();
     lease.resize(bytes.len());
-    Ok(Bytes::from_owner(Charged { bytes, _lease: lease }))
+    Ok(lease.attach(bytes))
 }
 
 async fn discard(mut stream: Incoming) {

@@ -29,10 +29,9 @@ impl AssignmentSettings {
     fn build(interval_key: &str, offload_key: &'static str, overrides: Overrides<'_>, layers: &Layers<'_>) -> Self {
         let none = BTreeMap::new();
         let values = Values { overrides: overrides.unwrap_or(&none), layers };
-        Self { interval: Duration::from_millis(values.number(interval_key)), offloads: is_enabled(offload_key, layers) }
+        Self {
+            interval: Duration::from_millis(values.number(interval_key)),
+            offloads: layers.flag(offload_key).unwrap_or(false),
+        }
     }
-}
-
-pub(super) fn is_enabled(key: &'static str, layers: &Layers<'_>) -> bool {
-    layers.value(key).is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
 }

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::assignment::is_enabled;
 use super::{MemberTimes, Values};
 use crate::check::list_items;
 use crate::layers::Layers;
@@ -30,7 +29,7 @@ impl StreamsSettings {
             timeouts: values.times("streams.session.timeout.ms", "streams.heartbeat.interval.ms"),
             initial_rebalance_delay: Duration::from_millis(values.number("streams.initial.rebalance.delay.ms")),
             assignment_interval_ms: values.number("streams.assignment.interval.ms"),
-            offloads_assignor: is_enabled("group.streams.assignor.offload.enable", layers),
+            offloads_assignor: layers.flag("group.streams.assignor.offload.enable").unwrap_or(false),
             task_offset_interval_ms: values.number("streams.task.offset.interval.ms"),
             standby_replicas: values.number("streams.num.standby.replicas"),
             rack_aware_tags: list_items(values.text("streams.rack.aware.assignment.tags")).map(str::to_owned).collect(),

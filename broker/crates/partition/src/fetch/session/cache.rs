@@ -256,8 +256,7 @@ impl<W: Watches> SessionCache<W> {
         while needs_room(self) {
             let is_idle = |session: &Session<W>| now.saturating_sub(session.last_used) > self.config.eviction;
             let Some(id) = self.least_recent(|session| session.is_abandoned() || is_idle(session)) else { return };
-            self.remove(id);
-            self.evictions += 1;
+            self.evict(id);
         }
     }
 
@@ -284,8 +283,7 @@ impl<W: Watches> SessionCache<W> {
         let largest = self.pool.largest().filter(|largest| self.pool.held_by(largest) > 2 * wanted);
         let victim = largest.and_then(|largest| self.least_recent(|session| *session.lease.holder() == largest));
         let Some(id) = victim else { return false };
-        self.remove(id);
-        self.evictions += 1;
+        self.evict(id);
         self.pool.record(Shortage::Evicted, 1);
         true
     }
@@ -300,9 +298,13 @@ impl<W: Watches> SessionCache<W> {
         let weakest = candidates.min_by_key(|s| (s.privileged, s.len(), s.id));
         let victim = weakest.filter(|s| (s.privileged, s.len(), s.id) < (privileged, size, 0)).map(|s| s.id);
         let Some(victim) = victim else { return false };
-        self.remove(victim);
-        self.evictions += 1;
+        self.evict(victim);
         true
+    }
+
+    fn evict(&mut self, id: i32) {
+        self.remove(id);
+        self.evictions += 1;
     }
 
     fn remove(&mut self, id: i32) {

@@ -1,4 +1,4 @@
-//! Charges a buffer once, however many responses contain it.
+//! Buffers that hold a lease. A shared one is charged once, however many responses contain it.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -7,6 +7,24 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::{Holder, Lease, Pool};
+
+struct Leased<T> {
+    buffer: T,
+    _lease: Lease,
+}
+
+impl<T: AsRef<[u8]>> AsRef<[u8]> for Leased<T> {
+    fn as_ref(&self) -> &[u8] {
+        self.buffer.as_ref()
+    }
+}
+
+impl Lease {
+    /// Returns `buffer` as bytes that keep this lease until their last clone is dropped.
+    pub fn attach(self, buffer: impl AsRef<[u8]> + Send + 'static) -> Bytes {
+        Bytes::from_owner(Leased { buffer, _lease: self })
+    }
+}
 
 /// A buffer's address and length.
 type BufferId = (usize, usize);
