@@ -76,7 +76,7 @@ struct Shard<M: StateMachine> {
 
 enum Phase<M: StateMachine> {
     Loading,
-    Active(ShardCore<M>),
+    Active(Box<ShardCore<M>>),
     Closed,
 }
 
@@ -276,7 +276,7 @@ impl<M: StateMachine> Shard<M> {
             return Err(LeadershipLost);
         }
         core.start(now)?;
-        *phase = Phase::Active(core);
+        *phase = Phase::Active(Box::new(core));
         Ok(())
     }
 

@@ -228,9 +228,7 @@ async fn start_all(options: NodeOptions, mut starting: StartupContext) -> Result
     let local_image = controller.image();
     let workers = Arc::new(options.workers);
     let disk_watch = super::disks::start(&starting, &dirs, &workers);
-    super::resources::watch(&starting, &workers);
-    let follow = super::threads::follow_config(starting.config.clone(), workers.clone());
-    starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(follow));
+    supervise_workers(&starting, &workers);
     let peers = serve_peers(&starting, &initial_config, &transport, &controller, &mut bound, &workers);
     let partitions = Arc::new(PartitionRegistry::default());
     let (reports, mut receivers) = ReportSenders::new();
@@ -286,6 +284,13 @@ async fn start_all(options: NodeOptions, mut starting: StartupContext) -> Result
         commits: starting.commits,
         cancel: starting.cancel,
     }))
+}
+
+/// Starts the tasks that sample the threads and the memory pools, and that apply the thread settings.
+fn supervise_workers(starting: &StartupContext, workers: &Arc<Workers>) {
+    super::resources::watch(starting, workers);
+    let follow = super::threads::follow_config(starting.config.clone(), workers.clone());
+    starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(follow));
 }
 
 /// Starts the tasks that report to the controller, and waits until the broker is unfenced. A standalone node serves
