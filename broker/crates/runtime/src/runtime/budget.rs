@@ -41,8 +41,13 @@ impl MemoryBudget {
         self.pool.force(&self.holder, 0).into()
     }
 
-    /// Like [`Self::grow`], for a new charge. Smaller charges can therefore not starve it.
+    /// Like [`Self::grow`], for a new charge. Smaller charges can therefore not starve it. A FIFO budget starves
+    /// nobody, so it keeps to its limit.
     pub async fn charge_or_overdraw(&self, bytes: usize) -> Charge {
+        if self.pool.is_fifo() {
+            // Boxed for the same reason as in `grow`.
+            return Box::pin(self.charge(bytes)).await;
+        }
         let mut charge = self.empty_charge();
         self.grow(&mut charge, bytes).await;
         charge

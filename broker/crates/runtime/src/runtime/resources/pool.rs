@@ -118,6 +118,10 @@ impl Pool {
         pool
     }
 
+    pub(crate) fn is_fifo(&self) -> bool {
+        self.0.state.lock().is_fifo
+    }
+
     pub fn unlimited(resource: Resource) -> Self {
         Self::new(resource, usize::MAX)
     }
