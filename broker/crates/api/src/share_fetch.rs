@@ -20,6 +20,7 @@ use goatq_protocol::message::share_fetch::{
 };
 use goatq_protocol::wire::Records;
 use goatq_protocol::{ErrorCode, Uuid};
+use goatq_runtime::resources::Resource;
 
 use super::RequestContext;
 use super::common::acknowledgements::{Acknowledger, PartitionAckResult, PartitionAcks, acknowledge, needs_no_session};
@@ -39,7 +40,10 @@ pub(crate) async fn handle(cx: &RequestContext, request: ShareFetchRequest) -> O
             let records = partitions.filter_map(|partition| partition.records.as_ref());
             response.throttle_time_ms =
                 cx.record_quota_usage(QuotaType::Consumed, || records.map(|records| records.len() as u64).sum());
-            cx.reply(&response)
+            // The read has kept within the client's room. A reply with a charge is never refused, which would cost its
+            // records a delivery.
+            let charge = cx.node.metrics.resources.pool(Resource::Responses).force(&cx.holder(), 0);
+            cx.reply_with_files(&response, Vec::new(), Some(charge.into()))
         }
         Err((code, message)) => cx.reply(&ShareFetchResponse {
             error_code: code.code(),

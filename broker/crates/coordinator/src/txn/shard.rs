@@ -110,6 +110,7 @@ impl TxnShard {
 
     fn init(&mut self, call: CallId, request: &InitRequest, now: Now) -> Effects<Self> {
         let InitRequest { holder, id, timeout_ms, previous, new_producer_id } = request;
+        let holder = &holder.application();
         self.initializing = Some((own(id), holder.clone()));
         let (step, was_ongoing) = match self.get(id) {
             Some(txn) => {

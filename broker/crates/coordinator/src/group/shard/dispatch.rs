@@ -65,7 +65,7 @@ impl GroupShard {
             GroupRequest::TopicsDeleted(topics) => self.delete_topics(cx, call, &topics),
             GroupRequest::Charged(holder, request) => match self.admit(&holder, &request) {
                 Ok(()) => {
-                    self.requester = holder;
+                    self.requester = holder.application();
                     self.handle(cx, call, *request);
                 }
                 Err(_) => cx.reply(call, GroupResponse::MemoryExhausted),

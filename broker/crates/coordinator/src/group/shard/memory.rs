@@ -49,6 +49,7 @@ impl GroupShard {
         let Some((id, growth)) = self.growth(request).filter(|(_, growth)| *growth != Growth::Existing(0)) else {
             return Ok(());
         };
+        let holder = &holder.application();
         let (Growth::New(bytes) | Growth::Existing(bytes)) = growth;
         let Some(account) = self.accounts.get(id) else { return self.pool.admit(holder, overhead(id) + bytes) };
         let size = account.lease.bytes() + bytes;
@@ -56,9 +57,12 @@ impl GroupShard {
         let is_resuming = self.offsets.bytes(id) > 0 && size <= self.offsets.bytes(id) + RESUMING_BYTES;
         // No assignment bounds what a client commits from outside the group.
         let is_unbounded = matches!(request, GroupRequest::Commit(commit) if commit.generation < 0);
+        let is_commit = matches!(request, GroupRequest::Commit(_));
         match growth {
             _ if is_unbounded && self.pool.held_by(holder) > self.pool.limit() / 2 => self.pool.admit(holder, bytes),
-            Growth::New(_) if is_resuming && self.pool.used() / 2 < self.pool.limit() => Ok(()),
+            _ if is_resuming && !is_commit && self.pool.used() / 2 < self.pool.limit() => Ok(()),
+            // The members of a resumed group do not count against its offsets.
+            _ if is_resuming && is_commit && self.offsets.bytes(id) + bytes <= 2 * account.baseline => Ok(()),
             Growth::Existing(_) if is_within_limit || size <= 2 * account.baseline => Ok(()),
             Growth::New(_) if size <= account.baseline || (is_within_limit && size <= account.peak) => Ok(()),
             _ => self.pool.admit(holder, bytes),

@@ -82,3 +82,23 @@ fn a_group_with_offsets_takes_members_in_a_full_pool() {
     assert!(script.run("beat id=a topics=t").contains("uses [t/0 t/1]"));
     assert!(script.run("beat group=new id=a topics=t").contains(REFUSED));
 }
+
+#[test]
+fn a_classic_group_with_offsets_starts_beyond_the_limit() {
+    let (mut script, pool) = script();
+    script.run("commit group=c offsets=t/0:1\nreload");
+    let _full = pool.force(&Holder::new("user", "storm"), LIMIT * 3 / 2);
+    script.run("join group=c protocols=range\njoin group=c id=c-1 protocols=range\nadvance ms=3000");
+    assert!(script.run(&format!("sync group=c id=c-1 assign=c-1:{}", "A".repeat(5_000))).contains("assigned"));
+    assert!(script.run("commit group=c id=c-1 generation=1 offsets=t/1:1").contains("t/1=ok"));
+}
+
+#[test]
+fn numbered_client_ids_leave_room_for_other_applications() {
+    let (mut script, pool) = script();
+    for number in 0..200 {
+        script.run(&format!("commit group=s{number} offsets=t/0:1 holder=storm-{number}"));
+    }
+    assert_eq!(pool.largest(), Some(Holder::new("user", "storm-*")));
+    assert!(script.run("beat id=a topics=t").contains("uses [t/0 t/1]"));
+}

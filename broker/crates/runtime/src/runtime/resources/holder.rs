@@ -32,6 +32,20 @@ impl Holder {
         self.is_client() && self.principal() == shortened(principal) && self.client_id() == shortened(client_id)
     }
 
+    /// Returns the holder of state that outlives its client. Client ids often end in a number or a UUID that changes
+    /// with each instance, so `producer-orders-7` becomes `producer-orders-*`.
+    #[must_use]
+    pub fn application(&self) -> Self {
+        let id = self.client_id();
+        let mut words = id.split_inclusive(|it: char| !it.is_alphanumeric());
+        let first = words.next().map_or(0, str::len);
+        let rest: usize = words.take_while(|word| !word.contains(char::is_numeric)).map(str::len).sum();
+        if first + rest == id.len() {
+            return self.clone();
+        }
+        Self::new(self.principal(), &format!("{}*", &id[..first + rest]))
+    }
+
     /// Returns false for the default.
     pub fn is_client(&self) -> bool {
         self.0.is_some()
@@ -52,5 +66,23 @@ impl fmt::Display for Holder {
             Some(names) => write!(f, "client id {:?} of principal {:?}", names.client_id, names.principal),
             None => f.write_str("loaded or replicated state"),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_instances_of_an_application_are_one_holder() {
+        for (id, application) in [
+            ("producer-orders-7", "producer-orders-*"),
+            ("s3-sink.f81d4fae-7dec-consumer", "s3-sink.*"),
+            ("rdkafka", "rdkafka"),
+            ("", ""),
+        ] {
+            assert_eq!(Holder::new("user", id).application(), Holder::new("user", application));
+        }
+        assert!(!Holder::default().application().is_client());
     }
 }
