@@ -102,3 +102,11 @@ fn numbered_client_ids_leave_room_for_other_applications() {
     assert_eq!(pool.largest(), Some(Holder::new("user", "storm-*")));
     assert!(script.run("beat id=a topics=t").contains("uses [t/0 t/1]"));
 }
+
+#[test]
+fn a_new_group_starts_after_a_failover_between_two_filled_pools() {
+    let (mut script, pool) = script();
+    let _full = [Holder::new("user", "storm"), Holder::default()].map(|holder| pool.force(&holder, LIMIT * 4 / 5));
+    assert!(script.run("commit group=s offsets=t/0:1 holder=storm").contains(REFUSED));
+    assert!(script.run("commit offsets=t/0:1").contains("t/0=ok"));
+}

@@ -57,7 +57,11 @@ impl Ledger {
     /// Returns whether a small client may add `bytes` although loaded state fills the pool. A restart or a failover
     /// forgets who caused that state, and it must not lock everyone out.
     pub(super) fn admits_beside_loaded(&self, holder: &Holder, bytes: usize) -> bool {
-        let of_clients = self.used - self.holding(&Holder::default()).client;
+        let loaded = self.holding(&Holder::default()).client;
+        // The client that has filled this node's pool has usually filled that of the failed node too.
+        let clients = self.principals.values().filter_map(|principal| principal.by_size.last());
+        let largest = clients.filter(|(_, holder)| holder.is_client()).map(|(held, _)| *held).max().unwrap_or(0);
+        let of_clients = self.used - loaded - if loaded > self.limit / 8 { largest } else { 0 };
         holder.is_client()
             && self.holding(holder).client + bytes <= self.limit / 32
             && of_clients + bytes <= self.limit / 4
