@@ -298,6 +298,18 @@ pub fn is_resource_exhausted(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) || is_out_of_descriptors(error)
 }
 
+/// Returns whether a file is missing or unreadable.
+pub(crate) fn is_lost(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::NotFound || is_unreadable(error)
+}
+
+/// Returns whether a read failed because of a bad sector, or a checksum of the device or file system.
+pub(crate) fn is_unreadable(error: &io::Error) -> bool {
+    const EUCLEAN: i32 = 117;
+    let known = [Errno::IO, Errno::BADMSG, Errno::ILSEQ, Errno::NODATA].map(Errno::raw_os_error);
+    error.raw_os_error().is_some_and(|code| code == EUCLEAN || known.contains(&code))
+}
+
 /// Reads a small file whole. Returns `FileTooLarge` if it exceeds `limit` bytes.
 pub fn read_small_file(disk: &dyn Disk, path: &Path, limit: usize) -> io::Result<Vec<u8>> {
     let file = disk.open(path, OpenMode::Read)?;

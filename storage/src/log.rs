@@ -11,6 +11,7 @@
 
 mod activity;
 pub(crate) mod cleanup;
+mod damage;
 mod epochs;
 mod files;
 mod read;
@@ -24,7 +25,7 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         Arc,
-        atomic::{AtomicI64, AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -39,6 +40,8 @@ pub use crate::types::{
     ProducerInfo, Retained, TimestampOffset,
 };
 pub use cleanup::thin::Thinning;
+#[doc(hidden)]
+pub use damage::{DamageCounts, verify::Verified};
 pub use read::range::FileRange;
 pub use read::slice::{Located, LogSlice};
 pub use recovery::loss::Loss;
@@ -78,6 +81,8 @@ pub struct Log {
     repairing: recovery::repair::RepairFlag,
     /// The number of guards that currently pause compaction.
     compaction_pauses: AtomicUsize,
+    /// Whether a segment may be suspect or damaged. Changes only under [`Self::state`].
+    is_damaged: AtomicBool,
     /// Data loss that recovery detected, until it has been reported.
     loss: Mutex<Option<Loss>>,
     state: Mutex<State>,
@@ -158,6 +163,7 @@ impl Log {
             compaction: Mutex::new(()),
             repairing: recovery::repair::RepairFlag::default(),
             compaction_pauses: AtomicUsize::new(0),
+            is_damaged: AtomicBool::new(state.has_damage()),
             loss: Mutex::new(loss),
             start: AtomicI64::new(state.start),
             saved_start: AtomicI64::new(state.start),

@@ -2,12 +2,16 @@
 //!
 //! - [`format`]: the names of files;
 //! - [`cursor`]: iterates over batches and validates them;
+//! - [`condition`]: what is known to be intact or damaged;
+//! - [`batches`]: reads batches;
 //! - [`writer`]: appends batches and maintains the indexes;
 //! - [`locate`]: finds the file range to send without reading every batch;
 //! - [`exposed`]: keeps bytes that were handed out for `sendfile` from changing;
 //! - [`unindexed`]: finds the record timestamps that batch headers omit;
 //! - [`reader`]: looks up offsets and timestamps, and rebuilds corrupt indexes.
 
+pub(crate) mod batches;
+pub(crate) mod condition;
 pub(crate) mod cursor;
 pub(crate) mod exposed;
 pub(crate) mod format;
@@ -33,6 +37,7 @@ use crate::config::LogConfig;
 use crate::io::direct::ALIGNMENT;
 use crate::io::{Disk, DiskFile, is_resource_exhausted};
 use crate::types::AbortedTxn;
+use condition::Condition;
 use exposed::Exposed;
 use format::{FileKind, FileName, Suffix};
 use index::txn;
@@ -72,6 +77,7 @@ pub(crate) struct Segment {
     /// The position up to which readers have read the segment with direct I/O.
     pub(crate) direct_read_end: AtomicU64,
     exposed: Mutex<Exposed>,
+    pub(crate) condition: Mutex<Condition>,
     pub(crate) unindexed: Mutex<UnindexedTimes>,
     /// Wall time of the last append; negative until it is known.
     modified_ms: AtomicI64,
@@ -92,6 +98,7 @@ impl Segment {
             has_txns: AtomicBool::new(false),
             direct_read_end: AtomicU64::new(0),
             exposed: Mutex::default(),
+            condition: Mutex::new(Condition::unverified(size)),
             unindexed: Mutex::default(),
             modified_ms: AtomicI64::new(-1),
         }
@@ -174,7 +181,7 @@ impl Segment {
     pub(crate) fn rename_deleted(&self, dir: &Path) -> io::Result<()> {
         for (kind, slot) in self.slots() {
             let name = FileName { base_offset: self.base_offset, kind, suffix: Suffix::Deleted };
-            slot.rename(&dir.join(name.to_string()), kind != FileKind::Log)?;
+            slot.rename(&dir.join(name.to_string()), true)?;
         }
         Ok(())
     }

@@ -94,6 +94,19 @@ pub trait Checkpoints: Send + Sync + std::fmt::Debug {
     /// Caps the checkpointed high watermark of the named log at `offset`. Durable on return. Called before committed
     /// records are discarded, so that the next startup does not report them as lost.
     fn lower_high_watermark(&self, log: &str, offset: i64) -> std::io::Result<()>;
+
+    /// Saves the log start offset, so that the next startup can tell deleted segments from missing ones. Durable on
+    /// return.
+    #[doc(hidden)]
+    fn save_log_start(&self, _log: &str, _offset: i64) -> std::io::Result<()> {
+        Ok(())
+    }
+
+    /// Saves the recovery point, so that crash recovery does not truncate the log at known damage. Durable on return.
+    #[doc(hidden)]
+    fn save_recovery_point(&self, _log: &str, _offset: i64) -> std::io::Result<()> {
+        Ok(())
+    }
 }
 
 /// Options for opening a log.

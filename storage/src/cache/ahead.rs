@@ -109,7 +109,7 @@ pub(crate) struct ReadAhead {
     windows: Mutex<Vec<Window>>,
     max_windows: usize,
     lanes: AtomicUsize,
-    direct_reads: Arc<DirectReads>,
+    pub(crate) direct_reads: Arc<DirectReads>,
 }
 
 impl fmt::Debug for ReadAhead {

@@ -134,6 +134,11 @@ impl FileSlot {
         self.open(OpenMode::Write)
     }
 
+    /// Opens whatever has the file's name now, for reading.
+    pub(crate) fn reopen(&self) -> io::Result<Arc<dyn DiskFile>> {
+        self.cache.disk.open(&self.path(), OpenMode::Read)
+    }
+
     /// Returns the file, creating it if it does not exist.
     pub(crate) fn get_or_create(self: &Arc<Self>) -> io::Result<Arc<dyn DiskFile>> {
         self.open(OpenMode::Create)

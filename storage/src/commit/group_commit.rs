@@ -130,6 +130,10 @@ pub trait DurableListener: Send + Sync + fmt::Debug {
 
     /// Reports that the log directory has failed. Nothing more will become durable, so waiters must be failed.
     fn on_poisoned(&self, reason: &str);
+
+    /// Reports that a reader has met damage in the segment with this base offset. Must not block.
+    #[doc(hidden)]
+    fn on_damage(&self, _segment: i64) {}
 }
 
 /// Controls the batching delay between commit rounds. Each round costs one disk write and one flush, however much it

@@ -4,6 +4,7 @@
 //! offset>` line per entry. Appends do not write it, checkpoints do; recovery rebuilds later epochs from the batches.
 
 use std::fmt::Write;
+use std::ops::Range;
 
 /// Name of the file.
 pub(crate) const EPOCHS_FILE: &str = "leader-epoch-checkpoint";
@@ -49,6 +50,26 @@ impl Epochs {
             (Some((known, _)), None) if *known == epoch => Some((epoch, log_end)),
             (None, Some((_, first))) => Some((epoch, *first)),
             (_, None) => None,
+        }
+    }
+
+    /// Returns the entries that apply to these offsets.
+    pub(crate) fn covering(&self, offsets: Range<i64>) -> &[(i32, i64)] {
+        let entries = &self.entries[..self.entries.partition_point(|(_, first)| *first < offsets.end)];
+        &entries[entries.partition_point(|(_, first)| *first <= offsets.start).saturating_sub(1)..]
+    }
+
+    pub(crate) fn at(&self, offset: i64) -> Option<i32> {
+        self.covering(offset..offset.saturating_add(1)).last().map(|(epoch, _)| *epoch)
+    }
+
+    /// Replaces the entries from the start of `found` up to offset `end`, and drops others that contradict them.
+    pub(crate) fn splice(&mut self, found: &Epochs, end: i64) {
+        let Some(&(first_epoch, start)) = found.entries.first() else { return };
+        let old = std::mem::take(&mut self.entries);
+        let before = old.iter().filter(|(epoch, offset)| *offset < start && *epoch <= first_epoch);
+        for (epoch, offset) in before.chain(&found.entries).chain(old.iter().filter(|(_, offset)| *offset >= end)) {
+            self.assign(*epoch, *offset);
         }
     }
 

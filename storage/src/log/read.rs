@@ -46,7 +46,7 @@ impl Log {
         let upper_bound = upper_bound.min(state.written);
         let range = Range { offset, upper_bound, max_bytes, min_one_batch };
         let pending = self.pending(&state, range);
-        let ends_with_segment = pending.target.end_offset < upper_bound;
+        let ends_with_segment = pending.target.expected.end_offset < upper_bound;
         Ok(LogSlice::disk(pending).partial(ends_with_segment))
     }
 
@@ -88,9 +88,5 @@ fn check_range(state: &State, first_offset: i64, offset: i64) -> Result<(), Read
 }
 
 fn read_target(state: &State, segment: Arc<Segment>) -> ReadTarget {
-    let end_offset = match state.segment_after(segment.base_offset) {
-        Some(next) => next.base_offset.min(state.written),
-        None => state.written,
-    };
-    ReadTarget { view: state.active_view(&segment), segment, end_offset }
+    ReadTarget { view: state.active_view(&segment), expected: state.expected(&segment), segment }
 }

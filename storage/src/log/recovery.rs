@@ -3,8 +3,8 @@
 //! - After a clean shutdown, only the last segment is scanned, from its last index entry.
 //! - Otherwise the scan starts at the recovery point. Data before it was synced and checkpointed. After it, the prefix
 //!   with valid CRCs is kept. The remainder, including later segments, was never acknowledged and is truncated.
-//! - Corruption before the recovery point is bit rot. It is left in place, reading it returns an error, and the data
-//!   after it is kept. If the recovery point is unknown, all corruption is treated this way.
+//! - Corruption before the recovery point is bit rot. It is left in place for a repair, and the data after it is
+//!   kept. So is data that the disk fails to read. If the recovery point is unknown, all corruption is treated this way.
 //!
 //! If the truncation may remove more than an unacknowledged append, the loss is recorded first ([`loss`]).
 //!
@@ -30,7 +30,7 @@ use crate::error::OpenError;
 use crate::io::DiskFile;
 use crate::io::block_on::block_on;
 use crate::segment::Segment;
-use crate::segment::cursor::{Cursor, FULL_SCAN_WINDOW, HEADER_WINDOW, ScanError};
+use crate::segment::cursor::{Cursor, FULL_SCAN_WINDOW, HEADER_WINDOW, ScanError, ScannedBatch};
 use crate::segment::index::Entry;
 use crate::segment::index::offset::OffsetEntry;
 use crate::segment::index::sparse::{Prefix, bisect_valid_prefix, entry_at, valid_prefix};
@@ -72,7 +72,7 @@ pub(super) struct Recovered {
 /// How much of a segment recovery trusts.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Trust {
-    /// Below this offset, index entries are trusted and batch CRCs are not verified.
+    /// Below this offset, index entries are trusted.
     pub(super) below: i64,
     /// Corruption at or after this offset ends the log. Earlier corruption is skipped.
     pub(super) truncate_from: i64,
@@ -123,12 +123,19 @@ impl Loader<'_> {
         let window = if trust.below == i64::MAX { HEADER_WINDOW } else { FULL_SCAN_WINDOW };
         let mut cursor = Cursor::new(file, base_offset, start, len, window);
         let mut scanned = ScanOutcome { truncated: false, corrupt_tail: false };
+        let has_epochs = self.options.topic_id.is_some() && epochs.latest().is_some();
+        let epochs_end = if has_epochs { trust.below } else { 0 };
         loop {
             let (position, floor) = (cursor.position(), cursor.floor());
-            let error = match block_on(next_checked(&mut cursor, trust.below)) {
+            let error = match block_on(cursor.next_verified()) {
                 Ok(None) => break,
+                Ok(Some(found)) if (position > start || start == 0) && self.jumps_past_end(&found, floor) => {
+                    ScanError::Invalid { position, reason: "the base offset is too high".to_owned() }
+                }
                 Ok(Some(found)) => {
-                    epochs.assign(found.header.partition_leader_epoch, found.header.base_offset);
+                    if !learn_epoch(epochs, epochs_end, &cursor, &found) && self.options.topic_id.is_some() {
+                        writer.segment.condition.lock().is_suspect = true;
+                    }
                     writer.record_written(found.position, &found.header)?;
                     if found.header.last_offset() < trust.below {
                         checkpointed_entries = writer.offset_entries();
@@ -138,6 +145,7 @@ impl Loader<'_> {
                 Err(ScanError::Io(error)) => return Err(error.into()),
                 Err(error @ ScanError::Invalid { .. }) => error,
             };
+            let is_unreadable = cursor.is_unreadable();
             cursor.rewind(position, floor);
             // Zeros can be padding only past the checkpointed data.
             writer.padded = floor >= trust.below && block_on(cursor.is_at_padding(BLOCK))?;
@@ -147,11 +155,16 @@ impl Loader<'_> {
             let path = writer.segment.log.path();
             tracing::warn!(path = %path.display(), offset = floor, %error, "recovery found a corrupt or incomplete batch; truncating the log there if it is past the recovery \
              point, otherwise skipping it");
-            scanned.truncated = floor >= trust.truncate_from;
+            scanned.truncated = floor >= trust.truncate_from && !is_unreadable;
             if scanned.truncated {
                 break;
             }
+            writer.segment.condition.lock().is_suspect = true;
             if !block_on(cursor.resync())? {
+                if is_unreadable && floor >= trust.below {
+                    // The log's end is unknown, and the disk may yet return it.
+                    return Err(std::io::Error::other(format!("cannot read {}: {error}", path.display())).into());
+                }
                 scanned.corrupt_tail = true;
                 break;
             }
@@ -160,6 +173,12 @@ impl Loader<'_> {
         let scanned_bytes = writer.size().saturating_sub(start);
         let reindexed = index_truncated || checkpointed_entries != entries;
         Ok(Scanned { writer, end: cursor.floor(), truncated, corrupt_tail, reindexed, scanned_bytes })
+    }
+
+    /// Returns whether a batch after a gap lies past the offset at which the log was closed.
+    fn jumps_past_end(&self, found: &ScannedBatch, floor: i64) -> bool {
+        let end = self.options.recovery_point.filter(|_| self.options.clean);
+        found.header.base_offset > floor && end.is_some_and(|end| floor < end && end < found.header.next_offset())
     }
 
     /// Returns a writer positioned before the batch of the last trusted index entry, or at the segment start if there
@@ -262,6 +281,19 @@ impl Loader<'_> {
     }
 }
 
+/// Adds a batch's leader epoch to `epochs`, which are complete below `known_end`. Returns whether the two agree.
+fn learn_epoch(epochs: &mut Epochs, known_end: i64, cursor: &Cursor, found: &ScannedBatch) -> bool {
+    let (epoch, offset) = (found.header.partition_leader_epoch, found.header.base_offset);
+    if offset >= known_end && Some(epoch) > epochs.latest() {
+        // No CRC covers the epoch, but epochs never decrease.
+        let mut ahead = cursor.clone();
+        let next = block_on(ahead.next_verified()).ok().flatten().map(|next| next.header.partition_leader_epoch);
+        let lower = next.filter(|next| (epochs.latest().unwrap_or(0)..epoch).contains(next));
+        epochs.assign(lower.unwrap_or(epoch), offset);
+    }
+    epochs.at(offset).is_none_or(|known| known == epoch)
+}
+
 /// Opens an index file, if it exists.
 fn existing(slot: &Arc<FileSlot>) -> Result<Option<Arc<dyn DiskFile>>, OpenError> {
     match slot.get() {
@@ -287,18 +319,6 @@ fn truncate_index<E: Entry>(slot: &Arc<FileSlot>, entries: u64) -> Result<bool, 
 struct ScanOutcome {
     truncated: bool,
     corrupt_tail: bool,
-}
-
-/// Returns the next batch, verifying its CRC if it extends past the trusted offset.
-async fn next_checked(
-    cursor: &mut Cursor,
-    trusted_below: i64,
-) -> Result<Option<crate::segment::cursor::ScannedBatch>, ScanError> {
-    let Some(found) = cursor.next().await? else { return Ok(None) };
-    if found.header.next_offset() > trusted_below {
-        cursor.check_crc(&found).await?;
-    }
-    Ok(Some(found))
 }
 
 /// Returns the base offset of the first segment that must be scanned.

@@ -38,6 +38,7 @@ pub struct LogResources {
     pub(crate) ahead: ReadAhead,
     pub(crate) cold: Semaphore,
     pub(crate) reads: ReadCounters,
+    pub(crate) damage: Mutex<super::DamageCounts>,
     /// Held during a checkpoint's page cache writeback. Concurrent writebacks would queue enough I/O to stall appends.
     pub(crate) writeback_lock: Mutex<()>,
     /// Set once the disk has rejected direct I/O for segments.
@@ -63,6 +64,7 @@ impl LogResources {
             ahead: ReadAhead::new(limits.tail_bytes / 8),
             cold: Semaphore::new(COLD_READS),
             reads: ReadCounters::default(),
+            damage: Mutex::default(),
             writeback_lock: Mutex::default(),
             direct_io_unsupported: AtomicBool::new(false),
             may_extend: AtomicBool::new(false),
@@ -143,6 +145,11 @@ impl LogResources {
     /// Returns the bytes read so far, by source.
     pub fn read_counts(&self) -> ReadCounts {
         self.reads.counts()
+    }
+
+    #[doc(hidden)]
+    pub fn damage_counts(&self) -> super::DamageCounts {
+        *self.damage.lock()
     }
 
     /// Returns 0, because segment files are never reused. Kept for existing callers.

@@ -14,6 +14,7 @@ use crate::commit::journal::StagedWrite;
 use crate::config::{Durability, LogConfig};
 use crate::io::DiskFile;
 use crate::producer::state::ProducerState;
+use crate::segment::cursor::Expected;
 use crate::segment::reader::View;
 use crate::segment::writer::SegmentWriter;
 use crate::segment::{IndexSummary, Segment};
@@ -66,6 +67,8 @@ pub(super) struct State {
     /// Everything below this offset is checkpointed.
     pub(super) recovery_point: i64,
     pub(super) epochs: Epochs,
+    /// Whether `epochs` covers every batch. The metadata log does not keep it up.
+    pub(super) has_all_epochs: bool,
     /// The content of the leader epoch file, if known.
     pub(super) epochs_on_disk: Option<Epochs>,
     pub(super) producers: ProducerState,
@@ -128,6 +131,19 @@ impl State {
         let next = self.sealed.range(base_offset.saturating_add(1)..).next();
         let last = &self.writer.segment;
         next.map(|(_, segment)| segment).or_else(|| (last.base_offset > base_offset).then_some(last)).cloned()
+    }
+
+    /// Returns what the batches in a segment's file must agree with.
+    pub(super) fn expected(&self, segment: &Segment) -> Expected {
+        let next = self.segment_after(segment.base_offset);
+        let end_offset = next.map_or(self.written, |next| next.base_offset.min(self.written));
+        let epochs = if self.has_all_epochs { self.epochs.covering(segment.base_offset..end_offset) } else { &[] };
+        Expected { end_offset, epochs: epochs.to_vec() }
+    }
+
+    /// Returns whether the segment is still part of the open log.
+    pub(super) fn contains(&self, segment: &Segment) -> bool {
+        !self.closed && std::ptr::eq(&*self.segment_at(segment.base_offset), segment)
     }
 
     /// Iterates over all segments, oldest first.

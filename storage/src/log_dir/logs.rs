@@ -279,6 +279,7 @@ impl LogDir {
     ) -> Result<OpenedLog, OpenLogError> {
         let untouched = self.unopened.lock().contains(&name);
         let hints = if untouched { self.open_hints(&name, &request) } else { OpenHints::default() };
+        let hints = OpenHints { is_start_saved: true, ..hints };
         let options = OpenOptions {
             dir: self.path.join(&name),
             topic_id: request.topic_id,
@@ -318,6 +319,7 @@ impl LogDir {
         OpenHints {
             topic_id: topic_id.is_some() && topic_id == request.topic_id,
             synced: self.commit.journal().map(|journal| journal.take_synced(name)).unwrap_or_default(),
+            ..OpenHints::default()
         }
     }
 
@@ -366,16 +368,18 @@ impl LogDir {
         }
         let stamp = self.checkpoints.begin_round();
         let logs = self.active_logs();
-        let moved = moved_starts(&logs);
-        moved.iter().for_each(|(log, _)| self.propose(log, stamp, log.recovery_point()));
+        let mut moved = moved_starts(&logs);
+        moved.retain(|(log, _)| self.propose(log, stamp, log.recovery_point()));
         Ok(self.write_offsets(moved)?)
     }
 
-    /// Proposes a log's offsets. If they may be stale, the next round tries again.
-    fn propose(&self, log: &Log, stamp: u64, recovery_point: i64) {
-        if !self.checkpoints.propose(log.name(), stamp, offsets_of(log, recovery_point)) {
+    /// Proposes a log's offsets. If they may be stale, it returns false and the next round tries again.
+    fn propose(&self, log: &Log, stamp: u64, recovery_point: i64) -> bool {
+        let is_accepted = self.checkpoints.propose(log.name(), stamp, offsets_of(log, recovery_point));
+        if !is_accepted {
             log.wake();
         }
+        is_accepted
     }
 
     /// Writes the proposed offsets. A full disk must not hold up DeleteRecords, which frees space.
@@ -392,10 +396,12 @@ impl LogDir {
         // Begin the round first, so that it rejects the offsets of any listed log that is then deleted.
         let stamp = self.checkpoints.begin_round();
         let logs = if all { self.logs() } else { self.active_logs() };
-        let moved = moved_starts(&logs);
+        let mut moved = moved_starts(&logs);
         let mut backlog = Backlog::default();
         for (index, log) in logs.iter().enumerate() {
-            self.propose(log, stamp, log.recovery_point());
+            if !self.propose(log, stamp, log.recovery_point()) {
+                moved.retain(|(other, _)| !Arc::ptr_eq(other, log));
+            }
             backlog.add(index, log.checkpoint_due(now_ms), log.uncheckpointed_bytes());
         }
         let due = match all {

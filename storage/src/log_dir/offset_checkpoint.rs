@@ -414,6 +414,26 @@ impl Checkpoints for OffsetCheckpoints {
         Ok(())
     }
 
+    fn save_log_start(&self, log: &str, offset: i64) -> io::Result<()> {
+        // A log that is being moved here has no entries.
+        if parse_partition_dir(log).is_none() {
+            return Ok(());
+        }
+        let mut tables = self.tables_mut();
+        tables.lower(log);
+        tables.start.current.insert(log.to_owned(), offset);
+        let is_saved = tables.start.on_disk.get(log).copied().unwrap_or(0) == offset;
+        if is_saved { Ok(()) } else { self.write_table(&mut tables.start) }
+    }
+
+    fn save_recovery_point(&self, log: &str, offset: i64) -> io::Result<()> {
+        let mut tables = self.tables_mut();
+        tables.lower(log);
+        tables.recovery.current.insert(log.to_owned(), offset);
+        let is_saved = tables.recovery.on_disk.get(log) == Some(&offset);
+        if is_saved || !tables.lost.is_empty() { Ok(()) } else { self.write_table(&mut tables.recovery) }
+    }
+
     fn lower_high_watermark(&self, log: &str, offset: i64) -> io::Result<()> {
         let table = &mut self.tables_mut().high_watermarks;
         if let Some(stored) = table.current.get_mut(log) {

@@ -5,7 +5,8 @@ use std::{io, sync::Arc};
 use bytes::Bytes;
 use goatq_protocol::record::{BATCH_HEADER_LEN, BatchHeader};
 
-use crate::io::DiskFile;
+use crate::cache::direct_reads::{DirectReads, MAX_READ_BYTES};
+use crate::io::{DiskFile, is_unreadable};
 
 /// Read size for scanning headers. It is small, so that large batches are skipped rather than read.
 pub(crate) const HEADER_WINDOW: usize = 16 << 10;
@@ -25,6 +26,37 @@ const MAX_PADDING_BYTES: u64 = 2 * super::MAX_EXTENSION_BYTES + ZEROS.len() as u
 const ZEROS: [u8; 4096] = [0; 4096];
 
 const HEADER_LEN: u64 = BATCH_HEADER_LEN as u64;
+
+/// The unit in which a disk fails to read.
+const BLOCK: u64 = 4096;
+
+/// More than the offsets of one batch.
+pub(crate) const MAX_BATCH_OFFSETS: i64 = 1 << 24;
+
+/// Returns whether batches are missing between a segment that ends at `end` and one that starts at `next`. A roll leaves
+/// a gap only if offsets jump by more than an index can address, and compaction keeps a segment's last batch.
+pub(crate) fn is_gap(end: i64, next: i64) -> bool {
+    (1..i64::from(i32::MAX) - MAX_BATCH_OFFSETS).contains(&next.saturating_sub(end))
+}
+
+/// What the log knows of a segment. It reveals damage that no CRC covers.
+#[derive(Clone, Debug)]
+pub(crate) struct Expected {
+    /// The offset after the last batch.
+    pub(crate) end_offset: i64,
+    /// Leader epochs and their start offsets. Earlier batches may have any epoch.
+    pub(crate) epochs: Vec<(i32, i64)>,
+}
+
+impl Expected {
+    pub(crate) fn epoch_at(&self, offset: i64) -> Option<i32> {
+        self.epochs[..self.epochs.partition_point(|(_, start)| *start <= offset)].last().map(|(epoch, _)| *epoch)
+    }
+
+    pub(crate) fn contradicts_epoch(&self, header: &BatchHeader) -> bool {
+        self.epoch_at(header.base_offset).is_some_and(|epoch| epoch != header.partition_leader_epoch)
+    }
+}
 
 /// The header and position of a batch in a segment.
 #[derive(Clone, Debug)]
@@ -61,7 +93,7 @@ fn invalid(position: u64, reason: impl ToString) -> ScanError {
 }
 
 /// A cursor over the batches between two positions of a segment.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Cursor {
     file: Arc<dyn DiskFile>,
     base_offset: i64,
@@ -73,6 +105,10 @@ pub(crate) struct Cursor {
     window_at: u64,
     window_len: usize,
     cold: bool,
+    expected: Option<Expected>,
+    direct: Option<Arc<DirectReads>>,
+    /// Whether the disk failed the last read.
+    is_unreadable: bool,
 }
 
 impl Cursor {
@@ -88,7 +124,25 @@ impl Cursor {
             window_at: position,
             window_len: window.max(BATCH_HEADER_LEN),
             cold: false,
+            expected: None,
+            direct: None,
+            is_unreadable: false,
         }
+    }
+
+    /// Also checks the batches against what the log knows.
+    pub(crate) fn expecting(self, expected: Expected) -> Cursor {
+        Cursor { expected: Some(expected), ..self }
+    }
+
+    /// Reads without filling the page cache.
+    pub(crate) fn past_cache(self, direct: Arc<DirectReads>) -> Cursor {
+        Cursor { direct: Some(direct), ..self }
+    }
+
+    /// Returns whether the last error came from the disk, which may read the bytes another time.
+    pub(crate) fn is_unreadable(&self) -> bool {
+        self.is_unreadable
     }
 
     /// Seeds the cursor with bytes already read from `position`.
@@ -121,8 +175,13 @@ impl Cursor {
     /// Reads the next batch header, or returns `None` at the end. The cursor does not advance on error.
     pub(crate) async fn next(&mut self) -> Result<Option<ScannedBatch>, ScanError> {
         let left = self.end.saturating_sub(self.position);
-        if left == 0 {
-            return Ok(None);
+        match self.expected.as_ref().map(|expected| expected.end_offset) {
+            Some(end) if self.floor >= end => return Ok(None),
+            Some(end) if left == 0 && (self.end == 0 || is_gap(self.floor, end)) => {
+                return Err(invalid(self.position, format!("offsets {} to {} are missing", self.floor, end - 1)));
+            }
+            _ if left == 0 => return Ok(None),
+            _ => {}
         }
         if left < HEADER_LEN {
             return Err(invalid(self.position, format!("incomplete batch header: only {left} bytes remain")));
@@ -132,9 +191,48 @@ impl Cursor {
         let header = BatchHeader::parse(&bytes).map_err(|error| invalid(position, error))?;
         let found = ScannedBatch { position, header };
         self.check_header(&found)?;
+        // A base offset that is too high looks like a gap of compaction, but the next batch contradicts it.
+        let is_after_gap = header.base_offset > self.floor && (self.floor > self.base_offset || position == 0);
+        if is_after_gap
+            && let Some(next) = self.header_after(&found).await
+            && (self.floor + 1..header.next_offset()).contains(&next.base_offset)
+        {
+            return Err(invalid(position, format!("base offset {} overlaps the next batch", header.base_offset)));
+        }
         self.floor = found.header.next_offset();
         self.position = found.end();
         Ok(Some(found))
+    }
+
+    /// Like [`Self::next`], but also checks the CRC. The cursor may have advanced after an error.
+    pub(crate) async fn next_verified(&mut self) -> Result<Option<ScannedBatch>, ScanError> {
+        let Some(found) = self.next().await? else { return Ok(None) };
+        self.check_crc(&found).await.map(|()| Some(found))
+    }
+
+    /// Passes the batches below `offset`. If that lies in a gap, checks that the previous batch really ends before it.
+    pub(crate) async fn skip_below(&mut self, offset: i64) -> Result<(), ScanError> {
+        let mut skipped = None;
+        loop {
+            let (position, floor) = (self.position, self.floor);
+            let Some(found) = self.next().await? else { return Ok(()) };
+            if found.header.last_offset() >= offset {
+                self.rewind(position, floor);
+                let Some(skipped) = skipped.filter(|_| found.header.base_offset > offset) else { return Ok(()) };
+                return self.check_crc(&skipped).await;
+            }
+            skipped = Some(found);
+        }
+    }
+
+    /// Returns the unchecked header after a batch, and keeps the window.
+    async fn header_after(&self, found: &ScannedBatch) -> Option<BatchHeader> {
+        let at = Some(found.end()).filter(|at| at + HEADER_LEN <= self.end)?;
+        let bytes = match self.in_window(at, at + HEADER_LEN) {
+            Some(bytes) => bytes,
+            None => self.file.read(at, BATCH_HEADER_LEN).await.ok()?,
+        };
+        BatchHeader::parse(&bytes).ok()
     }
 
     fn check_header(&self, found: &ScannedBatch) -> Result<(), ScanError> {
@@ -154,7 +252,15 @@ impl Cursor {
                 header.base_offset, header.last_offset_delta
             ));
         }
-        Ok(())
+        match &self.expected {
+            Some(expected) if header.next_offset() > expected.end_offset => {
+                reject(format!("offset {} is past the segment's end", header.last_offset()))
+            }
+            Some(expected) if expected.contradicts_epoch(header) => {
+                reject(format!("leader epoch {} differs from the log's", header.partition_leader_epoch))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Checks the CRC of a batch, reading it in pieces.
@@ -192,19 +298,29 @@ impl Cursor {
         if let Some(bytes) = self.in_window(at, at + len) {
             return Ok(bytes);
         }
-        let read_len = len.max(self.window_len as u64).min(self.end.saturating_sub(at));
-        let read_len = usize::try_from(read_len).map_err(|_| invalid(at, "read size exceeds the address space"))?;
-        let mut buffer = Vec::new();
-        self.window = match self.file.read_cached(&mut buffer, at, read_len)? {
-            read if read == read_len => Bytes::from(buffer),
-            // The cached part is read again with the remainder; the driver checks the page cache first.
-            _ => {
-                self.cold = true;
-                self.file.read(at, read_len).await?
-            }
-        };
+        let mut read = self.read(at, len.max(self.window_len as u64)).await;
+        if read.as_ref().is_err_and(is_unreadable) {
+            // The bad block may lie beyond the bytes that are needed.
+            read = self.read(at, (at + len).next_multiple_of(BLOCK) - at).await;
+        }
+        self.is_unreadable = read.as_ref().is_err_and(is_unreadable);
+        self.window = read.map_err(|error| if self.is_unreadable { invalid(at, error) } else { error.into() })?;
         self.window_at = at;
         self.in_window(at, at + len).ok_or_else(|| invalid(at, "the file is shorter than expected"))
+    }
+
+    async fn read(&mut self, at: u64, len: u64) -> io::Result<Bytes> {
+        let len = usize::try_from(len.min(self.end.saturating_sub(at))).map_err(io::Error::other)?;
+        if let Some(direct) = self.direct.as_ref().filter(|_| len <= MAX_READ_BYTES) {
+            return direct.read(&self.file, at, len).await;
+        }
+        let mut buffer = Vec::new();
+        if self.file.read_cached(&mut buffer, at, len)? == len {
+            return Ok(buffer.into());
+        }
+        // The cached part is read again with the remainder; the driver checks the page cache first.
+        self.cold = true;
+        self.file.read(at, len).await
     }
 
     /// Returns whether the remaining bytes are zero padding up to a multiple of `block`: the rest of a block, or an
@@ -239,7 +355,15 @@ impl Cursor {
 
     async fn resync_from(&mut self, mut at: u64) -> io::Result<bool> {
         while at + HEADER_LEN <= self.end {
-            let Ok(candidate) = self.plausible_header(at).await else { return Ok(false) };
+            let candidate = match self.plausible_header(at).await {
+                Ok(candidate) => candidate,
+                Err(ScanError::Io(error)) => return Err(error),
+                Err(ScanError::Invalid { .. }) if self.is_unreadable => {
+                    at = (at + 1).next_multiple_of(BLOCK);
+                    continue;
+                }
+                Err(ScanError::Invalid { .. }) => return Ok(false),
+            };
             if let Some(found) = candidate {
                 match self.check_crc(&found).await {
                     Ok(()) => {

@@ -11,7 +11,7 @@ use std::{
 };
 
 use super::{Segment, cursor::FULL_SCAN_WINDOW};
-use crate::io::{Disk, OpenMode};
+use crate::io::{Disk, OpenMode, is_unreadable};
 
 /// The part of a segment's file that sockets may reference.
 #[derive(Debug, Default)]
@@ -56,8 +56,13 @@ impl Segment {
             let mut buffer = vec![0; FULL_SCAN_WINDOW];
             for position in (0..len).step_by(FULL_SCAN_WINDOW) {
                 let part = &mut buffer[..(len - position).min(FULL_SCAN_WINDOW as u64) as usize];
-                if source.read_at(part, position)? < part.len() {
-                    return Err(io::ErrorKind::UnexpectedEof.into());
+                let read = match source.read_at(part, position) {
+                    Err(error) if is_unreadable(&error) => 0,
+                    read => read?,
+                };
+                if read < part.len() {
+                    part[read..].fill(0);
+                    self.condition.lock().is_suspect = true;
                 }
                 copy.write_at(&[IoSlice::new(part)], position)?;
             }

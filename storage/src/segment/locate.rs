@@ -2,6 +2,7 @@
 
 use super::index::offset::OffsetEntry;
 use super::{
+    batches::Span,
     cursor::{Cursor, HEADER_WINDOW, ScanError, ScannedBatch},
     reader::{Range, Reader, View, to_read_error},
 };
@@ -35,27 +36,20 @@ pub(crate) enum Located {
 
 impl Reader<'_> {
     /// Locates the batches that [`Reader::read`] would return, possibly short by up to `index.interval.bytes` plus one
-    /// batch. Reads only the headers of the first batch and of those near the end. All batches of the segment must be
-    /// below `end_offset`. `hint` is the position of the batch that contains the range's first offset, if known.
+    /// batch. Reads only the headers of the first batch and of those near the end. The segment must have no holes.
+    /// `hint` is the position of the batch that contains the range's first offset, if known.
     pub(crate) async fn locate(
         &self,
         view: &View,
+        span: &Span,
         range: Range,
-        end_offset: i64,
         hint: Option<u64>,
     ) -> Result<Located, ReadError> {
         let failed = |error| to_read_error(&view.segment, range.offset, error);
-        let mut cursor = match hint {
-            Some(at) => Cursor::new(view.segment.log.get()?, view.segment.base_offset, at, view.end, 0),
-            None => self.seek(view, range.offset, HEADER_WINDOW).await?,
-        };
-        let first = loop {
-            match cursor.next().await.map_err(failed)? {
-                Some(found) if found.header.last_offset() < range.offset => {}
-                Some(found) => break found,
-                None => return Ok(Located::Exhausted),
-            }
-        };
+        let end_offset = span.expected.end_offset;
+        let window = if hint.is_some() { 0 } else { HEADER_WINDOW };
+        let mut cursor = self.open(view, span, range.offset, hint.map(|at| (at, bytes::Bytes::new())), window).await?;
+        let Some(first) = cursor.next().await.map_err(failed)? else { return Ok(Located::Exhausted) };
         let fits = first.len() <= range.max_bytes as u64;
         if first.header.last_offset() >= range.upper_bound || !(fits || range.min_one_batch) {
             return Ok(Located::Nothing);

@@ -99,7 +99,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Returns the last index entry at or before `offset`.
-    async fn floor(&self, view: &View, offset: i64) -> io::Result<Option<OffsetEntry>> {
+    pub(super) async fn floor(&self, view: &View, offset: i64) -> io::Result<Option<OffsetEntry>> {
         let relative = offset.saturating_sub(view.segment.base_offset);
         let before = |entry: &OffsetEntry| i64::from(entry.relative_offset) <= relative;
         let pending = view.pending_offsets.partition_point(before);
@@ -144,52 +144,6 @@ impl<'a> Reader<'a> {
             Ok(_) | Err(ScanError::Invalid { .. }) => Ok(None),
             Err(ScanError::Io(error)) => Err(error.into()),
         }
-    }
-
-    /// Reads the whole batches of a range. `hint`, if given, is the position of the batch that contains the range's
-    /// first offset, with any bytes read ahead from there.
-    pub(crate) async fn read(
-        &self,
-        view: &View,
-        range: Range,
-        hint: Option<(u64, Bytes)>,
-    ) -> Result<ReadBatches, ReadError> {
-        let window = range.max_bytes.saturating_add(if hint.is_some() { 0 } else { 8 << 10 }).max(HEADER_WINDOW);
-        let mut cursor = match hint {
-            Some((at, bytes)) => {
-                let file = view.segment.log.get()?;
-                Cursor::new(file, view.segment.base_offset, at, view.end, window).with_window(at, bytes)
-            }
-            None => self.seek(view, range.offset, window).await?,
-        };
-        let mut batches = Collector::default();
-        let mut exhausted = true;
-        // Stop once not even a header fits, because reading it might fetch a whole window from disk.
-        while batches.is_empty() || batches.len + BATCH_HEADER_LEN as u64 <= range.max_bytes as u64 {
-            let found = match cursor.next().await {
-                Ok(Some(found)) => found,
-                Ok(None) => break,
-                // The batches before the corruption can still be served.
-                Err(ScanError::Invalid { .. }) if !batches.is_empty() => break,
-                Err(error) => return Err(to_read_error(&view.segment, range.offset, error)),
-            };
-            if found.header.last_offset() < range.offset {
-                continue;
-            }
-            exhausted = false;
-            let fits =
-                batches.len + found.len() <= range.max_bytes as u64 || (batches.is_empty() && range.min_one_batch);
-            if found.header.last_offset() >= range.upper_bound || !fits {
-                batches.next_len = Some(found.len());
-                break;
-            }
-            match cursor.load(&found).await {
-                Ok(bytes) => batches.push(&cursor, &found, bytes),
-                Err(ScanError::Invalid { .. }) if !batches.is_empty() => break,
-                Err(error) => return Err(to_read_error(&view.segment, range.offset, error)),
-            }
-        }
-        Ok(batches.finish(exhausted))
     }
 
     /// Returns the first record from offset `start` on whose timestamp is at or after `timestamp`.
@@ -487,41 +441,4 @@ fn encode<E: Entry>(entries: &[E]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(entries.len() * E::SIZE);
     entries.iter().for_each(|entry| entry.encode(&mut bytes));
     bytes
-}
-
-/// Merges adjacent batches from the same read into one slice.
-#[derive(Default)]
-struct Collector {
-    chunks: Vec<Bytes>,
-    len: u64,
-    next: Option<(i64, u64)>,
-    next_len: Option<u64>,
-    /// Start position, end position and data of the batches not yet in `chunks`.
-    run: Option<(u64, u64, Bytes)>,
-}
-
-impl Collector {
-    fn is_empty(&self) -> bool {
-        self.next.is_none()
-    }
-
-    fn push(&mut self, cursor: &Cursor, found: &ScannedBatch, bytes: Bytes) {
-        self.len += found.len();
-        self.next = Some((found.header.next_offset(), found.end()));
-        self.run = match self.run.take() {
-            Some((start, end, slice)) if end == found.position => match cursor.in_window(start, found.end()) {
-                Some(longer) => Some((start, found.end(), longer)),
-                None => {
-                    self.chunks.push(slice);
-                    Some((found.position, found.end(), bytes))
-                }
-            },
-            _ => Some((found.position, found.end(), bytes)),
-        };
-    }
-
-    fn finish(mut self, exhausted: bool) -> ReadBatches {
-        self.chunks.extend(self.run.map(|(_, _, slice)| slice));
-        ReadBatches { chunks: self.chunks, next: self.next, next_len: self.next_len, exhausted }
-    }
 }

@@ -1,5 +1,6 @@
 //! Tests of the logs in a directory: which state is persisted, and what survives a crash at any point.
 
+mod damage;
 mod deletion;
 mod descriptors;
 mod free_space;

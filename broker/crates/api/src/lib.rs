@@ -76,6 +76,7 @@ pub(crate) mod push_telemetry;
 mod queue_backlog;
 mod queue_messages;
 mod queue_state;
+mod read_replica;
 pub(crate) mod read_share_group_state;
 pub(crate) mod read_share_group_state_summary;
 pub mod relay;

@@ -226,6 +226,7 @@ pub(super) fn private(api: PrivateApi) -> Handler {
         PrivateApi::ListSharePartitions => {
             |cx, body| Started::Done(cx.reply(&super::list_share_partitions::handle(&cx, body)))
         }
+        PrivateApi::ReadReplica => |cx, body| Started::Alone(super::read_replica::handle(cx, body).boxed()),
         PrivateApi::QueueBacklog => |cx, body| Started::Running(super::queue_backlog::handle(cx, body).boxed()),
         PrivateApi::SchemaRegistry => |cx, body| Started::Alone(super::schema_registry::handle(cx, body).boxed()),
         PrivateApi::SchemaLeader => |cx, body| Started::Running(super::schema_leader::handle(cx, body).boxed()),

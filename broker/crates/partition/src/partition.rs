@@ -22,6 +22,7 @@ mod mirrored;
 pub mod queue;
 mod read;
 pub mod registry;
+mod repair;
 mod replica;
 mod sequence_gaps;
 mod tiered;
@@ -36,8 +37,9 @@ pub use handover::LastAppend;
 pub use leading::PartitionProposal;
 pub use read::PartitionRead;
 pub use registry::{PartitionRegistry, TopicPartitions};
+pub use repair::{RepairOrders, RepairStatus};
 pub use replica::LeaderRecords;
-pub use replica::Replica;
+pub use replica::{Replica, verified_batches};
 
 use std::fmt;
 use std::sync::Arc;
@@ -160,8 +162,7 @@ pub struct Partition {
     closed: AtomicBool,
     /// Whether other nodes have replicas.
     replicated: AtomicBool,
-    /// Whether a corrupt segment has been reported and its repair is pending.
-    repair_pending: AtomicBool,
+    repair: repair::RepairState,
     /// Whether a reassignment is adding replicas.
     reassigning: AtomicBool,
     /// Whether the local replica is being added by a reassignment.
@@ -214,7 +215,7 @@ impl Partition {
             failed: AtomicBool::new(false),
             closed: AtomicBool::new(false),
             replicated: AtomicBool::new(false),
-            repair_pending: AtomicBool::new(false),
+            repair: repair::RepairState::default(),
             reassigning: AtomicBool::new(false),
             adding_local_replica: AtomicBool::new(false),
             has_follower_reads: AtomicBool::new(false),
@@ -356,22 +357,6 @@ impl Partition {
             stable = stable.max(log.last_stable_offset(high_watermark));
         }
         stable.max(log.log_start_offset()).min(high_watermark)
-    }
-
-    /// Reports a corrupt segment for repair. Returns whether other replicas exist to repair it from.
-    pub fn report_corruption(&self, segment: i64) -> bool {
-        let repairable = self.is_replicated() && segment != tiered::REMOTE_SEGMENT;
-        if repairable && !self.repair_pending.swap(true, Ordering::AcqRel) {
-            let corruption = Corruption { topic_id: self.name.topic_id, index: self.name.index, segment };
-            // The receiver is gone during shutdown.
-            let _ = self.context.damages.send(corruption);
-        }
-        repairable
-    }
-
-    /// Ends a repair attempt, so that corruption can be reported again.
-    pub fn finish_repair(&self) {
-        self.repair_pending.store(false, Ordering::Release);
     }
 
     /// Returns the other replicas known to have all committed records: the leader or, on the leader, its in-sync

@@ -19,6 +19,7 @@ pub mod mirror;
 pub mod queue_backlog;
 pub mod queue_messages;
 pub mod queue_state;
+pub mod read_replica;
 pub mod restore;
 pub mod schema_leader;
 pub mod schema_registry;
@@ -58,6 +59,7 @@ private_apis! {
     SchemaLeader => schema_leader;
     AccessKeys => access_keys;
     QueueMessages => queue_messages;
+    ReadReplica => read_replica;
 }
 
 impl PrivateApi {
@@ -69,11 +71,18 @@ impl PrivateApi {
     /// Returns whether brokers send it to each other. Forward counts against the quotas of the user that it names.
     pub fn is_inter_broker(self) -> bool {
         use PrivateApi::{
-            FetchAhead, Forward, ListSharePartitions, Mirror, QueueState, SchemaLeader, WriteDeadLetters,
+            FetchAhead, Forward, ListSharePartitions, Mirror, QueueState, ReadReplica, SchemaLeader, WriteDeadLetters,
         };
         matches!(
             self,
-            FetchAhead | Forward | ListSharePartitions | Mirror | QueueState | SchemaLeader | WriteDeadLetters
+            FetchAhead
+                | Forward
+                | ListSharePartitions
+                | Mirror
+                | QueueState
+                | ReadReplica
+                | SchemaLeader
+                | WriteDeadLetters
         )
     }
 

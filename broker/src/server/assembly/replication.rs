@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use goatq_cluster::dialer::NodeDialer;
+use goatq_cluster::inter_broker::InterBrokerClient;
 use goatq_cluster::lost::LostBrokers;
 use goatq_cluster::metadata::applied::AppliedMetadata;
 use goatq_cluster::peers::{PeerConfig, Peers, TcpPeers};
@@ -67,12 +68,16 @@ pub(super) fn start(
     };
     tracker.spawn(in_sync.run(proposed, cancel.clone()));
     let routing = (starting.dialer.clone(), node.applied.clone(), node.lost_brokers.clone());
+    let repair_client =
+        InterBrokerClient::new(peers(&node.config.current(), routing.clone(), ("repair", Duration::ZERO)));
     let peers: Arc<dyn Peers> =
         Arc::new(peers(&node.config.current(), routing, ("fetcher", node.config.current().replication.fetch_max_wait)));
-    tracker.spawn(fetchers(node, peers.clone(), workers.clone()).run(cancel.clone()));
+    tracker.spawn(fetchers(node, peers, workers.clone()).run(cancel.clone()));
     let repairer = SegmentRepairer {
+        node_id: node.id,
+        controller: node.controller.clone(),
         partitions: node.partitions.clone(),
-        peers,
+        client: repair_client,
         clock: node.clock.clone(),
         offload: node.offload,
         counts: node.metrics.replication.clone(),

@@ -255,6 +255,14 @@ const PATHS: &[Path] = &[
         attempt: fetch_ahead,
     },
     Path {
+        name: "repair",
+        covers: "ReadReplica",
+        given: &["Read --topic @"],
+        setup: &[RECORD],
+        needs: &["ClusterAction --cluster"],
+        attempt: read_replica,
+    },
+    Path {
         name: "dead-letters-of-a-broker",
         covers: "WriteDeadLetters",
         given: &["Write --topic dlq.@"],

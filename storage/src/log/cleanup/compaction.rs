@@ -144,7 +144,7 @@ impl Log {
         let CompactOptions { throttle: caller_throttle, now_ms, map_bytes, seed, .. } = options;
         let truncated_at = parts.truncated_at;
         let can_continue = |state: &State| self.check_writable(state).is_ok() && state.truncated_at == truncated_at;
-        let mut throttle = |bytes| can_continue(&self.state.lock()) && caller_throttle(bytes);
+        let mut throttle = |bytes| can_continue(&self.state.lock()) && !self.is_damaged() && caller_throttle(bytes);
         let mut cleaner = Cleaner { keeps_tombstones, ..self.cleaner(now_ms, max_message_bytes, &mut throttle) };
         match self.compact_parts(&config, parts, &mut cleaner, map_bytes, seed) {
             Ok(Some(first_dirty)) => {
@@ -174,13 +174,14 @@ impl Log {
     }
 
     pub(super) fn cleaner<'a>(
-        &self,
+        &'a self,
         now_ms: i64,
         max_message_bytes: usize,
         throttle: &'a mut dyn FnMut(u64) -> bool,
     ) -> Cleaner<'a> {
         let state = self.state.lock();
         Cleaner {
+            log: self,
             now_ms,
             keeps_tombstones: true,
             delete_retention_ms: state.config.delete_retention_ms,
@@ -317,7 +318,9 @@ impl Log {
         self.detach_from_journal(&ended)?;
         // Recovery from an older snapshot would need batches that compaction removes: a producer's last batches if a
         // crash loses its newer ones, or the marker of a transaction that was open at the snapshot.
-        files::remove_snapshots(disk, &self.dir, &mut self.state.lock().snapshots, |offset| offset < end)?;
+        if !self.repairing.is_set() || self.config().cleanup_policy.compact {
+            files::remove_snapshots(disk, &self.dir, &mut self.state.lock().snapshots, |offset| offset < end)?;
+        }
         self.purge_pending_at(group.iter().map(|(segment, _)| segment.base_offset))?;
         // The next startup completes an interrupted swap, regardless of later appends or compactions. Poison the
         // directory so that there are none.

@@ -5,7 +5,7 @@ use std::{collections::VecDeque, io, sync::Arc};
 use crate::config::LogConfig;
 use crate::error::LogError;
 use crate::io::block_on::block_on;
-use crate::io::is_out_of_descriptors;
+use crate::io::{is_out_of_descriptors, is_resource_exhausted};
 use crate::log::state::{DeletedSegment, State};
 use crate::log::{Log, Retained};
 use crate::segment::Segment;
@@ -39,7 +39,7 @@ impl RetentionView {
             }
             let by_size = self.config.retention_bytes >= 0 && excess >= size;
             let due = *end <= self.start
-                || (self.config.cleanup_policy.delete && (by_size || self.too_old(log, segment, is_active, now_ms)?));
+                || (self.config.cleanup_policy.delete && (by_size || self.too_old(log, index, now_ms)?));
             if !due {
                 return Ok(index);
             }
@@ -48,10 +48,26 @@ impl RetentionView {
         Ok(self.segments.len())
     }
 
-    fn too_old(&self, log: &Log, segment: &Arc<Segment>, is_active: bool, now_ms: i64) -> Result<bool, LogError> {
+    /// Like [`Self::expired`], but checks that no segment is missing after the expired ones. Needs the structure lock
+    /// to be free.
+    fn checked_expired(&self, log: &Log, now_ms: i64, high_watermark: i64) -> Result<usize, LogError> {
+        let count = self.expired(log, now_ms, high_watermark)?;
+        for (segment, end) in self.segments[..count].iter().rev() {
+            if *end <= self.start || log.has_intact_end(segment)? {
+                break;
+            }
+        }
+        if log.is_damaged() { self.expired(log, now_ms, high_watermark) } else { Ok(count) }
+    }
+
+    fn too_old(&self, log: &Log, index: usize, now_ms: i64) -> Result<bool, LogError> {
         if self.config.retention_ms < 0 {
             return Ok(false);
         }
+        // The age of missing records is unknown, so a damaged segment expires with the next sound one.
+        let mut later = self.segments[index..].iter().map(|(segment, _)| segment);
+        let Some(segment) = later.find(|segment| segment.condition.lock().is_sound()) else { return Ok(false) };
+        let is_active = Arc::ptr_eq(segment, &self.active.segment);
         let reader = log.reader(&self.config);
         let view = if is_active { self.active.clone() } else { block_on(reader.view(segment))? };
         Ok(block_on(reader.is_older(&view, now_ms.saturating_sub(self.config.retention_ms), now_ms))?)
@@ -81,7 +97,7 @@ impl Log {
     /// whose records carry no timestamps age from their last append. Blocks.
     pub fn retain(&self, now_ms: i64, high_watermark: i64) -> Result<Retained, LogError> {
         // This may scan segments, so it first runs without the structure lock. The second run reports any error.
-        if let Ok(0) = self.retention_view()?.expired(self, now_ms, high_watermark) {
+        if let Ok(0) = self.retention_view()?.checked_expired(self, now_ms, high_watermark) {
             return Ok(Retained::default());
         }
         if let Some(retained) = self.try_retain(now_ms, high_watermark, false)? {
@@ -104,7 +120,7 @@ impl Log {
         let config = Arc::make_mut(&mut view.config);
         (config.retention_ms, config.retention_bytes, config.cleanup_policy.delete) =
             (retention_ms, retention_bytes, true);
-        let expired = &view.segments[..view.expired(self, now_ms, limit)?];
+        let expired = &view.segments[..view.checked_expired(self, now_ms, limit)?];
         Ok(expired.last().map_or(view.start, |(_, end)| view.start.max(*end)))
     }
 
@@ -126,12 +142,22 @@ impl Log {
             count -= 1;
         }
         let mut retained = Retained::default();
+        let Some((_, new_start)) = retention_view.segments[..count].last() else { return Ok(Some(retained)) };
+        self.advance_start_offset(*new_start, *new_start)?;
+        self.save_log_start()?;
         for (segment, _) in retention_view.segments.iter().take(count) {
             self.remove_oldest(segment, now_ms)?;
             retained.segments += 1;
             retained.bytes += segment.size();
         }
+        // The epoch file is the second witness of the deletion, in case the checkpoint is lost.
+        unless_exhausted(self.save_epochs()).map_err(|error| self.poison("writing the leader epochs", error))?;
         Ok(Some(retained))
+    }
+
+    /// Saves the log start offset, unless the disk is full. The caller holds the structure lock.
+    pub(super) fn save_log_start(&self) -> io::Result<()> {
+        unless_exhausted(self.checkpoints.save_log_start(&self.name, self.log_start_offset()))
     }
 
     fn retention_view(&self) -> Result<RetentionView, LogError> {
@@ -155,15 +181,19 @@ impl Log {
         if state.end != end {
             return Ok(false);
         }
-        let empty = AppendSummary { base_offset: end, last_offset: end, max_timestamp: -1, bytes: 0 };
-        let rolled = self.roll(&mut state, &empty, now_ms);
-        rolled.map_err(|error| match error {
-            crate::error::AppendError::Io(error) => LogError::Io(error),
-            other => LogError::Io(io::Error::other(other)),
-        })?;
+        self.roll_now(&mut state, now_ms)?;
         drop(state);
         self.mark.mark();
         Ok(true)
+    }
+
+    /// Rolls the active segment. The caller then marks the log for a commit.
+    pub(in crate::log) fn roll_now(&self, state: &mut State, now_ms: i64) -> io::Result<()> {
+        let empty = AppendSummary { base_offset: state.end, last_offset: state.end, max_timestamp: -1, bytes: 0 };
+        self.roll(state, &empty, now_ms).map_err(|error| match error {
+            crate::error::AppendError::Io(error) => error,
+            other => io::Error::other(other),
+        })
     }
 
     /// Removes the oldest segment from the log. Each removal is durable before the next, so that a crash leaves no gap.
@@ -237,4 +267,9 @@ impl Log {
         outcome?;
         Ok(removed)
     }
+}
+
+/// Ignores a lack of space, which must not keep a log from freeing some.
+fn unless_exhausted(result: io::Result<()>) -> io::Result<()> {
+    result.or_else(|error| if is_resource_exhausted(&error) { Ok(()) } else { Err(error) })
 }

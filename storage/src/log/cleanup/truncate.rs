@@ -17,7 +17,8 @@ use crate::producer::account::LoadPermit;
 use crate::producer::snapshot;
 use crate::producer::state::ProducerState;
 use crate::segment::Segment;
-use crate::segment::cursor::HEADER_WINDOW;
+use crate::segment::batches::Span;
+use crate::segment::cursor::{HEADER_WINDOW, is_gap};
 use crate::segment::exposed::Truncation;
 use crate::segment::format::Suffix;
 use crate::segment::reader::{View, to_read_error};
@@ -55,7 +56,7 @@ impl Log {
             return self.restart_at(offset, ProducerState::default());
         }
         // The batch that contains `offset` is removed whole, so the next append may start below `offset`.
-        let point = self.truncation_point(&segment, view, offset)?;
+        let point = self.truncation_point(&segment, view, offset).inspect_err(|_| self.suspect_segment(&segment))?;
         if point.offset < start {
             return self.restart_at(start, ProducerState::default());
         }
@@ -79,6 +80,8 @@ impl Log {
             Ok(())
         });
         self.publish(&state);
+        drop(state);
+        self.publish_damage(point.segment);
         result.map_err(|error| LogError::Io(self.poison("truncation", error)))
     }
 
@@ -106,7 +109,9 @@ impl Log {
         self.clear_epochs(&mut state).map_err(|error| self.on_preparation_error(error))?;
         let restarted = self.remove_all(&mut state, offset, producers);
         self.publish(&state);
-        restarted.map_err(|error| LogError::Io(self.poison("truncation", error)))
+        drop(state);
+        restarted.map_err(|error| self.poison("truncation", error))?;
+        Ok(self.save_log_start()?)
     }
 
     /// Invalidates the log's journal entries, after syncing its files. Nothing has been
@@ -180,7 +185,7 @@ impl Log {
         let delete_from = if first == point.offset { point.offset.saturating_add(1) } else { point.offset };
         self.delete_segments_from(state, delete_from)?;
         let last_kept = state.segments().filter(|segment| segment.base_offset < delete_from).last().cloned();
-        let (writer, end) = match last_kept {
+        let (mut writer, mut end) = match last_kept {
             Some(segment) if segment.base_offset == point.segment => {
                 truncation.detach_exposed_file()?;
                 self.truncate_segment(state, &segment, point.position)?
@@ -188,6 +193,15 @@ impl Log {
             Some(segment) => self.truncate_segment(state, &segment, segment.size())?,
             None => (self.new_segment(state, point.offset)?, point.offset),
         };
+        // The replica has acknowledged the offsets below the point. Damaged ones stay as a hole, for a repair.
+        let is_suspect = !writer.segment.condition.lock().is_sound();
+        if is_gap(end, point.offset) && (is_suspect || point.offset == point.segment) {
+            writer.seal()?;
+            writer.segment.condition.lock().is_suspect = true;
+            state.uncheckpointed.push(writer.segment.clone());
+            state.sealed.insert(writer.segment.base_offset, writer.segment);
+            (writer, end) = (self.new_segment(state, point.offset)?, point.offset);
+        }
         state.sealed.remove(&writer.segment.base_offset);
         state.writer = writer;
         state.epochs.truncate_end(end);
@@ -210,22 +224,23 @@ impl Log {
     ) -> Result<TruncationPoint, LogError> {
         let config = self.config();
         let reader = self.reader(&config);
+        let expected = self.state.lock().expected(segment);
+        let span = match Span::around(segment, offset, expected) {
+            Err(ReadError::Corrupt { position, segment, .. }) => {
+                return Ok(TruncationPoint { segment, position, offset });
+            }
+            span => span?,
+        };
         let found: Result<TruncationPoint, ReadError> = block_on(async {
             let view = match view {
                 Some(view) => view,
                 None => reader.view(segment).await?,
             };
-            let mut cursor = reader.seek(&view, offset, HEADER_WINDOW).await?;
-            loop {
-                let position = cursor.position();
-                let point = |offset| TruncationPoint { segment: segment.base_offset, position, offset };
-                match cursor.next().await {
-                    Ok(Some(found)) if found.header.last_offset() < offset => {}
-                    Ok(Some(found)) => return Ok(point(found.header.base_offset.min(offset))),
-                    Ok(None) => return Ok(point(offset)),
-                    Err(error) => return Err(to_read_error(segment, offset, error)),
-                }
-            }
+            let mut cursor = reader.open(&view, &span, offset, None, HEADER_WINDOW).await?;
+            let position = cursor.position();
+            let next = cursor.next().await.map_err(|error| to_read_error(segment, offset, error))?;
+            let offset = next.map_or(offset, |found| found.header.base_offset.min(offset));
+            Ok(TruncationPoint { segment: segment.base_offset, position, offset })
         });
         Ok(found?)
     }
@@ -252,11 +267,14 @@ impl Log {
         segment: &Arc<Segment>,
         position: u64,
     ) -> io::Result<(SegmentWriter, i64)> {
-        let file = segment.log.get()?;
+        let file = segment.log.get_or_create()?;
         file.truncate(position)?;
+        segment.condition.lock().on_truncated(position);
         segment.reserve(&state.config)?;
         file.sync_now()?;
         segment.close();
+        // Only the closed handle had the bytes of a deleted file. The scan then finds a hole.
+        segment.log.get_or_create()?;
         for slot in [&segment.log, &segment.offset_index, &segment.time_index, &segment.txn_index] {
             slot.content_changed();
         }

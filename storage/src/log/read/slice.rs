@@ -12,9 +12,12 @@ use crate::cache::ahead::NextRead;
 use crate::cache::direct_reads::MAX_READ_BYTES;
 use crate::error::ReadError;
 use crate::io::block_on::block_on;
+use crate::io::is_lost;
 use crate::log::{FileRange, Log};
 use crate::segment::Segment;
-use crate::segment::locate::Located as Found;
+use crate::segment::batches::Span;
+use crate::segment::cursor::{Expected, HEADER_WINDOW};
+use crate::segment::locate::{Extent, Located as Found};
 use crate::segment::reader::{Range, ReadBatches, Reader, View};
 
 /// Number of sequential readers per log whose positions are cached.
@@ -60,8 +63,7 @@ pub(in crate::log) struct ReadTarget {
     pub(in crate::log) segment: Arc<Segment>,
     /// Set for the active segment.
     pub(in crate::log) view: Option<View>,
-    /// All of the segment's batches are below this offset.
-    pub(in crate::log) end_offset: i64,
+    pub(in crate::log) expected: Expected,
 }
 
 /// A planned segment read that has not run yet.
@@ -80,8 +82,7 @@ pub(in crate::log) struct PendingRead {
 pub enum Located {
     /// In memory, as the chunks that [`LogSlice::load`] would return.
     Memory(Vec<Bytes>),
-    /// In a file range that was already in the page cache. As in Kafka, the broker does not validate these bytes; the
-    /// consumer verifies the CRCs.
+    /// In a file range that was already in the page cache. This process has written or verified these bytes.
     Cached {
         /// Whole batches.
         range: FileRange,
@@ -198,7 +199,7 @@ impl PendingRead {
         };
         let mut replanned = false;
         loop {
-            match self.read().await {
+            match self.read(&self.span()?).await {
                 Ok(read) if !read.exhausted => {
                     let bytes = read.chunks.iter().map(|chunk| chunk.len() as u64).sum();
                     log.resources.reads.loaded.fetch_add(bytes, Ordering::Relaxed);
@@ -220,11 +221,17 @@ impl PendingRead {
         }
         loop {
             let content_id = self.target.segment.log.content_id();
-            match self.find_extent().await {
+            let span = self.span()?;
+            if !self.target.segment.condition.lock().is_sound() {
+                self.range.max_bytes = self.range.max_bytes.min(MAX_READ_BYTES);
+                return Ok(self.cold());
+            }
+            match self.find_extent(&span).await {
                 Ok(Found::Extent(extent)) => {
                     let range = FileRange::new(self.target.segment.log.get()?, extent.start, extent.end - extent.start);
-                    let cold =
-                        extent.cold || self.log.resources.ahead.has(content_id, extent.start) || !range.is_cached();
+                    let cold = !self.is_trusted(&extent)?
+                        || self.log.resources.ahead.has(content_id, extent.start)
+                        || !range.is_cached();
                     if cold || !self.target.segment.expose(content_id, extent.end) {
                         // Limit the read to a size for which memory can be reserved.
                         let max_len = MAX_READ_BYTES.max(usize::try_from(extent.first_batch_len).unwrap_or(usize::MAX));
@@ -242,6 +249,21 @@ impl PendingRead {
                 Err(error) => self.replan(error, &mut replanned)?,
             }
         }
+    }
+
+    fn span(&self) -> Result<Span, ReadError> {
+        Span::around(&self.target.segment, self.range.offset, self.target.expected.clone())
+    }
+
+    /// Returns whether an extent may be sent without a check.
+    fn is_trusted(&self, extent: &Extent) -> io::Result<bool> {
+        let segment = &self.target.segment;
+        let is_whole = segment.log.get()?.len()? >= extent.end;
+        let mut condition = segment.condition.lock();
+        if extent.cold {
+            condition.on_loaded_unchecked(extent.start..segment.size().min(extent.end + HEADER_WINDOW as u64));
+        }
+        Ok(is_whole && condition.is_trusted(extent.start..extent.end))
     }
 
     /// Returns the size of the range's first batch, if it has been read ahead and the size limit admits it.
@@ -264,6 +286,7 @@ impl PendingRead {
     }
 
     /// Replans the read, once, if it failed because the segment has been compacted or deleted and its files removed.
+    /// Reports damage.
     fn replan(&mut self, error: ReadError, replanned: &mut bool) -> Result<(), ReadError> {
         match &error {
             ReadError::Io(cause) if cause.kind() == io::ErrorKind::NotFound && !*replanned => {
@@ -271,7 +294,11 @@ impl PendingRead {
                 *self = self.log.clone().plan_disk_read(self.range)?;
                 Ok(())
             }
-            _ => Err(error),
+            ReadError::Io(cause) if !is_lost(cause) => Err(error),
+            _ => {
+                self.log.suspect_segment(&self.target.segment);
+                Err(error)
+            }
         }
     }
 
@@ -293,22 +320,20 @@ impl PendingRead {
         self.log.hints.remember(self.range.offset, (next_offset, content_id, position));
     }
 
-    async fn find_extent(&self) -> Result<Found, ReadError> {
+    async fn find_extent(&self, span: &Span) -> Result<Found, ReadError> {
         let config = self.log.config();
         let reader = self.log.reader(&config);
         let view = self.view(&reader).await?;
         let hint = self.hint(&view);
         // These small reads would trigger megabytes of kernel read-ahead, which would delay writes.
         self.target.segment.log.get()?.no_read_ahead();
-        match reader.locate(&view, self.range, self.target.end_offset, hint).await {
-            Err(ReadError::Corrupt { .. }) if hint.is_some() => {
-                reader.locate(&view, self.range, self.target.end_offset, None).await
-            }
+        match reader.locate(&view, span, self.range, hint).await {
+            Err(ReadError::Corrupt { .. }) if hint.is_some() => reader.locate(&view, span, self.range, None).await,
             other => other,
         }
     }
 
-    async fn read(&self) -> Result<ReadBatches, ReadError> {
+    async fn read(&self, span: &Span) -> Result<ReadBatches, ReadError> {
         let config = self.log.config();
         let reader = self.log.reader(&config);
         let view = self.view(&reader).await?;
@@ -339,11 +364,11 @@ impl PendingRead {
             };
             prepared = Some((position, bytes));
         }
-        let read = match reader.read(&view, range, prepared).await {
-            Err(ReadError::Corrupt { .. }) if hint.is_some() => reader.read(&view, self.range, None).await?,
+        let read = match reader.read(&view, span, range, prepared).await {
+            Err(ReadError::Corrupt { .. }) if hint.is_some() => reader.read(&view, span, self.range, None).await?,
             // The batch is larger than the read-ahead buffer.
             Ok(read) if read.next.is_none() && !read.exhausted && range.max_bytes < self.range.max_bytes => {
-                reader.read(&view, self.range, None).await?
+                reader.read(&view, span, self.range, None).await?
             }
             other => other?,
         };

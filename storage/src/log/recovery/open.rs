@@ -19,10 +19,10 @@ use crate::io::block_on::block_on;
 use crate::io::{Disk, DiskFile, OpenMode};
 use crate::log::LogResources;
 use crate::log::state::State;
-use crate::log::{OpenOptions, files, recovery};
+use crate::log::{OpenOptions, damage, files, recovery};
 use crate::producer::account::LoadPermit;
 use crate::segment::Segment;
-use crate::segment::cursor::{Cursor, HEADER_WINDOW};
+use crate::segment::cursor::{Cursor, HEADER_WINDOW, MAX_BATCH_OFFSETS, is_gap};
 use crate::segment::format::{FileKind, FileName, Suffix};
 
 /// The live files in a log's directory.
@@ -57,6 +57,8 @@ pub(crate) struct OpenHints {
     pub(crate) topic_id: bool,
     /// Base offsets of segments whose `.log` file was synced.
     pub(crate) synced: BTreeSet<i64>,
+    /// The log start offset was saved before any segment was deleted.
+    pub(crate) is_start_saved: bool,
 }
 
 /// A log being opened.
@@ -161,6 +163,23 @@ impl Loader<'_> {
         Ok(inventory)
     }
 
+    /// Returns a base offset for the oldest segments if they are missing, which takes two witnesses: both the saved log
+    /// start offset and the leader epoch file lie below the first segment.
+    fn missing_head(&self, inventory: &Inventory) -> Result<Option<i64>, OpenError> {
+        let start = self.options.log_start_offset;
+        let Some(first) = inventory.segments.keys().next().copied().filter(|first| start < *first) else {
+            return Ok(None);
+        };
+        // The log may start inside a batch.
+        let lowest = (start - MAX_BATCH_OFFSETS).max(0);
+        Ok(match files::read_epochs(self.disk(), self.dir())?.map(|epochs| epochs.entries().first().copied()) {
+            Some(Some((_, oldest))) => (oldest < first).then_some(oldest.max(lowest)),
+            // A crash interrupted a restart at a new offset.
+            Some(None) if inventory.segments.values().all(|len| *len == 0) => None,
+            _ => is_gap(start, first).then_some(lowest),
+        })
+    }
+
     fn remove(&self, name: FileName) -> Result<bool, OpenError> {
         self.disk().remove_file(&self.dir().join(name.to_string()))?;
         Ok(true)
@@ -203,9 +222,14 @@ pub(in crate::log) fn load(
     let loader = Loader { resources, options: &options, now_ms };
     let names = loader.ensure_dir(hints)?;
     let mut inventory = loader.inventory(names)?;
+    let missing_from = if hints.is_start_saved { loader.missing_head(&inventory)? } else { None };
     let recovered = recovery::recover(&loader, &mut inventory, hints)?;
-    let Recovered { sealed, writer, end, syncs, loss, .. } = recovered;
-    let first = sealed.keys().next().copied().unwrap_or(writer.segment.base_offset);
+    let Recovered { mut sealed, writer, end, syncs, loss, .. } = recovered;
+    let mut first = sealed.keys().next().copied().unwrap_or(writer.segment.base_offset);
+    if let Some(base) = missing_from {
+        sealed.insert(base, damage::placeholder(resources, &options.dir, base..first));
+        first = base;
+    }
     let mut state = State {
         config: Arc::new(options.config.clone()),
         sealed,
@@ -218,6 +242,7 @@ pub(in crate::log) fn load(
         synced: end,
         recovery_point: if options.clean { end } else { options.recovery_point.unwrap_or(0).clamp(0, end) },
         epochs: recovered.epochs,
+        has_all_epochs: options.topic_id.is_some(),
         epochs_on_disk: None,
         producers: Default::default(),
         snapshots: std::mem::take(&mut inventory.snapshots),

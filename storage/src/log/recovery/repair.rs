@@ -1,8 +1,11 @@
-//! Segment repair: replaces a corrupt sealed segment with batches fetched from another replica.
+//! Segment repair: rewrites a sealed segment with batches from other replicas, and with its own intact ones
+//! ([`holes`]).
 //!
 //! The new segment is written next to the old one and swapped in like a compacted segment (see
 //! [`crate::log::cleanup::compaction`]), so a crash leaves one or the other. Reads continue meanwhile. The old files
 //! are removed after the delete delay.
+
+mod holes;
 
 use std::{
     io::{self, IoSlice},
@@ -12,17 +15,24 @@ use std::{
     },
 };
 
-use goatq_protocol::record::Batch;
+use goatq_protocol::record::{BATCH_HEADER_LEN, Batch, BatchBuilder, BatchOptions};
 
-use crate::log::{AbortedTxn, Log};
+use crate::log::epochs::Epochs;
+use crate::log::{AbortedTxn, Log, damage};
 use crate::{
     error::LogError,
     segment::{
         Segment,
+        condition::Hole,
+        cursor::{Expected, is_gap},
         format::Suffix,
+        relative,
         writer::{IndexBuilder, SegmentWriter},
     },
 };
+
+/// Size of the output buffer.
+const WRITE_BYTES: usize = 1 << 20;
 
 /// A segment repair in progress. A log has at most one at a time, and is not compacted meanwhile. Dropping it
 /// unfinished leaves the log unchanged.
@@ -30,8 +40,24 @@ use crate::{
 pub struct SegmentRepair {
     log: Arc<Log>,
     corrupt: Arc<Segment>,
-    /// End offset of the corrupt segment.
+    expected: Expected,
+    holes: Vec<Hole>,
+    /// End offset of the new segment. It is below the corrupt one's if that stood for several missing segments.
     end: i64,
+    /// The offset up to which the caller adds batches.
+    wanted_end: i64,
+    /// The offset after the last written batch.
+    written_end: i64,
+    /// The end of the last hole that stays.
+    unfilled_end: Option<i64>,
+    skipped_offsets: u64,
+    /// The epochs of the written batches.
+    epochs: Epochs,
+    has_other_epochs: bool,
+    /// The lowest first dirty offset of the sources.
+    first_dirty: i64,
+    /// The last bytes of the new segment, which are not in its file yet.
+    buffer: Vec<u8>,
     aborted: Vec<AbortedTxn>,
     out: SegmentWriter,
     next_offset: i64,
@@ -73,7 +99,7 @@ impl Log {
 
     /// Returns whether compaction is paused.
     pub(in crate::log) fn is_compaction_paused(&self) -> bool {
-        self.repairing.is_set() || self.compaction_pauses.load(Ordering::Acquire) > 0
+        self.is_damaged() || self.repairing.is_set() || self.compaction_pauses.load(Ordering::Acquire) > 0
     }
 
     /// Starts repairing the sealed segment at `base_offset`. Returns `None` if there is no such segment or another
@@ -83,13 +109,13 @@ impl Log {
     /// Returns an error if the log is closed or has failed, or if the replacement file cannot be created.
     pub fn begin_repair(self: &Arc<Self>, base_offset: i64, now_ms: i64) -> Result<Option<SegmentRepair>, LogError> {
         let _no_compaction = self.compaction.lock();
-        let (corrupt, end, config, (truncated_at, start)) = {
+        let (corrupt, end, expected, config, (truncated_at, start)) = {
             let state = self.state.lock();
             self.check_writable(&state)?;
             let ends = state.segments().skip(1).map(|segment| segment.base_offset);
             let found = state.sealed.values().zip(ends).find(|(segment, _)| segment.base_offset == base_offset);
             let Some((segment, end)) = found else { return Ok(None) };
-            (segment.clone(), end, state.config.clone(), (state.truncated_at, state.start))
+            (segment.clone(), end, state.expected(segment), state.config.clone(), (state.truncated_at, state.start))
         };
         let aborted = self.aborted_in(base_offset, end).map_err(|error| LogError::Io(io::Error::other(error)))?;
         if self.repairing.0.swap(true, Ordering::AcqRel) {
@@ -101,8 +127,28 @@ impl Log {
         // No replica serves records below the log start offset.
         let next_offset = base_offset.max(start);
         let (log, dense) = (self.clone(), !self.config().cleanup_policy.compact);
-        let segment_repair =
-            SegmentRepair { log, corrupt, end, aborted, out, next_offset, truncated_at, dense, finished: false };
+        let holes = corrupt.condition.lock().holes.clone();
+        let segment_repair = SegmentRepair {
+            log,
+            corrupt,
+            expected,
+            holes,
+            end,
+            wanted_end: end,
+            written_end: base_offset,
+            unfilled_end: None,
+            skipped_offsets: 0,
+            epochs: Epochs::default(),
+            has_other_epochs: false,
+            first_dirty: i64::MAX,
+            buffer: Vec::new(),
+            aborted,
+            out,
+            next_offset,
+            truncated_at,
+            dense,
+            finished: false,
+        };
         segment_repair.out.segment.remove().map_err(LogError::Io)?;
         segment_repair.out.segment.log.get_or_create().and_then(|file| file.truncate(0)).map_err(LogError::Io)?;
         Ok(Some(segment_repair))
@@ -131,18 +177,24 @@ impl SegmentRepair {
     /// # Errors
     /// Returns an error if the batches do not continue at the expected offset or cannot be written.
     pub fn add(&mut self, batches: &[Batch]) -> io::Result<()> {
-        let file = self.out.segment.log.get_or_create()?;
+        let limit = self.log.config().segment_limit();
         for batch in batches {
             let header = batch.header();
             if header.next_offset() <= self.next_offset {
                 continue;
             }
-            if header.base_offset >= self.end {
-                self.next_offset = self.end;
+            if header.base_offset >= self.wanted_end {
+                self.next_offset = self.next_offset.max(self.wanted_end);
+                break;
+            }
+            let is_full = self.out.size() + batch.size() as u64 > limit
+                || relative(self.corrupt.base_offset, header.last_offset()).is_none();
+            if is_full && self.out.size() > 0 && self.is_past_intact_batches() {
+                (self.end, self.wanted_end) = (self.next_offset, self.next_offset);
                 break;
             }
             // The first batch may start below the log start offset.
-            let is_first = self.out.size() == 0 && header.base_offset <= self.next_offset;
+            let is_first = self.out.size() == 0 && (self.written_end..=self.next_offset).contains(&header.base_offset);
             let fits = (is_first || header.base_offset >= self.next_offset) && header.next_offset() <= self.end;
             if !fits || (self.dense && !is_first && header.base_offset != self.next_offset) {
                 let (from, to) = (header.base_offset, header.next_offset());
@@ -152,14 +204,49 @@ impl SegmentRepair {
                  {next}..{end}"
                 )));
             }
-            let position = self.out.size();
-            let chunks = batch.chunks();
-            let slices: Vec<IoSlice<'_>> = chunks.iter().map(|chunk| IoSlice::new(chunk)).collect();
-            file.write_at(&slices, position)?;
-            self.out.record_written(position, header)?;
-            self.next_offset = header.next_offset();
+            self.write(batch)?;
         }
         Ok(())
+    }
+
+    fn write(&mut self, batch: &Batch) -> io::Result<()> {
+        let header = batch.header();
+        // Zeros keep an unfilled hole from looking like a gap of compaction.
+        let zeros = if self.unfilled_end > Some(self.written_end) { BATCH_HEADER_LEN } else { 0 };
+        let position = self.out.size() + zeros as u64;
+        let is_addressable = relative(self.corrupt.base_offset, header.last_offset()).is_some();
+        if !is_addressable || position + batch.size() as u64 > i32::MAX as u64 {
+            return Err(io::Error::new(io::ErrorKind::FileTooLarge, "the batches do not fit in one segment"));
+        }
+        self.buffer.resize(self.buffer.len() + zeros, 0);
+        batch.chunks().into_iter().for_each(|chunk| self.buffer.extend_from_slice(chunk));
+        self.out.record_written(position, header)?;
+        self.epochs.assign(header.partition_leader_epoch, header.base_offset);
+        self.has_other_epochs |= self.expected.contradicts_epoch(header);
+        (self.next_offset, self.written_end) = (header.next_offset(), header.next_offset());
+        if self.buffer.len() >= WRITE_BYTES { self.flush() } else { Ok(()) }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        let (health, len) = (self.log.health(), self.buffer.len() as u64);
+        if health.is_exhausted() {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        self.out.segment.log.get()?.write_at(&[IoSlice::new(&self.buffer)], self.out.size() - len)?;
+        health.appended(len);
+        self.buffer.clear();
+        Ok(())
+    }
+
+    /// Ends the segment with an empty batch if its last one is gone, as compaction does.
+    fn close_gap(&mut self) -> io::Result<()> {
+        if !is_gap(self.written_end, self.end) || self.unfilled_end >= Some(self.end) {
+            return Ok(());
+        }
+        let base_offset = self.end - 1;
+        let partition_leader_epoch = self.expected.epoch_at(base_offset).max(self.epochs.latest()).unwrap_or(0);
+        let options = BatchOptions { base_offset, partition_leader_epoch, ..BatchOptions::default() };
+        self.write(&BatchBuilder::new(options).build_batch().map_err(io::Error::other)?)
     }
 
     /// Replaces the corrupt segment with the added batches. Returns false if that segment no longer exists. Blocks.
@@ -173,9 +260,16 @@ impl SegmentRepair {
                 "segment repair is incomplete: offsets {next}..{end} are missing"
             ))));
         }
+        self.close_gap()?;
+        self.flush()?;
         self.out.seal().map_err(LogError::Io)?;
+        self.aborted.retain(|txn| txn.last_offset < self.end);
         if self.corrupt.has_txns() {
             self.out.segment.add_aborted(&self.aborted).map_err(LogError::Io)?;
+        }
+        if self.unfilled_end.is_some() {
+            let mut condition = self.out.segment.condition.lock();
+            (condition.is_suspect, condition.is_damaged) = (true, true);
         }
         let group = [(self.corrupt.clone(), self.end)];
         let replaced = self.log.replace_segments(&group, &self.out.segment, self.truncated_at, now_ms);
@@ -183,9 +277,33 @@ impl SegmentRepair {
         self.finished = replaced.is_ok() || self.log.health().is_poisoned();
         let replaced = replaced.map_err(LogError::Io)?;
         if replaced {
-            self.log.state.lock().uncleanable = None;
+            self.on_replaced()?;
         }
         Ok(replaced)
+    }
+
+    fn on_replaced(&self) -> io::Result<()> {
+        let (log, segment) = (&self.log, &self.out.segment);
+        let _structure = log.structure.lock();
+        let mut state = log.state.lock();
+        if !state.contains(segment) || state.truncated_at != self.truncated_at {
+            return Ok(());
+        }
+        state.uncleanable = None;
+        state.first_dirty = state.first_dirty.min(self.first_dirty.max(segment.base_offset).max(state.start));
+        let rest = self.end..self.expected.end_offset;
+        if !rest.is_empty() {
+            state.sealed.insert(rest.start, damage::placeholder(&log.resources, &log.dir, rest));
+        }
+        drop(state);
+        log.wake();
+        let is_repaired = self.corrupt.condition.lock().is_damaged && self.unfilled_end.is_none();
+        let mut counts = log.resources.damage.lock();
+        counts.repaired += u64::from(is_repaired && self.skipped_offsets == 0);
+        counts.skipped_offsets += self.skipped_offsets;
+        drop(counts);
+        log.publish_damage(segment.base_offset);
+        if self.has_other_epochs { log.correct_epochs(segment, &self.epochs, self.end) } else { Ok(()) }
     }
 }
 

@@ -1,180 +1,149 @@
-//! Repairs corrupt segments by refetching them from another replica.
+//! Repairs damaged replicas from the other copies of their records.
 //!
-//! Every batch read from disk is checked against its CRC. A reader that finds corruption reports the segment, once per
-//! repair attempt. This task fetches the segment's batches as a consumer would, from the leader or, on the leader, from
-//! in-sync followers, and replaces the corrupt segment. Repair needs no truncation or coordination, and reads continue.
-//! Only committed records can be fetched this way, and only sealed segments are replaced; the active segment is checked
-//! when the log is opened.
+//! A log reports the damage that any of its readers meets. The partition then gets a task, which makes an
+//! [`attempt`] after each backoff until the log is sound. The replica keeps replicating and serving its intact
+//! records meanwhile. A leader whose repair takes long hands over, so that clients read a good copy.
 
-use std::io;
+mod attempt;
+mod sources;
+
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use goatq_partition::{Corruption, Partition, PartitionRegistry};
-use goatq_protocol::ErrorCode;
-use goatq_protocol::message::fetch::{FetchPartition, FetchRequest, FetchTopic};
-use goatq_protocol::record::{Batch, split};
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use goatq_controller::Controller;
+use goatq_controller::decide::alter_partition::{AlterPartition, NewIsr};
+use goatq_controller::image::PartitionImage;
+use goatq_partition::replication::leader::UNKNOWN_EPOCH;
+use goatq_partition::{Corruption, PartitionRegistry, RepairStatus};
+use goatq_protocol::Uuid;
+use goatq_runtime::backoff::ExponentialBackoff;
 use goatq_runtime::clock::Clock;
-use goatq_runtime::telemetry::log_limiter::log_limited;
 use goatq_runtime::telemetry::metrics::replication::ReplicationCounts;
 use goatq_runtime::threads::offload::Offload;
-use goatq_storage::error::LogError;
-use goatq_storage::log::SegmentRepair;
+use tokio::sync::Semaphore;
 use tokio::sync::mpsc::UnboundedReceiver;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::peers::{LeaderConnection, PeerError, Peers};
+use super::resign::successors;
+use crate::cluster::inter_broker::InterBrokerClient;
 
-/// Bytes per fetch.
-const FETCH_BYTES: i32 = 4 << 20;
-/// How long the peer may wait for data.
-const MAX_WAIT_MS: i32 = 500;
-/// Number of empty responses after which the next peer is tried.
-const MAX_EMPTY_FETCHES: u32 = 10;
-/// Delay after a failed repair before the segment can be reported again.
-const RETRY_BACKOFF: Duration = Duration::from_secs(1);
+/// The attempts that a node makes at a time. Each holds a few MiB, and disk space for one segment.
+const MAX_ATTEMPTS: usize = 4;
+const MIN_BACKOFF: Duration = Duration::from_millis(100);
+const MAX_BACKOFF: Duration = Duration::from_secs(10);
+/// A shorter repair disturbs clients less than a new leader does.
+const HANDOVER_DELAY: Duration = Duration::from_secs(1);
+/// Keeps damaged replicas from passing the leadership back and forth.
+const HANDOVER_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Why a segment repair failed.
-#[derive(Debug, thiserror::Error)]
-enum RepairError {
-    #[error("the segment is still active or has been deleted")]
-    NotSealed,
-    #[error("the segment extends past the high watermark")]
-    NotCommitted,
-    #[error("no other replica is in sync")]
-    NoInSyncPeer,
-    #[error(transparent)]
-    Peer(#[from] PeerError),
-    #[error("the source replica returned {0}")]
-    Refused(&'static str),
-    #[error("the source replica sent corrupt batches: {0}")]
-    Corrupt(String),
-    #[error(transparent)]
-    Log(#[from] LogError),
-    #[error(transparent)]
-    Io(#[from] io::Error),
-}
+type Key = (Uuid, i32);
 
-/// The background task that repairs corrupt segments.
+/// The background task that repairs damaged logs.
 pub struct SegmentRepairer {
+    pub node_id: i32,
+    pub controller: Controller,
     pub partitions: Arc<PartitionRegistry>,
-    pub peers: Arc<dyn Peers>,
+    pub client: InterBrokerClient,
     pub clock: Arc<dyn Clock>,
     pub offload: Offload,
     pub counts: Arc<ReplicationCounts>,
 }
 
 impl SegmentRepairer {
-    /// Repairs one segment at a time until cancelled. Each partition has at most one pending report, which bounds the
-    /// queue.
+    /// Runs until cancelled. Each partition has at most one pending report, which bounds the queue.
     pub async fn run(self, mut reported: UnboundedReceiver<Corruption>, cancel: CancellationToken) {
+        let turns = Semaphore::new(MAX_ATTEMPTS);
+        let (mut keys, mut tasks) = (BTreeSet::new(), FuturesUnordered::new());
         loop {
-            let corruption = tokio::select! {
-                () = cancel.cancelled() => return,
-                corruption = reported.recv() => match corruption {
-                    Some(corruption) => corruption,
-                    None => return,
-                },
-            };
-            let Some(partition) = self.partitions.any_by_id(corruption.topic_id, corruption.index) else { continue };
             tokio::select! {
+                biased;
                 () = cancel.cancelled() => return,
-                () = self.try_repair(&partition, corruption.segment) => partition.finish_repair(),
-            }
-        }
-    }
-
-    /// Attempts one repair and backs off if it fails.
-    async fn try_repair(&self, partition: &Arc<Partition>, segment: i64) {
-        match self.repair(partition, segment).await {
-            Ok(from) => {
-                self.counts.healed_logs.add(1);
-                tracing::warn!(?partition, segment, from, "repaired corrupt segment from another replica");
-            }
-            Err(error) => {
-                log_limited!(partition.log_limiter, error, ?partition, segment, %error, "failed to repair corrupt segment; retrying when it is next read");
-                sleep(RETRY_BACKOFF).await;
-            }
-        }
-    }
-
-    /// Repairs a segment and returns the id of the source replica.
-    async fn repair(&self, partition: &Arc<Partition>, segment: i64) -> Result<i32, RepairError> {
-        let mut last_error = RepairError::NoInSyncPeer;
-        for peer in partition.others_in_sync() {
-            match self.repair_from(peer, partition, segment).await {
-                Ok(()) => return Ok(peer),
-                Err(error) => last_error = error,
-            }
-        }
-        Err(last_error)
-    }
-
-    async fn repair_from(&self, peer: i32, partition: &Arc<Partition>, segment: i64) -> Result<(), RepairError> {
-        let (log, now_ms) = (partition.log(), self.clock.wall_ms());
-        let started = self.offload.run(move || log.begin_repair(segment, now_ms)).await?;
-        let mut repair = started.ok_or(RepairError::NotSealed)?;
-        if partition.queue_config().is_some() {
-            repair.allow_gaps();
-        }
-        if repair.end() > partition.high_watermark() {
-            return Err(RepairError::NotCommitted);
-        }
-        let mut connection = self.peers.connect(peer).await?;
-        let mut empty_fetches = 0;
-        while repair.next_offset() < repair.end() {
-            let batches = fetch(connection.as_mut(), partition, repair.next_offset()).await?;
-            if batches.is_empty() {
-                empty_fetches += 1;
-                if empty_fetches >= MAX_EMPTY_FETCHES {
-                    return Err(RepairError::Refused("nothing"));
+                Some(key) = tasks.next() => drop(keys.remove(&key)),
+                Some(Corruption { topic_id, index, .. }) = reported.recv() => {
+                    if keys.insert((topic_id, index)) {
+                        tasks.push(self.attend((topic_id, index), &turns));
+                    }
                 }
-                continue;
             }
-            repair = self.offload.run(move || add(repair, &batches)).await?;
         }
-        let done = self.offload.run(move || repair.finish(now_ms)).await?;
-        if done { Ok(()) } else { Err(RepairError::NotSealed) }
     }
-}
 
-fn add(mut repair: SegmentRepair, batches: &[Batch]) -> io::Result<SegmentRepair> {
-    repair.add(batches).map(|()| repair)
-}
+    async fn attend(&self, key: Key, turns: &Semaphore) -> Key {
+        let would_handover_help = AtomicBool::new(true);
+        let handovers = async {
+            loop {
+                sleep(HANDOVER_DELAY).await;
+                if would_handover_help.load(Ordering::Relaxed) && self.hand_over(key).await.is_some() {
+                    sleep(HANDOVER_INTERVAL).await;
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            () = self.repair(key, turns, &would_handover_help) => key,
+            () = handovers => key,
+        }
+    }
 
-/// Fetches committed batches from another replica, starting at `fetch_offset`.
-async fn fetch(
-    connection: &mut dyn LeaderConnection,
-    partition: &Partition,
-    fetch_offset: i64,
-) -> Result<Vec<Batch>, RepairError> {
-    let fetch_partition = FetchPartition {
-        partition: partition.index(),
-        fetch_offset,
-        partition_max_bytes: FETCH_BYTES,
-        ..FetchPartition::default()
-    };
-    let topic =
-        FetchTopic { topic_id: partition.topic_id(), partitions: vec![fetch_partition], ..FetchTopic::default() };
-    let request = FetchRequest {
-        max_wait_ms: MAX_WAIT_MS,
-        min_bytes: 1,
-        max_bytes: FETCH_BYTES,
-        topics: vec![topic],
-        ..FetchRequest::default()
-    };
-    let response = connection.fetch(request, Vec::new()).await?;
-    let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
-    let Some(data) = data.filter(|_| response.error_code == 0) else { return Err(RepairError::Refused("nothing")) };
-    if data.error_code != ErrorCode::None.code() {
-        return Err(RepairError::Refused(ErrorCode::from_code(data.error_code).map_or("an error", |code| code.name())));
+    async fn repair(&self, key: Key, turns: &Semaphore, would_handover_help: &AtomicBool) {
+        let mut backoff = ExponentialBackoff::new(MIN_BACKOFF, MAX_BACKOFF);
+        loop {
+            let (assigned, partition) = (self.assignment(key), self.partitions.any_by_id(key.0, key.1));
+            partition.iter().for_each(|partition| partition.finish_repair());
+            let Some(assigned) = assigned else { return };
+            // Recovery reports damage before the partition is registered.
+            let Some(partition) = partition.filter(|partition| !partition.is_stalled()) else {
+                sleep(backoff.next_delay()).await;
+                continue;
+            };
+            if !partition.needs_repair() {
+                return partition.on_repair_attempt(RepairStatus::default());
+            }
+            let turn = turns.acquire().await;
+            let outcome = Box::pin(attempt::run(self, &partition, assigned)).await;
+            drop(turn);
+            would_handover_help.store(!outcome.lacks_committed_records, Ordering::Relaxed);
+            partition.on_repair_attempt(outcome.status);
+            partition.finish_repair();
+            if !partition.needs_repair() {
+                return;
+            }
+            if outcome.has_progressed {
+                backoff.reset();
+            }
+            let delay = backoff.next_delay();
+            sleep(delay / 4).await;
+            let _ = timeout(delay * 3 / 4, partition.repair_requested()).await;
+        }
     }
-    let mut batches = Vec::new();
-    for batch in split(&data.records.unwrap_or_default().into_bytes()) {
-        let batch = batch.map_err(|error| RepairError::Corrupt(error.to_string()))?;
-        batch.verify_crc().map_err(|error| RepairError::Corrupt(error.to_string()))?;
-        batches.push(batch);
+
+    /// Returns the partition's metadata while this node has a replica.
+    fn assignment(&self, (topic_id, index): Key) -> Option<PartitionImage> {
+        let image = self.controller.image();
+        image.topics.any_by_id(&topic_id)?.partition(index).filter(|it| it.replicas.contains(&self.node_id)).cloned()
     }
-    Ok(batches)
+
+    /// Proposes an ISR without this node, if it leads and others can take over. It rejoins with its next fetch.
+    async fn hand_over(&self, key: Key) -> Option<()> {
+        let assigned = self.assignment(key).filter(|assigned| assigned.leader == self.node_id)?;
+        let (image, partition) = (self.controller.image(), self.partitions.any_by_id(key.0, key.1)?);
+        let isr = successors(&assigned, partition.config().min_insync_replicas, |id| image.brokers.may_lead(id))?;
+        tracing::warn!(?partition, "the replica is damaged; handing its leadership to an in-sync replica");
+        let partitions = vec![NewIsr {
+            topic_id: key.0,
+            partition: key.1,
+            leader_epoch: assigned.leader_epoch,
+            partition_epoch: assigned.partition_epoch,
+            isr: isr.into_iter().map(|id| (id, UNKNOWN_EPOCH)).collect(),
+        }];
+        let (broker_id, broker_epoch) = (self.node_id, image.brokers.get(self.node_id)?.epoch);
+        let submitted = self.controller.submit(AlterPartition { broker_id, broker_epoch, partitions });
+        let _ = timeout(HANDOVER_INTERVAL, submitted).await;
+        Some(())
+    }
 }

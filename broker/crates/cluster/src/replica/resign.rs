@@ -111,7 +111,11 @@ impl Resigner {
 }
 
 /// Returns the ISR without the leader, if that could still commit records. Otherwise the leader stays and serves reads.
-fn successors(partition: &PartitionImage, min_insync: usize, may_lead: impl Fn(i32) -> bool) -> Option<Vec<i32>> {
+pub(super) fn successors(
+    partition: &PartitionImage,
+    min_insync: usize,
+    may_lead: impl Fn(i32) -> bool,
+) -> Option<Vec<i32>> {
     let others = partition.isr.iter().copied().filter(|id| *id != partition.leader);
     let others: Vec<i32> = others.filter(|id| may_lead(*id) && !partition.is_lost(*id)).collect();
     (others.len() >= min_insync.min(partition.replicas.len()).max(1)).then_some(others)

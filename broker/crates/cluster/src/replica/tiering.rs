@@ -276,10 +276,8 @@ impl Tiering {
                 | TierError::Read(ReadError::OutOfRange { .. }),
             ) => {}
             Err(error) => {
-                match error {
-                    TierError::Store(error) => self.store.count_error(error),
-                    TierError::Read(ReadError::Corrupt { segment, .. }) => drop(partition.report_corruption(*segment)),
-                    _ => {}
+                if let TierError::Store(error) = error {
+                    self.store.count_error(error);
                 }
                 if failures.insert(job, error.to_string()).is_none() {
                     tracing::warn!(?partition, ?job, %error, "tiered storage failed; keeping local records and retrying");

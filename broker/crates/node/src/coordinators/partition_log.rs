@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use goatq_coordinator::runtime::log::{CoordinatorLog, LogReadError, WriteError};
-use goatq_partition::{CommitError, InternalAppendError, Partition, PartitionReadError};
+use goatq_partition::{CommitError, InternalAppendError, Partition};
 use goatq_storage::transaction::{TxnEnd, VerificationGuard};
 
 /// A coordinator may write a batch of this size even if its topic's `max.message.bytes` is lower. One record holds all
@@ -81,12 +81,7 @@ impl CoordinatorLog for PartitionLog {
     fn read(&self, offset: i64, max_bytes: usize) -> BoxFuture<'_, Result<Vec<Bytes>, LogReadError>> {
         async move {
             let read = self.partition.read_committed_batches(offset, max_bytes).await;
-            read.map_err(|error| {
-                if let PartitionReadError::Corrupt { segment, .. } = &error {
-                    self.partition.report_corruption(*segment);
-                }
-                LogReadError(error.to_string())
-            })
+            read.map_err(|error| LogReadError(error.to_string()))
         }
         .boxed()
     }

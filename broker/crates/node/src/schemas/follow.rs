@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use goatq_config::schemas::TOPIC;
-use goatq_partition::PartitionReadError;
 use goatq_rpc::schema_leader::{SchemaLeaderRequest, VERSION};
 use goatq_runtime::backoff::ExponentialBackoff;
 use parking_lot::Mutex;
@@ -170,9 +169,6 @@ impl Schemas {
             return Ok((high_watermark, Bytes::new()));
         }
         let chunks = partition.read_committed_batches(offset, READ_BYTES).await.map_err(|error| {
-            if let PartitionReadError::Corrupt { segment, .. } = &error {
-                partition.report_corruption(*segment);
-            }
             Unavailable::new(format_args!("broker {} cannot read {TOPIC}: {error}", self.parts.node_id))
         })?;
         Ok((high_watermark, chunks.concat().into()))

@@ -17,6 +17,12 @@ impl DurableListener for Listener {
         }
     }
 
+    fn on_damage(&self, segment: i64) {
+        if let Some(partition) = self.0.upgrade() {
+            partition.request_repair(segment);
+        }
+    }
+
     fn on_poisoned(&self, reason: &str) {
         if let Some(partition) = self.0.upgrade() {
             tracing::error!(
@@ -33,4 +39,7 @@ pub(super) fn listen(partition: &Arc<Partition>) {
     partition.log().set_listener(Arc::new(Listener(Arc::downgrade(partition))));
     // Pick up anything that became durable before the listener was attached.
     partition.on_durable();
+    if partition.log().is_damaged() {
+        partition.request_repair(partition.local_start_offset());
+    }
 }

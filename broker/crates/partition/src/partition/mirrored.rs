@@ -73,9 +73,6 @@ impl Partition {
         let bounds = ReadBounds { max_bytes: 1, min_one_batch: true };
         let Some(slice) = self.read(end - 1, Some(bounds), Isolation::LogEnd)?.slice else { return Ok(None) };
         let loaded = slice.load().await.map_err(PartitionReadError::from);
-        if let Err(PartitionReadError::Corrupt { segment, .. }) = &loaded {
-            self.report_corruption(*segment);
-        }
         Ok(BatchHeader::parse(&loaded?.concat()).ok())
     }
 

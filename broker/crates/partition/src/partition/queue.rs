@@ -207,11 +207,7 @@ impl Partition {
     fn next_batches(&self, next: &mut i64, end: i64) -> Result<Vec<Batch>, PartitionReadError> {
         let log = self.log();
         let slice = log.read(log.log_start_offset().max(*next), READ_BYTES, end, true)?;
-        let chunks = slice.load_now().map_err(PartitionReadError::from).inspect_err(|error| {
-            if let PartitionReadError::Corrupt { segment, .. } = error {
-                self.report_corruption(*segment);
-            }
-        })?;
+        let chunks = slice.load_now()?;
         let batches: Result<Vec<_>, _> = split(&Bytes::from(chunks.concat())).collect();
         let batches = batches.map_err(|error| PartitionReadError::Storage(error.to_string()))?;
         *next = batches.last().map_or(end, |last| last.header().next_offset());

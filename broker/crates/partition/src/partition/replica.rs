@@ -190,6 +190,8 @@ impl Partition {
         let Some(follower) = guard.as_mut() else { return Ok(()) };
         let log = self.log();
         let _work = log.health().stall().begin_work();
+        let is_in_doubt = matches!(rejection, FetchRejection::Diverging { .. }) && log.has_doubtful_epochs();
+        let rejection = if is_in_doubt { FetchRejection::Failed } else { rejection };
         let step = follower.on_rejection(requested, rejection, &Replica(&self.log()), now);
         if let Step::Truncate(offset) | Step::CutAfterUnclean { offset, .. } | Step::StartOver(offset) = step {
             self.save_before_truncation(offset);
@@ -294,7 +296,7 @@ fn span(batch: &Batch) -> BatchSpan {
 }
 
 /// Splits records into batches and verifies their CRCs.
-fn verified_batches(records: Records) -> Result<Vec<Batch>, ReplicaAppendError> {
+pub fn verified_batches(records: Records) -> Result<Vec<Batch>, ReplicaAppendError> {
     let mut batches = Vec::new();
     for batch in split(&records.into_bytes()) {
         let batch = batch.map_err(|error| ReplicaAppendError::Corrupt(error.to_string()))?;

@@ -248,3 +248,29 @@ pub(super) fn receive_without_session(bed: &Bed) -> Attempt {
     assert_eq!(response.delivered.len(), usize::from(response.error_code == 0));
     outcome(response.error_code)
 }
+
+#[derive(Debug, Clone, Message)]
+#[message(key = Envelope, versions = "10042", flexible = "10042+")]
+struct ReadReplicaRequest {
+    topic_id: Uuid,
+    partition: i32,
+    offset: i64,
+}
+
+#[derive(Debug, Clone, Message)]
+#[message(key = Envelope, versions = "10042", flexible = "10042+")]
+struct ReadReplicaResponse {
+    error_code: i16,
+    log_start_offset: i64,
+    high_watermark: i64,
+    first_dirty_offset: i64,
+    batches: Bytes,
+    missing_until: i64,
+}
+
+pub(super) fn read_replica(bed: &Bed) -> Attempt {
+    let request = ReadReplicaRequest { topic_id: topic_id(bed, "@"), partition: 0, offset: 0 };
+    let response = bed.user_connection().request(&request, 10_042).unwrap().unwrap();
+    assert_eq!(response.batches.is_empty(), response.error_code != 0);
+    outcome(response.error_code)
+}

@@ -9,11 +9,13 @@ use goatq_protocol::record::{
 
 use super::{map::OffsetMap, transactions::Transactions};
 use crate::error::ReadError;
-use crate::io::DiskFile;
 use crate::io::block_on::block_on;
+use crate::io::{DiskFile, is_lost};
+use crate::log::Log;
 use crate::producer::state::ProducerState;
 use crate::segment::Segment;
 use crate::segment::cursor::{Cursor, FULL_SCAN_WINDOW, ScanError};
+use crate::segment::reader::to_read_error;
 use crate::segment::writer::SegmentWriter;
 use crate::types::AbortedTxn;
 
@@ -61,6 +63,7 @@ pub(crate) struct CleanerStats {
 
 /// One run of compaction.
 pub(crate) struct Cleaner<'a> {
+    pub(crate) log: &'a Log,
     pub(crate) now_ms: i64,
     /// Whether tombstones and markers outlast their delete horizon.
     pub(crate) keeps_tombstones: bool,
@@ -110,21 +113,23 @@ fn readable(header: &BatchHeader, record: Result<RecordView, BatchError>) -> Res
 
 /// Calls `visit` for each batch of a segment until it returns false.
 fn for_each_batch(
+    log: &Log,
     segment: &Segment,
     throttle: &mut dyn FnMut(u64) -> bool,
     visit: &mut dyn FnMut(Batch) -> Result<bool, CleanError>,
 ) -> Result<(), CleanError> {
-    let file = segment.log.get().map_err(ReadError::Io)?;
-    let mut cursor = Cursor::new(file, segment.base_offset, 0, segment.size(), FULL_SCAN_WINDOW);
-    let to_clean_error = |error| match error {
-        ScanError::Io(error) => CleanError::Read(ReadError::Io(error)),
-        ScanError::Invalid { position, reason } => CleanError::Read(ReadError::Corrupt {
-            offset: segment.base_offset,
-            segment: segment.base_offset,
-            position,
-            reason,
-        }),
+    let expected = {
+        let state = log.state.lock();
+        state.contains(segment).then(|| state.expected(segment)).ok_or(CleanError::Stopped)?
     };
+    let to_clean_error = |error| {
+        if !matches!(&error, ScanError::Io(error) if !is_lost(error)) {
+            log.suspect_segment(segment);
+        }
+        CleanError::Read(to_read_error(segment, segment.base_offset, error))
+    };
+    let file = segment.log.get().map_err(|error| to_clean_error(error.into()))?;
+    let mut cursor = Cursor::new(file, segment.base_offset, 0, segment.size(), FULL_SCAN_WINDOW).expecting(expected);
     while let Some(found) = block_on(cursor.next()).map_err(to_clean_error)? {
         if !throttle(found.len()) {
             return Err(CleanError::Stopped);
@@ -151,7 +156,7 @@ impl Cleaner<'_> {
     ) -> Result<bool, CleanError> {
         let mut full = false;
         let (limits, memory_limit) = (self.limits, self.memory_limit);
-        for_each_batch(segment, self.throttle, &mut |batch| {
+        for_each_batch(self.log, segment, self.throttle, &mut |batch| {
             let header = *batch.header();
             let discard = is_discardable(txns, &batch);
             if !header.is_control() && !discard {
@@ -200,7 +205,7 @@ impl Cleaner<'_> {
                 limits: self.limits,
                 memory_limit: self.memory_limit,
             };
-            for_each_batch(segment, self.throttle, &mut |batch| {
+            for_each_batch(self.log, segment, self.throttle, &mut |batch| {
                 let discard = matches!(selection, Selection::Latest(_)) && is_discardable(txns, &batch);
                 stats.records_before += u64::try_from(batch.header().record_count).unwrap_or(0);
                 if let Some(kept) = rules.filter(&batch, discard)? {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use goatq_config::broker::CleanerConfig;
 use goatq_partition::Partition;
 use goatq_protocol::Uuid;
-use goatq_storage::error::{LogError, ReadError};
+use goatq_storage::error::LogError;
 use goatq_storage::log::{Cleanable, CompactOptions, Compacted};
 use parking_lot::Mutex;
 
@@ -143,12 +143,7 @@ fn compact(
     let image = parts.controller.image();
     let assigned = image.topics.any_by_id(&partition.topic_id()).and_then(|topic| topic.partition(partition.index()));
     let keeps_tombstones = assigned.is_none_or(|assigned| assigned.isr.len() < assigned.replicas.len());
-    let compacted = partition.log().compact_within(options, partition.config().max_message_bytes, keeps_tombstones);
-    if let Err(LogError::Damaged(ReadError::Corrupt { segment, .. })) = &compacted {
-        // Repair promptly: the longer other replicas keep compacting, the less of this segment they retain.
-        partition.report_corruption(*segment);
-    }
-    compacted
+    partition.log().compact_within(options, partition.config().max_message_bytes, keeps_tombstones)
 }
 
 /// Limits the cleaner's bytes per second.

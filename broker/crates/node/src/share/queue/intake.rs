@@ -4,7 +4,6 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use goatq_config::queue::filter::Filter;
-use goatq_partition::PartitionReadError;
 use goatq_runtime::purgatory::{Purgatory, Signal};
 use goatq_runtime::resources::Shortage;
 use goatq_runtime::telemetry::log_limiter::log_limited;
@@ -119,9 +118,6 @@ impl Intake {
             Ok((to, entries)) => queue.update(|scheduler, now| scheduler.on_scanned(from..to, &entries, now)),
             Err(_) if from < queue.partition.log_start_offset() => {}
             Err(error) => {
-                if let PartitionReadError::Corrupt { segment, .. } = error {
-                    queue.partition.report_corruption(segment);
-                }
                 self.pause(queue, "read the log", error);
             }
         }

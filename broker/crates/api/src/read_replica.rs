@@ -1,0 +1,42 @@
+//! ReadReplica, a private request: a broker reads this replica's batches, to repair its own.
+
+use bytes::Bytes;
+use goatq_controller::image::AclOperation;
+use goatq_net::Outcome;
+use goatq_protocol::ErrorCode;
+use goatq_protocol::wire::Versioned;
+use goatq_rpc::read_replica::{ReadReplicaRequest, ReadReplicaResponse, VERSION};
+
+use super::RequestContext;
+use super::common::partition_error::leader_code;
+
+const MAX_BYTES: usize = 1 << 20;
+
+pub(super) async fn handle(cx: RequestContext, body: Bytes) -> Outcome {
+    let refusal = |error: ErrorCode| ReadReplicaResponse { error_code: error.code(), ..Default::default() };
+    cx.reply(&read(&cx, body).await.unwrap_or_else(refusal))
+}
+
+async fn read(cx: &RequestContext, body: Bytes) -> Result<ReadReplicaResponse, ErrorCode> {
+    cx.check_cluster(AclOperation::ClusterAction)?;
+    let ReadReplicaRequest { topic_id, partition, offset } =
+        ReadReplicaRequest::from_bytes(body, VERSION).map_err(|_| ErrorCode::InvalidRequest)?;
+    let partition = cx.node.partitions.any_by_id(topic_id, partition).ok_or(ErrorCode::NotLeaderOrFollower)?;
+    partition.check_replica(-1).map_err(leader_code)?;
+    let log = partition.log();
+    let mut response = ReadReplicaResponse {
+        log_start_offset: partition.log_start_offset(),
+        high_watermark: partition.high_watermark(),
+        first_dirty_offset: log.first_dirty_offset(),
+        missing_until: i64::MAX,
+        ..Default::default()
+    };
+    let mut missing = std::iter::once(i64::MIN..log.log_start_offset()).chain(log.damaged_offsets());
+    if let Some(missing) = missing.find(|missing| missing.contains(&offset)) {
+        response.missing_until = missing.end;
+    } else if offset < log.log_end_offset() {
+        let chunks = async { log.read_in_background(offset, MAX_BYTES, i64::MAX)?.load().await };
+        response.batches = chunks.await.map_err(|_| ErrorCode::KafkaStorageError)?.concat().into();
+    }
+    Ok(response)
+}

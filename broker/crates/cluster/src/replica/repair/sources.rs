@@ -1,0 +1,128 @@
+//! Finds a good copy of a record, on another replica or in the object store.
+//!
+//! Any replica may supply a batch that the local log recognizes by its offset and leader epoch. Other batches must be
+//! committed, and come from the ISR. A replica therefore never adopts records of another history.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use goatq_controller::image::PartitionImage;
+use goatq_partition::{Partition, verified_batches};
+use goatq_protocol::ErrorCode;
+use goatq_protocol::record::Batch;
+use goatq_protocol::wire::Records;
+use goatq_rpc::read_replica::{ReadReplicaRequest, VERSION};
+
+use super::SegmentRepairer;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Source {
+    Replica(i32),
+    Store,
+}
+
+/// Batches from the requested offset on.
+pub(super) struct GoodCopy {
+    pub(super) source: Source,
+    pub(super) batches: Vec<Batch>,
+    /// The source has compacted its log below this offset.
+    pub(super) first_dirty_offset: i64,
+}
+
+pub(super) enum Found {
+    Copy(GoodCopy),
+    /// Retention or DeleteRecords has removed the records below this offset.
+    Deleted {
+        until: i64,
+    },
+    /// No source that responds has a record below this offset.
+    Missing {
+        until: i64,
+    },
+}
+
+/// The sources of one attempt.
+pub(super) struct Sources<'a> {
+    repairer: &'a SegmentRepairer,
+    partition: &'a Partition,
+    assigned: PartitionImage,
+    /// The sources that are not asked again.
+    failures: BTreeMap<Source, String>,
+}
+
+impl<'a> Sources<'a> {
+    pub(super) fn new(repairer: &'a SegmentRepairer, partition: &'a Partition, assigned: PartitionImage) -> Self {
+        Self { repairer, partition, assigned, failures: BTreeMap::new() }
+    }
+
+    /// Describes a source that failed, and may still have what is missing.
+    pub(super) fn failure(&self) -> Option<String> {
+        self.failures.first_key_value().map(|(source, error)| match source {
+            Source::Replica(id) => format!("cannot read the replica on broker {id}: {error}"),
+            Source::Store => format!("cannot read the object store: {error}"),
+        })
+    }
+
+    /// Asks the sources in turn, the ISR first.
+    pub(super) async fn find(&mut self, offset: i64) -> Found {
+        let mut peers: Vec<i32> =
+            self.assigned.replicas.iter().copied().filter(|id| *id != self.repairer.node_id).collect();
+        peers.sort_by_key(|id| !self.assigned.isr.contains(id));
+        let (mut deleted_until, mut missing_until) = (offset, i64::MAX);
+        for source in peers.into_iter().map(Source::Replica).chain([Source::Store]) {
+            if self.failures.contains_key(&source) {
+                continue;
+            }
+            match self.read(source, offset).await {
+                Ok(Found::Copy(copy)) => return Found::Copy(copy),
+                Ok(Found::Deleted { until }) => deleted_until = deleted_until.max(until),
+                Ok(Found::Missing { until }) => missing_until = missing_until.min(until.max(offset + 1)),
+                Err(error) => drop(self.failures.insert(source, error)),
+            }
+        }
+        if deleted_until > offset {
+            Found::Deleted { until: deleted_until }
+        } else {
+            Found::Missing { until: missing_until }
+        }
+    }
+
+    pub(super) async fn read(&self, source: Source, offset: i64) -> Result<Found, String> {
+        let Source::Replica(peer) = source else { return self.read_store(offset).await };
+        let request =
+            ReadReplicaRequest { topic_id: self.partition.topic_id(), partition: self.partition.index(), offset };
+        let response = self.repairer.client.send(peer, &request, VERSION).await.map_err(|error| error.to_string())?;
+        if response.error_code != ErrorCode::None.code() {
+            return Err(ErrorCode::from_code(response.error_code)
+                .map_or("an unknown error", |code| code.name())
+                .into());
+        }
+        let is_in_sync = self.assigned.isr.contains(&peer);
+        if is_in_sync && response.log_start_offset > offset {
+            return Ok(Found::Deleted { until: response.log_start_offset });
+        }
+        let batches = self.accepted(response.batches, if is_in_sync { response.high_watermark } else { 0 })?;
+        if batches.is_empty() {
+            return Ok(Found::Missing { until: response.missing_until });
+        }
+        Ok(Found::Copy(GoodCopy { source, batches, first_dirty_offset: response.first_dirty_offset }))
+    }
+
+    async fn read_store(&self, offset: i64) -> Result<Found, String> {
+        let read = self.partition.read_stored_copy(offset).await.map_err(|error| error.to_string())?;
+        let batches = self.accepted(read, i64::MAX)?;
+        let copy = GoodCopy { source: Source::Store, batches, first_dirty_offset: i64::MAX };
+        Ok(if copy.batches.is_empty() { Found::Missing { until: i64::MAX } } else { Found::Copy(copy) })
+    }
+
+    /// Returns the leading batches that belong to the local log's history.
+    fn accepted(&self, batches: Bytes, committed_at_source: i64) -> Result<Vec<Batch>, String> {
+        let log = self.partition.log();
+        // An unclean election replaces committed records.
+        let is_current = log.latest_epoch().unwrap_or(-1) >= self.assigned.unclean_epoch;
+        let committed = if is_current { committed_at_source.min(self.partition.high_watermark()) } else { 0 };
+        let belongs = |batch: &Batch| batch.header().base_offset < committed || log.recognizes(batch.header());
+        let batches = verified_batches(Records::from_iter([batches])).map_err(|error| error.to_string())?;
+        Ok(batches.into_iter().take_while(belongs).collect())
+    }
+}

@@ -1,0 +1,134 @@
+//! What a partition's repair task is asked to do, and what it has found.
+
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::{Corruption, Partition, PartitionReadError, tiered};
+use crate::fetch::planner::ReadBounds;
+use crate::remote::RemoteRead;
+
+/// The ranges that a partition remembers of each kind.
+const MAX_RANGES: usize = 1024;
+
+/// The result of the latest repair attempt.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct RepairStatus {
+    /// Offsets of which no replica has a copy.
+    pub lost: Vec<Range<i64>>,
+    /// Why the attempt failed otherwise.
+    pub error: Option<String>,
+    /// The offsets that an operator has given up since the node started.
+    pub skipped: Vec<Range<i64>>,
+}
+
+/// Instructions for the next repair attempt.
+#[derive(Debug, Clone, Default)]
+pub struct RepairOrders {
+    /// Offsets to give up if no copy can be read.
+    pub accepted_losses: Vec<Range<i64>>,
+    /// A replica, and an offset whose segment is to be copied from it.
+    pub replacements: Vec<(i32, i64)>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct RepairState {
+    /// Whether a report waits in the queue of the repair task.
+    is_reported: AtomicBool,
+    changed: Notify,
+    status: Mutex<RepairStatus>,
+    orders: Mutex<RepairOrders>,
+}
+
+fn push_bounded<T: PartialEq>(list: &mut Vec<T>, item: T) {
+    if !list.contains(&item) {
+        list.drain(..list.len().saturating_sub(MAX_RANGES - 1));
+        list.push(item);
+    }
+}
+
+impl Partition {
+    /// Has a segment inspected; the log's own reads do so by themselves. Returns whether a repair may succeed.
+    pub fn report_corruption(&self, segment: i64) -> bool {
+        if segment == tiered::REMOTE_SEGMENT {
+            return false;
+        }
+        self.log().suspect(segment);
+        self.is_replicated() || self.repair.status.lock().lost.is_empty()
+    }
+
+    /// Lets the next report start a repair task.
+    pub fn finish_repair(&self) {
+        self.repair.is_reported.store(false, Ordering::Release);
+    }
+
+    pub(super) fn request_repair(&self, segment: i64) {
+        self.repair.changed.notify_one();
+        if !self.repair.is_reported.swap(true, Ordering::AcqRel) {
+            let corruption = Corruption { topic_id: self.name.topic_id, index: self.name.index, segment };
+            // The receiver is gone during shutdown.
+            let _ = self.context.damages.send(corruption);
+        }
+    }
+}
+
+#[doc(hidden)]
+impl Partition {
+    pub fn repair_status(&self) -> RepairStatus {
+        self.repair.status.lock().clone()
+    }
+
+    /// Lets the repair give up the damaged records in this range, where it can read no copy.
+    pub fn accept_loss(&self, offsets: Range<i64>) {
+        let first = offsets.start;
+        push_bounded(&mut self.repair.orders.lock().accepted_losses, offsets);
+        self.request_repair(first);
+    }
+
+    /// Has the segment with this offset copied from another replica.
+    pub fn replace_from(&self, peer: i32, offset: i64) {
+        push_bounded(&mut self.repair.orders.lock().replacements, (peer, offset));
+        self.request_repair(offset);
+    }
+
+    /// Reads batches from the object store, even if the local log covers `offset`. Returns none if it lacks them.
+    pub async fn read_stored_copy(&self, offset: i64) -> Result<Bytes, PartitionReadError> {
+        let upper_bound = self.remote_end_offset().unwrap_or(0);
+        let Some(remote) = self.remote().filter(|_| offset < upper_bound) else { return Ok(Bytes::new()) };
+        let bounds = ReadBounds { max_bytes: 1 << 20, min_one_batch: true };
+        Ok(Box::pin(remote.read(RemoteRead { offset, upper_bound, bounds })).await?.unwrap_or_default())
+    }
+
+    pub fn needs_repair(&self) -> bool {
+        self.log().is_damaged() || !self.repair.orders.lock().replacements.is_empty()
+    }
+
+    /// Waits for new damage or orders.
+    pub async fn repair_requested(&self) {
+        self.repair.changed.notified().await;
+    }
+
+    /// Returns the orders. A replacement is tried once, and accepted losses hold until the log is sound.
+    pub fn take_repair_orders(&self) -> RepairOrders {
+        let mut orders = self.repair.orders.lock();
+        RepairOrders { replacements: std::mem::take(&mut orders.replacements), ..orders.clone() }
+    }
+
+    pub fn on_repair_attempt(&self, result: RepairStatus) {
+        if !self.log().is_damaged() {
+            self.repair.orders.lock().accepted_losses.clear();
+        }
+        let mut status = self.repair.status.lock();
+        status.lost = result.lost;
+        status.lost.truncate(MAX_RANGES);
+        status.error = result.error;
+        result.skipped.into_iter().for_each(|offsets| push_bounded(&mut status.skipped, offsets));
+        drop(status);
+        // The repair may have restored a transaction marker.
+        self.last_stable.advance(self.log().last_stable_offset(self.high_watermark()));
+        self.nudge_readers();
+    }
+}

@@ -1,0 +1,29 @@
+//! ReadReplica: a broker reads another replica's batches, to repair its own.
+
+use bytes::Bytes;
+use goatq_protocol::Uuid;
+use goatq_protocol::wire::Message;
+
+/// The private version of Envelope.
+pub const VERSION: i16 = 10_042;
+
+#[derive(Debug, Clone, PartialEq, Message)]
+#[message(key = Envelope, versions = "10042", flexible = "10042+")]
+pub struct ReadReplicaRequest {
+    pub topic_id: Uuid,
+    pub partition: i32,
+    pub offset: i64,
+}
+
+#[derive(Debug, Clone, PartialEq, Message)]
+#[message(key = Envelope, versions = "10042", flexible = "10042+")]
+pub struct ReadReplicaResponse {
+    pub error_code: i16,
+    pub log_start_offset: i64,
+    pub high_watermark: i64,
+    pub first_dirty_offset: i64,
+    /// Verified batches, committed or not. Empty if the replica lacks the offset.
+    pub batches: Bytes,
+    /// Without batches: the next offset that the replica may have.
+    pub missing_until: i64,
+}

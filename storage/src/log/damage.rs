@@ -1,0 +1,108 @@
+//! Tracks the damage in a log, whoever finds it.
+//!
+//! ```text
+//! sound --a read fails--> suspect --inspection--> damaged --repair--> sound (a new segment)
+//!                            '--it finds nothing--> sound
+//! ```
+//!
+//! 1. A segment that is not sound is never compacted, and never sent without a check.
+//! 2. An inspection ([`inspect`]) finds the segment's *holes*. Only reads in a hole fail afterwards.
+//! 3. Missing segments are a hole at the end of the previous one, or in a *placeholder*, which has no files.
+//! 4. Nothing here is stored. After a restart the same checks find the same damage.
+
+mod inspect;
+pub(super) mod verify;
+
+use std::ops::Range;
+use std::path::Path;
+use std::sync::{Arc, atomic::Ordering};
+
+use super::state::State;
+use super::{Log, LogResources};
+use crate::segment::Segment;
+use crate::segment::condition::{Cause, Hole};
+use crate::segment::format::Suffix;
+
+/// The damage in a log directory since it was opened.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DamageCounts {
+    /// Files that were found damaged.
+    pub found: u64,
+    /// Files that were repaired.
+    pub repaired: u64,
+    /// Offsets whose loss an operator has accepted.
+    pub skipped_offsets: u64,
+}
+
+/// Creates a suspect segment in place of missing ones.
+pub(super) fn placeholder(resources: &LogResources, dir: &Path, offsets: Range<i64>) -> Arc<Segment> {
+    let segment = Segment::new(&resources.files, dir, offsets.start, 0, Suffix::None);
+    let mut condition = segment.condition.lock();
+    condition.is_suspect = true;
+    condition.holes = vec![Hole { offsets, positions: 0..0, cause: Cause::Corrupt }];
+    drop(condition);
+    Arc::new(segment)
+}
+
+impl State {
+    pub(super) fn has_damage(&self) -> bool {
+        self.segments().any(|segment| !segment.condition.lock().is_sound())
+    }
+}
+
+#[doc(hidden)]
+impl Log {
+    /// Returns whether a segment is suspect or damaged. Takes no lock.
+    pub fn is_damaged(&self) -> bool {
+        self.is_damaged.load(Ordering::Acquire)
+    }
+
+    /// Has the segment with this offset inspected, unless it is known to be damaged.
+    pub fn suspect(&self, offset: i64) {
+        let segment = self.state.lock().segment_at(offset);
+        if segment.condition.lock().is_sound() {
+            self.suspect_segment(&segment);
+        }
+    }
+
+    /// Returns the offsets that are known to be unreadable, in ascending order.
+    pub fn damaged_offsets(&self) -> Vec<Range<i64>> {
+        if !self.is_damaged() {
+            return Vec::new();
+        }
+        let state = self.state.lock();
+        let holes = state.segments().flat_map(|segment| segment.condition.lock().holes.clone());
+        holes.map(|hole| hole.offsets.start.max(state.start)..hole.offsets.end).filter(|it| !it.is_empty()).collect()
+    }
+
+    /// Returns whether the leader epochs may be wrong, in which case a follower must not truncate by them.
+    pub fn has_doubtful_epochs(&self) -> bool {
+        let is_doubtful = |segment: &Arc<Segment>| {
+            let condition = segment.condition.lock();
+            condition.is_suspect || condition.holes.iter().any(|hole| matches!(hole.cause, Cause::Epoch { .. }))
+        };
+        self.is_damaged() && self.state.lock().segments().any(is_doubtful)
+    }
+
+    pub(super) fn suspect_segment(&self, segment: &Segment) {
+        if !std::mem::replace(&mut segment.condition.lock().is_suspect, true) {
+            self.publish_damage(segment.base_offset);
+        }
+    }
+
+    /// Updates [`Self::is_damaged`] after a change to a segment, and tells the listener of any damage.
+    pub(super) fn publish_damage(&self, segment: i64) {
+        if self.update_is_damaged() {
+            let listener = self.listener.lock().clone();
+            listener.on_damage(segment);
+        }
+    }
+
+    fn update_is_damaged(&self) -> bool {
+        let state = self.state.lock();
+        let is_damaged = !state.closed && state.has_damage();
+        self.is_damaged.store(is_damaged, Ordering::Release);
+        is_damaged
+    }
+}

@@ -1,0 +1,224 @@
+//! Reads suspect segments in full, and finds their holes.
+
+use std::ops::Range;
+use std::{io, sync::Arc};
+
+use crate::error::LogError;
+use crate::io::block_on::block_on;
+use crate::io::{DiskFile, is_lost, is_unreadable};
+use crate::log::epochs::Epochs;
+use crate::log::{Log, files};
+use crate::segment::Segment;
+use crate::segment::condition::{Cause, Hole};
+use crate::segment::cursor::{Cursor, Expected, FULL_SCAN_WINDOW, ScanError, ScannedBatch};
+
+/// The holes kept per segment. The last one then covers all further damage.
+const MAX_HOLES: usize = 4096;
+
+/// The result of reading one file.
+#[derive(Default)]
+struct Findings {
+    holes: Vec<Hole>,
+    /// Describes the first damage.
+    reason: Option<String>,
+    /// The epochs of the intact batches.
+    epochs: Epochs,
+    has_decreasing_epochs: bool,
+    /// The batches whose epoch contradicts the log's.
+    contradictions: usize,
+}
+
+impl Findings {
+    fn add(&mut self, hole: Hole, reason: impl ToString) {
+        self.reason.get_or_insert_with(|| reason.to_string());
+        let is_full = self.holes.len() == MAX_HOLES;
+        match self.holes.last_mut().filter(|_| is_full) {
+            Some(last) => {
+                (last.offsets.end, last.positions.end) = (hole.offsets.end, hole.positions.end);
+                // It contains intact batches, which only a complete repair may replace.
+                last.cause = Cause::Unreadable;
+            }
+            None => self.holes.push(hole),
+        }
+    }
+
+    fn add_intact(&mut self, found: &ScannedBatch, floor: i64, expected: &Expected) {
+        let header = &found.header;
+        self.has_decreasing_epochs |= header.partition_leader_epoch < self.epochs.latest().unwrap_or(0);
+        self.epochs.assign(header.partition_leader_epoch, header.base_offset);
+        if expected.contradicts_epoch(header) {
+            self.contradictions += 1;
+            let (offsets, positions) = (floor..header.next_offset(), found.position..found.end());
+            self.add(Hole { offsets, positions, cause: Cause::Epoch { crc: header.crc } }, "wrong leader epoch");
+        }
+    }
+
+    /// Several batches that agree with each other outvote the leader epoch file.
+    fn refutes_epoch_file(&self) -> bool {
+        self.contradictions > 1 && !self.has_decreasing_epochs
+    }
+}
+
+/// Moves a cursor past the damage at its position. Returns the offset of the next intact batch, if there is one.
+fn pass_damage(cursor: &mut Cursor) -> io::Result<Option<i64>> {
+    while block_on(cursor.resync())? {
+        match block_on(cursor.clone().next()) {
+            Ok(found) => return Ok(found.map(|found| found.header.base_offset)),
+            Err(ScanError::Invalid { .. }) => {}
+            Err(ScanError::Io(error)) => return Err(error),
+        }
+    }
+    Ok(None)
+}
+
+impl Log {
+    /// Inspects the suspect segments, and seals the active one if it is damaged. Returns the offsets of the damaged
+    /// segments. Blocks.
+    #[doc(hidden)]
+    pub fn inspect(&self, now_ms: i64) -> Result<Vec<Range<i64>>, LogError> {
+        let segments: Vec<_> = self.state.lock().segments().cloned().collect();
+        for segment in segments.iter().filter(|segment| segment.condition.lock().is_suspect) {
+            self.inspect_segment(segment)?;
+        }
+        self.update_is_damaged();
+        let mut damaged = Vec::new();
+        for segment in segments.iter().filter(|segment| segment.condition.lock().is_damaged) {
+            damaged.extend(self.seal_for_repair(segment.base_offset, now_ms)?);
+        }
+        Ok(damaged)
+    }
+
+    /// Seals and checkpoints the segment with this offset. Returns its offsets, unless it is gone. Blocks.
+    #[doc(hidden)]
+    pub fn seal_for_repair(&self, offset: i64, now_ms: i64) -> Result<Option<Range<i64>>, LogError> {
+        let offsets = {
+            let _structure = self.structure.lock();
+            let mut state = self.state.lock();
+            self.check_writable(&state)?;
+            let segment = state.segment_at(offset);
+            if !(segment.base_offset..state.end).contains(&offset) {
+                return Ok(None);
+            }
+            if Arc::ptr_eq(&segment, &state.writer.segment) {
+                self.roll_now(&mut state, now_ms)?;
+            }
+            segment.base_offset..state.segment_after(segment.base_offset).map_or(state.end, |next| next.base_offset)
+        };
+        self.mark.mark();
+        if self.checkpoint(now_ms)? < offsets.end {
+            return Err(io::Error::other("a write to the segment has not finished").into());
+        }
+        let _structure = self.structure.lock();
+        self.check_writable(&self.state.lock())?;
+        self.checkpoints.save_recovery_point(&self.name, self.recovery_point())?;
+        Ok(Some(offsets))
+    }
+
+    /// Updates a segment's condition, and returns whether it is intact.
+    pub(super) fn inspect_segment(&self, segment: &Arc<Segment>) -> io::Result<bool> {
+        let (size, expected, truncated_at) = {
+            let state = self.state.lock();
+            (segment.size(), state.expected(segment), state.truncated_at)
+        };
+        let mut findings = self.scan_file(segment.log.get(), segment, size, &expected)?;
+        if findings.holes.is_empty() {
+            // An open handle still reads a file that was deleted or replaced.
+            findings.reason = self.scan_file(segment.log.reopen(), segment, size, &expected)?.reason;
+        }
+        let structure = self.structure.lock();
+        let state = self.state.lock();
+        if !state.contains(segment) || state.truncated_at != truncated_at {
+            return Ok(true);
+        }
+        drop(state);
+        if findings.refutes_epoch_file() {
+            self.correct_epochs(segment, &findings.epochs, expected.end_offset)?;
+            drop(structure);
+            return self.inspect_segment(segment);
+        }
+        let Findings { holes, reason, .. } = findings;
+        if reason.is_some() && size > 0 {
+            // A roll or a checkpoint needs the file.
+            segment.log.get_or_create().ok();
+        }
+        let mut condition = segment.condition.lock();
+        if let Some(reason) = reason.as_ref().filter(|_| !condition.is_damaged) {
+            let (file, offsets) = (segment.log.path(), holes.first().map(|hole| hole.offsets.clone()));
+            tracing::error!(file = %file.display(), ?offsets, holes = holes.len(), reason, "found a damaged segment");
+            self.resources.damage.lock().found += 1;
+        }
+        condition.is_suspect = false;
+        condition.is_damaged = reason.is_some();
+        condition.holes = holes;
+        Ok(reason.is_none())
+    }
+
+    fn scan_file(
+        &self,
+        file: io::Result<Arc<dyn DiskFile>>,
+        segment: &Segment,
+        size: u64,
+        expected: &Expected,
+    ) -> io::Result<Findings> {
+        let (base, end_offset) = (segment.base_offset, expected.end_offset);
+        let mut findings = Findings::default();
+        let file = match file {
+            Err(error) if is_lost(&error) => {
+                let cause = if is_unreadable(&error) { Cause::Unreadable } else { Cause::Corrupt };
+                if base < end_offset {
+                    findings.add(Hole { offsets: base..end_offset, positions: 0..size, cause }, error);
+                }
+                return Ok(findings);
+            }
+            file => file?,
+        };
+        let mut cursor = Cursor::new(file, base, 0, size, FULL_SCAN_WINDOW)
+            .expecting(Expected { end_offset, epochs: Vec::new() })
+            .past_cache(self.resources.ahead.direct_reads.clone());
+        loop {
+            let (position, floor) = (cursor.position(), cursor.floor());
+            match block_on(cursor.next_verified()) {
+                Ok(None) => return Ok(findings),
+                Ok(Some(found)) => findings.add_intact(&found, floor, expected),
+                Err(ScanError::Io(error)) => return Err(error),
+                Err(error @ ScanError::Invalid { .. }) => {
+                    let cause = if cursor.is_unreadable() { Cause::Unreadable } else { Cause::Corrupt };
+                    cursor.rewind(position, floor);
+                    match pass_damage(&mut cursor)? {
+                        Some(next) => cursor.rewind(cursor.position(), next),
+                        None => cursor.rewind(size, end_offset),
+                    }
+                    let (offsets, positions) = (floor..cursor.floor(), position..cursor.position());
+                    findings.add(Hole { offsets, positions, cause }, error);
+                }
+            }
+        }
+    }
+
+    /// Replaces the leader epochs of a segment with those of its batches. The caller holds the structure lock.
+    pub(in crate::log) fn correct_epochs(&self, segment: &Segment, found: &Epochs, end: i64) -> io::Result<()> {
+        tracing::warn!(log = %self.name, segment = segment.base_offset, "correcting the leader epoch file from the batches");
+        let mut state = self.state.lock();
+        state.epochs.splice(found, end);
+        state.uncleanable = None;
+        // The wrong entry may have applied to these too.
+        let neighbors = [segment.base_offset - 1, end, state.end - 1].map(|offset| state.segment_at(offset));
+        drop(state);
+        neighbors.iter().for_each(|neighbor| self.suspect_segment(neighbor));
+        let mut counts = self.resources.damage.lock();
+        counts.found += 1;
+        counts.repaired += 1;
+        drop(counts);
+        self.save_epochs()
+    }
+
+    /// Writes the epochs of the durable batches. The caller holds the structure lock.
+    pub(in crate::log) fn save_epochs(&self) -> io::Result<()> {
+        let mut state = self.state.lock();
+        state.epochs_on_disk = None;
+        let mut epochs = state.epochs.clone();
+        epochs.truncate_end(state.synced.max(state.recovery_point));
+        drop(state);
+        files::write_epochs(self.resources.disk().as_ref(), &self.dir, &epochs)
+    }
+}

@@ -1,0 +1,104 @@
+//! Repairs only the holes of a segment. Replicas that are damaged in different places can therefore repair each other.
+
+use std::io;
+use std::ops::Range;
+
+use goatq_protocol::record::{Batch, BatchHeader};
+
+use super::SegmentRepair;
+use crate::io::block_on::block_on;
+use crate::log::Log;
+use crate::segment::batches::Span;
+use crate::segment::condition::{Cause, Hole};
+use crate::segment::cursor::{Cursor, FULL_SCAN_WINDOW};
+
+#[doc(hidden)]
+impl Log {
+    /// Returns whether another replica's batch belongs to this log's history, committed or not.
+    pub fn recognizes(&self, header: &BatchHeader) -> bool {
+        self.crc_of_mislabeled(header.base_offset) == Some(header.crc)
+            || self.state.lock().epochs.at(header.base_offset) == Some(header.partition_leader_epoch)
+    }
+
+    /// Returns the CRC of the batch at `offset`, if only its leader epoch is damaged.
+    pub fn crc_of_mislabeled(&self, offset: i64) -> Option<u32> {
+        let segment = self.state.lock().segment_at(offset);
+        let cause = segment.condition.lock().holes.iter().find(|hole| hole.offsets.contains(&offset))?.cause;
+        if let Cause::Epoch { crc } = cause { Some(crc) } else { None }
+    }
+}
+
+#[doc(hidden)]
+impl SegmentRepair {
+    /// Copies the segment's intact batches up to its next hole, and returns the offsets that are missing there. Blocks.
+    pub fn keep_intact(&mut self) -> io::Result<Option<Range<i64>>> {
+        self.allow_gaps();
+        while self.next_offset < self.end && self.hole().is_none() {
+            self.copy_span().inspect_err(|_| self.log.suspect_segment(&self.corrupt))?;
+        }
+        self.wanted_end = self.hole().map_or(self.end, |hole| hole.offsets.end.min(self.end));
+        Ok(Some(self.next_offset..self.wanted_end).filter(|missing| !missing.is_empty()))
+    }
+
+    /// Keeps a batch that only has the wrong leader epoch, with the one from the epoch file. Blocks.
+    pub fn relabel(&mut self) -> io::Result<()> {
+        let position = self.hole().ok_or(io::ErrorKind::NotFound)?.positions.start;
+        let mut batch = next_batch(&mut self.cursor(position)?)?.ok_or(io::ErrorKind::UnexpectedEof)?;
+        let offset = batch.header().base_offset;
+        batch.assign(offset, self.expected.epoch_at(offset).unwrap_or(0)).map_err(io::Error::other)?;
+        self.write(&batch)
+    }
+
+    /// Leaves a hole up to `end`. Fails if the disk may yet return those bytes, since the repair would discard them.
+    pub fn leave_hole(&mut self, end: i64) -> io::Result<()> {
+        if self.hole().is_some_and(|hole| hole.cause != Cause::Corrupt) {
+            return Err(io::Error::other("the segment has the only copy of some records, and cannot be replaced"));
+        }
+        (self.next_offset, self.unfilled_end) = (end, Some(end));
+        Ok(())
+    }
+
+    /// Gives up the records up to `end`. Readers then pass their offsets, as after compaction.
+    pub fn skip_to(&mut self, end: i64) {
+        self.skipped_offsets += end.abs_diff(self.next_offset);
+        self.next_offset = end;
+    }
+
+    /// Records that a source has not compacted its batches from `offset` on.
+    pub fn set_dirty_from(&mut self, offset: i64) {
+        self.first_dirty = self.first_dirty.min(offset);
+    }
+
+    fn hole(&self) -> Option<&Hole> {
+        self.holes.iter().find(|hole| hole.offsets.contains(&self.next_offset))
+    }
+
+    pub(super) fn is_past_intact_batches(&self) -> bool {
+        self.hole().is_some_and(|hole| hole.offsets.end == self.end && hole.cause == Cause::Corrupt)
+    }
+
+    fn cursor(&self, position: u64) -> io::Result<Cursor> {
+        let segment = &self.corrupt;
+        Ok(Cursor::new(segment.log.get()?, segment.base_offset, position, segment.size(), FULL_SCAN_WINDOW))
+    }
+
+    fn copy_span(&mut self) -> io::Result<()> {
+        let expected = super::Expected { end_offset: self.end, ..self.expected.clone() };
+        let span = Span::around(&self.corrupt, self.next_offset, expected).map_err(io::Error::other)?;
+        let end = span.expected.end_offset;
+        let mut cursor = self.cursor(span.start.map_or(0, |(position, _)| position))?.expecting(span.expected);
+        while let Some(batch) = next_batch(&mut cursor)? {
+            if batch.header().next_offset() > self.next_offset {
+                self.write(&batch)?;
+            }
+        }
+        self.next_offset = end;
+        Ok(())
+    }
+}
+
+fn next_batch(cursor: &mut Cursor) -> io::Result<Option<Batch>> {
+    let Some(found) = block_on(cursor.next()).map_err(io::Error::other)? else { return Ok(None) };
+    let bytes = block_on(cursor.load(&found)).map_err(io::Error::other)?;
+    Batch::parse(bytes).map(Some).map_err(io::Error::other)
+}

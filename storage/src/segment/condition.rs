@@ -1,0 +1,67 @@
+//! What is known about the bytes of a segment: which are verified, and which are damaged.
+
+use std::ops::Range;
+
+/// Why a hole cannot be served.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// The bytes are wrong or missing.
+    Corrupt,
+    /// The disk fails to read them.
+    Unreadable,
+    /// One batch, with this CRC, is intact but for its leader epoch.
+    Epoch { crc: u32 },
+}
+
+/// Everything between two intact batches.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Hole {
+    pub(crate) offsets: Range<i64>,
+    pub(crate) positions: Range<u64>,
+    pub(crate) cause: Cause,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Condition {
+    /// A reader has met something that the holes do not explain.
+    pub(crate) is_suspect: bool,
+    /// The segment must be rewritten. It has no holes if only an open handle still has its bytes.
+    pub(crate) is_damaged: bool,
+    pub(crate) holes: Vec<Hole>,
+    /// The bytes below this position may have come from the disk.
+    unverified_end: u64,
+    /// The part of those that a reader has verified since.
+    verified: Range<u64>,
+}
+
+impl Condition {
+    pub(super) fn unverified(size: u64) -> Self {
+        Self { unverified_end: size, ..Self::default() }
+    }
+
+    pub(crate) fn is_sound(&self) -> bool {
+        !self.is_suspect && !self.is_damaged
+    }
+
+    /// Returns whether these bytes may be sent from the page cache without a check.
+    pub(crate) fn is_trusted(&self, bytes: Range<u64>) -> bool {
+        let end = bytes.end.min(self.unverified_end);
+        self.is_sound() && (bytes.start >= end || (self.verified.start <= bytes.start && end <= self.verified.end))
+    }
+
+    pub(crate) fn on_verified(&mut self, bytes: Range<u64>) {
+        let known = &self.verified;
+        let is_adjacent = bytes.start <= known.end && known.start <= bytes.end;
+        self.verified = if is_adjacent { known.start.min(bytes.start)..known.end.max(bytes.end) } else { bytes };
+    }
+
+    /// Records that a read has brought some of these bytes into the page cache.
+    pub(crate) fn on_loaded_unchecked(&mut self, bytes: Range<u64>) {
+        self.unverified_end = self.unverified_end.max(bytes.end);
+        self.verified = self.verified.start.min(bytes.start)..self.verified.end.min(bytes.start);
+    }
+
+    pub(crate) fn on_truncated(&mut self, size: u64) {
+        *self = Self { is_suspect: !self.is_sound(), ..Self::unverified(self.unverified_end.min(size)) };
+    }
+}

@@ -1,0 +1,156 @@
+//! A log finds damaged and missing batches, never serves them, and takes them from an intact copy.
+
+use std::ops::Range;
+
+use goatq_storage::error::ReadError;
+
+use super::*;
+use crate::bench::batches_of;
+
+const END: i64 = 16;
+const BATCH_BYTES: u64 = 70;
+
+fn segment(base: i64) -> PathBuf {
+    format!("{DIR}/t-0/{base:020}.log").into()
+}
+
+fn open_log(disk: &SimDisk) -> (Arc<LogDir>, Arc<Log>) {
+    let dir = open(disk);
+    let config = LogConfig { retention_ms: 100, ..LogConfig::default() };
+    let log = dir.open_log(LogRequest { config, ..request("t", 0) }, 0).unwrap();
+    (dir, log)
+}
+
+/// Returns a closed log with four batches per segment and three per epoch, and its batches.
+fn written() -> (SimDisk, Vec<Batch>) {
+    let disk = SimDisk::new(1);
+    let (dir, log) = open_log(&disk);
+    for offset in 0..END {
+        if offset % 4 == 0 {
+            log.seal_at(offset, 0).unwrap();
+        }
+        let options = AppendOptions { leader_epoch: (offset / 3) as i32, origin: Origin::Client, now_ms: 0 };
+        log.append(vec![batch(offset, b"ab")], options).unwrap();
+    }
+    let batches: Vec<_> = (0..END).map(|offset| read(&log, offset).unwrap().remove(0)).collect();
+    assert_eq!(batches[0].size() as u64, BATCH_BYTES);
+    dir.close_clean(1, 0).unwrap();
+    (disk.restart(), batches)
+}
+
+fn read(log: &Arc<Log>, offset: i64) -> Result<Vec<Batch>, ReadError> {
+    Ok(batches_of(&log.read(offset, 1 << 20, END, true)?.load_now()?))
+}
+
+/// Returns the offsets that cannot be read, and checks all others.
+fn unreadable(log: &Arc<Log>, good: &[Batch]) -> Vec<i64> {
+    let fails = |offset: &i64| {
+        let Ok(batches) = read(log, *offset) else { return true };
+        assert!(!batches.is_empty());
+        batches.iter().zip(&good[*offset as usize..]).for_each(|(read, good)| assert_eq!(read.chunks(), good.chunks()));
+        false
+    };
+    (0..log.log_end_offset()).filter(fails).collect()
+}
+
+/// Fills the holes of every damaged segment, except for those that start at `lost`.
+fn repair(log: &Arc<Log>, good: &[Batch], lost: Option<i64>) {
+    for segment in log.inspect(0).unwrap() {
+        let mut repair = log.begin_repair(segment.start, 0).unwrap().unwrap();
+        while let Some(hole) = repair.keep_intact().unwrap() {
+            if Some(hole.start) == lost { repair.leave_hole(hole.end) } else { repair.add(good) }.unwrap();
+        }
+        assert!(repair.finish(0).unwrap());
+    }
+}
+
+fn assert_found_and_repaired(disk: &SimDisk, good: &[Batch], damaged: Range<i64>, what: &str) {
+    let (_dir, log) = open_log(disk);
+    assert_eq!((log.log_start_offset(), log.log_end_offset()), (0, END), "{what}");
+    assert!(unreadable(&log, good).contains(&damaged.start), "{what}");
+    log.inspect(0).unwrap();
+    assert_eq!(unreadable(&log, good), Vec::from_iter(damaged), "{what}");
+    repair(&log, good, None);
+    assert!(unreadable(&log, good).is_empty() && !log.is_damaged(), "{what}");
+    let (_dir, log) = open_log(&disk.crash());
+    assert!(unreadable(&log, good).is_empty() && log.log_end_offset() == END, "{what}");
+}
+
+#[test]
+fn a_flip_in_any_byte_of_a_batch_costs_only_that_batch() {
+    for offset in [0, 5, 6, 7, 12, 14, 15] {
+        for (byte, bit) in (0..BATCH_BYTES).flat_map(|byte| [(byte, 0), (byte, 2)]) {
+            let (disk, good) = written();
+            disk.flip_bit(&segment(offset / 4 * 4), offset as u64 % 4 * BATCH_BYTES + byte, bit).unwrap();
+            assert_found_and_repaired(&disk, &good, offset..offset + 1, &format!("{offset}: byte {byte}, bit {bit}"));
+        }
+    }
+}
+
+#[test]
+fn missing_and_shortened_segments_are_holes() {
+    for missing in [0..4, 0..8, 4..8, 4..12, 6..8] {
+        let (disk, good) = written();
+        for base in missing.clone().filter(|base| base % 4 == 0) {
+            disk.remove_file(&segment(base)).unwrap();
+        }
+        if missing.start == 6 {
+            disk.open(&segment(4), OpenMode::Write).unwrap().truncate(2 * BATCH_BYTES).unwrap();
+        }
+        assert_found_and_repaired(&disk, &good, missing.clone(), &format!("{missing:?}"));
+    }
+}
+
+#[test]
+fn a_hole_without_a_copy_outlasts_a_repair_until_it_is_skipped() {
+    let (disk, good) = written();
+    [0, 2].into_iter().for_each(|index| disk.flip_bit(&segment(4), index * BATCH_BYTES + 65, 0).unwrap());
+    let (_dir, log) = open_log(&disk);
+    assert!(!log.verify(4, u64::MAX, &mut |_| {}).unwrap().is_intact);
+    repair(&log, &good, Some(6));
+    let (_dir, log) = open_log(&disk.crash());
+    assert!(read(&log, 6).is_err());
+    log.inspect(0).unwrap();
+    assert_eq!(unreadable(&log, &good), [6]);
+    let mut repair = log.begin_repair(4, 0).unwrap().unwrap();
+    while let Some(hole) = repair.keep_intact().unwrap() {
+        repair.skip_to(hole.end);
+    }
+    assert!(repair.finish(0).unwrap() && !log.is_damaged());
+    assert_eq!(read(&log, 6).unwrap()[0].header().base_offset, 7);
+}
+
+#[test]
+fn retention_does_not_pass_missing_records_that_may_be_newer() {
+    let (disk, _) = written();
+    disk.remove_file(&segment(4)).unwrap();
+    let (_dir, log) = open_log(&disk);
+    assert_eq!(log.retain(105, END).unwrap().segments, 0);
+    assert_eq!(log.retain(113, END).unwrap().segments, 2);
+    let (_dir, log) = open_log(&disk.crash());
+    assert_eq!((log.log_start_offset(), log.is_damaged()), (12, false));
+}
+
+#[test]
+fn a_truncation_into_a_hole_keeps_the_offsets_below_it() {
+    let (disk, good) = written();
+    disk.remove_file(&segment(8)).unwrap();
+    let (_dir, log) = open_log(&disk);
+    log.verify_files().unwrap();
+    log.truncate_to(10).unwrap();
+    assert_eq!(unreadable(&log, &good), [8, 9]);
+    repair(&log, &good, None);
+    assert!(unreadable(&log, &good).is_empty() && log.log_end_offset() == 10);
+}
+
+#[test]
+fn an_old_epoch_file_is_corrected_from_the_batches() {
+    let (disk, good) = written();
+    goatq_storage::io::replace_file(&disk, &segment(0).with_file_name("leader-epoch-checkpoint"), b"0\n1\n0 0\n")
+        .unwrap();
+    let (_dir, log) = open_log(&disk);
+    assert!(log.has_doubtful_epochs());
+    (0..8).for_each(|_| repair(&log, &good, None));
+    assert_eq!(log.epochs(), [(0, 0), (1, 3), (2, 6), (3, 9), (4, 12), (5, 15)]);
+    assert!(!log.is_damaged());
+}
