@@ -326,6 +326,20 @@ pub fn read_small_file(disk: &dyn Disk, path: &Path, limit: usize) -> io::Result
     Ok(content)
 }
 
+/// Reads a small file that the caller can do without. Returns `None` if it is missing, too long or unreadable.
+pub(crate) fn read_optional_file(disk: &dyn Disk, path: &Path, limit: usize) -> io::Result<Option<Vec<u8>>> {
+    match read_small_file(disk, path, limit) {
+        Ok(content) => Ok(Some(content)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        // Neither says anything about the content.
+        Err(error) if is_resource_exhausted(&error) || error.kind() == io::ErrorKind::PermissionDenied => Err(error),
+        Err(error) => {
+            tracing::warn!(path = %path.display(), %error, "cannot read a file; treating it as missing");
+            Ok(None)
+        }
+    }
+}
+
 /// Replaces a small file atomically, so that a crash leaves either the old or the new content. Writes and syncs
 /// `<name>.tmp` (as Kafka does), renames it over the file and syncs the directory. Blocks.
 pub fn replace_file(disk: &dyn Disk, path: &Path, content: &[u8]) -> io::Result<()> {

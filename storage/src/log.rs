@@ -12,6 +12,7 @@
 mod activity;
 pub(crate) mod cleanup;
 mod damage;
+mod derived;
 mod epochs;
 mod files;
 mod read;
@@ -96,6 +97,7 @@ pub struct Log {
     end: AtomicI64,
     durable: AtomicI64,
     hints: Hints,
+    derived: Mutex<derived::Derived>,
 }
 
 impl fmt::Debug for Log {
@@ -173,6 +175,7 @@ impl Log {
             write_done: Condvar::new(),
             write_done_async: Notify::new(),
             hints: Hints::default(),
+            derived: Mutex::default(),
         });
         log.state.lock().history = log.mark.begin_history();
         log.wake();

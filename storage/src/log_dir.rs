@@ -27,7 +27,10 @@ use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     io,
     path::{Path, PathBuf},
-    sync::{Arc, atomic::AtomicBool},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64},
+    },
 };
 
 use goatq_protocol::Uuid;
@@ -37,8 +40,8 @@ use crate::cache::spares::remove_leftovers;
 use crate::commit::group_commit::{GroupCommit, Pacing};
 use crate::commit::journal::{Journal, JournalLimits};
 use crate::config::{CacheLimits, MAX_UNCHECKPOINTED_BYTES};
-use crate::io::{Disk, Entry, FileLock, parallel, read_small_file, replace_file};
-use crate::log::{Log, LogResources};
+use crate::io::{Disk, Entry, FileLock, is_resource_exhausted, parallel, read_small_file, replace_file};
+use crate::log::{Log, LogResources, Loss};
 
 mod backlog;
 mod clean_shutdown;
@@ -51,6 +54,7 @@ mod meta_properties;
 mod offset_checkpoint;
 mod quarantine;
 mod rename;
+mod restore;
 #[cfg(test)]
 mod tests;
 
@@ -120,6 +124,9 @@ pub struct LogDir {
     path: PathBuf,
     _lock: Box<dyn FileLock>,
     directory_id: Uuid,
+    identity: MetaProperties,
+    /// Counts the maintenance rounds.
+    rounds: AtomicU64,
     is_new: bool,
     incarnations: Vec<Uuid>,
     last_shutdown: LastShutdown,
@@ -161,7 +168,13 @@ impl LogDir {
                 .map(Some)
                 .map_err(|reason| LogDirError::UnusableIdentity { path: path.to_owned(), reason }),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Step(path).run("reading meta.properties", Err(error)),
+            Err(error) if is_resource_exhausted(&error) || error.kind() == io::ErrorKind::PermissionDenied => {
+                Step(path).run("reading meta.properties", Err(error))
+            }
+            Err(error) => {
+                let error = io::Error::new(error.kind(), format!("{error}. {}", error::IDENTITY_REMEDY));
+                Step(path).run("reading meta.properties", Err(error))
+            }
         }
     }
 
@@ -199,7 +212,11 @@ impl LogDir {
         let incarnations = step.run("reading the incarnation history", incarnations::read(&*disk, path))?;
         let was_clean =
             step.run("checking for the clean shutdown marker", disk.exists(&path.join(clean_shutdown::FILE_NAME)))?;
-        let journal = Journal::open(disk.clone(), path, config.journal, was_clean, config.recovery_threads);
+        let on_loss = || {
+            logs.iter().filter(|name| is_partition(name)).try_for_each(|name| Loss::suspect(&*disk, &path.join(name)))
+        };
+        let journal =
+            Journal::open_reporting(disk.clone(), path, config.journal, was_clean, config.recovery_threads, &on_loss);
         let (journal, _) = step.run("replaying the journal", journal)?;
         let last_shutdown = take_clean_marker(&*disk, path)?;
         let found = find_partitions(&*disk, path, &directories, config.recovery_threads);
@@ -216,6 +233,12 @@ impl LogDir {
             path: path.to_owned(),
             _lock: lock,
             directory_id,
+            identity: MetaProperties {
+                cluster_id: config.cluster_id,
+                node_id: config.node_id,
+                directory_id: Some(directory_id),
+            },
+            rounds: AtomicU64::new(0),
             is_new,
             incarnations,
             last_shutdown,
@@ -389,6 +412,8 @@ fn take_clean_marker(disk: &dyn Disk, path: &Path) -> Result<LastShutdown, LogDi
     let marker = path.join(clean_shutdown::FILE_NAME);
     let content = match read_small_file(disk, &marker, clean_shutdown::MAX_LEN) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(LastShutdown::Unclean),
+        // The marker counts whatever it holds.
+        Err(error) if !is_resource_exhausted(&error) => Vec::new(),
         content => Step(path).run("reading the clean shutdown marker", content)?,
     };
     let taken = disk.remove_file(&marker).and_then(|()| disk.sync_dir(path));

@@ -8,7 +8,9 @@
 //! - [`locate`]: finds the file range to send without reading every batch;
 //! - [`exposed`]: keeps bytes that were handed out for `sendfile` from changing;
 //! - [`unindexed`]: finds the record timestamps that batch headers omit;
-//! - [`reader`]: looks up offsets and timestamps, and rebuilds corrupt indexes.
+//! - [`reader`]: looks up offsets and timestamps;
+//! - [`reindex`]: verifies the offset index and the time index, and rebuilds them;
+//! - [`txn_index`]: reads and writes the transaction index.
 
 pub(crate) mod batches;
 pub(crate) mod condition;
@@ -18,11 +20,13 @@ pub(crate) mod format;
 pub(crate) mod index;
 pub(crate) mod locate;
 pub(crate) mod reader;
+pub(crate) mod reindex;
+mod txn_index;
 pub(crate) mod unindexed;
 pub(crate) mod writer;
 
 use std::{
-    io::{self, IoSlice},
+    io,
     path::Path,
     sync::{
         Arc,
@@ -36,11 +40,10 @@ use crate::cache::files::{FileCache, FileSlot};
 use crate::config::LogConfig;
 use crate::io::direct::ALIGNMENT;
 use crate::io::{Disk, DiskFile, is_resource_exhausted};
-use crate::types::AbortedTxn;
 use condition::Condition;
 use exposed::Exposed;
 use format::{FileKind, FileName, Suffix};
-use index::txn;
+use txn_index::TxnChecksums;
 use unindexed::UnindexedTimes;
 
 /// The most that a segment file is extended beyond a write.
@@ -59,6 +62,13 @@ pub(crate) struct IndexSummary {
     pub(crate) max_timestamp_offset: i64,
 }
 
+impl IndexSummary {
+    /// Returns whether corruption hides the maximum timestamp. The segment may then hold any timestamp.
+    pub(crate) fn has_unknown_times(&self) -> bool {
+        self.max_timestamp == i64::MAX && self.max_timestamp_offset < 0
+    }
+}
+
 /// A log segment. Only the last one, the active segment, grows. The others are sealed, and only their file names
 /// change.
 #[derive(Debug)]
@@ -74,6 +84,9 @@ pub(crate) struct Segment {
     summary: Mutex<Option<IndexSummary>>,
     /// Returns whether the segment may have a transaction index.
     has_txns: AtomicBool,
+    txn_checksums: Mutex<Option<TxnChecksums>>,
+    /// A reader had to do without one of the indexes.
+    has_suspect_indexes: AtomicBool,
     /// The position up to which readers have read the segment with direct I/O.
     pub(crate) direct_read_end: AtomicU64,
     exposed: Mutex<Exposed>,
@@ -96,6 +109,8 @@ impl Segment {
             size: AtomicU64::new(size),
             summary: Mutex::new(None),
             has_txns: AtomicBool::new(false),
+            txn_checksums: Mutex::new(None),
+            has_suspect_indexes: AtomicBool::new(false),
             direct_read_end: AtomicU64::new(0),
             exposed: Mutex::default(),
             condition: Mutex::new(Condition::unverified(size)),
@@ -155,17 +170,12 @@ impl Segment {
         self.has_txns.store(true, Ordering::Release);
     }
 
-    /// Appends aborted transactions to the transaction index. Their markers are in this segment or about to be written
-    /// to it. Returns the position of the first new entry.
-    pub(crate) fn add_aborted(&self, aborted: &[AbortedTxn]) -> io::Result<u64> {
-        let mut bytes = Vec::with_capacity(aborted.len() * txn::ENTRY_SIZE);
-        aborted.iter().for_each(|aborted| txn::encode(aborted, &mut bytes));
-        let file = self.txn_index.get_or_create()?;
-        // Overwrite any partial entry left by a crash.
-        let end = file.len()? / txn::ENTRY_SIZE as u64 * txn::ENTRY_SIZE as u64;
-        file.write_at(&[IoSlice::new(&bytes)], end)?;
-        self.set_has_txns();
-        Ok(end)
+    pub(crate) fn has_suspect_indexes(&self) -> bool {
+        self.has_suspect_indexes.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_suspect_indexes(&self, is_suspect: bool) {
+        self.has_suspect_indexes.store(is_suspect, Ordering::Release);
     }
 
     fn slots(&self) -> [(FileKind, &Arc<FileSlot>); 4] {
@@ -239,11 +249,11 @@ impl Segment {
         self.files()?.iter().try_for_each(|file| file.sync_now())
     }
 
-    /// Returns all of the segment's files.
+    /// Returns all of the segment's files. A lost index is created empty, and rebuilt when a reader needs it.
     pub(crate) fn files(&self) -> io::Result<Vec<Arc<dyn DiskFile>>> {
-        let mut files = vec![self.log.get()?, self.offset_index.get()?, self.time_index.get()?];
+        let mut files = vec![self.log.get()?, self.offset_index.get_or_create()?, self.time_index.get_or_create()?];
         if self.has_txns() {
-            files.push(self.txn_index.get()?);
+            files.push(self.txn_index.get_or_create()?);
         }
         Ok(files)
     }

@@ -97,7 +97,7 @@ fn bytes_of(folder: &Path) -> anyhow::Result<Bytes> {
 fn high_watermarks(logs: &Path) -> anyhow::Result<BTreeMap<(String, i32), i64>> {
     let text = std::fs::read_to_string(logs.join(HIGH_WATERMARKS)).context(HIGH_WATERMARKS)?;
     let mut found = BTreeMap::new();
-    for line in text.lines().skip(2) {
+    for line in text.lines().skip(2).filter(|line| !line.starts_with("@crc-")) {
         let words: Vec<_> = line.split(' ').collect();
         ensure!(words.len() == 3, "{HIGH_WATERMARKS}: {line}");
         found.insert((words[0].to_owned(), words[1].parse()?), words[2].parse()?);

@@ -285,8 +285,23 @@ impl Journal {
         clean_shutdown: bool,
         threads: usize,
     ) -> io::Result<(Arc<Journal>, Replayed)> {
+        Self::open_reporting(disk, dir, limits, clean_shutdown, threads, &|| Ok(()))
+    }
+
+    /// Like [`Self::open`]. If frames are lost, calls `on_loss` before it removes the evidence.
+    pub(crate) fn open_reporting(
+        disk: Arc<dyn Disk>,
+        dir: &Path,
+        limits: JournalLimits,
+        clean_shutdown: bool,
+        threads: usize,
+        on_loss: &dyn Fn() -> io::Result<()>,
+    ) -> io::Result<(Arc<Journal>, Replayed)> {
         let mut synced = BTreeMap::new();
-        let (head, replayed) = replay::replay(&*disk, dir, clean_shutdown, (threads, limits.files), &mut synced)?;
+        let (head, replayed) = match clean_shutdown {
+            true => (replay::discard(&*disk, dir, &limits)?, Replayed::default()),
+            false => replay::replay(&*disk, dir, &limits, threads, &mut synced, on_loss)?,
+        };
         let journal = Journal {
             disk,
             dir: dir.to_owned(),

@@ -72,6 +72,11 @@ impl ActiveLogs {
 }
 
 impl Log {
+    /// Returns another reference to this log, unless it is being dropped.
+    pub(super) fn shared(&self) -> Option<Arc<Log>> {
+        self.activity.log.upgrade()
+    }
+
     /// Makes the next maintenance round visit this log.
     pub(crate) fn wake(&self) {
         let Activity { log, phase, .. } = &self.activity;

@@ -13,7 +13,7 @@ use super::{
     epochs::{EPOCHS_FILE, Epochs, MAX_EPOCHS_BYTES},
 };
 use crate::error::OpenError;
-use crate::io::{Disk, OpenMode, read_small_file, replace_file};
+use crate::io::{Disk, OpenMode, read_optional_file, read_small_file, replace_file};
 use crate::layout::partition_metadata;
 use crate::producer::account::{LARGE_LOAD, LoadPermit};
 use crate::producer::snapshot;
@@ -21,17 +21,16 @@ use crate::producer::snapshot::MAX_SNAPSHOT_BYTES;
 use crate::producer::state::ProducerState;
 use crate::segment::format::{FileKind, FileName};
 
-/// Verifies the topic ID in `partition.metadata`, or writes it if it is missing.
+/// Verifies the topic ID in `partition.metadata`, or writes it if it is missing or corrupt.
 pub(super) fn check_metadata(disk: &dyn Disk, dir: &Path, topic_id: Uuid) -> Result<(), OpenError> {
     let path = dir.join(partition_metadata::FILE_NAME);
-    let content = match read_small_file(disk, &path, partition_metadata::MAX_LEN) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-        other => other?,
-    };
-    if content.is_empty() {
+    let content = read_optional_file(disk, &path, partition_metadata::MAX_LEN)?.unwrap_or_default();
+    let Ok(found) = partition_metadata::parse(&content) else {
+        if !content.is_empty() {
+            tracing::warn!(path = %path.display(), "rewriting a corrupt file from the cluster's metadata");
+        }
         return Ok(replace_file(disk, &path, partition_metadata::encode(topic_id).as_bytes())?);
-    }
-    let found = partition_metadata::parse(&content).map_err(OpenError::Metadata)?;
+    };
     if found == topic_id {
         return Ok(());
     }
@@ -40,10 +39,7 @@ pub(super) fn check_metadata(disk: &dyn Disk, dir: &Path, topic_id: Uuid) -> Res
 
 /// Reads the leader epoch file. Returns `None` if it is missing or corrupt.
 pub(super) fn read_epochs(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Epochs>> {
-    let content = match read_small_file(disk, &dir.join(EPOCHS_FILE), MAX_EPOCHS_BYTES) {
-        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::FileTooLarge) => return Ok(None),
-        other => other?,
-    };
+    let Some(content) = read_optional_file(disk, &dir.join(EPOCHS_FILE), MAX_EPOCHS_BYTES)? else { return Ok(None) };
     Ok(std::str::from_utf8(&content).ok().and_then(Epochs::decode))
 }
 
@@ -64,15 +60,16 @@ pub(super) fn read_snapshot(
     permit: &mut LoadPermit<'_>,
 ) -> io::Result<Option<ProducerState>> {
     let path = snapshot_path(dir, offset);
-    let mut content = read_small_file(disk, &path, LARGE_LOAD * snapshot::ENTRY_SIZE);
-    if content.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::FileTooLarge) {
-        permit.cover(usize::MAX);
-        content = read_small_file(disk, &path, MAX_SNAPSHOT_BYTES);
-    }
-    let content = match content {
-        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::FileTooLarge) => return Ok(None),
-        other => other?,
+    let content = match read_small_file(disk, &path, LARGE_LOAD * snapshot::ENTRY_SIZE) {
+        Ok(content) => Some(content),
+        Err(error) => {
+            if error.kind() == io::ErrorKind::FileTooLarge {
+                permit.cover(usize::MAX);
+            }
+            read_optional_file(disk, &path, MAX_SNAPSHOT_BYTES)?
+        }
     };
+    let Some(content) = content else { return Ok(None) };
     match snapshot::decode(&content) {
         Ok(state) => Ok(Some(state)),
         Err(error) => {

@@ -185,7 +185,13 @@ impl Loader<'_> {
     /// is none. Truncates the index files after that entry, and also returns whether this removed anything.
     fn resume(&self, segment: Arc<Segment>, below: i64) -> Result<(SegmentWriter, bool), OpenError> {
         let interval = self.options.config.index_interval_bytes;
-        let resumed = self.trusted_prefixes(&segment, below)?;
+        let resumed = match self.trusted_prefixes(&segment, below) {
+            Err(OpenError::Io(error)) if !crate::io::is_resource_exhausted(&error) => {
+                tracing::warn!(segment = %segment.log.path().display(), %error, "rebuilding unreadable segment indexes");
+                None
+            }
+            resumed => resumed?.filter(|prefixes| self.has_right_last_time(&segment, prefixes)),
+        };
         let (offsets, times) = resumed.as_ref().map_or((0, 0), |(offsets, times)| (offsets.entries, times.entries));
         let mut truncated = truncate_index::<OffsetEntry>(&segment.offset_index, offsets)?;
         truncated |= truncate_index::<TimeEntry>(&segment.time_index, times)?;

@@ -6,6 +6,9 @@ use super::meta_properties::FILE_NAME;
 use crate::health::POISON_MARKER;
 use crate::io::is_resource_exhausted;
 
+pub(super) const IDENTITY_REMEDY: &str = "If meta.properties is lost or corrupt, write it again with the lines \
+     version=1, node.id=<this node's id> and cluster.id=<the cluster's id>";
+
 /// The reason [`LogDir::open`](super::LogDir::open) rejected a directory. The messages name the remedy.
 #[derive(Debug, thiserror::Error)]
 pub enum LogDirError {
@@ -36,7 +39,7 @@ pub enum LogDirError {
     /// The directory holds partitions but no `meta.properties`.
     #[error(
         "log directory {} holds partitions but no {FILE_NAME}, so their cluster and node are unknown: restore \
-         that file, or choose an empty directory",
+         that file, or choose an empty directory. {IDENTITY_REMEDY}",
         path.display()
     )]
     NoIdentity {
@@ -44,7 +47,7 @@ pub enum LogDirError {
         path: PathBuf,
     },
     /// `meta.properties` cannot be parsed.
-    #[error("{FILE_NAME} in log directory {} is invalid: {reason}", path.display())]
+    #[error("{FILE_NAME} in log directory {} is invalid: {reason}. {IDENTITY_REMEDY}", path.display())]
     UnusableIdentity {
         /// The directory.
         path: PathBuf,
@@ -54,7 +57,7 @@ pub enum LogDirError {
     /// The directory belongs to another cluster.
     #[error(
         "log directory {} belongs to cluster {found}, but this node belongs to cluster {expected}: disks may \
-         have been swapped. Mount the correct disk, or choose an empty directory",
+         have been swapped. Mount the correct disk, or choose an empty directory. {IDENTITY_REMEDY}",
         path.display()
     )]
     WrongCluster {
@@ -68,7 +71,7 @@ pub enum LogDirError {
     /// The directory belongs to another node.
     #[error(
         "log directory {} belongs to node {found}, but this is node {expected}: disks may have been swapped, or \
-         node.id was changed. Mount the correct disk, set node.id={found}, or choose an empty directory",
+         node.id was changed. Mount the correct disk, set node.id={found}, or choose an empty directory. {IDENTITY_REMEDY}",
         path.display()
     )]
     WrongNode {

@@ -8,7 +8,7 @@ use std::{io, path::Path};
 
 use goatq_protocol::Uuid;
 
-use crate::io::{Disk, read_small_file, replace_file};
+use crate::io::{Disk, read_optional_file, replace_file};
 
 /// Name of the file in a log directory.
 pub(super) const FILE_NAME: &str = ".goatq-lives";
@@ -21,11 +21,7 @@ const MAX_LEN: usize = 4096;
 
 /// Reads the incarnation IDs. Returns none if the file is missing or malformed.
 pub(super) fn read(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<Uuid>> {
-    match read_small_file(disk, &dir.join(FILE_NAME), MAX_LEN) {
-        Ok(content) => Ok(parse(&content).unwrap_or_default()),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-        Err(error) => Err(error),
-    }
+    Ok(read_optional_file(disk, &dir.join(FILE_NAME), MAX_LEN)?.and_then(|content| parse(&content)).unwrap_or_default())
 }
 
 fn parse(content: &[u8]) -> Option<Vec<Uuid>> {

@@ -339,6 +339,7 @@ impl LogDir {
         // Delete before writing anything, so that a full disk cannot prevent freeing space.
         let removed = self.purge_deleted_logs(now_ms);
         if !self.health.is_poisoned() {
+            self.restore_files_if_due();
             self.checkpoint_logs(now_ms, false)?;
             self.resources.active.end_round();
         }
@@ -443,6 +444,7 @@ impl LogDir {
             return Err(MaintenanceError::Poisoned);
         }
         self.checkpoints.write()?;
+        self.restore_files();
         // Logs that were opened separately may still have data in the journal.
         let closed = self.commit.journal().map_or(Ok(()), |journal| journal.close());
         closed.inspect_err(|error| {

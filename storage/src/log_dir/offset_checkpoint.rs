@@ -2,10 +2,13 @@
 //!
 //! ```text
 //! 0                   version
-//! 2                   number of lines that follow
+//! 3                   number of lines that follow
 //! orders 0 4711       topic, partition, offset
 //! orders 1 4
+//! @crc-1a2b3c4d 0 0   CRC-32C of the entries above
 //! ```
+//!
+//! The checksum is optional. Kafka and releases up to 0.3 take it for a partition that they do not have, and drop it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,7 +23,7 @@ use parking_lot::{Mutex, MutexGuard};
 use crate::health::DirHealth;
 use crate::layout::names::{parse_partition_dir, partition_dir};
 use crate::{
-    io::{Disk, is_resource_exhausted, read_small_file, replace_file},
+    io::{Disk, is_resource_exhausted, read_optional_file, replace_file},
     log::Checkpoints,
 };
 
@@ -39,6 +42,9 @@ pub(super) const HIGH_WATERMARKS: &str = "replication-offset-checkpoint";
 /// Maximum accepted file size, far more than a directory's partitions need.
 const MAX_LEN: usize = 64 << 20;
 
+/// Starts the entry that holds the checksum. No topic has such a name.
+const CHECKSUM_PREFIX: &str = "@crc-";
+
 /// Offsets by directory name (`<topic>-<partition>`).
 pub(super) type Offsets = BTreeMap<String, i64>;
 
@@ -55,9 +61,15 @@ pub(super) fn parse(content: &[u8]) -> Result<Offsets, String> {
     let count: usize = count.parse().map_err(|_| format!("invalid number of lines {count:?}"))?;
     let mut offsets = Offsets::new();
     let mut seen = 0;
+    let mut crc = 0;
     for line in lines.filter(|line| !line.is_empty()) {
         let (name, offset) = parse_line(line).ok_or_else(|| format!("malformed line {line:?}"))?;
-        offsets.insert(name, offset);
+        match line.strip_prefix(CHECKSUM_PREFIX) {
+            Some(stored) if stored != format!("{crc:08x} 0 0") => return Err("checksum mismatch".to_owned()),
+            Some(_) => {}
+            None => drop(offsets.insert(name, offset)),
+        }
+        crc = crc32c::crc32c_append(crc32c::crc32c_append(crc, line.as_bytes()), b"\n");
         seen += 1;
     }
     if seen == count { Ok(offsets) } else { Err(format!("found {seen} entries, expected {count}")) }
@@ -76,12 +88,12 @@ pub(super) fn encode(offsets: &Offsets) -> String {
         .iter()
         .filter_map(|(name, offset)| parse_partition_dir(name).map(|(topic, partition)| (topic, partition, *offset)))
         .collect();
-    let mut text = format!("0\n{}\n", lines.len());
-    for (topic, partition, offset) in lines {
+    let mut text = String::new();
+    for (topic, partition, offset) in &lines {
         // Writing to a string cannot fail.
         let _ = writeln!(text, "{topic} {partition} {offset}");
     }
-    text
+    format!("0\n{}\n{text}{CHECKSUM_PREFIX}{:08x} 0 0\n", lines.len() + 1, crc32c::crc32c(text.as_bytes()))
 }
 
 /// One checkpoint file, with its current and its last written entries.
@@ -95,16 +107,15 @@ struct Table {
 impl Table {
     /// Loads a checkpoint file, and returns whether it existed and was intact. Losing it costs time, never data.
     fn load(disk: &dyn Disk, dir: &Path, file: &'static str) -> io::Result<(Table, bool)> {
-        let (current, intact) = match read_small_file(disk, &dir.join(file), MAX_LEN) {
-            Ok(content) => match parse(&content) {
-                Ok(offsets) => (offsets, true),
+        let (current, intact) = match read_optional_file(disk, &dir.join(file), MAX_LEN)? {
+            Some(content) => match parse(&content) {
+                Ok(offsets) => (offsets, !content.is_empty()),
                 Err(reason) => {
                     tracing::warn!(dir = %dir.display(), file, reason, "corrupt checkpoint file; starting without it");
                     (Offsets::new(), false)
                 }
             },
-            Err(error) if error.kind() == io::ErrorKind::NotFound => (Offsets::new(), false),
-            Err(error) => return Err(error),
+            None => (Offsets::new(), false),
         };
         Ok((Table { file, on_disk: current.clone(), current }, intact))
     }
@@ -382,6 +393,18 @@ impl OffsetCheckpoints {
         let all = tables.all();
         all.into_iter().filter(changed).try_for_each(|table| self.write_table(table))?;
         tables.is_written = true;
+        Ok(())
+    }
+
+    /// Writes the files again that no longer hold what was written to them.
+    pub(super) fn restore(&self) -> io::Result<()> {
+        for table in self.tables.lock().all().into_iter().filter(|table| !table.on_disk.is_empty()) {
+            let is_intact = |content: &[u8]| parse(content).is_ok_and(|found| encode(&found) == encode(&table.on_disk));
+            let path = self.dir.join(table.file);
+            if !read_optional_file(&*self.disk, &path, MAX_LEN)?.is_some_and(|content| is_intact(&content)) {
+                super::restore::rewrite(&*self.disk, &path, &encode(&table.on_disk))?;
+            }
+        }
         Ok(())
     }
 

@@ -33,8 +33,11 @@ pub(crate) enum SnapshotError {
     Field(&'static str),
 }
 
-/// Encodes a snapshot.
+/// Encodes a snapshot. State that has missed batches gets an empty, invalid one, so that a restart replays them.
 pub(crate) fn encode(state: &ProducerState) -> Vec<u8> {
+    if state.missed_from.is_some() {
+        return Vec::new();
+    }
     let mut bytes = Vec::with_capacity(HEADER_SIZE + state.len() * ENTRY_SIZE);
     bytes.extend_from_slice(&VERSION.to_be_bytes());
     bytes.extend_from_slice(&[0; 4]);

@@ -181,6 +181,8 @@ pub(crate) struct ProducerState {
     /// If positive, no producer's last timestamp is lower.
     min_timestamp: i64,
     account: Option<Arc<dyn ProducerAccount>>,
+    /// The first offset that a replay could not read. The state may then be wrong.
+    pub(crate) missed_from: Option<i64>,
 }
 
 /// Validates batches against the state and collects their changes, without applying them.

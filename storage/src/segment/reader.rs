@@ -1,34 +1,23 @@
-//! Looks up offsets and timestamps in a segment through its indexes, verifies the entries, and rebuilds corrupt
-//! indexes.
+//! Looks up offsets and timestamps in a segment through its indexes, and verifies the entries that it uses.
 //!
 //! All operations are asynchronous and hold at most one window of the segment in memory.
 
 use std::{io, sync::Arc};
 
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
 use goatq_protocol::record::{BATCH_HEADER_LEN, Batch, Limits};
 
-use super::index::Entry;
 use super::index::offset::OffsetEntry;
-use super::index::sparse::{SparseIndex, count_entries};
+use super::index::sparse::SparseIndex;
 use super::index::time::TimeEntry;
 use super::{
     IndexSummary, Segment,
     cursor::{Cursor, HEADER_WINDOW, ScanError, ScannedBatch},
     unindexed::{is_understated, yield_now},
-    writer::IndexBuilder,
 };
 use crate::cache::blocks::BlockCache;
 use crate::error::ReadError;
 use crate::types::TimestampOffset;
-
-/// An index is stale if the data after its last entry exceeds both this many batches and this many bytes.
-const STALE_BATCHES: u64 = 64;
-const STALE_BYTES: u64 = 64 * 4096;
-
-/// Approximate number of index entries to verify against their batches.
-const PROBES: u64 = 16;
 
 /// A point-in-time view of a segment: its batches up to `end`, and its index entries.
 #[derive(Clone, Debug)]
@@ -116,12 +105,15 @@ impl<'a> Reader<'a> {
         let base = view.segment.base_offset;
         let file = view.segment.log.get()?;
         let cursor = |position| Cursor::new(file.clone(), base, position, view.end, window);
-        let Some(entry) = self.floor(view, offset).await? else { return Ok(cursor(0)) };
-        if let Some(cursor) = self.seek_entry(view, entry, window).await? {
-            return Ok(cursor);
-        }
-        if view.sealed {
-            self.rebuild(view).await?;
+        let is_wrong = match self.floor(view, offset).await? {
+            Some(entry) => match self.seek_entry(view, entry, window).await? {
+                Some(cursor) => return Ok(cursor),
+                None => true,
+            },
+            None => view.summary.offset_entries > 0 && self.offsets(view).get::<OffsetEntry>(0).await?.is_none(),
+        };
+        if is_wrong {
+            self.on_wrong_entry(view).await?;
         }
         Ok(cursor(0))
     }
@@ -153,15 +145,7 @@ impl<'a> Reader<'a> {
         timestamp: i64,
         start: i64,
     ) -> Result<Option<TimestampOffset>, ReadError> {
-        let before = |entry: &TimeEntry| entry.timestamp <= timestamp;
-        let pending = view.pending_times.partition_point(before);
-        let entry = if pending > 0 {
-            view.pending_times.get(pending - 1).copied()
-        } else {
-            let times =
-                SparseIndex { slot: &view.segment.time_index, blocks: self.blocks, entries: view.summary.time_entries };
-            times.last_where::<TimeEntry>(before).await?.map(|(_, entry)| entry)
-        };
+        let entry = self.time_floor(view, timestamp).await?;
         let base = view.segment.base_offset;
         let indexed_offset = entry.map_or(base, |entry| base.saturating_add(i64::from(entry.relative_offset)));
         let indexed_offset = view
@@ -178,7 +162,12 @@ impl<'a> Reader<'a> {
                 Err(error) => return Err(to_read_error(&view.segment, start, error)),
             };
             let older = found.header.max_timestamp < timestamp && !is_understated(&found.header);
-            if older || found.header.last_offset() < start {
+            if found.header.last_offset() < start {
+                continue;
+            }
+            if older {
+                // Only the CRC shows that the timestamp is intact.
+                cursor.check_crc(&found).await.map_err(|error| to_read_error(&view.segment, start, error))?;
                 continue;
             }
             let bytes = cursor.load(&found).await.map_err(|error| to_read_error(&view.segment, start, error))?;
@@ -293,152 +282,4 @@ impl<'a> Reader<'a> {
         }
         Ok(view)
     }
-
-    /// Runs once per segment. The box keeps its code and state out of the future of every read.
-    fn verify_or_rebuild<'b>(&'b self, view: &'b mut View) -> BoxFuture<'b, Result<IndexSummary, ReadError>> {
-        Box::pin(async move {
-            match self.verify(view).await? {
-                Some(summary) => Ok(summary),
-                None => self.rebuild(view).await,
-            }
-        })
-    }
-
-    /// Returns the index summary, or `None` if the batches after the last entries contradict it.
-    async fn verify(&self, view: &mut View) -> Result<Option<IndexSummary>, ReadError> {
-        let segment = view.segment.clone();
-        let counts = async {
-            let offsets = count_entries::<OffsetEntry>(&segment.offset_index, self.blocks).await?;
-            let times = count_entries::<TimeEntry>(&segment.time_index, self.blocks).await?;
-            io::Result::Ok((offsets, times))
-        };
-        (view.summary.offset_entries, view.summary.time_entries) = match counts.await {
-            Ok(counts) => counts,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(error.into()),
-        };
-        let times = SparseIndex { slot: &segment.time_index, blocks: self.blocks, entries: view.summary.time_entries };
-        let newest = match view.summary.time_entries.checked_sub(1) {
-            Some(last) => times.get::<TimeEntry>(last).await?,
-            None => None,
-        };
-        if newest.is_some_and(|newest| newest.timestamp < 0 || newest.relative_offset < 0) {
-            return Ok(None);
-        }
-        let indexed_offset =
-            newest.map_or(segment.base_offset, |newest| segment.base_offset + i64::from(newest.relative_offset));
-        view.summary.max_timestamp = newest.map_or(-1, |newest| newest.timestamp);
-        view.summary.max_timestamp_offset = indexed_offset;
-        let agrees = self.agrees_with_tail(view, indexed_offset).await?;
-        Ok(agrees.then_some(view.summary))
-    }
-
-    /// Returns whether the last time index entry is correct, no later batch is newer, and little data follows the last
-    /// offset index entry.
-    async fn agrees_with_tail(&self, view: &View, indexed_offset: i64) -> Result<bool, ReadError> {
-        let last = match view.summary.offset_entries.checked_sub(1) {
-            Some(last) => self.offsets(view).get::<OffsetEntry>(last).await?,
-            None => None,
-        };
-        let mut cursor = match self.floor(view, indexed_offset).await? {
-            Some(entry) => match self.seek_entry(view, entry, HEADER_WINDOW).await? {
-                Some(cursor) => cursor,
-                None => return Ok(false),
-            },
-            None => Cursor::new(view.segment.log.get()?, view.segment.base_offset, 0, view.end, HEADER_WINDOW),
-        };
-        let indexed = last.map_or(0, |last| u64::try_from(last.position).unwrap_or(0));
-        let (mut batches, mut bytes) = (0, 0);
-        let mut entry_seen = view.summary.time_entries == 0;
-        let mut jumped = false;
-        loop {
-            let found = match cursor.next().await {
-                Ok(Some(found)) => found,
-                // An entry for an offset that the segment lacks is invalid. Corruption is reported later, by the read
-                // that hits it.
-                Ok(None) | Err(ScanError::Invalid { .. }) => return Ok(entry_seen),
-                Err(ScanError::Io(error)) => return Err(error.into()),
-            };
-            let is_indexed_batch = view.summary.time_entries > 0
-                && (found.header.base_offset..=found.header.last_offset()).contains(&indexed_offset);
-            let newer = found.header.max_timestamp > view.summary.max_timestamp
-                || (is_indexed_batch && found.header.max_timestamp != view.summary.max_timestamp);
-            entry_seen |= is_indexed_batch;
-            if found.position >= indexed {
-                (batches, bytes) = (batches + 1, bytes + found.len());
-            }
-            if newer || (batches > STALE_BATCHES && bytes > STALE_BYTES) {
-                return Ok(false);
-            }
-            if entry_seen && !jumped && found.end() + STALE_BYTES < indexed {
-                jumped = true;
-                let Some(tail) = self.probe(view, indexed_offset).await? else { return Ok(false) };
-                cursor = tail;
-            }
-        }
-    }
-
-    /// Verifies a sample of the offset index entries after an offset against their batches. This avoids scanning most
-    /// of a segment whose timestamps do not increase. Returns a cursor before the last entry's batch, or `None` if a
-    /// batch is missing or newer than the time index.
-    async fn probe(&self, view: &View, indexed_offset: i64) -> Result<Option<Cursor>, ReadError> {
-        let offsets = self.offsets(view);
-        let relative = indexed_offset.saturating_sub(view.segment.base_offset);
-        let before = offsets.last_where::<OffsetEntry>(|entry| i64::from(entry.relative_offset) <= relative).await?;
-        let first = before.map_or(0, |(number, _)| number + 1);
-        let step = view.summary.offset_entries.saturating_sub(first) / PROBES;
-        let mut tail = None;
-        for number in (first..view.summary.offset_entries).rev().step_by(usize::try_from(step.max(1)).unwrap_or(1)) {
-            let Some(entry) = offsets.get::<OffsetEntry>(number).await? else { return Ok(None) };
-            let window = if tail.is_none() { HEADER_WINDOW } else { BATCH_HEADER_LEN };
-            let Some(mut cursor) = self.seek_entry(view, entry, window).await? else { return Ok(None) };
-            let (position, floor) = (cursor.position(), cursor.floor());
-            match cursor.next().await {
-                Ok(Some(found)) if found.header.max_timestamp <= view.summary.max_timestamp => {}
-                Err(ScanError::Io(error)) => return Err(error.into()),
-                _ => return Ok(None),
-            }
-            cursor.rewind(position, floor);
-            tail.get_or_insert(cursor);
-        }
-        Ok(tail)
-    }
-
-    /// Builds the indexes of a sealed segment from its batches and replaces the files.
-    async fn rebuild(&self, view: &View) -> Result<IndexSummary, ReadError> {
-        let segment = &view.segment;
-        tracing::warn!(segment = %segment.log.path().display(), "rebuilding missing, stale or corrupt segment indexes");
-        let mut cursor = Cursor::new(segment.log.get()?, segment.base_offset, 0, view.end, HEADER_WINDOW);
-        let mut builder = IndexBuilder::new(segment.base_offset, self.interval);
-        loop {
-            match cursor.next().await {
-                Ok(Some(found)) => builder.add(found.position, &found.header),
-                Ok(None) => break,
-                Err(ScanError::Invalid { .. }) => {
-                    if !cursor.resync().await? {
-                        break;
-                    }
-                }
-                Err(ScanError::Io(error)) => return Err(error.into()),
-            }
-        }
-        builder.add_time();
-        let (max_timestamp, max_timestamp_offset) = builder.max_timestamp();
-        let summary = IndexSummary {
-            offset_entries: builder.offsets.len() as u64,
-            time_entries: builder.times.len() as u64,
-            max_timestamp,
-            max_timestamp_offset,
-        };
-        segment.offset_index.replace(&encode(&builder.offsets)).await?;
-        segment.time_index.replace(&encode(&builder.times)).await?;
-        segment.set_summary(Some(summary));
-        Ok(summary)
-    }
-}
-
-fn encode<E: Entry>(entries: &[E]) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(entries.len() * E::SIZE);
-    entries.iter().for_each(|entry| entry.encode(&mut bytes));
-    bytes
 }

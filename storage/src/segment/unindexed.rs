@@ -95,7 +95,7 @@ impl Reader<'_> {
     /// last append. A segment that was appended to since the cutoff counts as older only after a full scan.
     pub(crate) async fn is_older(&self, view: &View, cutoff_ms: i64, now_ms: i64) -> Result<bool, ReadError> {
         let segment = &view.segment;
-        if view.summary.max_timestamp >= cutoff_ms.max(0) {
+        if view.summary.max_timestamp >= cutoff_ms.max(0) && !view.summary.has_unknown_times() {
             return Ok(false);
         }
         match segment.modified_ms()? {
@@ -153,7 +153,9 @@ impl Reader<'_> {
         }
         let mut cursor = Cursor::new(segment.log.get()?, segment.base_offset, from, end, HEADER_WINDOW);
         while let Some(found) = next_batch(&mut cursor).await? {
-            let mut timestamp = Some(NO_TIMESTAMP);
+            // The time index has lost its last entries if a batch is newer.
+            let is_unindexed = found.header.max_timestamp > view.summary.max_timestamp;
+            let mut timestamp = Some(if is_unindexed { found.header.max_timestamp } else { NO_TIMESTAMP });
             if is_understated(&found.header) {
                 timestamp = match cursor.load(&found).await {
                     Ok(bytes) => Batch::parse(bytes).ok().and_then(|batch| self.max_record_timestamp(&batch)),
@@ -200,7 +202,7 @@ async fn next_batch(cursor: &mut Cursor) -> Result<Option<ScannedBatch>, ReadErr
 }
 
 /// Lets the thread's other tasks run, on any executor. Reads from the page cache never do.
-pub(super) async fn yield_now() {
+pub(crate) async fn yield_now() {
     let mut yielded = false;
     poll_fn(|cx| {
         if std::mem::replace(&mut yielded, true) {

@@ -101,6 +101,21 @@ impl IndexBuilder {
         }
     }
 
+    /// Adds no more time index entries, because a corrupt batch may have any timestamp.
+    pub(crate) fn end_times(&mut self) {
+        (self.max_timestamp, self.max_timestamp_offset) = (i64::MAX, -1);
+    }
+
+    /// Summarizes indexes that consist of the entries not yet written.
+    pub(crate) fn summary(&self) -> IndexSummary {
+        IndexSummary {
+            offset_entries: self.offsets.len() as u64,
+            time_entries: self.times.len() as u64,
+            max_timestamp: self.max_timestamp,
+            max_timestamp_offset: self.max_timestamp_offset,
+        }
+    }
+
     /// Returns the maximum timestamp so far and the last offset of the first batch that has it.
     pub(crate) fn max_timestamp(&self) -> (i64, i64) {
         (self.max_timestamp, self.max_timestamp_offset)
@@ -153,6 +168,13 @@ impl SegmentWriter {
         let size = segment.size();
         let (first_timestamp, padded) = (None, false);
         SegmentWriter { segment, created_ms, first_timestamp, padded, builder, size, offsets_written, times_written }
+    }
+
+    /// Continues with a builder that has seen all batches, and whose entries have replaced the index files.
+    pub(crate) fn adopt_indexes(&mut self, mut builder: IndexBuilder) {
+        self.offsets_written = std::mem::take(&mut builder.offsets).len() as u64;
+        self.times_written = std::mem::take(&mut builder.times).len() as u64;
+        self.builder = builder;
     }
 
     /// Returns the size of all batches, including staged ones.

@@ -209,6 +209,12 @@ impl Bench {
         batches
     }
 
+    /// Verifies all indexes, and returns the base offsets of the segments whose indexes were rebuilt.
+    pub(crate) fn verify_indexes(&self) -> Vec<i64> {
+        let bases = self.log.segment_spans().into_iter().map(|(span, _)| span.start);
+        bases.filter(|base| self.log.verify_indexes(*base).unwrap()).collect()
+    }
+
     /// Returns the names and lengths of the log's files.
     pub(crate) fn files(&self) -> Vec<(String, u64)> {
         let entries = self.disk.list(&dir()).unwrap();

@@ -2,6 +2,7 @@
 
 mod aborted;
 mod compaction;
+mod derived;
 mod last_block;
 mod ranges;
 mod real_disk;

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 mod bench;
+mod corruption;
 mod crash;
 mod disk_conformance;
 mod group_commit_model;

@@ -24,7 +24,12 @@ fn read(disk: &dyn Disk, dir: &Path) -> Option<i16> {
 
 /// Checks that this build supports the level that a directory is marked with. Blocks.
 pub(super) fn check(disk: &dyn Disk, dir: &Path) -> Result<(), String> {
-    read(disk, dir).map_or(Ok(()), check_supported).map_err(|error| format!("{}: {error}", dir.display()))
+    read(disk, dir).map_or(Ok(()), check_supported).map_err(|error| {
+        format!(
+            "{}: {error}. If no newer release has used this directory, its {FILE_NAME} is corrupt: remove that file",
+            dir.display()
+        )
+    })
 }
 
 /// Marks the directories whenever the level rises. Ends with the sender of `images`.

@@ -13,7 +13,7 @@ use crate::faults::testbed::Testbed;
 /// Time allowed for a node to start or refuse to start.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Extensions of files that can be rebuilt from the log.
-const DERIVED: &[&str] = &["index", "timeindex", "snapshot"];
+const DERIVED: &[&str] = &["index", "timeindex", "txnindex", "snapshot"];
 /// Checkpoint files and the clean shutdown marker.
 const CHECKPOINTS: &[&str] = &[
     "recovery-point-offset-checkpoint",

@@ -12,7 +12,7 @@
 
 use std::{collections::BTreeMap, fmt::Write, io, path::Path};
 
-use crate::io::{Disk, read_small_file, replace_file};
+use crate::io::{Disk, is_resource_exhausted, read_small_file, replace_file};
 
 /// The name of the head file, and the prefix of the slot files. They are not in a subdirectory, because Kafka would
 /// take it for a partition.
@@ -74,23 +74,29 @@ impl Head {
         let path = dir.join(FILE_NAME);
         let content = match read_small_file(disk, &path, MAX_LEN) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            content => content?,
+            Err(error) if is_resource_exhausted(&error) || error.kind() == io::ErrorKind::PermissionDenied => {
+                return Err(error);
+            }
+            content => content.map_err(|error| corrupt(&path, &error))?,
         };
-        let corrupt = |reason| {
-            let text = format!(
-                "{} is corrupt ({reason}). Records acknowledged just before the last crash may exist only in the \
-                 journal. Restore the file, or move it to a safe place to start without those records",
-                path.display()
-            );
-            io::Error::new(io::ErrorKind::InvalidData, text)
-        };
-        Head::parse(&content).map(Some).map_err(corrupt)
+        Head::parse(&content).map(Some).map_err(|reason| corrupt(&path, &reason))
     }
 
     /// Replaces the head file durably. Blocks.
     pub(crate) fn write(&self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
         replace_file(disk, &dir.join(FILE_NAME), self.encode().as_bytes())
     }
+}
+
+/// Returns the error for a journal file that cannot be read after a crash.
+pub(super) fn corrupt(path: &Path, reason: &dyn std::fmt::Display) -> io::Error {
+    let text = format!(
+        "{} is corrupt ({reason}). Records acknowledged just before the last crash may exist only in the journal. \
+         Restore the file, or move {FILE_NAME} to a safe place to start without those records and copy them from \
+         other replicas",
+        path.display()
+    );
+    io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
 #[cfg(test)]

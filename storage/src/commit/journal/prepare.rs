@@ -32,7 +32,7 @@ impl Journal {
             return Ok(());
         }
         let new_slots = self.state.lock().slots.len().max(1);
-        let outcome = self.start_incarnation().and_then(|()| (0..new_slots).try_for_each(|_| self.add_slot(&fits)));
+        let outcome = (0..new_slots).try_for_each(|_| self.add_slot(&fits));
         match outcome {
             Err(error) if error.kind() == io::ErrorKind::Unsupported => {
                 tracing::info!(dir = %self.dir.display(), %error, "journal disabled because the disk does not support it; every commit will sync segment files");
@@ -45,6 +45,29 @@ impl Journal {
             }
             other => other,
         }
+    }
+
+    /// Writes the head again if it was lost or altered, and stops using the journal if a slot was removed. Blocks.
+    pub(crate) fn restore_files(&self) -> io::Result<()> {
+        let slots = self.ready.load(Ordering::Acquire);
+        for path in (0..slots).map(|slot| slot_path(&self.dir, slot)) {
+            if !self.disk.exists(&path)? {
+                tracing::warn!(path = %path.display(), "a journal file was removed; every commit will sync segment files until the next restart");
+                self.disable();
+            }
+        }
+        let invalidations = self.invalidations.lock();
+        let head = &invalidations.head;
+        // Memory drops obsolete lines before the file does.
+        let is_current = |found: head::Head| {
+            found.incarnation == head.incarnation
+                && head.min_histories.iter().all(|(name, history)| found.min_histories.get(name) == Some(history))
+        };
+        if self.has_started() && !head::Head::read(&*self.disk, &self.dir).ok().flatten().is_some_and(is_current) {
+            tracing::warn!(dir = %self.dir.display(), "{} was lost or altered; writing it again", head::FILE_NAME);
+            head.write(&*self.disk, &self.dir)?;
+        }
+        Ok(())
     }
 
     /// Starts a new incarnation, which invalidates all earlier frames. Runs once, before this process writes its first
@@ -73,6 +96,8 @@ impl Journal {
         Self::zero_fill(&*self.disk, &path, len, fits)?;
         let file: Arc<dyn DirectFile> = self.disk.open_direct(&path, OpenMode::Create)?;
         self.disk.sync_dir(&self.dir)?;
+        // The head follows the first slot, so a head without one means that it was lost.
+        self.start_incarnation()?;
         if slot == 0 && !file.is_direct() {
             tracing::info!(
                 dir = %self.dir.display(),
@@ -95,7 +120,8 @@ impl Journal {
         }
         let file = disk.open(path, OpenMode::Create)?;
         if file.len()? == len {
-            return Ok(());
+            // A killed process may not have synced the length.
+            return file.sync_now();
         }
         file.truncate(0)?;
         if let Err(error) = file.preallocate(len) {

@@ -8,12 +8,13 @@ use std::{
 };
 
 use super::{
+    JournalLimits,
     frame::{self, Entry, HEADER_LEN, Stamp},
-    head::{FILE_NAME, Head},
+    head::{FILE_NAME, Head, corrupt},
     prepare::slot_path,
 };
 use crate::io::direct::ALIGNMENT;
-use crate::io::{Disk, DiskFile, OpenMode, parallel};
+use crate::io::{Disk, DiskFile, OpenMode, is_resource_exhausted, parallel};
 use crate::layout::names::parse_partition_dir;
 use crate::segment::format::{FileKind, FileName};
 
@@ -102,30 +103,37 @@ impl Restorer<'_> {
     }
 }
 
+/// Empties the journal after a clean shutdown, which left nothing in it. Returns the new head.
+pub(super) fn discard(disk: &dyn Disk, dir: &Path, limits: &JournalLimits) -> io::Result<Head> {
+    match survey(disk, dir, limits) {
+        Ok(survey) => survey.empty(disk, dir),
+        Err(error) if is_resource_exhausted(&error) || error.kind() == io::ErrorKind::PermissionDenied => Err(error),
+        Err(_) => {
+            tracing::warn!(dir = %dir.display(), "replacing the corrupt {FILE_NAME} files; they hold no records after a clean shutdown");
+            remove_files(disk, dir)
+        }
+    }
+}
+
 /// Replays the journal into the segments, syncs them and empties the journal. Returns the new head, and adds the synced
-/// segment files to `synced`. Holds at most `max_files` of them open.
+/// segment files to `synced`.
 pub(super) fn replay(
     disk: &dyn Disk,
     dir: &Path,
-    clean_shutdown: bool,
-    (threads, max_files): (usize, usize),
+    limits: &JournalLimits,
+    threads: usize,
     synced: &mut SyncedFiles,
+    on_loss: &dyn Fn() -> io::Result<()>,
 ) -> io::Result<(Head, Replayed)> {
-    let Some(mut head) = Head::read(disk, dir)? else {
-        remove_slots(disk, dir)?;
-        return Ok((Head::default(), Replayed::default()));
-    };
-    let slots = valid_slots(disk, dir, head.incarnation)?;
+    let mut survey = survey(disk, dir, limits)?;
     let mut replayed = Replayed::default();
-    if slots.is_empty() {
-        return Ok((head, replayed));
-    }
-    if !clean_shutdown {
-        let max_files = max_files.max(1);
+    if let Some(head) = survey.head.as_ref().filter(|_| !survey.slots.is_empty()) {
+        let max_files = limits.files.max(1);
         let mut restorer = Restorer { disk, dir, threads, max_files, open: BTreeMap::new(), synced, written_bytes: 0 };
-        for (sequence, slot) in &slots {
-            let stamp = Stamp { incarnation: head.incarnation, sequence: *sequence, slot: *slot, position: 0 };
-            replayed.frames += replay_slot(&head, stamp, &mut restorer)?;
+        for first in &survey.slots {
+            if !replay_slot(head, *first, &mut restorer, &mut replayed)? {
+                survey.corrupt = Some(slot_path(dir, first.slot as usize));
+            }
         }
         restorer.sync()?;
         replayed.bytes = restorer.written_bytes;
@@ -133,62 +141,139 @@ pub(super) fn replay(
         let Replayed { frames, bytes, files } = replayed;
         tracing::info!(dir = %dir.display(), frames, bytes, files, "replayed journal after unclean shutdown");
     }
-    head = Head { incarnation: head.incarnation.saturating_add(1), min_histories: BTreeMap::new() };
-    head.write(disk, dir)?;
-    Ok((head, replayed))
-}
-
-/// Removes all slot files. Without a head file, incarnation numbers start over, so a leftover frame could later be
-/// mistaken for a valid one.
-fn remove_slots(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
-    let is_slot = |name: &str| name.strip_prefix(FILE_NAME).is_some_and(|rest| rest.starts_with('-'));
-    let slots = disk.list(dir)?.into_iter().filter(|entry| is_slot(&entry.name));
-    slots.into_iter().try_for_each(|slot| disk.remove_file(&dir.join(slot.name)))
-}
-
-/// Returns the first sequence number and the index of each slot that starts with a frame of this incarnation, in
-/// sequence order.
-fn valid_slots(disk: &dyn Disk, dir: &Path, incarnation: u64) -> io::Result<Vec<(u64, u32)>> {
-    let mut slots = Vec::new();
-    for (number, slot) in (0..MAX_SLOTS).zip(0u32..) {
-        let mut first = [0; HEADER_LEN];
-        let read = match disk.open(&slot_path(dir, number), OpenMode::Read) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => break,
-            file => file?.read_at(&mut first, 0)?,
-        };
-        let stamp = frame::parse_stamp(&first[..read]);
-        let stamp = stamp.filter(|stamp| (stamp.incarnation, stamp.slot, stamp.position) == (incarnation, slot, 0));
-        slots.extend(stamp.map(|stamp| (stamp.sequence, slot)));
+    if let Some(path) = &survey.corrupt {
+        tracing::error!(path = %path.display(), "possible data loss: a journal file is missing or corrupt after a crash, so the last acknowledged records may be gone; marking this directory's replicas as incomplete");
+        on_loss()?;
     }
-    slots.sort_unstable();
-    Ok(slots)
+    Ok((survey.empty(disk, dir)?, replayed))
 }
 
-/// Replays the slot that starts with `stamp`, and returns the number of its valid frames.
-fn replay_slot(head: &Head, mut stamp: Stamp, restorer: &mut Restorer<'_>) -> io::Result<u64> {
-    let number = usize::try_from(stamp.slot).unwrap_or(usize::MAX);
-    let file = restorer.disk.open(&slot_path(restorer.dir, number), OpenMode::Read)?;
-    let len = usize::try_from(file.len()?.min(MAX_SLOT_BYTES)).map_err(io::Error::other)?;
-    let mut content = vec![0; len];
-    let read = file.read_at(&mut content, 0)?;
-    let mut work: BTreeMap<SegmentKey<'_>, Vec<Entry<'_>>> = BTreeMap::new();
-    let (mut rest, mut frames) = (&content[..read], 0);
-    while let Some((entries, frame_len)) = frame::parse(rest, stamp) {
-        for entry in entries {
-            let invalidated =
-                head.min_histories.get(entry.location.name).is_some_and(|history| entry.location.history < *history);
-            if !invalidated && has_valid_location(&entry) {
-                work.entry((entry.location.name, entry.location.segment)).or_default().push(entry);
-            }
+/// The state of the journal's files at start-up.
+struct Survey {
+    head: Option<Head>,
+    /// The first stamp of each slot of the head's incarnation, in sequence order.
+    slots: Vec<Stamp>,
+    /// A file that is missing, shortened, altered or outdated.
+    corrupt: Option<PathBuf>,
+}
+
+impl Survey {
+    /// Invalidates all frames, and returns the new head.
+    fn empty(self, disk: &dyn Disk, dir: &Path) -> io::Result<Head> {
+        let Some(mut head) = self.head.filter(|_| self.corrupt.is_none()) else { return remove_files(disk, dir) };
+        if !self.slots.is_empty() {
+            head = Head { incarnation: head.incarnation.saturating_add(1), min_histories: BTreeMap::new() };
+            head.write(disk, dir)?;
         }
-        frames += 1;
-        stamp.sequence += 1;
-        stamp.position = stamp.position.saturating_add(u32::try_from(frame_len).unwrap_or(u32::MAX));
-        rest = rest.get(frame_len..).unwrap_or_default();
-        debug_assert!(frame_len.is_multiple_of(ALIGNMENT));
+        Ok(head)
     }
-    restorer.restore(work)?;
-    Ok(frames)
+}
+
+/// Reads the head and the start of each slot. Slots are completed in order, the first one before the head.
+fn survey(disk: &dyn Disk, dir: &Path, limits: &JournalLimits) -> io::Result<Survey> {
+    let mut survey = Survey { head: Head::read(disk, dir)?, slots: Vec::new(), corrupt: None };
+    let incarnation = survey.head.as_ref().map(|head| head.incarnation);
+    let number = |name: &str| name.strip_prefix(FILE_NAME)?.strip_prefix('-')?.parse().ok().filter(|n| *n < MAX_SLOTS);
+    let lengths: BTreeMap<usize, u64> =
+        disk.list(dir)?.into_iter().filter_map(|entry| Some((number(&entry.name)?, entry.len))).collect();
+    let last = lengths.keys().next_back().copied().unwrap_or(0);
+    for (number, slot) in (0..=last).zip(0u32..) {
+        let path = slot_path(dir, number);
+        let len = lengths.get(&number).copied().unwrap_or(0);
+        let start = match read_slot(disk, &path, HEADER_LEN as u64) {
+            Err(error) if incarnation.is_none() && !is_resource_exhausted(&error) => {
+                survey.corrupt = Some(path);
+                continue;
+            }
+            start => start?,
+        };
+        let first = stamps(&start, slot).next();
+        if first.map(|first| first.incarnation) > incarnation {
+            // The head is lost or older than the frames. Without it, nothing tells which entries are void.
+            return Ok(Survey { head: None, slots: Vec::new(), corrupt: Some(dir.join(FILE_NAME)) });
+        }
+        let is_current = |stamp: &Stamp| Some(stamp.incarnation) == incarnation;
+        survey.slots.extend(first.filter(is_current));
+        let was_complete = incarnation.is_some() && (number == 0 || number < last || first.is_some());
+        let is_short = was_complete && len < u64::from(limits.slot_bytes);
+        // A crash does not tear a header, which lies within one sector.
+        let has_lost_start = first.is_none()
+            && incarnation.is_some()
+            && stamps(&read_slot(disk, &path, limits.frame_bytes as u64 + 2 * ALIGNMENT as u64)?, slot)
+                .any(|stamp| is_current(&stamp));
+        if is_short || has_lost_start {
+            survey.corrupt = Some(path);
+        }
+    }
+    survey.slots.sort_unstable_by_key(|stamp| stamp.sequence);
+    Ok(survey)
+}
+
+/// Reads the start of a slot. A missing slot is empty.
+fn read_slot(disk: &dyn Disk, path: &Path, max_bytes: u64) -> io::Result<Vec<u8>> {
+    let file = match disk.open(path, OpenMode::Read) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        file => file?,
+    };
+    let mut content = vec![0; usize::try_from(file.len()?.min(max_bytes)).map_err(io::Error::other)?];
+    let read = file.read_at(&mut content, 0).map_err(|error| corrupt(path, &error))?;
+    content.truncate(read);
+    Ok(content)
+}
+
+/// Iterates over the intact frame headers of a slot, including those of earlier rotations.
+fn stamps(content: &[u8], slot: u32) -> impl Iterator<Item = Stamp> {
+    content.chunks(ALIGNMENT).enumerate().filter_map(move |(block, bytes)| {
+        frame::parse_stamp(bytes).filter(|stamp| stamp.slot == slot && stamp.position as usize == block * ALIGNMENT)
+    })
+}
+
+/// Removes the head and then the slots. Incarnation numbers start over, so a leftover frame could later be mistaken for
+/// a valid one.
+fn remove_files(disk: &dyn Disk, dir: &Path) -> io::Result<Head> {
+    for file in disk.list(dir)?.into_iter().filter(|entry| entry.name.starts_with(FILE_NAME)) {
+        disk.remove_file(&dir.join(file.name))?;
+        disk.sync_dir(dir)?;
+    }
+    Ok(Head::default())
+}
+
+/// Replays the slot that starts with `first`. Returns false if it has lost a frame.
+///
+/// A crash tears only the last frame, or the frames of a freed slot whose reuse has begun. An invalid frame is therefore
+/// lost if a later one has data that the segments lack.
+fn replay_slot(head: &Head, first: Stamp, restorer: &mut Restorer<'_>, replayed: &mut Replayed) -> io::Result<bool> {
+    let content = read_slot(restorer.disk, &slot_path(restorer.dir, first.slot as usize), MAX_SLOT_BYTES)?;
+    let mut consecutive: BTreeMap<SegmentKey<'_>, Vec<Entry<'_>>> = BTreeMap::new();
+    let mut later = Vec::new();
+    let mut next = first;
+    for stamp in stamps(&content, first.slot) {
+        if stamp.incarnation != next.incarnation || stamp.sequence < next.sequence || stamp.position < next.position {
+            continue;
+        }
+        let Some((mut entries, frame_len)) = frame::parse(&content[stamp.position as usize..], stamp) else { continue };
+        entries.retain(|entry| {
+            let min_history = head.min_histories.get(entry.location.name);
+            min_history.is_none_or(|history| entry.location.history >= *history) && has_valid_location(entry)
+        });
+        if stamp != next {
+            later.extend(entries);
+            continue;
+        }
+        for entry in entries {
+            consecutive.entry((entry.location.name, entry.location.segment)).or_default().push(entry);
+        }
+        replayed.frames += 1;
+        next.sequence += 1;
+        next.position = next.position.saturating_add(u32::try_from(frame_len).unwrap_or(u32::MAX));
+    }
+    restorer.restore(consecutive)?;
+    // Later frames are evidence only: record data can look like a frame.
+    let is_lacking = |entry: &Entry<'_>| {
+        let path = segment_path(restorer.dir, entry.location.name, entry.location.segment);
+        restorer.disk.open(&path, OpenMode::Read).is_ok_and(|file| !has_entry(&*file, entry))
+    };
+    Ok(!later.iter().any(is_lacking))
 }
 
 fn segment_path(dir: &Path, name: &str, segment: i64) -> PathBuf {
@@ -204,11 +289,15 @@ fn has_valid_location(entry: &Entry<'_>) -> bool {
 
 /// Writes an entry's data unless the segment already has it. Returns the number of bytes written.
 fn restore_entry(file: &dyn DiskFile, entry: &Entry<'_>) -> io::Result<u64> {
-    let mut existing = vec![0; entry.data.len()];
-    let read = file.read_at(&mut existing, entry.location.position)?;
-    if existing[..read] == *entry.data {
+    if has_entry(file, entry) {
         return Ok(0);
     }
     file.write_at(&[IoSlice::new(entry.data)], entry.location.position)?;
     Ok(entry.data.len() as u64)
+}
+
+/// Returns whether a segment holds an entry's data in a readable state.
+fn has_entry(file: &dyn DiskFile, entry: &Entry<'_>) -> bool {
+    let mut existing = vec![0; entry.data.len()];
+    file.read_at(&mut existing, entry.location.position).is_ok_and(|read| existing[..read] == *entry.data)
 }

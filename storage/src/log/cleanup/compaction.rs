@@ -19,7 +19,6 @@ use crate::config::LogConfig;
 use crate::error::{LogError, ReadError};
 use crate::io::block_on::block_on;
 use crate::io::is_resource_exhausted;
-use crate::log::read::times::read_txns;
 use crate::log::state::State;
 use crate::log::{AbortedTxn, Cleanable, CompactOptions, Compacted, Log, files};
 use crate::segment::cursor::{Cursor, HEADER_WINDOW};
@@ -253,6 +252,7 @@ impl Log {
         truncated_at: u64,
     ) -> Result<bool, CleanError> {
         let end = group.last().map_or(0, |(_, end)| *end);
+        let is_verified = group.iter().all(|(segment, _)| segment.trusts_txns_from(0));
         let mut with_txns = Vec::with_capacity(group.len());
         for (segment, end) in group {
             let mut aborted = self.aborted_in(segment.base_offset, *end)?;
@@ -265,6 +265,9 @@ impl Log {
         let base_offset = group.first().map_or(0, |(segment, _)| segment.base_offset);
         let segment = Segment::new(&self.resources.files, &self.dir, base_offset, 0, Suffix::Cleaned);
         segment.remove().map_err(CleanError::Write)?;
+        if is_verified && !group.iter().any(|(segment, _)| segment.has_suspect_indexes()) {
+            segment.set_verified_txns(&[]);
+        }
         let builder = IndexBuilder::new(base_offset, self.config().index_interval_bytes);
         let out = SegmentWriter::new(Arc::new(segment), builder, (0, 0), cleaner.now_ms);
         let written = out.segment.clone();
@@ -275,14 +278,7 @@ impl Log {
 
     /// Returns the aborted transactions that overlap an offset range.
     pub(in crate::log) fn aborted_in(&self, from: i64, to: i64) -> Result<Vec<AbortedTxn>, CleanError> {
-        let segments = self.segments_with_txns(from);
-        let mut found = Vec::new();
-        for segment in &segments {
-            if block_on(read_txns(segment, from, to, &mut found))? {
-                break;
-            }
-        }
-        Ok(found)
+        Ok(block_on(self.aborted_transactions(from, to))?)
     }
 
     /// Replaces a group of segments with their compacted segment. Returns false if any of them is gone or the log has
@@ -332,6 +328,7 @@ impl Log {
             self.schedule_deletion(&mut state, segment.clone(), now_ms);
         }
         state.sealed.insert(cleaned.base_offset, cleaned.clone());
+        self.derived.lock().reset();
         // The tail cache must not serve removed records.
         state.tail.drop_before(end);
         self.drop_snapshots(&mut state);

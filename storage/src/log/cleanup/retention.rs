@@ -96,6 +96,7 @@ impl Log {
     /// Deletes segments past the retention time or size or below the log start, up to the high watermark. Segments
     /// whose records carry no timestamps age from their last append. Blocks.
     pub fn retain(&self, now_ms: i64, high_watermark: i64) -> Result<Retained, LogError> {
+        self.verify_suspect_indexes();
         // This may scan segments, so it first runs without the structure lock. The second run reports any error.
         if let Ok(0) = self.retention_view()?.checked_expired(self, now_ms, high_watermark) {
             return Ok(Retained::default());

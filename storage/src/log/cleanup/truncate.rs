@@ -306,6 +306,7 @@ impl Log {
 
     fn new_segment(&self, state: &State, base_offset: i64) -> io::Result<SegmentWriter> {
         let segment = Segment::new(&self.resources.files, &self.dir, base_offset, 0, Suffix::None);
+        segment.set_verified_txns(&[]);
         let file = segment.log.get_or_create()?;
         file.truncate(0)?;
         segment.reserve(&state.config)?;
@@ -317,6 +318,7 @@ impl Log {
     /// Resets the state after a truncation: the log ends at `end` and is fully synced.
     fn finish_truncation(&self, state: &mut State, end: i64) -> io::Result<()> {
         self.resources.disk().sync_dir(&self.dir)?;
+        self.derived.lock().reset();
         state.tail = Tail::default();
         state.staging.clear();
         state.changes += 1;

@@ -1,18 +1,12 @@
-//! Timestamp and aborted-transaction lookups, using the time index and the transaction index.
+//! Timestamp lookups, using the time index.
 
-use std::{io, sync::Arc};
+use std::sync::Arc;
 
 use crate::config::LogConfig;
 use crate::error::ReadError;
-use crate::io::DiskFile;
-use crate::log::{AbortedTxn, Log, TimestampOffset};
+use crate::log::{Log, TimestampOffset};
 use crate::segment::Segment;
-use crate::segment::index::txn;
 use crate::segment::reader::View;
-
-/// Bytes of the first read of a transaction index. Each further read is twice as long, up to [`MAX_TXN_CHUNK`].
-const TXN_CHUNK: usize = txn::ENTRY_SIZE * 128;
-const MAX_TXN_CHUNK: usize = 8 * TXN_CHUNK;
 
 /// A segment, with its view if it is still being written.
 type SegmentWithView = (Arc<Segment>, Option<View>);
@@ -79,74 +73,4 @@ impl Log {
             (segment, None) => self.reader(config).view(&segment).await,
         }
     }
-
-    /// Returns the segments that have a transaction index, starting with the one that contains `from`.
-    pub(in crate::log) fn segments_with_txns(&self, from: i64) -> Vec<Arc<Segment>> {
-        let state = self.state.lock();
-        let first = state.segment_at(from).base_offset;
-        let later = state.sealed.range(first..).map(|(_, segment)| segment).chain([&state.writer.segment]);
-        later.filter(|segment| segment.has_txns()).cloned().collect()
-    }
-
-    /// Returns the aborted transactions that overlap the fetched range `from..upper`.
-    pub async fn aborted_transactions(&self, from: i64, upper: i64) -> Result<Vec<AbortedTxn>, ReadError> {
-        let mut found = Vec::new();
-        for segment in self.segments_with_txns(from) {
-            if read_txns(&segment, from, upper, &mut found).await? {
-                break;
-            }
-        }
-        Ok(found)
-    }
-}
-
-/// Collects the matching entries of a segment's transaction index. Returns true if no later segment can hold a
-/// transaction that starts before `upper`.
-pub(in crate::log) async fn read_txns(
-    segment: &Segment,
-    from: i64,
-    upper: i64,
-    found: &mut Vec<AbortedTxn>,
-) -> Result<bool, ReadError> {
-    let file = match segment.txn_index.get() {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
-        other => other?,
-    };
-    let mut at = if from > segment.base_offset { seek_txns(file.as_ref(), from).await? } else { 0 };
-    let mut chunk = TXN_CHUNK;
-    loop {
-        let bytes = file.read(at, chunk).await?;
-        for entry in bytes.chunks_exact(txn::ENTRY_SIZE) {
-            // Nothing after a corrupt entry can be trusted; recovery has rebuilt the rest.
-            let Some(aborted) = txn::decode(entry) else { return Ok(false) };
-            if txn::overlaps(&aborted, from, upper) {
-                found.push(aborted);
-            }
-            if aborted.last_stable_offset >= upper {
-                return Ok(true);
-            }
-        }
-        if bytes.len() < chunk {
-            return Ok(false);
-        }
-        at += bytes.len() as u64;
-        chunk = (2 * chunk).min(MAX_TXN_CHUNK);
-    }
-}
-
-/// Returns a position in a transaction index shortly before the first entry whose marker is at or after `from`.
-async fn seek_txns(file: &dyn DiskFile, from: i64) -> io::Result<u64> {
-    const ENTRY: u64 = txn::ENTRY_SIZE as u64;
-    const NEAR: u64 = TXN_CHUNK as u64 / ENTRY / 2;
-    let (mut low, mut high) = (0, file.len()? / ENTRY);
-    // Most readers are at the log's end.
-    let mut probe = high.saturating_sub(NEAR);
-    while high - low > NEAR {
-        match txn::decode(&file.read(probe * ENTRY, txn::ENTRY_SIZE).await?) {
-            Some(aborted) if aborted.last_offset < from => low = probe + 1,
-            _ => high = probe,
-        }
-        probe = low.midpoint(high);
-    }
-    Ok(low * ENTRY)
 }

@@ -43,6 +43,11 @@ impl Loss {
         Loss { until: self.until.max(other.until) }
     }
 
+    /// Marks a log that is not open with a suspected loss, unless it is marked already.
+    pub(crate) fn suspect(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+        if read(disk, dir)?.is_some() { Ok(()) } else { Loss::default().write(disk, dir) }
+    }
+
     /// Writes the marker durably to the log's directory.
     pub(crate) fn write(self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
         replace_file(disk, &dir.join(FILE_NAME), format!("{}\n", self.until.unwrap_or(SUSPECTED)).as_bytes())
@@ -53,7 +58,7 @@ impl Loss {
 pub(in crate::log) fn read(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Loss>> {
     let content = match read_small_file(disk, &dir.join(FILE_NAME), MAX_LEN) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) if error.kind() == io::ErrorKind::FileTooLarge => Vec::new(),
+        Err(error) if !is_resource_exhausted(&error) => Vec::new(),
         content => content?,
     };
     let offset = str::from_utf8(&content).ok().and_then(|text| text.trim().parse::<i64>().ok());

@@ -1,24 +1,54 @@
 //! Rebuilds the state that derives from a log's batches: producer state, and leader epochs if their file is lost.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
-use goatq_protocol::record::Batch;
+use goatq_protocol::record::{Batch, BatchHeader, control::EndTxnMarker};
 
+use super::TrustedPrefixes;
 use super::open::{Inventory, Loader};
+use crate::config::LogConfig;
 use crate::error::{OpenError, ReadError};
-use crate::io::Disk;
 use crate::io::block_on::block_on;
+use crate::io::{Disk, is_resource_exhausted};
 use crate::log::LogResources;
+use crate::log::derived::txn_scan::is_filler;
 use crate::log::epochs::Epochs;
 use crate::log::state::State;
 use crate::log::write::append::end_marker;
 use crate::log::{AbortedTxn, files};
 use crate::producer::account::LoadPermit;
-use crate::producer::state::{EndMarker, ProducerState};
-use crate::segment::Segment;
-use crate::segment::cursor::{Cursor, HEADER_WINDOW, ScanError, ScannedBatch};
+use crate::producer::state::{EndMarker, Producer, ProducerState};
+use crate::segment::cursor::{Cursor, HEADER_WINDOW, ScanError};
 use crate::segment::index::txn;
-use crate::segment::reader::Reader;
+use crate::segment::reader::{Reader, View};
+use crate::segment::{IndexSummary, Segment};
+
+impl Loader<'_> {
+    /// Returns whether the batches confirm the last time index entry, from which a writer takes the maximum timestamp.
+    pub(super) fn has_right_last_time(&self, segment: &Arc<Segment>, (offsets, times): &TrustedPrefixes) -> bool {
+        let view = View {
+            segment: segment.clone(),
+            end: segment.size(),
+            summary: IndexSummary { offset_entries: offsets.entries, ..IndexSummary::default() },
+            pending_offsets: Vec::new(),
+            pending_times: Vec::new(),
+            sealed: false,
+        };
+        let reader = reader(self.resources, &self.options.config);
+        let is_right = times.last.is_none_or(|last| block_on(reader.confirms(&view, last)).unwrap_or(false));
+        // Recovery may rewrite the blocks that are now cached.
+        segment.offset_index.content_changed();
+        is_right
+    }
+}
+
+fn reader<'a>(resources: &'a LogResources, config: &LogConfig) -> Reader<'a> {
+    Reader {
+        blocks: &resources.blocks,
+        interval: config.index_interval_bytes,
+        max_decompressed: config.max_decompressed_bytes,
+    }
+}
 
 /// Rebuilds the producer state of a newly opened log from a snapshot and the batches after it.
 ///
@@ -79,6 +109,13 @@ pub(in crate::log) fn load_snapshot(
     let offsets: Vec<i64> = inside.chain(after).chain(before).copied().collect();
     for offset in offsets {
         if let Some(producers) = files::read_snapshot(disk, dir, offset, permit)? {
+            if offset < first {
+                // The markers of its open transactions may have been deleted. Any remaining batch reopens one.
+                let closed = producers
+                    .iter()
+                    .map(|(id, known)| (id, Box::new(Producer { txn_first_offset: None, ..known.clone() })));
+                return Ok((offset, ProducerState::from_producers(closed)));
+            }
             return Ok((offset, producers));
         }
     }
@@ -99,73 +136,122 @@ pub(in crate::log) fn replay(
     for (index, segment) in segments.iter().enumerate().skip(first) {
         let successor = segments[index..].iter().find(|next| next.base_offset > segment.base_offset);
         let end = successor.map_or(i64::MAX, |next| next.base_offset);
+        let offsets = from.max(segment.base_offset)..end.min(state.end);
+        let mut listed = Vec::new();
+        if !offsets.is_empty() {
+            block_on(segment.read_listed_txns(&(offsets.start..i64::MAX), offsets.end, &mut listed));
+        }
         if end > reindex_from {
+            segment.distrust_txns();
             truncate_txn_index(segment, reindex_from)?;
         }
-        if segment.size() > 0 && from < end.min(state.end) {
-            let aborted = replay_segment(resources, state, segment, from, permit)?;
-            let aborted: Vec<AbortedTxn> = aborted.into_iter().filter(|txn| txn.last_offset >= reindex_from).collect();
-            if !aborted.is_empty() {
-                segment.add_aborted(&aborted)?;
+        if offsets.is_empty() {
+            continue;
+        }
+        let listed = listed.into_iter().map(|txn| (txn.last_offset, txn)).collect();
+        let mut run = SegmentReplay { state, offsets, reindex_from, listed, aborted: Vec::new() };
+        match block_on(run.read(resources, segment, permit)) {
+            Ok(()) => {}
+            Err(ReadError::Io(error)) if is_resource_exhausted(&error) => return Err(error),
+            Err(error) => run.on_missed(segment, &error),
+        }
+        run.skip_to(run.offsets.end);
+        run.aborted.retain(|txn| txn.last_offset >= reindex_from);
+        if !run.aborted.is_empty() {
+            segment.add_aborted(&run.aborted)?;
+        }
+    }
+    state.writer.segment.trust_txns_from(state.end)
+}
+
+/// The replay of one segment.
+struct SegmentReplay<'a> {
+    state: &'a mut State,
+    /// The offsets that remain.
+    offsets: Range<i64>,
+    /// Recovery has verified the CRCs from here on.
+    reindex_from: i64,
+    /// The entries of the transaction index, by the offset of their marker.
+    listed: BTreeMap<i64, AbortedTxn>,
+    aborted: Vec<AbortedTxn>,
+}
+
+impl SegmentReplay<'_> {
+    async fn read(
+        &mut self,
+        resources: &LogResources,
+        segment: &Arc<Segment>,
+        permit: &mut LoadPermit<'_>,
+    ) -> Result<(), ReadError> {
+        let reader = reader(resources, &self.state.config);
+        let mut cursor = if self.offsets.start <= segment.base_offset {
+            Cursor::new(segment.log.get()?, segment.base_offset, 0, segment.size(), HEADER_WINDOW)
+        } else {
+            let is_active = Arc::ptr_eq(segment, &self.state.writer.segment);
+            let view = if is_active { self.state.writer_view() } else { reader.view(segment).await? };
+            reader.seek(&view, self.offsets.start, HEADER_WINDOW).await?
+        };
+        loop {
+            let (position, floor) = (cursor.position(), cursor.floor());
+            match self.next(&mut cursor).await {
+                Ok(None) => return Ok(()),
+                Ok(Some((header, _))) if header.base_offset < self.offsets.start || is_filler(&header) => {}
+                Ok(Some((header, marker))) => {
+                    self.skip_to(header.base_offset);
+                    self.offsets.start = header.next_offset();
+                    if header.has_producer_id() {
+                        self.aborted.extend(self.state.producers.replay(&header, marker));
+                        permit.cover(self.state.producers.len());
+                    }
+                }
+                Err(ScanError::Io(error)) => return Err(error.into()),
+                Err(error) => {
+                    self.on_missed(segment, &error);
+                    cursor.rewind(position, floor);
+                    if !cursor.resync().await? {
+                        return Ok(());
+                    }
+                }
             }
         }
     }
-    Ok(())
-}
 
-fn replay_segment(
-    resources: &Arc<LogResources>,
-    state: &mut State,
-    segment: &Arc<Segment>,
-    from: i64,
-    permit: &mut LoadPermit<'_>,
-) -> Result<Vec<AbortedTxn>, std::io::Error> {
-    let reader = Reader {
-        blocks: &resources.blocks,
-        interval: state.config.index_interval_bytes,
-        max_decompressed: state.config.max_decompressed_bytes,
-    };
-    let mut cursor = if from <= segment.base_offset {
-        Cursor::new(segment.log.get()?, segment.base_offset, 0, segment.size(), HEADER_WINDOW)
-    } else {
-        let view = if Arc::ptr_eq(segment, &state.writer.segment) {
-            state.writer_view()
-        } else {
-            block_on(reader.view(segment)).map_err(as_io)?
-        };
-        block_on(reader.seek(&view, from, HEADER_WINDOW)).map_err(as_io)?
-    };
-    let mut aborted = Vec::new();
-    loop {
-        let found = match block_on(cursor.next()) {
-            Ok(None) => return Ok(aborted),
-            Ok(Some(found)) => found,
-            Err(ScanError::Io(error)) => return Err(error),
-            Err(ScanError::Invalid { .. }) if block_on(cursor.resync())? => continue,
-            Err(ScanError::Invalid { .. }) => return Ok(aborted),
-        };
-        if found.header.base_offset < from || !found.header.has_producer_id() {
-            continue;
+    async fn next(&self, cursor: &mut Cursor) -> Result<Option<(BatchHeader, Option<EndMarker>)>, ScanError> {
+        let Some(found) = cursor.next().await? else { return Ok(None) };
+        let mut marker = None;
+        if found.header.is_control() {
+            marker = Batch::parse(cursor.load(&found).await?).ok().and_then(|batch| end_marker(&batch));
+        } else if (self.offsets.start..self.reindex_from).contains(&found.header.base_offset) {
+            cursor.check_crc(&found).await?;
         }
-        let marker = if found.header.is_control() { block_on(load_marker(&mut cursor, &found))? } else { None };
-        aborted.extend(state.producers.replay(&found.header, marker));
-        permit.cover(state.producers.len());
+        Ok(Some((found.header, marker)))
     }
-}
 
-/// Loads a transaction marker. Returns `None` if it is corrupt, and an error if the read fails.
-async fn load_marker(cursor: &mut Cursor, found: &ScannedBatch) -> std::io::Result<Option<EndMarker>> {
-    match cursor.load(found).await {
-        Ok(bytes) => Ok(Batch::parse(bytes).ok().and_then(|batch| end_marker(&batch))),
-        Err(ScanError::Io(error)) => Err(error),
-        Err(ScanError::Invalid { .. }) => Ok(None),
+    fn on_missed(&mut self, segment: &Segment, error: &dyn std::fmt::Display) {
+        if self.state.producers.missed_from.is_none() && !self.offsets.is_empty() {
+            let offset = self.offsets.start;
+            tracing::warn!(segment = %segment.log.path().display(), offset, %error, "producer state is incomplete until this segment is repaired");
+            self.state.producers.missed_from = Some(offset);
+        }
     }
-}
 
-fn as_io(error: ReadError) -> std::io::Error {
-    match error {
-        ReadError::Io(error) => error,
-        other => std::io::Error::other(other),
+    /// Passes offsets without batches. If the index lists an abort marker there, its entry stays and its transaction
+    /// ends.
+    fn skip_to(&mut self, end: i64) {
+        for (offset, txn) in self.listed.range(self.offsets.start..end.max(self.offsets.start)) {
+            self.aborted.push(*txn);
+            let producer = self.state.producers.describe_one(txn.producer_id);
+            let Some(producer) = producer.filter(|producer| producer.current_txn_start_offset >= txn.first_offset)
+            else {
+                continue;
+            };
+            let marker = EndTxnMarker { committed: false, coordinator_epoch: producer.coordinator_epoch };
+            if let Ok(mut batch) = marker.to_batch(txn.producer_id, producer.producer_epoch, producer.last_timestamp)
+                && batch.assign(*offset, 0).is_ok()
+            {
+                self.state.producers.replay(batch.header(), end_marker(&batch));
+            }
+        }
     }
 }
 
@@ -178,7 +264,8 @@ fn truncate_txn_index(segment: &Segment, from: i64) -> Result<(), std::io::Error
     let mut buffer = vec![0; txn::ENTRY_SIZE * 1024];
     let mut valid_len = 0;
     'file: loop {
-        let read = file.read_at(&mut buffer, valid_len)?;
+        // Entries that cannot be read are rebuilt like lost ones.
+        let read = file.read_at(&mut buffer, valid_len).unwrap_or(0);
         for entry in buffer[..read].chunks_exact(txn::ENTRY_SIZE) {
             match txn::decode(entry) {
                 Some(aborted) if aborted.last_offset < from => valid_len += txn::ENTRY_SIZE as u64,

@@ -205,6 +205,7 @@ impl Log {
     fn undo_index_aborted(&self, state: &State, index_position: Option<u64>, error: AppendError) -> AppendError {
         let Some(index_position) = index_position else { return error };
         let undone = state.writer.segment.txn_index.get().and_then(|file| file.truncate(index_position));
+        let undone = undone.and_then(|()| state.writer.segment.trust_txns_from(state.end));
         undone.map_or_else(|error| self.poison("transaction index write", error).into(), |()| error)
     }
 
@@ -272,6 +273,7 @@ impl Log {
             base_offset = summary.base_offset;
         }
         let segment = Segment::new(&self.resources.files, &self.dir, base_offset, 0, Suffix::None);
+        segment.set_verified_txns(&[]);
         let [file, dir] = match self.prepare_roll(state, &segment) {
             Ok(unsynced) => unsynced,
             Err(error) => {

@@ -38,7 +38,7 @@ fn kafka_files_round_trip() {
     let file = "0\n2\na.b-c_1 0 0\na.b-c_1 1 4711\n";
     let offsets = parse(file.as_bytes()).unwrap();
     assert_eq!(offsets, Offsets::from([("a.b-c_1-0".to_owned(), 0), ("a.b-c_1-1".to_owned(), 4711)]));
-    assert_eq!(encode(&offsets), file);
+    assert!(encode(&offsets).starts_with("0\n3\na.b-c_1 0 0\na.b-c_1 1 4711\n@crc-"));
     assert_eq!(parse(b""), Ok(Offsets::new()), "Kafka creates its checkpoint files empty");
     assert_eq!(parse(b"0\n0\n"), Ok(Offsets::new()));
 }
@@ -161,5 +161,19 @@ fn lost_recovery_points_stay_unknown_until_every_log_is_checkpointed() {
         checkpoints.write().unwrap();
         let reloaded = load(&disk.crash_image(), &health);
         assert_eq!((reloaded.offsets("t-0"), reloaded.offsets("u-0")), (values(10), values(0)));
+    }
+}
+
+#[test]
+fn no_flipped_bit_or_truncation_changes_an_offset() {
+    let offsets = Offsets::from([("t-0".to_owned(), 4711), ("t-1".to_owned(), 12)]);
+    let file = encode(&offsets).into_bytes();
+    for bit in 0..8 * file.len() {
+        let mut flipped = file.clone();
+        flipped[bit / 8] ^= 1 << (bit % 8);
+        for mut found in [parse(&flipped), parse(&file[..=bit / 8])].into_iter().flatten() {
+            found.retain(|_, offset| *offset > 0);
+            assert_eq!(found, offsets, "bit {bit}");
+        }
     }
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::Entry;
 use crate::{
     cache::{blocks::BlockCache, files::FileSlot},
-    io::DiskFile,
+    io::{DiskFile, is_resource_exhausted},
 };
 
 /// Read size for validating a whole index.
@@ -135,8 +135,13 @@ impl SparseIndex<'_> {
         if let Some(block) = self.blocks.get(key) {
             return Ok(block);
         }
-        let file = self.slot.get()?;
-        let block = file.read(number * per_block * E::SIZE as u64, entries as usize * E::SIZE).await?;
+        let read =
+            async { self.slot.get()?.read(number * per_block * E::SIZE as u64, entries as usize * E::SIZE).await };
+        let block = match read.await {
+            // Without entries, a lookup starts earlier in the segment.
+            Err(error) if !is_resource_exhausted(&error) => return Ok(Bytes::new()),
+            block => block?,
+        };
         // A slice of a larger buffer would pin more memory than the cache accounts for.
         let block = Bytes::copy_from_slice(&block);
         self.blocks.insert(key, block.clone());

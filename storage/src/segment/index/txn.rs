@@ -8,12 +8,21 @@ pub(crate) const ENTRY_SIZE: usize = 34;
 
 const VERSION: i16 = 0;
 
-/// Appends the encoded entry to `to`.
-pub(crate) fn encode(txn: &AbortedTxn, to: &mut Vec<u8>) {
-    to.extend_from_slice(&VERSION.to_be_bytes());
-    for field in [txn.producer_id, txn.first_offset, txn.last_offset, txn.last_stable_offset] {
-        to.extend_from_slice(&field.to_be_bytes());
+/// Encodes entries.
+pub(crate) fn encode_all(aborted: &[AbortedTxn]) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(aborted.len() * ENTRY_SIZE);
+    for txn in aborted {
+        bytes.extend_from_slice(&VERSION.to_be_bytes());
+        for field in [txn.producer_id, txn.first_offset, txn.last_offset, txn.last_stable_offset] {
+            bytes.extend_from_slice(&field.to_be_bytes());
+        }
     }
+    bytes
+}
+
+/// Decodes the valid entries.
+pub(crate) fn decode_all(bytes: &[u8]) -> impl Iterator<Item = AbortedTxn> {
+    bytes.chunks_exact(ENTRY_SIZE).filter_map(decode)
 }
 
 /// Decodes an entry. Returns `None` for an unknown version or impossible offsets, such as zeros left by a crash.

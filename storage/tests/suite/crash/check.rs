@@ -25,6 +25,10 @@ pub(crate) fn check(bench: &Bench, model: &Model, compacts: bool, rng: &mut StdR
     check_producers(bench, model);
     check_aborted(bench, model, start, compacts);
     check_indexes(bench);
+    // The other logs go on with unverified indexes.
+    if model.end % 3 == 0 {
+        assert_eq!(bench.verify_indexes(), [0; 0], "intact indexes were rebuilt");
+    }
 }
 
 fn check_records(batches: &[Batch], model: &Model, start: i64, compacts: bool) {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use goatq_node::Node;
-use goatq_partition::fetch::batches::next_offset_after;
+use goatq_partition::fetch::batches::{next_offset_after, spans};
 use goatq_partition::fetch::planner::Isolation;
 use goatq_partition::fetch::session::{Kind, SessionPartition};
 use goatq_partition::{Partition, PartitionRead, PartitionReadError};
@@ -329,6 +329,8 @@ impl LocatedPartition {
             return Ok((records, None));
         }
         let end = match &records {
+            // The lookup may read old batches again, which only transactions are worth.
+            FetchedRecords::Disk(chunks) if !spans(chunks).iter().any(|span| span.is_transactional) => None,
             FetchedRecords::Memory(chunks) | FetchedRecords::Disk(chunks) => next_offset_after(chunks),
             FetchedRecords::File(_) => end,
         };

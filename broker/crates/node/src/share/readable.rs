@@ -13,7 +13,9 @@ pub async fn readable(
     spans: &[Span],
 ) -> Result<Vec<Batch>, PartitionReadError> {
     let mut aborted = match spans.last() {
-        Some(last) if read_committed => partition.aborted_transactions(from, last.last + 1).await?,
+        Some(last) if read_committed && spans.iter().any(|span| span.is_transactional) => {
+            partition.aborted_transactions(from, last.last + 1).await?
+        }
         _ => Vec::new(),
     };
     let mut batch = |span: &Span| {

@@ -219,7 +219,7 @@ impl Cleaner<'_> {
         sink.flush().map_err(CleanError::Write)?;
         self.stats.bytes_after += out.size();
         out.seal().map_err(CleanError::Write)?;
-        if group.iter().any(|(segment, _)| segment.has_txns()) {
+        if group.iter().any(|(segment, aborted)| segment.has_txns() || !aborted.is_empty()) {
             // Write the transaction index even if it is empty, because it must replace the old one.
             let aborted = match selection {
                 Selection::Latest(_) => txns.take_retained(),

@@ -115,6 +115,11 @@ impl Simulation {
         let log = self.log();
         let (start, stable) = (log.log_start_offset(), log.last_stable_offset(log.durable_end()));
         let mut aborted = wait(log.aborted_transactions(start, stable)).unwrap();
+        if stable % 3 == 0 {
+            for (span, _) in log.segment_spans() {
+                assert!(!log.verify_indexes(span.start).unwrap(), "the intact indexes of {span:?} were rebuilt");
+            }
+        }
         aborted.sort_by_key(|txn| std::cmp::Reverse(txn.first_offset));
         let (mut skipped, mut table) = (BTreeSet::new(), BTreeMap::new());
         for batch in batches.iter().filter(|batch| batch.header().last_offset() < stable) {

@@ -63,7 +63,8 @@ impl Reconciler {
                 tracing::warn!(dir = %dir.path().display(), logs, "found quarantined logs (*-stray). {REMEDY}");
             }
             let mut removed = Vec::new();
-            for found @ FoundPartition { topic, partition, topic_id } in dir.found() {
+            for found @ FoundPartition { topic, partition, .. } in dir.found() {
+                let topic_id = &dir.correct_topic_id(found, images.after.topics.id_of(topic));
                 let deletion = topic_id.and_then(|id| images.after.topics.deletions().get(id));
                 let current_name = deletion.map_or(topic.as_str(), |deletion| &deletion.current_name);
                 let id_in = |image: &MetadataImage, name| image.topics.any_by_name(name).map(|topic| topic.id);

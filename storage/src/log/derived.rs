@@ -1,0 +1,302 @@
+//! Keeps what derives from a log's batches right: indexes and producer state.
+//!
+//! 1. A reader never depends on a rebuild. If an index is wrong, it reads the batches and marks the indexes suspect.
+//! 2. [`Log::verify_indexes`] compares a segment's indexes with all its batches and replaces the wrong ones. Retention
+//!    runs it for suspect indexes.
+//! 3. Nothing that was derived across corrupt or missing batches is trusted or saved.
+
+mod aborted;
+pub(super) mod txn_scan;
+
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+
+use goatq_protocol::record::Batch;
+
+use super::recovery::replay;
+use super::state::State;
+use super::write::append::end_marker;
+use super::{Log, files};
+use crate::cache::files::FileSlot;
+use crate::error::ReadError;
+use crate::io::block_on::block_on;
+use crate::io::read_optional_file;
+use crate::producer::account::LoadPermit;
+use crate::segment::Segment;
+use crate::segment::cursor::{Cursor, FULL_SCAN_WINDOW, ScanError, ScannedBatch};
+use crate::segment::index::txn;
+use crate::segment::reader::to_read_error;
+use crate::segment::reindex::{IndexCheck, next_intact};
+use aborted::{MAX_SCAN_ENTRIES, end_of, first_offset};
+use txn_scan::{Listed, TxnScan};
+
+/// The largest index: that of a segment of 2 GiB with only aborted transactions.
+const MAX_INDEX_BYTES: usize = 512 << 20;
+
+/// Work in progress. Lock it after the log's state.
+#[derive(Debug, Default)]
+pub(super) struct Derived {
+    /// Changes whenever batches are replaced or truncated.
+    generation: u64,
+    /// The scans of recent lookups, least recently used first.
+    scans: Vec<TxnScan>,
+    /// Where the last verification of a transaction index ended. A compacted segment has no snapshot to start from.
+    verified: Option<Box<TxnScan>>,
+    pub(super) audit: Option<Box<IndexAudit>>,
+}
+
+impl Derived {
+    /// Forgets everything, because batches were replaced or truncated.
+    pub(super) fn reset(&mut self) {
+        *self = Derived { generation: self.generation + 1, ..Derived::default() };
+    }
+}
+
+/// The verification of one segment's indexes, which follows a scan of its batches.
+#[derive(Debug)]
+pub(super) struct IndexAudit {
+    segment: Arc<Segment>,
+    generation: u64,
+    was_sealed: bool,
+    is_readable: bool,
+    check: IndexCheck,
+    has_aborts: bool,
+    /// The position and the offset after the last batch.
+    position: u64,
+    next_offset: i64,
+}
+
+impl IndexAudit {
+    /// Adds an intact batch of the segment, if it is the next one. Blocks.
+    pub(super) fn add(&mut self, cursor: &mut Cursor, found: &ScannedBatch) -> Result<(), ScanError> {
+        if found.position != self.position {
+            return Ok(());
+        }
+        if found.header.is_control() && !self.has_aborts {
+            let marker = Batch::parse(block_on(cursor.load(found))?).ok().and_then(|batch| end_marker(&batch));
+            self.has_aborts = marker.is_some_and(|marker| !marker.commit);
+        }
+        self.check.add(found.position, &found.header);
+        (self.position, self.next_offset) = (found.end(), found.header.next_offset());
+        Ok(())
+    }
+
+    /// Adds the rest of the file.
+    fn catch_up(&mut self) -> Result<(), ReadError> {
+        let (segment, offset) = (self.segment.clone(), self.next_offset);
+        let failed = |error| to_read_error(&segment, offset, error);
+        let mut cursor =
+            Cursor::new(segment.log.get()?, segment.base_offset, self.position, segment.size(), FULL_SCAN_WINDOW);
+        while let Some(found) = block_on(next_intact(&mut cursor)).map_err(failed)? {
+            self.add(&mut cursor, &found).map_err(failed)?;
+        }
+        Ok(())
+    }
+}
+
+impl Log {
+    /// Compares the indexes of the segment at `base_offset` with its batches, and rebuilds those that are wrong, missing
+    /// or unreadable. Returns whether it rebuilt any. Blocks.
+    ///
+    /// # Errors
+    /// Returns an error if batches are corrupt or missing, or an index cannot be written.
+    #[doc(hidden)]
+    pub fn verify_indexes(&self, base_offset: i64) -> Result<bool, ReadError> {
+        let segment = self.state.lock().segment_at(base_offset);
+        let mut audit = self.take_audit(&segment)?;
+        audit.catch_up()?;
+        let rebuilt_sparse = self.verify_sparse_indexes(&mut audit)?;
+        self.complete_producers(segment.base_offset..audit.next_offset);
+        let rebuilt_txns = self.verify_txn_index(&audit)?;
+        segment.set_suspect_indexes(false);
+        if rebuilt_sparse || rebuilt_txns {
+            tracing::warn!(segment = %segment.log.path().display(), "rebuilt missing, stale or corrupt segment indexes");
+        }
+        Ok(rebuilt_sparse || rebuilt_txns)
+    }
+
+    /// Verifies the indexes that readers had to do without. Blocks.
+    pub(super) fn verify_suspect_indexes(&self) {
+        self.complete_producers(0..0);
+        let suspect: Vec<Arc<Segment>> =
+            self.state.lock().segments().filter(|segment| segment.has_suspect_indexes()).cloned().collect();
+        for segment in suspect {
+            if let Err(error) = self.verify_indexes(segment.base_offset) {
+                tracing::warn!(segment = %segment.log.path().display(), %error, "failed to verify segment indexes; retrying at the next retention check");
+            }
+        }
+    }
+
+    /// Continues the audit of a segment, or begins one.
+    pub(super) fn take_audit(&self, segment: &Arc<Segment>) -> io::Result<Box<IndexAudit>> {
+        let state = self.state.lock();
+        let mut derived = self.derived.lock();
+        let generation = derived.generation;
+        let is_current =
+            |audit: &mut Box<IndexAudit>| Arc::ptr_eq(&audit.segment, segment) && audit.generation == generation;
+        if let Some(audit) = derived.audit.take_if(is_current) {
+            return Ok(audit);
+        }
+        let active = state.active_view(segment).map(|view| view.summary);
+        let expected = active.or(segment.summary());
+        let interval = state.config.index_interval_bytes;
+        drop((derived, state));
+        let files = [self.read_index(&segment.offset_index)?, self.read_index(&segment.time_index)?];
+        let contents = files.each_ref().map(|file| file.as_deref().unwrap_or_default());
+        Ok(Box::new(IndexAudit {
+            segment: segment.clone(),
+            generation,
+            was_sealed: active.is_none(),
+            // The active segment gets its files with its first entries.
+            is_readable: active.is_some() || files.iter().all(Option::is_some),
+            check: IndexCheck::new(segment.base_offset, interval, contents, expected),
+            has_aborts: false,
+            position: 0,
+            next_offset: segment.base_offset,
+        }))
+    }
+
+    /// Reads an index by its path, because an open handle hides a deletion. Returns `None` if it is lost.
+    fn read_index(&self, slot: &FileSlot) -> io::Result<Option<Vec<u8>>> {
+        read_optional_file(self.resources.disk().as_ref(), &slot.path(), MAX_INDEX_BYTES)
+    }
+
+    fn is_unchanged(&self, state: &State, audit: &IndexAudit) -> bool {
+        self.check_writable(state).is_ok()
+            && self.derived.lock().generation == audit.generation
+            && Arc::ptr_eq(&state.segment_at(audit.segment.base_offset), &audit.segment)
+    }
+
+    fn verify_sparse_indexes(&self, audit: &mut IndexAudit) -> Result<bool, ReadError> {
+        let has_passed = |audit: &IndexAudit, state: &State| {
+            let newest = state.active_view(&audit.segment).map_or(i64::MAX, |view| view.summary.max_timestamp);
+            audit.is_readable
+                && audit.check.has_passed(audit.was_sealed)
+                && newest >= audit.check.builder.max_timestamp().0
+        };
+        if has_passed(audit, &self.state.lock()) {
+            return Ok(false);
+        }
+        let _structure = self.structure.lock();
+        let mut state = self.state.lock();
+        if !self.is_unchanged(&state, audit) || !self.write_staged_for_checkpoint(&mut state)? {
+            return Ok(false);
+        }
+        audit.catch_up()?;
+        if has_passed(audit, &state) {
+            return Ok(false);
+        }
+        let (segment, mut builder) = (&audit.segment, audit.check.builder.clone());
+        if Arc::ptr_eq(segment, &state.writer.segment) {
+            block_on(segment.replace_indexes(&builder))?;
+            state.writer.adopt_indexes(builder);
+        } else {
+            drop(state);
+            builder.add_time();
+            block_on(segment.replace_indexes(&builder))?;
+            segment.set_summary(Some(builder.summary()));
+        }
+        Ok(true)
+    }
+
+    fn verify_txn_index(&self, audit: &IndexAudit) -> Result<bool, ReadError> {
+        let segment = &audit.segment;
+        let content = self.read_index(&segment.txn_index)?.unwrap_or_default();
+        if segment.is_verified_txn_index(&content) {
+            return Ok(false);
+        }
+        let end = if audit.was_sealed { end_of(&self.state.lock(), segment) } else { audit.next_offset };
+        let needs_scan = audit.has_aborts || !content.is_empty();
+        let scan = if needs_scan { Some(self.scan_txns(segment.base_offset..end)?) } else { None };
+        let _structure = self.structure.lock();
+        let state = self.state.lock();
+        if !self.is_unchanged(&state, audit) || state.producers.missed_from.is_some() {
+            return Ok(false);
+        }
+        let own = segment.base_offset..end_of(&state, segment);
+        // Appends wait, so that the active segment's index stays as it is.
+        let _appends = Arc::ptr_eq(segment, &state.writer.segment).then_some(state);
+        let content = if audit.was_sealed { content } else { self.read_index(&segment.txn_index)?.unwrap_or_default() };
+        let listed: Vec<_> = txn::decode_all(&content).collect();
+        let mut aborted = scan.as_ref().map_or(Vec::new(), |scan| scan.aborted(own.start, &Listed::new(&listed)));
+        if end < own.end && block_on(segment.read_trusted_txns(&(end..i64::MAX), &mut aborted)).is_none() {
+            // The entries added since the scan are not certain. Those from now on will be.
+            segment.trust_txns_from(own.end)?;
+            return Ok(false);
+        }
+        let expected = txn::encode_all(&aborted);
+        if content != expected {
+            block_on(segment.txn_index.replace(&expected))?;
+            segment.set_has_txns();
+        }
+        segment.set_verified_txns(&aborted);
+        if let Some(mut scan) = scan.filter(|_| audit.was_sealed) {
+            scan.trim(end);
+            self.derived.lock().verified = (scan.len() <= MAX_SCAN_ENTRIES).then(|| Box::new(scan));
+        }
+        Ok(content != expected)
+    }
+
+    /// Scans `offsets`, starting where the open transactions are known.
+    fn scan_txns(&self, offsets: Range<i64>) -> Result<TxnScan, ReadError> {
+        let first = first_offset(&self.state.lock());
+        let verified = self.derived.lock().verified.take();
+        let verified = verified.filter(|scan| (first..=offsets.start).contains(&scan.offsets.end));
+        let mut scan = verified.map_or_else(|| TxnScan::new(first), |scan| *scan);
+        let snapshots: Vec<i64> = self.state.lock().snapshots.range(..=offsets.start).rev().copied().collect();
+        let from = scan.offsets.end;
+        for offset in snapshots.into_iter().take_while(|offset| *offset >= from) {
+            let disk = self.resources.disk().as_ref();
+            if let Some(producers) = files::read_snapshot(disk, &self.dir, offset, &mut LoadPermit::default())? {
+                let open = producers.iter().filter_map(|(id, producer)| Some((id, producer.txn_first_offset?)));
+                let later = TxnScan::before(offset, open.collect(), first);
+                if later.offsets.end >= from {
+                    scan = later;
+                }
+                break;
+            }
+        }
+        while scan.offsets.end < offsets.end {
+            block_on(self.extend_scan(&mut scan, offsets.end))?;
+            scan.trim(offsets.start);
+        }
+        Ok(scan)
+    }
+
+    /// Rebuilds what was derived while these offsets were corrupt or missing. Blocks.
+    pub(super) fn on_repaired(&self, offsets: Range<i64>) {
+        self.complete_producers(offsets);
+    }
+
+    /// Replays the producer state again if it has missed batches that are now intact or deleted.
+    fn complete_producers(&self, intact: Range<i64>) {
+        let is_due = |state: &State| {
+            state.producers.missed_from.is_some_and(|offset| intact.contains(&offset) || offset < first_offset(state))
+                && self.check_writable(state).is_ok()
+        };
+        if !is_due(&self.state.lock()) {
+            return;
+        }
+        let _structure = self.structure.lock();
+        let mut state = self.state.lock();
+        if is_due(&state)
+            && let Err(error) = self.write_all_staged(&mut state).and_then(|()| self.replay_producers(&mut state))
+        {
+            tracing::warn!(log = %self.name, %error, "failed to rebuild producer state after a repair; retrying at the next retention check");
+            state.segment_at(intact.start).set_suspect_indexes(true);
+        }
+    }
+
+    fn replay_producers(&self, state: &mut State) -> io::Result<()> {
+        let (disk, permit) = (self.resources.disk().as_ref(), &mut LoadPermit::default());
+        let (from, producers) = replay::load_snapshot(disk, &self.dir, state, first_offset(state), state.end, permit)?;
+        // Entries written meanwhile came from the incomplete state.
+        state.segments().for_each(|segment| segment.distrust_txns());
+        let previous = std::mem::take(&mut state.producers);
+        state.set_producers(producers, &self.resources);
+        replay::replay(&self.resources, state, from, i64::MAX, permit).inspect_err(|_| state.producers = previous)?;
+        state.durable_snapshot = -1;
+        Ok(())
+    }
+}
