@@ -87,6 +87,8 @@ pub(crate) struct Segment {
     txn_checksums: Mutex<Option<TxnChecksums>>,
     /// A reader had to do without one of the indexes.
     has_suspect_indexes: AtomicBool,
+    /// The offset at which a timestamp lookup has seen the batches end.
+    pub(crate) checked_end: AtomicI64,
     /// The position up to which readers have read the segment with direct I/O.
     pub(crate) direct_read_end: AtomicU64,
     exposed: Mutex<Exposed>,
@@ -111,6 +113,7 @@ impl Segment {
             has_txns: AtomicBool::new(false),
             txn_checksums: Mutex::new(None),
             has_suspect_indexes: AtomicBool::new(false),
+            checked_end: AtomicI64::new(-1),
             direct_read_end: AtomicU64::new(0),
             exposed: Mutex::default(),
             condition: Mutex::new(Condition::unverified(size)),

@@ -10,24 +10,24 @@ pub(super) mod txn_scan;
 
 use std::io;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering};
 
 use goatq_protocol::record::Batch;
 
 use super::recovery::replay;
 use super::state::State;
 use super::write::append::end_marker;
-use super::{Log, files};
+use super::{Log, LogResources, files};
 use crate::cache::files::FileSlot;
 use crate::error::ReadError;
 use crate::io::block_on::block_on;
 use crate::io::read_optional_file;
 use crate::producer::account::LoadPermit;
 use crate::segment::Segment;
-use crate::segment::cursor::{Cursor, FULL_SCAN_WINDOW, ScanError, ScannedBatch};
+use crate::segment::cursor::{Cursor, Expected, FULL_SCAN_WINDOW, ScanError, ScannedBatch};
 use crate::segment::index::txn;
 use crate::segment::reader::to_read_error;
-use crate::segment::reindex::{IndexCheck, next_intact};
+use crate::segment::reindex::IndexCheck;
 use aborted::{MAX_SCAN_ENTRIES, end_of, first_offset};
 use txn_scan::{Listed, TxnScan};
 
@@ -83,12 +83,15 @@ impl IndexAudit {
     }
 
     /// Adds the rest of the file.
-    fn catch_up(&mut self) -> Result<(), ReadError> {
+    fn catch_up(&mut self, expected: Expected, resources: &LogResources) -> Result<(), ReadError> {
         let (segment, offset) = (self.segment.clone(), self.next_offset);
         let failed = |error| to_read_error(&segment, offset, error);
         let mut cursor =
-            Cursor::new(segment.log.get()?, segment.base_offset, self.position, segment.size(), FULL_SCAN_WINDOW);
-        while let Some(found) = block_on(next_intact(&mut cursor)).map_err(failed)? {
+            Cursor::new(segment.log.get()?, segment.base_offset, self.position, segment.size(), FULL_SCAN_WINDOW)
+                .expecting(expected)
+                .past_cache(resources.ahead.direct_reads.clone());
+        cursor.rewind(self.position, offset);
+        while let Some(found) = block_on(cursor.next_verified()).map_err(failed)? {
             self.add(&mut cursor, &found).map_err(failed)?;
         }
         Ok(())
@@ -104,13 +107,26 @@ impl Log {
     #[doc(hidden)]
     pub fn verify_indexes(&self, base_offset: i64) -> Result<bool, ReadError> {
         let segment = self.state.lock().segment_at(base_offset);
-        let mut audit = self.take_audit(&segment)?;
-        audit.catch_up()?;
-        let rebuilt_sparse = self.verify_sparse_indexes(&mut audit)?;
-        self.complete_producers(segment.base_offset..audit.next_offset);
-        let rebuilt_txns = self.verify_txn_index(&audit)?;
+        self.finish_audit(&mut *self.take_audit(&segment)?)
+    }
+
+    /// Finishes an audit. After a failure, retention repeats it and logs the error if that persists. Blocks.
+    pub(super) fn finish_audit_or_defer(&self, audit: &mut IndexAudit) {
+        if self.finish_audit(audit).is_err() {
+            audit.segment.set_suspect_indexes(true);
+        }
+    }
+
+    fn finish_audit(&self, audit: &mut IndexAudit) -> Result<bool, ReadError> {
+        let segment = audit.segment.clone();
+        let expected = self.state.lock().expected(&segment);
+        audit.catch_up(expected, &self.resources).inspect_err(|error| self.on_lookup_error(error))?;
+        let rebuilt_sparse = self.verify_sparse_indexes(audit)?;
+        self.on_repaired(segment.base_offset..audit.next_offset);
+        let rebuilt_txns = self.verify_txn_index(audit)?;
         segment.set_suspect_indexes(false);
         if rebuilt_sparse || rebuilt_txns {
+            self.resources.index_rebuilds.fetch_add(1, Ordering::Relaxed);
             tracing::warn!(segment = %segment.log.path().display(), "rebuilt missing, stale or corrupt segment indexes");
         }
         Ok(rebuilt_sparse || rebuilt_txns)
@@ -118,10 +134,14 @@ impl Log {
 
     /// Verifies the indexes that readers had to do without. Blocks.
     pub(super) fn verify_suspect_indexes(&self) {
-        self.complete_producers(0..0);
+        self.on_repaired(0..0);
+        let missed_from = self.state.lock().producers.missed_from;
+        if let Some(offset) = missed_from {
+            self.suspect(offset);
+        }
         let suspect: Vec<Arc<Segment>> =
             self.state.lock().segments().filter(|segment| segment.has_suspect_indexes()).cloned().collect();
-        for segment in suspect {
+        for segment in suspect.iter().filter(|segment| !segment.condition.lock().is_damaged) {
             if let Err(error) = self.verify_indexes(segment.base_offset) {
                 tracing::warn!(segment = %segment.log.path().display(), %error, "failed to verify segment indexes; retrying at the next retention check");
             }
@@ -183,7 +203,7 @@ impl Log {
         if !self.is_unchanged(&state, audit) || !self.write_staged_for_checkpoint(&mut state)? {
             return Ok(false);
         }
-        audit.catch_up()?;
+        audit.catch_up(state.expected(&audit.segment), &self.resources)?;
         if has_passed(audit, &state) {
             return Ok(false);
         }
@@ -264,13 +284,8 @@ impl Log {
         Ok(scan)
     }
 
-    /// Rebuilds what was derived while these offsets were corrupt or missing. Blocks.
-    pub(super) fn on_repaired(&self, offsets: Range<i64>) {
-        self.complete_producers(offsets);
-    }
-
-    /// Replays the producer state again if it has missed batches that are now intact or deleted.
-    fn complete_producers(&self, intact: Range<i64>) {
+    /// Replays the producer state again if it has missed batches that are now intact or deleted. Blocks.
+    pub(super) fn on_repaired(&self, intact: Range<i64>) {
         let is_due = |state: &State| {
             state.producers.missed_from.is_some_and(|offset| intact.contains(&offset) || offset < first_offset(state))
                 && self.check_writable(state).is_ok()

@@ -74,6 +74,7 @@ impl Log {
     pub(super) fn reader<'a>(&'a self, config: &LogConfig) -> Reader<'a> {
         Reader {
             blocks: &self.resources.blocks,
+            rebuilds: &self.resources.index_rebuilds,
             interval: config.index_interval_bytes,
             max_decompressed: config.max_decompressed_bytes,
         }

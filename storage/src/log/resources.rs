@@ -2,7 +2,7 @@
 
 use std::sync::{
     Arc, OnceLock, Weak,
-    atomic::{AtomicBool, Ordering},
+    atomic::{AtomicBool, AtomicU64, Ordering},
 };
 use std::time::Duration;
 
@@ -38,6 +38,8 @@ pub struct LogResources {
     pub(crate) ahead: ReadAhead,
     pub(crate) cold: Semaphore,
     pub(crate) reads: ReadCounters,
+    /// The segments whose indexes were rebuilt.
+    pub(crate) index_rebuilds: AtomicU64,
     pub(crate) damage: Mutex<super::DamageCounts>,
     /// Held during a checkpoint's page cache writeback. Concurrent writebacks would queue enough I/O to stall appends.
     pub(crate) writeback_lock: Mutex<()>,
@@ -64,6 +66,7 @@ impl LogResources {
             ahead: ReadAhead::new(limits.tail_bytes / 8),
             cold: Semaphore::new(COLD_READS),
             reads: ReadCounters::default(),
+            index_rebuilds: AtomicU64::new(0),
             damage: Mutex::default(),
             writeback_lock: Mutex::default(),
             direct_io_unsupported: AtomicBool::new(false),
@@ -149,7 +152,11 @@ impl LogResources {
 
     #[doc(hidden)]
     pub fn damage_counts(&self) -> super::DamageCounts {
-        *self.damage.lock()
+        let mut counts = *self.damage.lock();
+        let rebuilds = self.index_rebuilds.load(Ordering::Relaxed);
+        counts.found += rebuilds;
+        counts.repaired += rebuilds;
+        counts
     }
 
     /// Returns 0, because segment files are never reused. Kept for existing callers.

@@ -2,11 +2,15 @@
 //!
 //! All operations are asynchronous and hold at most one window of the segment in memory.
 
-use std::{io, sync::Arc};
+use std::{
+    io,
+    sync::{Arc, atomic::AtomicU64},
+};
 
 use bytes::Bytes;
-use goatq_protocol::record::{BATCH_HEADER_LEN, Batch, Limits};
+use goatq_protocol::record::{Batch, Limits};
 
+use super::batches::Span;
 use super::index::offset::OffsetEntry;
 use super::index::sparse::SparseIndex;
 use super::index::time::TimeEntry;
@@ -63,6 +67,8 @@ pub(crate) struct ReadBatches {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Reader<'a> {
     pub(crate) blocks: &'a BlockCache,
+    /// Counts the segments whose indexes were rebuilt.
+    pub(crate) rebuilds: &'a AtomicU64,
     /// The index interval in bytes, for rebuilding indexes.
     pub(crate) interval: u32,
     /// Maximum decompressed size of a batch.
@@ -142,6 +148,7 @@ impl<'a> Reader<'a> {
     pub(crate) async fn find_time(
         &self,
         view: &View,
+        span: &Span,
         timestamp: i64,
         start: i64,
     ) -> Result<Option<TimestampOffset>, ReadError> {
@@ -154,7 +161,7 @@ impl<'a> Reader<'a> {
             .lock()
             .search_start(timestamp)
             .map_or(indexed_offset, |offset| offset.min(indexed_offset));
-        let mut cursor = self.seek(view, indexed_offset.max(start), HEADER_WINDOW).await?;
+        let mut cursor = self.open(view, span, indexed_offset.max(start), None, HEADER_WINDOW).await?;
         loop {
             let found = match cursor.next().await {
                 Ok(Some(found)) => found,
@@ -180,12 +187,17 @@ impl<'a> Reader<'a> {
 
     /// Returns the first record with the maximum timestamp from offset `start` on. Falls back to a scan if the indexed
     /// batch is below `start` or compaction has emptied it.
-    pub(crate) async fn find_newest(&self, view: &View, start: i64) -> Result<Option<TimestampOffset>, ReadError> {
-        let found = self.find_time(view, view.summary.max_timestamp, start).await?;
+    pub(crate) async fn find_newest(
+        &self,
+        view: &View,
+        span: &Span,
+        start: i64,
+    ) -> Result<Option<TimestampOffset>, ReadError> {
+        let found = self.find_time(view, span, view.summary.max_timestamp, start).await?;
         if found.is_some() {
             return Ok(found);
         }
-        let mut cursor = self.seek(view, start, HEADER_WINDOW).await?;
+        let mut cursor = self.open(view, span, start, None, HEADER_WINDOW).await?;
         let mut newest = None;
         while let Some(found) = cursor.next().await.map_err(|error| to_read_error(&view.segment, start, error))? {
             if found.header.record_count == 0 || found.header.last_offset() < start {
@@ -201,7 +213,7 @@ impl<'a> Reader<'a> {
             });
         }
         match newest.filter(|timestamp| *timestamp >= 0) {
-            Some(timestamp) => self.find_time(view, timestamp, start).await,
+            Some(timestamp) => self.find_time(view, span, timestamp, start).await,
             None => Ok(None),
         }
     }

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::io;
+use std::sync::atomic::Ordering;
 
 use futures_util::future::BoxFuture;
 use goatq_protocol::record::{BATCH_HEADER_LEN, BatchHeader};
@@ -192,7 +193,8 @@ impl Reader<'_> {
         let mut builder = IndexBuilder::new(segment.base_offset, self.interval);
         let mut is_whole = true;
         loop {
-            match next_intact(&mut cursor).await {
+            let (position, floor) = (cursor.position(), cursor.floor());
+            match cursor.next_verified().await {
                 Ok(Some(found)) => {
                     builder.add(found.position, &found.header);
                     if found.position / FULL_SCAN_WINDOW as u64 != found.end() / FULL_SCAN_WINDOW as u64 {
@@ -201,9 +203,9 @@ impl Reader<'_> {
                 }
                 Ok(None) => break,
                 Err(ScanError::Invalid { .. }) => {
-                    if std::mem::replace(&mut is_whole, false) {
-                        builder.end_times();
-                    }
+                    is_whole = false;
+                    builder.end_times();
+                    cursor.rewind(position, floor);
                     if !cursor.resync().await? {
                         break;
                     }
@@ -220,18 +222,13 @@ impl Reader<'_> {
             tracing::warn!(segment = %segment.log.path().display(), %error, "failed to write rebuilt indexes; reading the segment without them until a later attempt succeeds");
             (summary.offset_entries, summary.time_entries) = (0, 0);
             segment.set_suspect_indexes(true);
+        } else if is_whole && (segment.summary().is_some() || summary != view.summary) {
+            // Indexes with a large interval only look stale, and come out the same.
+            self.rebuilds.fetch_add(1, Ordering::Relaxed);
         }
         segment.set_summary(Some(summary));
         Ok(summary)
     }
-}
-
-/// Returns the next batch after verifying its CRC. The cursor does not advance on error.
-pub(crate) async fn next_intact(cursor: &mut Cursor) -> Result<Option<ScannedBatch>, ScanError> {
-    let (position, floor) = (cursor.position(), cursor.floor());
-    let Some(found) = cursor.next().await? else { return Ok(None) };
-    cursor.check_crc(&found).await.inspect_err(|_| cursor.rewind(position, floor))?;
-    Ok(Some(found))
 }
 
 impl Segment {

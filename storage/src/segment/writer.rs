@@ -170,6 +170,11 @@ impl SegmentWriter {
         SegmentWriter { segment, created_ms, first_timestamp, padded, builder, size, offsets_written, times_written }
     }
 
+    /// See [`IndexBuilder::end_times`].
+    pub(crate) fn end_times(&mut self) {
+        self.builder.end_times();
+    }
+
     /// Continues with a builder that has seen all batches, and whose entries have replaced the index files.
     pub(crate) fn adopt_indexes(&mut self, mut builder: IndexBuilder) {
         self.offsets_written = std::mem::take(&mut builder.offsets).len() as u64;

@@ -1,7 +1,7 @@
 //! Tests of the logs in a directory: which state is persisted, and what survives a crash at any point.
 
-mod damage;
 mod corrupt_files;
+mod damage;
 mod deletion;
 mod descriptors;
 mod free_space;

@@ -252,6 +252,9 @@ impl Log {
         truncated_at: u64,
     ) -> Result<bool, CleanError> {
         let end = group.last().map_or(0, |(_, end)| *end);
+        if self.state.lock().producers.missed_from.is_some() {
+            return Ok(false);
+        }
         let is_verified = group.iter().all(|(segment, _)| segment.trusts_txns_from(0));
         let mut with_txns = Vec::with_capacity(group.len());
         for (segment, end) in group {
@@ -315,7 +318,10 @@ impl Log {
         // Recovery from an older snapshot would need batches that compaction removes: a producer's last batches if a
         // crash loses its newer ones, or the marker of a transaction that was open at the snapshot.
         if !self.repairing.is_set() || self.config().cleanup_policy.compact {
-            files::remove_snapshots(disk, &self.dir, &mut self.state.lock().snapshots, |offset| offset < end)?;
+            // Producer state that waits for a repair has no later snapshot.
+            if self.state.lock().producers.missed_from.is_none() {
+                files::remove_snapshots(disk, &self.dir, &mut self.state.lock().snapshots, |offset| offset < end)?;
+            }
         }
         self.purge_pending_at(group.iter().map(|(segment, _)| segment.base_offset))?;
         // The next startup completes an interrupted swap, regardless of later appends or compactions. Poison the

@@ -7,6 +7,7 @@ use goatq_protocol::record::BatchHeader;
 use crate::error::ReadError;
 use crate::io::block_on::block_on;
 use crate::log::Log;
+use crate::log::derived::IndexAudit;
 use crate::segment::Segment;
 use crate::segment::cursor::{Cursor, FULL_SCAN_WINDOW, HEADER_WINDOW};
 use crate::segment::reader::to_read_error;
@@ -27,7 +28,7 @@ pub struct Verified {
 
 impl Log {
     /// Checks about `max_bytes` of one segment's file, from the batch that contains `offset`, and passes the intact
-    /// batches to `visit`. Blocks.
+    /// batches to `visit`. At the segment's end it also verifies the indexes. Blocks.
     #[doc(hidden)]
     pub fn verify(
         self: &Arc<Self>,
@@ -45,12 +46,18 @@ impl Log {
         if is_at_end {
             return Ok(verified);
         }
-        let checked = self.check_from(&segment, offset, FULL_SCAN_WINDOW, &mut |header| {
+        let mut audit = self.take_audit(&segment)?;
+        let checked = self.check_from(&segment, offset, FULL_SCAN_WINDOW, Some(&mut audit), &mut |header| {
             visit(header);
             verified.next_offset = header.next_offset();
             verified.bytes += header.size() as u64;
             verified.bytes < max_bytes
         });
+        match checked {
+            Ok(false) if verified.next_offset < expected.end_offset => self.derived.lock().audit = Some(audit),
+            Ok(_) => self.finish_audit_or_defer(&mut audit),
+            Err(_) => {}
+        }
         match checked {
             Ok(false) => {}
             Ok(true) => verified.next_offset = verified.next_offset.max(expected.end_offset),
@@ -78,7 +85,7 @@ impl Log {
     pub(in crate::log) fn has_intact_end(&self, segment: &Arc<Segment>) -> io::Result<bool> {
         let last = self.state.lock().expected(segment).end_offset - 1;
         let is_whole =
-            last < segment.base_offset || self.check_from(segment, last, HEADER_WINDOW, &mut |_| true).is_ok();
+            last < segment.base_offset || self.check_from(segment, last, HEADER_WINDOW, None, &mut |_| true).is_ok();
         Ok(is_whole || self.is_intact(segment)?)
     }
 
@@ -100,6 +107,7 @@ impl Log {
         segment: &Arc<Segment>,
         offset: i64,
         window: usize,
+        mut audit: Option<&mut IndexAudit>,
         visit: &mut dyn FnMut(&BatchHeader) -> bool,
     ) -> Result<bool, ReadError> {
         let (view, expected, config) = {
@@ -115,6 +123,9 @@ impl Log {
         while let Some(found) =
             block_on(cursor.next_verified()).map_err(|error| to_read_error(segment, offset, error))?
         {
+            if let Some(audit) = &mut audit {
+                audit.add(&mut cursor, &found).map_err(|error| to_read_error(segment, offset, error))?;
+            }
             if found.header.last_offset() >= offset && !visit(&found.header) {
                 return Ok(false);
             }

@@ -17,6 +17,7 @@ use std::{
 
 use goatq_protocol::record::{BATCH_HEADER_LEN, Batch, BatchBuilder, BatchOptions};
 
+use crate::io::block_on::block_on;
 use crate::log::epochs::Epochs;
 use crate::log::{AbortedTxn, Log, damage};
 use crate::{
@@ -117,7 +118,7 @@ impl Log {
             let Some((segment, end)) = found else { return Ok(None) };
             (segment.clone(), end, state.expected(segment), state.config.clone(), (state.truncated_at, state.start))
         };
-        let aborted = self.aborted_in(base_offset, end).map_err(|error| LogError::Io(io::Error::other(error)))?;
+        let aborted = block_on(self.listed_txns(base_offset..end));
         if self.repairing.0.swap(true, Ordering::AcqRel) {
             return Ok(None);
         }
@@ -218,6 +219,9 @@ impl SegmentRepair {
         if !is_addressable || position + batch.size() as u64 > i32::MAX as u64 {
             return Err(io::Error::new(io::ErrorKind::FileTooLarge, "the batches do not fit in one segment"));
         }
+        if zeros > 0 {
+            self.out.end_times();
+        }
         self.buffer.resize(self.buffer.len() + zeros, 0);
         batch.chunks().into_iter().for_each(|chunk| self.buffer.extend_from_slice(chunk));
         self.out.record_written(position, header)?;
@@ -278,6 +282,7 @@ impl SegmentRepair {
         let replaced = replaced.map_err(LogError::Io)?;
         if replaced {
             self.on_replaced()?;
+            self.log.on_repaired(self.corrupt.base_offset..self.end);
         }
         Ok(replaced)
     }

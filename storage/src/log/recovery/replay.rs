@@ -18,7 +18,7 @@ use crate::log::write::append::end_marker;
 use crate::log::{AbortedTxn, files};
 use crate::producer::account::LoadPermit;
 use crate::producer::state::{EndMarker, Producer, ProducerState};
-use crate::segment::cursor::{Cursor, HEADER_WINDOW, ScanError};
+use crate::segment::cursor::{Cursor, Expected, HEADER_WINDOW, ScanError};
 use crate::segment::index::txn;
 use crate::segment::reader::{Reader, View};
 use crate::segment::{IndexSummary, Segment};
@@ -45,6 +45,7 @@ impl Loader<'_> {
 fn reader<'a>(resources: &'a LogResources, config: &LogConfig) -> Reader<'a> {
     Reader {
         blocks: &resources.blocks,
+        rebuilds: &resources.index_rebuilds,
         interval: config.index_interval_bytes,
         max_decompressed: config.max_decompressed_bytes,
     }
@@ -84,6 +85,9 @@ pub(in crate::log) fn rebuild_producers(
         // Past the recovery point, the transaction index may have entries for records lost in a crash. Leave
         // checkpointed entries untouched, because nothing would sync them again.
         replay(loader.resources, state, from, checkpointed, permit)?;
+    }
+    if let Some(offset) = state.producers.missed_from {
+        state.segment_at(offset).condition.lock().is_suspect = true;
     }
     if loader.options.clean && from == end {
         state.durable_snapshot = end;
@@ -184,13 +188,14 @@ impl SegmentReplay<'_> {
         permit: &mut LoadPermit<'_>,
     ) -> Result<(), ReadError> {
         let reader = reader(resources, &self.state.config);
-        let mut cursor = if self.offsets.start <= segment.base_offset {
+        let cursor = if self.offsets.start <= segment.base_offset {
             Cursor::new(segment.log.get()?, segment.base_offset, 0, segment.size(), HEADER_WINDOW)
         } else {
             let is_active = Arc::ptr_eq(segment, &self.state.writer.segment);
             let view = if is_active { self.state.writer_view() } else { reader.view(segment).await? };
             reader.seek(&view, self.offsets.start, HEADER_WINDOW).await?
         };
+        let mut cursor = cursor.expecting(Expected { end_offset: self.offsets.end, epochs: Vec::new() });
         loop {
             let (position, floor) = (cursor.position(), cursor.floor());
             match self.next(&mut cursor).await {
@@ -232,6 +237,8 @@ impl SegmentReplay<'_> {
             let offset = self.offsets.start;
             tracing::warn!(segment = %segment.log.path().display(), offset, %error, "producer state is incomplete until this segment is repaired");
             self.state.producers.missed_from = Some(offset);
+            // If the error was transient, verifying the segment completes the state.
+            segment.set_suspect_indexes(true);
         }
     }
 

@@ -3,7 +3,7 @@
 use goatq_protocol::record::{BatchOptions, control::EndTxnMarker};
 use goatq_storage::config::LogConfig;
 use goatq_storage::error::ReadError;
-use goatq_storage::log::{CompactOptions, Origin};
+use goatq_storage::log::{CompactOptions, Origin, Thinning};
 
 use super::bench::{Bench, End, batch, dir, wait};
 use crate::corruption::Corruption;
@@ -183,4 +183,32 @@ fn a_timestamp_lookup_does_not_skip_corrupt_or_missing_records() {
             assert!(matches!(found, Err(ReadError::Corrupt { .. })), "{corruption:?} {loses_indexes}: {found:?}");
         }
     }
+}
+
+#[test]
+fn a_scrub_rebuilds_and_counts_wrong_indexes_only() {
+    let bench = filled(8, 1_100);
+    let scrub = || {
+        let mut offset = 0;
+        while offset < 40 {
+            offset = bench.log.verify(offset, 200, &mut |_| {}).unwrap().next_offset;
+        }
+        bench.resources.damage_counts().repaired
+    };
+    assert_eq!(scrub(), 0);
+    let files = bench.files();
+    corrupt(&bench, "index", Corruption::Deleted);
+    assert_eq!((scrub(), scrub()), (3, 3));
+    assert_eq!(bench.files(), files);
+}
+
+#[test]
+fn thinning_raises_no_false_alarm() {
+    let bench = filled(8, 1_100).reopen(End::Clean).unwrap();
+    let mut expected = committed(&bench, 1);
+    let span = bench.log.segment_spans()[1].0.clone();
+    bench.log.thin(span.clone(), &Thinning::new(&|record| record.offset % 2 == 1, 2_000, 40)).unwrap().unwrap();
+    expected.retain(|offset| offset % 2 == 1 || !span.contains(offset));
+    assert_eq!(committed(&bench, 2), expected);
+    assert_eq!(bench.verify_indexes(), [0; 0]);
 }
