@@ -83,6 +83,9 @@ groups:
       - alert: GoatQCorruption
         expr: >-
           increase(goatq_replication_healed_logs_total{job=~".*goatq.*"}[60m]) > 0
+          or increase(goatq_log_damage_found_total{job=~".*goatq.*"}[60m]) > 0
+          or goatq_log_damage_found_total{job=~".*goatq.*"} > 0
+          and time() - process_start_time_seconds{job=~".*goatq.*"} < 3600
           or kafka_log_logcleanermanager_uncleanable_partitions_count{job=~".*goatq.*"} > 0
           or goatq_replication_short_logs_total{job=~".*goatq.*"} > 0
           and time() - process_start_time_seconds{job=~".*goatq.*"} < 3600
@@ -90,6 +93,32 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} found corrupt or missing data on its disk."
           runbook_url: docs/operate/runbook.md#goatqcorruption
+
+      - alert: GoatQCorruptionNotRepaired
+        expr: >-
+          goatq_log_damaged_partitions{job=~".*goatq.*"} > goatq_log_lost_partitions{job=~".*goatq.*"}
+          or goatq_scrub_tied_partitions{job=~".*goatq.*"} > 0
+          or goatq_scrub_metadata_problems{job=~".*goatq.*"} > 0
+        for: 10m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has damaged data that it cannot repair."
+          runbook_url: docs/operate/runbook.md#goatqcorruptionnotrepaired
+
+      - alert: GoatQRecordsUnreadable
+        expr: goatq_log_lost_partitions{job=~".*goatq.*"} > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has damaged records of which no replica has a copy."
+          runbook_url: docs/operate/runbook.md#goatqrecordsunreadable
+
+      - alert: GoatQScrubOverdue
+        expr: goatq_scrub_age_seconds{job=~".*goatq.*"} > 30 * 86400
+        for: 60m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has not checked all its logs for 30 days."
+          runbook_url: docs/operate/runbook.md#goatqscruboverdue
 
       - alert: GoatQRecordsLost
         expr: >-

@@ -22,6 +22,7 @@ mod resources;
 mod restarts;
 mod sasl;
 mod schemas;
+mod scrub;
 mod sqs;
 pub mod start;
 mod storage;

@@ -11,6 +11,7 @@ pub(super) mod process;
 mod queues;
 mod quorum;
 mod schemas;
+mod scrub;
 mod storage;
 mod tiering;
 mod waiting;
@@ -257,6 +258,7 @@ impl Collector for StateCollector {
         if any_blocked {
             return Ok(());
         }
+        view.scrub(&mut encoder)?;
         view.tiering(&mut encoder)?;
         view.mirrors(&mut encoder)?;
         view.backups(&mut encoder)?;

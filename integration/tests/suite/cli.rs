@@ -16,6 +16,7 @@ mod terminal;
 mod tiering;
 mod topics;
 mod undelete;
+mod verify;
 
 use std::io::{Seek, Write};
 use std::process::{Command, Output};

@@ -26,6 +26,7 @@ pub(crate) mod quotas;
 pub(crate) mod redrive;
 pub mod reset;
 pub mod schemas;
+pub(crate) mod scrub;
 pub(crate) mod survey;
 mod tiering;
 pub mod topics;

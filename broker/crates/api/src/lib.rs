@@ -86,6 +86,7 @@ pub(crate) mod sasl_authenticate;
 pub(crate) mod sasl_handshake;
 mod schema_leader;
 mod schema_registry;
+mod scrub;
 pub(crate) mod share_acknowledge;
 pub(crate) mod share_fetch;
 pub(crate) mod share_group_describe;

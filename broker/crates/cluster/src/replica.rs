@@ -5,6 +5,7 @@ pub mod in_sync;
 pub mod moves;
 pub mod repair;
 pub mod resign;
+pub mod scrub;
 pub mod stall;
 pub mod tasks;
 pub mod tiering;

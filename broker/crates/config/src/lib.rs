@@ -34,6 +34,7 @@ mod rules;
 pub mod safeguards;
 mod sasl;
 pub mod schemas;
+mod scrub;
 pub mod security;
 pub mod settings;
 mod silence;

@@ -10,6 +10,7 @@ use goatq_cluster::fencing;
 use goatq_cluster::inter_broker::InterBrokerClient;
 use goatq_cluster::lost::LostBrokers;
 use goatq_cluster::metadata::applied::AppliedMetadata;
+use goatq_cluster::replica::scrub::Scrubber;
 use goatq_cluster::replica::tiering::Tiering;
 use goatq_config::LiveConfig;
 use goatq_controller::Controller;
@@ -61,6 +62,8 @@ pub struct Node {
     pub mirrors: Arc<Mirrors>,
     pub schemas: Arc<Schemas>,
     pub tiering: Arc<Tiering>,
+    #[doc(hidden)]
+    pub scrubber: Arc<Scrubber>,
     /// Writes transaction markers.
     pub markers: Arc<Markers>,
     /// Sends transaction requests to other brokers.

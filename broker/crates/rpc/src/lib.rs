@@ -23,6 +23,7 @@ pub mod read_replica;
 pub mod restore;
 pub mod schema_leader;
 pub mod schema_registry;
+pub mod scrub;
 pub mod tiered_store;
 pub mod undelete;
 pub mod write_dead_letters;
@@ -60,6 +61,7 @@ private_apis! {
     AccessKeys => access_keys;
     QueueMessages => queue_messages;
     ReadReplica => read_replica;
+    Scrub => scrub;
 }
 
 impl PrivateApi {
@@ -71,7 +73,8 @@ impl PrivateApi {
     /// Returns whether brokers send it to each other. Forward counts against the quotas of the user that it names.
     pub fn is_inter_broker(self) -> bool {
         use PrivateApi::{
-            FetchAhead, Forward, ListSharePartitions, Mirror, QueueState, ReadReplica, SchemaLeader, WriteDeadLetters,
+            FetchAhead, Forward, ListSharePartitions, Mirror, QueueState, ReadReplica, SchemaLeader, Scrub,
+            WriteDeadLetters,
         };
         matches!(
             self,
@@ -82,6 +85,7 @@ impl PrivateApi {
                 | QueueState
                 | ReadReplica
                 | SchemaLeader
+                | Scrub
                 | WriteDeadLetters
         )
     }

@@ -465,6 +465,7 @@ fn node(
         producer_ids,
         fetch: super::resources::fetch_state(starting),
         tiering: super::tiering::start(starting, (&controller, &applied), (&partitions, &directories)),
+        scrubber: super::scrub::start(starting, &controller, &applied, &partitions, &directories),
         commit_purgatory: starting.commit_purgatory.clone(),
         clock: starting.clock.clone(),
         metrics: starting.metrics.clone(),

@@ -8,7 +8,7 @@ use super::*;
 
 /// A node with a SASL_SSL listener whose certificate expires in ten days. `root` is its super user.
 pub(super) struct Secured {
-    node: Node,
+    pub(super) node: Node,
     address: String,
     files: TempDir,
 }

@@ -1,5 +1,6 @@
 //! Finds risks in a running cluster. This file collects the facts; the submodules hold the rules and do no I/O.
 
+pub(crate) mod integrity;
 mod nodes;
 mod replication;
 mod reports;
@@ -13,6 +14,7 @@ use goatq_net::certificates::CERTIFICATE_EXPIRY;
 use goatq_protocol::message::DescribeLogDirsRequest;
 use goatq_rpc::describe_tiering::{self, DescribeTieringRequest};
 use goatq_rpc::mirror::MirrorState;
+use goatq_rpc::scrub::{Operation, ScrubRequest};
 use goatq_runtime::clock::{Clock, SystemClock};
 use serde::Serialize;
 
@@ -23,7 +25,7 @@ use super::topics::Topic;
 use super::{Admin, AdminError, ErrorKind, Result, Target, check, single};
 
 /// The values of [`Finding::check`].
-pub(crate) const CHECKS: [&str; 18] = [
+pub(crate) const CHECKS: [&str; 19] = [
     "quorum",
     "brokers",
     "addresses",
@@ -42,6 +44,7 @@ pub(crate) const CHECKS: [&str; 18] = [
     "mirrors",
     "schemas",
     tiering::CHECK,
+    integrity::CHECK,
 ];
 /// How long a check that sends several requests may take.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
@@ -109,15 +112,22 @@ async fn attempt(check: &'static str, findings: impl Future<Output = Result<Vec<
 impl Admin {
     /// Runs all checks and returns their findings, the most severe first.
     pub async fn doctor(&self) -> Result<Vec<Finding>> {
+        Ok(self.doctor_with_notes().await?.0)
+    }
+
+    /// Also returns lines about the scrubber that are no risks.
+    pub(crate) async fn doctor_with_notes(&self) -> Result<(Vec<Finding>, Vec<String>)> {
         let (survey, topics) = (self.survey().await?, self.topics(None).await?);
         let (cluster, serving) = (&survey.cluster, survey.serving());
-        let (faults, configs, transactions, certificates, mirrors, tiering, moves) = tokio::join!(
+        let scrub_status = ScrubRequest::new(Operation::Status);
+        let (faults, configs, transactions, certificates, mirrors, tiering, mut scrubbers, moves) = tokio::join!(
             self.faults(&survey),
             attempt("topic-configs", self.check_topic_configs(&topics)),
             attempt("transactions", self.check_transactions(&survey)),
             self.check_certificates(&serving),
             attempt("mirrors", self.check_mirrors()),
             attempt(tiering::CHECK, self.check_tiering(&serving)),
+            self.scrub_each(&serving, &scrub_status),
             self.reassignments()
         );
         let mut findings = faults.now;
@@ -127,8 +137,15 @@ impl Admin {
         findings.extend(replication::factors(cluster, &topics));
         findings.extend(replication::racks(cluster, &topics));
         findings.extend([configs, transactions, certificates, mirrors, tiering].into_iter().flatten());
+        for id in integrity::replica_holders(&topics) {
+            let silent = || Err(AdminError::new(ErrorKind::Unreachable, "it is fenced or does not respond"));
+            scrubbers.entry(id).or_insert_with(silent);
+        }
+        findings.extend(integrity::findings(&scrubbers));
+        findings.extend(integrity::schedules(&scrubbers));
         findings.sort_by_key(|finding| finding.severity);
-        Ok(findings)
+        let notes = integrity::activity(&scrubbers).into_iter().chain(integrity::notes(&scrubbers, &topics));
+        Ok((findings, notes.collect()))
     }
 
     /// Finds what is wrong with the nodes themselves.

@@ -10,6 +10,7 @@ pub mod status;
 mod store;
 mod unclean;
 mod upgrade;
+mod verify;
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -39,6 +40,12 @@ pub enum ClusterCommand {
         #[command(flatten)]
         args: ClientArgs,
     },
+    /// Read all replicas now, compare them, and wait until any damage is repaired.
+    Verify(verify::Verify),
+    /// Give up damaged records of which no replica has a copy, so that consumers can go on.
+    SkipLost(verify::SkipLost),
+    /// Keep one broker's version of a partition wherever its replicas differ with no majority.
+    PickReplica(verify::PickReplica),
     /// Wait until the cluster is ready, for five minutes unless --wait says otherwise.
     Wait {
         /// The number of brokers that must be up.
@@ -121,6 +128,9 @@ pub fn run(command: &ClusterCommand) -> anyhow::Result<ExitCode> {
     match command {
         Command::Status(args) => pass_or_fail(args, async |admin| status::run(admin, args).await),
         Command::Doctor { ignore, args } => args.run(async |admin| status::doctor(admin, args, ignore).await),
+        Command::Verify(command) => command.args.run(async |admin| command.run(admin).await),
+        Command::SkipLost(command) => command.args.run(async |admin| command.run(admin).await),
+        Command::PickReplica(command) => command.args.run(async |admin| command.run(admin).await),
         Command::Wait { brokers, healthy, args } => {
             let mut args = args.clone();
             args.wait.get_or_insert(DEFAULT_WAIT);

@@ -86,6 +86,11 @@ keys! { pub(super) KEYS:
          log.roll.jitter.hours is used.";
     "log.roll.ms" Long None, High Cluster Any, Honoured
         "Age at which the active segment rolls even if it is not full. If unset, log.roll.hours is used.";
+    "log.scrub.bytes.per.second" Long Some("4194304"), Medium Cluster AtLeast(0), Honoured
+        "How fast a broker reads its logs in the background to find corruption, including what other replicas read \
+         for comparison; 0 turns the scrubber off.";
+    "log.scrub.interval.ms" Long Some("86400000"), Low Cluster AtLeast(1), Honoured
+        "Least time from the start of one pass of the scrubber to the start of the next.";
     "log.segment.bytes" Int Some("1073741824"), High Cluster AtLeast(1048576), Honoured
         "Size in bytes at which the active segment rolls.";
     "log.segment.delete.delay.ms" Long Some("60000"), High Cluster AtLeast(0), Honoured

@@ -38,6 +38,8 @@ pub struct RepairOrders {
 pub(super) struct RepairState {
     /// Whether a report waits in the queue of the repair task.
     is_reported: AtomicBool,
+    /// Whether an attempt has taken the orders and has not reported its result.
+    is_attempting: AtomicBool,
     changed: Notify,
     status: Mutex<RepairStatus>,
     orders: Mutex<RepairOrders>,
@@ -106,6 +108,11 @@ impl Partition {
         self.log().is_damaged() || !self.repair.orders.lock().replacements.is_empty()
     }
 
+    /// Returns whether a repair is needed or in progress.
+    pub fn is_under_repair(&self) -> bool {
+        self.needs_repair() || self.repair.is_attempting.load(Ordering::Acquire)
+    }
+
     /// Waits for new damage or orders.
     pub async fn repair_requested(&self) {
         self.repair.changed.notified().await;
@@ -113,6 +120,7 @@ impl Partition {
 
     /// Returns the orders. A replacement is tried once, and accepted losses hold until the log is sound.
     pub fn take_repair_orders(&self) -> RepairOrders {
+        self.repair.is_attempting.store(true, Ordering::Release);
         let mut orders = self.repair.orders.lock();
         RepairOrders { replacements: std::mem::take(&mut orders.replacements), ..orders.clone() }
     }
@@ -127,6 +135,7 @@ impl Partition {
         status.error = result.error;
         result.skipped.into_iter().for_each(|offsets| push_bounded(&mut status.skipped, offsets));
         drop(status);
+        self.repair.is_attempting.store(false, Ordering::Release);
         // The repair may have restored a transaction marker.
         self.last_stable.advance(self.log().last_stable_offset(self.high_watermark()));
         self.nudge_readers();

@@ -33,24 +33,30 @@ pub async fn problems(admin: &Admin, survey: &Survey) -> Vec<String> {
 }
 
 pub(super) async fn doctor(admin: &Admin, args: &ClientArgs, ignore: &[String]) -> anyhow::Result<ExitCode> {
-    let mut findings = Progress::during("checking the cluster", admin.doctor()).await?;
+    let (mut findings, notes) = Progress::during("checking the cluster", admin.doctor_with_notes()).await?;
     findings.retain(|finding| !ignore.iter().any(|check| check == finding.check));
     let skipped = findings.iter().filter(|finding| finding.severity == Severity::Skipped).count();
     let risks = findings.len() - skipped;
     args.print(&findings, || {
-        let mut text = String::new();
-        for Finding { severity, check, summary, remedy } in &findings {
-            let severity = format!("{severity:?}").to_uppercase();
-            let (summary, remedy) = (wrap(&format!("{check}: {summary}"), INDENT), wrap(remedy, INDENT));
-            text += &format!("{severity:INDENT$}{summary}\n{:INDENT$}{remedy}\n\n", "");
-        }
-        text + &match (risks, skipped) {
-            (0, 0) => "No risks found.".to_owned(),
-            (_, 0) => format!("Found {}.", count(risks, "risk")),
-            _ => format!("Found {}; {} could not run.", count(risks, "risk"), count(skipped, "check")),
-        }
+        format_findings(&findings, &notes)
+            + &match (risks, skipped) {
+                (0, 0) => "No risks found.".to_owned(),
+                (_, 0) => format!("Found {}.", count(risks, "risk")),
+                _ => format!("Found {}; {} could not run.", count(risks, "risk"), count(skipped, "check")),
+            }
     })?;
     Ok(if risks > 0 { exit::RISKS_FOUND.into() } else { exit::success_if(skipped == 0) })
+}
+
+/// Formats findings with their remedies, and then the notes.
+pub(super) fn format_findings(findings: &[Finding], notes: &[String]) -> String {
+    let mut text = String::new();
+    for Finding { severity, check, summary, remedy } in findings {
+        let severity = format!("{severity:?}").to_uppercase();
+        let (summary, remedy) = (wrap(&format!("{check}: {summary}"), INDENT), wrap(remedy, INDENT));
+        text += &format!("{severity:INDENT$}{summary}\n{:INDENT$}{remedy}\n\n", "");
+    }
+    notes.iter().fold(text, |text, note| text + &wrap(note, 0) + "\n")
 }
 
 pub(super) async fn wait(admin: &Admin, args: &ClientArgs, brokers: usize, healthy: bool) -> anyhow::Result<ExitCode> {
