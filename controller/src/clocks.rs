@@ -32,6 +32,13 @@ pub enum Comparison {
         /// The first of the nodes that were compared.
         nodes: Vec<i32>,
     },
+    /// Like [`Self::Split`], for nodes that are newer than release 0.3.
+    SplitAfter {
+        /// The first of the nodes that were compared.
+        nodes: Vec<i32>,
+        /// The time that all clocks have reached, in Unix milliseconds.
+        earliest_ms: i64,
+    },
 }
 
 /// The readings of one term. Times are the controller's monotonic milliseconds.
@@ -54,6 +61,11 @@ impl Readings {
             self.since_ms = now_ms;
         }
         self.nodes.insert(node_id, Reading { origin_ms: wall_ms.saturating_sub(now_ms), received_ms: now_ms });
+    }
+
+    /// Returns the time of the clock that is furthest behind.
+    pub(crate) fn earliest_ms(&self, now_ms: i64) -> Option<i64> {
+        self.nodes.values().map(|reading| reading.origin_ms.saturating_add(now_ms)).min()
     }
 
     /// `members` are the voters and the registered brokers.

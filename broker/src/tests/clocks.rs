@@ -108,3 +108,20 @@ async fn a_wrong_clock_is_named_and_deletes_by_size_only() {
     until("the report ends", || !nodes[2].health().problems().iter().any(|text| text.contains("clock"))).await;
     futures_util::future::join_all(nodes.into_iter().map(RunningNode::shutdown)).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_a_majority_retention_follows_the_earliest_clock() {
+    let clocks = [0, 15, 30].map(|days| Arc::new(SkewedClock(SystemClock::new(), (days * DAY).into())));
+    let nodes = start_cluster(&clocks).await;
+    let ahead = nodes[2].node();
+    until("all are unfenced", || ahead.image().brokers.unfenced().count() == 3).await;
+    let topic = |name| NewTopic { partitions: 3, replication_factor: 1, ..NewTopic::named(name) };
+    ahead.submit(CreateTopics { topics: vec![topic("new"), topic("old")], validate_only: false }).await.unwrap();
+    let (kept, start) = append(ahead, "new", clocks[0].wall_ms()).await;
+    for _ in 0..2 {
+        let (partition, offset) = append(ahead, "old", clocks[0].wall_ms() - 8 * DAY).await;
+        until("retention.ms applies", || partition.log_start_offset() > offset).await;
+    }
+    assert_eq!((kept.log_start_offset(), ahead.clock.deletion_ms()), (start, None));
+    futures_util::future::join_all(nodes.into_iter().map(RunningNode::shutdown)).await;
+}

@@ -13,12 +13,21 @@ pub struct CompareClock {
     node_id: i32,
     wall_ms: i64,
     max_skew_ms: u64,
+    /// Whether the node knows [`Comparison::SplitAfter`].
+    #[serde(default)]
+    wants_earliest: bool,
 }
 
 impl CompareClock {
     /// Clocks agree if they are at most `max_skew_ms` from the median.
     pub fn new(node_id: i32, wall_ms: i64, max_skew_ms: u64) -> Self {
-        Self { node_id, wall_ms, max_skew_ms }
+        Self { node_id, wall_ms, max_skew_ms, wants_earliest: false }
+    }
+
+    /// Asks for [`Comparison::SplitAfter`] in place of [`Comparison::Split`].
+    #[must_use]
+    pub fn with_earliest(self) -> Self {
+        Self { wants_earliest: true, ..self }
     }
 }
 
@@ -41,6 +50,10 @@ impl LeaderRequest for CompareClock {
         clocks.take_if(|(of_term, _)| *of_term != term);
         let (_, readings) = clocks.get_or_insert_with(|| (term, Readings::default()));
         readings.record(self.node_id, self.wall_ms, now_ms);
-        Ok(readings.compare(&members, self.max_skew_ms, now_ms))
+        let earliest_ms = readings.earliest_ms(now_ms).filter(|_| self.wants_earliest);
+        Ok(match (readings.compare(&members, self.max_skew_ms, now_ms), earliest_ms) {
+            (Comparison::Split { nodes }, Some(earliest_ms)) => Comparison::SplitAfter { nodes, earliest_ms },
+            (comparison, _) => comparison,
+        })
     }
 }

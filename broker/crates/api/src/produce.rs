@@ -22,7 +22,7 @@ use futures_util::FutureExt;
 use goatq_auth::quotas::QuotaType;
 use goatq_controller::image::AclOperation;
 use goatq_net::{CloseReason, Outcome};
-use goatq_partition::validate::{QuickCheck, RefusalKind, ValidationMode};
+use goatq_partition::validate::{AppendTime, QuickCheck, RefusalKind, ValidationMode};
 use goatq_partition::{AppendError, Appended, ClientAppend, Partition, TopicPartitions};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::produce::{
@@ -115,7 +115,7 @@ struct UnverifiedAppend {
     records: Option<Records>,
     producer: ProducerEpoch,
     sequence: i32,
-    now_ms: i64,
+    time: AppendTime,
 }
 
 /// Records too expensive to validate on the network thread.
@@ -178,11 +178,11 @@ pub(crate) fn start(cx: RequestContext, request: ProduceRequest) -> Stage<impl F
     let throttle_time_ms = cx.record_quota_usage(QuotaType::Produced, || cx.size);
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let transaction = request.transactional_id;
-    let now_ms = cx.node.clock.wall_ms();
+    let time = AppendTime { now_ms: cx.node.clock.wall_ms(), unchecked_ms: cx.node.clock.unchecked_ms() };
     let mut append = AppendStage {
         cx: &cx,
         acks,
-        now_ms,
+        time,
         partitions: request.topic_data.iter().map(|topic| topic.partition_data.len()).sum(),
         cost: 0,
         unused_bytes: usize::try_from(cx.size).unwrap_or(0),
@@ -213,7 +213,7 @@ pub(crate) fn start(cx: RequestContext, request: ProduceRequest) -> Stage<impl F
     }
     let deadline = Instant::now() + timeout;
     let completion = async move {
-        pending.extend(append_remaining(&cx, acks, offloaded, now_ms, &mut unverified, &mut responses).await);
+        pending.extend(append_remaining(&cx, acks, offloaded, time, &mut unverified, &mut responses).await);
         if let Some(id) = transaction.filter(|_| !unverified.is_empty()) {
             pending.extend(transaction::verify_and_append(&cx, &id, acks, unverified, &mut responses).await);
         }
@@ -240,7 +240,7 @@ async fn append_remaining(
     cx: &RequestContext,
     acks: Acks,
     offloaded: Vec<OffloadedAppend>,
-    now_ms: i64,
+    time: AppendTime,
     unverified: &mut Vec<UnverifiedAppend>,
     responses: &mut [TopicProduceResponse],
 ) -> Vec<PendingAck> {
@@ -251,9 +251,9 @@ async fn append_remaining(
             continue;
         }
         let options = ClientAppend { pace, ..acks.append_options(cx) };
-        match offload::append_later(cx, &log, records.clone(), options, now_ms).await {
+        match offload::append_later(cx, &log, records.clone(), options, time).await {
             Err(AppendError::NotInTransaction { producer, sequence }) => {
-                unverified.push(UnverifiedAppend { response_index, log, records, producer, sequence, now_ms });
+                unverified.push(UnverifiedAppend { response_index, log, records, producer, sequence, time });
             }
             appended => {
                 pending.extend(record_append_result(responses, response_index, log, appended.map_err(Into::into)))
@@ -273,7 +273,7 @@ fn build_reply(cx: &RequestContext, throttle_time_ms: i32, mut responses: Vec<To
 struct AppendStage<'a> {
     cx: &'a RequestContext,
     acks: Acks,
-    now_ms: i64,
+    time: AppendTime,
     /// Partitions in the request.
     partitions: usize,
     /// The [`offload::cost`] of the batches validated so far.
@@ -369,7 +369,7 @@ impl AppendStage<'_> {
         let must_wait = cost > 0 && self.cost >= offload::FIRST_STAGE_COST;
         schemas::admit_producer(self.cx, partition)?;
         let options = self.acks.append_options(self.cx);
-        let inline = || schemas::append_inline(self.cx, partition, data.records.clone(), options, self.now_ms);
+        let inline = || schemas::append_inline(self.cx, partition, data.records.clone(), options, self.time);
         let Some(appended) = (!must_wait).then(inline).flatten() else {
             let (log, pace) = (Arc::clone(partition), ValidationMode::InPassing);
             self.offloaded.push(OffloadedAppend { response_index, log, records: data.records, pace });
@@ -399,7 +399,7 @@ impl AppendStage<'_> {
                     records: data.records,
                     producer,
                     sequence,
-                    now_ms: self.now_ms,
+                    time: self.time,
                 });
                 Err(error.into())
             }
@@ -428,11 +428,11 @@ fn append(
     partition: &Partition,
     records: Option<Records>,
     append_options: ClientAppend,
-    now_ms: i64,
+    time: AppendTime,
     quick_check: Option<QuickCheck<'_>>,
 ) -> Result<Appended, AppendError> {
     let size = records.as_ref().map_or(0, Records::len);
-    let appended = partition.append_checked(records, append_options, now_ms, quick_check);
+    let appended = partition.append_metered(records, append_options, time, quick_check, |_| true);
     appended.inspect_err(|error| count_failure(partition.counts(), error, size))
 }
 

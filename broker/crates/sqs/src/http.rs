@@ -198,7 +198,8 @@ fn find_key<'a>(client: &Client, request: &'a Parts) -> Result<(Signature<'a>, A
     // The log omits an unknown id, which may be a secret in the wrong place.
     let signature = Signature::parse(request).inspect_err(|error| audit_failure(client, "", error))?;
     let key = client.sqs.access_key(signature.key_id).inspect_err(|error| audit_failure(client, "", error))?;
-    signature.check_form(node.clock.wall_ms()).inspect_err(|error| audit_failure(client, &key.principal, error))?;
+    let form = signature.check_form(node.clock.unchecked_ms()).or_else(|_| signature.check_form(node.clock.wall_ms()));
+    form.inspect_err(|error| audit_failure(client, &key.principal, error))?;
     Ok((signature, key))
 }
 

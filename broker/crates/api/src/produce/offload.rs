@@ -9,7 +9,7 @@ use std::sync::Arc;
 use goatq_config::topic::TopicCompression;
 use goatq_node::working_memory::{WorkingMemory, reserve};
 use goatq_partition::validate::memory::codec_bytes;
-use goatq_partition::validate::{ValidationMode, single_batch};
+use goatq_partition::validate::{AppendTime, ValidationMode, single_batch};
 use goatq_partition::{AppendError, Appended, ClientAppend, Partition};
 use goatq_protocol::record::Compression;
 use goatq_protocol::wire::Records;
@@ -45,16 +45,16 @@ pub(super) async fn append_later(
     log: &Arc<Partition>,
     records: Option<Records>,
     options: ClientAppend,
-    now_ms: i64,
+    time: AppendTime,
 ) -> Result<Appended, AppendError> {
     if options.pace == ValidationMode::InPassing {
         charge(cost(log, records.as_ref())).await;
-        match append(log, records.clone(), options, now_ms, None) {
+        match append(log, records.clone(), options, time, None) {
             Err(error) if needs_offload(&error) => {}
             appended => return appended,
         }
     }
-    append_offloaded(cx, log, records, options, now_ms).await
+    append_offloaded(cx, log, records, options, time).await
 }
 
 /// Appends a batch on a blocking thread.
@@ -63,7 +63,7 @@ async fn append_offloaded(
     log: &Arc<Partition>,
     records: Option<Records>,
     options: ClientAppend,
-    now_ms: i64,
+    time: AppendTime,
 ) -> Result<Appended, AppendError> {
     let (log, options) = (Arc::clone(log), ClientAppend { pace: ValidationMode::Thorough, ..options });
     let offload = cx.node.offload;
@@ -73,13 +73,13 @@ async fn append_offloaded(
     // close. Other connections wait for the message ids.
     let (mut cancel, _cancel_on_drop) = oneshot::channel::<()>();
     let work = tokio::spawn(async move {
-        if let Err(error) = log.load_message_ids(offload, now_ms).await {
+        if let Err(error) = log.load_message_ids(offload, time.now_ms).await {
             return Some(Err(AppendError::Log(std::io::Error::other(error).into())));
         }
         tokio::select! {
             biased;
             () = cancel.closed() => None,
-            appended = append_metered(memory, log, records, options, now_ms) => Some(appended),
+            appended = append_metered(memory, log, records, options, time) => Some(appended),
         }
     });
     match work.await.map_err(JoinError::try_into_panic) {
@@ -98,7 +98,7 @@ async fn append_metered(
     partition: Arc<Partition>,
     records: Option<Records>,
     options: ClientAppend,
-    now_ms: i64,
+    time: AppendTime,
 ) -> Result<Appended, AppendError> {
     let size = records.as_ref().map_or(0, Records::len);
     let bytes = single_batch(records.clone(), options.version).map_or(0, |batch| codec_bytes(&batch));
@@ -106,7 +106,7 @@ async fn append_metered(
     let work = move || {
         // The result is discarded after a failed reservation.
         reserve(bytes).map_err(|_| AppendError::NotLeader)?;
-        target.append_metered(records.clone(), options, now_ms, None, |more| reserve(more).is_ok())
+        target.append_metered(records.clone(), options, time, None, |more| reserve(more).is_ok())
     };
     let appended = memory.run(bytes, work).await.unwrap_or_else(|error| Err(AppendError::Refused(error.into())));
     appended.inspect_err(|error| count_failure(partition.counts(), error, size))

@@ -2,7 +2,7 @@
 
 use goatq_config::schemas::TOPIC;
 use goatq_node::schemas::ValidationError;
-use goatq_partition::validate::{QuickCheck, single_batch};
+use goatq_partition::validate::{AppendTime, QuickCheck, single_batch};
 use goatq_partition::{AppendError, Appended, ClientAppend, Partition};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::wire::Records;
@@ -33,12 +33,12 @@ pub(super) fn append_inline(
     partition: &Partition,
     records: Option<Records>,
     options: ClientAppend,
-    now_ms: i64,
+    time: AppendTime,
 ) -> Option<Result<Appended, AppendError>> {
     let Some(validation) = partition.schema_validation() else {
-        return Some(append(partition, records, options, now_ms, None));
+        return Some(append(partition, records, options, time, None));
     };
-    let checked = |check: QuickCheck<'_>| append(partition, records, options, now_ms, Some(check));
+    let checked = |check: QuickCheck<'_>| append(partition, records, options, time, Some(check));
     // The partition returns this error before it reads the records, and the second stage would append them unchecked.
     let is_decided = |result: &Result<_, _>| !matches!(result, Err(AppendError::NotInTransaction { .. }));
     cx.node.schemas.with_quick_check(partition.topic(), validation, checked).filter(is_decided)

@@ -60,12 +60,12 @@ pub(super) async fn verify_and_append(
             Ok(outcomes) => outcomes.get(index).copied().flatten(),
             Err(error) => Some(*error),
         };
-        let UnverifiedAppend { response_index, log, records, now_ms, .. } = entry;
+        let UnverifiedAppend { response_index, log, records, time, .. } = entry;
         let appended = match rejection {
             Some(error) => Err(to_failure(error, cx.api_version)),
             None => {
                 let options = ClientAppend { admission: Some(admission), ..acks.append_options(cx) };
-                let appended = append_later(cx, &log, records, options, now_ms).await;
+                let appended = append_later(cx, &log, records, options, time).await;
                 appended.map_err(|error| match error {
                     // A new leader epoch or a repeated marker revoked the admission. The transaction may well be
                     // open, so the producer retries; its later batches must not overtake this one meanwhile.

@@ -32,7 +32,8 @@ pub async fn run(clock: Arc<CheckedClock>, controller: Controller, health: Arc<H
     loop {
         let (machine_ms, leader) = (clock.machine_ms(), leadership(&controller));
         let origin_ms = clock.origin_of(machine_ms);
-        let call = timeout(CALL_TIMEOUT, controller.submit(CompareClock::new(node_id, machine_ms, max_skew_ms)));
+        let reading = CompareClock::new(node_id, machine_ms, max_skew_ms).with_earliest();
+        let call = timeout(CALL_TIMEOUT, controller.submit(reading));
         let problems = match call.await {
             Ok(Ok(comparison)) => apply(&clock, node_id, comparison),
             // The active controller runs an older release, so nothing can check this clock.
@@ -53,6 +54,7 @@ pub async fn run(clock: Arc<CheckedClock>, controller: Controller, health: Arc<H
             leadership(&controller) != leader || clock.origin_of(clock.machine_ms()).abs_diff(origin_ms) > max_skew_ms
         };
         loop {
+            clock.set_alone(is_alone(&controller));
             let early = Instant::now() + if leader.0.is_some() { WATCH_INTERVAL } else { FIRST_RETRY };
             sleep_until(due.min(early)).await;
             if has_changed() {
@@ -64,6 +66,11 @@ pub async fn run(clock: Arc<CheckedClock>, controller: Controller, health: Arc<H
             }
         }
     }
+}
+
+fn is_alone(controller: &Controller) -> bool {
+    let status = controller.status();
+    status.leader == Some(status.node_id) && status.voters.len() + status.learners.len() == 1
 }
 
 fn leadership(controller: &Controller) -> (Option<i32>, i32) {
@@ -87,13 +94,23 @@ fn apply(clock: &CheckedClock, node_id: i32, comparison: Comparison) -> Option<V
         }
         Comparison::Split { nodes } => {
             clock.set_agreed(None);
-            Some(vec![format!(
-                "the clocks of nodes {nodes:?} differ by more than node.clock.skew.max.ms, and no majority agrees, so \
-                 no node deletes by age or compacts. Synchronize the clocks"
-            )])
+            Some(vec![split_problem(&nodes, "no node deletes by age or compacts")])
+        }
+        Comparison::SplitAfter { nodes, earliest_ms } => {
+            clock.set_agreed(None);
+            clock.set_earliest(earliest_ms);
+            let effect = "retention follows the earliest clock, nothing else expires and no node compacts";
+            Some(vec![split_problem(&nodes, effect)])
         }
         _ => None,
     }
+}
+
+fn split_problem(nodes: &[i32], effect: &str) -> String {
+    format!(
+        "the clocks of nodes {nodes:?} differ by more than node.clock.skew.max.ms, and no majority agrees, so \
+         {effect}. Synchronize the clocks"
+    )
 }
 
 pub fn outlier_problem((node_id, skew_ms): (i32, i64)) -> String {

@@ -10,7 +10,7 @@ use goatq_runtime::resources::{Exhausted, Holder};
 use goatq_storage::log::{AppendOptions, Origin};
 use goatq_storage::transaction::VerificationGuard;
 
-use super::validate::{QuickCheck, ValidationMode, single_batch, validate_with};
+use super::validate::{AppendTime, QuickCheck, ValidationMode, single_batch, validate_with};
 use super::{AppendError, CommitError, InternalAppendError, Partition};
 use crate::replication::leader::Leader;
 
@@ -68,7 +68,7 @@ impl Partition {
         now_ms: i64,
         quick_check: Option<QuickCheck<'_>>,
     ) -> Result<Appended, AppendError> {
-        self.append_metered(records, options, now_ms, quick_check, |_| true)
+        self.append_metered(records, options, AppendTime::at(now_ms), quick_check, |_| true)
     }
 
     /// Like [`Self::append_checked`], but asks for memory before it rewrites the batch.
@@ -77,7 +77,7 @@ impl Partition {
         &self,
         records: Option<Records>,
         options: ClientAppend,
-        now_ms: i64,
+        time: AppendTime,
         quick_check: Option<QuickCheck<'_>>,
         reserve: super::validate::Reserve,
     ) -> Result<Appended, AppendError> {
@@ -89,7 +89,8 @@ impl Partition {
             self.check_in_sync()?;
         }
         self.check_transaction(batch.header(), admission)?;
-        let accepted = validate_with(batch, &config, pace, now_ms, quick_check, reserve)?;
+        let accepted = validate_with(batch, &config, pace, time, quick_check, reserve)?;
+        let now_ms = time.now_ms;
         let header = *accepted.batch.header();
         let bytes = accepted.batch.size() as u64;
         // Check again under the lock: a transaction marker may have been written in the meantime.

@@ -76,6 +76,22 @@ pub type QuickCheck<'a> = &'a mut dyn FnMut(&RecordRef<'_>) -> bool;
 /// Asks for memory to rewrite a batch. If it returns false, the batch is refused with [`RefusalKind::TakesLong`].
 pub type Reserve = fn(usize) -> bool;
 
+/// The wall time of an append.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy)]
+pub struct AppendTime {
+    /// The time that the broker writes.
+    pub now_ms: i64,
+    /// The machine's own time. A record's timestamp may fit either.
+    pub unchecked_ms: i64,
+}
+
+impl AppendTime {
+    pub(super) fn at(now_ms: i64) -> Self {
+        Self { now_ms, unchecked_ms: now_ms }
+    }
+}
+
 /// A batch that may be appended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Accepted {
@@ -147,14 +163,14 @@ pub fn single_batch(records: Option<Records>, version: i16) -> Result<Batch, Ref
 /// # Errors
 /// Returns [`Refusal`] if the batch is rejected.
 pub fn validate(batch: Batch, config: &TopicConfig, pace: ValidationMode, now_ms: i64) -> Result<Accepted, Refusal> {
-    validate_with(batch, config, pace, now_ms, None, |_| true)
+    validate_with(batch, config, pace, AppendTime::at(now_ms), None, |_| true)
 }
 
 pub(super) fn validate_with(
     mut batch: Batch,
     config: &TopicConfig,
     pace: ValidationMode,
-    now_ms: i64,
+    time: AppendTime,
     quick_check: Option<QuickCheck<'_>>,
     reserve: Reserve,
 ) -> Result<Accepted, Refusal> {
@@ -175,7 +191,7 @@ pub(super) fn validate_with(
         // Kafka clears the flag, after which the records' own timestamps count.
         batch.set_max_timestamp(batch.header().max_timestamp);
     }
-    let checks = RecordChecks::new(config, claims_append_time && config.log_append_time, now_ms);
+    let checks = RecordChecks::new(config, claims_append_time && config.log_append_time, time);
     let (records, size) = inspect(&batch, config, pace, checks, quick_check)?;
     let target = target_codec(config, codec);
     let converted = target.is_some() || !records.consecutive;
@@ -193,7 +209,7 @@ pub(super) fn validate_with(
         check_size(&batch, config)?;
     }
     if config.log_append_time {
-        batch.set_log_append_time(now_ms);
+        batch.set_log_append_time(time.now_ms);
     } else if records.max_timestamp != batch.header().max_timestamp {
         batch.set_max_timestamp(records.max_timestamp);
     }

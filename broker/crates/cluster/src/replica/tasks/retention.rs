@@ -21,7 +21,7 @@ async fn run_once(parts: &TaskParts) {
 }
 
 fn retain(parts: &TaskParts) -> (usize, u64) {
-    let deletion_ms = parts.clock.deletion_ms();
+    let deletion_ms = parts.clock.retention_ms();
     let now_ms = deletion_ms.unwrap_or_else(|| parts.clock.wall_ms());
     let (mut segments, mut bytes) = (0, 0);
     for partition in parts.responsive_partitions() {

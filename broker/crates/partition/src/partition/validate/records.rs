@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use goatq_config::TopicConfig;
 use goatq_protocol::record::{NO_TIMESTAMP, RecordFault, RecordSummary};
 
-use super::{Refusal, RefusalKind};
+use super::{AppendTime, Refusal, RefusalKind};
 
 /// Most invalid records that are named per batch. A small compressed batch can hold millions.
 pub(super) const MAX_RECORD_ERRORS: usize = 10_000;
@@ -26,9 +26,9 @@ pub(super) struct RecordChecks {
 }
 
 impl RecordChecks {
-    pub(super) fn new(config: &TopicConfig, wrong_timestamp_type: bool, now_ms: i64) -> Self {
-        let earliest = now_ms.saturating_sub(config.timestamp_before_max_ms);
-        let latest = now_ms.saturating_add(config.timestamp_after_max_ms);
+    pub(super) fn new(config: &TopicConfig, wrong_timestamp_type: bool, time: AppendTime) -> Self {
+        let earliest = time.now_ms.min(time.unchecked_ms).saturating_sub(config.timestamp_before_max_ms);
+        let latest = time.now_ms.max(time.unchecked_ms).saturating_add(config.timestamp_after_max_ms);
         Self {
             require_keys: config.compact,
             allowed_times: if config.log_append_time { i64::MIN..=i64::MAX } else { earliest..=latest },

@@ -328,3 +328,16 @@ fn recompression_memory_is_bounded() {
     let larger = TopicConfig { max_message_bytes: 10_000, ..small };
     assert!(validate(batch, &larger, NOW).expect("accepted").converted);
 }
+
+#[test]
+fn after_a_clock_jump_a_timestamp_may_fit_either_time() {
+    const HOUR: i64 = 3_600_000;
+    let config = TopicConfig { timestamp_before_max_ms: HOUR, ..config() };
+    for jump in [8 * HOUR, -8 * HOUR] {
+        let time = AppendTime { now_ms: NOW, unchecked_ms: NOW + jump };
+        let accepts = |at| {
+            validate_with(batch(&[(at, None, "a")]), &config, ValidationMode::Thorough, time, None, |_| true).is_ok()
+        };
+        assert_eq!([NOW - jump, NOW, NOW + jump, NOW + 2 * jump].map(accepts), [false, true, true, false]);
+    }
+}

@@ -22,13 +22,24 @@ pub struct CheckedClock {
     agreed_origin_ms: AtomicI64,
     /// Whether the latest comparison found a majority.
     has_majority: AtomicBool,
+    /// Without a majority, the origin of the clock that is furthest behind.
+    earliest_origin_ms: AtomicI64,
+    is_alone: AtomicBool,
     is_compared: watch::Sender<bool>,
 }
 
 impl CheckedClock {
     pub fn new(machine: Arc<dyn Clock>, max_skew_ms: Option<u64>) -> Self {
         let is_compared = watch::Sender::new(max_skew_ms.is_none());
-        Self { machine, max_skew_ms, agreed_origin_ms: UNKNOWN.into(), has_majority: false.into(), is_compared }
+        Self {
+            machine,
+            max_skew_ms,
+            agreed_origin_ms: UNKNOWN.into(),
+            has_majority: false.into(),
+            earliest_origin_ms: UNKNOWN.into(),
+            is_alone: false.into(),
+            is_compared,
+        }
     }
 
     pub fn max_skew_ms(&self) -> Option<u64> {
@@ -51,7 +62,18 @@ impl CheckedClock {
             self.agreed_origin_ms.store(self.origin_of(wall_ms), Ordering::Release);
         }
         self.has_majority.store(wall_ms.is_some(), Ordering::Release);
+        self.earliest_origin_ms.store(UNKNOWN, Ordering::Release);
         self.is_compared.send_replace(true);
+    }
+
+    /// Records the time that all clocks have reached. It holds until the next [`Self::set_agreed`].
+    pub fn set_earliest(&self, wall_ms: i64) {
+        self.earliest_origin_ms.store(self.origin_of(wall_ms), Ordering::Release);
+    }
+
+    /// Records whether this is the cluster's only node, so that no better clock exists.
+    pub fn set_alone(&self, is_alone: bool) {
+        self.is_alone.store(is_alone, Ordering::Release);
     }
 
     /// Waits for the first comparison.
@@ -67,7 +89,7 @@ impl CheckedClock {
 
     /// Returns the skew of a reading if it exceeds the limit.
     pub fn excess_skew_ms(&self, machine_ms: i64) -> Option<i64> {
-        let max_skew_ms = self.max_skew_ms?;
+        let max_skew_ms = self.max_skew_ms.filter(|_| !self.is_alone.load(Ordering::Acquire))?;
         self.skew_ms(machine_ms).filter(|skew_ms| skew_ms.unsigned_abs() > max_skew_ms)
     }
 }
@@ -87,6 +109,17 @@ impl Clock for CheckedClock {
         let machine_ms = self.machine_ms();
         let agrees = self.has_majority.load(Ordering::Acquire) && self.excess_skew_ms(machine_ms).is_none();
         (agrees || self.max_skew_ms.is_none()).then_some(machine_ms)
+    }
+
+    fn retention_ms(&self) -> Option<i64> {
+        match self.earliest_origin_ms.load(Ordering::Acquire) {
+            UNKNOWN => self.deletion_ms(),
+            origin_ms => Some(origin_ms.saturating_sub(self.origin_of(0)).min(self.wall_ms())),
+        }
+    }
+
+    fn unchecked_ms(&self) -> i64 {
+        self.machine_ms()
     }
 
     fn is_compared(&self) -> bool {
@@ -127,5 +160,14 @@ mod tests {
         clock.set_agreed(None);
         assert_eq!(read(), (DAY, None), "no majority");
         assert_eq!(CheckedClock::new(machine, None).deletion_ms(), Some(DAY));
+    }
+
+    #[test]
+    fn a_single_node_follows_its_clock_at_once() {
+        let clock = CheckedClock::new(Arc::new(AtomicI64::new(2 * DAY)), Some(1_000));
+        clock.set_agreed(Some(DAY));
+        assert_eq!((clock.wall_ms(), clock.unchecked_ms()), (DAY, 2 * DAY));
+        clock.set_alone(true);
+        assert_eq!(clock.wall_ms(), 2 * DAY);
     }
 }
