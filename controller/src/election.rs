@@ -13,7 +13,8 @@
 //! other replicas may then have more, and an operator must decide.
 //!
 //! **Reassignment** (KIP-455). During a reassignment, the replica list holds the target replicas followed by the
-//! removing ones. It completes when all target replicas are in sync.
+//! removing ones. It completes when the new replicas are in sync. A replica that stays need not be, since it may be
+//! waiting for the disk space that moves free. But a move never leaves fewer in-sync replicas than the old ones had.
 
 use crate::{
     image::{LOST_DIRECTORY, NO_LEADER, PartitionImage, TopicImage},
@@ -228,12 +229,21 @@ impl<'a> Change<'a> {
         self
     }
 
-    /// Completes the reassignment if all target replicas are in sync, and replaces a leader that is no longer a
-    /// replica. Call this last.
+    /// Whether the reassignment to `target` may drop the removing replicas.
+    fn may_complete(&self, target: &[i32], alive: impl Fn(i32) -> bool) -> bool {
+        let PartitionImage { isr, adding_replicas: adding, removing_replicas: removing, .. } = &self.after;
+        let kept = target.iter().filter(|replica| isr.contains(replica)).count();
+        let is_replaced =
+            adding.len() >= removing.len() && adding.iter().all(|replica| isr.contains(replica) && alive(*replica));
+        kept == target.len() || (is_replaced && kept >= self.min_insync.min(isr.len()))
+    }
+
+    /// Completes the reassignment if its replicas are ready, and replaces a leader that is no longer a replica. Call
+    /// this last.
     #[must_use]
     pub fn completed(mut self, alive: impl Fn(i32) -> bool) -> Self {
         let target = self.after.target_replicas();
-        if self.after.is_reassigning() && target.iter().all(|replica| self.after.isr.contains(replica)) {
+        if self.after.is_reassigning() && self.may_complete(&target, &alive) {
             self.after.isr.retain(|replica| target.contains(replica));
             self.after.directories = directories(&self.after, &target, |_| Uuid::ZERO);
             self.after.replicas = target;

@@ -22,6 +22,8 @@ pub(super) struct State<'a> {
     held_of: BTreeMap<(i32, usize), usize>,
     preferred_of: BTreeMap<(i32, usize), usize>,
     receiving: BTreeMap<i32, usize>,
+    /// The sizes of the replicas that each broker is receiving.
+    incoming_bytes: BTreeMap<i32, u64>,
     changed: BTreeMap<usize, Reason>,
     stuck: Vec<(ByteString, i32, Reason)>,
 }
@@ -44,6 +46,7 @@ impl<'a> State<'a> {
             held_of: BTreeMap::new(),
             preferred_of: BTreeMap::new(),
             receiving: BTreeMap::new(),
+            incoming_bytes: BTreeMap::new(),
             changed: BTreeMap::new(),
             stuck: Vec::new(),
         };
@@ -51,10 +54,16 @@ impl<'a> State<'a> {
             partition.replicas.iter().for_each(|replica| state.hold(index, *replica));
             state.add_preferred(index);
             for adding in &partition.adding {
-                *state.receiving.entry(*adding).or_default() += 1;
+                state.receive(index, *adding);
             }
         }
         state
+    }
+
+    fn receive(&mut self, index: usize, broker: i32) {
+        *self.receiving.entry(broker).or_default() += 1;
+        let incoming = self.incoming_bytes.entry(broker).or_default();
+        *incoming = incoming.saturating_add(self.load.partitions[index].bytes);
     }
 
     fn hold(&mut self, index: usize, broker: i32) {
@@ -138,7 +147,8 @@ impl<'a> State<'a> {
     /// Returns whether a broker is eligible to host a new replica of the partition.
     pub(super) fn can_host(&self, broker: i32, index: usize) -> bool {
         let Some(load) = self.load.brokers.get(&broker) else { return false };
-        let has_space = load.free_bytes.is_none_or(|free| free > self.partition(index).bytes);
+        let incoming = self.incoming_bytes.get(&broker).copied().unwrap_or(0);
+        let has_space = load.free_bytes.is_none_or(|free| free.saturating_sub(incoming) > self.partition(index).bytes);
         load.standing == PlacementStatus::Serving && has_space && !self.replicas[index].contains(&broker)
     }
 
@@ -169,7 +179,7 @@ impl<'a> State<'a> {
         self.add_preferred(index);
         self.release(index, from);
         self.hold(index, to);
-        *self.receiving.entry(to).or_default() += 1;
+        self.receive(index, to);
         self.changed.entry(index).or_insert(reason);
     }
 

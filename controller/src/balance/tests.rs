@@ -387,3 +387,13 @@ mod turns {
         assert_eq!(schedule.poll(&image, &settings, s(20)).goals, Some(Goals::Repair));
     }
 }
+
+#[test]
+fn the_replicas_of_a_lost_broker_share_the_free_space_of_the_others() {
+    let mut load = load(&[None; 2], (0..5).map(|index| partition("t", index, &[1, 3], 40)).collect());
+    load.brokers.get_mut(&2).unwrap().free_bytes = Some(100);
+    let first = plan(&load, Goals::Repair, &Limits::default());
+    assert_eq!((first.changes.len(), first.stuck.len()), (2, 3));
+    first.changes.iter().for_each(|change| begin(&mut load, change));
+    assert_eq!(plan(&load, Goals::Repair, &Limits::default()).changes, []);
+}

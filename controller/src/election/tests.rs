@@ -162,3 +162,21 @@ fn last_isr_member_restarts() {
     // An empty disk must not make the other replicas truncate their logs.
     assert_eq!(restart(&alone, RestartState::Unknown), (NO_LEADER_CHANGE, Some(vec![]), None, Some(vec![1])));
 }
+
+#[test]
+fn a_move_waits_for_a_replica_that_stays_only_if_the_isr_would_suffer() {
+    for (target, isr, min_insync, completes) in [
+        (&[1, 2, 4][..], &[3, 4][..], 1, true),
+        (&[1, 2, 4], &[2, 3, 4], 2, true),
+        (&[4, 2, 3], &[3, 4], 3, true),
+        (&[1, 2, 4], &[3, 4], 2, false),
+        (&[1, 4, 5], &[1, 2, 3, 4], 1, false),
+        (&[1, 4], &[2, 3, 4], 1, false),
+    ] {
+        let state = partition(3, &[1, 2, 3], &[3], &[]);
+        let change = Change::of(&state, min_insync).reassigned(Reassigned::to(&state, target), |_| Uuid::ZERO);
+        let change = change.in_sync(isr.to_vec(), all).completed(all);
+        assert_eq!(change.after.replicas == target, completes, "{target:?} {isr:?} {min_insync}");
+        assert!(change.isr().contains(&change.leader()));
+    }
+}
