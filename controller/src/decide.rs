@@ -102,9 +102,7 @@ impl Context<'_> {
     /// Returns a topic's `min.insync.replicas`: the topic override, else the dynamic cluster default, else this node's
     /// static config.
     pub(crate) fn min_insync(&self, topic: &str) -> usize {
-        let set = |resource| self.image.configs.value(&resource, MIN_INSYNC_REPLICAS);
-        let value = set(ConfigResource::topic(topic)).or_else(|| set(ConfigResource::all_brokers()));
-        value.and_then(|value| value.trim().parse().ok()).unwrap_or(self.defaults.min_insync_replicas)
+        self.defaults.min_insync(self.image, topic)
     }
 
     /// Whether replicas of a topic acknowledge only what they have synced.
@@ -134,6 +132,15 @@ pub struct TopicDefaults {
     pub min_insync_replicas: usize,
     /// Whether the static `log.durability` is `fsync`. It must also be the same on all nodes.
     pub synced: bool,
+}
+
+impl TopicDefaults {
+    /// Returns a topic's `min.insync.replicas`.
+    pub(crate) fn min_insync(&self, image: &MetadataImage, topic: &str) -> usize {
+        let set = |resource| image.configs.value(&resource, MIN_INSYNC_REPLICAS);
+        let value = set(ConfigResource::topic(topic)).or_else(|| set(ConfigResource::all_brokers()));
+        value.and_then(|value| value.trim().parse().ok()).unwrap_or(self.min_insync_replicas)
+    }
 }
 
 impl Default for TopicDefaults {

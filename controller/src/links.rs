@@ -11,6 +11,7 @@
 
 mod brokers;
 mod stall;
+pub(crate) mod unfit;
 
 use core::net::IpAddr;
 use std::{
@@ -34,6 +35,8 @@ const SETTLE_TIMEOUTS: u32 = 3;
 pub(crate) struct Report {
     /// Whether writes to the metadata log have stopped completing.
     pub(crate) is_stalled: bool,
+    /// With `is_stalled`: whether they complete again, after repeated stalls.
+    pub(crate) is_on_probation: bool,
     /// From a node without a broker, which no client can ask: whether the disk of the metadata log is full.
     pub(crate) is_disk_full: bool,
     /// The epoch of the node's broker.
@@ -212,6 +215,7 @@ impl Links {
         let has_majority = linked_voters + 1 > self.local.voters.len() / 2;
         Report {
             is_stalled: self.stall.is_stalled(),
+            is_on_probation: self.stall.is_on_probation(),
             is_disk_full: self.reports_full_disk(),
             broker_epoch: self.local.broker_epoch,
             unreachable_brokers: self.unreachable_brokers.clone(),
@@ -277,12 +281,25 @@ impl Links {
         self.current_reports().flat_map(|(_, report)| &report.suspects).chain(&self.suspects).copied().collect()
     }
 
-    /// On the active controller, returns the nodes whose brokers must give up their partitions and stay fenced. A node
-    /// that cannot connect is left to its session: its heartbeats stop too.
+    /// On the active controller, returns the nodes whose brokers should give way to others; see [`unfit`]. A node that
+    /// cannot connect is left to its session: its heartbeats stop too.
     pub(crate) fn unfit(&self) -> Vec<(i32, NodeFault)> {
         use NodeFault::{Absent, CannotConnect, CutOffController, FullDisk};
         let fences = |fault: &NodeFault| !matches!(fault, Absent | CannotConnect | CutOffController | FullDisk);
-        self.faults().into_iter().filter(|(_, fault)| fences(fault)).collect()
+        // After a stall of shared storage, the others' reports of their recovery are still on the way.
+        let is_shared = |fault: &NodeFault| *fault == NodeFault::StalledDisk && self.stall.hung_within(self.timeout);
+        self.faults().into_iter().filter(|(_, fault)| fences(fault) && !is_shared(fault)).collect()
+    }
+
+    /// Returns the nodes whose metadata disk counts as stalled, but works now.
+    pub(crate) fn on_probation(&self) -> BTreeSet<i32> {
+        let peers = self.current_reports().filter(|(_, report)| report.is_on_probation).map(|(id, _)| id);
+        peers.chain(self.stall.is_on_probation().then_some(self.local_id)).collect()
+    }
+
+    /// Whether this node should not wait for its metadata disk. On probation it does, unless a voter is fitter.
+    pub(crate) fn distrusts_disk(&self) -> bool {
+        self.stall.is_stalled() && (!self.stall.is_on_probation() || self.fitter_voter().is_some())
     }
 
     /// On the active controller, returns the nodes at fault.

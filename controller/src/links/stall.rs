@@ -36,6 +36,15 @@ impl StallDetector {
         }
     }
 
+    /// Whether the disk counts as stalled although no write is overdue.
+    pub(super) fn is_on_probation(&self) -> bool {
+        self.is_stalled && !self.hung_within(Duration::ZERO)
+    }
+
+    pub(super) fn hung_within(&self, time: Duration) -> bool {
+        self.recovered.is_some_and(|recovered| recovered <= time)
+    }
+
     pub(super) fn is_stalled(&self) -> bool {
         self.is_stalled
     }

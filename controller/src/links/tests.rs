@@ -163,3 +163,32 @@ fn the_full_disk_of_a_dedicated_controller_is_named_and_fences_nobody() {
     assert_eq!(cluster.faults(), [(1, NodeFault::FullDisk), (2, NodeFault::FullDisk)]);
     assert_eq!(cluster.node(1).unfit(), []);
 }
+
+#[test]
+fn after_a_shared_stall_the_first_node_to_recover_accuses_no_other() {
+    let mut cluster = Cluster::new(3, 0);
+    cluster.writes.extend([(1, 0), (2, 0), (3, 0)]);
+    assert_eq!(cluster.run(8), None);
+    cluster.writes.remove(&1);
+    cluster.run(1);
+    assert_eq!(cluster.node(1).unfit(), []);
+    cluster.writes.remove(&2);
+    cluster.run(1);
+    assert_eq!(cluster.node(1).unfit(), [(3, NodeFault::StalledDisk)]);
+}
+
+#[test]
+fn a_controller_on_probation_works_on_if_no_voter_is_fitter() {
+    for voters in 1..=3 {
+        let mut cluster = Cluster::new(voters, 0);
+        for write in 0..2 {
+            cluster.writes.extend((1..=voters).map(|id| (id, write)));
+            cluster.run(8);
+            assert!(cluster.node(1).distrusts_disk());
+            cluster.writes.clear();
+            assert_eq!(cluster.run(3), None);
+        }
+        assert_eq!(cluster.node(1).on_probation(), (1..=voters).collect());
+        assert!(!cluster.node(1).distrusts_disk());
+    }
+}

@@ -12,8 +12,9 @@ use tokio::time::Instant;
 
 use super::{Controller, sessions::Fencing};
 use crate::{
+    decide::TopicDefaults,
     image::MetadataImage,
-    links::{Links, LocalState, NodeFault, Report, Verdict},
+    links::{Links, LocalState, NodeFault, Report, Verdict, unfit::UnfitNodes},
     planted::Planted,
     raft::Vote,
 };
@@ -27,6 +28,13 @@ pub(super) struct LinkState {
     fenced_at: AtomicI64,
     /// The last term in which this node has resigned. With a stalled disk, it goes on believing that it leads.
     resigned_term: AtomicU64,
+    topic_defaults: TopicDefaults,
+}
+
+impl LinkState {
+    pub(super) fn new(topic_defaults: TopicDefaults) -> Self {
+        Self { topic_defaults, ..Self::default() }
+    }
 }
 
 impl Controller {
@@ -168,12 +176,20 @@ impl Controller {
 
     /// Whether the disk of the metadata log has stalled, and a write still waits for it.
     pub(super) fn waits_for_disk(&self) -> bool {
-        self.running.links.links.lock().is_stalled() && self.running.guard.log.oldest_write().is_some()
+        self.running.links.links.lock().distrusts_disk() && self.running.guard.log.oldest_write().is_some()
     }
 
     /// See [`Links::unfit`].
     pub(super) fn unfit_nodes(&self) -> Vec<(i32, NodeFault)> {
         self.running.links.links.lock().unfit()
+    }
+
+    /// See [`UnfitNodes::gives_way`].
+    pub(super) fn gives_way(&self, id: i32, image: &MetadataImage) -> bool {
+        let links = self.running.links.links.lock();
+        let unfit = UnfitNodes { faults: links.unfit(), on_probation: links.on_probation() };
+        drop(links);
+        unfit.gives_way(id, image, &self.running.links.topic_defaults)
     }
 
     /// Returns the unfit brokers whose fencing lets another replica serve, and the stalled ones that serve nothing.
@@ -194,6 +210,7 @@ impl Controller {
             .iter()
             .flat_map(|failed| failed.to_fence(image))
             .chain(idle)
+            .filter(|(id, _)| self.gives_way(*id, image))
             .map(|broker| (broker, reason(broker.0)))
             .collect()
     }

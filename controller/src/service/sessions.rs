@@ -66,7 +66,7 @@ impl Controller {
     /// Whether a fenced broker takes metadata again, and no other fault keeps it out.
     pub(super) fn may_unfence(&self, id: i32) -> bool {
         last_append(&self.status(), id) < self.running.election_timeout * RESPONSIVE_TIMEOUTS
-            && self.unfit_nodes().iter().all(|(unfit, _)| *unfit != id)
+            && !self.gives_way(id, &self.image())
     }
 
     /// Checks the sessions once and returns the deadline for the next check. `logged` holds the brokers whose fencing

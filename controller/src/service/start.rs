@@ -97,7 +97,7 @@ async fn open_and_run(
         sessions: Mutex::new(BrokerSessions::new(config.session_timeout, config.node_id)),
         lost: Mutex::new(LostNodes::new(config.timing.lost_after)),
         beacons: Default::default(),
-        links: Default::default(),
+        links: super::links::LinkState::new(config.topic_defaults),
         addresses: super::RecentAddresses::new(),
         stop_turns: Mutex::default(),
         losses: watch::Sender::new(0),

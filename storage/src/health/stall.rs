@@ -11,6 +11,7 @@ pub struct Stall {
     current: AtomicBool,
     is_stalled: AtomicBool,
     is_suspended: AtomicBool,
+    has_resumed: AtomicBool,
 }
 
 /// Counts as unfinished work on a disk until it is dropped.
@@ -47,9 +48,19 @@ impl Stall {
         self.is_stalled.load(Ordering::Relaxed)
     }
 
-    /// Returns whether the disk hangs or did so recently. Its replicas stay out of the ISR meanwhile.
+    /// Returns whether the disk hangs or did so recently. Its replicas rejoin an ISR only if it needs them.
     pub fn is_suspended(&self) -> bool {
         self.is_suspended.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether the directory is suspended and cannot work now, because of its own disk or another.
+    pub fn is_unusable(&self) -> bool {
+        self.is_suspended() && !self.has_resumed.load(Ordering::Relaxed)
+    }
+
+    /// Records whether a suspended directory works again.
+    pub fn set_resumed(&self, has_resumed: bool) {
+        self.has_resumed.store(has_resumed, Ordering::Relaxed);
     }
 
     /// Sets [`Stall::is_stalled`].

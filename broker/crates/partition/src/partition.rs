@@ -163,6 +163,7 @@ pub struct Partition {
     /// Whether other nodes have replicas.
     replicated: AtomicBool,
     repair: repair::RepairState,
+    isr_summary: Mutex<disk::IsrSummary>,
     /// Whether a reassignment is adding replicas.
     reassigning: AtomicBool,
     /// Whether the local replica is being added by a reassignment.
@@ -216,6 +217,7 @@ impl Partition {
             closed: AtomicBool::new(false),
             replicated: AtomicBool::new(false),
             repair: repair::RepairState::default(),
+            isr_summary: Mutex::default(),
             reassigning: AtomicBool::new(false),
             adding_local_replica: AtomicBool::new(false),
             has_follower_reads: AtomicBool::new(false),

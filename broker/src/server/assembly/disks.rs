@@ -46,7 +46,7 @@ pub(super) fn start_resigner(background: &Background, node: &Node) {
 }
 
 fn problems(node_id: i32, dirs: &OpenDirs, watch: &StallWatch) -> Vec<Problem> {
-    let is_out = |dir: &Arc<LogDir>| dir.health().stall().is_suspended() || dir.health().is_poisoned();
+    let is_out = |dir: &Arc<LogDir>| dir.health().stall().is_unusable() || dir.health().is_poisoned();
     let blocks_readiness = dirs.data.iter().all(is_out);
     let effect = match watch.blocks_network_threads() {
         true => "It blocks a network thread, so in-sync replicas take over all partitions of the node",

@@ -128,3 +128,34 @@ async fn a_stalled_leader_hands_over_reports_it_and_goes_on_applying_metadata() 
     commit(&node.node().partitions.get("later", 0).unwrap(), "b").await;
     node.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_follower_with_all_records_is_in_sync_while_its_leader_is_full_too() {
+    let (leader_disk, disk) = (SimDisk::new(1), SimDisk::new(2));
+    let settings = [&SETTINGS[..], &[("log.dir.reserve.percent", "50")]].concat();
+    let node = leader_on(Arc::new(leader_disk.clone()), &settings).await;
+    let leader = node.node().partitions.get("t", 0).unwrap();
+    let epoch = leader.leader_epoch();
+    let reserve = Reserve { percent: 100, ..Reserve::default() };
+    let mut follower = Follower::on(&node, Arc::new(disk.clone()), Path::new("/f"), reserve);
+    follower.sync();
+    follower.fetch();
+    commit(&leader, "a").await;
+    disk.set_capacity(500 << 20);
+    follower.dir.health().check_space().unwrap();
+    assert!(!follower.partition.can_store());
+    until(|| leader.in_sync_replicas() == 1).await;
+
+    leader_disk.set_capacity(leader_disk.used() / 4 * 5);
+    leader.log().health().check_space().unwrap();
+    assert!(!leader.can_store());
+    wait_for_isr(&node, &[LEADER, FOLLOWER]).await;
+    until(|| leader.declining_followers() == Some(vec![FOLLOWER])).await;
+    assert_eq!(leader.leader_epoch(), epoch);
+
+    disk.set_capacity(1 << 40);
+    follower.dir.health().check_space().unwrap();
+    wait_for_isr(&node, &[FOLLOWER]).await;
+    follower.shutdown().await;
+    node.shutdown().await;
+}

@@ -1,8 +1,9 @@
 //! Hands the leaderships in a full or stalled log directory to other in-sync replicas.
 //!
-//! The leader proposes an ISR without itself. It cannot rejoin, and so cannot be elected, while it declines records as
-//! a follower. The proposals come from the metadata alone: a hung write may hold the partition's locks, and a log on a
-//! full disk may not exist. The controller rejects a proposal whose partition epoch is stale.
+//! The leader proposes an ISR without itself and the followers that decline records too. It cannot rejoin, and so
+//! cannot be elected, while it declines the records of a leader that stores them. The proposals need only the metadata:
+//! a hung write may hold the partition's locks, and a log on a full disk may not exist. The controller rejects a
+//! proposal whose partition epoch is stale.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -86,7 +87,9 @@ impl Resigner {
                 let min_insync = *min_insync.get_or_insert_with(|| {
                     self.config.topic(image.config(&ConfigResource::topic(&*topic.name))).min_insync_replicas
                 });
-                let Some(isr) = successors(partition, min_insync, |id| image.brokers.may_lead(id)) else { continue };
+                let Some(declining) = self.declining_followers(topic.id, index) else { continue };
+                let is_better = |id| image.brokers.may_lead(id) && !declining.contains(&id);
+                let Some(isr) = successors(partition, min_insync, is_better) else { continue };
                 proposals.push(NewIsr {
                     topic_id: topic.id,
                     partition: index,
@@ -97,6 +100,12 @@ impl Resigner {
             }
         }
         proposals
+    }
+
+    /// Returns the followers that are known to decline records, or `None` if the next check can tell.
+    fn declining_followers(&self, topic_id: Uuid, index: i32) -> Option<Vec<i32>> {
+        let Some(partition) = self.partitions.get_by_id(topic_id, index) else { return Some(Vec::new()) };
+        partition.declining_followers().or_else(|| partition.is_stalled().then(Vec::new))
     }
 
     /// Returns whether the local replica's directory takes records or, while it has none, whether any does.

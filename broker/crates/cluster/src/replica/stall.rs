@@ -2,7 +2,8 @@
 //!
 //! Work that takes long proves nothing, because it may be large. It only starts a *probe*: a small write and its sync.
 //! A directory is *stalled* while a probe is overdue, and *suspended* until its probes have been on time for twice the
-//! timeout. Time is counted in samples, so a pause of the whole process counts as one sample.
+//! timeout. Time is counted in samples, so a pause of the whole process counts as one sample. A suspended directory
+//! that works again keeps its leaderships and places in the ISR, and takes those that a partition needs it to.
 //!
 //! A write to a frozen file system can block a network thread before the stall is known. That thread's connections and
 //! fetchers then fail the partitions in every directory, so its connections are ended and all directories suspended.
@@ -115,7 +116,9 @@ impl StallWatch {
             self.workers.sockets(worker).set_blocked(any_stalled && probed.rule.is_stalled());
         }
         let suspends_all = self.blocks_network_threads();
+        let is_any_blocked = any_stalled && self.threads.iter().any(|probed| probed.rule.is_stalled());
         for (dir, Probed { rule, .. }) in &self.dirs {
+            dir.health().stall().set_resumed(!rule.is_stalled() && !is_any_blocked);
             dir.health().stall().set_stalled(rule.is_stalled());
             dir.health().stall().set_suspended(rule.is_suspended() || suspends_all);
         }

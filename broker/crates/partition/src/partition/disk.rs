@@ -11,6 +11,7 @@ use goatq_storage::error::AppendError as LogAppendError;
 use goatq_storage::health::DirHealth;
 
 use super::{AppendError, Partition};
+use crate::replication::leader::Leader;
 
 /// How often a thread that waits for a partition's locks checks whether the directory has stalled.
 const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -23,13 +24,40 @@ pub fn is_internal(topic: &str) -> bool {
 /// Returns whether a directory takes a topic's records. If not, its replicas of that topic give up their leaderships
 /// and places in the ISR. Internal topics may use most of the reserve.
 pub fn can_store(health: &DirHealth, topic: &str) -> bool {
-    !health.stall().is_suspended() && !health.is_exhausted() && (health.has_space() || is_internal(topic))
+    !health.stall().is_unusable() && !health.is_exhausted() && (health.has_space() || is_internal(topic))
+}
+
+/// The ISR in this node's metadata.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct IsrSummary {
+    pub(super) has_local: bool,
+    pub(super) in_sync: usize,
+    pub(super) replicas: usize,
+}
+
+impl IsrSummary {
+    /// Whether commits wait for the local replica, or most replicas are out, as after a stall of shared storage.
+    fn needs_local(self, min_insync: usize) -> bool {
+        self.has_local || self.in_sync < min_insync.max(self.replicas.div_ceil(2))
+    }
 }
 
 impl Partition {
-    /// See [`can_store`].
+    /// See [`can_store`]. For a while after a stall, a replica takes records only if the partition needs it.
     pub fn can_store(&self) -> bool {
-        can_store(self.log.read().health(), self.topic())
+        let log = self.log();
+        let is_needed = || {
+            let summary = *self.isr_summary.lock();
+            summary.needs_local(self.config().min_insync_replicas)
+        };
+        can_store(log.health(), self.topic()) && (!log.health().stall().is_suspended() || is_needed())
+    }
+
+    /// Returns the followers that have told this leader that they cannot store records, or `None` if the leader's lock
+    /// is taken.
+    #[doc(hidden)]
+    pub fn declining_followers(&self) -> Option<Vec<i32>> {
+        Some(self.leader.try_lock()?.iter().flat_map(Leader::declining).collect())
     }
 
     /// Returns whether the retry storm is planted.

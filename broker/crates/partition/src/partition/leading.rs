@@ -8,6 +8,7 @@ use goatq_protocol::Uuid;
 use goatq_runtime::purgatory::{Signal, Watcher};
 use parking_lot::MutexGuard;
 
+use super::disk::IsrSummary;
 use super::{Assignment, NONE, Partition, SequenceGaps};
 use crate::replication::follower::Follower;
 use crate::replication::leader::{
@@ -42,6 +43,8 @@ impl Partition {
         self.reassigning.store(!adding.is_empty(), Ordering::Release);
         self.adding_local_replica.store(adding.contains(&self.context.node_id), Ordering::Release);
         self.replicated.store(replicas.len() > 1, Ordering::Release);
+        let has_local = isr.contains(&self.context.node_id);
+        *self.isr_summary.lock() = IsrSummary { has_local, in_sync: isr.len(), replicas: replicas.len() };
         let replicas = Replicas { partition_epoch, replicas, isr };
         let effects = if assignment.leader_epoch == current_epoch {
             self.update_leader(&mut leader, |leader| leader.on_replicas(replicas, now))
@@ -189,7 +192,11 @@ impl Partition {
         let state = leader.as_mut().filter(|state| leader_epoch < 0 || state.epoch() == leader_epoch);
         let state = state.ok_or(FollowerRefusal::NotAReplica)?;
         let moved = state.log_start_of(fetch.node) != Some(fetch.log_start);
-        state.set_declines(fetch.node, declines_records);
+        if declines_records && fetch.offset >= self.log().log_end_offset() && !self.can_store() {
+            state.excuse(fetch.node);
+        } else {
+            state.set_declines(fetch.node, declines_records);
+        }
         let effects = state.on_fetch_from(fetch_offset, fetch, self.log().log_end_offset(), status, now)?;
         self.apply_effects(leader, Some(effects));
         if moved {
@@ -205,7 +212,13 @@ impl Partition {
         }
         let mut leader = self.leader.lock();
         let state = leader.as_mut().filter(|state| state.epoch() == leader_epoch);
-        let effects = state.map(|state| state.on_stalled_follower(node));
+        let effects = state.map(|state| {
+            if self.is_stalled() {
+                state.excuse(node);
+                return Effects::default();
+            }
+            state.on_stalled_follower(node)
+        });
         self.apply_effects(leader, effects);
     }
 

@@ -1,5 +1,6 @@
 //! Tests partitions with a real log on a simulated disk.
 
+mod disks;
 mod producer_memory;
 mod sequence_gaps;
 mod transactions;

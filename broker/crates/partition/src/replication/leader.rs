@@ -26,6 +26,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::follower::ReplicaLog;
+use declining::Intake;
 pub use isr::{IsrProposal, IsrResponse};
 use isr::{IsrState, Pending};
 
@@ -144,8 +145,7 @@ struct Follower {
     caught_up: Option<Duration>,
     /// Whether the follower is outside the ISR but keeping up, so that the high watermark waits for it.
     joining: bool,
-    /// Whether the follower has said that it cannot store records; see `declining.rs`.
-    declines: bool,
+    intake: Intake,
 }
 
 impl Follower {
@@ -158,7 +158,7 @@ impl Follower {
             fetched_log_end: i64::MAX,
             caught_up,
             joining: false,
-            declines: false,
+            intake: Intake::Stores,
         }
     }
 
@@ -180,7 +180,8 @@ impl Follower {
 
     /// Returns whether the follower has the registered broker epoch and may join the ISR.
     fn is_eligible(&self, status: Option<BrokerStatus>) -> bool {
-        !self.declines && status.is_some_and(|status| status.may_join && status.epoch == self.broker_epoch)
+        self.intake != Intake::Declines
+            && status.is_some_and(|status| status.may_join && status.epoch == self.broker_epoch)
     }
 }
 

@@ -3,16 +3,40 @@
 //! Such a follower fetches with a limit of 0 bytes. It still learns the high watermark and the log start offset, which
 //! lets it delete records. It cannot join the ISR, and leaves it at once if `min.insync.replicas` others remain.
 //!
+//! A leader that is no better off *excuses* the follower. When all disks are full, the replicas that have all records
+//! therefore stay in the ISR, and one of them can take over the reads.
+//!
 //! A follower that cannot sync its log must acknowledge nothing, so it declines with the offset -1.
 
 use super::{Effects, IsrProposal, Leader};
+
+/// Whether a follower can store records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum Intake {
+    Stores,
+    Declines,
+    /// It declines them, and so does the leader.
+    Excused,
+}
 
 impl Leader {
     /// Records whether the fetch that is handled next declines records.
     pub(crate) fn set_declines(&mut self, node: i32, declines: bool) {
         if let Some(follower) = self.followers.get_mut(&node) {
-            follower.declines = declines;
+            follower.intake = if declines { Intake::Declines } else { Intake::Stores };
         }
+    }
+
+    /// Records that a follower declines records, but is no worse off than the leader.
+    pub(crate) fn excuse(&mut self, node: i32) {
+        if let Some(follower) = self.followers.get_mut(&node) {
+            follower.intake = Intake::Excused;
+        }
+    }
+
+    /// Returns the followers that decline records, excused or not.
+    pub(crate) fn declining(&self) -> impl Iterator<Item = i32> {
+        self.followers.iter().filter(|(_, follower)| follower.intake != Intake::Stores).map(|(id, _)| *id)
     }
 
     /// Handles a fetch that declines records and has no position.
@@ -23,7 +47,7 @@ impl Leader {
 
     /// Proposes an ISR without the declining followers, if `node` is one of them and enough replicas remain.
     pub(super) fn remove_declining(&mut self, node: i32) -> Option<IsrProposal> {
-        let declines = |id: &i32| self.followers.get(id).is_some_and(|follower| follower.declines);
+        let declines = |id: &i32| self.followers.get(id).is_some_and(|follower| follower.intake == Intake::Declines);
         if !declines(&node) || !self.isr.contains(node) || self.isr.is_pending() {
             return None;
         }

@@ -1,0 +1,33 @@
+//! Replicas whose disk has stalled.
+
+use super::*;
+
+#[test]
+fn after_a_stall_a_replica_takes_records_only_if_the_partition_needs_it() {
+    for (replicas, isr, min_insync_replicas, is_needed) in [
+        (&[1][..], &[1][..], 1, true),
+        (&[1, 2], &[2], 1, false),
+        (&[1, 2], &[2], 2, true),
+        (&[1, 2, 3], &[2, 3, 1], 2, true),
+        (&[1, 2, 3], &[2, 3], 2, false),
+        (&[1, 2, 3], &[2, 3], 3, true),
+        (&[1, 2, 3], &[2], 1, true),
+    ] {
+        let Fixture { dir, partition, .. } = fixture(Durability::Fsync);
+        partition.set_config(Arc::new(TopicConfig { min_insync_replicas, ..topic_config(Durability::Fsync) }));
+        let assignment = Assignment {
+            leader: isr[0],
+            leader_epoch: 1,
+            partition_epoch: 0,
+            replicas,
+            isr,
+            adding: &[],
+            unclean_epoch: -1,
+        };
+        partition.assign(assignment, Duration::ZERO);
+        dir.health().stall().set_suspended(true);
+        assert!(!partition.can_store());
+        dir.health().stall().set_resumed(true);
+        assert_eq!(partition.can_store(), is_needed, "{isr:?} of {replicas:?}, at least {min_insync_replicas}");
+    }
+}
