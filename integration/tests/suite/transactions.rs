@@ -8,6 +8,7 @@
 mod authorization;
 mod back_to_back;
 pub(crate) mod producer;
+mod reused_sequences;
 mod walk;
 
 use std::path::Path;

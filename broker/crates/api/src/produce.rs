@@ -51,6 +51,9 @@ const MAX_RECORD_ERRORS: usize = 100_000;
 const UNCOUNTED_BYTES: usize = 1024;
 /// The error message of a batch that would overtake a refused one.
 const FOLLOWS_REFUSED: &str = "the producer's previous batch for this partition was refused; retry both in order";
+/// The log start offset next to `UNKNOWN_PRODUCER_ID`. Java retries in the same epoch if that offset is -1 or
+/// above its last acknowledged one, which starts at -1.
+const BELOW_ANY_OFFSET: i64 = -2;
 
 /// Which replicas must have the records before the broker responds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -569,6 +572,7 @@ fn failed(index: i32, failure: Failure) -> PartitionProduceResponse {
         index,
         error_code: failure.error.code(),
         base_offset: -1,
+        log_start_offset: if failure.error == ErrorCode::UnknownProducerId { BELOW_ANY_OFFSET } else { -1 },
         record_errors: records.collect(),
         error_message: failure.message,
         ..PartitionProduceResponse::default()

@@ -24,6 +24,7 @@ mod read;
 pub mod registry;
 mod repair;
 mod replica;
+mod retries;
 mod sequence_gaps;
 mod tiered;
 mod transactions;
@@ -40,6 +41,7 @@ pub use registry::{PartitionRegistry, TopicPartitions};
 pub use repair::{RepairOrders, RepairStatus};
 pub use replica::LeaderRecords;
 pub use replica::{Replica, verified_batches};
+pub use retries::ReusedSequence;
 
 use std::fmt;
 use std::sync::Arc;

@@ -85,7 +85,9 @@ fn produce_request(
     let timestamp = UNIX_EPOCH.elapsed()?.as_millis().try_into()?;
     let mut batch = BatchBuilder::new(options);
     for _ in 0..count {
-        batch.push(NewRecord { timestamp, value: Some(&[s.range(0..=u8::MAX)]), ..Default::default() })?;
+        // Nearly all repeated batches are true retries.
+        let value = u8::from(s.range(0..=u8::MAX) == 0);
+        batch.push(NewRecord { timestamp, value: Some(&[value]), ..Default::default() })?;
     }
     let partition_data = vec![PartitionProduceData { index, records: Some(batch.build()?.into()) }];
     let topic_data = vec![TopicProduceData { name: topic.name.clone(), topic_id: topic.id, partition_data }];

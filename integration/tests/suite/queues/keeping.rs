@@ -63,8 +63,10 @@ fn retention_keeps_unfinished_jobs_and_frees_the_finished_ones_behind_them() {
 fn a_full_queue_refuses_producers_or_dead_letters_its_oldest_jobs() {
     let nodes = start();
     create_queue(&nodes[0], "--max-depth 2");
-    produce(&nodes, &["a", "b"]);
+    let idempotent = BatchOptions { producer_id: 7, producer_epoch: 0, base_sequence: 0, ..Default::default() };
+    produce_with(&nodes, idempotent.clone(), &["a", "b"]);
     await_metric(&nodes, "goatq_queue_full", 1);
+    assert_eq!(produce_with(&nodes, idempotent, &["a", "b"]), 0, "a retry adds nothing");
     let refused = try_produce(&nodes, &request(BatchOptions::default(), &["c"]));
     assert_eq!(refused.error_code, ErrorCode::PolicyViolation.code(), "{refused:?}");
     assert!(describe(&nodes[0])["problems"][0].as_str().unwrap().contains("is full"));

@@ -6,7 +6,7 @@ use bytestring::ByteString;
 use goatq_controller::image::MetadataImage;
 use goatq_partition::queue::{OpenTransaction, QueueFull};
 use goatq_partition::validate::RefusalKind;
-use goatq_partition::{AppendError, CommitError, LeaderError, Partition, PartitionReadError};
+use goatq_partition::{AppendError, CommitError, LeaderError, Partition, PartitionReadError, ReusedSequence};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::fetch::{LeaderIdAndEpoch, NodeEndpoint};
 use goatq_runtime::resources::Exhausted;
@@ -130,6 +130,10 @@ pub(crate) fn append_code(error: &AppendError) -> ErrorCode {
                 if error.get_ref().is_some_and(|cause| cause.is::<OpenTransaction>() || cause.is::<Exhausted>()) =>
             {
                 ErrorCode::NotEnoughReplicas
+            }
+            // After this code, both librdkafka and Java bump their epoch and continue.
+            LogAppendError::Io(error) if error.get_ref().is_some_and(|cause| cause.is::<ReusedSequence>()) => {
+                ErrorCode::UnknownProducerId
             }
             // Not retriable, so that the application gets the reason and not a timeout.
             LogAppendError::Io(error) if error.get_ref().is_some_and(|cause| cause.is::<QueueFull>()) => {

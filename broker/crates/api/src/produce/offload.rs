@@ -2,7 +2,8 @@
 //!
 //! The first stage of Produce validates up to [`FIRST_STAGE_COST`] of a request's compressed batches. Later batches
 //! take turns with other connections. A batch that exceeds the limits of [`ValidationMode::InPassing`] moves to a
-//! blocking thread, and so does one that waits for a new leader to load its partition's message ids.
+//! blocking thread, and so does one that waits for a new leader to load its partition's message ids, or a
+//! retry that is not byte for byte in the tail cache.
 
 use std::sync::Arc;
 

@@ -44,7 +44,8 @@ pub struct ClientAppend {
 
 impl Partition {
     /// Appends the records of a Produce request, the first of produce's two stages. Synchronous. The append may be
-    /// acknowledged once [`Self::wait_durable`] (`acks=1`) or [`Self::wait_committed`] (`acks=all`) succeeds.
+    /// acknowledged once [`Self::wait_durable`] (`acks=1`) or [`Self::wait_committed`] (`acks=all`) succeeds. A retry
+    /// is compared with the stored batch, which may read the disk.
     ///
     /// # Errors
     /// See [`AppendError`]. Nothing is appended on error.
@@ -54,10 +55,14 @@ impl Partition {
         options: ClientAppend,
         now_ms: i64,
     ) -> Result<Appended, AppendError> {
-        self.append_checked(records, options, now_ms, None)
+        let header = records.as_ref().and_then(|records| BatchHeader::parse(records.chunks().first()?).ok());
+        let may_be_retry = header.is_some_and(|header| self.is_sequence_used(&header));
+        let pace = if may_be_retry { ValidationMode::Thorough } else { options.pace };
+        self.append_checked(records, ClientAppend { pace, ..options }, now_ms, None)
     }
 
-    /// Like [`Self::append_client`], with a further check of each record.
+    /// Like [`Self::append_client`], with a further check of each record. The validation mode also limits the
+    /// comparison of a retry.
     ///
     /// # Errors
     /// See [`AppendError`]. Nothing is appended on error.
@@ -93,12 +98,21 @@ impl Partition {
         let now_ms = time.now_ms;
         let header = *accepted.batch.header();
         let bytes = accepted.batch.size() as u64;
-        // Check again under the lock: a transaction marker may have been written in the meantime.
-        let permit = || self.check_transaction(&header, admission);
-        let appended = match self.queue_config() {
-            Some(queue) => self.append_to_queue(accepted.batch, &queue, now_ms, permit)?,
-            None => self.append(accepted.batch, Origin::Client, now_ms, permit)?,
+        let sequenced = header.has_producer_id().then(|| accepted.batch.clone());
+        let mut end_before = 0;
+        let permit = || {
+            end_before = self.log_end_offset();
+            // Check again under the lock: a transaction marker may have been written in the meantime.
+            self.check_transaction(&header, admission)
         };
+        let appended = match self.queue_config() {
+            Some(queue) => self.append_to_queue(accepted.batch, &queue, now_ms, permit),
+            None => self.append(accepted.batch, Origin::Client, now_ms, permit),
+        };
+        let appended = appended.map_err(|error| self.classify_sequence_error(&header, error))?;
+        if let Some(duplicate) = sequenced.filter(|_| appended.base_offset < end_before) {
+            self.check_retry(&duplicate, &appended, pace, reserve)?;
+        }
         self.counts.messages_in.add(u64::try_from(header.record_count).unwrap_or(0));
         self.counts.bytes_in.add(bytes);
         if accepted.converted {
@@ -293,7 +307,7 @@ impl Partition {
         }
     }
 
-    fn leads_in(&self, leader_epoch: i32) -> bool {
+    pub(super) fn leads_in(&self, leader_epoch: i32) -> bool {
         self.is_leader() && self.leader_epoch() == leader_epoch
     }
 }

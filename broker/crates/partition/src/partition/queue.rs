@@ -102,7 +102,8 @@ impl Partition {
         now_ms: i64,
         permit: impl FnOnce() -> Result<(), AppendError>,
     ) -> Result<Appended, AppendError> {
-        self.check_room()?;
+        // A retry adds nothing, and a refusal would report its stored records as failed.
+        self.check_room().or_else(|full| if self.is_sequence_used(batch.header()) { Ok(()) } else { Err(full) })?;
         let mut ids = Vec::new();
         check_headers(&batch, &self.config(), config, |delta, id| ids.push((delta, MessageId::new(id))))?;
         if ids.is_empty() {
