@@ -1,4 +1,6 @@
 //! AddOffsetsToTxn (25), versions 0-4: adds a group's offsets partition to a transaction ahead of TxnOffsetCommit.
+//!
+//! Unlike Kafka, the broker may close the connection afterwards to wake [`librdkafka`].
 
 use goatq_config::internal_topic::InternalTopic;
 use goatq_controller::image::AclOperation;
@@ -8,10 +10,14 @@ use goatq_protocol::message::add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOff
 use goatq_storage::transaction::ProducerEpoch;
 
 use super::RequestContext;
+use super::common::librdkafka;
 use super::common::txn_error::code_for;
 
 pub(crate) async fn handle(cx: &RequestContext, request: AddOffsetsToTxnRequest) -> AddOffsetsToTxnResponse {
     let error = add(cx, request).await.err().unwrap_or(ErrorCode::None);
+    if error == ErrorCode::None {
+        librdkafka::on_offsets_added(cx);
+    }
     AddOffsetsToTxnResponse { error_code: error.code(), ..AddOffsetsToTxnResponse::default() }
 }
 

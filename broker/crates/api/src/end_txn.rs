@@ -11,12 +11,14 @@ use goatq_protocol::message::end_txn::{EndTxnRequest, EndTxnResponse};
 use goatq_storage::transaction::ProducerEpoch;
 
 use super::RequestContext;
+use super::common::librdkafka;
 use super::common::txn_error::code_for;
 
 /// First version that bumps the producer epoch on every transaction.
 const EPOCH_BUMP_VERSION: i16 = 5;
 
 pub(crate) async fn handle(cx: &RequestContext, request: EndTxnRequest) -> EndTxnResponse {
+    librdkafka::on_end_txn(cx);
     let error_response = |error: ErrorCode| EndTxnResponse { error_code: error.code(), ..EndTxnResponse::default() };
     if let Err(error) = cx.check_transaction(AclOperation::Write, &request.transactional_id) {
         return error_response(error);

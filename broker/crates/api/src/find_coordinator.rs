@@ -2,15 +2,17 @@
 //!
 //! Version 4 batches keys (KIP-699) and version 6 adds share groups. `__consumer_offsets`, `__transaction_state` and
 //! `__share_group_state` are each created by the first request that needs them. Kafka returns COORDINATOR_NOT_AVAILABLE
-//! during creation; goatQ waits for it to finish.
+//! during creation; goatQ waits for it to finish. For a group without a coordinator, [`librdkafka`] may get a fenced
+//! broker instead of that error.
 
 use bytestring::ByteString;
 use goatq_config::internal_topic::InternalTopic;
-use goatq_controller::image::{AclOperation, Endpoint, MetadataImage};
+use goatq_controller::image::{AclOperation, BrokerImage, Endpoint};
 use goatq_protocol::message::find_coordinator::{Coordinator, FindCoordinatorRequest, FindCoordinatorResponse};
 use goatq_protocol::{ErrorCode, Uuid};
 
 use super::RequestContext;
+use super::common::librdkafka;
 
 /// Key type of groups.
 const GROUP: i8 = 0;
@@ -64,8 +66,7 @@ async fn find(cx: &RequestContext, key_type: i8, key: &ByteString) -> Result<(i3
         InternalTopic::TransactionState => cx.node.txns.partition_of(key),
         InternalTopic::ShareGroupState => cx.node.share_states.partition_of(key),
     };
-    let leader = leader(&cx.node.image(), topic.name(), partition, &cx.connection.listener);
-    leader.ok_or(ErrorCode::CoordinatorNotAvailable)
+    leader(cx, topic, partition).ok_or(ErrorCode::CoordinatorNotAvailable)
 }
 
 fn is_share_key(key: &str) -> bool {
@@ -76,10 +77,14 @@ fn is_share_key(key: &str) -> bool {
 }
 
 /// Returns the partition's leader and its endpoint on the client's listener.
-fn leader(image: &MetadataImage, topic: &str, partition: i32, listener: &str) -> Option<(i32, Endpoint)> {
-    let leader = image.topics.by_name(topic)?.partition(partition)?.leader;
-    let broker = image.brokers.get(leader).filter(|broker| !broker.fenced)?;
-    Some((leader, broker.endpoint(listener)?.clone()))
+fn leader(cx: &RequestContext, topic: InternalTopic, partition: i32) -> Option<(i32, Endpoint)> {
+    let image = cx.node.image();
+    let shard = image.topics.by_name(topic.name())?.partition(partition)?;
+    let broker: &BrokerImage = match image.brokers.get(shard.leader).filter(|broker| !broker.fenced) {
+        None if topic == InternalTopic::ConsumerOffsets => librdkafka::awaited_coordinator(cx, &image, shard)?,
+        leader => leader?,
+    };
+    Some((broker.id, broker.endpoint(&cx.connection.listener)?.clone()))
 }
 
 fn coordinator(key: ByteString, found: Result<(i32, Endpoint), ErrorCode>) -> Coordinator {

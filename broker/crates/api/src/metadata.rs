@@ -3,7 +3,7 @@
 //! KIP-4 (from version 1, an empty list means no topics and null means all), KIP-204 and KIP-361 (clients may disable
 //! auto-creation, 4), KIP-430 (authorized operations, 8), KIP-516 (topic ids, 10; lookup by id, 12). When Kafka
 //! auto-creates a topic it returns LEADER_NOT_AVAILABLE and the client retries; goatQ delays the response until the
-//! topic is ready.
+//! topic is ready. Unlike Kafka, it lists some fenced brokers to [`librdkafka`].
 
 use std::time::Duration;
 
@@ -21,6 +21,7 @@ use tokio::time::Instant;
 use super::RequestContext;
 use super::common::authorized;
 use super::common::cluster_view::{advertised_controller, offline_replicas};
+use super::common::librdkafka;
 use super::common::mutation_quota::MutationQuota;
 use super::common::partition_error::is_internal;
 use super::common::topic_error::auto_create_code;
@@ -34,6 +35,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: MetadataRequest) -> Met
         Some(topics) if topics.is_empty() && cx.api_version == 0 => None,
         requested => requested,
     };
+    let names_topics = requested.as_ref().is_some_and(|topics| !topics.is_empty());
     let topics = match requested {
         Some(requested) if cx.api_version < 12 && requested.iter().any(is_lookup_by_id) => {
             return MetadataResponse { topics: invalid_topics(requested), ..MetadataResponse::default() };
@@ -47,7 +49,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: MetadataRequest) -> Met
     };
     let image = cx.node.image();
     let mut response = MetadataResponse {
-        brokers: brokers(cx, &image),
+        brokers: brokers(cx, &image, names_topics),
         cluster_id: Some(image.cluster_id.clone()),
         controller_id: advertised_controller(cx, &image),
         topics,
@@ -77,29 +79,31 @@ fn invalid_topics(requested: Vec<MetadataRequestTopic>) -> Vec<MetadataResponseT
     invalid_topics.collect()
 }
 
-fn brokers(cx: &RequestContext, image: &MetadataImage) -> Vec<MetadataResponseBroker> {
+fn brokers(cx: &RequestContext, image: &MetadataImage, names_topics: bool) -> Vec<MetadataResponseBroker> {
     // A broker that is fenced but gets no metadata sends its clients to the others.
     let hidden = cx.node.is_fenced_unaware().then_some(cx.node.id).filter(|_| image.brokers.iter().count() > 1);
     let all: Vec<&BrokerImage> =
         image.brokers.iter().map(|broker| &**broker).filter(|broker| Some(broker.id) != hidden).collect();
-    let reachable =
-        advertised_brokers(&all, |id| cx.node.lost_brokers.is_in_grace_period(id)).into_iter().filter_map(|broker| {
-            let endpoint = broker.endpoint(&cx.connection.listener)?;
-            Some(MetadataResponseBroker {
-                node_id: broker.id,
-                host: endpoint.host.clone(),
-                port: endpoint.port.into(),
-                rack: broker.rack.clone(),
-            })
-        });
+    // An admin client that will send a request to every listed broker names no topics.
+    let is_needed =
+        |id| cx.node.lost_brokers.is_in_grace_period(id) || (names_topics && librdkafka::needs_broker(cx, image, id));
+    let reachable = advertised_brokers(&all, is_needed).into_iter().filter_map(|broker| {
+        let endpoint = broker.endpoint(&cx.connection.listener)?;
+        Some(MetadataResponseBroker {
+            node_id: broker.id,
+            host: endpoint.host.clone(),
+            port: endpoint.port.into(),
+            rack: broker.rack.clone(),
+        })
+    });
     reachable.collect()
 }
 
-/// Returns the brokers to advertise: those that are unfenced or were until very recently. If there are none, as when
+/// Returns the brokers to advertise: those that are unfenced or that the client needs. If there are none, as when
 /// the whole cluster is starting, returns all of them. librdkafka drops brokers missing from the response, so an empty
 /// list would stall it permanently.
-fn advertised_brokers<'a>(all: &[&'a BrokerImage], recently_fenced: impl Fn(i32) -> bool) -> Vec<&'a BrokerImage> {
-    let serving: Vec<_> = all.iter().copied().filter(|broker| !broker.fenced || recently_fenced(broker.id)).collect();
+fn advertised_brokers<'a>(all: &[&'a BrokerImage], is_needed: impl Fn(i32) -> bool) -> Vec<&'a BrokerImage> {
+    let serving: Vec<_> = all.iter().copied().filter(|broker| !broker.fenced || is_needed(broker.id)).collect();
     if serving.is_empty() { all.to_vec() } else { serving }
 }
 

@@ -33,7 +33,7 @@ use super::service::{Outcome, Service, Started};
 use super::transport::{ReadSide, Stream};
 use reader::{PendingFrame, Reader};
 
-/// How often a connection with a partial frame or unread responses checks its deadlines.
+/// How often a connection with a partial frame, unread responses or a scheduled close checks its deadlines.
 const BUSY_TICK: Duration = Duration::from_millis(500);
 /// How often an idle connection checks its deadlines.
 const IDLE_TICK: Duration = Duration::from_secs(15);
@@ -261,6 +261,9 @@ impl Connection {
         if self.reader.frames.pending() == 0 {
             self.reader.release();
         }
+        if self.info.departure().scheduled_close().is_some_and(|time| time <= Instant::now()) {
+            self.closing.get_or_insert(CloseReason::Idle);
+        }
         let position = |bytes| Position { requests: observed.requests, bytes };
         let partial = self.partial_frame.on_tick((self.reader.frames.pending() > 0).then(|| position(0)), now);
         if let Some(reason) = self.memory.evict_waiter(partial, self.reader.waiting, &self.info) {
@@ -284,7 +287,10 @@ impl Connection {
     }
 
     fn is_busy(&self) -> bool {
-        self.reader.frames.pending() > 0 || !self.outbox.is_empty() || self.memory.is_on_probation()
+        self.reader.frames.pending() > 0
+            || !self.outbox.is_empty()
+            || self.memory.is_on_probation()
+            || self.info.departure().scheduled_close().is_some()
     }
 
     fn tick_period(&self) -> Duration {

@@ -81,6 +81,7 @@ pub struct Departure {
     is_watched: AtomicBool,
     has_happened: AtomicBool,
     busy_until: Mutex<Option<Instant>>,
+    close_at: Mutex<Option<Instant>>,
 }
 
 impl Departure {
@@ -96,6 +97,20 @@ impl Departure {
 
     pub(crate) fn is_silence_expected(&self) -> bool {
         self.busy_until.lock().is_some_and(|until| Instant::now() < until)
+    }
+
+    /// Closes the connection after this delay, once it has responded to its requests. Replaces an earlier delay.
+    pub fn schedule_close(&self, delay: Duration) {
+        *self.close_at.lock() = Instant::now().checked_add(delay);
+    }
+
+    /// Undoes [`Self::schedule_close`].
+    pub fn cancel_close(&self) {
+        *self.close_at.lock() = None;
+    }
+
+    pub(crate) fn scheduled_close(&self) -> Option<Instant> {
+        *self.close_at.lock()
     }
 
     pub(crate) fn is_watched(&self) -> bool {
