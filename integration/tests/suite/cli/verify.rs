@@ -102,6 +102,15 @@ fn verify_and_the_scrubber_repair_replicas() {
     cluster.node(3).kill().unwrap();
     let report = failed_verify(&cli, "t --wait 0", 1);
     assert!(report["findings"].to_string().contains("node 3: cannot check its logs"), "{report}");
+
+    for node in &cluster.nodes[..2] {
+        edit(node, "t", |bytes, size| bytes[size..3 * size].fill(0));
+    }
+    for id in [1, 2] {
+        cli.shows(DOCTOR, &format!("node {id} cannot repair t-0 at offsets 1-2"));
+    }
+    cli.fails("cluster skip-lost t:0 --offsets 2-2 --yes", 1, "must include them all");
+    cli.fails("cluster skip-lost t:0 --offsets 1-2", 2, "broker 3 may have a good copy");
 }
 
 #[test]
@@ -183,7 +192,7 @@ fn discarding_records_needs_rights_on_the_cluster_and_the_topic() {
     fill(&root, "t", 1);
     flip_bit(&secured.node, "t", 1);
     let skip = format!("{} --yes", remedy(&failed_verify(&root, "t", 7)));
-    let pick = "cluster pick-replica t:0 --broker 7 --yes";
+    let pick = "cluster pick-replica t:0 --broker 1 --yes";
     root.pipe("user create app --password-file -", "password");
     let app = secured.login("app", "password");
     let acl = |verb: &str, right: &str| root.ok(&format!("acl {verb} --allow-principal app --operation {right} --yes"));

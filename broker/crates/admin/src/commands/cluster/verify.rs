@@ -216,7 +216,10 @@ impl SkipLost {
             "no replica of {topic}-{index} reports damage at offsets {}; run `goatq cluster verify {topic}`",
             inclusive(&self.offsets)
         );
-        for lost in replicas(statuses).flat_map(|replica| &replica.lost).filter(|lost| self.overlaps(lost)) {
+        // While a replica is unreachable, nothing is known to be lost.
+        let unreadable = replicas(statuses)
+            .flat_map(|it| if it.lost.is_empty() && it.repair_error.is_some() { &it.damaged } else { &it.lost });
+        for lost in unreadable.filter(|lost| self.overlaps(lost)) {
             let is_covered = self.offsets.start <= lost.start && lost.end <= self.offsets.end;
             ensure!(is_covered, "offsets {} are lost together; --offsets must include them all", inclusive(lost));
         }
