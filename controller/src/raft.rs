@@ -5,7 +5,8 @@
 //! - [`state_machine`]: applies entries to the image and publishes it.
 //! - [`network`]: the transport interface between quorum nodes. [`wire`]: message encoding. [`pieces`]: snapshot
 //!   chunks. [`admission`]: which nodes may join the quorum. [`voters`]: which may vote.
-//! - `history` and `guard`: the checks that keep wiped or restored disks from starting a second history.
+//! - `history`, `origin` and `guard`: the checks that keep wiped or restored disks from starting a second history.
+//! - `salvage`: replaces a damaged metadata folder with its intact part. `missing`: the limits on a node that did so.
 
 use std::fmt;
 
@@ -19,9 +20,12 @@ pub(crate) mod guard;
 pub(crate) mod history;
 pub mod log_store;
 pub mod membership;
+pub(crate) mod missing;
 pub mod network;
+pub(crate) mod origin;
 pub mod pieces;
 pub mod quorum_state;
+pub(crate) mod salvage;
 pub mod snapshot;
 pub mod state_machine;
 pub mod voters;

@@ -22,6 +22,7 @@ use openraft::{
     EntryPayload, RaftLogReader,
     storage::{RaftLogStorage, RaftLogStorageExt, RaftStateMachine},
 };
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::{
@@ -32,16 +33,20 @@ use crate::{
         guard::NodeClient,
         log_id,
         log_store::{self, LogStore},
+        missing::Missing,
         network::{Members, QuorumTransport},
         snapshot::SnapshotStore,
         state_machine::StateMachine,
     },
-    service::{ClusterConfig, MetadataStorage, open_storage},
+    service::{
+        ClusterConfig, MetadataStorage,
+        open::{Opened, Source, open_storage},
+    },
 };
 pub use plan::{LocalReplica, PartitionOutcome, RecoveryPlan};
 
 /// Terms that recovery skips, so that its entries outrank those of elections which the survivor missed.
-const TERM_GAP: u64 = 1_000;
+pub(crate) const TERM_GAP: u64 = 1_000;
 /// Nodes that are probed at a time.
 const CONCURRENT_PROBES: usize = 64;
 
@@ -69,6 +74,10 @@ pub struct Survivor {
     snapshots: SnapshotStore,
     /// A peer's snapshot that ends at `last` and is not on this disk yet.
     copied: Option<(SnapshotMeta, Bytes)>,
+    storage: MetadataStorage,
+    missing: Option<Missing>,
+    /// The peers that lacked entries at the last probe. They may be unable to vote.
+    damaged_peers: Mutex<BTreeSet<u64>>,
 }
 
 impl Survivor {
@@ -83,7 +92,8 @@ impl Survivor {
     fn open_boxed(config: ClusterConfig, storage: &MetadataStorage) -> BoxFuture<'_, io::Result<Self>> {
         Box::pin(async move {
             let id = u32::try_from(config.node_id).map_err(io::Error::other)?;
-            let (mut store, snapshots, content) = open_storage(storage, id, config.directory_id)?;
+            let Opened { log_store: mut store, snapshots, content, missing, .. } =
+                open_storage(storage, id, config.directory_id, Source::Elsewhere)?;
             let (published, images) = watch::channel(SharedImage::default());
             let mut machine = StateMachine::new(snapshots, content, published, Members::default());
             let mut reader = store.reader();
@@ -104,13 +114,31 @@ impl Survivor {
                 store.purge(last).await?;
             }
             let (snapshots, _) = SnapshotStore::open(storage.disk.clone(), &log_store::directory(storage))?;
-            Ok(Self { config, id: id.into(), store, last, membership, image, snapshots, copied: None })
+            Ok(Self {
+                config,
+                id: id.into(),
+                store,
+                last,
+                membership,
+                image,
+                snapshots,
+                copied: None,
+                storage: storage.clone(),
+                missing,
+                damaged_peers: Mutex::default(),
+            })
         })
     }
 
     /// The metadata at the end of the log.
     pub fn image(&self) -> &MetadataImage {
         &self.image
+    }
+
+    /// Names the damaged files, if they have cost the survivor the end of its log.
+    #[doc(hidden)]
+    pub fn damage(&self) -> Option<&str> {
+        self.missing.as_ref().filter(|missing| missing.entries_up_to.is_some()).map(|missing| &*missing.cause)
     }
 
     /// The epoch and offset of the last entry. The best survivor has the highest pair.
@@ -128,8 +156,9 @@ impl Survivor {
     pub fn has_quorum(&self, peers: &BTreeMap<i32, PeerState>) -> bool {
         let own_disk = |node: &QuorumNode| node.directory_id.is_zero() || node.directory_id == self.config.directory_id;
         let can_vote = |id: &&u64| match i32::try_from(**id).ok().and_then(|id| peers.get(&id)) {
+            Some(_) if self.damaged_peers.lock().contains(*id) => false,
             Some(state) => matches!(state, PeerState::Intact | PeerState::Ahead),
-            None => self.membership.get_node(&self.id).is_some_and(own_disk),
+            None => self.missing.is_none() && self.membership.get_node(&self.id).is_some_and(own_disk),
         };
         let configs = self.membership.get_joint_config();
         configs.iter().all(|voters| voters.iter().filter(can_vote).count() * 2 > voters.len())
@@ -137,11 +166,16 @@ impl Survivor {
 
     /// Probes every other member of the quorum, brokers included.
     pub async fn probe_peers(&self, transport: &dyn QuorumTransport) -> BTreeMap<i32, PeerState> {
+        self.damaged_peers.lock().clear();
         let others = self.membership.nodes().filter(|(id, _)| **id != self.id);
         let probes = others.map(|(&target, _)| async move {
             let id = i32::try_from(target).unwrap_or(i32::MAX);
             let client = NodeClient { transport, target, node: &self.address(target), timeout: self.probe_timeout() };
-            let state = match client.probe(0).await {
+            let probed = client.probe(0).await;
+            if matches!(&probed, Ok(Some(summary)) if summary.lacks_entries) {
+                self.damaged_peers.lock().insert(target);
+            }
+            let state = match probed {
                 Err(_) => PeerState::Unreachable,
                 Ok(Some(summary)) if !summary.has_history() => PeerState::Empty,
                 Ok(Some(summary)) if summary.committed > Some(self.last.into()) => PeerState::Ahead,
@@ -197,6 +231,7 @@ impl Survivor {
                 Entry { log_id: log_id(term, self.last.index + 2), payload: EntryPayload::Membership(membership) },
             ];
             self.store.blocking_append(entries).await.map_err(io::Error::other)?;
+            Missing::remove(&*self.storage.disk, &log_store::directory(&self.storage))?;
             self.store.log().close(0).map(drop).map_err(io::Error::other)
         })
     }

@@ -53,14 +53,18 @@ mod clocks;
 mod diagnosis;
 mod disconnects;
 pub(crate) mod export;
+mod forks;
 mod format;
 mod formation;
 mod full_brokers;
 mod leader;
 mod links;
+pub(crate) mod open;
 mod queue;
 mod rejoin;
+mod repair;
 mod restarts;
+mod restore;
 mod sessions;
 #[cfg(feature = "planted")]
 mod stale_controller;
@@ -75,7 +79,6 @@ pub use beacons::SilenceConfig;
 use calls::LeaderRequest;
 pub use clocks::CompareClock;
 pub use restarts::RecentAddresses;
-pub(crate) use start::open_storage;
 use writer::Submission;
 
 /// This node's identity and quorum settings.
@@ -287,6 +290,9 @@ struct Running {
     /// Updated by the writer.
     commits: Arc<Mutex<CommitTotals>>,
     log: Arc<Log>,
+    storage: MetadataStorage,
+    repairs: repair::Repairs,
+    forks: forks::Forks,
     offload: bool,
     transport: Arc<dyn QuorumTransport>,
     members: Members,
@@ -449,7 +455,7 @@ impl Controller {
             let stopped = |_| SubmitError::Stopped;
             Ok(match request {
                 QuorumRequest::Call(call) => QuorumResponse::Call(self.handle_call(call).await),
-                _ if self.divergence().is_some() => return Err(SubmitError::Stopped),
+                _ if self.divergence().is_some() || !self.limits().admit(&request) => return Err(SubmitError::Stopped),
                 QuorumRequest::Append(request) => {
                     self.record_leader_contact(Some(request.vote.leader_id().voted_for));
                     let committed = request.leader_commit;
@@ -460,7 +466,7 @@ impl Controller {
                     QuorumResponse::Append(response)
                 }
                 QuorumRequest::Vote(request) | QuorumRequest::PreVote(request)
-                    if !self.running.guard.elections.lock().may_vote_for(request.last_log_id) =>
+                    if !self.running.guard.elections.lock().may_vote_for(&request) =>
                 {
                     QuorumResponse::Vote(VoteResponse::new(self.running.server_metrics().vote, None, false))
                 }

@@ -195,7 +195,7 @@ impl RunningNode {
     /// Hands partition leadership to other brokers, and quorum leadership to another voter.
     async fn leave_cluster(&self) {
         let config = self.node.config.current();
-        if self.node.controller.votes_alone() {
+        if self.node.controller.votes_alone() || self.node.controller.has_other_history() {
             return;
         }
         if self.dirs.iter().any(|dir| dir.health().is_poisoned()) {

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, io, sync::Arc};
 use parking_lot::Mutex;
 
 /// Runs a disk call on the blocking pool. Without `offload`, as in simulations, runs it in place.
-pub(super) async fn blocking<T: Send + 'static>(
+pub(crate) async fn blocking<T: Send + 'static>(
     offload: bool,
     call: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {

@@ -2,15 +2,16 @@
 
 use std::{collections::BTreeMap, io, time::Duration};
 
-use openraft::{EntryPayload, RaftLogReader};
+use openraft::{EntryPayload, RaftLogReader, raft::VoteRequest};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{
-    Entry, LogId, QuorumNode,
+    Entry, LogId, MetadataRaft, QuorumNode,
     history::{EntryDigest, LogSummary, Position, divergence},
     log_store::LogReader,
     membership,
+    missing::Limits,
     network::{LeaderCall, QuorumRequest, QuorumResponse, QuorumTransport, TransportError},
 };
 use crate::service::SubmitError;
@@ -81,17 +82,20 @@ pub(crate) struct ElectionGate {
     pub(crate) committed: Option<LogId>,
     /// Set while the membership lists this node with a disk that it no longer has.
     pub(crate) disk_replaced: bool,
+    /// What damage to the metadata files rules out.
+    pub(crate) limits: Limits,
 }
 
 impl ElectionGate {
-    /// Whether this node may vote for a candidate whose log ends at `last`.
-    pub(crate) fn may_vote_for(&self, last: Option<LogId>) -> bool {
-        self.open && last >= self.committed
+    /// Whether this node may grant the request.
+    pub(crate) fn may_vote_for(&self, request: &VoteRequest<MetadataRaft>) -> bool {
+        let last = request.last_log_id;
+        self.open && last >= self.committed && self.limits.may_vote(request.vote.leader_id.term, last)
     }
 
-    /// Whether this node, whose log ends at `last`, may request votes.
-    pub(crate) fn may_campaign(&self, last: Option<LogId>) -> bool {
-        self.may_vote_for(last) && !self.disk_replaced
+    /// Whether this node may send the request.
+    pub(crate) fn may_campaign(&self, request: &VoteRequest<MetadataRaft>) -> bool {
+        self.may_vote_for(request) && !self.disk_replaced && self.limits.may_lead()
     }
 }
 
@@ -121,7 +125,8 @@ impl HistoryGuard {
                 entries.insert(index, EntryDigest { term, crc: checksum(&entry)?, committed });
             }
         }
-        let (last, committed) = (last.max(committed).map(Position::from), committed.map(Position::from));
+        let (last, committed) =
+            (last.or(log.purged()).max(committed).map(Position::from), committed.map(Position::from));
         Ok(LogSummary { term, last, committed, entries, ..LogSummary::default() })
     }
 
@@ -137,8 +142,9 @@ impl HistoryGuard {
         let Some(theirs) = follower.probe(last).await? else { return Ok(()) };
         let up_to = theirs.entries.keys().next_back().copied().unwrap_or(0);
         let ours = self.summary(vote.leader_id.term, committed, up_to).await.map_err(|error| follower.error(error))?;
-        // The log is empty only if this node was deposed meanwhile and has installed a snapshot.
-        if last_entry().await?.is_none() {
+        // This node was deposed meanwhile and has installed a snapshot, unless a repair has emptied its log.
+        let purged_term = self.log.purged().map(|purged| purged.leader_id.term);
+        if last_entry().await?.is_none() && purged_term != Some(vote.leader_id.term) {
             return Err(follower.error("the local metadata log is empty"));
         }
         let Some(index) = divergence(&ours, &theirs) else { return Ok(()) };

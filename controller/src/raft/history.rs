@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{LogId, log_id};
+use super::{LogId, QuorumNode, log_id};
 
 /// Term and index of an entry, ordered as Raft orders logs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -52,12 +52,20 @@ pub(crate) struct LogSummary {
     pub(crate) configured_voters: BTreeSet<u64>,
     /// Whether the node's log directories held partitions at start-up.
     pub(crate) has_partitions: bool,
+    /// The voters of the node's log. Release 0.3 sends neither this field nor the following ones.
+    #[serde(default)]
+    pub(crate) voters: BTreeMap<u64, QuorumNode>,
+    /// Whether damage has cost the node entries that it has not got back yet.
+    #[serde(default)]
+    pub(crate) lacks_entries: bool,
+    /// Whether the log is sure to hold every entry that was committed up to `term`.
+    pub(crate) has_all_committed: Option<bool>,
 }
 
 impl LogSummary {
     /// Whether a leader has written to this log. Each voter writes entry 0, the initial membership, by itself.
     pub(crate) fn has_history(&self) -> bool {
-        self.last.is_some_and(|last| last.index > 0)
+        self.lacks_entries || self.last.is_some_and(|last| last.index > 0)
     }
 }
 
@@ -122,7 +130,7 @@ mod tests {
         let entries: BTreeMap<u64, EntryDigest> = (1..).zip(entries).map(digest).collect();
         let position = |index| entries.get(&index).map(|entry| Position { term: entry.term, index });
         let (last, committed) = (position(entries.len() as u64), position(committed));
-        LogSummary { term, last, committed, entries, configured_voters: [1, 2, 3].into(), has_partitions: false }
+        LogSummary { term, last, committed, entries, configured_voters: [1, 2, 3].into(), ..LogSummary::default() }
     }
 
     #[test]

@@ -5,47 +5,45 @@
 //! are durable, so writes are never reordered. Every call that needs the disk, or the lock that the log holds while it
 //! writes, runs on the blocking pool.
 
+mod reader;
+
 use std::{
     collections::VecDeque,
     fmt, io,
-    ops::{Bound, RangeBounds},
     path::{Path, PathBuf},
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 
-use bytes::{Bytes, BytesMut};
-use goatq_protocol::{Uuid, record};
+use goatq_protocol::Uuid;
 use goatq_storage::commit::group_commit::DurableListener;
 use goatq_storage::config::{CleanupPolicy, Durability, LogConfig};
 use goatq_storage::error::{AppendError, LogError};
 use goatq_storage::io::{is_resource_exhausted, replace_file};
 use goatq_storage::log::{AppendOptions, Checkpoints, Log, OpenOptions, Origin};
 use openraft::{
-    LogState, OptionalSend, RaftLogReader,
+    LogState, OptionalSend,
     storage::{IOFlushed, RaftLogStorage},
     type_config::alias::{EntryOf, LogIdOf, VoteOf},
 };
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use super::{
     Entry, LogId, MetadataRaft,
     disk::{PendingWrite, PendingWrites, blocking},
-    entry, log_id,
-    quorum_state::{self, QuorumState, QuorumStateFile},
+    entry,
+    quorum_state::{self, QuorumState, QuorumStateFile, StateSlots},
 };
 use crate::service::MetadataStorage;
+pub(crate) use reader::last_entry_id;
 
 /// Directory of the metadata log within its log directory.
 pub const DIRECTORY: &str = "__cluster_metadata-0";
 /// Marker file next to that directory, recording that a metadata log was created.
-const MARKER_FILE: &str = ".goatq-metadata";
-
-/// Bytes of entries per read.
-const READ_BYTES: usize = 1 << 20;
+pub(crate) const MARKER_FILE: &str = ".goatq-metadata";
 
 /// Returns the metadata log config. Segments are small so that purged ones are deleted soon, and retention is off.
 fn log_config() -> LogConfig {
@@ -131,6 +129,12 @@ struct Shared {
     /// The size of the log after the last change.
     size: AtomicU64,
     offload: bool,
+    dir: PathBuf,
+    purged: Mutex<Option<LogId>>,
+    /// The highest offset at which a read has failed since the last repair.
+    failed_read: Mutex<Option<i64>>,
+    repair: Notify,
+    has_repair_task: AtomicBool,
 }
 
 /// Openraft's write handle to the log. One per node.
@@ -216,7 +220,19 @@ impl LogStore {
         flushing.durable.send_modify(|durable| durable.end = log.durable_end());
         let vote = Mutex::new(state.state().vote);
         let size = AtomicU64::new(log.size());
-        let shared = Shared { log, flushing, vote, writes: PendingWrites::default(), size, offload: storage.offload };
+        let shared = Shared {
+            log,
+            flushing,
+            vote,
+            writes: PendingWrites::default(),
+            size,
+            offload: storage.offload,
+            dir: directory(storage),
+            purged: Mutex::new(state.state().purged),
+            failed_read: Mutex::default(),
+            repair: Notify::new(),
+            has_repair_task: AtomicBool::new(false),
+        };
         Ok(LogStore { shared: Arc::new(shared), storage: storage.clone(), state })
     }
 
@@ -228,6 +244,10 @@ impl LogStore {
     /// The id of the last entry that was purged.
     pub fn purged(&self) -> Option<LogId> {
         self.state.state().purged
+    }
+
+    pub(crate) fn state_slots(&self) -> StateSlots {
+        self.state.slots.clone()
     }
 
     pub(crate) fn reader(&self) -> LogReader {
@@ -316,7 +336,7 @@ fn missing_log_message(dir: &Path, marker: &Path) -> String {
 }
 
 /// Creates the log's directory durably.
-fn create(storage: &MetadataStorage, dir: &Path) -> io::Result<()> {
+pub(crate) fn create(storage: &MetadataStorage, dir: &Path) -> io::Result<()> {
     if storage.disk.exists(dir)? {
         return Ok(());
     }
@@ -403,102 +423,7 @@ impl RaftLogStorage<MetadataRaft> for LogStore {
         .await?;
         let log_end = self.shared.log.log_end_offset();
         self.shared.flushing.durable.send_modify(|durable| durable.end = log_end);
+        *self.shared.purged.lock() = Some(log_id);
         Ok(())
-    }
-}
-
-impl LogReader {
-    /// The id of the last entry; `None` if the log is empty or wholly purged.
-    pub(crate) async fn last_entry_id(&self) -> io::Result<Option<LogId>> {
-        let log = self.shared.log.clone();
-        let last = move || {
-            let end = Some(log.log_end_offset()).filter(|end| *end > log.log_start_offset())?;
-            Some(log_id(u64::try_from(log.latest_epoch()?).ok()?, u64::try_from(end - 1).ok()?))
-        };
-        blocking(self.shared.offload, move || Ok(last())).await
-    }
-
-    /// The number of the oldest write that has not completed.
-    pub(crate) fn oldest_write(&self) -> Option<u64> {
-        self.shared.writes.oldest()
-    }
-
-    /// The bytes of the log.
-    pub(crate) fn size(&self) -> u64 {
-        self.shared.size.load(Ordering::Relaxed)
-    }
-
-    /// Reads the available entries in an index range: at least one, and up to about `max_bytes`.
-    async fn read(&self, from: i64, upper: i64, max_bytes: usize) -> io::Result<Vec<Entry>> {
-        let log = self.shared.log.clone();
-        let locate = move || log.read(from, max_bytes, upper, true).map_err(io_error);
-        let slice = blocking(self.shared.offload, locate).await?;
-        let chunks = slice.load().await.map_err(io_error)?;
-        let bytes = join(chunks);
-        let mut entries = Vec::new();
-        for batch in record::split(&bytes) {
-            let batch = batch.map_err(io_error)?;
-            if batch.header().base_offset >= from {
-                entries.push(entry::decode(&batch).map_err(io_error)?);
-            }
-        }
-        Ok(entries)
-    }
-
-    /// Clamps an index range to the offsets in the log.
-    fn clamp_range(&self, range: &impl RangeBounds<u64>) -> (i64, i64) {
-        let from = match range.start_bound() {
-            Bound::Included(from) => offset(*from),
-            Bound::Excluded(before) => offset(before.saturating_add(1)),
-            Bound::Unbounded => 0,
-        };
-        let upper = match range.end_bound() {
-            Bound::Included(last) => offset(last.saturating_add(1)),
-            Bound::Excluded(upper) => offset(*upper),
-            Bound::Unbounded => i64::MAX,
-        };
-        let log = &self.shared.log;
-        (from.max(log.log_start_offset()), upper.min(log.log_end_offset()))
-    }
-}
-
-/// Concatenates chunks so that batches can be sliced from one buffer.
-fn join(chunks: Vec<Bytes>) -> Bytes {
-    if let [only] = chunks.as_slice() {
-        return only.clone();
-    }
-    let mut joined = BytesMut::with_capacity(chunks.iter().map(Bytes::len).sum());
-    chunks.iter().for_each(|chunk| joined.extend_from_slice(chunk));
-    joined.freeze()
-}
-
-impl RaftLogReader<MetadataRaft> for LogReader {
-    async fn try_get_log_entries<RB>(&mut self, range: RB) -> io::Result<Vec<EntryOf<MetadataRaft>>>
-    where
-        RB: RangeBounds<u64> + Clone + fmt::Debug + OptionalSend,
-    {
-        let (mut from, upper) = self.clamp_range(&range);
-        let mut entries = Vec::new();
-        while from < upper {
-            let read = self.read(from, upper, READ_BYTES).await?;
-            let Some(last) = read.last() else {
-                return Err(io_error(format!("the metadata log has no entry {from} though it ends at {upper}")));
-            };
-            from = offset(last.log_id.index).saturating_add(1);
-            entries.extend(read);
-        }
-        Ok(entries)
-    }
-
-    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<EntryOf<MetadataRaft>>> {
-        let (from, upper) = self.clamp_range(&(start..end));
-        if from >= upper {
-            return Ok(Vec::new());
-        }
-        self.read(from, upper, READ_BYTES).await
-    }
-
-    async fn read_vote(&mut self) -> io::Result<Option<VoteOf<MetadataRaft>>> {
-        Ok(*self.shared.vote.lock())
     }
 }

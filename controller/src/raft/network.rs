@@ -24,7 +24,7 @@ use parking_lot::RwLock;
 use super::{
     Entry, LogId, Membership, MetadataRaft, QuorumNode, SnapshotMeta, Vote,
     guard::{HistoryGuard, NodeClient},
-    snapshot::SnapshotData,
+    snapshot::{self, SnapshotData},
 };
 use crate::{
     image::Endpoint,
@@ -145,7 +145,17 @@ pub trait QuorumTransport: Send + Sync + 'static {
     fn tell_losses(&self, listener: LossListener) {
         drop(listener);
     }
+
+    /// Has each new connection pass a claim to the other node's [`crate::Controller::check_history_claim`].
+    #[doc(hidden)]
+    fn send_history_claims(&self, claims: HistoryClaims) {
+        drop(claims);
+    }
 }
+
+/// Describes this node's metadata history to the node with the given id.
+#[doc(hidden)]
+pub type HistoryClaims = Box<dyn Fn(u64) -> Option<Bytes> + Send + Sync>;
 
 /// How a connection failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -275,7 +285,7 @@ impl Peer {
     }
 
     fn check_campaign(&self, request: &VoteRequest<MetadataRaft>) -> Result<(), Unreachable<MetadataRaft>> {
-        match self.network.guard.elections.lock().may_campaign(request.last_log_id) {
+        match self.network.guard.elections.lock().may_campaign(request) {
             true => Ok(()),
             false => Err(Unreachable::new(&AnyError::error("this node requests no votes until it has caught up"))),
         }
@@ -314,6 +324,10 @@ impl RaftNetworkV2<MetadataRaft> for Peer {
         option: RPCOption,
     ) -> Rpc<AppendEntriesResponse<MetadataRaft>> {
         self.verify(rpc.vote, rpc.leader_commit, APPEND_BASE_TIMEOUT.max(option.soft_ttl())).await?;
+        if rpc.entries.is_empty() && self.network.guard.log.is_unreadable_after(rpc.prev_log_id) {
+            // Raft purges no entry that it is trying to send, so the repair needs this attempt to end.
+            return Err(Unreachable::new(&AnyError::error("the local metadata log is being repaired")).into());
+        }
         let kept = entries_within(&rpc.entries, APPEND_BYTES);
         let partial = kept < rpc.entries.len();
         rpc.entries.truncate(kept);
@@ -355,6 +369,11 @@ impl RaftNetworkV2<MetadataRaft> for Peer {
         option: RPCOption,
     ) -> Result<SnapshotResponse<MetadataRaft>, StreamingError<MetadataRaft>> {
         self.verify(vote, snapshot.meta.last_log_id, APPEND_BASE_TIMEOUT).await?;
+        let bytes = snapshot.snapshot.read(0, usize::try_from(snapshot.snapshot.len()).unwrap_or(usize::MAX)).await;
+        if bytes.and_then(snapshot::check).ok().flatten().as_ref() != Some(&snapshot.meta) {
+            self.network.guard.log.request_repair();
+            return Err(Unreachable::new(&AnyError::error("the local metadata snapshot is being repaired")).into());
+        }
         let request = QuorumRequest::Snapshot { vote, meta: snapshot.meta, data: snapshot.snapshot };
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),

@@ -9,15 +9,16 @@
 
 use std::{
     io::{self, IoSlice},
-    path::Path,
+    path::{Path, PathBuf},
     sync::Arc,
 };
 
 use bytes::{Buf, BufMut};
 use goatq_protocol::Uuid;
 use goatq_storage::io::{Disk, DiskFile, OpenMode, replace_file};
+use parking_lot::Mutex;
 
-use super::{LogId, Vote, disk::blocking, log_id};
+use super::{LogId, Vote, disk::blocking, log_id, salvage::Content};
 
 /// Name of the file in the directory of the metadata log.
 pub const FILE_NAME: &str = "quorum-state.bin";
@@ -49,13 +50,65 @@ pub struct QuorumState {
 /// The open file with its content.
 #[derive(Debug)]
 pub struct QuorumStateFile {
-    file: Arc<dyn DiskFile>,
+    pub(super) slots: StateSlots,
     state: QuorumState,
     sequence: u64,
     /// The slot that holds the last synced state.
     synced_slot: usize,
     /// Whether the async methods write on the blocking pool.
     pub(super) offload: bool,
+}
+
+/// The open file and the bytes that it should hold. Clones share them.
+#[derive(Clone, Debug)]
+pub(crate) struct StateSlots(Arc<Mutex<Slots>>);
+
+#[derive(Debug)]
+struct Slots {
+    path: PathBuf,
+    file: Arc<dyn DiskFile>,
+    content: [[u8; SLOT_BYTES]; 2],
+}
+
+impl StateSlots {
+    /// Returns the file's path if it holds other bytes. Blocks.
+    pub(crate) fn damaged(&self, disk: &dyn Disk) -> io::Result<Option<PathBuf>> {
+        let slots = self.0.lock();
+        Ok((Content::read(disk, &slots.path)?.bytes != slots.content.as_flattened()).then(|| slots.path.clone()))
+    }
+
+    /// Replaces the file with a new one. Blocks.
+    pub(crate) fn rewrite(&self, disk: &dyn Disk) -> io::Result<()> {
+        let mut slots = self.0.lock();
+        let temporary = slots.path.with_extension("bin.tmp");
+        // Both are opened first: after the rename, no vote may go to the old file.
+        let dir = disk.open_dir(slots.path.parent().unwrap_or(&slots.path))?;
+        let file = disk.open(&temporary, OpenMode::Create)?;
+        file.write_at(&[IoSlice::new(slots.content.as_flattened())], 0)?;
+        file.sync_now()?;
+        disk.rename(&temporary, &slots.path)?;
+        slots.file = file;
+        dir.sync_now()
+    }
+
+    /// Returns the file that was written.
+    fn write(&self, slot: usize, content: &[u8; SLOT_BYTES]) -> io::Result<Arc<dyn DiskFile>> {
+        let mut slots = self.0.lock();
+        slots.content[slot] = *content;
+        slots.file.write_at(&[IoSlice::new(content)], (slot * SLOT_BYTES) as u64)?;
+        Ok(slots.file.clone())
+    }
+}
+
+/// Writes a new file durably. Blocks.
+pub(super) fn create(disk: &dyn Disk, dir: &Path, state: &QuorumState) -> io::Result<()> {
+    replace_file(disk, &dir.join(FILE_NAME), &[encode(1, state), encode(0, state)].concat())
+}
+
+/// Returns the newer valid slot of a file, with its sequence number and state.
+pub(super) fn newest(bytes: &[u8]) -> Option<(usize, (u64, QuorumState))> {
+    let slots = bytes.chunks(SLOT_BYTES).take(2).enumerate();
+    slots.filter_map(|(slot, bytes)| Some((slot, decode(bytes)?))).max_by_key(|(_, (sequence, _))| *sequence)
 }
 
 impl QuorumStateFile {
@@ -65,16 +118,12 @@ impl QuorumStateFile {
         let exists = disk.exists(&path)?;
         if !exists {
             let state = QuorumState { node_id, directory_id, ..QuorumState::default() };
-            let content = [encode(1, &state), encode(0, &state)].concat();
-            replace_file(disk, &path, &content)?;
+            create(disk, dir, &state)?;
         }
         let file = disk.open(&path, OpenMode::Write)?;
-        let mut slots = [0u8; 2 * SLOT_BYTES];
-        file.read_at(&mut slots, 0)?;
-        let newest = (0..2)
-            .filter_map(|slot| Some((slot, decode(slots.get(slot * SLOT_BYTES..(slot + 1) * SLOT_BYTES)?)?)))
-            .max_by_key(|(_, (sequence, _))| *sequence);
-        let Some((slot, (sequence, state))) = newest else {
+        let mut content = [[0; SLOT_BYTES]; 2];
+        file.read_at(content.as_flattened_mut(), 0)?;
+        let Some((slot, (sequence, state))) = newest(content.as_flattened()) else {
             let reason = format!("{} holds no valid state: both copies are corrupt", path.display());
             return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
         };
@@ -83,7 +132,11 @@ impl QuorumStateFile {
         if exists {
             file.sync_now()?;
         }
-        Ok(QuorumStateFile { file, state, sequence, synced_slot: slot, offload: false })
+        if decode(&content[1 - slot]).is_none() {
+            tracing::warn!(file = %path.display(), "one copy of the quorum state is corrupt or torn; using the other");
+        }
+        let slots = StateSlots(Arc::new(Mutex::new(Slots { path, file, content })));
+        Ok(QuorumStateFile { slots, state, sequence, synced_slot: slot, offload: false })
     }
 
     /// Returns the current state.
@@ -94,9 +147,8 @@ impl QuorumStateFile {
     /// Writes a state; it is durable when this returns. After an error the file must not be written again.
     pub async fn save(&mut self, state: QuorumState) -> io::Result<()> {
         self.state = state;
-        let slot = blocking(self.offload, self.next_write()).await?;
-        self.file.sync().await?;
-        self.synced_slot = slot;
+        blocking(self.offload, self.next_write()).await?.sync().await?;
+        self.synced_slot = 1 - self.synced_slot;
         // Update the other slot without a sync. Once that reaches disk, a corrupt sector cannot restore an older vote.
         blocking(self.offload, self.next_write()).await.map(drop)
     }
@@ -111,22 +163,22 @@ impl QuorumStateFile {
         &mut self,
         committed: Option<LogId>,
         proven: u64,
-    ) -> impl FnOnce() -> io::Result<usize> + use<> {
+    ) -> impl FnOnce() -> io::Result<Arc<dyn DiskFile>> + use<> {
         self.state.committed = committed;
         self.state.proven = proven;
         self.next_write()
     }
 
-    /// Returns a call that writes the state to the slot that was not synced last, and returns that slot.
-    fn next_write(&mut self) -> impl FnOnce() -> io::Result<usize> + use<> {
-        let (file, slot) = (self.file.clone(), 1 - self.synced_slot);
+    /// Returns a call that writes the state to the slot that was not synced last, and returns the file.
+    fn next_write(&mut self) -> impl FnOnce() -> io::Result<Arc<dyn DiskFile>> + use<> {
+        let (slots, slot) = (self.slots.clone(), 1 - self.synced_slot);
         self.sequence += 1;
         let content = encode(self.sequence, &self.state);
-        move || file.write_at(&[IoSlice::new(&content)], (slot * SLOT_BYTES) as u64).map(|_| slot)
+        move || slots.write(slot, &content)
     }
 }
 
-fn check_identity(state: &QuorumState, node_id: u32, directory_id: Uuid) -> io::Result<()> {
+pub(super) fn check_identity(state: &QuorumState, node_id: u32, directory_id: Uuid) -> io::Result<()> {
     if (state.node_id, state.directory_id) == (node_id, directory_id) {
         return Ok(());
     }

@@ -10,6 +10,8 @@
 //! A snapshot is written under a `.tmp` name, synced and renamed, and then the directory is synced. The two newest are
 //! retained, along with the log back to the older one, so a corrupt file costs a replay but loses no metadata.
 
+mod check;
+
 use std::{
     io::{self, IoSlice},
     path::{Path, PathBuf},
@@ -25,6 +27,7 @@ use crate::{
     record::MetadataRecord,
     replay::replay,
 };
+pub(crate) use check::{check, check_file};
 
 const HEADER_MAGIC: u32 = 0x6751_5331;
 const FOOTER_MAGIC: u32 = 0x6751_5346;
@@ -35,7 +38,7 @@ const BLOCK_BYTES: usize = 64 << 10;
 const MAX_BLOCK: usize = 16 << 20;
 /// Number of snapshots to retain.
 const RETAINED_SNAPSHOTS: usize = 2;
-const SUFFIX: &str = ".checkpoint";
+pub(super) const SUFFIX: &str = ".checkpoint";
 
 /// Maximum size in bytes of a snapshot that is read or received.
 pub const MAX_SNAPSHOT: u64 = 4 << 30;
@@ -96,6 +99,10 @@ impl SnapshotContent {
     pub fn meta(&self) -> SnapshotMeta {
         SnapshotMeta { last_log_id: self.last, last_membership: self.membership.clone() }
     }
+}
+
+fn file_name(last: LogId) -> String {
+    format!("{:020}-{:010}{SUFFIX}", last.index, last.leader_id.term)
 }
 
 fn invalid(reason: impl Into<String>) -> io::Error {
@@ -246,12 +253,14 @@ pub struct SnapshotStore {
     current: Option<(SnapshotMeta, PathBuf)>,
     /// Whether the async methods use the disk on the blocking pool.
     pub(crate) offload: bool,
+    /// How many snapshots this store has written.
+    pub(crate) saves: u64,
 }
 
 impl SnapshotStore {
     /// Loads the newest intact snapshot and removes temporary files left by interrupted writes. Blocks.
     pub fn open(disk: Arc<dyn Disk>, dir: &Path) -> io::Result<(SnapshotStore, Option<SnapshotContent>)> {
-        let mut store = SnapshotStore { disk, dir: dir.to_owned(), current: None, offload: false };
+        let mut store = SnapshotStore { disk, dir: dir.to_owned(), current: None, offload: false, saves: 0 };
         for (name, _) in store.names(&format!("{SUFFIX}.tmp"))? {
             store.disk.remove_file(&store.dir.join(name))?;
         }
@@ -302,7 +311,7 @@ impl SnapshotStore {
             // An empty snapshot need not be saved.
             return Ok(SnapshotData::Memory(bytes.clone()));
         };
-        let name = format!("{:020}-{:010}{SUFFIX}", last.index, last.leader_id.term);
+        let name = file_name(last);
         let (path, temporary) = (self.dir.join(&name), self.dir.join(format!("{name}.tmp")));
         let (content, written, target) = (bytes.clone(), temporary.clone(), path.clone());
         let file = self.on_disk(move |store| store.write(&written, &content)).await?;
@@ -317,11 +326,12 @@ impl SnapshotStore {
             self.current = Some((meta, path));
         }
         self.on_disk(Self::remove_old).await?;
+        self.saves += 1;
         Ok(SnapshotData::File { file, len: bytes.len() as u64 })
     }
 
     /// Runs a blocking method on a copy of this store.
-    pub(super) async fn on_disk<T: Send + 'static>(
+    pub(crate) async fn on_disk<T: Send + 'static>(
         &self,
         call: impl FnOnce(&Self) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {

@@ -56,6 +56,10 @@ impl StateMachine {
         machine
     }
 
+    pub(crate) fn snapshots(&self) -> Arc<Mutex<SnapshotStore>> {
+        self.snapshots.clone()
+    }
+
     fn publish(&self) {
         self.published.send_replace(Arc::new(self.image.clone()));
     }
@@ -145,8 +149,12 @@ impl RaftStateMachine<MetadataRaft> for StateMachine {
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<SnapshotOf<MetadataRaft, SnapshotData>>> {
-        let current = self.snapshots.lock().await.on_disk(SnapshotStore::current).await?;
-        Ok(current.map(|(meta, snapshot)| openraft::Snapshot { meta, snapshot }))
+        let current = self.snapshots.lock().await.on_disk(SnapshotStore::current).await;
+        if current.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::NotFound) {
+            tracing::error!("the newest metadata snapshot was deleted; writing another from memory");
+            return self.get_snapshot_builder().await.build_snapshot().await.map(Some);
+        }
+        Ok(current?.map(|(meta, snapshot)| openraft::Snapshot { meta, snapshot }))
     }
 }
 

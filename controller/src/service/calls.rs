@@ -18,6 +18,7 @@ use super::{
     beacons::BeaconCall,
     disconnects::ConfirmLoss,
     export::ReadSnapshot,
+    forks::Superseded,
     format::DescribeFormat,
     voters::{AddVoter, ForgetNode, RemoveVoter},
 };
@@ -190,7 +191,7 @@ calls! {
     DeleteAcls, DeleteTopics, ElectLeaders, IncrementalAlterConfigs, RegisterBroker, ReportLosses, UnregisterBroker;
     CompareClock, CreatePartitions, CreateTopics, DescribeUsage, ReadSnapshot,
     AddVoter, Announce, BrokerHeartbeat, BrokerReport, Describe, DescribeFormat, ForgetNode, LogDiverged, ProbeLog,
-    BeaconCall, ConfirmLoss, RemoveVoter, RequestStop, UpdateFeatures, WantHeartbeat
+    BeaconCall, ConfirmLoss, RemoveVoter, RequestStop, Superseded, UpdateFeatures, WantHeartbeat
 }
 
 async fn handle_json<C: LeaderRequest>(controller: &Controller, body: &[u8]) -> Result<Bytes, SubmitError> {

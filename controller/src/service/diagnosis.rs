@@ -30,6 +30,10 @@ impl Controller {
     /// Describes each node that cannot do its job, and a missing quorum. A description changes only when the
     /// problem does.
     pub fn problems(&self) -> Vec<String> {
+        self.link_problems().into_iter().chain(self.storage_problems()).chain(self.configuration_problem()).collect()
+    }
+
+    fn link_problems(&self) -> Vec<String> {
         let local_id = i32::try_from(*self.running.raft.node_id()).unwrap_or(i32::MAX);
         let (own, quorum) = (self.own_verdict(), self.quorum_problem());
         let links = self.running.links.links.lock();

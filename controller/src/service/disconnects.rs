@@ -144,7 +144,7 @@ impl Controller {
         if leader.is_some() {
             *running.last_leader.lock() = leader;
         }
-        let leader = leader?;
+        let leader = leader.filter(|_| self.may_lead())?;
         let (vote, stagger) = {
             let now = running.server_metrics();
             let local_id = *running.raft.node_id();

@@ -15,8 +15,8 @@ use crate::{
         cluster::FormCluster,
         features::{FeatureRefusal, UpdateFeatures, UpdateFeaturesError, raise_format_level},
     },
-    format::{BASE_FORMAT_LEVEL, FORMAT_FEATURE, LATEST_FORMAT_LEVEL},
-    raft::guard::NodeClient,
+    format::{ANNOTATIONS_LEVEL, BASE_FORMAT_LEVEL, FORMAT_FEATURE, LATEST_FORMAT_LEVEL},
+    raft::{guard::NodeClient, origin::Origin},
 };
 
 /// How long a node may take to report its range.
@@ -83,6 +83,7 @@ impl LeaderRequest for UpdateFeatures {
 struct FormAtLevel {
     form: FormCluster,
     level: i16,
+    origin: Origin,
 }
 
 impl Command for FormAtLevel {
@@ -93,6 +94,7 @@ impl Command for FormAtLevel {
         let mut decision = self.form.decide(cx);
         if cx.image.cluster_id.is_empty() && level > BASE_FORMAT_LEVEL {
             decision.records.extend(raise_format_level(cx, level));
+            decision.records.extend((level >= ANNOTATIONS_LEVEL).then(|| self.origin.record()));
         }
         decision
     }
@@ -108,7 +110,7 @@ impl Controller {
             return self.submit_here(form).await;
         }
         let level = self.format_ranges().await.iter().map(|(_, range)| range.max).fold(LATEST_FORMAT_LEVEL, i16::min);
-        self.submit_here(FormAtLevel { form, level }).await
+        self.submit_here(FormAtLevel { form, level, origin: self.new_origin().await }).await
     }
 
     /// The ranges of the other voters and of the learners, by node id.

@@ -45,10 +45,15 @@ impl LeaderRequest for ProbeLog {
         // In this order: the term must be no older than the one in which the entry was committed.
         let committed = running.raft.metrics().borrow_watched().last_applied;
         let term = running.raft.with_raft_state(|state| state.vote_ref().leader_id.term).await;
+        let (lacks_entries, has_all_committed) =
+            (controller.limits().entries_up_to.is_some(), controller.has_all_committed());
         let summary = running.guard.summary(term.map_err(|_| SubmitError::Stopped)?, committed, self.up_to).await;
         Ok(LogSummary {
             configured_voters: running.configured_voters.clone(),
-            has_partitions: running.local.has_partitions,
+            has_partitions: running.local.has_partitions || lacks_entries,
+            voters: controller.voter_addresses(),
+            lacks_entries,
+            has_all_committed: Some(has_all_committed),
             // A concurrent truncation or purge fails the read; the caller retries.
             ..summary.map_err(|_| SubmitError::Unknown)?
         })
@@ -114,7 +119,7 @@ impl Controller {
     }
 
     /// Moves to `next` unless that is a step back. Returns whether the state changed.
-    fn advance_join_state(&self, next: JoinState) -> bool {
+    pub(super) fn advance_join_state(&self, next: JoinState) -> bool {
         self.running.join_state.send_if_modified(|state| {
             let changes = match state {
                 JoinState::Diverged(_) => false,
@@ -158,11 +163,14 @@ impl Controller {
             let committed = summaries.values().filter_map(|summary| summary.committed).max();
             let mut gate = running.guard.elections.lock();
             (gate.open, gate.committed) = (true, gate.committed.max(committed.map(LogId::from)));
+        } else if !self.limits().may_lead() {
+            // The limits restrict the vote, and a cluster has existed.
+            running.guard.elections.lock().open = true;
         } else if configured.contains_key(&own) {
             let mut summaries = self.probe(configured).await;
             summaries.insert(own, ProbeLog { up_to: 0 }.answer(self).await.ok()?);
             let ids: BTreeSet<u64> = configured.keys().copied().collect();
-            match formation_blocker(&ids, &summaries) {
+            match formation_blocker(&ids, &summaries).or_else(|| self.calling_cluster()) {
                 None => self.initialize(configured).await,
                 Some(reason) if self.advance_join_state(JoinState::Blocked(reason.clone())) => {
                     tracing::info!(%reason, "waiting to join the metadata quorum");
@@ -183,7 +191,7 @@ impl Controller {
     }
 
     /// Returns the summaries of the other nodes that respond within an election timeout.
-    async fn probe(&self, nodes: &BTreeMap<u64, QuorumNode>) -> BTreeMap<u64, LogSummary> {
+    pub(super) async fn probe(&self, nodes: &BTreeMap<u64, QuorumNode>) -> BTreeMap<u64, LogSummary> {
         let running = &self.running;
         let mut probes = Vec::new();
         for (&target, node) in nodes.iter().filter(|(id, _)| *id != running.raft.node_id()) {

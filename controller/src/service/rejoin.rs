@@ -95,7 +95,7 @@ impl Controller {
             let replaced = self.is_disk_replaced();
             self.running.guard.elections.lock().disk_replaced = replaced;
             // A sole voter sends no vote requests, so the gate alone would not stop it.
-            self.running.raft.runtime_config().elect(!replaced);
+            self.running.raft.runtime_config().elect(self.may_lead());
             if metrics.changed().await.is_err() {
                 return;
             }

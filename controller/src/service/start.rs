@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    io,
     sync::{
         Arc,
         atomic::{AtomicI64, AtomicUsize},
@@ -22,7 +21,10 @@ use tokio::{
 use super::{
     ClusterConfig, Controller, LocalNode, MetadataQuorum, MetadataStorage, QuorumNode, QuorumTiming, Running,
     StartError, SubmitError, UNKNOWN_NODE,
+    forks::{Forks, check_not_superseded},
     formation::JoinState,
+    open::{Opened, Source, open_storage},
+    repair::{RepairStatus, Repairs},
     writer::{Rules, Writer},
 };
 use crate::{
@@ -33,10 +35,11 @@ use crate::{
     planted::Planted,
     raft::{
         admission::is_pending_voter,
+        disk::blocking,
         guard::HistoryGuard,
-        log_store::{self, LogStore},
+        missing::Limits,
         network::{Members, Network, QuorumTransport},
-        snapshot::{SnapshotContent, SnapshotStore},
+        salvage::set_aside_folders,
         state_machine::StateMachine,
         voters::could_split,
     },
@@ -49,34 +52,51 @@ pub(super) fn start(
     validator: Arc<dyn ConfigValidator>,
     transport: Arc<dyn QuorumTransport>,
 ) -> BoxFuture<'static, Result<Controller, StartError>> {
-    Box::pin(open_and_run(config, local, storage, validator, transport))
+    Box::pin(async move {
+        let node_id = u32::try_from(config.node_id)
+            .map_err(|_| StartError::Config(format!("node.id {} is negative", config.node_id)))?;
+        let voters = voters(&config, u64::from(node_id))?;
+        let controller = open_and_run(&config, node_id, &voters, local, storage, validator, transport).await?;
+        // Claims and probes take the membership from the metrics, which are empty until Raft has run.
+        controller.running.raft.is_initialized().await.ok();
+        controller.running.transport.send_history_claims(Box::new(controller.history_claims()));
+        if let Err(error) = form(&controller, &config, voters).await {
+            controller.shutdown().await;
+            return Err(error);
+        }
+        spawn_quorum_tasks(&controller, &config);
+        Ok(controller)
+    })
 }
 
 async fn open_and_run(
-    config: ClusterConfig,
+    config: &ClusterConfig,
+    node_id: u32,
+    voters: &BTreeMap<u64, QuorumNode>,
     local: LocalNode,
     storage: MetadataStorage,
     validator: Arc<dyn ConfigValidator>,
     transport: Arc<dyn QuorumTransport>,
 ) -> Result<Controller, StartError> {
-    let node_id = u32::try_from(config.node_id)
-        .map_err(|_| StartError::Config(format!("node.id {} is negative", config.node_id)))?;
-    let voters = voters(&config, u64::from(node_id))?;
-    let (log_store, snapshots, content) = open(storage.clone(), node_id, config.directory_id).await?;
+    let (Opened { log_store, snapshots, content, missing, .. }, status) =
+        open(storage.clone(), node_id, config).await?;
     let guard = Arc::new(HistoryGuard::new(log_store.reader()));
+    guard.elections.lock().limits = missing.as_ref().map(Limits::new).unwrap_or_default();
+    let forks = Forks::new(log_store.log().log_end_offset() == 0 && missing.is_none(), config.auto_join);
     let log = log_store.log().clone();
     let (published, images) = watch::channel(SharedImage::default());
     let configured = voters.iter().filter(|(_, node)| !node.endpoints.is_empty());
     let members = Members::new(configured.map(|(id, node)| (*id, node.endpoints.clone())).collect());
     let machine = StateMachine::new(snapshots, content, published, members.clone());
-    let raft_config = Arc::new(raft_config(&config)?);
+    let repairs = Repairs::new(log_store.state_slots(), machine.snapshots(), status);
+    let raft_config = Arc::new(Config { enable_elect: missing.is_none(), ..raft_config(config)? });
     let network = Network::new(transport.clone(), members.clone(), guard.clone());
     let raft =
         MetadataQuorum::new(u64::from(node_id), raft_config, network, log_store, machine).await.map_err(raft_error)?;
     let (queue, jobs) = super::queue::channel();
     let (stop, stopped) = watch::channel(false);
-    let rules = rules(&config, validator);
-    let (stale_sender, stale_receiver) = stale_record_channel(&config);
+    let rules = rules(config, validator);
+    let (stale_sender, stale_receiver) = stale_record_channel(config);
     let commits = Arc::default();
     let writer = Writer { raft: raft.clone(), queue: jobs, images: images.clone(), stop: stopped, rules, stale_sender };
     let running = Running {
@@ -88,9 +108,12 @@ async fn open_and_run(
         commits,
         log,
         offload: storage.offload,
+        storage,
+        repairs,
+        forks,
         transport,
         members,
-        servers: servers(&config),
+        servers: servers(config),
         next_server: AtomicUsize::new(0),
         request_timeout: config.patience,
         started: Instant::now(),
@@ -120,11 +143,6 @@ async fn open_and_run(
     };
     let controller = Controller { running: Arc::new(running) };
     spawn_stale_resubmitter(&controller, stale_receiver);
-    if let Err(error) = form(&controller, &config, voters).await {
-        controller.shutdown().await;
-        return Err(error);
-    }
-    spawn_quorum_tasks(&controller, &config);
     Ok(controller)
 }
 
@@ -160,8 +178,12 @@ fn raft_error(error: impl std::fmt::Display) -> StartError {
     StartError::Raft(error.to_string())
 }
 
-/// Spawns the tasks of a multi-node quorum: announcing this node and, while it leads, monitoring and balancing brokers.
+/// Spawns the tasks that repair storage, announce this node and, while it leads, monitor and balance brokers.
 fn spawn_quorum_tasks(controller: &Controller, config: &ClusterConfig) {
+    spawn_until_stopped(controller, controller.clone().repair_on_request());
+    if !controller.limits().may_lead() {
+        spawn_until_stopped(controller, controller.clone().restore());
+    }
     if controller.running.has_peers() || !config.endpoints.is_empty() {
         let node = QuorumNode { directory_id: config.directory_id, endpoints: config.endpoints.clone() };
         tokio::spawn(maintain_membership(controller.clone(), node, config.auto_join));
@@ -174,6 +196,17 @@ fn spawn_quorum_tasks(controller: &Controller, config: &ClusterConfig) {
         tokio::spawn(controller.clone().monitor_sessions());
         tokio::spawn(controller.clone().run_balancer(config.balance.clone()));
     }
+}
+
+fn spawn_until_stopped(controller: &Controller, task: impl Future<Output = ()> + Send + 'static) {
+    let mut stop = controller.running.stop.subscribe();
+    tokio::spawn(async move {
+        tokio::select! {
+            biased;
+            _ = stop.wait_for(|stop| *stop) => {}
+            () = task => {}
+        }
+    });
 }
 
 /// Announces this node and, with `auto_join`, adds it as a voter. Announces it again whenever it may have been removed.
@@ -220,43 +253,30 @@ fn voters(config: &ClusterConfig, node_id: u64) -> Result<BTreeMap<u64, QuorumNo
     Ok(voters)
 }
 
-type Opened = (LogStore, SnapshotStore, Option<SnapshotContent>);
-
 /// Runs [`open_storage`] on a thread that may block.
 async fn open(
     storage: MetadataStorage,
     node_id: u32,
-    directory_id: goatq_protocol::Uuid,
-) -> Result<Opened, StartError> {
-    let offload = storage.offload;
-    let open = move || open_storage(&storage, node_id, directory_id);
-    let opened = match offload {
-        true => tokio::task::spawn_blocking(open).await.map_err(io::Error::other).and_then(|opened| opened),
-        false => open(),
+    config: &ClusterConfig,
+) -> Result<(Opened, RepairStatus), StartError> {
+    let source = match servers(config).is_empty() {
+        false => Source::Elsewhere,
+        true if config.timing == QuorumTiming::ALONE => Source::None,
+        true => Source::VotersInLog,
     };
-    opened.map_err(|error| StartError::Storage(error.to_string()))
-}
-
-/// Opens the metadata log and the newest snapshot. Blocks.
-pub(crate) fn open_storage(
-    storage: &MetadataStorage,
-    node_id: u32,
-    directory_id: goatq_protocol::Uuid,
-) -> io::Result<Opened> {
-    let log_store = LogStore::open(storage, node_id, directory_id)?;
-    let (mut snapshots, content) = SnapshotStore::open(storage.disk.clone(), &log_store::directory(storage))?;
-    snapshots.offload = storage.offload;
-    let snapshot_index = content.as_ref().and_then(|content| content.last).map(|last| last.index);
-    if let Some(purged) = log_store.purged()
-        && snapshot_index.is_none_or(|snapshot_index| snapshot_index < purged.index)
-    {
-        let reason = format!(
-            "the metadata log was purged up to index {}, but no readable snapshot covers that index",
-            purged.index
-        );
-        return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
-    }
-    Ok((log_store, snapshots, content))
+    let directory_id = config.directory_id;
+    let opened = blocking(storage.offload, move || {
+        check_not_superseded(&storage)?;
+        let opened = open_storage(&storage, node_id, directory_id, source)?;
+        let status = RepairStatus {
+            restoring: opened.missing.clone().map(|missing| missing.cause),
+            unreported: opened.findings.clone(),
+            set_aside: set_aside_folders(&storage)?,
+            failure: None,
+        };
+        Ok((opened, status))
+    });
+    opened.await.map_err(|error| StartError::Storage(error.to_string()))
 }
 
 fn millis(duration: Duration) -> u64 {
@@ -304,8 +324,10 @@ async fn form(
     voters: BTreeMap<u64, QuorumNode>,
 ) -> Result<(), StartError> {
     let raft = &controller.running.raft;
-    let new = !raft.is_initialized().await.map_err(raft_error)?;
-    if !new {
+    // A log that lacks entries may have outdated voters, or none.
+    let is_whole = controller.limits().may_lead();
+    let new = is_whole && !raft.is_initialized().await.map_err(raft_error)?;
+    if !new && is_whole {
         check_voters(raft, &voters).await?;
     }
     let needs_proof = voters.len() > 1 && !config.planted.is_some_and(Planted::forms_without_proof);
@@ -316,7 +338,7 @@ async fn form(
     // Query Raft directly: the metrics may still show no voters.
     let id = *raft.node_id();
     let alone = raft.with_raft_state(move |state| state.membership_state.effective().voter_ids().eq([id])).await;
-    let alone = alone.map_err(raft_error)? && !controller.is_disk_replaced();
+    let alone = alone.map_err(raft_error)? && controller.may_lead();
     let form = FormCluster { cluster_id: config.cluster_id.clone() };
     if alone {
         // No other node can win, so skip the election timeout. A new quorum has already started an election, and a

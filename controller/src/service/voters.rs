@@ -159,7 +159,7 @@ impl Controller {
     /// Whether this node is the only voter, and so commits alone and has the whole log.
     pub fn votes_alone(&self) -> bool {
         let metrics = self.running.server_metrics();
-        metrics.membership_config.voter_ids().eq([metrics.id]) && !self.is_disk_replaced()
+        metrics.membership_config.voter_ids().eq([metrics.id]) && self.may_lead()
     }
 
     /// Checks that this node may change the voters of the given cluster.

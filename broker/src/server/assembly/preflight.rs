@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use goatq_config::BrokerConfig;
 use goatq_controller::raft::quorum_state::FILE_NAME as QUORUM_STATE;
+use goatq_controller::topic_name::METADATA_TOPIC;
 use goatq_storage::io::{Disk, Entry};
 use goatq_storage::log_dir::{CLUSTER_METADATA_DIR, LogDir, LogDirError, parse_partition_dir};
 
@@ -114,10 +115,14 @@ fn check_metadata_log(config: &BrokerConfig, all: &[Contents]) -> Result<(), Str
     let Some(configured) = configured.filter(|dir| !dir.has_metadata_log()) else { return Ok(()) };
     let metadata_dir = configured.path.display();
     if configured.has_entry(|name| name == METADATA_MARKER) {
+        // The controller restores the folder from what is left of it, or from the other voters.
+        let has_remains = configured.has_entry(|name| name.starts_with(METADATA_TOPIC));
+        if has_remains || !config.quorum.is_sole_voter(config.identity.node_id) {
+            return Ok(());
+        }
         return Err(format!(
-            "{metadata_dir}/{CLUSTER_METADATA_DIR} is gone or has lost {QUORUM_STATE}, which holds this node's vote. Put \
-             it back. If other nodes hold the metadata, start this node with an empty metadata.log.dir instead; a node \
-             that is not a voter only needs that folder and {METADATA_MARKER} removed"
+            "{metadata_dir}/{CLUSTER_METADATA_DIR} is gone, and no other voter is configured to supply it. Put it back. \
+             If the cluster has other voters, name them in controller.quorum.bootstrap.servers instead"
         ));
     }
     if let Some(dir) = all.iter().find(|dir| config.quorum.is_controller && dir.has_metadata_log()) {

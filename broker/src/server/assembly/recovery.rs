@@ -95,6 +95,9 @@ async fn recover(
     let mut report = format!(
         "Survivor: node {id} of cluster {cluster_id}; its metadata log ends at epoch {epoch}, offset {offset}.\n"
     );
+    if let Some(damage) = survivor.damage() {
+        writeln!(report, "Its later metadata changes are lost unless another node has them: {damage}.")?;
+    }
     let peers = catch_up(&mut survivor, &transport, &mut report).await?;
     check_silent_brokers(&survivor, &peers, absent)?;
     let voters = survivor.voters();

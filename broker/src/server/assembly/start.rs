@@ -337,6 +337,10 @@ async fn enter_cluster(
     (applier, applied, local_image): (&Applier, &AppliedMetadata, SharedImage),
     (directories, losses): (&Arc<Directories>, &mut mpsc::UnboundedReceiver<DetectedLoss>),
 ) -> Result<Entered, StartError> {
+    // No older cluster has a generated id, or reaches a node without a controller listener.
+    if config.identity.cluster_id.is_some() && !config.quorum.listeners.is_empty() {
+        controller.listen_for_older_cluster().await?;
+    }
     let compare = clocks::run(starting.checked_clock.clone(), controller.clone(), starting.health.clone());
     starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(compare));
     let sole_voter = controller.votes_alone();

@@ -17,7 +17,7 @@ use goatq_controller::{
         Entry,
         network::{Loss, LossListener, QuorumReply, QuorumRequest, QuorumTransport, TransportError},
     },
-    service::{ClusterConfig, QuorumNode, QuorumTiming, SubmitError},
+    service::{ClusterConfig, QuorumNode, QuorumTiming, StartError, SubmitError},
 };
 use goatq_protocol::Uuid;
 use goatq_storage::io::sim::SimDisk;
@@ -122,7 +122,8 @@ impl QuorumTransport for TestTransport {
 
 pub(crate) struct Quorum {
     pub(crate) network: TestNetwork,
-    disks: BTreeMap<u64, SimDisk>,
+    pub(crate) disks: BTreeMap<u64, SimDisk>,
+    voters: Vec<u64>,
     incarnations: u8,
 }
 
@@ -134,9 +135,14 @@ pub(crate) fn number(node: u64) -> i32 {
 
 impl Quorum {
     pub(crate) async fn start() -> Quorum {
-        let disks = NODES.into_iter().map(|node| (node, SimDisk::new(node))).collect();
-        let mut quorum = Quorum { network: TestNetwork::default(), disks, incarnations: 0 };
-        for node in NODES {
+        Self::of(3).await
+    }
+
+    /// Starts voters 1 to `count`.
+    pub(crate) async fn of(count: u64) -> Quorum {
+        let voters = (1..=count).collect();
+        let mut quorum = Quorum { network: TestNetwork::default(), disks: BTreeMap::new(), voters, incarnations: 0 };
+        for node in 1..=count {
             quorum.start_node(node).await;
         }
         quorum
@@ -148,11 +154,15 @@ impl Quorum {
 
     /// Starts a node with the given directory id. Nodes outside [`NODES`] are observers.
     pub(crate) async fn start_with(&mut self, node: u64, directory: Uuid) {
+        self.try_start(node, directory).await.unwrap();
+    }
+
+    pub(crate) async fn try_start(&mut self, node: u64, directory: Uuid) -> Result<(), StartError> {
         self.incarnations += 1;
         let voter = |node| QuorumNode { directory_id: directory_id(number(node)), endpoints: Vec::new() };
         let config = ClusterConfig {
             cluster_id: Some("three-three-three-thre".into()),
-            voters: NODES.into_iter().map(|node| (number(node), voter(node))).collect(),
+            voters: self.voters.iter().map(|&node| (number(node), voter(node))).collect(),
             // Voter endpoints are already known to the other nodes.
             endpoints: if NODES.contains(&node) { Vec::new() } else { vec![Endpoint::default()] },
             timing: QuorumTiming { snapshot_every: 20, ..QuorumTiming::default() },
@@ -161,8 +171,16 @@ impl Quorum {
         self.network.disks.lock().insert(node, directory);
         let transport = Arc::new(TestTransport { from: node, network: self.network.clone() });
         let storage = sim_storage(self.disks.entry(node).or_insert_with(|| SimDisk::new(node)));
-        let controller = Controller::start_in_quorum(config, storage, Arc::new(AnyConfig), transport).await.unwrap();
+        let controller = Controller::start_in_quorum(config, storage, Arc::new(AnyConfig), transport).await?;
         self.network.nodes.lock().insert(node, controller);
+        Ok(())
+    }
+
+    /// Stops a node cleanly.
+    pub(crate) async fn stop(&mut self, node: u64) {
+        let controller = self.network.nodes.lock().remove(&node).unwrap();
+        controller.shutdown().await;
+        self.disks.insert(node, self.disks[&node].restart());
     }
 
     /// Simulates a power loss on a node.

@@ -174,6 +174,9 @@ pub(crate) struct HelloRequest {
     /// Whether the node probes the other voters before it forms a cluster, and checks histories when it leads.
     #[field(tag = 0)]
     pub(crate) checks_history: bool,
+    /// Describes the sender's metadata history; empty if it has none.
+    #[field(tag = 1)]
+    pub(crate) history: Bytes,
 }
 
 /// The handshake response, which identifies the responder.

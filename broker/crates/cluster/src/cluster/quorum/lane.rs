@@ -11,7 +11,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
-use goatq_controller::raft::network::{Loss, LossListener};
+use goatq_controller::raft::network::{HistoryClaims, Loss, LossListener};
 use goatq_controller::service::{QuorumNode, UNKNOWN_NODE};
 use goatq_net::transport::{ReadSide, Stream, WriteSide};
 use goatq_protocol::wire::Versioned;
@@ -73,6 +73,7 @@ pub(super) struct Shared {
     pub(super) jitter_rng: Mutex<StdRng>,
     /// Notified when a node drops or refuses connections.
     pub(super) losses: OnceLock<LossListener>,
+    pub(super) history: OnceLock<HistoryClaims>,
     pub(super) mailboxes: Mailboxes,
     /// The runtime for connection tasks.
     pub(super) runtime: Handle,
@@ -89,6 +90,7 @@ impl Shared {
             overdue,
             jitter_rng,
             losses: OnceLock::new(),
+            history: OnceLock::new(),
             mailboxes: Mailboxes::default(),
             runtime: Handle::current(),
             probing: Mutex::default(),
@@ -253,6 +255,7 @@ impl Lane {
             directory_id: own.directory_id,
             target: expected_id.unwrap_or(-1),
             checks_history: true,
+            history: self.shared.history.get().and_then(|claim| claim(self.target)).unwrap_or_default(),
         };
         let body = hello.to_bytes(0).map_err(|error| error.to_string())?;
         let (mut read, mut write) = stream.split();

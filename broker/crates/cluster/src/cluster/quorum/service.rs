@@ -165,6 +165,7 @@ impl Quorum {
             directory_id: hello.directory_id,
         };
         let checked = self.check(&other, hello.target, hello.checks_history);
+        let checked = checked.and_then(|()| self.controller.check_history_claim(other.node_id, &hello.history));
         if let Err(refused) = &checked {
             let suppressed = self.refusals.lock().on_line("refused", self.started.elapsed());
             if let Some(suppressed) = suppressed {

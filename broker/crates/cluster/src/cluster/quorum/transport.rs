@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use goatq_controller::raft::network::{
-    LossListener, QuorumReply, QuorumRequest, QuorumResponse, QuorumTransport, TransportError,
+    HistoryClaims, LossListener, QuorumReply, QuorumRequest, QuorumResponse, QuorumTransport, TransportError,
 };
 use goatq_controller::raft::pieces::{PIECE, Piece, PieceResponse};
 use goatq_controller::raft::snapshot::SnapshotData;
@@ -224,6 +224,10 @@ impl QuorumTransport for Peers {
             let response = inner.send(target, &node, request, deadline).await;
             response.map_err(|RequestError { reason, sent }| TransportError { target, reason, sent })
         })
+    }
+
+    fn send_history_claims(&self, claims: HistoryClaims) {
+        self.inner.shared.history.set(claims).ok();
     }
 
     fn tell_losses(&self, listener: LossListener) {
