@@ -353,7 +353,8 @@ impl RaftNetworkV2<MetadataRaft> for Peer {
     }
 
     async fn pre_vote(&mut self, rpc: VoteRequest<MetadataRaft>, option: RPCOption) -> Rpc<VoteResponse<MetadataRaft>> {
-        self.check_campaign(&rpc)?;
+        // A pre-vote binds nobody, so its term is not limited. A node that lost its vote raises its term this way.
+        self.check_campaign(&VoteRequest::new(Vote::new(u64::MAX, rpc.vote.leader_id.voted_for), rpc.last_log_id))?;
         match self.call(QuorumRequest::PreVote(rpc), option.hard_ttl()).await {
             Ok(QuorumResponse::Vote(response)) => Ok(response),
             Ok(_) => Err(unexpected_response().into()),

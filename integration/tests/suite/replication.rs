@@ -4,6 +4,7 @@
 mod addresses;
 mod deleted;
 mod elections;
+mod forks;
 mod frozen;
 mod groups;
 mod idle;

@@ -1,15 +1,11 @@
 //! Damaged metadata files are repaired without the loss of a change, or the error names the file and the remedy.
 
 use std::{
-    io::IoSlice,
     path::{Path, PathBuf},
     time::Duration,
 };
 
-use goatq_storage::io::{
-    Disk, OpenMode, read_small_file,
-    sim::{Fault, SimDisk},
-};
+use goatq_storage::io::{Disk, OpenMode, read_small_file, sim::SimDisk};
 use tokio::time::{sleep, timeout};
 
 use crate::raft::{
@@ -58,12 +54,9 @@ fn damage(disk: &SimDisk, older: &SimDisk, suffix: &str, damage: Damage) {
         Truncation => bytes.truncate(len / 16),
         OlderCopy => bytes = read(older, &newest(older, suffix)),
         Deletion => return disk.remove_file(&path).unwrap(),
-        ReadError => return disk.inject(Fault::FailReads(path.display().to_string())),
+        ReadError => return disk.make_unreadable(&path, len as u64 - 150..len as u64).unwrap(),
     }
-    let file = disk.open(&path, OpenMode::Write).unwrap();
-    file.truncate(0).unwrap();
-    file.write_at(&[IoSlice::new(&bytes)], 0).unwrap();
-    file.sync_now().unwrap();
+    disk.overwrite(&path, &bytes).unwrap();
 }
 
 /// Returns a quorum at [`LAST`], and copies of its disks from an earlier term.

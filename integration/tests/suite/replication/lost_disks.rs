@@ -17,7 +17,7 @@ fn text(output: &Output) -> String {
     String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned()
 }
 
-fn recover(node: &Node, flags: &[&str]) -> Output {
+pub(super) fn recover(node: &Node, flags: &[&str]) -> Output {
     node.command(&["cluster", "recover"]).unwrap().args(flags).output().unwrap()
 }
 
@@ -111,7 +111,7 @@ fn brokers_ahead_of_the_survivor() -> (Cluster, [Node; 2]) {
 }
 
 #[track_caller]
-fn goatq(node: &Node, line: &str) -> String {
+pub(super) fn goatq(node: &Node, line: &str) -> String {
     let flags = ["-b", &node.bootstrap(), "--wait", "2m"];
     let output = Command::new(binary().unwrap()).args(line.split(' ')).args(flags).output().unwrap();
     assert!(output.status.success(), "{line}: {}", text(&output));
@@ -168,4 +168,24 @@ fn a_broker_that_recover_left_behind_rejoins_with_its_partitions() {
     broker.restart().unwrap();
     goatq(&broker, "topic produce early --value more");
     assert_eq!(goatq(&broker, "topic consume early -e"), "kept\nmore\n");
+}
+
+#[test]
+fn recover_continues_from_the_intact_part_of_the_only_metadata_log() {
+    let mut node = Node::start(&[]).unwrap();
+    goatq(&node, "topic create early -p 1");
+    goatq(&node, "topic produce early --value kept");
+    goatq(&node, "topic create damaged -p 1");
+    node.terminate().unwrap();
+    let file = node.data().join("__cluster_metadata-0/00000000000000000000.log");
+    let mut bytes = std::fs::read(&file).unwrap();
+    let position = bytes.windows(7).position(|bytes| bytes == b"damaged").unwrap();
+    bytes[position] ^= 1;
+    std::fs::write(&file, bytes).unwrap();
+    let refusal = text(&node.command(&["serve"]).unwrap().output().unwrap());
+    assert!(refusal.contains(file.to_str().unwrap()) && refusal.contains("goatq cluster recover"), "{refusal}");
+    let report = text(&recover(&node, &["--execute"]));
+    assert!(report.contains("later metadata changes are lost"), "{report}");
+    node.restart().unwrap();
+    assert_eq!(goatq(&node, "topic consume early -e"), "kept\n");
 }
