@@ -24,6 +24,7 @@ use rand::{RngExt, SeedableRng, rngs::StdRng};
 use super::{DirectFile, Disk, DiskFile, Entry, FileLock, OpenMode, Space, same_directory};
 
 mod crash;
+mod damage;
 mod direct;
 mod file;
 mod node;

@@ -42,7 +42,9 @@ fn image_of_dir(dir: &DirNode, path: &Path, mode: CrashMode, rng: &mut impl Rng)
             Node::Dir(inner) => Node::Dir(Arc::new(Mutex::new(image_of_dir(&inner.lock(), &path, mode, rng)))),
             Node::File(file) => {
                 let content = surviving_content(&file.lock(), mode, rng);
-                Node::File(Arc::new(Mutex::new(FileNode::persisted(path, content))))
+                let mut survivor = FileNode::persisted(path, content);
+                survivor.unreadable = file.lock().unreadable.clone();
+                Node::File(Arc::new(Mutex::new(survivor)))
             }
         };
         names.insert(name, survivor);

@@ -45,6 +45,7 @@ impl SimFile {
         if state.trigger_fault(&node.path, |fault| matches!(fault, Fault::FailReads(_)), false) {
             return Err(eio("simulated read error"));
         }
+        node.check_readable(offset..offset.saturating_add(buffer.len() as u64))?;
         let read = node.live.read(offset, buffer);
         state.counters.reads += 1;
         state.counters.read_bytes += read as u64;
@@ -149,7 +150,7 @@ impl DiskFile for SimFile {
     }
 
     fn read_cached(&self, buffer: &mut Vec<u8>, offset: u64, len: usize) -> io::Result<usize> {
-        if !self.disk.state()?.draw_cached() {
+        if !self.disk.state()?.draw_cached() || !self.node.lock().may_be_cached(self.disk.incarnation) {
             return Ok(0);
         }
         let remaining = usize::try_from(self.len()?.saturating_sub(offset)).unwrap_or(usize::MAX);
@@ -162,6 +163,7 @@ impl DiskFile for SimFile {
 
     fn is_cached(&self, _offset: u64, _len: u64) -> bool {
         self.disk.state().is_ok_and(|mut state| state.draw_cached())
+            && self.node.lock().may_be_cached(self.disk.incarnation)
     }
 
     fn sync(&self) -> IoFuture<()> {

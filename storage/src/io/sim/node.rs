@@ -3,6 +3,7 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
+    ops::Range,
     path::PathBuf,
     sync::Arc,
 };
@@ -78,6 +79,10 @@ pub(super) struct FileNode {
     pub(super) linked: bool,
     /// Each open handle holds a clone.
     pub(super) handles: Arc<()>,
+    /// The bytes in a bad sector.
+    pub(super) unreadable: Range<u64>,
+    /// The process incarnation in which the file was damaged.
+    pub(super) evicted_in: Option<u64>,
 }
 
 impl FileNode {
@@ -104,8 +109,15 @@ impl FileNode {
     }
 
     pub(super) fn change(&mut self, change: Change) {
-        if let Change::SetLen(len) = change {
-            self.reserved = self.reserved.min(len);
+        match &change {
+            Change::SetLen(len) => {
+                self.reserved = self.reserved.min(*len);
+                self.unreadable.end = self.unreadable.end.min(*len);
+            }
+            Change::Write { offset, data } if *offset <= self.unreadable.start => {
+                self.unreadable.start = self.unreadable.start.max(offset + data.len() as u64);
+            }
+            Change::Write { .. } => {}
         }
         change.apply(&mut self.live);
         self.changes += 1;
