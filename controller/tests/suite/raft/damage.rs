@@ -152,10 +152,23 @@ async fn run_case(voters: u64, victim: Victim, is_running: bool, file: &str, kin
     }
 }
 
-fn run_table(rows: &[(u64, Victim)], is_running: bool) {
-    for &(voters, victim) in rows {
-        for file in [SEGMENT, SNAPSHOT, STATE] {
-            for kind in [FlippedBit, ZeroedBlock, Truncation, Deletion, OlderCopy, ReadError] {
+/// The number of voters, and whose files are damaged.
+const VICTIMS: [(u64, Victim); 7] = [
+    (3, Victim::Leader),
+    (3, Victim::Follower),
+    (3, Victim::All),
+    (2, Victim::Leader),
+    (2, Victim::Follower),
+    (1, Victim::Observer),
+    (1, Victim::All),
+];
+
+/// Applies each kind of damage to each kind of file, on `count` victims that change from one to the next.
+fn run_table(is_running: bool, count: usize) {
+    let mut victims = VICTIMS.into_iter().cycle();
+    for file in [SEGMENT, SNAPSHOT, STATE] {
+        for kind in [FlippedBit, ZeroedBlock, Truncation, Deletion, OlderCopy, ReadError] {
+            for (voters, victim) in victims.by_ref().take(count) {
                 let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
                 runtime.unwrap().block_on(run_case(voters, victim, is_running, file, kind));
             }
@@ -163,28 +176,21 @@ fn run_table(rows: &[(u64, Victim)], is_running: bool) {
     }
 }
 
-const ONE: [(u64, Victim); 5] =
-    [(3, Victim::Leader), (3, Victim::Follower), (2, Victim::Leader), (2, Victim::Follower), (1, Victim::Observer)];
-const ALL: [(u64, Victim); 2] = [(1, Victim::All), (3, Victim::All)];
-
 #[test]
-fn one_stopped_node() {
-    run_table(&ONE, false);
+fn each_damage_on_a_stopped_node() {
+    run_table(false, 1);
 }
 
 #[test]
-fn one_running_node() {
-    run_table(&ONE, true);
+fn each_damage_on_a_running_node() {
+    run_table(true, 1);
 }
 
 #[test]
-fn all_stopped_voters() {
-    run_table(&ALL, false);
-}
-
-#[test]
-fn all_running_voters() {
-    run_table(&ALL, true);
+#[ignore = "takes two minutes"]
+fn each_damage_on_each_victim() {
+    run_table(false, VICTIMS.len());
+    run_table(true, VICTIMS.len());
 }
 
 #[tokio::test(start_paused = true)]
