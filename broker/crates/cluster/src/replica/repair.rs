@@ -132,7 +132,9 @@ impl SegmentRepairer {
     async fn hand_over(&self, key: Key) -> Option<()> {
         let assigned = self.assignment(key).filter(|assigned| assigned.leader == self.node_id)?;
         let (image, partition) = (self.controller.image(), self.partitions.any_by_id(key.0, key.1)?);
-        let isr = successors(&assigned, partition.config().min_insync_replicas, |id| image.brokers.may_lead(id))?;
+        let declining = partition.declining_followers()?;
+        let is_better = |id| image.brokers.may_lead(id) && !declining.contains(&id);
+        let isr = successors(&assigned, partition.config().min_insync_replicas, is_better)?;
         tracing::warn!(?partition, "the replica is damaged; handing its leadership to an in-sync replica");
         let partitions = vec![NewIsr {
             topic_id: key.0,
