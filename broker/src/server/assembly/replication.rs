@@ -68,8 +68,10 @@ pub(super) fn start(
     };
     tracker.spawn(in_sync.run(proposed, cancel.clone()));
     let routing = (starting.dialer.clone(), node.applied.clone(), node.lost_brokers.clone());
+    // Release 0.3 closes the connection on ReadReplica, which must not make it count as lost.
+    let repair_routing = (starting.dialer.clone(), node.applied.clone(), LostBrokers::default());
     let repair_client =
-        InterBrokerClient::new(peers(&node.config.current(), routing.clone(), ("repair", Duration::ZERO)));
+        InterBrokerClient::new(peers(&node.config.current(), repair_routing, ("repair", Duration::ZERO)));
     let peers: Arc<dyn Peers> =
         Arc::new(peers(&node.config.current(), routing, ("fetcher", node.config.current().replication.fetch_max_wait)));
     tracker.spawn(fetchers(node, peers, workers.clone()).run(cancel.clone()));
