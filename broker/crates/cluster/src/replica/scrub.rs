@@ -138,7 +138,7 @@ impl Scrubber {
 
     /// Checks this node's metadata log, once per interval and in every run over all topics.
     async fn check_metadata(&self) {
-        let problems: Vec<String> = std::future::ready(Vec::new()).await;
+        let problems = self.parts.controller.verify_storage().await;
         *self.metadata_problems.lock() = problems;
     }
 
