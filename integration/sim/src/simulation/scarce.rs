@@ -24,8 +24,8 @@ use crate::net::SimClientEnv;
 use crate::net::windowed::WindowedNetwork;
 use goatq_traffic::{self as traffic, Shared, TrafficConfig};
 
-/// Longer than the timeouts that the last fault may have started.
-const SETTLING_TIME: Duration = Duration::from_secs(2);
+/// Longer than the timeouts that the last fault may have started. A leader repeats a lost ISR change after 5 seconds.
+const SETTLING_TIME: Duration = Duration::from_secs(6);
 
 /// The least KiB that a run draws for each pool, and a quarter of the most. The usual clients fit into them.
 const LEAST_KIB: [(Resource, usize); 9] = [

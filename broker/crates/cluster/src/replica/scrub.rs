@@ -138,7 +138,11 @@ impl Scrubber {
 
     /// Checks this node's metadata log, once per interval and in every run over all topics.
     async fn check_metadata(&self) {
-        let problems = self.parts.controller.verify_storage().await;
+        let mut problems = self.parts.controller.verify_storage().await;
+        if !problems.is_empty() {
+            // The controller reports its repairs to the doctor itself. Only what remains is a problem.
+            problems = self.parts.controller.verify_storage().await;
+        }
         *self.metadata_problems.lock() = problems;
     }
 
