@@ -43,9 +43,21 @@ pub enum Planted {
     /// Responses to followers wait for the memory that consumers hold.
     #[cfg(feature = "planted")]
     SharedFollowerBudget,
+    /// A replica that opens without its oldest segments starts after them, and its followers then delete theirs.
+    #[cfg(feature = "planted")]
+    SpreadingLogStart,
 }
 
 impl Planted {
+    /// Whether a replica takes missing oldest segments for deleted.
+    #[doc(hidden)]
+    pub fn skips_missing_head(self) -> bool {
+        #[cfg(feature = "planted")]
+        return self == Self::SpreadingLogStart;
+        #[cfg(not(feature = "planted"))]
+        match self {}
+    }
+
     /// Whether followers have no response memory of their own.
     pub fn shares_follower_budget(self) -> bool {
         #[cfg(feature = "planted")]

@@ -1,6 +1,7 @@
 //! Clients that only some kinds of simulation run. [`goatq_traffic`] has those that all runs share.
 
 pub(crate) mod combined;
+pub(crate) mod damage_table;
 pub(crate) mod lasting;
 pub(crate) mod mirror;
 pub(crate) mod neighbors;

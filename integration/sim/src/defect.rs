@@ -41,6 +41,8 @@ impl Defect {
         ("foreign-clean-up", Self::Node(Planted::ForeignCleanUp)),
         #[cfg(feature = "planted")]
         ("shared-follower-budget", Self::Node(Planted::SharedFollowerBudget)),
+        #[cfg(feature = "planted")]
+        ("spreading-log-start", Self::Node(Planted::SpreadingLogStart)),
     ];
 
     /// Looks up a defect by name.

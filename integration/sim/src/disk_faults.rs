@@ -80,7 +80,11 @@ impl Machine {
                 state.disk.inject(if sync { Fault::FailSync(part) } else { Fault::FailWrite(part) });
                 state.disk_status = DiskStatus::Failing;
             }
-            DiskFault::BitRot => return flip_bits(&state, rng),
+            DiskFault::BitRot => {
+                let is_flipped = flip_bits(&state, rng);
+                state.has_damage |= is_flipped;
+                return is_flipped;
+            }
         }
         true
     }

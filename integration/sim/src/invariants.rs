@@ -4,6 +4,8 @@
 pub(super) mod accounted;
 pub(crate) mod backup;
 pub mod coordinators;
+pub(super) mod false_alarm;
+pub(super) mod good_copy;
 pub mod high_watermark;
 pub mod in_sync;
 pub(super) mod memory;
@@ -32,6 +34,8 @@ pub struct NodeView {
     pub incarnation: u32,
     /// The node.
     pub node: Arc<Node>,
+    /// Whether damage was ever injected on its disk.
+    pub has_damage: bool,
 }
 
 /// A property that must always hold.
@@ -50,6 +54,7 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(high_watermark::HighWatermark::default()),
         Box::new(metadata::SameMetadata::default()),
         Box::new(in_sync::IsrHasCommitted::default()),
+        Box::new(false_alarm::NoFalseAlarm),
     ]
 }
 

@@ -7,7 +7,7 @@
 //! - [`simulation`]: phases and the fault schedule. [`nemesis`]: fault types. [`isr_race`]: a fault timed to an ISR
 //!   change. [`crash_budget`]: limits on crashes.
 //! - [`machine`]: a node with its disk and clocks. `disk_faults`: injected disk faults. [`net`], [`clock`]: the
-//!   simulated network and clock. `store`: a faulty object store.
+//!   simulated network and clock. `store`: a faulty object store. `damage`: damaged files.
 //! - [`operator`]: runs in which an operator wipes, swaps or restores disks and changes the configuration.
 //! - [`lasting`]: the topologies, faults and checks of runs in which a fault lasts.
 //! - [`goatq_traffic`]: clients, their history and the checks on it. `clients`: the clients of special runs.
@@ -16,6 +16,7 @@
 mod clients;
 pub mod clock;
 pub mod crash_budget;
+mod damage;
 pub mod defect;
 mod disk_faults;
 pub mod invariants;

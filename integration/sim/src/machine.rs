@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
 
 use goatq_broker::config::machine::Machine as Size;
 use goatq_broker::config::settings::{Entry, Origin, Settings};
@@ -18,7 +19,7 @@ use goatq_storage::io::sim::SimDisk;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, mpsc};
 
 use super::clock::SimClock;
 use super::defect::Defect;
@@ -56,6 +57,8 @@ pub(super) struct State {
     pub(super) disk_status: DiskStatus,
     /// Whether the disk was full during this incarnation. The effects may surface later.
     pub(super) has_been_full: bool,
+    /// Whether a file was ever damaged.
+    pub(super) has_damage: bool,
     seeds: StdRng,
     pub(super) incarnation: u32,
     running: Option<Running>,
@@ -69,6 +72,7 @@ impl State {
             disk,
             disk_status: DiskStatus::Healthy,
             has_been_full: false,
+            has_damage: false,
             seeds,
             incarnation: 0,
             running: None,
@@ -94,6 +98,7 @@ pub(super) struct OperatorState {
 struct Running {
     node: Arc<Node>,
     health: Arc<Health>,
+    pauses: mpsc::Sender<Duration>,
 }
 
 /// How a node crashes.
@@ -183,6 +188,7 @@ impl Machine {
             state: Mutex::new(State {
                 operator: OperatorState { settings, may_refuse: true, ..OperatorState::default() },
                 store: state.store.as_ref().map(FaultyStore::mount),
+                has_damage: state.has_damage,
                 ..State::new(state.disk.crash_image(), StdRng::seed_from_u64(seed))
             }),
             ..*self
@@ -235,13 +241,21 @@ impl Machine {
         };
         anyhow::ensure!(!is_failed, "{} started on a failed disk", self.host);
         let health = node.health().clone();
-        self.state.lock().running = Some(Running { node: node.node().clone(), health: health.clone() });
+        let (pauses, mut requested) = mpsc::channel(1);
+        self.state.lock().running = Some(Running { node: node.node().clone(), health: health.clone(), pauses });
+        let pausing = async {
+            while let Some(duration) = requested.recv().await {
+                tokio::time::advance(duration).await;
+            }
+            std::future::pending().await
+        };
         tokio::select! {
             biased;
             failure = health.failure() => {
                 anyhow::ensure!(self.is_expected_failure(&failure), "{} failed: {failure}", self.host);
             }
             () = self.stop.notified() => {}
+            () = pausing => {}
         }
         node.shutdown().await;
         self.state.lock().running = None;
@@ -277,6 +291,14 @@ impl Machine {
     /// Requests a clean shutdown.
     pub fn stop(&self) {
         self.stop.notify_one();
+    }
+
+    /// Lets time pass on the node without running it, as after SIGSTOP. No time passes for other hosts.
+    pub(super) fn pause(&self, duration: Duration) {
+        if let Some(running) = &self.state.lock().running {
+            // A node that is shutting down does not pause.
+            let _ = running.pauses.try_send(duration);
+        }
     }
 
     /// Applies a crash to the disk. The caller must drop the node's tasks.
@@ -428,6 +450,7 @@ pub(super) fn settings(id: i32, spec: &ClusterSpec) -> Vec<(&'static str, String
         ("share.coordinator.state.topic.num.partitions", text("2")),
         ("auto.create.topics.enable", text("false")),
         ("log.segment.bytes", text("1048576")),
+        ("log.scrub.interval.ms", text("3000")),
         // Wall clocks are set hours forward and back.
         ("log.message.timestamp.after.max.ms", i64::MAX.to_string()),
     ];

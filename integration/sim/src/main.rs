@@ -9,7 +9,8 @@ use clap::{Args, Parser, Subcommand};
 use goatq_sim::defect::Defect;
 use goatq_sim::lasting::log_lines;
 use goatq_sim::simulation::{
-    Options, Report, run, run_backup, run_combined, run_lasting, run_mirror, run_queue, run_scarce, run_tiered,
+    Options, Report, run, run_backup, run_combined, run_damage, run_damage_table, run_lasting, run_mirror, run_queue,
+    run_scarce, run_tiered,
 };
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -32,27 +33,32 @@ struct Cli {
     #[arg(long, global = true)]
     operator: bool,
     /// Add a second cluster that mirrors the first and is promoted.
-    #[arg(long, global = true, conflicts_with = "operator")]
+    #[arg(long, global = true)]
     mirror: bool,
     /// Use tiered storage on a faulty object store.
-    #[arg(long, global = true, conflicts_with_all = ["operator", "mirror"])]
+    #[arg(long, global = true)]
     tiered: bool,
     /// Run the clients of a work queue instead of the usual ones.
-    #[arg(long, global = true, conflicts_with_all = ["operator", "mirror", "tiered"])]
+    #[arg(long, global = true)]
     queue: bool,
     /// Back up and restore tiered topics during the faults.
-    #[arg(long, global = true, conflicts_with_all = ["operator", "mirror", "tiered", "queue"])]
+    #[arg(long, global = true)]
     backup: bool,
     /// Keep a fault in place, at default timeouts, and check the cluster while it lasts.
-    #[arg(long, global = true, conflicts_with_all = ["operator", "mirror", "tiered", "queue", "backup"])]
+    #[arg(long, global = true)]
     lasting: bool,
     /// Draw any combination of tiering, backups, a mirror, undelete, queues and operator mistakes.
-    #[arg(long, global = true, conflicts_with_all = ["operator", "mirror", "tiered", "queue", "backup", "lasting"])]
+    #[arg(long, global = true)]
     combined: bool,
     /// Give the nodes tiny memory budgets, and add clients that use them up.
     #[arg(long, global = true)]
-    #[arg(conflicts_with_all = ["operator", "mirror", "tiered", "queue", "backup", "lasting", "combined"])]
     scarce: bool,
+    /// Also damage files, leaving one good copy of each record, and give all nodes one fault at once.
+    #[arg(long, global = true)]
+    damage: bool,
+    /// Apply each kind of damage to each kind of file. Ten consecutive seeds cover the table.
+    #[arg(long, global = true)]
+    damage_table: bool,
 }
 
 /// The kind of simulation.
@@ -67,6 +73,8 @@ enum Mode {
     Lasting,
     Combined,
     Scarce,
+    Damage,
+    DamageTable,
 }
 
 impl Mode {
@@ -77,6 +85,7 @@ impl Mode {
             Some(planted) if planted.forgets_queue_locks() => Self::Queue,
             Some(planted) if planted.omits_deleted_records() || planted.cleans_up_foreign_objects() => Self::Combined,
             Some(planted) if planted.shares_follower_budget() => Self::Scarce,
+            Some(planted) if planted.skips_missing_head() => Self::Damage,
             _ if defect.needs_tiering() => Self::Tiered,
             _ if defect.needs_lasting_fault() => Self::Lasting,
             _ => Self::Faults,
@@ -94,6 +103,8 @@ impl Mode {
             Self::Lasting => Some("--lasting"),
             Self::Combined => Some("--combined"),
             Self::Scarce => Some("--scarce"),
+            Self::Damage => Some("--damage"),
+            Self::DamageTable => Some("--damage-table"),
         }
     }
 }
@@ -152,7 +163,8 @@ struct SeedArgs {
 }
 
 fn main() -> anyhow::Result<ExitCode> {
-    let Cli { command, operator, mirror, tiered, queue, backup, lasting, combined, scarce } = Cli::parse();
+    let Cli { command, operator, mirror, tiered, queue, backup, lasting, combined, scarce, damage, damage_table } =
+        Cli::parse();
     let modes = [
         (operator, Mode::Operator),
         (mirror, Mode::Mirror),
@@ -162,7 +174,10 @@ fn main() -> anyhow::Result<ExitCode> {
         (lasting, Mode::Lasting),
         (combined, Mode::Combined),
         (scarce, Mode::Scarce),
+        (damage, Mode::Damage),
+        (damage_table, Mode::DamageTable),
     ];
+    anyhow::ensure!(modes.iter().filter(|(is_set, _)| *is_set).count() <= 1, "give at most one kind of simulation");
     let mode = modes.into_iter().find_map(|(is_set, mode)| is_set.then_some(mode)).unwrap_or(Mode::Faults);
     let (run_once, run_twice) = (|seed| run_once(seed, mode), |seed| run_twice(seed, mode));
     let passed = match command {
@@ -198,6 +213,8 @@ fn replay(seed: u64, mode: Mode, options: Options) -> ExitCode {
         Mode::Lasting => described(run_lasting(seed, options)),
         Mode::Combined => described(run_combined(seed, options)),
         Mode::Scarce => described(run_scarce(seed, options)),
+        Mode::Damage => run_damage(seed, options),
+        Mode::DamageTable => run_damage_table(seed, options),
     };
     let Report { trace, elapsed: lasted, faults, acked, violations, lines, .. } = report;
     let verdict = if violations.is_empty() { "good" } else { "BAD" };

@@ -25,6 +25,7 @@ use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 use turmoil::Sim;
 
+use super::invariants::false_alarm::NoFalseAlarm;
 use super::invariants::metadata::SameMetadata;
 use super::invariants::{self, Invariant};
 use super::machine::{ClusterSpec, CrashKind, DiskMode, Machine};
@@ -319,6 +320,7 @@ impl Run {
             for _ in 0..STEPS_PER_CHECK {
                 self.sim.step().map_err(|error| format!("a node or client failed: {error:#}"))?;
             }
+            NoFalseAlarm.check(&running_nodes(&self.machines))?;
             let conflicts = std::mem::take(&mut self.shared.history.borrow_mut().violations);
             if let Some(same_metadata) = &mut self.same_metadata {
                 let conflict =

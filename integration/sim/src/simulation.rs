@@ -8,6 +8,7 @@
 
 pub(crate) mod backup;
 mod combined;
+mod damage;
 mod disks;
 mod lasting;
 mod mirror;
@@ -19,6 +20,8 @@ mod tiered;
 
 pub use backup::run_backup;
 pub use combined::run_combined;
+pub use damage::run_damage;
+pub use damage::table::run_damage_table;
 pub use lasting::run_lasting;
 pub use mirror::run_mirror;
 pub use queue::run_queue;
@@ -155,6 +158,8 @@ struct Simulation {
     mistakes: Option<combined::Mistakes>,
     /// In a scarce run, the clients that use up the nodes' memory.
     neighbors: Option<Rc<Neighbors>>,
+    /// In a run with damaged files, which replicas may get them.
+    damage: Option<damage::Schedule>,
     is_queue: bool,
     /// How much longer than usual the faults last.
     extra_load: Duration,
@@ -250,6 +255,7 @@ impl Simulation {
             store: None,
             mistakes: None,
             neighbors: None,
+            damage: None,
             is_queue: false,
             extra_load: Duration::ZERO,
             clock_jump: |by_ms| by_ms,
@@ -275,6 +281,7 @@ impl Simulation {
             self.check_invariants(&self.nodes())?;
             let injection = self.nemesis.choose(self.roles());
             self.inject(injection);
+            self.inject_damage();
         }
         // The last fault ends at once, but may have dropped packets that are never sent again.
         self.check_silence(&self.nodes(), self.sim.elapsed())?;
@@ -285,6 +292,7 @@ impl Simulation {
         self.run_until("all partitions are fully replicated", |simulation| simulation.fully_replicated())?;
         self.run_until("all clients have finished", |simulation| simulation.shared.working.get() == 0)?;
         self.outlast_neighbors()?;
+        self.outlast_damage()?;
         self.run_until("all partitions are fully replicated", |simulation| simulation.fully_replicated())
     }
 
@@ -373,6 +381,7 @@ impl Simulation {
 
     fn start(&mut self, machine: &Arc<Machine>) {
         self.replace_failed_disk(machine);
+        self.damage_files(machine);
         self.note(&format!("{} starts", machine.host));
         machine.prepare_restart();
         self.sim.bounce(machine.host.as_str());
@@ -577,7 +586,7 @@ pub(super) fn new_network(rng: &mut StdRng) -> Sim<'static> {
 pub(super) fn running_nodes(machines: &[Arc<Machine>]) -> Vec<NodeView> {
     let running = machines.iter().filter_map(|machine| {
         let (incarnation, node) = machine.node()?;
-        Some(NodeView { id: machine.id, incarnation, node })
+        Some(NodeView { id: machine.id, incarnation, node, has_damage: machine.state.lock().has_damage })
     });
     running.collect()
 }

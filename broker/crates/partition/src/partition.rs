@@ -195,6 +195,11 @@ impl Partition {
         config: Arc<TopicConfig>,
         counts: Arc<TopicCounts>,
     ) -> Arc<Self> {
+        if context.planted.is_some_and(Planted::skips_missing_head)
+            && let Some((first, _)) = log.segment_spans().into_iter().find(|(_, size)| *size > 0)
+        {
+            let _ = log.advance_start_offset(first.start, first.start);
+        }
         let start = log.log_start_offset();
         let partition = Arc::new(Self {
             name,

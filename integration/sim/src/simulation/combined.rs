@@ -16,6 +16,7 @@ use rand::{RngExt, SeedableRng};
 
 use self::backups::{Backups, Restore};
 pub(super) use self::mistakes::Mistakes;
+use super::damage::Schedule;
 use super::scarce::Scarcity;
 use super::{MACHINES, MAX_PAUSE_MS, Options, Report, Simulation, add_host, new_network, tiered};
 use crate::clients::combined::table::TABLE;
@@ -25,6 +26,7 @@ use crate::clients::tiered::{reread, tiered_partitions};
 use crate::clock::wall_ms_at;
 use crate::invariants::NodeView;
 use crate::invariants::accounted::{Expected, Originals, RemovedByRule};
+use crate::invariants::good_copy::NothingGivenUp;
 use crate::invariants::tiering::RecordedBeforeDeleted;
 use crate::machine::{ClusterSpec, DiskMode, Machine};
 use crate::net::SimClientEnv;
@@ -53,6 +55,7 @@ enum Feature {
     Schemas,
     Sqs,
     Scarcity,
+    Damage,
 }
 
 impl Feature {
@@ -81,6 +84,7 @@ pub fn run_combined(seed: u64, options: Options) -> (Report, String) {
     features.extend((seed % 2 == 1).then_some(Feature::Schemas));
     features.extend((seed % 2 == 1 && features.contains(&Feature::Queue)).then_some(Feature::Sqs));
     features.extend(seed.is_multiple_of(7).then_some(Feature::Scarcity));
+    features.extend((seed % 5 == 4).then_some(Feature::Damage));
     let line = format!("{features:?}");
     let mut run = CombinedRun::new(rng, features, options);
     run.simulation.note(&line);
@@ -101,7 +105,8 @@ struct CombinedRun {
 impl CombinedRun {
     fn new(mut rng: StdRng, features: Vec<Feature>, Options { loud, defect }: Options) -> Self {
         let has = |feature| features.contains(&feature);
-        let disks = if rng.random_bool(0.4) { DiskMode::Failing } else { DiskMode::Reliable };
+        // A failed disk could hold the only good copy.
+        let disks = if rng.random_bool(0.4) && !has(Feature::Damage) { DiskMode::Failing } else { DiskMode::Reliable };
         let (replication, min_insync, page_cache) = (3, 2, false);
         let spec = ClusterSpec { machines: MACHINES, replication, min_insync, page_cache, disks, rolls: true, defect };
         let config = traffic_config(&mut rng, has(Feature::Tiering), has(Feature::ConfigChanges));
@@ -148,6 +153,10 @@ impl CombinedRun {
         // A full disk purges deleted topics.
         simulation.disks.may_fill = !has(Feature::Undelete);
         simulation.invariants.push(Box::new(RemovedByRule::new(ledger.clone(), simulation.now.clone())));
+        if has(Feature::Damage) {
+            simulation.damage = Some(Schedule::new(simulation.rng.random(), ledger.partitions()));
+            simulation.invariants.push(Box::new(NothingGivenUp { shared: shared.clone(), has_retention: true }));
+        }
         simulation.invariants.push(Box::new(RecordedBeforeDeleted(shared)));
         if has(Feature::Mirror) {
             simulation.add_destination(&STANDBY, ledger.topics().join("|"), false, Duration::from_secs(14));

@@ -12,6 +12,8 @@ use crate::crash_budget::CrashBudget;
 
 /// How long a node may take to notice that its disk has failed.
 const DETECTION_TIMEOUT: Duration = Duration::from_millis(2_500);
+/// What the names of the files that shared storage stalls have in common.
+const JOURNAL_AND_PROBE: &str = ".goatq-";
 
 /// The simulation's disk fault state.
 #[derive(Debug)]
@@ -19,6 +21,8 @@ pub(super) struct DiskFaultState {
     kind: DiskMode,
     /// The active fault: node, kind and end time.
     active: Option<(i32, DiskFault, Duration)>,
+    /// Whether all nodes have the active fault.
+    is_shared: bool,
     /// The node that lost its disk since the cluster was last fully replicated. With `min.insync.replicas=2`, no other
     /// node may.
     lost: Option<i32>,
@@ -34,7 +38,16 @@ pub(super) struct DiskFaultState {
 
 impl DiskFaultState {
     pub(super) fn of(kind: DiskMode) -> Self {
-        Self { kind, active: None, lost: None, survivor: None, steps: 0, has_corruption: false, may_fill: true }
+        Self {
+            kind,
+            active: None,
+            is_shared: false,
+            lost: None,
+            survivor: None,
+            steps: 0,
+            has_corruption: false,
+            may_fill: true,
+        }
     }
 
     /// Returns the node whose disk may hold corrupt data.
@@ -89,6 +102,20 @@ impl Simulation {
         true
     }
 
+    /// Replaces the active fault with one of storage that all nodes share.
+    pub(super) fn inject_shared_disk_fault(&mut self, fault: DiskFault, until: Duration) {
+        self.clear_disk_fault();
+        self.note(&format!("disk fault on all nodes: {fault:?}"));
+        for machine in &self.machines {
+            match fault {
+                DiskFault::Slow(_) => machine.disk().stall(JOURNAL_AND_PROBE),
+                _ => drop(machine.inject_disk_fault(fault, &mut self.rng)),
+            }
+        }
+        self.disks.active = Some((self.machines[0].id, fault, until));
+        self.disks.is_shared = true;
+    }
+
     /// Whether a node may lose its disk. Page-cache durability holds only while fewer than `min.insync.replicas` caches
     /// are lost, and a killed node counts as possibly lost.
     fn may_lose(&self, id: i32) -> bool {
@@ -130,7 +157,10 @@ impl Simulation {
     pub(super) fn clear_disk_fault(&mut self) {
         if let Some((id, fault, _)) = self.disks.active.take() {
             self.note(&format!("fault ended: {fault:?} on node {id}"));
-            self.machine(id).clear_disk_fault();
+            let is_shared = std::mem::take(&mut self.disks.is_shared);
+            for machine in self.machines.iter().filter(|machine| is_shared || machine.id == id) {
+                machine.clear_disk_fault();
+            }
         }
     }
 

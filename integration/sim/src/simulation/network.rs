@@ -12,8 +12,8 @@ use goatq_traffic as traffic;
 impl Simulation {
     fn others(&self, id: i32) -> Vec<String> {
         let machines = self.machines.iter().filter(|machine| machine.id != id).map(|machine| machine.host.clone());
-        // In queue, tiered and scarce runs the clients keep their links, so that a deposed leader still serves them.
-        let keeps_clients = self.is_queue || self.store.is_some() || self.neighbors.is_some();
+        // In all but ordinary runs the clients keep their links, so that a deposed leader still serves them.
+        let keeps_clients = self.is_queue || self.store.is_some() || self.neighbors.is_some() || self.damage.is_some();
         machines.chain(traffic::names().filter(|_| !keeps_clients)).collect()
     }
 

@@ -68,6 +68,16 @@ fn clients_that_use_up_the_memory_do_not_stop_the_others() {
     simulator(&["run", "--scarce", "--seeds", "2"]);
 }
 
+#[test]
+fn each_kind_of_damage_to_each_kind_of_file_is_repaired() {
+    simulator(&["run", "--damage-table", "--seeds", "10"]);
+}
+
+#[test]
+fn one_good_copy_repairs_the_others_during_faults() {
+    simulator(&["run", "--damage", "--seeds", "2"]);
+}
+
 /// A voter with a new disk restarts, so the leader handles two of its announcements at once.
 #[test]
 fn a_voter_that_announces_twice_regains_its_vote() {

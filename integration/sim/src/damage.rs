@@ -1,0 +1,217 @@
+//! The kinds of damage, the kinds of files, and how one is applied to the other.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use goatq_protocol::Uuid;
+use goatq_protocol::record::split;
+use goatq_storage::io::Disk;
+use goatq_storage::io::sim::{SECTOR, SimDisk};
+use goatq_storage::layout::partition_metadata;
+use rand::RngExt;
+use rand::rngs::StdRng;
+
+use crate::machine::{DATA, Machine};
+use goatq_traffic::history::PartitionKey;
+
+/// The fields of a batch header that its CRC does not cover.
+const BASE_OFFSET: Range<usize> = 0..8;
+const LENGTH: Range<usize> = 8..12;
+const LEADER_EPOCH: Range<usize> = 12..16;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    FlippedBit,
+    /// A bit of a batch's base offset, or of an offset in a text file, which stays well-formed.
+    FlippedOffset,
+    FlippedLength,
+    FlippedEpoch,
+    ZeroedBlock,
+    Truncation,
+    Deletion,
+    OlderCopy,
+    ReadError,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum File {
+    OldestSegment,
+    MiddleSegment,
+    ActiveSegment,
+    OffsetIndex,
+    TimeIndex,
+    TxnIndex,
+    Snapshot,
+    Epochs,
+    TopicId,
+    RecoveryPoints,
+    LogStarts,
+    CleanerOffsets,
+    HighWatermarks,
+}
+
+impl File {
+    pub(crate) const SEGMENTS: [Self; 3] = [Self::OldestSegment, Self::MiddleSegment, Self::ActiveSegment];
+    pub(crate) const DERIVED: [Self; 6] =
+        [Self::OffsetIndex, Self::TimeIndex, Self::TxnIndex, Self::Snapshot, Self::Epochs, Self::TopicId];
+    pub(crate) const CHECKPOINTS: [Self; 4] =
+        [Self::RecoveryPoints, Self::LogStarts, Self::CleanerOffsets, Self::HighWatermarks];
+
+    /// Returns the kinds of damage that such a file can have.
+    pub(crate) fn kinds(self) -> Vec<Kind> {
+        let mut kinds = vec![Kind::FlippedBit, Kind::ZeroedBlock, Kind::Truncation, Kind::Deletion, Kind::ReadError];
+        match self {
+            // A snapshot never changes, so it has no older copy.
+            Self::Snapshot => {}
+            Self::OffsetIndex | Self::TimeIndex | Self::TxnIndex | Self::TopicId => kinds.push(Kind::OlderCopy),
+            _ => kinds.extend([Kind::OlderCopy, Kind::FlippedOffset]),
+        }
+        if Self::SEGMENTS.contains(&self) {
+            kinds.extend([Kind::FlippedLength, Kind::FlippedEpoch]);
+        }
+        let skip = std::env::var("SKIP").unwrap_or_default(); // TEMP
+        kinds.retain(|kind| !skip.split_whitespace().any(|s| format!("{kind:?}.{self:?}").contains(s))); // TEMP
+        kinds
+    }
+
+    fn suffix(self) -> &'static str {
+        match self {
+            Self::OldestSegment | Self::MiddleSegment | Self::ActiveSegment => ".log",
+            Self::OffsetIndex => ".index",
+            Self::TimeIndex => ".timeindex",
+            Self::TxnIndex => ".txnindex",
+            Self::Snapshot => ".snapshot",
+            Self::Epochs => "leader-epoch-checkpoint",
+            Self::TopicId => "partition.metadata",
+            Self::RecoveryPoints => "recovery-point-offset-checkpoint",
+            Self::LogStarts => "log-start-offset-checkpoint",
+            Self::CleanerOffsets => "cleaner-offset-checkpoint",
+            Self::HighWatermarks => "replication-offset-checkpoint",
+        }
+    }
+
+    /// Picks a file of this kind, if the replica has one.
+    pub(crate) fn find(self, disk: &SimDisk, (topic, index): &PartitionKey, rng: &mut StdRng) -> Option<PathBuf> {
+        let mut dir = PathBuf::from(DATA);
+        if !Self::CHECKPOINTS.contains(&self) {
+            dir.push(format!("{topic}-{index}"));
+        }
+        let mut files = disk.list(&dir).ok()?;
+        files.retain(|file| file.name.ends_with(self.suffix()) && (file.len > 0 || Self::SEGMENTS.contains(&self)));
+        let last = files.len().checked_sub(1)?;
+        let chosen = match self {
+            Self::OldestSegment => (last > 0).then_some(0)?,
+            Self::MiddleSegment => (last > 1).then(|| rng.random_range(1..last))?,
+            Self::ActiveSegment | Self::Snapshot => last,
+            _ => rng.random_range(0..=last),
+        };
+        Some(dir.join(&files[chosen].name))
+    }
+}
+
+/// One piece of damage to a replica.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Damage {
+    pub(crate) kind: Kind,
+    pub(crate) file: File,
+    /// Where in the file, in percent of its content.
+    pub(crate) percent: usize,
+}
+
+/// Damages files, and keeps the older copies for that.
+pub(crate) struct Injector {
+    pub(crate) rng: StdRng,
+    /// The first content of each node's files.
+    older: BTreeMap<(i32, PathBuf), Vec<u8>>,
+}
+
+impl Injector {
+    pub(crate) fn new(rng: StdRng) -> Self {
+        Self { rng, older: BTreeMap::new() }
+    }
+
+    /// Copies the files that have no older copy yet.
+    pub(crate) fn copy_files(&mut self, machine: &Machine) {
+        let disk = machine.disk();
+        let mut dirs = vec![PathBuf::from(DATA)];
+        while let Some(dir) = dirs.pop() {
+            for entry in disk.list(&dir).unwrap_or_default() {
+                let path = dir.join(&entry.name);
+                if entry.is_dir {
+                    dirs.push(path);
+                } else if entry.len > 0 && !entry.name.starts_with('.') {
+                    let copy = self.older.entry((machine.id, path.clone()));
+                    copy.or_insert_with(|| disk.inspect(&path).unwrap_or_default());
+                }
+            }
+        }
+    }
+
+    /// Damages a file and describes that. Returns `None` if there is no such file, or if it would stay the same.
+    pub(crate) fn apply(&mut self, machine: &Machine, key: &PartitionKey, damage: Damage) -> Option<String> {
+        let disk = machine.disk();
+        let path = damage.file.find(&disk, key, &mut self.rng)?;
+        let before = Bytes::from(disk.inspect(&path).ok()?);
+        let batches = if File::SEGMENTS.contains(&damage.file) { batch_ranges(&before) } else { Vec::new() };
+        // A segment may end in padding.
+        let len = batches.last().map_or(before.len(), |batch| batch.end);
+        let at = (len > 0).then_some(len * damage.percent / 100)?;
+        let batch = batches.iter().find(|batch| batch.contains(&at)).map(|batch| batch.start);
+        let block_start = at - at % SECTOR as usize;
+        let block = block_start..len.min(block_start + SECTOR as usize);
+        let mut content = before.to_vec();
+        match damage.kind {
+            Kind::FlippedBit => content[at] ^= 1 << self.rng.random_range(0..8),
+            Kind::FlippedOffset if batch.is_none() => content[last_digit(&before, key, at)?] ^= 1,
+            Kind::FlippedOffset => self.flip(&mut content[batch?..][BASE_OFFSET]),
+            Kind::FlippedLength => self.flip(&mut content[batch?..][LENGTH]),
+            Kind::FlippedEpoch => self.flip(&mut content[batch?..][LEADER_EPOCH]),
+            Kind::ZeroedBlock => content[block].fill(0),
+            // A segment that ends with a whole batch looks intact.
+            Kind::Truncation => content.truncate(batch.filter(|_| self.rng.random()).unwrap_or(at)),
+            Kind::OlderCopy => content = self.older_copy(machine.id, damage.file, &path)?,
+            Kind::Deletion => disk.remove_file(&path).and(disk.sync_dir(path.parent()?)).ok()?,
+            Kind::ReadError => disk.make_unreadable(&path, block.start as u64..block.end as u64).ok()?,
+        }
+        if !matches!(damage.kind, Kind::Deletion | Kind::ReadError) {
+            (content != before).then(|| disk.overwrite(&path, &content))?.ok()?;
+        }
+        machine.state.lock().has_damage = true;
+        let Damage { kind, file, .. } = damage;
+        Some(format!("damage on {}: {kind:?}.{file:?} near byte {at} of {len} in {}", machine.host, path.display()))
+    }
+
+    /// Flips a bit of a big-endian number. Often it is a low one, so that the number stays plausible.
+    fn flip(&mut self, field: &mut [u8]) {
+        let bits = if self.rng.random() { 2 } else { 8 * field.len() };
+        let bit = self.rng.random_range(0..bits);
+        field[field.len() - 1 - bit / 8] ^= 1 << (bit % 8);
+    }
+
+    fn older_copy(&mut self, node: i32, file: File, path: &Path) -> Option<Vec<u8>> {
+        match file {
+            // From an earlier topic of the same name.
+            File::TopicId => Some(partition_metadata::encode(Uuid::from_u128(self.rng.random())).into()),
+            _ => self.older.get(&(node, path.to_owned())).cloned(),
+        }
+    }
+}
+
+fn batch_ranges(segment: &Bytes) -> Vec<Range<usize>> {
+    let mut end = 0;
+    let ranges = split(segment).map_while(Result::ok).map(|batch| {
+        let start = end;
+        end += batch.size();
+        start..end
+    });
+    ranges.collect()
+}
+
+/// Returns the position of the last digit in the partition's line of a text file, or else in the entry near `at`.
+fn last_digit(content: &[u8], (topic, index): &PartitionKey, at: usize) -> Option<usize> {
+    let text = std::str::from_utf8(content).ok()?;
+    let from = text.find(&format!("\n{topic} {index} ")).map_or(at.max(text.find(' ')?), |newline| newline + 1);
+    Some(from + text.get(from..)?.find('\n')? - 1)
+}
