@@ -86,5 +86,5 @@ def test_released_data_raises_no_false_alarm(folder: Path, is_killed: bool) -> N
         cluster.wait_in_sync()
         cluster.goatq("cluster", "verify")
         for node in cluster.nodes.values():
-            found = re.findall(r"^FOUNDMETRIC\S* (\d+)", node.get("/metrics"), re.MULTILINE)
+            found = re.findall(r"^goatq_log_damage_found_total\S* (\d+)", node.get("/metrics"), re.MULTILINE)
             check(set(found) == {"0"}, f"the node found damage {found} times; see {node.log}")

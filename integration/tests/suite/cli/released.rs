@@ -10,7 +10,7 @@ use goatq_protocol::message::ShareFetchRequest;
 use serde_json::json;
 
 use super::*;
-use crate::data_safety::support::{metric, tree, while_stopped};
+use crate::data_safety::support::{assert_undamaged, metric, tree, while_stopped};
 use crate::groups::shares::fetch_request;
 
 const SETTINGS: [&str; 8] = [
@@ -93,6 +93,7 @@ fn segments(store: &Path) -> Vec<PathBuf> {
 }
 
 fn check_queue_and_recoverable_topics(upgraded: &Upgraded) {
+    assert_undamaged(&upgraded.node);
     let cli = &upgraded.cli;
     cli.shows("queue list", "jobs jobs 0 3 0 0 1 ");
     assert_eq!(upgraded.take_jobs(3), [(1, 2), (5, 1), (6, 1)]);
@@ -107,6 +108,7 @@ fn check_queue_and_recoverable_topics(upgraded: &Upgraded) {
     cli.shows("group lag", "auditors gone 0 3 5");
     upgraded.extend_tiered("gone-tiered", 5..7);
     assert_records(cli, "gone-tiered", 0..7);
+    assert_undamaged(&upgraded.node);
 }
 
 #[test]

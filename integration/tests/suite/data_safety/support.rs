@@ -55,6 +55,13 @@ pub(crate) fn metric(node: &Node, name: &str) -> u64 {
     series.map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).reduce(|a, b| a + b).expect(name)
 }
 
+/// Checks that the node has found no damage since its start, and finds none now.
+#[track_caller]
+pub(crate) fn assert_undamaged(node: &Node) {
+    crate::mirror::succeeds(node, "cluster verify");
+    assert_eq!(metric(node, "goatq_log_damage_found_total"), 0);
+}
+
 /// Replaces `to` with a copy of `from`.
 pub(crate) fn copy(from: &Path, to: &Path) {
     if to.exists() {

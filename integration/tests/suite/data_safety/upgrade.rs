@@ -11,7 +11,7 @@ use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rdkafka::{Offset, TopicPartitionList};
 
-use crate::data_safety::support::{metric, strays, wait_ready, while_stopped};
+use crate::data_safety::support::{assert_undamaged, metric, strays, wait_ready, while_stopped};
 
 const FORMAT_LEVEL: &str = "goatq_format_level";
 
@@ -64,6 +64,7 @@ fn assert_whole(node: &Node) {
     // The bootstrap user was deleted, and is still configured.
     let users = send_request(node, &DescribeUserScramCredentialsRequest { users: None }, 0).unwrap().results;
     assert_eq!(users.iter().map(|result| &*result.user).collect::<Vec<_>>(), ["ada"]);
+    assert_undamaged(node);
 }
 
 #[test]
