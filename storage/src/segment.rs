@@ -254,7 +254,9 @@ impl Segment {
 
     /// Returns all of the segment's files. A lost index is created empty, and rebuilt when a reader needs it.
     pub(crate) fn files(&self) -> io::Result<Vec<Arc<dyn DiskFile>>> {
-        let mut files = vec![self.log.get()?, self.offset_index.get_or_create()?, self.time_index.get_or_create()?];
+        // A missing file is damage to repair, and no reason to fail the directory.
+        let mut files =
+            vec![self.log.get_or_create()?, self.offset_index.get_or_create()?, self.time_index.get_or_create()?];
         if self.has_txns() {
             files.push(self.txn_index.get_or_create()?);
         }

@@ -20,6 +20,8 @@ use goatq_traffic::history::PartitionKey;
 const BASE_OFFSET: Range<usize> = 0..8;
 const LENGTH: Range<usize> = 8..12;
 const LEADER_EPOCH: Range<usize> = 12..16;
+/// The node whose saved high watermarks get damage. The others need theirs to tell damage from a torn write.
+const LOSES_HIGH_WATERMARKS: i32 = 3;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
@@ -120,16 +122,39 @@ pub(crate) struct Damage {
     pub(crate) percent: usize,
 }
 
+impl Damage {
+    /// Returns an offset that recovery must know to have existed, if the damage could pass for a torn write. That is so
+    /// in the last segment with records. Recovery also gives up unreadable bytes only in a log known to be replicated.
+    fn needs_saved_offset(self, disk: &SimDisk, path: &Path, content: &Bytes, at: usize) -> Option<i64> {
+        let (name, files) = (path.file_name()?.to_str()?, disk.list(path.parent()?).ok()?);
+        if !name.ends_with(".log") {
+            return None;
+        }
+        let later = files.iter().filter(|file| file.name.ends_with(".log") && file.name.as_str() > name);
+        let mut later = later.filter_map(|file| disk.inspect(&path.with_file_name(&file.name)).ok());
+        if later
+            .any(|content| split(&content.into()).next().is_some_and(|it| it.is_ok_and(|it| it.verify_crc().is_ok())))
+        {
+            return (self.kind == Kind::ReadError).then_some(0);
+        }
+        let index = batch_ranges(content).iter().rposition(|batch| self.kind == Kind::OlderCopy || batch.start <= at);
+        let batch = index.and_then(|index| split(content).nth(index)?.ok());
+        Some(batch.map_or(i64::MAX, |batch| batch.header().base_offset))
+    }
+}
+
 /// Damages files, and keeps the older copies for that.
 pub(crate) struct Injector {
     pub(crate) rng: StdRng,
+    /// Whether damage may pass for a torn write. The replica then stays eligible without the records.
+    pub(crate) may_look_torn: bool,
     /// The first content of each node's files.
     older: BTreeMap<(i32, PathBuf), Vec<u8>>,
 }
 
 impl Injector {
     pub(crate) fn new(rng: StdRng) -> Self {
-        Self { rng, older: BTreeMap::new() }
+        Self { rng, may_look_torn: true, older: BTreeMap::new() }
     }
 
     /// Copies the files that have no older copy yet.
@@ -158,6 +183,14 @@ impl Injector {
         // A segment may end in padding.
         let len = batches.last().map_or(before.len(), |batch| batch.end);
         let at = (len > 0).then_some(len * damage.percent / 100)?;
+        if !self.may_look_torn
+            && let Some(offset) = damage.needs_saved_offset(&disk, &path, &before, at)
+        {
+            saved_high_watermark(&disk, key).filter(|saved| *saved > offset && machine.id != LOSES_HIGH_WATERMARKS)?;
+        }
+        if !self.may_look_torn && damage.file == File::HighWatermarks && machine.id != LOSES_HIGH_WATERMARKS {
+            return None;
+        }
         let batch = batches.iter().find(|batch| batch.contains(&at)).map(|batch| batch.start);
         let block_start = at - at % SECTOR as usize;
         let block = block_start..len.min(block_start + SECTOR as usize);
@@ -197,6 +230,12 @@ impl Injector {
             _ => self.older.get(&(node, path.to_owned())).cloned(),
         }
     }
+}
+
+fn saved_high_watermark(disk: &SimDisk, (topic, index): &PartitionKey) -> Option<i64> {
+    let content = disk.inspect(&Path::new(DATA).join(File::HighWatermarks.suffix())).ok()?;
+    let prefix = format!("{topic} {index} ");
+    std::str::from_utf8(&content).ok()?.lines().find_map(|line| line.strip_prefix(&prefix)?.parse().ok())
 }
 
 fn batch_ranges(segment: &Bytes) -> Vec<Range<usize>> {

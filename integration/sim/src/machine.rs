@@ -455,7 +455,6 @@ pub(super) fn settings(id: i32, spec: &ClusterSpec) -> Vec<(&'static str, String
         ("log.message.timestamp.after.max.ms", i64::MAX.to_string()),
     ];
     settings.extend(FAILURE_TIMEOUTS.iter().chain(GROUP_SETTINGS).map(|(name, value)| (*name, text(value))));
-    settings.retain(|s| !s.0.contains("scrub") || std::env::var("NOSCRUB").is_err()); // TEMP
     if spec.rolls {
         let intervals = ["log.roll.ms", "log.cleaner.backoff.ms", "log.retention.check.interval.ms"];
         settings.extend(intervals.map(|name| (name, text("1000"))));

@@ -88,6 +88,8 @@ pub(super) struct Scanned {
     truncated: bool,
     /// The file ends in corrupt bytes that must be kept.
     corrupt_tail: bool,
+    /// The error, if the scan was truncated because the disk cannot read the rest of the file.
+    unreadable_tail: Option<String>,
     /// The index files were truncated, or lack entries below the recovery point.
     reindexed: bool,
     scanned_bytes: u64,
@@ -122,7 +124,7 @@ impl Loader<'_> {
         let mut checkpointed_entries = entries;
         let window = if trust.below == i64::MAX { HEADER_WINDOW } else { FULL_SCAN_WINDOW };
         let mut cursor = Cursor::new(file, base_offset, start, len, window);
-        let mut scanned = ScanOutcome { truncated: false, corrupt_tail: false };
+        let mut scanned = ScanOutcome { truncated: false, corrupt_tail: false, unreadable_tail: None };
         let has_epochs = self.options.topic_id.is_some() && epochs.latest().is_some();
         let epochs_end = if has_epochs { trust.below } else { 0 };
         loop {
@@ -162,17 +164,18 @@ impl Loader<'_> {
             writer.segment.condition.lock().is_suspect = true;
             if !block_on(cursor.resync())? {
                 if is_unreadable && floor >= trust.below {
-                    // The log's end is unknown, and the disk may yet return it.
-                    return Err(std::io::Error::other(format!("cannot read {}: {error}", path.display())).into());
+                    scanned.unreadable_tail = Some(format!("cannot read {}: {error}", path.display()));
+                    scanned.truncated = true;
+                    break;
                 }
                 scanned.corrupt_tail = true;
                 break;
             }
         }
-        let ScanOutcome { truncated, corrupt_tail } = scanned;
+        let ScanOutcome { truncated, corrupt_tail, unreadable_tail } = scanned;
         let scanned_bytes = writer.size().saturating_sub(start);
         let reindexed = index_truncated || checkpointed_entries != entries;
-        Ok(Scanned { writer, end: cursor.floor(), truncated, corrupt_tail, reindexed, scanned_bytes })
+        Ok(Scanned { writer, end: cursor.floor(), truncated, corrupt_tail, unreadable_tail, reindexed, scanned_bytes })
     }
 
     /// Returns whether a batch after a gap lies past the offset at which the log was closed.
@@ -325,6 +328,7 @@ fn truncate_index<E: Entry>(slot: &Arc<FileSlot>, entries: u64) -> Result<bool, 
 struct ScanOutcome {
     truncated: bool,
     corrupt_tail: bool,
+    unreadable_tail: Option<String>,
 }
 
 /// Returns the base offset of the first segment that must be scanned.
@@ -389,6 +393,13 @@ pub(super) fn recover(
             parts.seal(previous)?;
         }
         let scanned = loader.scan(loader.segment(inventory, *base, *len), loader.trust(), &mut epochs)?;
+        if let Some(error) = &scanned.unreadable_tail {
+            if !hints.is_replicated {
+                // There is no other copy, and the disk may yet return this one.
+                return Err(std::io::Error::other(error.clone()).into());
+            }
+            loader.note_loss(&mut parts.loss, Loss { until: Some(scanned.end + 1) })?;
+        }
         parts.uncheckpointed_bytes += scanned.scanned_bytes;
         last = Some(scanned);
     }

@@ -279,7 +279,8 @@ impl LogDir {
     ) -> Result<OpenedLog, OpenLogError> {
         let untouched = self.unopened.lock().contains(&name);
         let hints = if untouched { self.open_hints(&name, &request) } else { OpenHints::default() };
-        let hints = OpenHints { is_start_saved: true, ..hints };
+        let is_replicated = self.checkpoints.high_watermark(&name).is_some();
+        let hints = OpenHints { is_start_saved: true, is_replicated, ..hints };
         let options = OpenOptions {
             dir: self.path.join(&name),
             topic_id: request.topic_id,

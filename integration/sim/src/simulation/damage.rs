@@ -32,7 +32,8 @@ const REPAIR_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Runs the simulation with damaged files for a seed.
 pub fn run_damage(seed: u64, options: Options) -> Report {
-    let mut simulation = Simulation::for_damage(seed, options, &[("log.roll.ms", "1000"), ("log.dir.stall.timeout.ms", "1500")]);
+    let mut simulation =
+        Simulation::for_damage(seed, options, &[("log.roll.ms", "1000"), ("log.dir.stall.timeout.ms", "1500")]);
     let shared = simulation.shared.clone();
     let has_moves = simulation.rng.random();
     let mut clients = traffic::create_clients(&shared);
@@ -67,7 +68,8 @@ impl Schedule {
     /// Damages these partitions and those of the coordinators.
     pub(super) fn new(seed: u64, mut partitions: Vec<PartitionKey>) -> Self {
         partitions.extend(INTERNAL_TOPICS.iter().flat_map(|&topic| [0, 1].map(|index| (topic.to_owned(), index))));
-        let injector = Injector::new(StdRng::seed_from_u64(seed));
+        let mut injector = Injector::new(StdRng::seed_from_u64(seed));
+        injector.may_look_torn = std::env::var_os("GOATQ_DAMAGE_TAILS").is_some();
         Self { injector, partitions, damaged: BTreeMap::new(), has_moves: false, has_episodes: false }
     }
 
@@ -130,6 +132,7 @@ impl Simulation {
         let machines: Vec<_> = (1..=MACHINES).map(|id| Machine::new(id, &spec, rng.random())).collect();
         let common = [
             ("log.index.interval.bytes", "200"),
+            ("replica.high.watermark.checkpoint.interval.ms", "200"),
             ("log.cleaner.backoff.ms", "1000"),
             ("log.retention.check.interval.ms", "1000"),
             ("log.initial.task.delay.ms", "500"),

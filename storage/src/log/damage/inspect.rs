@@ -137,8 +137,8 @@ impl Log {
             return self.inspect_segment(segment);
         }
         let Findings { holes, reason, .. } = findings;
-        if reason.is_some() && size > 0 {
-            // A roll or a checkpoint needs the file.
+        if reason.is_some() && (size > 0 || expected.epochs.is_empty()) {
+            // A roll or a checkpoint needs the file. So does the next start, if the epochs omit these offsets.
             segment.log.get_or_create().ok();
         }
         let mut condition = segment.condition.lock();

@@ -71,7 +71,8 @@ impl Log {
         };
         let _one_at_a_time = self.resources.writeback_lock.lock();
         let write = |segment: &Segment, part: Range<u64>| {
-            let written = if part.is_empty() { Ok(()) } else { segment.log.get().and_then(|log| log.write_back(part)) };
+            let written =
+                if part.is_empty() { Ok(()) } else { segment.log.get_or_create().and_then(|log| log.write_back(part)) };
             written.map_err(|error| self.on_sync_error(error))
         };
         let begin = |segment: &Segment| segment.size().saturating_sub(uncheckpointed);
@@ -196,7 +197,7 @@ fn is_checkpointed(state: &State) -> bool {
 pub(in crate::log) fn trim(state: &mut State, now_ms: i64) -> io::Result<bool> {
     let trimmed = state.writer.trim()?;
     if trimmed {
-        let file = state.writer.segment.log.get()?;
+        let file = state.writer.segment.log.get_or_create()?;
         state.changes += 1;
         state.mark_unsynced(&file, now_ms);
     }

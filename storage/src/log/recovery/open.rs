@@ -59,6 +59,8 @@ pub(crate) struct OpenHints {
     pub(crate) synced: BTreeSet<i64>,
     /// The log start offset was saved before any segment was deleted.
     pub(crate) is_start_saved: bool,
+    /// The log has other replicas.
+    pub(crate) is_replicated: bool,
 }
 
 /// A log being opened.

@@ -112,7 +112,7 @@ impl Log {
         let mut ended = EndedHistory { files: Vec::new(), next: state.history };
         if self.mark.journal().is_some_and(|journal| journal.has_started()) {
             let segments = state.uncheckpointed.iter().chain(std::iter::once(&state.writer.segment));
-            ended.files = segments.map(|segment| segment.log.get()).collect::<io::Result<_>>()?;
+            ended.files = segments.map(|segment| segment.log.get_or_create()).collect::<io::Result<_>>()?;
         }
         Ok(ended)
     }

@@ -101,7 +101,11 @@ impl<'a> Sources<'a> {
         if is_in_sync && response.log_start_offset > offset {
             return Ok(Found::Deleted { until: response.log_start_offset });
         }
+        let has_copy = !response.batches.is_empty();
         let batches = self.accepted(response.batches, if is_in_sync { response.high_watermark } else { 0 })?;
+        if batches.is_empty() && has_copy {
+            return Err(format!("its copy of offset {offset} is not yet known to be committed"));
+        }
         if batches.is_empty() {
             return Ok(Found::Missing { until: response.missing_until });
         }
