@@ -18,7 +18,8 @@ use std::path::Path;
 use std::sync::{Arc, atomic::Ordering};
 
 use super::state::State;
-use super::{Log, LogResources};
+use super::{Log, LogResources, files};
+use crate::error::LogError;
 use crate::segment::Segment;
 use crate::segment::condition::{Cause, Hole};
 use crate::segment::format::Suffix;
@@ -83,6 +84,45 @@ impl Log {
             condition.is_suspect || condition.holes.iter().any(|hole| matches!(hole.cause, Cause::Epoch { .. }))
         };
         self.is_damaged() && self.state.lock().segments().any(is_doubtful)
+    }
+
+    /// Turns the lost records at the log's end into a hole up to `end`, so that their offsets are reported and not used
+    /// again. For a newly opened log without other replicas. Blocks.
+    pub fn keep_lost_offsets(&self, end: i64, now_ms: i64) -> Result<(), LogError> {
+        let structure = self.structure.lock();
+        let mut state = self.state.lock();
+        self.check_writable(&state)?;
+        let (last, found_end) = (state.writer.segment.clone(), state.end);
+        if end <= found_end {
+            return Ok(());
+        }
+        state.end = end;
+        self.roll_now(&mut state, now_ms).inspect_err(|_| state.end = found_end)?;
+        (state.written, state.synced, state.durable) = (end, end, end);
+        let missing = || placeholder(&self.resources, &self.dir, last.base_offset..end);
+        state.sealed.entry(last.base_offset).or_insert_with(missing).condition.lock().is_suspect = true;
+        self.publish(&state);
+        drop((state, structure));
+        self.inspect(now_ms).map(drop)
+    }
+
+    /// Creates the log's folder again if only that has been deleted, so that a repair can fill it. The caller holds the
+    /// structure lock.
+    pub(super) fn restore_folder(&self) -> Result<(), LogError> {
+        self.check_writable(&self.state.lock())?;
+        let disk = self.resources.disk().as_ref();
+        let (Some(topic_id), Some(parent)) = (self.topic_id, self.dir.parent()) else { return Ok(()) };
+        if disk.exists(&self.dir).unwrap_or(true) || !disk.exists(&parent.join("meta.properties")).unwrap_or(false) {
+            return Ok(());
+        }
+        tracing::error!(dir = %self.dir.display(), "the partition's folder is missing; creating it again");
+        disk.create_dir_all(&self.dir)?;
+        files::check_metadata(disk, &self.dir, topic_id).map_err(std::io::Error::other)?;
+        self.save_epochs()?;
+        disk.sync_dir(parent)?;
+        let segments: Vec<_> = self.state.lock().segments().cloned().collect();
+        segments.iter().for_each(|segment| self.suspect_segment(segment));
+        Ok(())
     }
 
     pub(super) fn suspect_segment(&self, segment: &Segment) {

@@ -93,6 +93,7 @@ impl Log {
     pub fn seal_for_repair(&self, offset: i64, now_ms: i64) -> Result<Option<Range<i64>>, LogError> {
         let offsets = {
             let _structure = self.structure.lock();
+            self.restore_folder()?;
             let mut state = self.state.lock();
             self.check_writable(&state)?;
             let segment = state.segment_at(offset);

@@ -89,6 +89,7 @@ impl Log {
     fn write_checkpoint(&self, now_ms: i64, closing: bool) -> Result<i64, LogError> {
         let batch = {
             let _structure = self.structure.lock();
+            self.restore_folder()?;
             self.write_back()?;
             let plan = {
                 let mut state = self.state.lock();

@@ -8,6 +8,7 @@
 mod holes;
 
 use std::{
+    collections::BTreeMap,
     io::{self, IoSlice},
     sync::{
         Arc,
@@ -60,6 +61,8 @@ pub struct SegmentRepair {
     /// The last bytes of the new segment, which are not in its file yet.
     buffer: Vec<u8>,
     aborted: Vec<AbortedTxn>,
+    /// The producers in `aborted`, each with the epoch of its last written batch.
+    producer_epochs: BTreeMap<i64, Option<i16>>,
     out: SegmentWriter,
     next_offset: i64,
     /// The change counter at the log's last truncation.
@@ -143,6 +146,7 @@ impl Log {
             has_other_epochs: false,
             first_dirty: i64::MAX,
             buffer: Vec::new(),
+            producer_epochs: aborted.iter().map(|txn| (txn.producer_id, None)).collect(),
             aborted,
             out,
             next_offset,
@@ -226,6 +230,7 @@ impl SegmentRepair {
         batch.chunks().into_iter().for_each(|chunk| self.buffer.extend_from_slice(chunk));
         self.out.record_written(position, header)?;
         self.epochs.assign(header.partition_leader_epoch, header.base_offset);
+        self.producer_epochs.entry(header.producer_id).and_modify(|epoch| *epoch = Some(header.producer_epoch));
         self.has_other_epochs |= self.expected.contradicts_epoch(header);
         (self.next_offset, self.written_end) = (header.next_offset(), header.next_offset());
         if self.buffer.len() >= WRITE_BYTES { self.flush() } else { Ok(()) }

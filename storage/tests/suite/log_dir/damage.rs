@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use goatq_protocol::record::control::{EndTxnMarker, end_txn_marker};
 use goatq_storage::error::ReadError;
 
 use super::*;
@@ -114,7 +115,7 @@ fn a_hole_without_a_copy_outlasts_a_repair_until_it_is_skipped() {
     assert_eq!(unreadable(&log, &good), [6]);
     let mut repair = log.begin_repair(4, 0).unwrap().unwrap();
     while let Some(hole) = repair.keep_intact().unwrap() {
-        repair.skip_to(hole.end);
+        repair.skip_to(hole.end).unwrap();
     }
     assert!(repair.finish(0).unwrap() && !log.is_damaged());
     assert_eq!(read(&log, 6).unwrap()[0].header().base_offset, 7);
@@ -153,4 +154,53 @@ fn an_old_epoch_file_is_corrected_from_the_batches() {
     (0..8).for_each(|_| repair(&log, &good, None));
     assert_eq!(log.epochs(), [(0, 0), (1, 3), (2, 6), (3, 9), (4, 12), (5, 15)]);
     assert!(!log.is_damaged());
+}
+
+#[test]
+fn the_lost_end_of_an_only_replica_stays_a_hole() {
+    for first in [0, 12] {
+        let (disk, good) = written();
+        (first..END).step_by(4).for_each(|base| disk.remove_file(&segment(base)).unwrap());
+        let (_dir, log) = open_log(&disk);
+        log.keep_lost_offsets(log.loss().unwrap().until.unwrap(), 0).unwrap();
+        let (_dir, log) = open_log(&disk.crash());
+        assert_eq!(unreadable(&log, &good), Vec::from_iter(first..END));
+        assert_eq!((log.log_start_offset(), append(&log, b"new")), (0, END));
+    }
+}
+
+#[test]
+fn a_folder_that_is_deleted_under_an_open_log_is_filled_again() {
+    let (disk, good) = written();
+    let (_dir, log) = open_log(&disk);
+    disk.remove_dir_all(segment(0).parent().unwrap()).unwrap();
+    log.verify_files().unwrap();
+    repair(&log, &good, None);
+    let (_dir, log) = open_log(&disk.crash());
+    assert!(unreadable(&log, &good).is_empty() && log.log_end_offset() == END);
+}
+
+#[test]
+fn a_skipped_abort_marker_is_written_again() {
+    let disk = SimDisk::new(1);
+    let (dir, log) = open_log(&disk);
+    let options =
+        BatchOptions { producer_id: 7, producer_epoch: 3, base_sequence: 0, transactional: true, ..Default::default() };
+    let mut data = BatchBuilder::new(options);
+    data.push(NewRecord { value: Some(b"ab"), ..NewRecord::default() }).unwrap();
+    let abort = EndTxnMarker { committed: false, coordinator_epoch: 0 };
+    let mut marker = abort.to_batch(7, 3, 0).unwrap();
+    marker.assign(1, 0).unwrap();
+    let options = AppendOptions { leader_epoch: 0, origin: Origin::Replication, now_ms: 0 };
+    log.append(vec![data.build_batch().unwrap(), marker], options).unwrap();
+    dir.checkpoint(0).unwrap();
+    disk.flip_bit(&segment(0), BATCH_BYTES + 65, 0).unwrap();
+    log.suspect(0);
+    log.inspect(0).unwrap();
+    let mut repair = log.begin_repair(0, 0).unwrap().unwrap();
+    assert_eq!(repair.keep_intact().unwrap(), Some(1..2));
+    repair.skip_to(2).unwrap();
+    assert!(repair.finish(0).unwrap());
+    let marker = read(&log, 1).unwrap().remove(0);
+    assert_eq!((end_txn_marker(&marker).unwrap(), marker.header().producer_epoch), (Some(abort), 3));
 }

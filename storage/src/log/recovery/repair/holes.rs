@@ -3,6 +3,7 @@
 use std::io;
 use std::ops::Range;
 
+use goatq_protocol::record::control::EndTxnMarker;
 use goatq_protocol::record::{Batch, BatchHeader};
 
 use super::SegmentRepair;
@@ -59,9 +60,25 @@ impl SegmentRepair {
     }
 
     /// Gives up the records up to `end`. Readers then pass their offsets, as after compaction.
-    pub fn skip_to(&mut self, end: i64) {
+    ///
+    /// Abort markers are written again from the transaction index. Without one, a consumer would also drop its
+    /// producer's later transactions. Blocks.
+    pub fn skip_to(&mut self, end: i64) -> io::Result<()> {
         self.skipped_offsets += end.abs_diff(self.next_offset);
+        for txn in self.aborted.clone() {
+            if (self.next_offset..end).contains(&txn.last_offset) {
+                let known = self.producer_epochs.get(&txn.producer_id).copied().flatten();
+                let producer_epoch = known.or_else(|| Some(self.log.producer(txn.producer_id)?.producer_epoch));
+                let marker = EndTxnMarker { committed: false, coordinator_epoch: 0 };
+                let mut batch =
+                    marker.to_batch(txn.producer_id, producer_epoch.unwrap_or(0), -1).map_err(io::Error::other)?;
+                let leader_epoch = self.expected.epoch_at(txn.last_offset).unwrap_or(0);
+                batch.assign(txn.last_offset, leader_epoch).map_err(io::Error::other)?;
+                self.write(&batch)?;
+            }
+        }
         self.next_offset = end;
+        Ok(())
     }
 
     /// Records that a source has not compacted its batches from `offset` on.

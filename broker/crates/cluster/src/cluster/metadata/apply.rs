@@ -462,7 +462,9 @@ impl Parts {
                 self.pending_open.lock().remove(key);
                 let name = PartitionName { topic: Arc::from(&*key.topic), topic_id: key.id, index: key.index };
                 let counts = if is_hidden(&key.topic) { Arc::default() } else { self.metrics.topics.topic(&key.topic) };
+                let lost_until = log.loss().and_then(|loss| loss.until);
                 self.check_loss(key, &config, &log, dir);
+                self.keep_lost_offsets(key, &log, lost_until, image);
                 let partition = Partition::new(name, self.context.clone(), log, config, counts);
                 partition.set_queue_config(TopicQueue::of(image, &key.topic));
                 partition.set_schema_validation(SchemaValidation::of(image, &key.topic));
@@ -513,6 +515,18 @@ impl Parts {
         let replica = ShortReplica { topic_id: key.id, partition: key.index, certain };
         // A controller-only node has no receiver, but no replicas either.
         self.losses.send(DetectedLoss { replica, log: log.clone() }).ok();
+    }
+
+    /// Keeps the offsets of lost records as a hole, unless a leader, a mirror or the object store will supply them.
+    fn keep_lost_offsets(&self, key: &PartitionKey, log: &Log, until: Option<i64>, image: &MetadataImage) {
+        let Some(until) = until else { return };
+        let assigned = image.topics.any_by_id(&key.id).and_then(|topic| topic.partition(key.index));
+        let is_only_copy = assigned.is_some_and(|assigned| assigned.replicas.len() == 1)
+            && !image.topics.mirrors().is_read_only(key.id)
+            && RemoteLog::of(&self.remote_store, image, &key.topic, (key.id, key.index)).is_none();
+        if is_only_copy && let Err(error) = log.keep_lost_offsets(until, self.clock.wall_ms()) {
+            tracing::error!(log = log.name(), %error, "cannot reserve the offsets of lost records; new records may get them");
+        }
     }
 
     fn clear_loss_marker(&self, log: &Log) {

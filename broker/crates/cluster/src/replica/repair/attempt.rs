@@ -154,7 +154,7 @@ impl Attempt<'_> {
                 Step::Delete { until } => return self.delete(until),
                 Step::Leave { until } => repair.leave_hole(until)?,
                 Step::Skip { until } => {
-                    repair.skip_to(until);
+                    repair = self.on_repair(repair, move |repair| repair.skip_to(until)).await?.0;
                     skipped.push(hole.start..until);
                 }
             }

@@ -4,16 +4,23 @@
 //! committed, and come from the ISR. A replica therefore never adopts records of another history.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use goatq_controller::image::PartitionImage;
 use goatq_partition::{Partition, verified_batches};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::record::Batch;
 use goatq_protocol::wire::Records;
 use goatq_rpc::read_replica::{ReadReplicaRequest, VERSION};
+use tokio::time::timeout;
 
 use super::SegmentRepairer;
+
+/// How long a silent source keeps the next one from being asked too.
+const NEXT_SOURCE_DELAY: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Source {
@@ -48,11 +55,12 @@ pub(super) struct Sources<'a> {
     assigned: PartitionImage,
     /// The sources that are not asked again.
     failures: BTreeMap<Source, String>,
+    last_good: Option<Source>,
 }
 
 impl<'a> Sources<'a> {
     pub(super) fn new(repairer: &'a SegmentRepairer, partition: &'a Partition, assigned: PartitionImage) -> Self {
-        Self { repairer, partition, assigned, failures: BTreeMap::new() }
+        Self { repairer, partition, assigned, failures: BTreeMap::new(), last_good: None }
     }
 
     /// Describes a source that failed, and may still have what is missing.
@@ -63,21 +71,37 @@ impl<'a> Sources<'a> {
         })
     }
 
-    /// Asks the sources in turn, the ISR first.
+    /// Asks the sources in turn: the last one that had a copy, then the ISR, then the others.
     pub(super) async fn find(&mut self, offset: i64) -> Found {
-        let mut peers: Vec<i32> =
-            self.assigned.replicas.iter().copied().filter(|id| *id != self.repairer.node_id).collect();
+        let mut peers = self.assigned.replicas.clone();
+        peers.retain(|id| *id != self.repairer.node_id);
         peers.sort_by_key(|id| !self.assigned.isr.contains(id));
+        let mut sources: Vec<_> = peers.into_iter().map(Source::Replica).chain([Source::Store]).collect();
+        sources.retain(|source| !self.failures.contains_key(source));
+        sources.sort_by_key(|source| Some(*source) != self.last_good);
+        let mut failures = BTreeMap::new();
+        let found = self.ask(sources, offset, &mut failures).await;
+        self.failures.append(&mut failures);
+        if let Found::Copy(copy) = &found {
+            self.last_good = Some(copy.source);
+        }
+        found
+    }
+
+    async fn ask(&self, sources: Vec<Source>, offset: i64, failures: &mut BTreeMap<Source, String>) -> Found {
+        let (mut unasked, mut reads) = (sources.into_iter(), FuturesUnordered::new());
         let (mut deleted_until, mut missing_until) = (offset, i64::MAX);
-        for source in peers.into_iter().map(Source::Replica).chain([Source::Store]) {
-            if self.failures.contains_key(&source) {
-                continue;
+        loop {
+            if let Some(source) = unasked.next() {
+                reads.push(async move { (source, self.read(source, offset).await) });
             }
-            match self.read(source, offset).await {
+            let Ok(read) = timeout(NEXT_SOURCE_DELAY, reads.next()).await else { continue };
+            let Some((source, found)) = read else { break };
+            match found {
                 Ok(Found::Copy(copy)) => return Found::Copy(copy),
                 Ok(Found::Deleted { until }) => deleted_until = deleted_until.max(until),
                 Ok(Found::Missing { until }) => missing_until = missing_until.min(until.max(offset + 1)),
-                Err(error) => drop(self.failures.insert(source, error)),
+                Err(error) => drop(failures.insert(source, error)),
             }
         }
         if deleted_until > offset {
