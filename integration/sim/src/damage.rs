@@ -73,8 +73,6 @@ impl File {
         if Self::SEGMENTS.contains(&self) {
             kinds.extend([Kind::FlippedLength, Kind::FlippedEpoch]);
         }
-        let skip = std::env::var("SKIP").unwrap_or_default(); // TEMP
-        kinds.retain(|kind| !skip.split_whitespace().any(|s| format!("{kind:?}.{self:?}").contains(s))); // TEMP
         kinds
     }
 
@@ -92,6 +90,12 @@ impl File {
             Self::CleanerOffsets => "cleaner-offset-checkpoint",
             Self::HighWatermarks => "replication-offset-checkpoint",
         }
+    }
+
+    /// Returns false for a checkpoint file that is missing, unreadable or incomplete.
+    pub(crate) fn is_restored(self, disk: &SimDisk) -> bool {
+        let is_whole = |content: Vec<u8>| content.starts_with(b"0\n") && content.ends_with(b" 0 0\n");
+        !Self::CHECKPOINTS.contains(&self) || disk.inspect(&Path::new(DATA).join(self.suffix())).is_ok_and(is_whole)
     }
 
     /// Picks a file of this kind, if the replica has one.

@@ -29,6 +29,13 @@ impl Epochs {
         true
     }
 
+    /// Like [`Self::assign`], but replaces higher epochs before `offset`, which must have come from damaged batches.
+    pub(crate) fn assign_trusted(&mut self, epoch: i32, offset: i64) {
+        let kept = self.entries.partition_point(|(known, _)| epoch < 0 || *known <= epoch);
+        let start = self.entries.drain(kept..).next().map_or(offset, |(_, start)| start);
+        self.assign(epoch, start);
+    }
+
     pub(crate) fn latest(&self) -> Option<i32> {
         self.entries.last().map(|(epoch, _)| *epoch)
     }
@@ -133,6 +140,16 @@ mod tests {
 
     fn epochs(entries: &[(i32, i64)]) -> Epochs {
         Epochs { entries: entries.to_vec() }
+    }
+
+    #[test]
+    fn a_trusted_epoch_replaces_higher_ones() {
+        let mut known = epochs(&[(0, 0), (9, 4)]);
+        known.assign_trusted(1, 5);
+        assert_eq!(known.entries(), [(0, 0), (1, 4)]);
+        known.assign_trusted(0, 6);
+        known.assign_trusted(2, 7);
+        assert_eq!(known.entries(), [(0, 0), (2, 7)]);
     }
 
     #[test]

@@ -412,10 +412,21 @@ pub(super) fn recover(
 /// only after syncing their batches, and a truncation removes them before touching a batch. The batches alone do not
 /// show where an epoch started once compaction or retention has removed its first ones.
 fn read_epochs(loader: &Loader<'_>, inventory: &Inventory) -> Result<Epochs, OpenError> {
-    match files::read_epochs(loader.disk(), loader.dir())? {
-        Some(epochs) => Ok(epochs),
-        None => replay::rebuild_epochs(loader, inventory),
+    let Some(mut epochs) = files::read_epochs(loader.disk(), loader.dir())? else {
+        return replay::rebuild_epochs(loader, inventory);
+    };
+    // No read checks the batches before the first entry, so none would notice that it starts too late.
+    if let Some((&(_, start), (&base, &len))) = epochs.entries().first().zip(inventory.segments.first_key_value())
+        && start > base.max(loader.options.log_start_offset)
+    {
+        let mut cursor = Cursor::new(loader.segment(inventory, base, len).log.get()?, base, 0, len, BATCH_HEADER_LEN);
+        if matches!(block_on(cursor.next()), Ok(Some(first)) if first.header.base_offset < start) {
+            let mut earlier = replay::rebuild_epochs(loader, inventory)?;
+            earlier.truncate_end(start);
+            epochs.splice(&earlier, start);
+        }
     }
+    Ok(epochs)
 }
 
 /// The recovered parts of a log, excluding its active segment.

@@ -192,7 +192,8 @@ impl OffsetCheckpoints {
     ) -> io::Result<OffsetCheckpoints> {
         let load = |file| Table::load(&*disk, dir, file);
         let (recovery, intact) = load(RECOVERY_POINTS)?;
-        let lost = if intact { BTreeSet::new() } else { logs.clone() };
+        // The metadata log keeps its recovery point elsewhere, and would stay in this set for good.
+        let lost = logs.iter().filter(|name| !intact && super::is_partition(name)).cloned().collect();
         let (start, cleaner) = (load(LOG_START_OFFSETS)?.0, load(CLEANER_OFFSETS)?.0);
         let high_watermarks = load(HIGH_WATERMARKS)?.0;
         let entries = recovery.current.iter().chain(&high_watermarks.current);

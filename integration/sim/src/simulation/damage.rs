@@ -23,7 +23,7 @@ use crate::machine::{ClusterSpec, DiskMode, Machine};
 use crate::nemesis::{DiskFault, RESERVE};
 use crate::net::SimClientEnv;
 use goatq_traffic::history::PartitionKey;
-use goatq_traffic::{self as traffic, LOAD, Shared, TrafficConfig, checks};
+use goatq_traffic::{self as traffic, BEST_EFFORT_TOPIC, LOAD, Shared, TrafficConfig, checks};
 
 const INTERNAL_TOPICS: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
 /// Attempts to damage a file after each fault, and before each start. Many find no such file, or no other good copy.
@@ -46,7 +46,9 @@ pub fn run_damage(seed: u64, options: Options) -> Report {
     let schedule = Schedule::new(simulation.rng.random(), tiered_partitions());
     simulation.damage = Some(Schedule { has_moves, has_episodes: true, ..schedule });
     let outcome = simulation.run_faults().and_then(|()| simulation.verify()).and_then(|()| {
-        let replicas = simulation.read_as_client(&tiered_partitions())?;
+        let mut partitions = tiered_partitions();
+        partitions.push((BEST_EFFORT_TOPIC.to_owned(), 0));
+        let replicas = simulation.read_as_client(&partitions)?;
         checks::check(&simulation.shared.history.borrow(), &replicas).into_iter().next().map_or(Ok(()), Err)
     });
     Report::new(seed, &simulation.shared, simulation.sim.elapsed(), simulation.injections, outcome)

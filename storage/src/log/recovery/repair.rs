@@ -229,9 +229,11 @@ impl SegmentRepair {
         self.buffer.resize(self.buffer.len() + zeros, 0);
         batch.chunks().into_iter().for_each(|chunk| self.buffer.extend_from_slice(chunk));
         self.out.record_written(position, header)?;
-        self.epochs.assign(header.partition_leader_epoch, header.base_offset);
         self.producer_epochs.entry(header.producer_id).and_modify(|epoch| *epoch = Some(header.producer_epoch));
-        self.has_other_epochs |= self.expected.contradicts_epoch(header);
+        self.epochs.assign_trusted(header.partition_leader_epoch, header.base_offset);
+        // Epochs that were rebuilt while the oldest records were missing do not cover those.
+        let is_uncovered = self.log.topic_id().is_some() && self.expected.epoch_at(header.base_offset).is_none();
+        self.has_other_epochs |= is_uncovered || self.expected.contradicts_epoch(header);
         (self.next_offset, self.written_end) = (header.next_offset(), header.next_offset());
         if self.buffer.len() >= WRITE_BYTES { self.flush() } else { Ok(()) }
     }

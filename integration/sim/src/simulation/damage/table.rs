@@ -74,7 +74,12 @@ impl Run {
                 self.client(async move |load| load.trim(segment as i64 * OFFSETS_PER_TRANSACTION).await)?;
             }
             // Restarts begin a new leader epoch, write the checkpoints and empty the caches.
-            for node in [2, 1].into_iter().filter(|_| segment != 2) {
+            let restarted: &[i32] = match segment {
+                1 => &[2, 1],
+                SEGMENTS => &[1],
+                _ => &[],
+            };
+            for &node in restarted {
                 self.await_compaction()?;
                 self.while_stopped(&[node].into(), |_| {})?;
                 self.settle()?;
@@ -86,6 +91,9 @@ impl Run {
     fn round(&mut self, round: &Round) -> Result<(), String> {
         let nodes = round.rows.iter().map(|row| row.node).collect();
         self.await_compaction()?;
+        self.simulation.run_until("the files of the previous round are restored", |simulation| {
+            round.rows.iter().all(|row| row.damage.file.is_restored(&simulation.machine(row.node).disk()))
+        })?;
         if round.is_stopped {
             self.while_stopped(&nodes, |run| run.damage(round))?;
         } else {
