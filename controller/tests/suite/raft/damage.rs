@@ -163,8 +163,10 @@ const VICTIMS: [(u64, Victim); 7] = [
     (1, Victim::All),
 ];
 
-/// Applies each kind of damage to each kind of file, on `count` victims that change from one to the next.
-fn run_table(is_running: bool, count: usize) {
+/// Applies each kind of damage to each kind of file, on a victim that changes from one to the next. With
+/// `GOATQ_ALL_VICTIMS=1`, it tries each on every victim, which takes two minutes.
+fn run_table(is_running: bool) {
+    let count = if std::env::var_os("GOATQ_ALL_VICTIMS").is_some() { VICTIMS.len() } else { 1 };
     let mut victims = VICTIMS.into_iter().cycle();
     for file in [SEGMENT, SNAPSHOT, STATE] {
         for kind in [FlippedBit, ZeroedBlock, Truncation, Deletion, OlderCopy, ReadError] {
@@ -178,19 +180,12 @@ fn run_table(is_running: bool, count: usize) {
 
 #[test]
 fn each_damage_on_a_stopped_node() {
-    run_table(false, 1);
+    run_table(false);
 }
 
 #[test]
 fn each_damage_on_a_running_node() {
-    run_table(true, 1);
-}
-
-#[test]
-#[ignore = "takes two minutes"]
-fn each_damage_on_each_victim() {
-    run_table(false, VICTIMS.len());
-    run_table(true, VICTIMS.len());
+    run_table(true);
 }
 
 #[tokio::test(start_paused = true)]
