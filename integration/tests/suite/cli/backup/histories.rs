@@ -47,7 +47,11 @@ fn a_log_that_went_back_alone_is_noticed() {
     while_stopped(&mut node, || copy(&log, &snapshot));
     cli.ok("topic produce t --value lost");
     create(&cli, &at);
-    while_stopped(&mut node, || copy(&snapshot, &log));
+    while_stopped(&mut node, || {
+        copy(&snapshot, &log);
+        // Otherwise the broker itself notices the loss, and does not use the offset again.
+        std::fs::remove_file(log.with_file_name("recovery-point-offset-checkpoint")).unwrap();
+    });
     cli.pipe("topic produce t --wait 1m", "kept\nlater\n");
     assert!(create(&cli, &at).1.contains("partition t-0 has other records"));
     cli.ok(&format!("backup restore {at} --topic t --rename-to copy"));

@@ -106,7 +106,8 @@ fn numbered_client_ids_leave_room_for_other_applications() {
 #[test]
 fn a_new_group_starts_after_a_failover_between_two_filled_pools() {
     let (mut script, pool) = script();
-    let _full = [Holder::new("user", "storm"), Holder::default()].map(|holder| pool.force(&holder, LIMIT * 4 / 5));
+    pool.set_limit(10 * LIMIT);
+    let _full = [Holder::new("user", "storm"), Holder::default()].map(|holder| pool.force(&holder, 8 * LIMIT));
     assert!(script.run("commit group=s offsets=t/0:1 holder=storm").contains(REFUSED));
-    assert!(script.run("commit offsets=t/0:1").contains("t/0=ok"));
+    assert!(script.run("commit offsets=t/0:1 holder=app").contains("t/0=ok"));
 }
