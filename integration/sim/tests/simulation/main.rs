@@ -75,7 +75,7 @@ fn each_kind_of_damage_to_each_kind_of_file_is_repaired() {
 
 #[test]
 fn one_good_copy_repairs_the_others_during_faults() {
-    simulator(&["run", "--damage", "--seeds", "2"]);
+    simulator(&["run", "--damage", "--first", "2", "--seeds", "2"]);
 }
 
 /// A voter with a new disk restarts, so the leader handles two of its announcements at once.

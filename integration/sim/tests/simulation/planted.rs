@@ -17,7 +17,7 @@ fn every_defect_is_found() {
 fn first_seed(defect: &str) -> &'static str {
     match defect {
         "delete-unknown-logs" => "2",
-        "form-without-proof" | "forget-queue-locks" => "3",
+        "form-without-proof" | "forget-queue-locks" | "spreading-log-start" => "3",
         "truncation-to-high-watermark" | "retry-storm" => "4",
         "foreign-clean-up" => "6",
         "unreachable-controller" => "20",
