@@ -17,13 +17,13 @@ fn every_defect_is_found() {
 fn first_seed(defect: &str) -> &'static str {
     match defect {
         "delete-unknown-logs" => "2",
-        "form-without-proof" | "forget-queue-locks" | "spreading-log-start" => "3",
+        "form-without-proof" | "spreading-log-start" => "3",
         "truncation-to-high-watermark" | "retry-storm" => "4",
-        "foreign-clean-up" => "6",
+        "foreign-clean-up" | "forget-queue-locks" => "6",
+        "isr-without-epoch" => "10",
         "unreachable-controller" => "20",
-        "incomplete-backup" => "45",
-        "stale-controller" => "48",
-        "isr-without-epoch" => "72",
+        "stale-controller" => "59",
+        "incomplete-backup" => "116",
         _ => "1",
     }
 }
