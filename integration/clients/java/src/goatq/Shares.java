@@ -9,6 +9,7 @@ import java.util.Objects;
 import java.util.Properties;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ExecutionException;
 import org.apache.kafka.clients.admin.AlterConfigOp;
 import org.apache.kafka.clients.admin.ConfigEntry;
 import org.apache.kafka.clients.admin.ListShareGroupOffsetsSpec;
@@ -20,6 +21,7 @@ import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.GroupType;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.config.ConfigResource;
+import org.apache.kafka.common.errors.GroupIdNotFoundException;
 import org.apache.kafka.common.serialization.StringDeserializer;
 
 /** Share groups (KIP-932): several members take records of one partition, each record goes to one of them. */
@@ -58,6 +60,19 @@ final class Shares {
         return consumer;
     }
 
+    private int assignedMembers(String group) throws Exception {
+        var described = checks.admin.describeShareGroups(List.of(group)).describedGroups().get(group);
+        try {
+            var members = described.get().members();
+            return (int) members.stream().filter(member -> !member.assignment().topicPartitions().isEmpty()).count();
+        } catch (ExecutionException e) {
+            if (e.getCause() instanceof GroupIdNotFoundException) {
+                return 0;
+            }
+            throw e;
+        }
+    }
+
     /** Three members share one partition. Each record is read once. */
     String queue() throws Exception {
         String topic = checks.topic("share-queue", 1);
@@ -81,6 +96,8 @@ final class Shares {
             }));
         }
         members.forEach(Thread::start);
+        // A late member waits for the next assignment, and the others could read everything meanwhile.
+        Checks.until(() -> assignedMembers(group) == 3, "three members have the partition");
         for (int from = 0; from < Checks.RECORDS; from += 100) {
             checks.produce(topic, "lz4", from, from + 100, 0);
         }
