@@ -298,6 +298,11 @@ pub fn is_resource_exhausted(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) || is_out_of_descriptors(error)
 }
 
+/// Ignores a lack of disk space or file descriptors.
+pub(crate) fn unless_exhausted(result: io::Result<()>) -> io::Result<()> {
+    result.or_else(|error| if is_resource_exhausted(&error) { Ok(()) } else { Err(error) })
+}
+
 /// Returns whether a file is missing or unreadable.
 pub(crate) fn is_lost(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::NotFound || is_unreadable(error)

@@ -11,7 +11,6 @@ use tokio::{sync::OnceCell, time::Instant};
 
 use super::{Controller, MetadataStorage, StartError, SubmitError, calls::LeaderRequest, formation::JoinState};
 use crate::raft::{
-    disk::blocking,
     guard::NodeClient,
     history::FormationBlocker,
     log_store,
@@ -154,9 +153,9 @@ impl Controller {
         let stop = || async move {
             let reason = message(&running.storage, &format!("node {}", notice.witness));
             tracing::error!("{reason}");
-            let storage = running.storage.clone();
-            let mark = move || replace_file(&*storage.disk, &log_store::directory(&storage).join(MARKER_FILE), b"");
-            if let Err(error) = blocking(running.offload, mark).await {
+            let mark = self
+                .on_disk(|storage| replace_file(&*storage.disk, &log_store::directory(storage).join(MARKER_FILE), b""));
+            if let Err(error) = mark.await {
                 tracing::error!(%error, "cannot record that an older cluster exists; do not restart this node");
             }
             let mut notices = Vec::new();
@@ -186,10 +185,8 @@ impl Controller {
 
     /// Returns the origin of a cluster that this node forms.
     pub(super) async fn new_origin(&self) -> Origin {
-        let storage = self.running.storage.clone();
-        let marker = storage.log_dir.join(log_store::MARKER_FILE);
-        let created =
-            blocking(storage.offload, move || storage.disk.open(&marker, OpenMode::Read)?.modified_ms()).await;
+        let marker = self.running.storage.log_dir.join(log_store::MARKER_FILE);
+        let created = self.on_disk(move |storage| storage.disk.open(&marker, OpenMode::Read)?.modified_ms()).await;
         Origin { time_ms: created.ok().flatten().unwrap_or(0), directory_id: self.running.directory_id }
     }
 

@@ -105,7 +105,8 @@ impl Controller {
         }
     }
 
-    async fn on_disk<T: Send + 'static>(
+    /// Runs a call that blocks on the metadata disk.
+    pub(super) async fn on_disk<T: Send + 'static>(
         &self,
         call: impl FnOnce(&MetadataStorage) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {

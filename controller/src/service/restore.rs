@@ -10,7 +10,6 @@ use openraft::RaftLogReader;
 use super::{Controller, QuorumNode};
 use crate::raft::{
     LogId,
-    disk::blocking,
     history::LogSummary,
     log_store,
     missing::{Limits, Missing},
@@ -78,9 +77,9 @@ impl Controller {
         if !vote.is_some_and(|vote| self.limits().are_met(vote)) {
             return false;
         }
-        let storage = running.storage.clone();
-        let remove = move || Missing::remove(&*storage.disk, &log_store::directory(&storage));
-        if let Err(error) = blocking(running.offload, remove).await {
+        if let Err(error) =
+            self.on_disk(|storage| Missing::remove(&*storage.disk, &log_store::directory(storage))).await
+        {
             tracing::warn!(%error, "cannot record that the metadata log is restored; the next start checks it again");
         }
         true

@@ -1,4 +1,4 @@
-//! Tracks the damage in a log, whoever finds it.
+//! Tracks the corruption that any reader of a log finds.
 //!
 //! ```text
 //! sound --a read fails--> suspect --inspection--> damaged --repair--> sound (a new segment)
@@ -8,7 +8,7 @@
 //! 1. A segment that is not sound is never compacted, and never sent without a check.
 //! 2. An inspection ([`inspect`]) finds the segment's *holes*. Only reads in a hole fail afterwards.
 //! 3. Missing segments are a hole at the end of the previous one, or in a *placeholder*, which has no files.
-//! 4. Nothing here is stored. After a restart the same checks find the same damage.
+//! 4. Nothing here is stored. After a restart the same checks find the same corruption.
 
 mod inspect;
 pub(super) mod verify;
@@ -24,7 +24,7 @@ use crate::segment::Segment;
 use crate::segment::condition::{Cause, Hole};
 use crate::segment::format::Suffix;
 
-/// The damage in a log directory since it was opened.
+/// The corruption in a log directory since it was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DamageCounts {
@@ -131,7 +131,7 @@ impl Log {
         }
     }
 
-    /// Updates [`Self::is_damaged`] after a change to a segment, and tells the listener of any damage.
+    /// Updates [`Self::is_damaged`] after a change to a segment, and tells the listener of any corruption.
     pub(super) fn publish_damage(&self, segment: i64) {
         if self.update_is_damaged() {
             let listener = self.listener.lock().clone();

@@ -28,7 +28,7 @@ use crate::segment::cursor::{Cursor, Expected, FULL_SCAN_WINDOW, ScanError, Scan
 use crate::segment::index::txn;
 use crate::segment::reader::to_read_error;
 use crate::segment::reindex::IndexCheck;
-use aborted::{MAX_SCAN_ENTRIES, end_of, first_offset};
+use aborted::MAX_SCAN_ENTRIES;
 use txn_scan::{Listed, TxnScan};
 
 /// The largest index: that of a segment of 2 GiB with only aborted transactions.
@@ -185,7 +185,7 @@ impl Log {
     fn is_unchanged(&self, state: &State, audit: &IndexAudit) -> bool {
         self.check_writable(state).is_ok()
             && self.derived.lock().generation == audit.generation
-            && Arc::ptr_eq(&state.segment_at(audit.segment.base_offset), &audit.segment)
+            && state.contains(&audit.segment)
     }
 
     fn verify_sparse_indexes(&self, audit: &mut IndexAudit) -> Result<bool, ReadError> {
@@ -226,7 +226,7 @@ impl Log {
         if segment.is_verified_txn_index(&content) {
             return Ok(false);
         }
-        let end = if audit.was_sealed { end_of(&self.state.lock(), segment) } else { audit.next_offset };
+        let end = if audit.was_sealed { self.state.lock().end_of(segment) } else { audit.next_offset };
         let needs_scan = audit.has_aborts || !content.is_empty();
         let scan = if needs_scan { Some(self.scan_txns(segment.base_offset..end)?) } else { None };
         let _structure = self.structure.lock();
@@ -234,7 +234,7 @@ impl Log {
         if !self.is_unchanged(&state, audit) || state.producers.missed_from.is_some() {
             return Ok(false);
         }
-        let own = segment.base_offset..end_of(&state, segment);
+        let own = segment.base_offset..state.end_of(segment);
         // Appends wait, so that the active segment's index stays as it is.
         let _appends = Arc::ptr_eq(segment, &state.writer.segment).then_some(state);
         let content = if audit.was_sealed { content } else { self.read_index(&segment.txn_index)?.unwrap_or_default() };
@@ -260,7 +260,7 @@ impl Log {
 
     /// Scans `offsets`, starting where the open transactions are known.
     fn scan_txns(&self, offsets: Range<i64>) -> Result<TxnScan, ReadError> {
-        let first = first_offset(&self.state.lock());
+        let first = self.state.lock().first_base_offset();
         let verified = self.derived.lock().verified.take();
         let verified = verified.filter(|scan| (first..=offsets.start).contains(&scan.offsets.end));
         let mut scan = verified.map_or_else(|| TxnScan::new(first), |scan| *scan);
@@ -287,7 +287,10 @@ impl Log {
     /// Replays the producer state again if it has missed batches that are now intact or deleted. Blocks.
     pub(super) fn on_repaired(&self, intact: Range<i64>) {
         let is_due = |state: &State| {
-            state.producers.missed_from.is_some_and(|offset| intact.contains(&offset) || offset < first_offset(state))
+            state
+                .producers
+                .missed_from
+                .is_some_and(|offset| intact.contains(&offset) || offset < state.first_base_offset())
                 && self.check_writable(state).is_ok()
         };
         if !is_due(&self.state.lock()) {
@@ -305,7 +308,8 @@ impl Log {
 
     fn replay_producers(&self, state: &mut State) -> io::Result<()> {
         let (disk, permit) = (self.resources.disk().as_ref(), &mut LoadPermit::default());
-        let (from, producers) = replay::load_snapshot(disk, &self.dir, state, first_offset(state), state.end, permit)?;
+        let (from, producers) =
+            replay::load_snapshot(disk, &self.dir, state, state.first_base_offset(), state.end, permit)?;
         // Entries written meanwhile came from the incomplete state.
         state.segments().for_each(|segment| segment.distrust_txns());
         let previous = std::mem::take(&mut state.producers);

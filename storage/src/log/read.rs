@@ -8,7 +8,7 @@ pub(super) mod times;
 use std::sync::{Arc, atomic::Ordering};
 
 use super::state::State;
-use super::{Log, LogSlice};
+use super::{Log, LogResources, LogSlice};
 use crate::{
     config::LogConfig,
     error::ReadError,
@@ -70,11 +70,13 @@ impl Log {
         let next = if live { state.segment_after(segment.base_offset)? } else { state.segment_at(offset) };
         Some(read_target(&state, next))
     }
+}
 
+impl LogResources {
     pub(super) fn reader<'a>(&'a self, config: &LogConfig) -> Reader<'a> {
         Reader {
-            blocks: &self.resources.blocks,
-            rebuilds: &self.resources.index_rebuilds,
+            blocks: &self.blocks,
+            rebuilds: &self.index_rebuilds,
             interval: config.index_interval_bytes,
             max_decompressed: config.max_decompressed_bytes,
         }

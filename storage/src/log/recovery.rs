@@ -4,7 +4,9 @@
 //! - Otherwise the scan starts at the recovery point. Data before it was synced and checkpointed. After it, the prefix
 //!   with valid CRCs is kept. The remainder, including later segments, was never acknowledged and is truncated.
 //! - Corruption before the recovery point is bit rot. It is left in place for a repair, and the data after it is
-//!   kept. So is data that the disk fails to read. If the recovery point is unknown, all corruption is treated this way.
+//!   kept. If the recovery point is unknown, all corruption is treated this way.
+//! - Unreadable data is left in place too, unless it ends the segment past the recovery point. A replicated log is then
+//!   truncated, and any other fails to open.
 //!
 //! If the truncation may remove more than an unacknowledged append, the loss is recorded first ([`loss`]).
 //!

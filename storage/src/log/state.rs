@@ -141,6 +141,16 @@ impl State {
         Expected { end_offset, epochs: epochs.to_vec() }
     }
 
+    /// Returns the base offset of the oldest segment.
+    pub(super) fn first_base_offset(&self) -> i64 {
+        self.sealed.values().next().unwrap_or(&self.writer.segment).base_offset
+    }
+
+    /// Returns the base offset of the next segment, or the log end offset.
+    pub(super) fn end_of(&self, segment: &Segment) -> i64 {
+        self.segment_after(segment.base_offset).map_or(self.end, |next| next.base_offset)
+    }
+
     /// Returns whether the segment is still part of the open log.
     pub(super) fn contains(&self, segment: &Segment) -> bool {
         !self.closed && std::ptr::eq(&*self.segment_at(segment.base_offset), segment)

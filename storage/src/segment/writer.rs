@@ -18,7 +18,7 @@ use super::index::time::TimeEntry;
 use super::{IndexSummary, Segment, relative, unindexed::header_timestamp};
 use crate::cache::files::FileSlot;
 use crate::config::LogConfig;
-use crate::io::is_resource_exhausted;
+use crate::io::unless_exhausted;
 
 /// Entries kept in memory before they are written.
 const PENDING_ENTRIES: usize = 256;
@@ -251,7 +251,7 @@ impl SegmentWriter {
     /// Like [`Self::write_indexes`], but without space or descriptors the entries stay in memory. A checkpoint or a
     /// seal writes them before anything relies on the files.
     pub(crate) fn write_indexes_unless_full(&mut self) -> io::Result<()> {
-        self.write_indexes().or_else(|error| if is_resource_exhausted(&error) { Ok(()) } else { Err(error) })
+        unless_exhausted(self.write_indexes())
     }
 
     /// Writes the buffered index entries whose batches are in the file.

@@ -10,6 +10,7 @@ use serde_json::json;
 
 use super::security::Secured;
 use super::*;
+use crate::data_safety::support::metric;
 
 const OFF: &str = "log.scrub.bytes.per.second=0";
 const DOCTOR: &str = "cluster doctor --ignore disks,replication-factor,topic-configs";
@@ -49,11 +50,6 @@ fn misdirect_write(node: &Node, topic: &str) {
 fn are_equal(cluster: &Cluster, topic: &str, expected: &[u8]) -> bool {
     let holders = cluster.nodes.iter().filter(|node| segment(node, topic).parent().unwrap().exists());
     holders.map(|node| fs::read(segment(node, topic))).all(|bytes| bytes.is_ok_and(|bytes| bytes == expected))
-}
-
-fn metric(node: &Node, name: &str) -> u64 {
-    let text = node.get("/metrics").unwrap();
-    text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).unwrap()
 }
 
 #[track_caller]

@@ -107,7 +107,7 @@ impl Log {
         if config.min_compaction_lag_ms <= 0 {
             return Ok(false);
         }
-        let reader = self.reader(config);
+        let reader = self.resources.reader(config);
         let view = block_on(reader.view(segment))?;
         let cutoff_ms = now_ms.saturating_sub(config.min_compaction_lag_ms - 1);
         Ok(!block_on(reader.is_older(&view, cutoff_ms, now_ms))?)

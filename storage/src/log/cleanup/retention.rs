@@ -5,7 +5,7 @@ use std::{collections::VecDeque, io, sync::Arc};
 use crate::config::LogConfig;
 use crate::error::LogError;
 use crate::io::block_on::block_on;
-use crate::io::{is_out_of_descriptors, is_resource_exhausted};
+use crate::io::{is_out_of_descriptors, unless_exhausted};
 use crate::log::state::{DeletedSegment, State};
 use crate::log::{Log, Retained};
 use crate::segment::Segment;
@@ -68,7 +68,7 @@ impl RetentionView {
         let mut later = self.segments[index..].iter().map(|(segment, _)| segment);
         let Some(segment) = later.find(|segment| segment.condition.lock().is_sound()) else { return Ok(false) };
         let is_active = Arc::ptr_eq(segment, &self.active.segment);
-        let reader = log.reader(&self.config);
+        let reader = log.resources.reader(&self.config);
         let view = if is_active { self.active.clone() } else { block_on(reader.view(segment))? };
         Ok(block_on(reader.is_older(&view, now_ms.saturating_sub(self.config.retention_ms), now_ms))?)
     }
@@ -152,6 +152,7 @@ impl Log {
             retained.bytes += segment.size();
         }
         // The epoch file is the second witness of the deletion, in case the checkpoint is lost.
+        // A lack of space must not keep the log from freeing some.
         unless_exhausted(self.save_epochs()).map_err(|error| self.poison("writing the leader epochs", error))?;
         Ok(Some(retained))
     }
@@ -210,7 +211,7 @@ impl Log {
         let mut state = self.state.lock();
         state.sealed.remove(&segment.base_offset);
         state.uncheckpointed.retain(|other| !Arc::ptr_eq(other, segment));
-        let first = state.segments().next().map_or(state.end, |first| first.base_offset);
+        let first = state.first_base_offset();
         state.start = state.start.max(first);
         state.first_dirty = state.first_dirty.max(state.start);
         // Use the first segment's base offset, because a crash may reset the log start offset to it.
@@ -268,9 +269,4 @@ impl Log {
         outcome?;
         Ok(removed)
     }
-}
-
-/// Ignores a lack of space, which must not keep a log from freeing some.
-fn unless_exhausted(result: io::Result<()>) -> io::Result<()> {
-    result.or_else(|error| if is_resource_exhausted(&error) { Ok(()) } else { Err(error) })
 }

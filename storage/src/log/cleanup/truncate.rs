@@ -181,7 +181,7 @@ impl Log {
             unsynced.file.sync_now()?;
         }
         // Keep the first segment even if it becomes empty, because it marks the start of the log.
-        let first = state.segments().next().map_or(point.offset, |segment| segment.base_offset);
+        let first = state.first_base_offset();
         let delete_from = if first == point.offset { point.offset.saturating_add(1) } else { point.offset };
         self.delete_segments_from(state, delete_from)?;
         let last_kept = state.segments().filter(|segment| segment.base_offset < delete_from).last().cloned();
@@ -208,7 +208,7 @@ impl Log {
         let disk = self.resources.disk().as_ref();
         files::remove_snapshots(disk, &self.dir, &mut state.snapshots, |snapshot| snapshot > end)?;
         state.end = end;
-        let first = state.segments().next().map_or(end, |segment| segment.base_offset);
+        let first = state.first_base_offset();
         let (from, producers) = replay::load_snapshot(disk, &self.dir, state, first, end, &mut LoadPermit::default())?;
         state.set_producers(producers, &self.resources);
         replay::replay(&self.resources, state, from, end, &mut LoadPermit::default())?;
@@ -223,7 +223,7 @@ impl Log {
         offset: i64,
     ) -> Result<TruncationPoint, LogError> {
         let config = self.config();
-        let reader = self.reader(&config);
+        let reader = self.resources.reader(&config);
         let expected = self.state.lock().expected(segment);
         let span = match Span::around(segment, offset, expected) {
             Err(ReadError::Corrupt { position, segment, .. }) => {

@@ -12,14 +12,14 @@ use crate::segment::Segment;
 use crate::segment::condition::{Cause, Hole};
 use crate::segment::cursor::{Cursor, Expected, FULL_SCAN_WINDOW, ScanError, ScannedBatch};
 
-/// The holes kept per segment. The last one then covers all further damage.
+/// The holes kept per segment. The last one then covers all further corruption.
 const MAX_HOLES: usize = 4096;
 
 /// The result of reading one file.
 #[derive(Default)]
 struct Findings {
     holes: Vec<Hole>,
-    /// Describes the first damage.
+    /// Describes the first corruption.
     reason: Option<String>,
     /// The epochs of the intact batches.
     epochs: Epochs,
@@ -59,7 +59,7 @@ impl Findings {
     }
 }
 
-/// Moves a cursor past the damage at its position. Returns the offset of the next intact batch, if there is one.
+/// Moves a cursor past the corruption at its position. Returns the offset of the next intact batch, if there is one.
 fn pass_damage(cursor: &mut Cursor) -> io::Result<Option<i64>> {
     while block_on(cursor.resync())? {
         match block_on(cursor.clone().next()) {
@@ -103,7 +103,7 @@ impl Log {
             if Arc::ptr_eq(&segment, &state.writer.segment) {
                 self.roll_now(&mut state, now_ms)?;
             }
-            segment.base_offset..state.segment_after(segment.base_offset).map_or(state.end, |next| next.base_offset)
+            segment.base_offset..state.end_of(&segment)
         };
         self.mark.mark();
         if self.checkpoint(now_ms)? < offsets.end {

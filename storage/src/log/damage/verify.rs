@@ -89,7 +89,7 @@ impl Log {
         Ok(is_whole || self.is_intact(segment)?)
     }
 
-    /// Finds out whether a check failed because of damage, and reports that.
+    /// Finds out whether a check failed because of corruption, and reports that.
     fn is_intact(&self, segment: &Arc<Segment>) -> io::Result<bool> {
         if segment.condition.lock().is_damaged {
             return Ok(false);
@@ -114,7 +114,7 @@ impl Log {
             let state = self.state.lock();
             (state.active_view(segment), state.expected(segment), state.config.clone())
         };
-        let (file, reader) = (segment.log.reopen()?, self.reader(&config));
+        let (file, reader) = (segment.log.reopen()?, self.resources.reader(&config));
         let view = view.map_or_else(|| block_on(reader.view(segment)), Ok)?;
         let position = block_on(reader.seek(&view, offset, 0))?.position();
         let mut cursor = Cursor::new(file, segment.base_offset, position, view.end, window)

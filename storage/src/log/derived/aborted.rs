@@ -60,7 +60,7 @@ impl Log {
         let segments: Vec<(Arc<Segment>, i64)> = {
             let state = self.state.lock();
             let indexed = segments_from(&state, offsets.start).filter(|segment| segment.has_txns());
-            indexed.map(|segment| (segment.clone(), end_of(&state, segment))).collect()
+            indexed.map(|segment| (segment.clone(), state.end_of(segment))).collect()
         };
         let mut found = Vec::new();
         for (segment, end) in segments {
@@ -74,7 +74,7 @@ impl Log {
     /// Reads the batches of `offsets`, and later ones until their transactions have ended.
     fn derive_txns(&self, offsets: Range<i64>, generation: u64) -> BoxFuture<'_, Result<Vec<AbortedTxn>, ReadError>> {
         Box::pin(async move {
-            let from = offsets.start.max(first_offset(&self.state.lock()));
+            let from = offsets.start.max(self.state.lock().first_base_offset());
             if from >= offsets.end {
                 return Ok(Vec::new());
             }
@@ -125,7 +125,7 @@ impl Log {
         let log = self.shared().ok_or_else(|| std::io::Error::other("the log is closed"))?;
         let offset = scan.offsets.end;
         let range = reader::Range { offset, upper_bound: i64::MAX, max_bytes: FULL_SCAN_WINDOW, min_one_batch: true };
-        let bytes = Bytes::from(log.plan_read(range, false, first_offset)?.load().await?.concat());
+        let bytes = Bytes::from(log.plan_read(range, false, State::first_base_offset)?.load().await?.concat());
         let mut batches = split(&bytes).collect::<Result<Vec<_>, _>>().map_err(std::io::Error::other)?;
         batches.retain(|batch| batch.header().base_offset < bound);
         let end = batches.last().map_or(bound, |last| last.header().next_offset());
@@ -138,15 +138,6 @@ impl Log {
         yield_now().await;
         Ok(())
     }
-}
-
-/// Returns the base offset of the oldest segment.
-pub(super) fn first_offset(state: &State) -> i64 {
-    state.segments().next().map_or(state.start, |first| first.base_offset)
-}
-
-pub(super) fn end_of(state: &State, segment: &Segment) -> i64 {
-    state.segment_after(segment.base_offset).map_or(state.end, |next| next.base_offset)
 }
 
 /// Iterates over the segments, starting with the one that contains `offset`.

@@ -322,7 +322,7 @@ impl PendingRead {
 
     async fn find_extent(&self, span: &Span) -> Result<Found, ReadError> {
         let config = self.log.config();
-        let reader = self.log.reader(&config);
+        let reader = self.log.resources.reader(&config);
         let view = self.view(&reader).await?;
         let hint = self.hint(&view);
         // These small reads would trigger megabytes of kernel read-ahead, which would delay writes.
@@ -335,7 +335,7 @@ impl PendingRead {
 
     async fn read(&self, span: &Span) -> Result<ReadBatches, ReadError> {
         let config = self.log.config();
-        let reader = self.log.reader(&config);
+        let reader = self.log.resources.reader(&config);
         let view = self.view(&reader).await?;
         let hint = self.hint(&view);
         let content_id = self.target.segment.log.content_id();

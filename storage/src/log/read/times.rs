@@ -29,7 +29,7 @@ impl Log {
     async fn find_time(&self, timestamp: i64) -> Result<Option<TimestampOffset>, ReadError> {
         self.wait_until_written().await?;
         let (segments, start, config) = self.segments_by_age();
-        let reader = self.reader(&config);
+        let reader = self.resources.reader(&config);
         for segment in segments {
             let (mut view, span) = self.view_of(segment, start, &config).await?;
             reader.include_unindexed(&mut view, timestamp).await?;
@@ -51,7 +51,7 @@ impl Log {
     async fn find_newest(&self) -> Result<Option<TimestampOffset>, ReadError> {
         self.wait_until_written().await?;
         let (segments, start, config) = self.segments_by_age();
-        let reader = self.reader(&config);
+        let reader = self.resources.reader(&config);
         let mut views = Vec::with_capacity(segments.len());
         for segment in segments {
             views.push(self.view_of(segment, start, &config).await?);
@@ -105,7 +105,7 @@ impl Log {
         if let Some(view) = view {
             return Ok((view, span));
         }
-        let reader = self.reader(config);
+        let reader = self.resources.reader(config);
         let mut view = reader.view(&segment).await.map_err(|error| match error {
             ReadError::Io(error) if is_lost(&error) && self.state.lock().contains(&segment) => {
                 to_read_error(&segment, start, ScanError::Invalid { position: 0, reason: error.to_string() })

@@ -6,7 +6,6 @@ use goatq_protocol::record::{Batch, BatchHeader, control::EndTxnMarker};
 
 use super::TrustedPrefixes;
 use super::open::{Inventory, Loader};
-use crate::config::LogConfig;
 use crate::error::{OpenError, ReadError};
 use crate::io::block_on::block_on;
 use crate::io::{Disk, is_resource_exhausted};
@@ -20,7 +19,7 @@ use crate::producer::account::LoadPermit;
 use crate::producer::state::{EndMarker, Producer, ProducerState};
 use crate::segment::cursor::{Cursor, Expected, HEADER_WINDOW, ScanError};
 use crate::segment::index::txn;
-use crate::segment::reader::{Reader, View};
+use crate::segment::reader::View;
 use crate::segment::{IndexSummary, Segment};
 
 impl Loader<'_> {
@@ -34,20 +33,11 @@ impl Loader<'_> {
             pending_times: Vec::new(),
             sealed: false,
         };
-        let reader = reader(self.resources, &self.options.config);
+        let reader = self.resources.reader(&self.options.config);
         let is_right = times.last.is_none_or(|last| block_on(reader.confirms(&view, last)).unwrap_or(false));
         // Recovery may rewrite the blocks that are now cached.
         segment.offset_index.content_changed();
         is_right
-    }
-}
-
-fn reader<'a>(resources: &'a LogResources, config: &LogConfig) -> Reader<'a> {
-    Reader {
-        blocks: &resources.blocks,
-        rebuilds: &resources.index_rebuilds,
-        interval: config.index_interval_bytes,
-        max_decompressed: config.max_decompressed_bytes,
     }
 }
 
@@ -61,7 +51,7 @@ pub(in crate::log) fn rebuild_producers(
     permit: &mut LoadPermit<'_>,
 ) -> Result<(), OpenError> {
     let (dir, end) = (loader.dir(), state.end);
-    let first = state.segments().next().map_or(end, |segment| segment.base_offset);
+    let first = state.first_base_offset();
     let checkpointed = match (loader.options.clean, loader.options.recovery_point) {
         (true, _) => end,
         (false, Some(point)) => point.min(end),
@@ -187,7 +177,7 @@ impl SegmentReplay<'_> {
         segment: &Arc<Segment>,
         permit: &mut LoadPermit<'_>,
     ) -> Result<(), ReadError> {
-        let reader = reader(resources, &self.state.config);
+        let reader = resources.reader(&self.state.config);
         let cursor = if self.offsets.start <= segment.base_offset {
             Cursor::new(segment.log.get()?, segment.base_offset, 0, segment.size(), HEADER_WINDOW)
         } else {

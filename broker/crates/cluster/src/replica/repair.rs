@@ -15,9 +15,8 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use goatq_controller::Controller;
-use goatq_controller::decide::alter_partition::{AlterPartition, NewIsr};
+use goatq_controller::decide::alter_partition::AlterPartition;
 use goatq_controller::image::PartitionImage;
-use goatq_partition::replication::leader::UNKNOWN_EPOCH;
 use goatq_partition::{Corruption, PartitionRegistry, RepairStatus};
 use goatq_protocol::Uuid;
 use goatq_runtime::backoff::ExponentialBackoff;
@@ -29,7 +28,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::resign::successors;
+use super::resign::resignation;
 use crate::cluster::inter_broker::InterBrokerClient;
 
 /// The attempts that a node makes at a time. Each holds a few MiB, and disk space for one segment.
@@ -133,16 +132,8 @@ impl SegmentRepairer {
         let assigned = self.assignment(key).filter(|assigned| assigned.leader == self.node_id)?;
         let (image, partition) = (self.controller.image(), self.partitions.any_by_id(key.0, key.1)?);
         let declining = partition.declining_followers()?;
-        let is_better = |id| image.brokers.may_lead(id) && !declining.contains(&id);
-        let isr = successors(&assigned, partition.config().min_insync_replicas, is_better)?;
+        let partitions = vec![resignation(&image, key, &assigned, partition.config().min_insync_replicas, &declining)?];
         tracing::warn!(?partition, "the replica is damaged; handing its leadership to an in-sync replica");
-        let partitions = vec![NewIsr {
-            topic_id: key.0,
-            partition: key.1,
-            leader_epoch: assigned.leader_epoch,
-            partition_epoch: assigned.partition_epoch,
-            isr: isr.into_iter().map(|id| (id, UNKNOWN_EPOCH)).collect(),
-        }];
         let (broker_id, broker_epoch) = (self.node_id, image.brokers.get(self.node_id)?.epoch);
         let submitted = self.controller.submit(AlterPartition { broker_id, broker_epoch, partitions });
         let _ = timeout(HANDOVER_INTERVAL, submitted).await;

@@ -88,15 +88,7 @@ impl Resigner {
                     self.config.topic(image.config(&ConfigResource::topic(&*topic.name))).min_insync_replicas
                 });
                 let Some(declining) = self.declining_followers(topic.id, index) else { continue };
-                let is_better = |id| image.brokers.may_lead(id) && !declining.contains(&id);
-                let Some(isr) = successors(partition, min_insync, is_better) else { continue };
-                proposals.push(NewIsr {
-                    topic_id: topic.id,
-                    partition: index,
-                    leader_epoch: partition.leader_epoch,
-                    partition_epoch: partition.partition_epoch,
-                    isr: isr.into_iter().map(|id| (id, UNKNOWN_EPOCH)).collect(),
-                });
+                proposals.extend(resignation(image, (topic.id, index), partition, min_insync, &declining));
             }
         }
         proposals
@@ -119,13 +111,23 @@ impl Resigner {
     }
 }
 
-/// Returns the ISR without the leader, if that could still commit records. Otherwise the leader stays and serves reads.
-pub(super) fn successors(
+/// Proposes the ISR without the leader and the `declining` followers, if that could still commit records. Otherwise the
+/// leader stays and serves reads.
+pub(super) fn resignation(
+    image: &MetadataImage,
+    (topic_id, index): (Uuid, i32),
     partition: &PartitionImage,
     min_insync: usize,
-    may_lead: impl Fn(i32) -> bool,
-) -> Option<Vec<i32>> {
-    let others = partition.isr.iter().copied().filter(|id| *id != partition.leader);
-    let others: Vec<i32> = others.filter(|id| may_lead(*id) && !partition.is_lost(*id)).collect();
-    (others.len() >= min_insync.min(partition.replicas.len()).max(1)).then_some(others)
+    declining: &[i32],
+) -> Option<NewIsr> {
+    let others = partition.isr.iter().copied().filter(|id| *id != partition.leader && !declining.contains(id));
+    let successors = others.filter(|id| image.brokers.may_lead(*id) && !partition.is_lost(*id));
+    let isr: Vec<_> = successors.map(|id| (id, UNKNOWN_EPOCH)).collect();
+    (isr.len() >= min_insync.min(partition.replicas.len()).max(1)).then_some(NewIsr {
+        topic_id,
+        partition: index,
+        leader_epoch: partition.leader_epoch,
+        partition_epoch: partition.partition_epoch,
+        isr,
+    })
 }

@@ -72,8 +72,7 @@ impl Partition {
         }
         let bounds = ReadBounds { max_bytes: 1, min_one_batch: true };
         let Some(slice) = self.read(end - 1, Some(bounds), Isolation::LogEnd)?.slice else { return Ok(None) };
-        let loaded = slice.load().await.map_err(PartitionReadError::from);
-        Ok(BatchHeader::parse(&loaded?.concat()).ok())
+        Ok(BatchHeader::parse(&slice.load().await?.concat()).ok())
     }
 
     /// Returns the source's producers that have an open transaction.

@@ -119,10 +119,11 @@ impl Attempt<'_> {
             Found::Deleted { until } => return Step::Delete { until: until.min(hole.end) },
             Found::Missing { until } => until.min(hole.end),
         };
-        if let Some(failure) = self.sources.failure() {
+        let failure = self.sources.failure();
+        let is_certain = failure.is_none();
+        if let Some(failure) = failure {
             self.outcome.status.error = Some(format!("offsets {}-{} are damaged; {failure}", hole.start, until - 1));
         }
-        let is_certain = self.sources.failure().is_none();
         let is_accepted = self.orders.accepted_losses.iter().any(|it| it.start <= hole.start && until <= it.end);
         // The replica needs no copy of such a batch, and only prefers another's word on its epoch.
         let has_waited = self.partition.repair_status().error.is_some() && self.partition.is_leader();

@@ -63,13 +63,16 @@ impl GroupShard {
             GroupRequest::List(filter) => cx.reply(call, GroupResponse::List(self.list(&filter))),
             GroupRequest::FollowRenames(image) => self.follow_renames(cx, call, &image),
             GroupRequest::TopicsDeleted(topics) => self.delete_topics(cx, call, &topics),
-            GroupRequest::Charged(holder, request) => match self.admit(&holder, &request) {
-                Ok(()) => {
-                    self.requester = holder.application();
-                    self.handle(cx, call, *request);
+            GroupRequest::Charged(holder, request) => {
+                let holder = holder.application();
+                match self.admit(&holder, &request) {
+                    Ok(()) => {
+                        self.requester = holder;
+                        self.handle(cx, call, *request);
+                    }
+                    Err(_) => cx.reply(call, GroupResponse::MemoryExhausted),
                 }
-                Err(_) => cx.reply(call, GroupResponse::MemoryExhausted),
-            },
+            }
             GroupRequest::Evict => {
                 self.evict(cx);
                 cx.reply(call, GroupResponse::Evicted);

@@ -49,7 +49,6 @@ impl GroupShard {
         let Some((id, growth)) = self.growth(request).filter(|(_, growth)| *growth != Growth::Existing(0)) else {
             return Ok(());
         };
-        let holder = &holder.application();
         let (Growth::New(bytes) | Growth::Existing(bytes)) = growth;
         let Some(account) = self.accounts.get(id) else { return self.pool.admit(holder, overhead(id) + bytes) };
         let size = account.lease.bytes() + bytes;

@@ -117,9 +117,7 @@ impl Intake {
         match queue.scan_up_to(from, records, rules).await {
             Ok((to, entries)) => queue.update(|scheduler, now| scheduler.on_scanned(from..to, &entries, now)),
             Err(_) if from < queue.partition.log_start_offset() => {}
-            Err(error) => {
-                self.pause(queue, "read the log", error);
-            }
+            Err(error) => self.pause(queue, "read the log", error),
         }
         true
     }
