@@ -96,6 +96,12 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// Opens a regular file.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>>;
 
+    /// Reads the clock of [`DiskFile::modified_ms`], if the disk has one. The node's own clock may differ from it.
+    #[doc(hidden)]
+    fn now_ms(&self) -> Option<i64> {
+        None
+    }
+
     /// Opens a regular file for direct writes. Returns `Unsupported` if the disk has no direct I/O.
     fn open_direct(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DirectFile>> {
         let _ = mode;

@@ -96,6 +96,8 @@ pub(crate) struct Segment {
     pub(crate) unindexed: Mutex<UnindexedTimes>,
     /// Wall time of the last append; negative until it is known.
     modified_ms: AtomicI64,
+    /// The disk's time after this process last wrote to the `.log` file.
+    written_ms: AtomicI64,
 }
 
 impl Segment {
@@ -119,6 +121,7 @@ impl Segment {
             condition: Mutex::new(Condition::unverified(size)),
             unindexed: Mutex::default(),
             modified_ms: AtomicI64::new(-1),
+            written_ms: AtomicI64::new(files.disk().now_ms().unwrap_or(i64::MAX)),
         }
     }
 
@@ -128,7 +131,23 @@ impl Segment {
     }
 
     pub(crate) fn set_size(&self, size: u64) {
+        self.on_written();
         self.size.store(size, Ordering::Release);
+    }
+
+    fn on_written(&self) {
+        self.written_ms.store(self.log.disk().now_ms().unwrap_or(i64::MAX), Ordering::Relaxed);
+    }
+
+    /// Returns whether another program may have written to the file, and so to its pages in the cache. A sealed segment
+    /// reports each write once, and distrusts its bytes. In the active one, the cause may be an append in progress.
+    pub(crate) fn check_foreign_write(&self, file: &dyn DiskFile, is_sealed: bool) -> io::Result<bool> {
+        let later = file.modified_ms()?.filter(|time_ms| *time_ms > self.written_ms.load(Ordering::Relaxed));
+        if let Some(time_ms) = later.filter(|_| is_sealed) {
+            self.condition.lock().on_loaded_unchecked(0..self.size());
+            self.written_ms.store(time_ms, Ordering::Relaxed);
+        }
+        Ok(later.is_some())
     }
 
     /// Returns the time of the last append. After a restart, that is the file's modification time, if the disk keeps
@@ -152,6 +171,7 @@ impl Segment {
         let has_padding = file.len()? > self.size();
         if has_padding {
             file.truncate(self.size())?;
+            self.on_written();
         }
         Ok(has_padding)
     }

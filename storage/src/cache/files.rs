@@ -129,6 +129,10 @@ impl fmt::Debug for FileSlot {
 }
 
 impl FileSlot {
+    pub(crate) fn disk(&self) -> &dyn Disk {
+        self.cache.disk.as_ref()
+    }
+
     /// Returns the file, opening it for reading and writing if needed. It must exist.
     pub(crate) fn get(self: &Arc<Self>) -> io::Result<Arc<dyn DiskFile>> {
         self.open(OpenMode::Write)

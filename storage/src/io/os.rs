@@ -153,6 +153,10 @@ pub(super) fn retry<T>(mut call: impl FnMut() -> rustix::io::Result<T>) -> io::R
 }
 
 impl<D: Driver> Disk for OsDisk<D> {
+    fn now_ms(&self) -> Option<i64> {
+        i64::try_from(UNIX_EPOCH.elapsed().ok()?.as_millis()).ok()
+    }
+
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
         let file = self.fd_reserve.open(|| options(mode).open(path))?;
         if !file.metadata()?.is_file() {

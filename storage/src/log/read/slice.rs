@@ -258,12 +258,14 @@ impl PendingRead {
     /// Returns whether an extent may be sent without a check.
     fn is_trusted(&self, extent: &Extent) -> io::Result<bool> {
         let segment = &self.target.segment;
-        let is_whole = segment.log.get()?.len()? >= extent.end;
+        let file = segment.log.get()?;
+        let is_sealed = self.target.view.is_none();
+        let is_unchanged = !segment.check_foreign_write(file.as_ref(), is_sealed)? && file.len()? >= extent.end;
         let mut condition = segment.condition.lock();
         if extent.cold {
             condition.on_loaded_unchecked(extent.start..segment.size().min(extent.end + HEADER_WINDOW as u64));
         }
-        Ok(is_whole && condition.is_trusted(extent.start..extent.end))
+        Ok(is_unchanged && condition.is_trusted(extent.start..extent.end))
     }
 
     /// Returns the size of the range's first batch, if it has been read ahead and the size limit admits it.
