@@ -9,6 +9,7 @@ use goatq_protocol::record::split;
 
 use super::txn_scan::{Listed, TxnScan};
 use crate::error::ReadError;
+use crate::io::block_on::block_on;
 use crate::log::state::State;
 use crate::log::write::append::end_marker;
 use crate::log::{AbortedTxn, Log};
@@ -98,6 +99,31 @@ impl Log {
             self.keep_scan(scan, from, generation);
             Ok(found)
         })
+    }
+
+    /// Returns the producers, with their epochs, that need a commit marker in `hole`. Without one, their transactions
+    /// would appear to be open, or to be part of a later, aborted one. Blocks.
+    pub(in crate::log) fn lost_commits(&self, hole: Range<i64>) -> Result<Vec<(i64, i16)>, ReadError> {
+        let listed = block_on(self.listed_txns(hole.start..i64::MAX));
+        let mut lost = Vec::new();
+        for (id, open) in self.scan_txns(hole.start..hole.start)?.open {
+            let next_abort = listed.iter().find(|txn| txn.producer_id == id);
+            let current_start = self.producer(id).map(|producer| producer.current_txn_start_offset);
+            let next_start = next_abort.map(|txn| txn.first_offset).or(current_start);
+            if next_start.is_some_and(|start| (0..=open.first_offset).contains(&start)) {
+                continue;
+            }
+            let bound = next_abort.map_or(self.log_end_offset(), |txn| txn.last_offset);
+            let mut scan = TxnScan::new(hole.end);
+            while scan.offsets.end < bound && !scan.has_marker_of(id) {
+                block_on(self.extend_scan(&mut scan, bound))?;
+                scan.trim(bound);
+            }
+            if !scan.has_marker_of(id) {
+                lost.push((id, open.producer_epoch));
+            }
+        }
+        Ok(lost)
     }
 
     fn take_scan(&self, from: i64) -> TxnScan {

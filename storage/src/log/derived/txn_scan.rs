@@ -21,8 +21,9 @@ struct Abort {
 
 /// A transaction without a marker so far.
 #[derive(Clone, Copy, Debug)]
-struct Open {
-    first_offset: i64,
+pub(super) struct Open {
+    pub(super) producer_epoch: i16,
+    pub(super) first_offset: i64,
     last_offset: i64,
 }
 
@@ -48,7 +49,7 @@ impl Listed {
 pub(super) struct TxnScan {
     pub(super) offsets: Range<i64>,
     /// By producer id.
-    open: BTreeMap<i64, Open>,
+    pub(super) open: BTreeMap<i64, Open>,
     open_starts: BTreeSet<i64>,
     /// The lowest offset at which each producer's current transaction can have begun, if it is not `default_floor`.
     floors: BTreeMap<i64, i64>,
@@ -86,6 +87,11 @@ impl TxnScan {
         self.open_starts.first().is_some_and(|first| *first < offset)
     }
 
+    /// Returns whether a scan from [`Self::new`] has passed a marker of this producer.
+    pub(super) fn has_marker_of(&self, producer_id: i64) -> bool {
+        self.floors.contains_key(&producer_id)
+    }
+
     /// Forgets what only lookups below `offset` need.
     pub(super) fn trim(&mut self, offset: i64) {
         self.offsets.start = offset.clamp(self.offsets.start, self.offsets.end);
@@ -119,7 +125,9 @@ impl TxnScan {
                 // The gap held the commit marker of the producer's previous transaction.
                 self.end_txn(id, header.base_offset - 1, false);
             }
-            let open = self.open.entry(id).or_insert(Open { first_offset: header.base_offset, last_offset: 0 });
+            let begun =
+                Open { producer_epoch: header.producer_epoch, first_offset: header.base_offset, last_offset: 0 };
+            let open = self.open.entry(id).or_insert(begun);
             open.last_offset = header.last_offset();
             self.open_starts.insert(open.first_offset);
         }

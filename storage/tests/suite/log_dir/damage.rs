@@ -180,19 +180,20 @@ fn a_folder_that_is_deleted_under_an_open_log_is_filled_again() {
     assert!(unreadable(&log, &good).is_empty() && log.log_end_offset() == END);
 }
 
-#[test]
-fn a_skipped_abort_marker_is_written_again() {
+/// Writes one producer's data batches (`d`), commit markers (`c`) and abort markers (`a`). Skips the second of them, and
+/// returns whether a commit or an abort marker takes its place.
+fn marker_after_skip(script: &str) -> Option<bool> {
     let disk = SimDisk::new(1);
     let (dir, log) = open_log(&disk);
-    let options =
-        BatchOptions { producer_id: 7, producer_epoch: 3, base_sequence: 0, transactional: true, ..Default::default() };
-    let mut data = BatchBuilder::new(options);
-    data.push(NewRecord { value: Some(b"ab"), ..NewRecord::default() }).unwrap();
-    let abort = EndTxnMarker { committed: false, coordinator_epoch: 0 };
-    let mut marker = abort.to_batch(7, 3, 0).unwrap();
-    marker.assign(1, 0).unwrap();
-    let options = AppendOptions { leader_epoch: 0, origin: Origin::Replication, now_ms: 0 };
-    log.append(vec![data.build_batch().unwrap(), marker], options).unwrap();
+    for (offset, kind) in (0..).zip(script.chars()) {
+        let options = BatchOptions { producer_id: 7, producer_epoch: 3, transactional: true, ..Default::default() };
+        let mut data = BatchBuilder::new(BatchOptions { base_sequence: offset, ..options });
+        data.push(NewRecord { value: Some(b"ab"), ..NewRecord::default() }).unwrap();
+        let marker = EndTxnMarker { committed: kind == 'c', coordinator_epoch: 0 };
+        let mut batch = if kind == 'd' { data.build_batch().unwrap() } else { marker.to_batch(7, 3, 0).unwrap() };
+        batch.assign(offset.into(), 0).unwrap();
+        log.append(vec![batch], AppendOptions { leader_epoch: 0, origin: Origin::Replication, now_ms: 0 }).unwrap();
+    }
     dir.checkpoint(0).unwrap();
     disk.flip_bit(&segment(0), BATCH_BYTES + 65, 0).unwrap();
     log.suspect(0);
@@ -200,7 +201,20 @@ fn a_skipped_abort_marker_is_written_again() {
     let mut repair = log.begin_repair(0, 0).unwrap().unwrap();
     assert_eq!(repair.keep_intact().unwrap(), Some(1..2));
     repair.skip_to(2).unwrap();
-    assert!(repair.finish(0).unwrap());
-    let marker = read(&log, 1).unwrap().remove(0);
-    assert_eq!((end_txn_marker(&marker).unwrap(), marker.header().producer_epoch), (Some(abort), 3));
+    assert!(repair.keep_intact().unwrap().is_none() && repair.finish(0).unwrap());
+    let batches = read(&log, 1).unwrap();
+    let marker = batches.iter().find(|batch| batch.header().base_offset == 1 && batch.header().is_control())?;
+    assert_eq!(marker.header().producer_epoch, 3);
+    Some(end_txn_marker(marker).unwrap()?.committed)
+}
+
+#[test]
+fn a_skipped_marker_is_written_again() {
+    for (expected, scripts) in [
+        (Some(false), &["da", "dadc"][..]),
+        (Some(true), &["dc", "dcd", "dcda"]),
+        (None, &["dd", "dda", "ddc", "ddcda"]),
+    ] {
+        scripts.iter().for_each(|script| assert_eq!(marker_after_skip(script), expected, "{script}"));
+    }
 }

@@ -1,5 +1,6 @@
 //! Repairs only the holes of a segment. Replicas that are damaged in different places can therefore repair each other.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 
@@ -61,21 +62,30 @@ impl SegmentRepair {
 
     /// Gives up the records up to `end`. Readers then pass their offsets, as after compaction.
     ///
-    /// Abort markers are written again from the transaction index. Without one, a consumer would also drop its
-    /// producer's later transactions. Blocks.
+    /// Transaction markers are written again from the transaction index and the producer state. Without its marker, a
+    /// transaction would share the outcome of its producer's next one. Blocks.
     pub fn skip_to(&mut self, end: i64) -> io::Result<()> {
-        self.skipped_offsets += end.abs_diff(self.next_offset);
-        for txn in self.aborted.clone() {
-            if (self.next_offset..end).contains(&txn.last_offset) {
-                let known = self.producer_epochs.get(&txn.producer_id).copied().flatten();
-                let producer_epoch = known.or_else(|| Some(self.log.producer(txn.producer_id)?.producer_epoch));
-                let marker = EndTxnMarker { committed: false, coordinator_epoch: 0 };
-                let mut batch =
-                    marker.to_batch(txn.producer_id, producer_epoch.unwrap_or(0), -1).map_err(io::Error::other)?;
-                let leader_epoch = self.expected.epoch_at(txn.last_offset).unwrap_or(0);
-                batch.assign(txn.last_offset, leader_epoch).map_err(io::Error::other)?;
-                self.write(&batch)?;
-            }
+        let hole = self.next_offset..end;
+        self.skipped_offsets += end.abs_diff(hole.start);
+        let marker = |committed, id, epoch| EndTxnMarker { committed, coordinator_epoch: 0 }.to_batch(id, epoch, -1);
+        let mut markers = BTreeMap::new();
+        for txn in self.aborted.iter().filter(|txn| hole.contains(&txn.last_offset)) {
+            let known = self.producer_epochs.get(&txn.producer_id).copied().flatten();
+            let epoch = known.or_else(|| Some(self.log.producer(txn.producer_id)?.producer_epoch));
+            markers.insert(txn.last_offset, marker(false, txn.producer_id, epoch.unwrap_or(0)));
+        }
+        let commits = self.log.lost_commits(hole.clone()).unwrap_or_else(|error| {
+            tracing::warn!(log = self.log.name(), ?hole, %error, "cannot tell whether commit markers are lost; do not delete this log's transaction indexes");
+            Vec::new()
+        });
+        let free = hole.filter(|offset| !markers.contains_key(offset));
+        let commits: Vec<_> =
+            free.zip(commits).map(|(offset, (id, epoch))| (offset, marker(true, id, epoch))).collect();
+        markers.extend(commits);
+        for (offset, batch) in markers {
+            let mut batch = batch.map_err(io::Error::other)?;
+            batch.assign(offset, self.expected.epoch_at(offset).unwrap_or(0)).map_err(io::Error::other)?;
+            self.write(&batch)?;
         }
         self.next_offset = end;
         Ok(())
