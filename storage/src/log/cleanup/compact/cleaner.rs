@@ -65,7 +65,7 @@ pub(crate) struct CleanerStats {
 pub(crate) struct Cleaner<'a> {
     pub(crate) log: &'a Log,
     pub(crate) now_ms: i64,
-    /// Whether tombstones and markers outlast their delete horizon.
+    /// Whether tombstones and markers outlast their delete horizon, and get no new one.
     pub(crate) keeps_tombstones: bool,
     pub(crate) delete_retention_ms: i64,
     pub(crate) limits: Limits,
@@ -290,7 +290,8 @@ impl RetainRules<'_> {
             return Ok(must_retain.then(|| if header.record_count == 0 { batch.clone() } else { batch.emptied() }));
         }
         tombstones &= matches!(self.selection, Selection::Latest(_));
-        let set_horizon = header.delete_horizon_ms().is_none() && (tombstones || (discard && header.is_control()));
+        let expires = self.expired_ms.is_some() && (tombstones || (discard && header.is_control()));
+        let set_horizon = expires && header.delete_horizon_ms().is_none();
         let complete = header.record_count == retained;
         if complete && !set_horizon {
             return Ok(Some(batch.clone()));

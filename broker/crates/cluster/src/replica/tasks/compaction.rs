@@ -86,7 +86,7 @@ fn report(log: &str, done: &Compacted) {
 /// Picks the next log that is due and not already being compacted, and marks it as busy.
 fn choose(parts: &TaskParts, schedule: &Mutex<Schedule>) -> Option<Arc<Partition>> {
     // The time decides when a tombstone goes and when a segment is old enough.
-    let now_ms = parts.clock.deletion_ms()?;
+    let now_ms = parts.clock.retention_ms()?;
     let Schedule { busy, due } = &mut *schedule.lock();
     let dirty_ratio = |partition: &Partition| {
         let Cleanable { dirty_ratio, due } = partition.log().cleanable(now_ms, partition.high_watermark())?;
@@ -132,7 +132,7 @@ fn compact(
         !parts.stopping()
     };
     let options = CompactOptions {
-        now_ms: parts.clock.wall_ms(),
+        now_ms: parts.clock.retention_ms().unwrap_or_else(|| parts.clock.wall_ms()),
         high_watermark: partition.high_watermark(),
         map_bytes,
         seed,
@@ -142,7 +142,8 @@ fn compact(
     // A replica that missed a tombstone would keep the key for ever. The ISR has all below the high watermark.
     let image = parts.controller.image();
     let assigned = image.topics.any_by_id(&partition.topic_id()).and_then(|topic| topic.partition(partition.index()));
-    let keeps_tombstones = assigned.is_none_or(|assigned| assigned.isr.len() < assigned.replicas.len());
+    let lacks_replica = assigned.is_none_or(|assigned| assigned.isr.len() < assigned.replicas.len());
+    let keeps_tombstones = lacks_replica || parts.clock.deletion_ms().is_none();
     partition.log().compact_within(options, partition.config().max_message_bytes, keeps_tombstones)
 }
 
