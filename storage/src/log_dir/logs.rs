@@ -303,6 +303,12 @@ impl LogDir {
         self.checkpoints.high_watermark(&partition_dir(topic, partition))
     }
 
+    /// Returns whether the saved log start offsets were lost at startup, which revives trimmed records.
+    #[doc(hidden)]
+    pub fn has_lost_start_offsets(&self) -> bool {
+        self.checkpoints.has_lost_starts
+    }
+
     /// Records high watermarks by [`Log::name`], skipping logs that are not open here. The next [`LogDir::maintain`] or
     /// [`LogDir::close_clean`] writes them to Kafka's `replication-offset-checkpoint`.
     pub fn set_high_watermarks<'a>(&self, offsets: impl Iterator<Item = (&'a str, i64)>) {
@@ -364,15 +370,19 @@ impl LogDir {
 
     /// Makes a log's start offset survive a restart, along with those of the other logs. Checkpoints no log. Blocks.
     pub fn save_start_offset(&self, name: &str) -> Result<(), MaintenanceError> {
-        let _running = self.maintenance.lock();
+        let running = self.maintenance.lock();
         if self.logs.lock().get(name).is_none_or(|log| log.saved_start_offset() == log.log_start_offset()) {
             return Ok(());
         }
         let stamp = self.checkpoints.begin_round();
         let logs = self.active_logs();
         let mut moved = moved_starts(&logs);
-        moved.retain(|(log, _)| self.propose(log, stamp, log.recovery_point()));
-        Ok(self.write_offsets(moved)?)
+        let stale: Vec<_> = moved.extract_if(.., |(log, _)| !self.propose(log, stamp, log.recovery_point())).collect();
+        // Retention may have saved an earlier start offset during this round.
+        let is_stale = stale.iter().any(|(log, _)| log.name() == name);
+        self.write_offsets(moved)?;
+        drop(running);
+        if is_stale { self.save_start_offset(name) } else { Ok(()) }
     }
 
     /// Proposes a log's offsets. If they may be stale, it returns false and the next round tries again.

@@ -15,7 +15,10 @@ use std::{
     fmt::Write,
     io,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use parking_lot::{Mutex, MutexGuard};
@@ -82,6 +85,12 @@ fn parse_line(line: &str) -> Option<(String, i64)> {
     (words.next().is_none() && partition >= 0 && offset >= 0).then(|| (partition_dir(topic, partition), offset))
 }
 
+/// Returns whether a release after 0.3 has written the file.
+fn has_checksum(disk: &dyn Disk, path: &Path) -> io::Result<bool> {
+    let content = read_optional_file(disk, path, MAX_LEN)?.unwrap_or_default();
+    Ok(String::from_utf8_lossy(&content).contains(CHECKSUM_PREFIX))
+}
+
 /// Encodes a checkpoint file, skipping names that are not partition directories.
 pub(super) fn encode(offsets: &Offsets) -> String {
     let lines: Vec<(&str, i32, i64)> = offsets
@@ -105,7 +114,7 @@ struct Table {
 }
 
 impl Table {
-    /// Loads a checkpoint file, and returns whether it existed and was intact. Losing it costs time, never data.
+    /// Loads a checkpoint file, and returns whether it existed and was intact.
     fn load(disk: &dyn Disk, dir: &Path, file: &'static str) -> io::Result<(Table, bool)> {
         let (current, intact) = match read_optional_file(disk, &dir.join(file), MAX_LEN)? {
             Some(content) => match parse(&content) {
@@ -128,6 +137,10 @@ pub(super) struct OffsetCheckpoints {
     dir: PathBuf,
     health: Arc<DirHealth>,
     tables: Mutex<Tables>,
+    /// Whether the log start offsets have a file. It is written before any recovery point, so that its loss shows.
+    has_start_file: AtomicBool,
+    /// Whether that file was lost at startup.
+    pub(super) has_lost_starts: bool,
 }
 
 #[derive(Debug)]
@@ -194,7 +207,12 @@ impl OffsetCheckpoints {
         let (recovery, intact) = load(RECOVERY_POINTS)?;
         // The metadata log keeps its recovery point elsewhere, and would stay in this set for good.
         let lost = logs.iter().filter(|name| !intact && super::is_partition(name)).cloned().collect();
-        let (start, cleaner) = (load(LOG_START_OFFSETS)?.0, load(CLEANER_OFFSETS)?.0);
+        let (start, has_start_file) = load(LOG_START_OFFSETS)?;
+        let has_lost_starts = !has_start_file && has_checksum(&*disk, &dir.join(RECOVERY_POINTS))?;
+        if has_lost_starts {
+            tracing::error!(dir = %dir.display(), "{LOG_START_OFFSETS} is missing or corrupt; records that DeleteRecords removed from a log's oldest segment may be readable again");
+        }
+        let cleaner = load(CLEANER_OFFSETS)?.0;
         let high_watermarks = load(HIGH_WATERMARKS)?.0;
         let entries = recovery.current.iter().chain(&high_watermarks.current);
         let is_gone = |(name, end): &(&String, &i64)| **end > 0 && !logs.contains(*name);
@@ -215,7 +233,18 @@ impl OffsetCheckpoints {
         let is_known = |name: &String| logs.contains(name) || vanished.contains(name);
         tables.all().into_iter().for_each(|table| table.current.retain(|name, _| is_known(name)));
         tables.vanished = vanished;
-        let checkpoints = OffsetCheckpoints { disk, dir: dir.to_owned(), health, tables: Mutex::new(tables) };
+        let checkpoints = OffsetCheckpoints {
+            disk,
+            dir: dir.to_owned(),
+            health,
+            tables: Mutex::new(tables),
+            has_start_file: has_start_file.into(),
+            has_lost_starts,
+        };
+        if has_lost_starts {
+            // On a full disk, the next startup reports the loss again.
+            let _ = checkpoints.write_table(&mut checkpoints.tables.lock().start);
+        }
         if !intact && logs.is_empty() {
             // Create the file, so that from now on its absence means that it was lost.
             checkpoints.write_table(&mut checkpoints.tables.lock().recovery)?;
@@ -399,7 +428,10 @@ impl OffsetCheckpoints {
 
     /// Writes the files again that no longer hold what was written to them.
     pub(super) fn restore(&self) -> io::Result<()> {
-        for table in self.tables.lock().all().into_iter().filter(|table| !table.on_disk.is_empty()) {
+        let has_start_file = self.has_start_file.load(Ordering::Relaxed);
+        let has_file =
+            |table: &&mut Table| !table.on_disk.is_empty() || (has_start_file && table.file == LOG_START_OFFSETS);
+        for table in self.tables.lock().all().into_iter().filter(has_file) {
             let is_intact = |content: &[u8]| parse(content).is_ok_and(|found| encode(&found) == encode(&table.on_disk));
             let path = self.dir.join(table.file);
             if !read_optional_file(&*self.disk, &path, MAX_LEN)?.is_some_and(|content| is_intact(&content)) {
@@ -410,6 +442,9 @@ impl OffsetCheckpoints {
     }
 
     fn write_table(&self, table: &mut Table) -> io::Result<()> {
+        if table.file == RECOVERY_POINTS && !self.has_start_file.load(Ordering::Relaxed) {
+            self.write_table(&mut Table { file: LOG_START_OFFSETS, current: Offsets::new(), on_disk: Offsets::new() })?;
+        }
         let written = replace_file(&*self.disk, &self.dir.join(table.file), encode(&table.current).as_bytes());
         match written {
             Ok(()) => table.on_disk.clone_from(&table.current),
@@ -421,6 +456,7 @@ impl OffsetCheckpoints {
             }
             Err(error) => return Err(error),
         }
+        self.has_start_file.fetch_or(table.file == LOG_START_OFFSETS, Ordering::Relaxed);
         Ok(())
     }
 }

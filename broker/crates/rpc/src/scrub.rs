@@ -110,6 +110,8 @@ pub struct ScrubStatus {
     pub unchecked_partitions: u64,
     /// The replicas with something to report, the worst first. The list is bounded, and the counts above are not.
     pub replicas: Vec<ReplicaStatus>,
+    /// Whether a directory had lost its log start offsets when the broker started.
+    pub has_lost_start_offsets: bool,
     pub metadata_problems: Vec<String>,
     pub run: Option<RunProgress>,
 }

@@ -13,7 +13,7 @@ use goatq_protocol::message::fetch::{FetchPartition, FetchTopic, PartitionData};
 use goatq_protocol::record::{BatchError, Limits, Record, RecordHeader, split};
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::error::check_partition;
+use super::error::check_fetched;
 use super::offsets::Position;
 use super::{Admin, AdminError, ErrorKind, Result, check};
 
@@ -227,7 +227,7 @@ impl Admin {
                     let nearest = self.seek(&cursor.topic, &[partition], position, cursor.read_committed).await?;
                     cursor.next.extend(nearest.next);
                     cursor.end.extend(nearest.end);
-                } else if let Err(error) = check_partition(&cursor.topic, partition, data.error_code, None) {
+                } else if let Err(error) = check_fetched(&cursor.topic, partition, resume, data.error_code) {
                     failure = Some(error);
                 } else {
                     let end = if cursor.read_committed { data.last_stable_offset } else { data.high_watermark };

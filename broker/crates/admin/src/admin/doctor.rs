@@ -143,6 +143,7 @@ impl Admin {
         }
         findings.extend(integrity::findings(&scrubbers));
         findings.extend(integrity::schedules(&scrubbers));
+        findings.extend(integrity::revivals(&scrubbers));
         findings.sort_by_key(|finding| finding.severity);
         let notes = integrity::activity(&scrubbers).into_iter().chain(integrity::notes(&scrubbers, &topics));
         Ok((findings, notes.collect()))

@@ -138,6 +138,19 @@ pub(super) fn check_partition(topic: &str, partition: i32, code: i16, message: O
     })
 }
 
+/// Like [`check_partition`], for a fetch at `offset`.
+pub(super) fn check_fetched(topic: &str, partition: i32, offset: i64, code: i16) -> Result<()> {
+    check_partition(topic, partition, code, None).map_err(|mut error| {
+        if matches!(error.code, Some(ErrorCode::KafkaStorageError | ErrorCode::CorruptMessage)) {
+            error.message = format!(
+                "partition {topic}-{partition}: its leader cannot read offset {offset}; `goatq cluster doctor` shows the \
+                 cause and the remedy"
+            );
+        }
+        error
+    })
+}
+
 pub(super) fn no_leader(topic: &str, partition: i32) -> AdminError {
     AdminError::from(ErrorCode::LeaderNotAvailable).about(format_args!("partition {topic}-{partition}"))
 }

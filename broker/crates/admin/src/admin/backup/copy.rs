@@ -15,7 +15,7 @@ use super::hold::Hold;
 use super::manifest::{Manifest, PartitionCopy, PartitionId, SEGMENT_BYTES, Segment};
 use super::repository::{Repository, if_intact};
 use super::{Meter, failed, new_id, transient};
-use crate::admin::error::check_partition;
+use crate::admin::error::check_fetched;
 use crate::admin::offsets::Position;
 use crate::admin::{Admin, Result, Target, check, single};
 
@@ -329,7 +329,7 @@ impl Copier<'_> {
                 _ if data.diverging_epoch.end_offset >= 0 => None,
                 code if code == ErrorCode::OffsetOutOfRange.code() => self.hold.read(leader, job, fetch_offset).await?,
                 code => {
-                    check_partition(name, partition, code, None)?;
+                    check_fetched(name, partition, fetch_offset, code)?;
                     Some(data.records.unwrap_or_default().into_bytes())
                 }
             };

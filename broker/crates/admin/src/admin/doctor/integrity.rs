@@ -123,6 +123,19 @@ pub(super) fn schedules(statuses: &Statuses) -> impl Iterator<Item = Finding> {
     })
 }
 
+/// Finds nodes that may serve trimmed records again.
+pub(super) fn revivals(statuses: &Statuses) -> impl Iterator<Item = Finding> {
+    responses(statuses).filter(|(_, status)| status.has_lost_start_offsets).map(|(id, _)| {
+        let summary = format!("node {id} has lost its log start offsets, so trimmed records may be readable again");
+        Finding::new(
+            Warning,
+            CHECK,
+            summary,
+            "Repeat `goatq topic trim` where that matters. A restart clears this warning.",
+        )
+    })
+}
+
 fn age(seconds: u64) -> String {
     match seconds {
         ..120 => format!("{seconds} s"),

@@ -63,6 +63,7 @@ impl Scrubber {
             status.found += counts.found;
             status.repaired += counts.repaired;
             status.skipped_offsets += counts.skipped_offsets;
+            status.has_lost_start_offsets |= dir.log_dir.has_lost_start_offsets();
             let checkpoint = dir.checkpoint.lock();
             let age_ms =
                 self.parts.clock.wall_ms().saturating_sub(checkpoint.completed_ms.unwrap_or(checkpoint.created_ms));
