@@ -1,5 +1,6 @@
 //! ISR changes requested by partition leaders. A reassignment completes with the change that brings all its target
 //! replicas into the ISR. A leader with a slow disk may remove itself from the ISR, which elects another leader.
+//! The last in-sync replica of a partition may return to its empty ISR once it has restored the records that it lost.
 
 use std::borrow::Cow;
 
@@ -108,7 +109,7 @@ impl Command for AlterPartition {
                 let isr: Vec<i32> = new.isr.iter().map(|(replica, _)| *replica).collect();
                 let may_lead = |replica| cx.image.brokers.may_lead(replica);
                 let change = Change::of(partition, cx.min_insync(&topic.name)).in_sync(isr, may_lead);
-                let change = change.completed(may_lead);
+                let change = change.ready(may_lead).completed(may_lead);
                 let (isr, bumps_leader_epoch) = (change.isr().to_vec(), change.bumps_leader_epoch());
                 // Always bump the partition epoch, which invalidates earlier proposals.
                 let epoch_bump = PartitionChangeRecord {
@@ -165,13 +166,16 @@ pub fn check_isr(
     if new.leader_epoch < partition.leader_epoch {
         return Err(AlterPartitionError::FencedLeaderEpoch(partition.leader_epoch));
     }
-    if broker != partition.leader {
+    let returns = partition.isr.is_empty()
+        && partition.last_known_elr == [broker]
+        && matches!(new.isr[..], [(replica, _)] if replica == broker);
+    if broker != partition.leader && !returns {
         return Err(AlterPartitionError::Invalid("Only the leader can change the ISR.".into()));
     }
     if new.partition_epoch < partition.partition_epoch {
         return Err(AlterPartitionError::InvalidUpdateVersion(partition.partition_epoch));
     }
-    let resigns = !new.isr.iter().any(|(replica, _)| *replica == partition.leader);
+    let resigns = !new.isr.iter().any(|(replica, _)| *replica == broker);
     if resigns && (new.isr.is_empty() || new.isr.iter().any(|(replica, _)| !partition.isr.contains(replica))) {
         return Err(AlterPartitionError::Invalid(
             "The ISR must contain the leader or be a non-empty subset of the current ISR.".into(),

@@ -150,7 +150,7 @@ impl Damage {
 /// Damages files, and keeps the older copies for that.
 pub(crate) struct Injector {
     pub(crate) rng: StdRng,
-    /// Whether damage may pass for a torn write. The replica then stays eligible without the records.
+    /// Whether damage may pass for a torn write. Only a replica that runs at the next start can then reveal it.
     pub(crate) may_look_torn: bool,
     /// The first content of each node's files.
     older: BTreeMap<(i32, PathBuf), Vec<u8>>,

@@ -62,6 +62,8 @@ pub(super) struct Recovered {
     pub(super) writer: SegmentWriter,
     pub(super) end: i64,
     pub(super) epochs: Epochs,
+    /// The latest epoch before recovery truncated them.
+    pub(super) found_epoch: Option<i32>,
     /// Sealed segments whose indexes were rebuilt.
     pub(super) uncheckpointed: Vec<Arc<Segment>>,
     /// The number of bytes scanned.
@@ -502,6 +504,7 @@ fn finish(
 ) -> Result<Recovered, OpenError> {
     let start = loader.options.log_start_offset;
     let epoch_count = epochs.entries().len();
+    let found_epoch = epochs.latest();
     if end < start {
         // All remaining data is below the log start offset, so restart the log there. The epochs of the missing records
         // before it are unknown.
@@ -532,5 +535,5 @@ fn finish(
     }
     let RecoveredParts { sealed, uncheckpointed, uncheckpointed_bytes, files, loss, .. } = parts;
     let syncs = PendingSyncs { files, needs_startup_sync: !has_uncheckpointed };
-    Ok(Recovered { sealed, writer, end, epochs, uncheckpointed, uncheckpointed_bytes, syncs, loss })
+    Ok(Recovered { sealed, writer, end, epochs, found_epoch, uncheckpointed, uncheckpointed_bytes, syncs, loss })
 }

@@ -67,6 +67,8 @@ pub(super) struct State {
     /// Everything below this offset is checkpointed.
     pub(super) recovery_point: i64,
     pub(super) epochs: Epochs,
+    /// See [`super::Log::epoch_before_recovery`].
+    pub(super) found_epoch: Option<i32>,
     /// Whether `epochs` covers every batch. The metadata log does not keep it up.
     pub(super) has_all_epochs: bool,
     /// The content of the leader epoch file, if known.

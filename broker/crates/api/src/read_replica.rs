@@ -24,9 +24,13 @@ async fn read(cx: &RequestContext, body: Bytes) -> Result<ReadReplicaResponse, E
     let partition = cx.node.partitions.any_by_id(topic_id, partition).ok_or(ErrorCode::NotLeaderOrFollower)?;
     partition.check_replica(-1).map_err(leader_code)?;
     let log = partition.log();
+    let previous_epoch = || log.epochs().iter().rfind(|(_, start)| *start < offset).map_or(-1, |(epoch, _)| *epoch);
     let mut response = ReadReplicaResponse {
         log_start_offset: partition.log_start_offset(),
+        log_end_offset: log.log_end_offset(),
         high_watermark: partition.high_watermark(),
+        previous_epoch: previous_epoch(),
+        last_epoch: log.latest_epoch().unwrap_or(-1),
         first_dirty_offset: log.first_dirty_offset(),
         missing_until: i64::MAX,
         ..Default::default()
@@ -38,5 +42,6 @@ async fn read(cx: &RequestContext, body: Bytes) -> Result<ReadReplicaResponse, E
         let chunks = async { log.read_in_background(offset, MAX_BYTES, i64::MAX)?.load().await };
         response.batches = chunks.await.map_err(|_| ErrorCode::KafkaStorageError)?.concat().into();
     }
-    Ok(response)
+    // A truncation during the read may have put another history in place.
+    if previous_epoch() == response.previous_epoch { Ok(response) } else { Err(ErrorCode::FencedLeaderEpoch) }
 }

@@ -20,7 +20,12 @@ pub struct ReadReplicaRequest {
 pub struct ReadReplicaResponse {
     pub error_code: i16,
     pub log_start_offset: i64,
+    pub log_end_offset: i64,
     pub high_watermark: i64,
+    /// The leader epoch of the record before the requested offset, or -1.
+    pub previous_epoch: i32,
+    /// The leader epoch of the last record, or -1.
+    pub last_epoch: i32,
     pub first_dirty_offset: i64,
     /// Verified batches, committed or not. Empty if the replica lacks the offset.
     pub batches: Bytes,

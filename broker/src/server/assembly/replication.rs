@@ -55,7 +55,7 @@ pub(super) fn start(
     node: &Arc<Node>,
     workers: &Arc<Workers>,
     (proposed, corruptions): (UnboundedReceiver<PartitionProposal>, UnboundedReceiver<Corruption>),
-) {
+) -> Arc<SegmentRepairer> {
     let (tracker, cancel) = (&starting.tracker, &starting.cancel);
     let in_sync = IsrUpdater {
         node_id: node.id,
@@ -75,7 +75,7 @@ pub(super) fn start(
     let peers: Arc<dyn Peers> =
         Arc::new(peers(&node.config.current(), routing, ("fetcher", node.config.current().replication.fetch_max_wait)));
     tracker.spawn(fetchers(node, peers, workers.clone()).run(cancel.clone()));
-    let repairer = SegmentRepairer {
+    let repairer = Arc::new(SegmentRepairer {
         node_id: node.id,
         controller: node.controller.clone(),
         partitions: node.partitions.clone(),
@@ -83,9 +83,10 @@ pub(super) fn start(
         clock: node.clock.clone(),
         offload: node.offload,
         counts: node.metrics.replication.clone(),
-    };
-    tracker.spawn(repairer.run(corruptions, cancel.clone()));
+    });
+    tracker.spawn(repairer.clone().run(corruptions, cancel.clone()));
     tracker.spawn(watch_throttle_rates(node.config.clone(), node.throttles.clone(), cancel.clone()));
+    repairer
 }
 
 /// Starts the tasks that report unreachable brokers to the voters, and this broker's fencing to the operator.

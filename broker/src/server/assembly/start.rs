@@ -20,6 +20,7 @@ use goatq_cluster::lifecycle::{
 use goatq_cluster::lost::LostBrokers;
 use goatq_cluster::metadata::applied::AppliedMetadata;
 use goatq_cluster::metadata::apply::{Applier, ApplyParts};
+use goatq_cluster::replica::repair::SegmentRepairer;
 use goatq_cluster::replica::tasks::{self, TaskParts};
 use goatq_cluster::unclean_election::UncleanElections;
 use goatq_config::machine::Machine;
@@ -253,7 +254,7 @@ async fn start_all(options: NodeOptions, mut starting: StartupContext) -> Result
     let node = node(&mut starting, directories, controller, partitions, applied, options.loggers);
     start_background_tasks(&starting, &node, &dirs);
     super::disks::start_resigner(&disk_watch, &node);
-    replication::start(&starting, &node, &workers, (receivers.proposals, receivers.corruptions));
+    let repairer = replication::start(&starting, &node, &workers, (receivers.proposals, receivers.corruptions));
     replication::start_moves(&mut starting, &node, receivers.misplaced_tx);
     // A dedicated controller waits here for the quorum, to create the first users.
     starting.stop.run_until_cancelled(sasl::start(&starting, &node)).await.transpose()?;
@@ -261,7 +262,8 @@ async fn start_all(options: NodeOptions, mut starting: StartupContext) -> Result
     let schema_registry_address = super::schemas::serve(&mut starting, &node).await?;
     let servers = serve(&starting, &node, bound, peers, workers.clone());
     if let Some(registration) = &registration {
-        start_broker_lifecycle(&starting, &node, registration, (receivers.misplaced, receivers.losses)).await?;
+        start_broker_lifecycle(&starting, &node, registration, repairer, (receivers.misplaced, receivers.losses))
+            .await?;
     }
     let sqs = super::sqs::start(&starting, &node, workers)?;
     let stop_turn = restarts::start(&starting, &node);
@@ -299,6 +301,7 @@ async fn start_broker_lifecycle(
     starting: &StartupContext,
     node: &Arc<Node>,
     registration: &Registration,
+    repairer: Arc<SegmentRepairer>,
     (misplaced, losses): (mpsc::UnboundedReceiver<PlacedReplica>, mpsc::UnboundedReceiver<DetectedLoss>),
 ) -> Result<(), StartError> {
     let (tracker, cancel) = (&starting.tracker, &starting.cancel);
@@ -310,7 +313,12 @@ async fn start_broker_lifecycle(
     tracker.spawn(report::run(node.clone(), cancel.clone()));
     replication::start_fault_reports(starting, node);
     starting.enter("unfencing");
+    // A sole voter has registered as unfenced, and must send heartbeats.
+    if !node.controller.votes_alone() {
+        starting.stop.run_until_cancelled(repairer.restore_uncertain_ends()).await;
+    }
     starting.stop.run_until_cancelled(wait_unfenced(registration)).await.transpose()?;
+    tracker.spawn(cancel.clone().run_until_cancelled_owned(repairer.restore_lost_ends()));
     tracker.spawn(send_heartbeats(registration.clone(), starting.health.clone(), cancel.clone()));
     Ok(())
 }

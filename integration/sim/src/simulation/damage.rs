@@ -17,10 +17,10 @@ use rand::{RngExt, SeedableRng};
 
 use super::{LIVENESS_TIMEOUT, MACHINES, MAX_PAUSE_MS, Options, Report, Simulation, add_host, new_network};
 use crate::clients::tiered::{reread, tiered_partitions};
-use crate::damage::{Damage, File, Injector};
+use crate::damage::{Damage, File, Injector, Kind};
 use crate::invariants::good_copy::{NothingGivenUp, check_repaired};
-use crate::machine::{ClusterSpec, DiskMode, Machine};
-use crate::nemesis::{DiskFault, RESERVE};
+use crate::machine::{ClusterSpec, CrashKind, DiskMode, Machine};
+use crate::nemesis::{DiskFault, Fault, Injection, RESERVE};
 use crate::net::SimClientEnv;
 use goatq_traffic::history::PartitionKey;
 use goatq_traffic::{self as traffic, BEST_EFFORT_TOPIC, LOAD, Shared, TrafficConfig, checks};
@@ -45,12 +45,15 @@ pub fn run_damage(seed: u64, options: Options) -> Report {
     simulation.sim.client("clients", clients.count().map(|_| Ok(())));
     let schedule = Schedule::new(simulation.rng.random(), tiered_partitions());
     simulation.damage = Some(Schedule { has_moves, has_episodes: true, ..schedule });
-    let outcome = simulation.run_faults().and_then(|()| simulation.verify()).and_then(|()| {
-        let mut partitions = tiered_partitions();
-        partitions.push((BEST_EFFORT_TOPIC.to_owned(), 0));
-        let replicas = simulation.read_as_client(&partitions)?;
-        checks::check(&simulation.shared.history.borrow(), &replicas).into_iter().next().map_or(Ok(()), Err)
-    });
+    let outcome =
+        simulation.run_faults().and_then(|()| simulation.lose_log_ends()).and_then(|()| simulation.verify()).and_then(
+            |()| {
+                let mut partitions = tiered_partitions();
+                partitions.push((BEST_EFFORT_TOPIC.to_owned(), 0));
+                let replicas = simulation.read_as_client(&partitions)?;
+                checks::check(&simulation.shared.history.borrow(), &replicas).into_iter().next().map_or(Ok(()), Err)
+            },
+        );
     Report::new(seed, &simulation.shared, simulation.sim.elapsed(), simulation.injections, outcome)
 }
 
@@ -71,7 +74,7 @@ impl Schedule {
     pub(super) fn new(seed: u64, mut partitions: Vec<PartitionKey>) -> Self {
         partitions.extend(INTERNAL_TOPICS.iter().flat_map(|&topic| [0, 1].map(|index| (topic.to_owned(), index))));
         let mut injector = Injector::new(StdRng::seed_from_u64(seed));
-        injector.may_look_torn = std::env::var_os("GOATQ_DAMAGE_TAILS").is_some();
+        injector.may_look_torn = false;
         Self { injector, partitions, damaged: BTreeMap::new(), has_moves: false, has_episodes: false }
     }
 
@@ -198,6 +201,27 @@ impl Simulation {
             }
         }
         self.injections += 1;
+    }
+
+    /// Kills all nodes, and damages the ends of one node's logs. It also loses the high watermarks that would reveal it.
+    fn lose_log_ends(&mut self) -> Result<(), String> {
+        let Some(Schedule { mut injector, partitions, .. }) = self.damage.take() else { return Ok(()) };
+        self.inject(Injection { fault: Fault::CrashAll(CrashKind::Kill), duration: Duration::from_millis(100) });
+        let machine = self.machine(injector.rng.random_range(1..=MACHINES));
+        injector.may_look_torn = true;
+        let mut damaged = Vec::new();
+        for key in partitions {
+            let kinds = [Kind::FlippedBit, Kind::ZeroedBlock, Kind::Truncation, Kind::Deletion];
+            let kind = kinds[injector.rng.random_range(0..kinds.len())];
+            let damage = Damage { kind, file: File::ActiveSegment, percent: injector.rng.random_range(50..100) };
+            if let Some(line) = injector.apply(&machine, &key, damage) {
+                self.note(&line);
+                injector.apply(&machine, &key, Damage { kind: Kind::Deletion, file: File::HighWatermarks, percent: 0 });
+                damaged.push(key);
+            }
+        }
+        self.run_until("all partitions are fully replicated", Self::fully_replicated)?;
+        self.await_repairs(damaged, LIVENESS_TIMEOUT)
     }
 
     /// Waits until all damage of the run is repaired.

@@ -4,7 +4,7 @@ use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
-use goatq_integration::cluster::Cluster;
+use goatq_integration::cluster::{CLUSTER_ID, Cluster};
 use goatq_protocol::record::BatchHeader;
 use serde_json::json;
 
@@ -110,6 +110,66 @@ fn verify_and_the_scrubber_repair_replicas() {
 }
 
 #[test]
+fn bytes_overwritten_in_the_page_cache_are_not_served() {
+    let (node, cli) = start();
+    cli.ok("topic create t -p 1 -c durability=page-cache");
+    // Shorter reads are always checked.
+    cli.pipe("topic produce t", "a".repeat(100_000));
+    cli.ok("cluster verify");
+    flip_bit(&node, "t", 0);
+    cli.fails("topic consume t --exit --wait 0", 1, "its leader cannot read offset 0");
+}
+
+/// Stops the brokers one by one, has the last lose half of its log, and starts it in the given turn.
+fn lose_the_end_of_the_last_in_sync_replica(is_killed: bool, start_order: [usize; 2]) {
+    let cluster = Cluster::start_with(1, &[]).unwrap();
+    let mut brokers = [2, 3].map(|id| cluster.start_broker(id, CLUSTER_ID).unwrap());
+    let cli = Cli::of(&cluster.nodes[0]);
+    cli.ok("cluster wait --brokers 3");
+    fill(&cli, "t", 2);
+    cli.ok("cluster move t:0 --to 2,3 --yes");
+    brokers[0].terminate().unwrap();
+    if is_killed {
+        brokers[1].kill().unwrap();
+    } else {
+        brokers[1].terminate().unwrap();
+    }
+    let file = OpenOptions::new().write(true).open(segment(&brokers[1], "t")).unwrap();
+    file.set_len(file.metadata().unwrap().len() / 2).unwrap();
+    for index in start_order {
+        brokers[index].restart().unwrap();
+        Cli::of(&brokers[index]).ok("topic list");
+    }
+    cli.ok("topic produce t --value 4");
+    assert_eq!(cli.ok("topic consume t --exit"), "0\n1\n2\n3\n4\n");
+}
+
+#[test]
+fn the_last_in_sync_replica_gets_back_what_looks_like_a_torn_write() {
+    lose_the_end_of_the_last_in_sync_replica(true, [0, 1]);
+}
+
+#[test]
+fn the_last_in_sync_replica_waits_for_a_copy_of_its_lost_end() {
+    lose_the_end_of_the_last_in_sync_replica(false, [1, 0]);
+}
+
+#[test]
+fn doctor_reports_lost_log_start_offsets() {
+    let (mut node, cli) = start();
+    fill(&cli, "t", 1);
+    cli.ok("topic trim t --before 2 --yes");
+    node.terminate().unwrap();
+    fs::remove_file(node.data().join("log-start-offset-checkpoint")).unwrap();
+    node.restart().unwrap();
+    assert_ne!(cli.shows(DOCTOR, "trimmed records may be readable again"), Some(0));
+    cli.ok("topic trim t --before 2 --yes");
+    node.terminate().and_then(|_| node.restart()).unwrap();
+    assert_eq!(cli.shows(DOCTOR, "No risks found."), Some(0));
+    assert_eq!(cli.ok("topic consume t --exit"), "2\n3\n");
+}
+
+#[test]
 fn an_operator_decides_a_tie() {
     let (cluster, cli) = three_nodes();
     fill(&cli, "t", 2);
@@ -156,6 +216,7 @@ fn the_printed_command_moves_past_records_without_a_copy() {
     node.terminate().and_then(|_| node.restart_with("log.scrub.interval.ms=200")).unwrap();
     assert_eq!(cli.shows(DOCTOR, remedy(&report)), Some(7));
     assert_eq!(metric(&node, "goatq_log_lost_partitions"), 1);
+    cli.fails("topic consume t --offset 1 --exit --wait 0", 1, "cannot read offset 1; `goatq cluster doctor`");
     cli.fails(remedy(&report), 2, "--yes");
     assert_eq!(cli.ok(&format!("{} --yes", remedy(&report))), "Skipped offsets 1-1 of t-0.\n");
     assert_eq!(cli.ok("topic consume t --exit"), "0\n2\n3\n");

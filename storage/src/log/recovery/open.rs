@@ -244,6 +244,7 @@ pub(in crate::log) fn load(
         synced: end,
         recovery_point: if options.clean { end } else { options.recovery_point.unwrap_or(0).clamp(0, end) },
         epochs: recovered.epochs,
+        found_epoch: recovered.found_epoch,
         has_all_epochs: options.topic_id.is_some(),
         epochs_on_disk: None,
         producers: Default::default(),

@@ -5,6 +5,7 @@
 //! records meanwhile. A leader whose repair takes long hands over, so that clients read a good copy.
 
 mod attempt;
+mod log_end;
 mod sources;
 
 use std::collections::BTreeSet;
@@ -55,7 +56,7 @@ pub struct SegmentRepairer {
 
 impl SegmentRepairer {
     /// Runs until cancelled. Each partition has at most one pending report, which bounds the queue.
-    pub async fn run(self, mut reported: UnboundedReceiver<Corruption>, cancel: CancellationToken) {
+    pub async fn run(self: Arc<Self>, mut reported: UnboundedReceiver<Corruption>, cancel: CancellationToken) {
         let turns = Semaphore::new(MAX_ATTEMPTS);
         let (mut keys, mut tasks) = (BTreeSet::new(), FuturesUnordered::new());
         loop {

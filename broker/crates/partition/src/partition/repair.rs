@@ -34,8 +34,18 @@ pub struct RepairOrders {
     pub replacements: Vec<(i32, i64)>,
 }
 
+/// What a replica knew about the end of its log when it opened it.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct OpenedEnd {
+    /// Whether the log may have had more records than it can tell.
+    pub is_uncertain: bool,
+    /// The offset that the log had reached, if the last in-sync replica has lost records.
+    pub lost_until: Option<i64>,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct RepairState {
+    opened_end: Mutex<OpenedEnd>,
     /// Whether a report waits in the queue of the repair task.
     is_reported: AtomicBool,
     /// Whether an attempt has taken the orders and has not reported its result.
@@ -79,6 +89,14 @@ impl Partition {
 
 #[doc(hidden)]
 impl Partition {
+    pub fn opened_end(&self) -> OpenedEnd {
+        *self.repair.opened_end.lock()
+    }
+
+    pub fn set_opened_end(&self, end: OpenedEnd) {
+        *self.repair.opened_end.lock() = end;
+    }
+
     pub fn repair_status(&self) -> RepairStatus {
         self.repair.status.lock().clone()
     }

@@ -164,6 +164,30 @@ impl Partition {
         Ok(true)
     }
 
+    /// Appends another replica's batches, which continue a log that ends at `end` with `last_epoch`. Returns false if
+    /// this replica leads, or if its log has changed. Blocks.
+    #[doc(hidden)]
+    pub fn append_restored(
+        &self,
+        end: i64,
+        last_epoch: Option<i32>,
+        batches: Vec<Batch>,
+        now_ms: i64,
+    ) -> Result<bool, ReplicaAppendError> {
+        let _follower = self.follower.lock();
+        let log = self.log();
+        if self.is_leader() || log.log_end_offset() != end || log.latest_epoch() != last_epoch {
+            return Ok(false);
+        }
+        self.align_log_start(batches.first())?;
+        log.append(batches, AppendOptions { leader_epoch: self.leader_epoch(), origin: Origin::Replication, now_ms })?;
+        if last_epoch.is_none() {
+            log.advance_start_offset(end, end)?;
+        }
+        self.on_durable();
+        Ok(true)
+    }
+
     /// Restarts an empty log at the base offset of the first batch. The leader's log start offset may fall inside a
     /// batch, which it can only send whole. The deleted records are dropped here too when the follower adopts that
     /// offset.

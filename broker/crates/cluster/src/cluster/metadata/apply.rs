@@ -22,7 +22,7 @@ use goatq_controller::topic_name::is_hidden;
 use goatq_partition::directories::{Directories, LogLocation, recovery_thread_count};
 use goatq_partition::remote::{RemoteLog, RemoteStore};
 use goatq_partition::replication::returning::{self, MissingRecords, Opened};
-use goatq_partition::{Assignment, Partition, PartitionContext, PartitionName, PartitionRegistry};
+use goatq_partition::{Assignment, OpenedEnd, Partition, PartitionContext, PartitionName, PartitionRegistry};
 use goatq_protocol::Uuid;
 use goatq_runtime::clock::Clock;
 use goatq_runtime::telemetry::metrics::Metrics;
@@ -463,9 +463,11 @@ impl Parts {
                 let name = PartitionName { topic: Arc::from(&*key.topic), topic_id: key.id, index: key.index };
                 let counts = if is_hidden(&key.topic) { Arc::default() } else { self.metrics.topics.topic(&key.topic) };
                 let lost_until = log.loss().and_then(|loss| loss.until);
-                self.check_loss(key, &config, &log, dir);
+                let missing = self.check_loss(key, &config, &log, dir);
+                let opened_end = self.opened_end(key, missing, dir, image);
                 self.keep_lost_offsets(key, &log, lost_until, image);
                 let partition = Partition::new(name, self.context.clone(), log, config, counts);
+                partition.set_opened_end(opened_end);
                 partition.set_queue_config(TopicQueue::of(image, &key.topic));
                 partition.set_schema_validation(SchemaValidation::of(image, &key.topic));
                 self.set_remote(&partition, image);
@@ -492,7 +494,13 @@ impl Parts {
 
     /// Checks that a log still has every record it acknowledged. If not, persists a loss marker before the log is used,
     /// and reports the loss.
-    fn check_loss(&self, key: &PartitionKey, config: &TopicConfig, log: &Arc<Log>, dir: &LogDir) {
+    fn check_loss(
+        &self,
+        key: &PartitionKey,
+        config: &TopicConfig,
+        log: &Arc<Log>,
+        dir: &LogDir,
+    ) -> Option<MissingRecords> {
         let opened = Opened {
             end: log.log_end_offset(),
             committed: dir.high_watermark(&key.topic, key.index),
@@ -500,8 +508,12 @@ impl Parts {
             after_crash: dir.last_shutdown() == LastShutdown::Unclean,
             page_cache: config.log.durability == Durability::PageCache,
         };
-        let marked = match returning::missing_records(&opened) {
-            None => return self.clear_loss_marker(log),
+        let missing = returning::missing_records(&opened);
+        let marked = match missing {
+            None => {
+                self.clear_loss_marker(log);
+                return None;
+            }
             Some(MissingRecords::Until(until)) => log.note_loss(until),
             Some(MissingRecords::Suspected) => Ok(()),
         };
@@ -515,6 +527,25 @@ impl Parts {
         let replica = ShortReplica { topic_id: key.id, partition: key.index, certain };
         // A controller-only node has no receiver, but no replicas either.
         self.losses.send(DetectedLoss { replica, log: log.clone() }).ok();
+        missing
+    }
+
+    fn opened_end(
+        &self,
+        key: &PartitionKey,
+        missing: Option<MissingRecords>,
+        dir: &LogDir,
+        image: &MetadataImage,
+    ) -> OpenedEnd {
+        let assigned = image.topics.any_by_id(&key.id).and_then(|topic| topic.partition(key.index));
+        let is_last_in_sync = assigned.is_some_and(|assigned| assigned.isr == [self.context.node_id]);
+        OpenedEnd {
+            is_uncertain: dir.last_shutdown() == LastShutdown::Unclean || missing == Some(MissingRecords::Suspected),
+            lost_until: match missing {
+                Some(MissingRecords::Until(until)) if is_last_in_sync => Some(until),
+                _ => None,
+            },
+        }
     }
 
     /// Keeps the offsets of lost records as a hole, unless a leader, a mirror or the object store will supply them.
