@@ -17,6 +17,7 @@ use goatq_controller::decide::alter_partition::{AlterPartition, NewIsr};
 use goatq_controller::image::PartitionImage;
 use goatq_partition::{Partition, verified_batches};
 use goatq_protocol::ErrorCode;
+use goatq_protocol::record::split;
 use goatq_protocol::wire::Records;
 use goatq_rpc::read_replica::{ReadReplicaRequest, ReadReplicaResponse, VERSION};
 use goatq_runtime::backoff::ExponentialBackoff;
@@ -118,6 +119,7 @@ impl SegmentRepairer {
             }
             let (end, last_epoch) = (partition.log_end_offset(), partition.log().latest_epoch());
             let mut copies = self.read_others(partition, assigned, end, silent).await;
+            drop_doubtful(&mut copies, end, assigned.leader_epoch);
             let have_all_responded = copies.len() + 1 == assigned.replicas.len();
             let of_leader = copies.iter().find(|(peer, _)| *peer == assigned.leader);
             leader_end = leader_end.or(of_leader.map(|(_, copy)| copy.log_end_offset));
@@ -175,6 +177,25 @@ impl SegmentRepairer {
 
 fn is_eligible(assigned: &PartitionImage, node: i32) -> bool {
     assigned.isr.contains(&node) || assigned.elr.contains(&node)
+}
+
+/// No CRC covers a batch's base offset or leader epoch, so a replica that has crashed too may not know that its last
+/// batch is damaged. A copy with an unexplained gap or a future epoch counts only if another log ends the same way.
+fn drop_doubtful(copies: &mut Vec<(i32, ReadReplicaResponse)>, end: i64, leader_epoch: i32) {
+    let end_of = |copy: &ReadReplicaResponse| (copy.last_epoch, copy.log_end_offset);
+    let ends: Vec<_> = copies.iter().map(|(_, copy)| end_of(copy)).collect();
+    copies.retain(|(_, copy)| {
+        let is_confirmed = ends.iter().filter(|other| **other == end_of(copy)).count() > 1;
+        is_confirmed || (copy.last_epoch <= leader_epoch && !has_unexplained_gap(copy, end))
+    });
+}
+
+fn has_unexplained_gap(copy: &ReadReplicaResponse, mut next: i64) -> bool {
+    let cleaned_until = copy.first_dirty_offset.max(copy.log_start_offset);
+    split(&copy.batches).map_while(Result::ok).any(|batch| {
+        let expected = std::mem::replace(&mut next, batch.header().next_offset());
+        batch.header().base_offset > expected.max(cleaned_until)
+    })
 }
 
 /// Chooses among logs that continue the local one. An eligible replica has the committed records. Otherwise the newest
