@@ -102,6 +102,12 @@ pub trait Disk: Send + Sync + fmt::Debug {
         None
     }
 
+    /// Takes all permissions on a file or directory from other users, if the disk has permissions. New files have none.
+    #[doc(hidden)]
+    fn make_private(&self, _path: &Path) -> io::Result<()> {
+        Ok(())
+    }
+
     /// Opens a regular file for direct writes. Returns `Unsupported` if the disk has no direct I/O.
     fn open_direct(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DirectFile>> {
         let _ = mode;

@@ -6,6 +6,7 @@ use std::{
     io::{self, IoSlice},
     ops::Range,
     os::fd::{AsFd, BorrowedFd},
+    os::unix::fs::{OpenOptionsExt, PermissionsExt},
     path::Path,
     pin::Pin,
     sync::{
@@ -138,7 +139,7 @@ impl<D: Driver> OsDisk<D> {
 fn options(mode: OpenMode) -> OpenOptions {
     let mut options = OpenOptions::new();
     options.read(true).write(mode != OpenMode::Read).truncate(false);
-    options.create(mode == OpenMode::Create).create_new(mode == OpenMode::CreateNew);
+    options.create(mode == OpenMode::Create).create_new(mode == OpenMode::CreateNew).mode(0o660);
     options
 }
 
@@ -189,6 +190,12 @@ impl<D: Driver> Disk for OsDisk<D> {
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
         Ok(rustix::fs::unlink(path)?)
+    }
+
+    fn make_private(&self, path: &Path) -> io::Result<()> {
+        let mode = path.metadata()?.permissions().mode();
+        let private = mode & !0o007;
+        if mode == private { Ok(()) } else { std::fs::set_permissions(path, PermissionsExt::from_mode(private)) }
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {

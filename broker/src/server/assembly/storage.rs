@@ -1,6 +1,6 @@
 //! Opens the log directories: checks their identity, locks them and starts group commit.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use goatq_config::{BrokerConfig, LiveConfig};
@@ -109,6 +109,9 @@ pub(super) fn open_dirs(
         dir.resources().scale_to(live.machine().cores);
         dir.commit().limit_staging(memory_per_dir(live) / 16);
         if is_metadata {
+            if let Err(error) = protect_secrets(&**disk, path) {
+                tracing::warn!(dir = %path.display(), %error, "other local users may be able to read the secrets in the metadata log; run `chmod o-rwx` on the directory");
+            }
             metadata = Some(dir.clone());
         }
         if config.log.dirs.contains(path) {
@@ -120,6 +123,13 @@ pub(super) fn open_dirs(
         (_, Some(error)) => Err(error),
         (_, None) => Err(LogDirError::NoIdentity { path: config.log.metadata_dir.clone() }),
     }
+}
+
+/// Closes the metadata log, its damaged copies and the journal to other users. Releases up to 0.3 left them readable.
+fn protect_secrets(disk: &dyn Disk, dir: &Path) -> std::io::Result<()> {
+    let mut entries = disk.list(dir)?;
+    entries.retain(|entry| ["__cluster_metadata", ".goatq-journal"].iter().any(|it| entry.name.starts_with(it)));
+    entries.iter().try_for_each(|entry| disk.make_private(&dir.join(&entry.name)))
 }
 
 /// Returns whether the error is a disk failure, which a node with other directories can tolerate. Any other error needs
