@@ -244,15 +244,22 @@ async fn client_metrics(State(state): State<HttpState>, ConnectInfo(peer): Conne
     state.scrape(&peer, plain_text::CONTENT_TYPE, async {}, encode).await
 }
 
-/// One line per problem.
-fn degraded(health: &Health) -> String {
-    health.problems().iter().map(|problem| format!("degraded: {problem}\n")).collect()
+/// One line per problem. Where the metrics need a login, so do the names of topics, groups and users.
+fn degraded(state: &HttpState) -> String {
+    let problems =
+        if state.access.protects_metrics { state.health.anonymous_problems() } else { state.health.problems() };
+    problems.iter().map(|problem| format!("degraded: {problem}\n")).collect()
+}
+
+/// The reason may name a partition's files.
+fn failed(state: &HttpState, reason: &str) -> String {
+    format!("failed: {}\n", if state.access.protects_metrics { "see the node's log" } else { reason })
 }
 
 async fn healthz(State(state): State<HttpState>) -> Response {
-    let problems = degraded(&state.health);
+    let problems = degraded(&state);
     match state.health.phase() {
-        Phase::Failed(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("failed: {reason}\n")).into_response(),
+        Phase::Failed(reason) => (StatusCode::SERVICE_UNAVAILABLE, failed(&state, &reason)).into_response(),
         _ if problems.is_empty() => "healthy\n".into_response(),
         _ => problems.into_response(),
     }
@@ -268,7 +275,7 @@ async fn readyz(State(state): State<HttpState>) -> Response {
         Phase::Serving => unavailable("serving; its replicas are not all in sync yet\n".to_owned()),
         Phase::Starting(step) => unavailable(format!("starting: {step}\n")),
         Phase::Stopping => unavailable("stopping\n".to_owned()),
-        Phase::Failed(reason) => unavailable(format!("failed: {reason}\n")),
+        Phase::Failed(reason) => unavailable(failed(&state, &reason)),
     };
-    (status, text + &degraded(&state.health)).into_response()
+    (status, text + &degraded(&state)).into_response()
 }

@@ -109,6 +109,22 @@ impl Health {
         shown.map(|problem| problem.text.clone()).collect()
     }
 
+    /// Like [`Self::problems`], but gives only the name of a check whose problems may name topics, groups or users.
+    #[doc(hidden)]
+    pub fn anonymous_problems(&self) -> Vec<String> {
+        let mut texts = Vec::new();
+        for (check, problems) in self.problems.lock().iter().filter(|(_, problems)| !problems.is_empty()) {
+            match *check {
+                MEMORY_CHECK => {}
+                "clocks" | "descriptors" | "disks" | "quorum" | "replication" => {
+                    texts.extend(problems.iter().map(|problem| problem.text.clone()));
+                }
+                _ => texts.push(format!("{check}; `goatq cluster doctor` has the details")),
+            }
+        }
+        texts
+    }
+
     /// Returns the current problems by the name of their check.
     pub fn problems_by_check(&self) -> BTreeMap<String, Vec<Problem>> {
         self.problems.lock().iter().map(|(check, problems)| ((*check).to_owned(), problems.clone())).collect()
