@@ -167,6 +167,13 @@ pub enum MirrorChange {
         /// The deletions of users, quotas and group configs.
         settings: Vec<SettingChange>,
     },
+    /// Makes a writable topic read-only in new leader epochs, so that the mirror continues its logs.
+    Adopt {
+        /// The local topic.
+        topic_id: Uuid,
+        /// Its id in the source.
+        source_topic_id: Uuid,
+    },
 }
 
 type Changed = Result<Decision<Vec<String>>, MirrorChangeError>;
@@ -214,6 +221,16 @@ fn change(mirror_id: Uuid, change: MirrorChange, cx: &mut Context<'_>) -> Change
             let Decision { records, response } = IncrementalAlterConfigs { resources, validate_only: false }.decide(cx);
             let results = response.resources.into_iter().map(|(resource, result)| (resource.name.into(), result));
             return Ok(Decision { records, response: failures(results) });
+        }
+        MirrorChange::Adopt { topic_id, source_topic_id } => {
+            let is_free = mirrors.topic(topic_id).is_none_or(|known| known.promoted && known.mirror_id != mirror_id);
+            let topic = image.topics.by_id(&topic_id).filter(|_| is_free).ok_or(MirrorChangeError::TopicsChanged)?;
+            let leader_epochs = topic.partitions.iter().map(|it| it.leader_epoch.saturating_add(1)).collect();
+            let name = topic.name.clone();
+            vec![
+                MirrorTopicRecord { mirror_id, topic_id, name, source_topic_id, leader_epochs, ..Default::default() }
+                    .into(),
+            ]
         }
         MirrorChange::Acls(changes) => acls::change(image, mirror, &changes),
         MirrorChange::Stop(topic_id, partitions) => {

@@ -67,7 +67,7 @@ pub struct MirrorTopicRecord {
     pub promoted: bool,
     /// The partitions that no longer follow the source, in order.
     pub stopped: Vec<StoppedPartition>,
-    /// In the record that promotes the topic, the new leader epoch of each partition. Otherwise empty.
+    /// In the record that promotes or adopts the topic, the new leader epoch of each partition. Otherwise empty.
     pub leader_epochs: Vec<i32>,
 }
 

@@ -7,6 +7,7 @@ mod diagnosis;
 mod groups;
 mod locations;
 mod queues;
+mod recovery;
 mod registry;
 mod released;
 mod safeguards;

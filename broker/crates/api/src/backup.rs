@@ -18,6 +18,7 @@ use goatq_protocol::Uuid;
 use goatq_protocol::wire::Versioned;
 use goatq_rpc::backup::{BackupCall, BackupRequest, BackupResponse, ClusterDescription, Settled, VERSION};
 use goatq_rpc::mirror::{MirrorError, MirrorResponse};
+use goatq_rpc::restore::{BeginRestore, Begun};
 
 use super::RequestContext;
 
@@ -63,6 +64,9 @@ async fn respond(cx: &RequestContext, body: Bytes, records: &mut Bytes) -> Resul
         BackupCall::LastCompaction { topic_id, partition } => {
             MirrorResponse::new(&Ok(holds::replica(cx, topic_id, partition)?.last_compaction_ms()))
         }
+        BackupCall::TombstoneRetention { topic_id, partition } => {
+            MirrorResponse::new(&Ok(holds::replica(cx, topic_id, partition)?.tombstone_retention_since_ms()))
+        }
         BackupCall::Settle { time_ms } => MirrorResponse::new(&settle(node, time_ms).await),
         BackupCall::Describe { applied_index } => {
             mirrors.wait_applied(applied_index).await?;
@@ -76,13 +80,7 @@ async fn respond(cx: &RequestContext, body: Bytes, records: &mut Bytes) -> Resul
         BackupCall::PreviewAccess(settings) => {
             MirrorResponse::new(&Ok(settings::missing(node, settings, 0).0.access_changes()))
         }
-        BackupCall::Begin(restore) => {
-            let begun = Box::pin(mirrors.begin_restore(&restore)).await?;
-            if !restore.validate_only {
-                cx.log_change("began restore", &restore.name, format_args!("topics={}", restore.topics.len()));
-            }
-            MirrorResponse::new(&Ok(begun))
-        }
+        BackupCall::Begin(restore) => MirrorResponse::new(&Box::pin(begin(cx, &restore)).await),
         BackupCall::Append(append) => MirrorResponse::new(&mirrors.append_restored(append, &request.records).await),
         BackupCall::Finish { name, topics, settings } => {
             let details = format!("configs={} acls={}", settings.configs.len(), settings.acls.len());
@@ -92,6 +90,20 @@ async fn respond(cx: &RequestContext, body: Bytes, records: &mut Bytes) -> Resul
             MirrorResponse::new(&Ok(warnings))
         }
     })
+}
+
+async fn begin(cx: &RequestContext, restore: &BeginRestore) -> Result<Begun, MirrorError> {
+    let mut begun = cx.node.mirrors.begin_restore(restore).await?;
+    if !restore.validate_only {
+        cx.log_change("began restore", &restore.name, format_args!("topics={}", restore.topics.len()));
+    }
+    let mut flags = restore.topics.iter().filter_map(|topic| topic.configs.get("remote.storage.enable"));
+    if flags.any(|flag| flag.trim().eq_ignore_ascii_case("true")) && cx.node.tiering.needs_claim().await {
+        let warning = "tiered topics stay on local disks in full, because this cluster has not claimed its object store; \
+                       if no other cluster needs those objects, run `goatq cluster claim-store`";
+        begun.warnings.push(warning.to_owned());
+    }
+    Ok(begun)
 }
 
 fn describe(node: &Node) -> ClusterDescription {

@@ -26,6 +26,7 @@ mod queues;
 mod readers;
 pub mod restore;
 pub mod safety;
+mod schemas;
 pub(crate) mod security;
 mod source;
 pub mod standby;

@@ -48,6 +48,8 @@ pub enum BackupCall {
     ReadHeld(ReadHeld),
     /// Returns when this broker last began to compact the partition, if it has since it started.
     LastCompaction { topic_id: Uuid, partition: i32 },
+    /// Returns since when this broker knows the partition's `delete.retention.ms` to be unchanged.
+    TombstoneRetention { topic_id: Uuid, partition: i32 },
     /// Fails until this broker has completed every transaction that it decides by that time. Returns [`Settled`].
     Settle { time_ms: i64 },
     /// Returns a [`ClusterDescription`], once the metadata is applied up to the index.

@@ -14,6 +14,7 @@ pub mod describe_queues;
 pub mod describe_tiering;
 pub mod fetch_ahead;
 pub mod forward;
+pub mod inventory;
 pub mod list_share_partitions;
 pub mod mirror;
 pub mod queue_backlog;

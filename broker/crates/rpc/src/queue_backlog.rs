@@ -27,6 +27,18 @@ pub struct QueueSnapshot {
     pub pages: Vec<QueuePage>,
 }
 
+impl QueueSnapshot {
+    /// Offsets per page. A page begins with a bitmap of its unfinished offsets, in big-endian words of 64 bits.
+    pub const PAGE_OFFSETS: i64 = 1024;
+
+    pub fn is_unfinished(&self, offset: i64) -> bool {
+        let page = self.pages.binary_search_by_key(&(offset / Self::PAGE_OFFSETS), |page| page.number);
+        let index = offset.rem_euclid(Self::PAGE_OFFSETS) as usize;
+        let word = page.ok().and_then(|at| self.pages[at].data.as_chunks().0.get(index / 64));
+        offset >= self.end_offset || word.is_some_and(|word| u64::from_be_bytes(*word) & (1 << (index % 64)) != 0)
+    }
+}
+
 /// A new value for a config of the group, or of the topic. `None` is its default.
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct ProposedConfig {

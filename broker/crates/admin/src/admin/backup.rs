@@ -9,6 +9,7 @@
 //! 5. A backup holds every record from the log start offsets before its time on, or it fails.
 
 mod calls;
+pub(crate) mod compare;
 mod copy;
 pub(crate) mod create;
 mod cut;

@@ -1,5 +1,7 @@
 //! `goatq backup`: copies a cluster to an object store, and restores it.
 
+pub(super) mod compare;
+
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -278,6 +280,7 @@ async fn restore(admin: &Admin, client: &ClientArgs, arguments: &RestoreArgs) ->
             true => with_lines(format!("Would restore {topics} {from}."), "Topic", &restored.topics),
             false => format!("Restored {topics} and {groups} {from}; copied {}.", size(restored.copied_bytes)),
         };
+        let text = with_lines(text, "Not in backups", &restored.not_restored);
         with_lines(with_lines(text, "Access", &restored.access), "Warning", &restored.warnings)
     })
 }

@@ -46,6 +46,8 @@ pub enum ClusterCommand {
     SkipLost(verify::SkipLost),
     /// Keep one broker's version of a partition wherever its replicas differ with no majority.
     PickReplica(verify::PickReplica),
+    /// Compare records, offsets, queues, schemas and access with another cluster or a backup. Exits with 7 if they differ.
+    Compare(Box<super::backup::compare::Compare>),
     /// Wait until the cluster is ready, for five minutes unless --wait says otherwise.
     Wait {
         /// The number of brokers that must be up.
@@ -131,6 +133,7 @@ pub fn run(command: &ClusterCommand) -> anyhow::Result<ExitCode> {
         Command::Verify(command) => command.args.run(async |admin| command.run(admin).await),
         Command::SkipLost(command) => command.args.run(async |admin| command.run(admin).await),
         Command::PickReplica(command) => command.args.run(async |admin| command.run(admin).await),
+        Command::Compare(command) => command.args.run(async |admin| command.run(admin).await),
         Command::Wait { brokers, healthy, args } => {
             let mut args = args.clone();
             args.wait.get_or_insert(DEFAULT_WAIT);

@@ -126,6 +126,11 @@ impl ClientArgs {
         Self { bootstrap_server: Some(format!("127.0.0.1:{port}")), ..Self::default() }
     }
 
+    /// Returns the arguments for a second cluster, which gets none of this one's credentials.
+    pub(super) fn for_other_cluster(&self, bootstrap_server: Option<String>, command_config: Option<PathBuf>) -> Self {
+        Self { bootstrap_server, command_config, wait: self.wait, ..Self::default() }
+    }
+
     /// Connects and runs a command. Prints its error, and returns the exit code for the kind of error.
     pub(super) fn run(
         &self,

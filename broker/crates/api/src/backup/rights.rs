@@ -24,7 +24,7 @@ pub(super) fn check(cx: &RequestContext, call: &BackupCall) -> Result<(), WireEr
         }
         BackupCall::PreviewAccess(settings) => check_settings(cx, settings),
         // `holds::replica` checks Read on the topic.
-        BackupCall::ReadHeld(_) | BackupCall::LastCompaction { .. } => Ok(()),
+        BackupCall::ReadHeld(_) | BackupCall::LastCompaction { .. } | BackupCall::TombstoneRetention { .. } => Ok(()),
         BackupCall::PauseCompaction
         | BackupCall::Hold { .. }
         | BackupCall::Settle { .. }

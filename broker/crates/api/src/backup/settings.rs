@@ -1,24 +1,27 @@
 //! Exports and imports users, quotas, ACLs, and the configs of groups and the cluster. An import overwrites nothing.
 
-use goatq_config::queue::registry;
+use goatq_config::queue::{DEAD_LETTER_TOPIC, registry};
 use goatq_config::validator::TableValidator;
 use goatq_controller::decide::ConfigValidator;
 use goatq_controller::decide::acls::CreateAcls;
 use goatq_controller::decide::configs::{ConfigChange, ConfigOperation, IncrementalAlterConfigs};
+use goatq_controller::decide::owners::ConfigUpdate;
 use goatq_controller::image::{ConfigKind, ConfigResource};
 use goatq_node::Node;
 use goatq_node::mirror::restore::limit_min_isr;
 use goatq_rpc::backup::Settings;
+use goatq_rpc::inventory::{Carried, StateKind};
 use goatq_rpc::mirror::MirrorError;
 
 use crate::RequestContext;
+use crate::common::owners::Claims;
 use crate::common::partition_error::is_internal;
 
 /// Resources or ACLs per request to the controller.
 const PER_REQUEST: usize = 200;
 
 fn is_portable(resource: &ConfigResource) -> bool {
-    !matches!(resource.kind, ConfigKind::Topic | ConfigKind::Broker) || *resource == ConfigResource::all_brokers()
+    resource.kind != ConfigKind::Topic && StateKind::of(resource).in_backup() == Carried::Yes
 }
 
 pub(super) fn export(node: &Node) -> Settings {
@@ -87,7 +90,10 @@ pub(super) async fn import(
     for configs in settings.configs.chunks(PER_REQUEST) {
         let resources = configs.iter().map(|(resource, values)| (resource.clone(), values.iter().map(set).collect()));
         let command = IncrementalAlterConfigs { resources: resources.collect(), validate_only: false };
-        for (resource, result) in cx.node.submit(command).await?.resources {
+        let routed = configs.iter().filter(|(_, values)| values.contains_key(DEAD_LETTER_TOPIC));
+        let claims = Claims::of_groups(routed.map(|(group, _)| group.name.clone()).collect());
+        let altered = claims.submit(cx, ConfigUpdate::Change(command)).await;
+        for (resource, result) in altered.map_err(|(_, message)| MirrorError::unavailable(message))?.resources {
             let values = configs.iter().filter(|(known, _)| *known == resource).flat_map(|(_, values)| values);
             match result {
                 Ok(()) => values.for_each(|(key, value)| log_restored(cx, &resource, key, value)),

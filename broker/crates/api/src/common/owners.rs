@@ -1,10 +1,10 @@
 //! Records who turns on a group's dead letters; see [`goatq_auth::owners`].
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use goatq_auth::owners::Owner;
 use goatq_config::check::list_items;
-use goatq_config::queue::{COPY_RECORD, DEAD_LETTER_TOPIC, registry};
+use goatq_config::queue::{COPY_RECORD, DEAD_LETTER_TOPIC, GroupQueue};
 use goatq_controller::decide::configs::{AlterConfigsResponse, ConfigChange, ConfigOperation};
 use goatq_controller::decide::owners::{ConfigUpdate, ConfigureWithOwner};
 use goatq_controller::format::ANNOTATIONS_LEVEL;
@@ -26,19 +26,60 @@ impl RequestContext {
     }
 }
 
+type Values = BTreeMap<String, String>;
+
+fn changed(mut values: Values, changes: &[ConfigChange]) -> Values {
+    for ConfigChange { key, operation, value } in changes {
+        let old = values.remove(&**key).unwrap_or_default();
+        let given = value.as_deref().unwrap_or_default();
+        let items: Vec<_> = match operation {
+            ConfigOperation::Delete => continue,
+            ConfigOperation::Set => vec![given],
+            ConfigOperation::Append => list_items(&old).chain(list_items(given)).collect(),
+            ConfigOperation::Subtract => {
+                list_items(&old).filter(|it| list_items(given).all(|item| item != *it)).collect()
+            }
+        };
+        values.insert(key.to_string(), items.join(","));
+    }
+    values
+}
+
+/// Returns the topics whose producers a queue rejects at its limit. An unregistered group can come to read any.
+fn limited_topics(queue: &GroupQueue) -> Vec<&str> {
+    if queue.max_depth.is_none() || queue.sheds_oldest {
+        Vec::new()
+    } else if queue.topics.is_empty() {
+        vec!["*"]
+    } else {
+        queue.topics.iter().map(String::as_str).collect()
+    }
+}
+
 /// The groups whose dead letters one request turns on or directs.
 #[derive(Default)]
 pub(crate) struct Claims {
     claimed: BTreeSet<String>,
     has_groups: bool,
+    replaces: bool,
 }
 
 impl Claims {
+    /// For a caller that has checked the rights itself.
+    pub(crate) fn of_groups(claimed: BTreeSet<String>) -> Self {
+        Self { has_groups: !claimed.is_empty(), claimed, replaces: false }
+    }
+
+    /// For a request that replaces whole configs.
+    pub(crate) fn replacing() -> Self {
+        Self { replaces: true, ..Self::default() }
+    }
+
     /// Notes the changes to a resource.
     ///
     /// # Errors
-    /// The changes send records to a topic on which the client lacks Write, or make a queue read one on which it lacks
-    /// Read.
+    /// The changes send records to a topic on which the client lacks Write, let a queue reject its producers, or make a
+    /// queue read one on which the client lacks Read.
     pub(crate) fn add(
         &mut self,
         cx: &RequestContext,
@@ -54,11 +95,17 @@ impl Claims {
             Some(change.value.as_deref().filter(|_| change.operation == ConfigOperation::Set).unwrap_or_default())
         };
         let image = cx.node.image();
-        let stored = image.configs.value(resource, registry::TOPICS).unwrap_or_default();
-        for topic in list_items(new(registry::TOPICS).unwrap_or_default()) {
-            if list_items(stored).all(|known| known != topic) {
-                cx.require_on_group(AclOperation::Read, &resource.name, "Starting a queue")?;
-                cx.require_on_topic(AclOperation::Read, topic, "Starting a queue")?;
+        let stored = image.config(resource).cloned().unwrap_or_default();
+        let before = GroupQueue::build(&stored);
+        let after = GroupQueue::build(&changed(if self.replaces { Values::new() } else { stored }, changes));
+        for topic in after.topics.iter().filter(|topic| !before.reads(topic)) {
+            cx.require_on_group(AclOperation::Read, &resource.name, "Starting a queue")?;
+            cx.require_on_topic(AclOperation::Read, topic, "Starting a queue")?;
+        }
+        let limited = limited_topics(&before);
+        for topic in limited_topics(&after) {
+            if !limited.contains(&topic) || after.max_depth < before.max_depth {
+                cx.require_on_topic(AclOperation::Write, topic, "Rejecting producers at queue.max.depth")?;
             }
         }
         let copies = new(COPY_RECORD).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));

@@ -13,7 +13,10 @@ use super::boundary::{Boundary, Sides};
 use super::link::{Link, shortened};
 use super::offsets::{is_share_group, list_groups};
 use super::source::SourceMetadata;
-use super::{Mirrors, acls, standby};
+use super::{Mirrors, acls, schemas, standby};
+
+/// Ends the note on a user or a grant that the source lacks, as a former primary may have.
+pub(super) const ONLY_HERE: &str = "exists only in this cluster; delete it if it was revoked on the source";
 
 /// One change, in the words of the audit log.
 pub struct AccessChange {
@@ -108,10 +111,13 @@ impl Mirrors {
         if !options.topics && !removal.topics.is_empty() {
             return Err(MirrorChangeError::HasTopics(removal.topics.len()).into());
         }
+        let registry = schemas::needed_copy(&image, &mirror);
+        removal.topics.retain(|name| registry.is_none_or(|topic| topic.name != *name));
         let (mut kept, mut removed, mut settings) = (Vec::from_iter(copied_acls(&image, mirror.id)), vec![], vec![]);
         if !options.keep_access && !mirror.promoted {
             let promoted = image.topics.mirrors().topics_of(mirror.id).filter(|topic| topic.promoted);
-            let topics = Sides { promoted: promoted.map(|topic| topic.name.clone()).collect(), ..Sides::default() };
+            let promoted = promoted.map(|topic| &topic.name).chain(registry.map(|topic| &topic.name));
+            let topics = Sides { promoted: promoted.cloned().collect(), ..Sides::default() };
             let groups = Sides { promoted: self.groups_of(&topics.promoted).await?, ..Sides::default() };
             let boundary = Boundary::new(topics, groups, image.acls.iter());
             let plan = boundary.plan(&BTreeSet::new(), &kept.into_iter().collect(), |acl| image.acls.contains(acl));
@@ -123,8 +129,13 @@ impl Mirrors {
         removal.changes = changes.iter().map(ToString::to_string).collect();
         let settings_kept = standby::kept(&image, mirror.id, &settings);
         removal.kept = shortened(kept.iter().map(|acl| format!("ACL {acl}")).chain(settings_kept).collect());
+        removal.kept.extend(registry.map(|it| format!("topic {}, because other topics may need its schemas", it.name)));
         if options.dry_run {
             return Ok((removal, Vec::new()));
+        }
+        if let Some(topic) = registry {
+            let topics = vec![(topic.id, vec![0; topic.partitions.len()])];
+            self.change(mirror.id, MirrorChange::Promote { topics, whole: false }).await?;
         }
         let topics = options.topics;
         if image.features.format_level() >= ANNOTATIONS_LEVEL {

@@ -13,7 +13,7 @@ use goatq_protocol::{ErrorCode, Uuid};
 use goatq_rpc::mirror::MirrorError;
 
 use super::Mirrors;
-use super::access::{AccessChange, Copied};
+use super::access::{AccessChange, Copied, ONLY_HERE};
 use super::boundary::{Boundary, is_on_subject};
 use super::link::Link;
 use super::source::{SourceMetadata, check};
@@ -168,6 +168,9 @@ impl Mirrors {
             // Read after the ACLs, because a topic is deleted before them.
             planned.protect(&orphans(&image, id, &*link.refresh().await?));
         }
+        let own = image.acls.iter().filter(|acl| acl.allows && image.topics.mirrors().owner_of(acl).is_none());
+        let own = own.filter(|acl| is_selected(link, acl) && !found.acls.contains(*acl));
+        planned.notes.extend(own.map(|acl| format!("the ACL \"{acl}\" {ONLY_HERE}")));
         Ok((found, planned))
     }
 

@@ -3,8 +3,8 @@
 use std::fmt::Display;
 use std::sync::Arc;
 
-use goatq_config::LiveConfig;
 use goatq_config::internal_topic::InternalTopic;
+use goatq_config::{LiveConfig, schemas};
 use goatq_controller::decide::mirrors::{CreateMirror, MirrorChangeError, literal_acls};
 use goatq_controller::format::ANNOTATIONS_LEVEL;
 use goatq_controller::image::{Acl, ConfigKind, ConfigResource, PatternType, ResourceType};
@@ -13,6 +13,7 @@ use goatq_controller::topic_name;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::list_groups::ListedGroup;
 use goatq_protocol::message::{DescribeClientQuotasRequest, DescribeUserScramCredentialsRequest};
+use goatq_rpc::inventory::StateKind;
 use goatq_rpc::mirror::{COPY_PROPERTY, MirrorError, Survey};
 use goatq_security::providers::PROVIDERS_KEY;
 
@@ -135,6 +136,11 @@ impl Mirrors {
             not_copied: notes,
             ..Survey::default()
         };
+        if plan.adopt.is_some() {
+            survey.topics.insert(schemas::TOPIC.into(), 1);
+            let warning = "the source continues this cluster's schema registry, which is read-only until the promotion";
+            survey.warnings.push(warning.to_owned());
+        }
         survey.warnings.extend(unmatched("--topics", &link.mirror.topics, source));
         survey.warnings.extend(unmatched("--exclude-topics", &link.mirror.excluded_topics, source));
         match safety::read(link, source).await {
@@ -202,8 +208,10 @@ impl Mirrors {
                 Some(if is_unsupported { format!("{what}, if any") } else { format!("{what}, if any: {error}") })
             }));
         }
-        let configs = if lacks(ConfigKind::Group) { "broker and group configs" } else { "broker configs" };
-        survey.not_copied.push(format!("{configs}, users in JAAS files and delegation tokens, if any"));
+        if lacks(ConfigKind::Group) {
+            survey.not_copied.push("group configs, if any; use --copy group-configs with a goatQ source".to_owned());
+        }
+        survey.not_copied.extend(StateKind::left_behind(StateKind::in_mirror));
         Ok(())
     }
 }

@@ -14,19 +14,19 @@ use goatq_controller::decide::mirrors::{MirrorChange, SettingChange, copied_sett
 use goatq_controller::image::{ConfigKind, ConfigResource, MetadataImage};
 use goatq_controller::record::MirrorRecord;
 use goatq_protocol::Uuid;
+use goatq_rpc::inventory::{Carried, StateKind};
 use goatq_rpc::mirror::{COPY_PROPERTY, Exported, MirrorCall, MirrorError};
 use serde::Serialize;
 
-use super::access::{AccessChange, Copied};
+use super::access::{AccessChange, Copied, ONLY_HERE};
 use super::boundary::Boundary;
 use super::link::Link;
 use super::queues::SourceQueues;
 use super::source::SourceMetadata;
 use super::{Mirrors, queues};
 
-/// The words of [`COPY_PROPERTY`].
-const KINDS: [(&str, ConfigKind); 3] =
-    [("users", ConfigKind::ScramUser), ("quotas", ConfigKind::ClientQuota), ("group-configs", ConfigKind::Group)];
+/// The resources that [`COPY_PROPERTY`] can select, by the name of their [`StateKind`].
+const KINDS: [ConfigKind; 3] = [ConfigKind::ScramUser, ConfigKind::ClientQuota, ConfigKind::Group];
 const RESOURCES_PER_REQUEST: usize = 100;
 
 type Values = BTreeMap<String, String>;
@@ -34,7 +34,8 @@ type Values = BTreeMap<String, String>;
 /// Returns the kinds of settings that a mirror copies, each with its word.
 pub(crate) fn selected(mirror: &MirrorRecord) -> Vec<(&'static str, ConfigKind)> {
     let words = mirror.properties.iter().find(|entry| entry.key == COPY_PROPERTY).map_or("", |entry| &entry.value);
-    KINDS.into_iter().filter(|(word, _)| words.split(',').any(|given| given == *word)).collect()
+    let named = KINDS.into_iter().map(|kind| (StateKind::from(kind).name(), kind));
+    named.filter(|(word, _)| words.split(',').any(|given| given == *word)).collect()
 }
 
 pub fn kinds(mirror: &MirrorRecord) -> Vec<ConfigKind> {
@@ -47,7 +48,7 @@ fn digest_of(value: &impl Serialize) -> String {
 
 /// Responds to [`MirrorCall::Export`].
 pub fn export(image: &MetadataImage, kinds: &[ConfigKind], known: &str) -> Exported {
-    let is_included = |kind| kinds.contains(&kind) && KINDS.iter().any(|(_, portable)| *portable == kind);
+    let is_included = |kind| kinds.contains(&kind) && StateKind::from(kind).in_mirror() == Carried::OnRequest;
     let configs: Vec<_> = image.configs.iter().filter(|(resource, _)| is_included(resource.kind)).collect();
     let digest = digest_of(&configs);
     let configs = configs.into_iter().map(|(resource, values)| (resource.clone(), values.clone()));
@@ -67,7 +68,7 @@ pub(super) struct Wanted {
 
 impl Wanted {
     pub(super) fn nothing() -> Self {
-        Self { kinds: KINDS.map(|(_, kind)| kind).to_vec(), ..Self::default() }
+        Self { kinds: KINDS.to_vec(), ..Self::default() }
     }
 
     fn covers(&self, resource: &ConfigResource) -> bool {
@@ -172,6 +173,12 @@ impl Mirrors {
             let local = image.config(resource).cloned().unwrap_or_default();
             let source = wanted.values.get(resource).cloned().unwrap_or_default();
             let is_copy = marks.get(resource).map_or(local.is_empty(), |mark| *mark == digest_of(&local));
+            let are_queues = [&local, &source].iter().all(|values| registry::topics(values).next().is_some());
+            if are_queues && !marks.contains_key(resource) {
+                // A former primary still has the queue's configs. The mark makes its finished jobs follow the source.
+                let mark = Some(digest_of(&source));
+                plan.changes.push(SettingChange::new(resource.clone(), local.clone(), local.clone(), mark));
+            }
             if !is_copy && source.is_empty() {
                 plan.changes.push(SettingChange::new(resource.clone(), local.clone(), local, None));
             } else if local != source {
@@ -215,7 +222,11 @@ impl Mirrors {
         plan.notes
             .extend(unchanged.map(|it| format!("{it} does not follow the source: the mirror cannot copy its queue")));
         plan.notes.extend(found.notes);
-        let left = copied_settings(&image, id).into_keys().filter(|it| !kinds.contains(&it.kind) && !is_queue(it));
+        let marks = copied_settings(&image, id);
+        let users = image.configs.of_kind(ConfigKind::ScramUser).map(|(user, _)| user);
+        let own = users.filter(|it| wanted.covers(it) && !wanted.values.contains_key(*it) && !marks.contains_key(*it));
+        plan.notes.extend(own.map(|user| format!("{user} {ONLY_HERE}")));
+        let left = marks.into_keys().filter(|it| !kinds.contains(&it.kind) && !is_queue(it));
         plan.notes
             .extend(left.map(|resource| format!("{resource} was copied earlier and no longer follows the source")));
         Ok(plan)

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytestring::ByteString;
 use goatq_cluster::auto_create::default_replication_factor;
+use goatq_config::schemas::TOPIC as SCHEMAS;
 use goatq_config::tiering::is_tiering_key;
 use goatq_config::validator::TableValidator;
 use goatq_controller::decide::configs::{ConfigChange, ConfigOperation};
@@ -51,6 +52,8 @@ pub(super) const INHERITED_KEYS: [&str; 11] = [
 #[derive(Default)]
 pub(super) struct TopicPlan {
     pub(super) create: Vec<(NewTopic, Uuid)>,
+    /// This cluster's `_schemas` and the source's, if that continues it.
+    pub(super) adopt: Option<(Uuid, Uuid)>,
     grow: Vec<MorePartitions>,
     configure: Vec<(ConfigResource, Vec<ConfigChange>)>,
     /// Topics that cannot be copied.
@@ -75,7 +78,8 @@ impl Mirrors {
         source: &SourceMetadata,
         only: Option<&Pattern>,
     ) -> Result<Vec<String>, MirrorError> {
-        let TopicPlan { mut create, grow, configure, mut problems, .. } = self.plan_topics(link, source, only).await?;
+        let TopicPlan { mut create, adopt, grow, configure, mut problems, .. } =
+            self.plan_topics(link, source, only).await?;
         let image = self.applied.image();
         create.retain(|(topic, _)| {
             let allowed = self.owners.check_mirror(&image, &link.mirror, &topic.name);
@@ -83,6 +87,12 @@ impl Mirrors {
         });
         let mut changes: Vec<_> =
             creation_chunks(&create).map(|topics| MirrorChange::AddTopics(topics.to_vec())).collect();
+        if let Some((topic_id, source_topic_id)) = adopt {
+            match self.owners.check_mirror(&image, &link.mirror, SCHEMAS) {
+                Ok(()) => changes.insert(0, MirrorChange::Adopt { topic_id, source_topic_id }),
+                Err(denial) => problems.push(format!("topic {SCHEMAS}: {denial}")),
+            }
+        }
         changes.extend(grow.chunks(TOPICS_PER_REQUEST).map(|topics| MirrorChange::AddPartitions(topics.to_vec())));
         changes.extend(configure.chunks(TOPICS_PER_REQUEST).map(|topics| MirrorChange::Configure(topics.to_vec())));
         for change in changes {
@@ -102,6 +112,14 @@ impl Mirrors {
             image.topics.mirrors().topics_of(link.mirror.id).map(|topic| (&topic.name, topic)).collect();
         let (mut plan, mut resources) = (TopicPlan::default(), Vec::new());
         for (name, topic) in source.topics.iter().filter(|(name, _)| only.is_none_or(|only| only.matches(name))) {
+            let is_own_registry = name == SCHEMAS && !known.contains_key(name) && link.selects(name);
+            if let Some(local) = image.topics.by_name(name).filter(|_| is_own_registry) {
+                match Box::pin(self.check_same_registry(link, source, local)).await {
+                    Ok(()) => plan.adopt = Some((local.id, topic.topic_id)),
+                    Err(error) => plan.problems.push(format!("topic {name}: {error}")),
+                }
+                continue;
+            }
             match known.get(name) {
                 Some(known) if known.promoted || ![Uuid::ZERO, topic.topic_id].contains(&known.source_topic_id) => {}
                 None if topic.is_internal || !link.selects(name) => {}

@@ -24,6 +24,8 @@ pub(super) struct Holds {
     holds: Vec<Hold>,
     /// When the cleaner last started on this replica.
     compacted_ms: Option<i64>,
+    /// `delete.retention.ms`, and since when this replica has had that value.
+    tombstone_retention: Option<(i64, i64)>,
 }
 
 #[derive(Clone)]
@@ -88,6 +90,19 @@ impl Partition {
     /// Returns when the cleaner last started on this replica, if it has since the node started.
     pub fn last_compaction_ms(&self) -> Option<i64> {
         self.holds.lock().compacted_ms
+    }
+
+    /// Call it whenever the topic's config is set.
+    #[doc(hidden)]
+    pub fn record_tombstone_retention(&self, now_ms: i64) {
+        let current = self.config().log.delete_retention_ms;
+        let known = &mut self.holds.lock().tombstone_retention;
+        *known = known.filter(|(value, _)| *value == current).or(Some((current, now_ms)));
+    }
+
+    #[doc(hidden)]
+    pub fn tombstone_retention_since_ms(&self) -> i64 {
+        self.holds.lock().tombstone_retention.map_or(i64::MAX, |(_, since_ms)| since_ms)
     }
 
     /// Reads committed batches for a backup, even below the log start offset. Returns `None` if they are not held.

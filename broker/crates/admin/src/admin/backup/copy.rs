@@ -7,8 +7,9 @@ use goatq_objects::{SegmentName, SegmentState, SegmentWriter};
 use goatq_protocol::message::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use goatq_protocol::record::{BatchError, BatchHeader, NO_LEADER_EPOCH, split};
 use goatq_protocol::{ErrorCode, Uuid};
+use goatq_rpc::backup::BackupCall;
 
-use super::calls::Leaders;
+use super::calls::{Leaders, is_unknown_call};
 use super::cut::Transactions;
 use super::draft::Draft;
 use super::hold::Hold;
@@ -20,9 +21,9 @@ use crate::admin::offsets::Position;
 use crate::admin::{Admin, Result, Target, check, single};
 
 /// The first version with topic ids.
-const FETCH_VERSION: i16 = 13;
-const FETCH_BYTES: i32 = 4 << 20;
-const FETCH_WAIT_MS: i32 = 5_000;
+pub(super) const FETCH_VERSION: i16 = 13;
+pub(super) const FETCH_BYTES: i32 = 4 << 20;
+pub(super) const FETCH_WAIT_MS: i32 = 5_000;
 
 /// A partition to copy.
 #[derive(Debug)]
@@ -36,6 +37,8 @@ pub(super) struct Job {
     pub(super) start: i64,
     pub(super) end: i64,
     pub(super) is_compacted: bool,
+    /// Whether retention may remove finished jobs from the middle of the log.
+    pub(super) is_queue: bool,
     pub(super) delete_retention_ms: i64,
 }
 
@@ -214,12 +217,30 @@ impl Copier<'_> {
             };
             // A throttled fetch returns nothing.
             let Some(found) = split(&records).next() else { continue };
-            return Ok(match continuity(found.map_err(failed)?.header(), (end, crc), job.is_compacted) {
-                Continuity::Continues => None,
-                // The leader has compared the epochs.
-                Continuity::Unknown => (!self.is_own).then_some(Stop::Stale),
-                Continuity::Diverges => Some(Stop::Diverged(end)),
-            });
+            return Ok(
+                match continuity(found.map_err(failed)?.header(), (end, crc), job.is_compacted || job.is_queue) {
+                    Continuity::Continues => None,
+                    // The leader has compared the epochs.
+                    Continuity::Unknown => (!self.is_own).then_some(Stop::Stale),
+                    Continuity::Diverges => Some(Stop::Diverged(end)),
+                },
+            );
+        }
+    }
+
+    /// Returns whether compaction may have removed a tombstone or marker for a record in a copy of that time.
+    async fn may_miss_deletions(&self, job: &Job, copied_ms: i64) -> Result<bool> {
+        let age_ms = self.time_ms() - copied_ms;
+        if age_ms == 0 || age_ms >= job.delete_retention_ms {
+            return Ok(age_ms != 0);
+        } else if !job.is_compacted {
+            return Ok(false);
+        }
+        let call = BackupCall::TombstoneRetention { topic_id: job.topic_id, partition: job.partition };
+        let ask = async |leader| self.admin.backup_call::<i64>(leader, &call, Bytes::new()).await;
+        match self.leaders.call(&job.name, job.partition, ask).await {
+            Err(error) if is_unknown_call(&error) => Ok(false),
+            unchanged_since_ms => Ok(unchanged_since_ms? > copied_ms),
         }
     }
 
@@ -227,8 +248,7 @@ impl Copier<'_> {
     async fn extend(&self, job: &Job) -> Result<Option<Stop>> {
         let (copy, time_ms) = (self.draft.copy(job), self.time_ms());
         let mut tail = Tail::of(&copy);
-        // After this long, compaction may have removed a tombstone or marker for a record in the copy.
-        let may_miss_deletions = copy.updated_ms != time_ms && time_ms - copy.updated_ms >= job.delete_retention_ms;
+        let may_miss_deletions = tail.offset < job.end && self.may_miss_deletions(job, copy.updated_ms).await?;
         while tail.offset < job.end {
             let (id, mut writer) = (new_id()?, None);
             let stop = self.fill(job, &mut tail, id, &mut writer).await;

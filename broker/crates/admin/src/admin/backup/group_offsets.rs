@@ -84,11 +84,16 @@ pub(super) async fn committed_by(log: StoredLog<'_>, time_ms: i64) -> Result<Gro
 impl Admin {
     /// Returns the start offsets of all share groups.
     pub(super) async fn share_offsets(&self) -> Result<GroupOffsets<i64>> {
+        self.offsets_of(|group_type| group_type == GroupType::Share).await
+    }
+
+    /// Returns the offsets of all groups of the wanted types.
+    pub(super) async fn offsets_of(&self, is_wanted: fn(GroupType) -> bool) -> Result<GroupOffsets<i64>> {
         self.retrying(|| async {
             let mut groups = GroupOffsets::new();
-            for group in self.all_groups().await?.iter().filter(|group| group.group_type == GroupType::Share) {
+            for group in self.all_groups().await?.iter().filter(|group| is_wanted(group.group_type)) {
                 let (coordinator, ids) = (Target::Broker(group.coordinator), vec![group.name.as_str().into()]);
-                for (name, offsets) in self.committed(coordinator, GroupType::Share, ids).await? {
+                for (name, offsets) in self.committed(coordinator, group.group_type, ids).await? {
                     let offsets = offsets.map_err(|error| maybe_stale(error).about(format_args!("group {name}")))?;
                     let topics = groups.entry(name).or_default();
                     for offset in offsets {

@@ -27,7 +27,7 @@ fn encode(snapshot: &QueueSnapshot) -> Result<String> {
     Ok(BASE64.encode(encoder.finish().map_err(failed)?))
 }
 
-fn decode(text: &str) -> Result<QueueSnapshot> {
+pub(super) fn decode(text: &str) -> Result<QueueSnapshot> {
     let (compressed, mut bytes) = (BASE64.decode(text).map_err(failed)?, Vec::new());
     GzDecoder::new(&compressed[..]).take(MAX_BYTES).read_to_end(&mut bytes).map_err(failed)?;
     QueueSnapshot::from_bytes(bytes.into(), 0).map_err(failed)

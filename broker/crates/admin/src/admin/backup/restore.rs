@@ -2,6 +2,7 @@
 
 mod access;
 mod as_of;
+mod expiry;
 mod plan;
 mod retention;
 
@@ -12,6 +13,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use goatq_protocol::Uuid;
 use goatq_protocol::record::Batch;
 use goatq_rpc::backup::{BackupCall, Settings};
+use goatq_rpc::inventory::StateKind;
 use goatq_rpc::restore::{Append, Begun};
 use serde::Serialize;
 use tokio::time::Instant;
@@ -25,6 +27,7 @@ use super::{Meter, Part, Selection};
 use crate::admin::groups::GroupType;
 use crate::admin::reset::OffsetChange;
 use crate::admin::{Admin, AdminError, ErrorKind, Result};
+use expiry::Expiries;
 use plan::Plan;
 
 pub(crate) struct RestoreOptions {
@@ -56,6 +59,8 @@ pub(crate) struct Restored {
     pub(crate) groups: Vec<String>,
     /// Each user, ACL and quota that the restore adds.
     pub(crate) access: Vec<String>,
+    /// The kinds of state that no backup has, unless only some topics are restored.
+    pub(crate) not_restored: Vec<String>,
     pub(crate) copied_bytes: u64,
     pub(crate) warnings: Vec<String>,
 }
@@ -95,7 +100,8 @@ impl Admin {
         if !options.dry_run {
             plan.require_whole()?;
         }
-        let (access, planned_ms) = (self.plan_access(plan).await?, now_ms());
+        let (mut access, planned_ms) = (self.plan_access(plan).await?, now_ms());
+        let expiries = Expiries::of(repository, plan, &access.settings).await?;
         let request = plan.request(planned_ms);
         let name = request.name.clone();
         let names = request.topics.iter().map(|topic| topic.name.clone()).collect();
@@ -106,11 +112,17 @@ impl Admin {
             topics: names,
             groups: Vec::new(),
             access: access.changes,
+            not_restored: if options.selection.topics.is_empty() {
+                StateKind::left_behind(StateKind::in_backup)
+            } else {
+                Vec::new()
+            },
             copied_bytes: 0,
             warnings: begun.warnings.into_iter().chain(access.warning).collect(),
         };
         if options.dry_run {
             restored.warnings.splice(..0, plan.warnings(planned_ms));
+            restored.warnings.extend(expiries.extend(&mut access.settings, plan, planned_ms));
             return Ok(restored);
         }
         let topics = plan.topics().zip(begun.topic_ids);
@@ -126,6 +138,7 @@ impl Admin {
             }
             let warnings = restorer.renew_retention(planned_ms, now_ms()).await?;
             restored.warnings.splice(..0, warnings);
+            restored.warnings.extend(expiries.extend(&mut access.settings, plan, now_ms()));
             restorer.finish(name.clone(), access.settings).await
         };
         let warnings = work.await.map_err(|error| {

@@ -58,6 +58,7 @@ fn segment(hour: i64, size: u64) -> Segment {
 fn plan(time: i64, partitions: usize, hours: &Range<i64>) -> (Manifest, Vec<Job>) {
     let (time_ms, start, end, name) = (time * HOUR_MS, hours.start * HOURLY, hours.end * HOURLY, "t".to_owned());
     let jobs = (0..).take(partitions).map(|partition| Job {
+        is_queue: false,
         topic: 0,
         name: name.clone(),
         topic_id: TOPIC,

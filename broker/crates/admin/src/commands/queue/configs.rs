@@ -67,6 +67,8 @@ pub(super) async fn dead_letter_prefix(admin: &Admin) -> admin::Result<Option<St
 pub(super) async fn validate(admin: &Admin, queue: &str, own: &Changes) -> anyhow::Result<()> {
     if let Some(name) = dead_letter_topic(own)
         && let Some(prefix) = dead_letter_prefix(admin).await?.filter(|prefix| !name.starts_with(prefix))
+        // The SQS API names a dead-letter topic after its queue.
+        && overrides(admin, Resource::Group(queue.to_owned())).await?.get(DEAD_LETTER_TOPIC).is_none_or(|it| it != name)
     {
         return Err(exit::usage(format!("the name of a dead-letter topic must start with {prefix:?}")));
     }

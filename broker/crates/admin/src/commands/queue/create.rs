@@ -9,6 +9,7 @@ use std::process::ExitCode;
 use clap::{Args, value_parser};
 use goatq_config::queue::registry::{self, NEW_TOPIC_CONFIGS, TOPICS};
 use goatq_config::queue::{COPY_RECORD, DEAD_LETTER_TOPIC, GroupQueue, TopicQueue};
+use goatq_config::sqs::FIFO_SUFFIX;
 
 use super::configs::{self, Changes, QUEUE_ENABLE, dead_letter_topic, set};
 use super::finish;
@@ -73,6 +74,10 @@ impl Create {
         }
         let mut changes =
             if has_lost_topic { Changes::new() } else { self.defaults(admin, &stored, registers).await? };
+        // The topic of a deleted FIFO queue has outlived its group's configs.
+        if is_enabled && queue == topic && queue.ends_with(FIFO_SUFFIX) {
+            changes.extend([set("queue.ordering", "key")]);
+        }
         changes
             .extend(self.settings.changes(registers).into_iter().filter(|_| !(has_lost_topic && self.if_not_exists)));
         // Group configs outlive a deleted group.
@@ -151,7 +156,8 @@ impl Create {
             Some(group) if self.from == Position::Start && !group.members.is_empty() => return Ok(()),
             _ => {}
         }
-        let comes_last = |key: &str| [TOPICS, OFFSET_RESET].contains(&key) || registry::has_wider_range(key);
+        let comes_last =
+            |key: &str| [TOPICS, OFFSET_RESET, "queue.max.depth"].contains(&key) || registry::has_wider_range(key);
         let early = own.clone().into_iter().filter(|(key, _)| !comes_last(key)).collect();
         configs::alter_group(admin, &self.queue, &early).await?;
         let selection = TopicSelection { topic: self.topic().to_owned(), partitions: Vec::new() };

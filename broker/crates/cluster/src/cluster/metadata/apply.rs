@@ -233,6 +233,7 @@ impl Parts {
         for (partition, config) in reconfigured {
             partition.log().reconfigure(config.log.clone());
             partition.set_config(config);
+            partition.record_tombstone_retention(self.clock.wall_ms());
             self.set_remote(&partition, image);
         }
         for partition in steps.manifests.iter().filter_map(|(id, index)| self.partitions.any_by_id(*id, *index)) {
@@ -468,6 +469,7 @@ impl Parts {
                 self.keep_lost_offsets(key, &log, lost_until, image);
                 let partition = Partition::new(name, self.context.clone(), log, config, counts);
                 partition.set_opened_end(opened_end);
+                partition.record_tombstone_retention(self.clock.wall_ms());
                 partition.set_queue_config(TopicQueue::of(image, &key.topic));
                 partition.set_schema_validation(SchemaValidation::of(image, &key.topic));
                 self.set_remote(&partition, image);

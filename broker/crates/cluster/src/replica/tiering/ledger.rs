@@ -18,6 +18,9 @@ use serde::{Deserialize, Serialize};
 const DISPUTE_SUFFIX: &str = "disputed";
 /// A takeover skips this many numbers, so that it outranks the claims that a running rival writes meanwhile.
 const TAKEOVER_GAP: u64 = 1_000;
+/// A listing keeps at least this many of the highest claims and disputes, which decide. A few are normal, but a replica
+/// of a bucket may have every claim that was ever written.
+const MIN_LISTED: usize = 100;
 
 /// The number and nonce of the next claim.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -100,6 +103,13 @@ pub(super) enum Verdict {
     Undecided,
 }
 
+fn keep_highest<T>(listed: &mut Vec<T>, number: fn(&T) -> u64) {
+    if listed.len() >= 2 * MIN_LISTED {
+        listed.sort_by_key(number);
+        listed.drain(..MIN_LISTED);
+    }
+}
+
 impl Listing {
     /// Adds an object by its name. Ignores any other kind of name.
     pub(super) fn add(&mut self, name: &str) {
@@ -112,6 +122,8 @@ impl Listing {
             }
             _ => {}
         }
+        keep_highest(&mut self.claims, |claim| claim.number);
+        keep_highest(&mut self.disputes, |number| *number);
     }
 
     /// Judges the store by the ledgers from before and after the listing. Only [`Verdict::Owned`] holds if they lag.
@@ -189,6 +201,18 @@ mod tests {
         renew(&mut ledger, &mut store, 3, 4);
         let verdicts = [&empty, &stale, &store].map(|store| store.judge(&ledger, &ledger));
         assert_eq!(verdicts, [Verdict::Unknown, Verdict::Unknown, Verdict::Owned]);
+    }
+
+    #[test]
+    fn any_number_of_old_claims_leaves_the_verdict_as_it_is() {
+        let claim = |number| Claim { number, nonce: 1, attempt: 1 };
+        let mut store = Listing::default();
+        (1..=20_000).rev().for_each(|number| store.add(&claim(number).name()));
+        assert!(store.claims.len() < 2 * MIN_LISTED);
+        for (number, verdict) in [(20_000, Verdict::Owned), (5, Verdict::Displaced(20_000))] {
+            let ledger = Ledger { confirmed: Some(claim(number)), ..Ledger::default() };
+            assert_eq!(store.judge(&ledger, &ledger), verdict);
+        }
     }
 
     #[test]

@@ -10,7 +10,7 @@ use goatq_controller::decide::undelete::PurgeTopics;
 use goatq_controller::format::ANNOTATIONS_LEVEL;
 use goatq_controller::planted::Planted;
 use goatq_objects::{Key, Layout};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::ledger::{Claim, Ledger, Listing, Proposal, Verdict, dispute_name};
 use super::{Result, TierError, Tiering};
@@ -23,8 +23,6 @@ const MAX_PERIOD: Duration = Duration::from_secs(10);
 /// that runs disputes the claim meanwhile.
 const QUIET_RENEWALS: u64 = 6;
 const MIN_QUIET: Duration = Duration::from_secs(5);
-/// Most objects of the claims folder that a listing holds. A few are normal.
-const MAX_LISTED: usize = 10_000;
 
 /// What a node has learned about the store.
 #[derive(Debug, Default)]
@@ -115,9 +113,6 @@ impl Tiering {
         let (mut objects, mut listing) = (self.store.bucket()?.list(&self.claims_folder()), Listing::default());
         while let Some(object) = objects.try_next().await? {
             listing.add(object.key.filename().unwrap_or_default());
-            if listing.claims.len() + listing.disputes.len() > MAX_LISTED {
-                return Err(TierError::TooManyClaims(MAX_LISTED));
-            }
         }
         Ok(listing)
     }
@@ -178,6 +173,18 @@ impl Tiering {
             tracing::warn!("{sign}; the cluster may be a copy, so it deletes no object of tiered storage");
         }
         Err(TierError::NotOwner)
+    }
+
+    /// Returns whether the store is known to take no uploads until the operator claims it.
+    pub async fn needs_claim(self: &Arc<Self>) -> bool {
+        let this = self.clone();
+        let check = async move {
+            let Ok(Ok((verdict, ledger, _))) = timeout(MAX_PERIOD, Box::pin(this.inspect())).await else {
+                return false;
+            };
+            matches!(this.complete(verdict, &ledger), Verdict::Displaced(_) | Verdict::Unknown)
+        };
+        self.store.background.run(check).await
     }
 
     /// Checks that this cluster may put records into the store, and rely on them there.

@@ -17,8 +17,7 @@ use goatq_rpc::queue_state::{QueueChange, QueueHead, QueuePage};
 use super::attempt::{Attempt, Phase};
 use super::memory::{map_bytes, set_bytes};
 
-/// Offsets per page.
-const PAGE: i64 = 1024;
+const PAGE: i64 = QueueSnapshot::PAGE_OFFSETS;
 
 type Bitmap = [u64; PAGE as usize / 64];
 

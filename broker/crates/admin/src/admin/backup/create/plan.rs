@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use goatq_config::internal_topic::InternalTopic;
+use goatq_config::queue::TopicQueue;
 use goatq_protocol::Uuid;
 use goatq_rpc::backup::{BackupCall, ClusterDescription, Settled};
 
@@ -137,6 +138,7 @@ impl Admin {
                     start,
                     end: log.end,
                     is_compacted: manifest.is_compacted(&description),
+                    is_queue: TopicQueue::build(&description.configs).is_some(),
                     delete_retention_ms: manifest.config(&description, "delete.retention.ms").parse().unwrap_or(0),
                 });
             }

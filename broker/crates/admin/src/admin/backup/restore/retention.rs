@@ -10,7 +10,7 @@ use crate::admin::Result;
 use crate::admin::backup::manifest::{Manifest, PartitionCopy, TopicCopy};
 use crate::admin::backup::repository::Repository;
 
-const HOUR_MS: i64 = 3_600_000;
+pub(super) const HOUR_MS: i64 = 3_600_000;
 const DAY_MS: i64 = 24 * HOUR_MS;
 
 /// A topic's limits, and the figures that retention compares with them.
