@@ -122,7 +122,8 @@ impl Partition {
         let batches = if drops_records { Ok(Vec::new()) } else { verified_batches(response.records) };
         let mut guard = self.follower.lock();
         let Some(follower) = guard.as_mut() else { return Ok(()) };
-        let appended = batches.and_then(|batches| self.append_replicated(follower, requested, batches, now_ms));
+        let appended = batches
+            .and_then(|batches| self.append_replicated(follower, requested, batches, response.log_start, now_ms));
         if matches!(appended, Ok(false)) {
             return Ok(());
         }
@@ -148,6 +149,7 @@ impl Partition {
         follower: &mut Follower,
         requested: &FetchPosition,
         mut batches: Vec<Batch>,
+        leader_start: i64,
         now_ms: i64,
     ) -> Result<bool, ReplicaAppendError> {
         let spans: Vec<BatchSpan> = batches.iter().map(span).collect();
@@ -156,7 +158,7 @@ impl Partition {
         };
         batches.truncate(range.end);
         batches.drain(..range.start.min(batches.len()));
-        self.align_log_start(batches.first())?;
+        self.align_log_start(batches.first(), leader_start)?;
         if !batches.is_empty() {
             let options = AppendOptions { leader_epoch: requested.leader_epoch, origin: Origin::Replication, now_ms };
             self.log().append(batches, options)?;
@@ -179,7 +181,7 @@ impl Partition {
         if self.is_leader() || log.log_end_offset() != end || log.latest_epoch() != last_epoch {
             return Ok(false);
         }
-        self.align_log_start(batches.first())?;
+        self.align_log_start(batches.first(), 0)?;
         log.append(batches, AppendOptions { leader_epoch: self.leader_epoch(), origin: Origin::Replication, now_ms })?;
         if last_epoch.is_none() {
             log.advance_start_offset(end, end)?;
@@ -190,12 +192,12 @@ impl Partition {
 
     /// Restarts an empty log at the base offset of the first batch. The leader's log start offset may fall inside a
     /// batch, which it can only send whole. The deleted records are dropped here too when the follower adopts that
-    /// offset.
-    fn align_log_start(&self, first: Option<&Batch>) -> Result<(), LogError> {
+    /// offset. A log that ends at `leader_start` counts as empty: the leader can no longer tell whether it has diverged.
+    fn align_log_start(&self, first: Option<&Batch>, leader_start: i64) -> Result<(), LogError> {
         let (start, end) = (self.log().log_start_offset(), self.log().log_end_offset());
         let base = first.map(|batch| batch.header().base_offset).filter(|base| (0..end).contains(base));
         match base {
-            Some(base) if start == end => self.log().truncate_fully_and_start_at(base),
+            Some(base) if start == end || leader_start == end => self.log().truncate_fully_and_start_at(base),
             _ => Ok(()),
         }
     }

@@ -483,6 +483,27 @@ fn a_follower_starts_over_within_a_batch() {
 }
 
 #[test]
+fn a_diverged_follower_starts_over_if_it_ends_at_the_leaders_start_within_a_batch() {
+    let fixture = fixture(Durability::Fsync);
+    follow(&fixture, 3);
+    let partition = &fixture.partition;
+    let position = partition.next_fetch(Duration::ZERO).expect("ready to fetch");
+    partition.on_leader_records(&position, from_leader(0, &[1; 5]), Duration::ZERO, NOW).expect("appended");
+    fixture.sync();
+    let position = partition.next_fetch(Duration::ZERO).expect("ready to fetch");
+    assert_eq!((position.offset, position.last_epoch), (5, 1));
+    let options = BatchOptions { base_offset: 3, partition_leader_epoch: 3, ..BatchOptions::default() };
+    let mut builder = BatchBuilder::new(options);
+    for _ in 3..7 {
+        builder.push(NewRecord { timestamp: NOW, key: None, value: Some(b"v"), headers: &[] }).expect("fits");
+    }
+    let response = LeaderRecords { records: builder.build().expect("valid").into(), high_watermark: 7, log_start: 5 };
+    partition.on_leader_records(&position, response, Duration::ZERO, NOW).expect("appended");
+    assert_eq!((partition.log_start_offset(), partition.log_end_offset(), partition.high_watermark()), (5, 7, 7));
+    assert_eq!(partition.log().latest_epoch(), Some(3));
+}
+
+#[test]
 fn leader_rejects_client_appends_during_handover() {
     let fixture = fixture(Durability::Fsync);
     let partition = &fixture.partition;
