@@ -111,10 +111,15 @@ fn verify_and_the_scrubber_repair_replicas() {
 
 #[test]
 fn bytes_overwritten_in_the_page_cache_are_not_served() {
-    let (node, cli) = start();
+    let (mut node, cli) = start();
     cli.ok("topic create t -p 1 -c durability=page-cache");
     // Shorter reads are always checked.
     cli.pipe("topic produce t", "a".repeat(100_000));
+    // The tail cache has a good copy until the restart.
+    node.terminate().unwrap();
+    node.restart().unwrap();
+    let cli = Cli::of(&node);
+    assert_eq!(cli.ok("topic consume t --exit").len(), 100_001);
     cli.ok("cluster verify");
     flip_bit(&node, "t", 0);
     cli.fails("topic consume t --exit --wait 0", 1, "its leader cannot read offset 0");
