@@ -262,7 +262,10 @@ struct ReadReplicaRequest {
 struct ReadReplicaResponse {
     error_code: i16,
     log_start_offset: i64,
+    log_end_offset: i64,
     high_watermark: i64,
+    previous_epoch: i32,
+    last_epoch: i32,
     first_dirty_offset: i64,
     batches: Bytes,
     missing_until: i64,
