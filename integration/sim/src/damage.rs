@@ -94,7 +94,11 @@ impl File {
 
     /// Returns false for a checkpoint file that is missing, unreadable or incomplete.
     pub(crate) fn is_restored(self, disk: &SimDisk) -> bool {
-        let is_whole = |content: Vec<u8>| content.starts_with(b"0\n") && content.trim_ascii_end().ends_with(b" 0 0");
+        let is_whole = |content: Vec<u8>| {
+            // A node that has lost the start offsets first writes a file with only the checksum.
+            let is_empty = self == Self::LogStarts && content.starts_with(b"0\n1\n");
+            !is_empty && content.starts_with(b"0\n") && content.trim_ascii_end().ends_with(b" 0 0")
+        };
         !Self::CHECKPOINTS.contains(&self) || disk.inspect(&Path::new(DATA).join(self.suffix())).is_ok_and(is_whole)
     }
 

@@ -16,13 +16,14 @@ fn every_defect_is_found() {
 /// Starts the search at a seed that has found the defect before, to save time.
 fn first_seed(defect: &str) -> &'static str {
     match defect {
-        "delete-unknown-logs" => "2",
+        "shared-follower-budget" => "2",
         "form-without-proof" | "spreading-log-start" => "3",
         "truncation-to-high-watermark" | "retry-storm" => "4",
         "foreign-clean-up" | "forget-queue-locks" => "6",
         "isr-without-epoch" => "10",
+        "delete-unknown-logs" => "11",
         "unreachable-controller" => "20",
-        "stale-controller" => "59",
+        "stale-controller" => "67",
         "incomplete-backup" => "116",
         _ => "1",
     }
