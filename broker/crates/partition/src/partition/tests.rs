@@ -459,6 +459,16 @@ fn waiters_fail_when_the_epoch_ends() {
     assert!(fixture.partition.is_committed(0, 7) && !fixture.partition.is_committed(0, 5));
 }
 
+/// Returns one batch with offsets 3 to 6, from a log that starts at 5.
+fn from_leader_trimmed_within_a_batch() -> LeaderRecords {
+    let options = BatchOptions { base_offset: 3, partition_leader_epoch: 3, ..BatchOptions::default() };
+    let mut builder = BatchBuilder::new(options);
+    for _ in 3..7 {
+        builder.push(NewRecord { timestamp: NOW, key: None, value: Some(b"v"), headers: &[] }).expect("fits");
+    }
+    LeaderRecords { records: builder.build().expect("valid").into(), high_watermark: 7, log_start: 5 }
+}
+
 #[test]
 fn a_follower_starts_over_within_a_batch() {
     let fixture = fixture(Durability::Fsync);
@@ -469,13 +479,7 @@ fn a_follower_starts_over_within_a_batch() {
     partition.on_fetch_rejected(&position, out_of_range, Duration::ZERO).expect("started over");
     let position = partition.next_fetch(Duration::ZERO).expect("ready to fetch");
     assert_eq!(position.offset, 5);
-    let options = BatchOptions { base_offset: 3, partition_leader_epoch: 3, ..BatchOptions::default() };
-    let mut builder = BatchBuilder::new(options);
-    for _ in 3..7 {
-        builder.push(NewRecord { timestamp: NOW, key: None, value: Some(b"v"), headers: &[] }).expect("fits");
-    }
-    let records = builder.build().expect("valid").into();
-    let response = LeaderRecords { records, high_watermark: 7, log_start: 5 };
+    let response = from_leader_trimmed_within_a_batch();
     partition.on_leader_records(&position, response, Duration::ZERO, NOW).expect("appended");
     assert_eq!((partition.log_start_offset(), partition.log_end_offset(), partition.high_watermark()), (5, 7, 7));
     fixture.sync();
@@ -492,12 +496,7 @@ fn a_diverged_follower_starts_over_if_it_ends_at_the_leaders_start_within_a_batc
     fixture.sync();
     let position = partition.next_fetch(Duration::ZERO).expect("ready to fetch");
     assert_eq!((position.offset, position.last_epoch), (5, 1));
-    let options = BatchOptions { base_offset: 3, partition_leader_epoch: 3, ..BatchOptions::default() };
-    let mut builder = BatchBuilder::new(options);
-    for _ in 3..7 {
-        builder.push(NewRecord { timestamp: NOW, key: None, value: Some(b"v"), headers: &[] }).expect("fits");
-    }
-    let response = LeaderRecords { records: builder.build().expect("valid").into(), high_watermark: 7, log_start: 5 };
+    let response = from_leader_trimmed_within_a_batch();
     partition.on_leader_records(&position, response, Duration::ZERO, NOW).expect("appended");
     assert_eq!((partition.log_start_offset(), partition.log_end_offset(), partition.high_watermark()), (5, 7, 7));
     assert_eq!(partition.log().latest_epoch(), Some(3));
