@@ -204,8 +204,9 @@ fn marker_after_skip(script: &str) -> Option<bool> {
     assert!(repair.keep_intact().unwrap().is_none() && repair.finish(0).unwrap());
     let batches = read(&log, 1).unwrap();
     let marker = batches.iter().find(|batch| batch.header().base_offset == 1 && batch.header().is_control())?;
-    assert_eq!(marker.header().producer_epoch, 3);
-    Some(end_txn_marker(marker).unwrap()?.committed)
+    let ended = end_txn_marker(marker).unwrap().unwrap();
+    assert_eq!((ended.coordinator_epoch, marker.header().producer_epoch), (0, 3));
+    Some(ended.committed)
 }
 
 #[test]
