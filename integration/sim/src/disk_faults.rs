@@ -92,8 +92,12 @@ impl Machine {
     /// Whether the node may exit for `reason`. A full disk qualifies only if even the reserve for the metadata log ran
     /// out.
     pub(super) fn is_expected_failure(&self, reason: &str) -> bool {
-        // The error comes from either the log or a write to the quorum state file.
-        let messages = ["metadata log: disk full", "metadata log: No space left on device (os error 28)"];
+        // The error comes from the log, from Raft's write to it, or from a write to the quorum state file.
+        let messages = [
+            "metadata log: disk full",
+            "when Write Logs: std::io::error::Error: disk full",
+            "metadata log: No space left on device (os error 28)",
+        ];
         let disk_full = messages.iter().any(|messages| reason.ends_with(messages));
         self.disk_status().allows_exit() || (disk_full && self.state.lock().has_been_full)
     }

@@ -86,6 +86,36 @@ impl Log {
         self.is_damaged() && self.state.lock().segments().any(is_doubtful)
     }
 
+    /// Has the batches with an epoch above the partition's `leader_epoch` inspected. No leader can have written them.
+    pub fn suspect_epochs_above(&self, leader_epoch: i32) {
+        let mut state = self.state.lock();
+        // A log that an operator has moved into another topic keeps its epochs.
+        let highest = state.found_end.saved_epoch.unwrap_or(0).max(leader_epoch);
+        let Some(start) = state.epochs.remove_above(highest) else { return };
+        state.found_end.epoch = state.epochs.latest();
+        let segments: Vec<_> = state.segments().filter(|segment| state.end_of(segment) > start).cloned().collect();
+        drop(state);
+        segments.iter().for_each(|segment| self.suspect_segment(segment));
+    }
+
+    /// Returns where the log ended before its last batch, if crash recovery found that batch after a gap or in a new
+    /// leader epoch. A damaged base offset or epoch looks the same, so only another replica can confirm them.
+    pub fn unconfirmed_from(&self) -> Option<i64> {
+        self.state.lock().found_end.unconfirmed_from
+    }
+
+    /// Counts damage that the caller has found and repaired.
+    pub fn count_repair(&self) {
+        let mut counts = self.resources.damage.lock();
+        counts.found += 1;
+        counts.repaired += 1;
+    }
+
+    /// Returns the leader epoch of an offset.
+    pub fn epoch_at(&self, offset: i64) -> Option<i32> {
+        self.state.lock().epochs.at(offset)
+    }
+
     /// Turns the lost records at the log's end into a hole up to `end`, so that their offsets are reported and not used
     /// again. For a newly opened log without other replicas. Blocks.
     pub fn keep_lost_offsets(&self, end: i64, now_ms: i64) -> Result<(), LogError> {

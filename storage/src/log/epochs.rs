@@ -36,6 +36,14 @@ impl Epochs {
         self.assign(epoch, start);
     }
 
+    /// Removes the epochs above `highest`, and returns where they started. The previous epoch, or 0, takes their offsets.
+    pub(crate) fn remove_above(&mut self, highest: i32) -> Option<i64> {
+        let start = self.entries.iter().find(|(epoch, _)| *epoch > highest)?.1;
+        self.truncate_end(start);
+        self.assign(0, start);
+        Some(start)
+    }
+
     pub(crate) fn latest(&self) -> Option<i32> {
         self.entries.last().map(|(epoch, _)| *epoch)
     }

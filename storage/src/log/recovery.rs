@@ -62,8 +62,7 @@ pub(super) struct Recovered {
     pub(super) writer: SegmentWriter,
     pub(super) end: i64,
     pub(super) epochs: Epochs,
-    /// The latest epoch before recovery truncated them.
-    pub(super) found_epoch: Option<i32>,
+    pub(super) found_end: FoundEnd,
     /// Sealed segments whose indexes were rebuilt.
     pub(super) uncheckpointed: Vec<Arc<Segment>>,
     /// The number of bytes scanned.
@@ -73,6 +72,17 @@ pub(super) struct Recovered {
     pub(super) loss: Option<Loss>,
 }
 
+/// What recovery learned about the end of a log.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct FoundEnd {
+    /// The latest epoch in the epoch file. Later ones come from batches alone.
+    pub(super) saved_epoch: Option<i32>,
+    /// The latest epoch before recovery truncated them.
+    pub(super) epoch: Option<i32>,
+    /// See [`Log::unconfirmed_from`](super::Log::unconfirmed_from).
+    pub(super) unconfirmed_from: Option<i64>,
+}
+
 /// How much of a segment recovery trusts.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Trust {
@@ -80,6 +90,15 @@ pub(super) struct Trust {
     pub(super) below: i64,
     /// Corruption at or after this offset ends the log. Earlier corruption is skipped.
     pub(super) truncate_from: i64,
+    /// An offset at which a batch is known to end. It reveals a base offset that is too high.
+    pub(super) batch_end: Option<i64>,
+}
+
+impl Trust {
+    fn refutes_gap(&self, found: &ScannedBatch, floor: i64) -> bool {
+        let header = &found.header;
+        header.base_offset > floor && self.batch_end.is_some_and(|end| floor < end && end < header.next_offset())
+    }
 }
 
 /// The result of scanning a segment.
@@ -88,12 +107,8 @@ pub(super) struct Scanned {
     pub(super) writer: SegmentWriter,
     /// The offset after the last batch.
     pub(super) end: i64,
-    /// The scan stopped at corruption that ends the log. Everything after it is discarded.
-    truncated: bool,
-    /// The file ends in corrupt bytes that must be kept.
-    corrupt_tail: bool,
-    /// The error, if the scan was truncated because the disk cannot read the rest of the file.
-    unreadable_tail: Option<String>,
+    outcome: ScanOutcome,
+    unconfirmed_from: Option<i64>,
     /// The index files were truncated, or lack entries below the recovery point.
     reindexed: bool,
     scanned_bytes: u64,
@@ -108,12 +123,13 @@ impl Loader<'_> {
         self.options.clean || self.options.recovery_point.is_some_and(|point| point >= end)
     }
 
-    fn trust(&self) -> Trust {
-        match (self.options.clean, self.options.recovery_point) {
-            (true, _) => Trust { below: i64::MAX, truncate_from: i64::MAX },
-            (false, Some(point)) => Trust { below: point, truncate_from: point },
-            (false, None) => Trust { below: 0, truncate_from: i64::MAX },
-        }
+    fn trust(&self, batch_end: Option<i64>) -> Trust {
+        let (below, truncate_from) = match (self.options.clean, self.options.recovery_point) {
+            (true, _) => (i64::MAX, i64::MAX),
+            (false, Some(point)) => (point, point),
+            (false, None) => (0, i64::MAX),
+        };
+        Trust { below, truncate_from, batch_end }
     }
 
     /// Scans a segment from its last trusted index entry and rebuilds the remaining entries in memory. The index files
@@ -128,20 +144,23 @@ impl Loader<'_> {
         let mut checkpointed_entries = entries;
         let window = if trust.below == i64::MAX { HEADER_WINDOW } else { FULL_SCAN_WINDOW };
         let mut cursor = Cursor::new(file, base_offset, start, len, window);
-        let mut scanned = ScanOutcome { truncated: false, corrupt_tail: false, unreadable_tail: None };
+        let mut scanned = ScanOutcome::default();
         let has_epochs = self.options.topic_id.is_some() && epochs.latest().is_some();
         let epochs_end = if has_epochs { trust.below } else { 0 };
+        let mut unconfirmed_from = None;
         loop {
             let (position, floor) = (cursor.position(), cursor.floor());
             let error = match block_on(cursor.next_verified()) {
                 Ok(None) => break,
-                Ok(Some(found)) if (position > start || start == 0) && self.jumps_past_end(&found, floor) => {
+                Ok(Some(found)) if (position > start || start == 0) && trust.refutes_gap(&found, floor) => {
                     ScanError::Invalid { position, reason: "the base offset is too high".to_owned() }
                 }
                 Ok(Some(found)) => {
                     if !learn_epoch(epochs, epochs_end, &cursor, &found) && self.options.topic_id.is_some() {
                         writer.segment.condition.lock().is_suspect = true;
                     }
+                    let is_unconfirmed = floor >= trust.below && is_discontinuous(epochs, &found, floor);
+                    unconfirmed_from = is_unconfirmed.then_some(floor);
                     writer.record_written(found.position, &found.header)?;
                     if found.header.last_offset() < trust.below {
                         checkpointed_entries = writer.offset_entries();
@@ -176,16 +195,9 @@ impl Loader<'_> {
                 break;
             }
         }
-        let ScanOutcome { truncated, corrupt_tail, unreadable_tail } = scanned;
         let scanned_bytes = writer.size().saturating_sub(start);
         let reindexed = index_truncated || checkpointed_entries != entries;
-        Ok(Scanned { writer, end: cursor.floor(), truncated, corrupt_tail, unreadable_tail, reindexed, scanned_bytes })
-    }
-
-    /// Returns whether a batch after a gap lies past the offset at which the log was closed.
-    fn jumps_past_end(&self, found: &ScannedBatch, floor: i64) -> bool {
-        let end = self.options.recovery_point.filter(|_| self.options.clean);
-        found.header.base_offset > floor && end.is_some_and(|end| floor < end && end < found.header.next_offset())
+        Ok(Scanned { writer, end: cursor.floor(), outcome: scanned, unconfirmed_from, reindexed, scanned_bytes })
     }
 
     /// Returns a writer positioned before the batch of the last trusted index entry, or at the segment start if there
@@ -298,13 +310,22 @@ impl Loader<'_> {
 fn learn_epoch(epochs: &mut Epochs, known_end: i64, cursor: &Cursor, found: &ScannedBatch) -> bool {
     let (epoch, offset) = (found.header.partition_leader_epoch, found.header.base_offset);
     if offset >= known_end && Some(epoch) > epochs.latest() {
-        // No CRC covers the epoch, but epochs never decrease.
-        let mut ahead = cursor.clone();
-        let next = block_on(ahead.next_verified()).ok().flatten().map(|next| next.header.partition_leader_epoch);
-        let lower = next.filter(|next| (epochs.latest().unwrap_or(0)..epoch).contains(next));
-        epochs.assign(lower.unwrap_or(epoch), offset);
+        epochs.assign(likely_epoch(epochs, cursor, found), offset);
     }
     epochs.at(offset).is_none_or(|known| known == epoch)
+}
+
+/// Returns the epoch of the batch before the cursor, or the next batch's if that is lower. No CRC covers an epoch, but
+/// epochs never decrease.
+fn likely_epoch(epochs: &Epochs, cursor: &Cursor, found: &ScannedBatch) -> i32 {
+    let epoch = found.header.partition_leader_epoch;
+    let next = block_on(cursor.clone().next_verified()).ok().flatten().map(|next| next.header.partition_leader_epoch);
+    next.filter(|next| (epochs.latest().unwrap_or(0)..epoch).contains(next)).unwrap_or(epoch)
+}
+
+/// Returns whether a batch follows a gap or begins a leader epoch.
+fn is_discontinuous(epochs: &Epochs, found: &ScannedBatch, floor: i64) -> bool {
+    found.header.base_offset > floor || epochs.at(floor - 1) != Some(found.header.partition_leader_epoch)
 }
 
 /// Opens an index file, if it exists.
@@ -329,9 +350,13 @@ fn truncate_index<E: Entry>(slot: &Arc<FileSlot>, entries: u64) -> Result<bool, 
     Ok(longer)
 }
 
+#[derive(Debug, Default)]
 struct ScanOutcome {
+    /// The scan stopped at corruption that ends the log. Everything after it is discarded.
     truncated: bool,
+    /// The file ends in corrupt bytes that must be kept.
     corrupt_tail: bool,
+    /// The error, if the scan was truncated because the disk cannot read the rest of the file.
     unreadable_tail: Option<String>,
 }
 
@@ -363,8 +388,10 @@ pub(super) fn recover(
     inventory: &mut Inventory,
     hints: &OpenHints,
 ) -> Result<Recovered, OpenError> {
-    let mut epochs = read_epochs(loader, inventory)?;
-    let mut parts = RecoveredParts { loss: inventory.loss, ..RecoveredParts::default() };
+    let saved = read_epochs(loader, inventory)?;
+    let found_end = FoundEnd { saved_epoch: saved.as_ref().and_then(Epochs::latest), ..FoundEnd::default() };
+    let mut epochs = saved.map_or_else(|| replay::rebuild_epochs(loader, inventory), Ok)?;
+    let mut parts = RecoveredParts { loss: inventory.loss, found_end, ..RecoveredParts::default() };
     let Some(scan_from) = first_segment_to_scan(loader, inventory) else {
         let start = loader.options.log_start_offset;
         parts.dir_changed = true;
@@ -377,7 +404,7 @@ pub(super) fn recover(
     let mut last = None::<Scanned>;
     for (index, (base, len)) in to_scan.iter().enumerate() {
         if let Some(previous) = &last
-            && (previous.truncated || !follows(loader, *base, previous.end))
+            && (previous.outcome.truncated || !follows(loader, *base, previous.end))
         {
             if to_scan[index..]
                 .iter()
@@ -396,9 +423,11 @@ pub(super) fn recover(
         if let Some(previous) = last.take() {
             parts.seal(previous)?;
         }
-        let scanned = loader.scan(loader.segment(inventory, *base, *len), loader.trust(), &mut epochs)?;
-        if let Some(error) = &scanned.unreadable_tail {
-            if !hints.is_replicated {
+        let next_base = to_scan.get(index + 1).map(|(base, _)| *base);
+        let trust = loader.trust(next_base.or(loader.options.recovery_point.max(hints.high_watermark)));
+        let scanned = loader.scan(loader.segment(inventory, *base, *len), trust, &mut epochs)?;
+        if let Some(error) = &scanned.outcome.unreadable_tail {
+            if hints.high_watermark.is_none() {
                 // There is no other copy, and the disk may yet return this one.
                 return Err(std::io::Error::other(error.clone()).into());
             }
@@ -408,6 +437,7 @@ pub(super) fn recover(
         last = Some(scanned);
     }
     let Some(last) = last else { return Err(std::io::Error::other("recovery scanned no segment").into()) };
+    parts.found_end.unconfirmed_from = last.unconfirmed_from;
     let end = recover_log_end(loader, last, hints, &mut parts)?;
     finish(loader, parts, end, epochs)
 }
@@ -415,9 +445,9 @@ pub(super) fn recover(
 /// Loads the leader epoch file, including entries past the recovery point. Those are safe: a checkpoint writes them
 /// only after syncing their batches, and a truncation removes them before touching a batch. The batches alone do not
 /// show where an epoch started once compaction or retention has removed its first ones.
-fn read_epochs(loader: &Loader<'_>, inventory: &Inventory) -> Result<Epochs, OpenError> {
+fn read_epochs(loader: &Loader<'_>, inventory: &Inventory) -> Result<Option<Epochs>, OpenError> {
     let Some(mut epochs) = files::read_epochs(loader.disk(), loader.dir())? else {
-        return replay::rebuild_epochs(loader, inventory);
+        return Ok(None);
     };
     // No read checks the batches before the first entry, so none would notice that it starts too late.
     if let Some((&(_, start), (&base, &len))) = epochs.entries().first().zip(inventory.segments.first_key_value())
@@ -430,7 +460,7 @@ fn read_epochs(loader: &Loader<'_>, inventory: &Inventory) -> Result<Epochs, Ope
             epochs.splice(&earlier, start);
         }
     }
-    Ok(epochs)
+    Ok(Some(epochs))
 }
 
 /// The recovered parts of a log, excluding its active segment.
@@ -443,6 +473,7 @@ struct RecoveredParts {
     files: Vec<Arc<dyn DiskFile>>,
     /// Files were created or removed, so the directory needs a sync.
     dir_changed: bool,
+    found_end: FoundEnd,
     /// The data loss detected, if any.
     loss: Option<Loss>,
 }
@@ -452,7 +483,7 @@ impl RecoveredParts {
         let mut writer = scanned.writer;
         writer.trim()?;
         writer.seal()?;
-        if scanned.corrupt_tail {
+        if scanned.outcome.corrupt_tail {
             // Keep the corrupt bytes in range, so that readers get an error instead of silently skipping them.
             writer.segment.set_size(writer.segment.log.get()?.len()?);
         }
@@ -471,7 +502,7 @@ fn recover_log_end(
     hints: &OpenHints,
     parts: &mut RecoveredParts,
 ) -> Result<(SegmentWriter, i64), OpenError> {
-    if let Some(point) = loader.options.recovery_point.filter(|point| last.corrupt_tail && *point > last.end) {
+    if let Some(point) = loader.options.recovery_point.filter(|point| last.outcome.corrupt_tail && *point > last.end) {
         loader.note_loss(&mut parts.loss, Loss { until: Some(point) })?;
         parts.seal(last)?;
         return Ok((loader.begin_at(point)?, point));
@@ -504,7 +535,7 @@ fn finish(
 ) -> Result<Recovered, OpenError> {
     let start = loader.options.log_start_offset;
     let epoch_count = epochs.entries().len();
-    let found_epoch = epochs.latest();
+    let found_end = FoundEnd { epoch: epochs.latest(), ..parts.found_end };
     if end < start {
         // All remaining data is below the log start offset, so restart the log there. The epochs of the missing records
         // before it are unknown.
@@ -535,5 +566,5 @@ fn finish(
     }
     let RecoveredParts { sealed, uncheckpointed, uncheckpointed_bytes, files, loss, .. } = parts;
     let syncs = PendingSyncs { files, needs_startup_sync: !has_uncheckpointed };
-    Ok(Recovered { sealed, writer, end, epochs, found_epoch, uncheckpointed, uncheckpointed_bytes, syncs, loss })
+    Ok(Recovered { sealed, writer, end, epochs, found_end, uncheckpointed, uncheckpointed_bytes, syncs, loss })
 }

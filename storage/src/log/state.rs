@@ -67,8 +67,7 @@ pub(super) struct State {
     /// Everything below this offset is checkpointed.
     pub(super) recovery_point: i64,
     pub(super) epochs: Epochs,
-    /// See [`super::Log::epoch_before_recovery`].
-    pub(super) found_epoch: Option<i32>,
+    pub(super) found_end: super::recovery::FoundEnd,
     /// Whether `epochs` covers every batch. The metadata log does not keep it up.
     pub(super) has_all_epochs: bool,
     /// The content of the leader epoch file, if known.

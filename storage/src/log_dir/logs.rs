@@ -279,8 +279,8 @@ impl LogDir {
     ) -> Result<OpenedLog, OpenLogError> {
         let untouched = self.unopened.lock().contains(&name);
         let hints = if untouched { self.open_hints(&name, &request) } else { OpenHints::default() };
-        let is_replicated = self.checkpoints.high_watermark(&name).is_some();
-        let hints = OpenHints { is_start_saved: true, is_replicated, ..hints };
+        let high_watermark = self.checkpoints.high_watermark(&name);
+        let hints = OpenHints { is_start_saved: true, high_watermark, ..hints };
         let options = OpenOptions {
             dir: self.path.join(&name),
             topic_id: request.topic_id,
@@ -370,19 +370,20 @@ impl LogDir {
 
     /// Makes a log's start offset survive a restart, along with those of the other logs. Checkpoints no log. Blocks.
     pub fn save_start_offset(&self, name: &str) -> Result<(), MaintenanceError> {
-        let running = self.maintenance.lock();
-        if self.logs.lock().get(name).is_none_or(|log| log.saved_start_offset() == log.log_start_offset()) {
-            return Ok(());
+        let _running = self.maintenance.lock();
+        let Some(log) = self.logs.lock().get(name).cloned() else { return Ok(()) };
+        let mut is_unsaved = log.saved_start_offset() != log.log_start_offset();
+        while is_unsaved {
+            let stamp = self.checkpoints.begin_round();
+            let logs = self.active_logs();
+            let mut moved = moved_starts(&logs);
+            let stale: Vec<_> =
+                moved.extract_if(.., |(log, _)| !self.propose(log, stamp, log.recovery_point())).collect();
+            // Only if retention has saved an earlier start offset during this round.
+            is_unsaved = stale.iter().any(|(log, _)| log.name() == name);
+            self.write_offsets(moved)?;
         }
-        let stamp = self.checkpoints.begin_round();
-        let logs = self.active_logs();
-        let mut moved = moved_starts(&logs);
-        let stale: Vec<_> = moved.extract_if(.., |(log, _)| !self.propose(log, stamp, log.recovery_point())).collect();
-        // Retention may have saved an earlier start offset during this round.
-        let is_stale = stale.iter().any(|(log, _)| log.name() == name);
-        self.write_offsets(moved)?;
-        drop(running);
-        if is_stale { self.save_start_offset(name) } else { Ok(()) }
+        Ok(())
     }
 
     /// Proposes a log's offsets. If they may be stale, it returns false and the next round tries again.

@@ -54,7 +54,8 @@ impl Expected {
     }
 
     pub(crate) fn contradicts_epoch(&self, header: &BatchHeader) -> bool {
-        self.epoch_at(header.base_offset).is_some_and(|epoch| epoch != header.partition_leader_epoch)
+        let differs = |offset| self.epoch_at(offset).is_some_and(|epoch| epoch != header.partition_leader_epoch);
+        differs(header.base_offset) || differs(header.last_offset())
     }
 }
 
@@ -208,6 +209,12 @@ impl Cursor {
     pub(crate) async fn next_verified(&mut self) -> Result<Option<ScannedBatch>, ScanError> {
         let Some(found) = self.next().await? else { return Ok(None) };
         self.check_crc(&found).await.map(|()| Some(found))
+    }
+
+    /// Returns whether the file has another batch after the cursor has reached its end.
+    pub(crate) async fn has_batch_past_end(&self) -> bool {
+        let mut rest = Cursor { end: self.file.len().unwrap_or(0), expected: None, ..self.clone() };
+        matches!(rest.next_verified().await, Ok(Some(_)))
     }
 
     /// Passes the batches below `offset`. If that lies in a gap, checks that the previous batch really ends before it.

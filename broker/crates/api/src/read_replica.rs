@@ -24,7 +24,7 @@ async fn read(cx: &RequestContext, body: Bytes) -> Result<ReadReplicaResponse, E
     let partition = cx.node.partitions.any_by_id(topic_id, partition).ok_or(ErrorCode::NotLeaderOrFollower)?;
     partition.check_replica(-1).map_err(leader_code)?;
     let log = partition.log();
-    let previous_epoch = || log.epochs().iter().rfind(|(_, start)| *start < offset).map_or(-1, |(epoch, _)| *epoch);
+    let previous_epoch = || log.epoch_at(offset.saturating_sub(1)).unwrap_or(-1);
     let mut response = ReadReplicaResponse {
         log_start_offset: partition.log_start_offset(),
         log_end_offset: log.log_end_offset(),

@@ -38,7 +38,7 @@ pub use handover::LastAppend;
 pub use leading::PartitionProposal;
 pub use read::PartitionRead;
 pub use registry::{PartitionRegistry, TopicPartitions};
-pub use repair::{OpenedEnd, RepairOrders, RepairStatus};
+pub use repair::{LogEnd, OpenedEnd, RepairOrders, RepairStatus};
 pub use replica::LeaderRecords;
 pub use replica::{Replica, verified_batches};
 pub use retries::ReusedSequence;

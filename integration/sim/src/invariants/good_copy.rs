@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use goatq_protocol::Uuid;
 use goatq_protocol::record::{Batch, Limits, split};
 use goatq_storage::io::sim::SimDisk;
 use goatq_storage::log::Log;
@@ -19,11 +20,23 @@ use goatq_traffic::history::PartitionKey;
 /// The share coordinator deletes its own old records.
 const SELF_PRUNING: &str = "__share_group_state";
 
-/// No replica deletes a record unasked, skips it or reports it as lost.
+/// No replica deletes a record unasked, skips it or reports a committed one as lost.
 pub(crate) struct NothingGivenUp {
-    pub(crate) shared: Rc<Shared>,
+    shared: Rc<Shared>,
     /// Whether another invariant checks the start offsets, because retention moves them too.
-    pub(crate) has_retention: bool,
+    has_retention: bool,
+    /// The highest high watermark of each partition. The damaged replica may have had the only copy of later records.
+    committed: BTreeMap<(Uuid, i32), i64>,
+}
+
+impl NothingGivenUp {
+    pub(crate) fn new(shared: Rc<Shared>) -> Self {
+        Self { shared, has_retention: false, committed: BTreeMap::new() }
+    }
+
+    pub(crate) fn with_retention(self) -> Self {
+        Self { has_retention: true, ..self }
+    }
 }
 
 impl Invariant for NothingGivenUp {
@@ -31,7 +44,9 @@ impl Invariant for NothingGivenUp {
         for NodeView { id, node, .. } in nodes {
             for replica in node.partitions().all() {
                 let status = replica.repair_status();
-                if !status.lost.is_empty() || !status.skipped.is_empty() {
+                let committed = self.committed.entry((replica.topic_id(), replica.index())).or_default();
+                *committed = replica.high_watermark().max(*committed);
+                if status.lost.iter().any(|lost| lost.start < *committed) || !status.skipped.is_empty() {
                     return Err(format!("{replica:?} on node {id} gives up records that have a good copy: {status:?}"));
                 }
                 let start = replica.log_start_offset();

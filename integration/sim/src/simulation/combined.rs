@@ -155,7 +155,7 @@ impl CombinedRun {
         simulation.invariants.push(Box::new(RemovedByRule::new(ledger.clone(), simulation.now.clone())));
         if has(Feature::Damage) {
             simulation.damage = Some(Schedule::new(simulation.rng.random(), ledger.partitions()));
-            simulation.invariants.push(Box::new(NothingGivenUp { shared: shared.clone(), has_retention: true }));
+            simulation.invariants.push(Box::new(NothingGivenUp::new(shared.clone()).with_retention()));
         }
         simulation.invariants.push(Box::new(RecordedBeforeDeleted(shared)));
         if has(Feature::Mirror) {

@@ -148,7 +148,7 @@ impl Simulation {
             add_host(&mut sim, machine);
         }
         let mut simulation = Self::assemble(sim, machines, &spec, shared.clone(), rng);
-        simulation.invariants.push(Box::new(NothingGivenUp { shared, has_retention: false }));
+        simulation.invariants.push(Box::new(NothingGivenUp::new(shared)));
         simulation
     }
 

@@ -179,7 +179,10 @@ impl Log {
         loop {
             let (position, floor) = (cursor.position(), cursor.floor());
             match block_on(cursor.next_verified()) {
-                Ok(None) => return Ok(findings),
+                Ok(None) => {
+                    let surplus = self.check_sealed_end(segment, &cursor).err().map(|error| error.to_string());
+                    return Ok(Findings { reason: findings.reason.or(surplus), ..findings });
+                }
                 Ok(Some(found)) => findings.add_intact(&found, floor, expected),
                 Err(ScanError::Io(error)) => return Err(error),
                 Err(error @ ScanError::Invalid { .. }) => {
@@ -196,6 +199,16 @@ impl Log {
         }
     }
 
+    /// Checks that no batch follows a sealed segment's last one, as it does in a copy from before a truncation.
+    pub(super) fn check_sealed_end(&self, segment: &Segment, cursor: &Cursor) -> Result<(), ScanError> {
+        let next_base = self.state.lock().segment_after(segment.base_offset).map(|next| next.base_offset);
+        if next_base == Some(cursor.floor()) && block_on(cursor.has_batch_past_end()) {
+            let reason = "the file has batches past the segment's end".to_owned();
+            return Err(ScanError::Invalid { position: cursor.position(), reason });
+        }
+        Ok(())
+    }
+
     /// Replaces the leader epochs of a segment with those of its batches. The caller holds the structure lock.
     pub(in crate::log) fn correct_epochs(&self, segment: &Segment, found: &Epochs, end: i64) -> io::Result<()> {
         tracing::warn!(log = %self.name, segment = segment.base_offset, "correcting the leader epoch file from the batches");
@@ -206,10 +219,7 @@ impl Log {
         let neighbors = [segment.base_offset - 1, end, state.end - 1].map(|offset| state.segment_at(offset));
         drop(state);
         neighbors.iter().for_each(|neighbor| self.suspect_segment(neighbor));
-        let mut counts = self.resources.damage.lock();
-        counts.found += 1;
-        counts.repaired += 1;
-        drop(counts);
+        self.count_repair();
         self.save_epochs()
     }
 

@@ -130,6 +130,7 @@ impl Log {
                 return Ok(false);
             }
         }
+        self.check_sealed_end(segment, &cursor).map_err(|error| to_read_error(segment, offset, error))?;
         Ok(true)
     }
 }

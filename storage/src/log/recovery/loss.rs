@@ -111,7 +111,7 @@ impl Log {
     /// Returns the latest leader epoch that the log had when it was opened, including that of any lost records.
     #[doc(hidden)]
     pub fn epoch_before_recovery(&self) -> Option<i32> {
-        self.state.lock().found_epoch
+        self.state.lock().found_end.epoch
     }
 
     /// Records that the log once held everything below `offset` but now ends before it. Durable on return. Blocks.

@@ -59,8 +59,8 @@ pub(crate) struct OpenHints {
     pub(crate) synced: BTreeSet<i64>,
     /// The log start offset was saved before any segment was deleted.
     pub(crate) is_start_saved: bool,
-    /// The log has other replicas.
-    pub(crate) is_replicated: bool,
+    /// The saved high watermark, which only a log with other replicas has.
+    pub(crate) high_watermark: Option<i64>,
 }
 
 /// A log being opened.
@@ -175,7 +175,7 @@ impl Loader<'_> {
         // The log may start inside a batch.
         let lowest = (start - MAX_BATCH_OFFSETS).max(0);
         Ok(match files::read_epochs(self.disk(), self.dir())?.map(|epochs| epochs.entries().first().copied()) {
-            Some(Some((_, oldest))) => (oldest < first).then_some(oldest.max(lowest)),
+            Some(Some((_, oldest))) => (oldest < first).then_some(oldest.min(start).max(lowest)),
             // A crash interrupted a restart at a new offset.
             Some(None) if inventory.segments.values().all(|len| *len == 0) => None,
             _ => is_gap(start, first).then_some(lowest),
@@ -244,7 +244,7 @@ pub(in crate::log) fn load(
         synced: end,
         recovery_point: if options.clean { end } else { options.recovery_point.unwrap_or(0).clamp(0, end) },
         epochs: recovered.epochs,
-        found_epoch: recovered.found_epoch,
+        found_end: recovered.found_end,
         has_all_epochs: options.topic_id.is_some(),
         epochs_on_disk: None,
         producers: Default::default(),

@@ -286,15 +286,15 @@ pub(in crate::log) fn rebuild_epochs(loader: &Loader<'_>, inventory: &Inventory)
         let segment = loader.segment(inventory, base, len);
         Ok(Cursor::new(segment.log.get()?, base, 0, len, HEADER_WINDOW))
     };
-    let first_epoch = |segment: (i64, u64)| -> Result<Option<i32>, OpenError> {
-        let found = block_on(cursor(segment)?.next());
-        Ok(found.ok().flatten().map(|found| found.header.partition_leader_epoch))
+    let first_epoch = |segment: (i64, u64), epochs: &Epochs| -> Result<Option<i32>, OpenError> {
+        let mut cursor = cursor(segment)?;
+        Ok(block_on(cursor.next()).ok().flatten().map(|found| super::likely_epoch(epochs, &cursor, &found)))
     };
     let mut epochs = Epochs::default();
     for (index, segment) in segments.iter().enumerate() {
-        let Some(first) = first_epoch(*segment)? else { continue };
+        let Some(first) = first_epoch(*segment, &epochs)? else { continue };
         epochs.assign(first, segment.0);
-        let next = segments.get(index + 1).map(|next| first_epoch(*next)).transpose()?.flatten();
+        let next = segments.get(index + 1).map(|next| first_epoch(*next, &epochs)).transpose()?.flatten();
         if next == Some(first) {
             continue;
         }
@@ -302,7 +302,7 @@ pub(in crate::log) fn rebuild_epochs(loader: &Loader<'_>, inventory: &Inventory)
         loop {
             match block_on(cursor.next()) {
                 Ok(Some(found)) => {
-                    epochs.assign(found.header.partition_leader_epoch, found.header.base_offset);
+                    super::learn_epoch(&mut epochs, 0, &cursor, &found);
                 }
                 Err(ScanError::Invalid { .. }) if block_on(cursor.resync())? => {}
                 _ => break,

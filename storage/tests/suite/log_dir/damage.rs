@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use goatq_protocol::record::control::{EndTxnMarker, end_txn_marker};
+use goatq_storage::config::Durability;
 use goatq_storage::error::ReadError;
 
 use super::*;
@@ -218,4 +219,50 @@ fn a_skipped_marker_is_written_again() {
     ] {
         scripts.iter().for_each(|script| assert_eq!(marker_after_skip(script), expected, "{script}"));
     }
+}
+
+/// Appends offset [`END`] and crashes. The batch then gets one more bit in a byte of its header.
+fn crashed_with_flip(byte: u64, before_crash: impl Fn(&LogDir, &Log)) -> (Arc<LogDir>, Arc<Log>) {
+    let (disk, _) = written();
+    let (dir, log) = open_log(&disk);
+    log.reconfigure(LogConfig { durability: Durability::PageCache, ..LogConfig::default() });
+    log.append(vec![batch(END, b"ab")], AppendOptions { leader_epoch: 5, origin: Origin::Client, now_ms: 0 }).unwrap();
+    before_crash(&dir, &log);
+    let disk = disk.restart();
+    disk.flip_bit(&segment(12), 4 * BATCH_BYTES + byte, 1).unwrap();
+    open_log(&disk)
+}
+
+#[test]
+fn a_crash_does_not_hide_a_base_offset_that_is_too_high() {
+    let (_dir, log) = crashed_with_flip(7, |dir, _| {
+        dir.set_high_watermarks([("t-0", END + 1)].into_iter());
+        dir.maintain(0).unwrap();
+    });
+    assert!(log.log_end_offset() == END && log.loss().is_some());
+    let (_dir, log) = crashed_with_flip(7, |_, log| log.seal_at(END + 1, 0).unwrap());
+    assert!(log.log_end_offset() == END && log.loss().is_some());
+    let (_dir, log) = crashed_with_flip(7, |_, _| {});
+    assert_eq!(log.unconfirmed_from(), Some(END));
+}
+
+#[test]
+fn an_epoch_that_no_leader_had_is_damage_unless_the_epoch_file_has_it() {
+    let (_dir, log) = crashed_with_flip(15, |_, _| {});
+    log.suspect_epochs_above(7);
+    assert_eq!((log.is_damaged(), log.latest_epoch(), log.unconfirmed_from()), (false, Some(7), Some(END)));
+    log.suspect_epochs_above(0);
+    log.inspect(0).unwrap();
+    assert_eq!((log.damaged_offsets().pop(), log.latest_epoch()), (Some(END..END + 1), Some(5)));
+}
+
+#[test]
+fn a_repair_removes_batches_past_the_end_of_a_sealed_segment() {
+    let (disk, good) = written();
+    let [first, second] = [0, 4].map(|base| disk.inspect(&segment(base)).unwrap());
+    let (_dir, log) = open_log(&disk);
+    disk.overwrite(&segment(0), &[first.clone(), second].concat()).unwrap();
+    assert!(!log.verify(0, u64::MAX, &mut |_| {}).unwrap().is_intact);
+    repair(&log, &good, None);
+    assert_eq!(disk.inspect(&segment(0)).unwrap(), first);
 }

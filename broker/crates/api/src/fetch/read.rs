@@ -385,6 +385,9 @@ fn read(
     if position.last_fetched_epoch >= 0 {
         let end = partition.end_of_epoch(position.last_fetched_epoch).ok_or(ErrorCode::OffsetOutOfRange)?;
         if has_diverged(position.fetch_offset, position.last_fetched_epoch, end) {
+            if partition.log().has_doubtful_epochs() {
+                return Err(ErrorCode::KafkaStorageError);
+            }
             let start = partition.log_start_offset();
             let read = partition.read(start, None, isolation).map_err(|error| read_code(&error))?;
             return Ok(ReadOutcome::Diverging(read, end));

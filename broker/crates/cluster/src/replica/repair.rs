@@ -5,6 +5,7 @@
 //! records meanwhile. A leader whose repair takes long hands over, so that clients read a good copy.
 
 mod attempt;
+mod headers;
 mod log_end;
 mod sources;
 
@@ -18,8 +19,9 @@ use futures_util::stream::FuturesUnordered;
 use goatq_controller::Controller;
 use goatq_controller::decide::alter_partition::AlterPartition;
 use goatq_controller::image::PartitionImage;
-use goatq_partition::{Corruption, PartitionRegistry, RepairStatus};
-use goatq_protocol::Uuid;
+use goatq_partition::{Corruption, Partition, PartitionRegistry, RepairStatus};
+use goatq_protocol::{ErrorCode, Uuid};
+use goatq_rpc::read_replica::{ReadReplicaRequest, ReadReplicaResponse, VERSION};
 use goatq_runtime::backoff::ExponentialBackoff;
 use goatq_runtime::clock::Clock;
 use goatq_runtime::telemetry::metrics::replication::ReplicationCounts;
@@ -119,6 +121,15 @@ impl SegmentRepairer {
             let delay = backoff.next_delay();
             sleep(delay / 4).await;
             let _ = timeout(delay * 3 / 4, partition.repair_requested()).await;
+        }
+    }
+
+    async fn read_replica(&self, peer: i32, partition: &Partition, offset: i64) -> Result<ReadReplicaResponse, String> {
+        let request = ReadReplicaRequest { topic_id: partition.topic_id(), partition: partition.index(), offset };
+        let response = self.client.send(peer, &request, VERSION).await.map_err(|error| error.to_string())?;
+        match ErrorCode::from_code(response.error_code) {
+            Some(ErrorCode::None) => Ok(response),
+            error => Err(error.map_or("an unknown error", |code| code.name()).into()),
         }
     }
 

@@ -32,6 +32,17 @@ pub struct RepairOrders {
     pub accepted_losses: Vec<Range<i64>>,
     /// A replica, and an offset whose segment is to be copied from it.
     pub replacements: Vec<(i32, i64)>,
+    /// Committed records that the leader would have this follower truncate.
+    pub disputed: Option<LogEnd>,
+}
+
+/// The last batches of a log, as long as neither the log nor the leader changes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LogEnd {
+    pub offsets: Range<i64>,
+    pub leader: i32,
+    leader_epoch: i32,
+    last_epoch: Option<i32>,
 }
 
 /// What a replica knew about the end of its log when it opened it.
@@ -77,6 +88,13 @@ impl Partition {
         self.repair.is_reported.store(false, Ordering::Release);
     }
 
+    /// Has the records from `offset` on compared with the leader's.
+    pub(super) fn dispute(&self, offset: i64) {
+        let disputed = self.end_from(offset);
+        self.repair.orders.lock().disputed = Some(disputed);
+        self.request_repair(offset);
+    }
+
     pub(super) fn request_repair(&self, segment: i64) {
         self.repair.changed.notify_one();
         if !self.repair.is_reported.swap(true, Ordering::AcqRel) {
@@ -89,6 +107,12 @@ impl Partition {
 
 #[doc(hidden)]
 impl Partition {
+    /// Identifies the batches from `offset` on.
+    pub fn end_from(&self, offset: i64) -> LogEnd {
+        let (leader, leader_epoch) = self.leader();
+        LogEnd { offsets: offset..self.log_end_offset(), leader, leader_epoch, last_epoch: self.log().latest_epoch() }
+    }
+
     pub fn opened_end(&self) -> OpenedEnd {
         *self.repair.opened_end.lock()
     }
@@ -123,7 +147,8 @@ impl Partition {
     }
 
     pub fn needs_repair(&self) -> bool {
-        self.log().is_damaged() || !self.repair.orders.lock().replacements.is_empty()
+        let has_work = |orders: &RepairOrders| !orders.replacements.is_empty() || orders.disputed.is_some();
+        self.log().is_damaged() || has_work(&self.repair.orders.lock())
     }
 
     /// Returns whether a repair is needed or in progress.
@@ -136,11 +161,15 @@ impl Partition {
         self.repair.changed.notified().await;
     }
 
-    /// Returns the orders. A replacement is tried once, and accepted losses hold until the log is sound.
+    /// Returns the orders. Accepted losses hold until the log is sound, and the others are tried once.
     pub fn take_repair_orders(&self) -> RepairOrders {
         self.repair.is_attempting.store(true, Ordering::Release);
         let mut orders = self.repair.orders.lock();
-        RepairOrders { replacements: std::mem::take(&mut orders.replacements), ..orders.clone() }
+        RepairOrders {
+            replacements: std::mem::take(&mut orders.replacements),
+            disputed: orders.disputed.take(),
+            ..orders.clone()
+        }
     }
 
     pub fn on_repair_attempt(&self, result: RepairStatus) {

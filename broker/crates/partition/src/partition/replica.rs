@@ -8,7 +8,7 @@ use goatq_protocol::wire::Records;
 use goatq_storage::error::LogError;
 use goatq_storage::log::{AppendOptions, Log, Origin};
 
-use super::{Partition, ReplicaAppendError};
+use super::{LogEnd, Partition, ReplicaAppendError};
 use crate::replication::follower::{
     BatchSpan, FetchPosition, FetchRejection, Follower, Halt, Progress, ReplicaLog, Step,
 };
@@ -232,8 +232,10 @@ impl Partition {
                 tracing::info!(partition = ?self, offset, "fully truncating the follower log and restarting from the leader's offset");
                 self.log().truncate_fully_and_start_at(offset)
             }
-            Step::Stop(halt) => {
-                self.halt(halt);
+            Step::Stop(Halt::BelowHighWatermark { offset, .. }) => {
+                // A damaged epoch in either log looks the same, so the repair task decides whether to halt.
+                follower.on_failure(now);
+                self.dispute(offset);
                 return Ok(());
             }
             Step::Nothing | Step::Append(_) => return Ok(()),
@@ -243,11 +245,41 @@ impl Partition {
             return Err(error);
         }
         self.publish(Some(follower.high_watermark()));
-        // Hold the lock that publishes durability, so that the offset from before the truncation cannot be republished.
-        let leader = self.leader.lock();
-        self.durable.restart(self.log().durable_end());
-        drop(leader);
+        self.restart_durable();
         Ok(())
+    }
+
+    fn restart_durable(&self) {
+        // Hold the lock that publishes durability, so that the offset from before the truncation cannot be republished.
+        let _leader = self.leader.lock();
+        self.durable.restart(self.log().durable_end());
+    }
+
+    /// Replaces the end of the log with another replica's batches, which must include its committed records. Returns
+    /// false if this replica leads, has no room, or has changed. Blocks.
+    #[doc(hidden)]
+    pub fn replace_end(&self, end: &LogEnd, batches: Vec<Batch>, now_ms: i64) -> Result<bool, ReplicaAppendError> {
+        let _follower = self.follower.lock();
+        let log = self.log();
+        let from = end.offsets.start;
+        if self.is_leader() || !self.can_store() || self.end_from(from) != *end {
+            return Ok(false);
+        }
+        let start = log.log_start_offset();
+        self.save_before_truncation(from);
+        log.truncate_to(from)?;
+        self.restart_durable();
+        let options = AppendOptions { leader_epoch: self.leader_epoch(), origin: Origin::Replication, now_ms };
+        let refill = || -> Result<_, ReplicaAppendError> {
+            self.align_log_start(batches.first(), 0)?;
+            log.append(batches, options)?;
+            Ok(log.advance_start_offset(start, start)?)
+        };
+        // The replica must not lead without those records.
+        refill().inspect_err(|_| self.halt())?;
+        log.count_repair();
+        self.on_durable();
+        Ok(true)
     }
 
     /// Keeps a copy of the records that the leader lacks. A failure does not keep the replica out of the ISR.
@@ -301,10 +333,20 @@ impl Partition {
         self.durable.pass(offset.min(self.log().log_end_offset()), self.context.commits.reserve()).await;
     }
 
+    /// Halts the partition because the leader lacks these committed records, unless the dispute is outdated.
+    #[doc(hidden)]
+    pub fn refuse_truncation(&self, disputed: &LogEnd) {
+        let offset = disputed.offsets.start;
+        if self.end_from(offset) == *disputed {
+            let halt = Halt::BelowHighWatermark { offset, high_watermark: self.high_watermark() };
+            tracing::error!(partition = ?self, %halt, "partition halted on this node: the leader lacks committed records; refusing to truncate below the high \
+             watermark");
+            self.halt();
+        }
+    }
+
     /// Stops all reads and writes, because continuing would lose committed records (invariant 2).
-    fn halt(&self, halt: Halt) {
-        tracing::error!(partition = ?self, %halt, "partition halted on this node: the leader lacks committed records; refusing to truncate below the high \
-         watermark");
+    fn halt(&self) {
         self.failed.store(true, Ordering::Release);
         for gate in self.gates() {
             gate.close();

@@ -441,6 +441,9 @@ fn follower_truncates_but_never_below_the_high_watermark() {
     let position = partition.next_fetch(Duration::ZERO).expect("ready to fetch");
     let diverged = FetchRejection::Diverging { epoch: 1, end_offset: 0 };
     partition.on_fetch_rejected(&position, diverged, Duration::ZERO).expect("nothing to do");
+    let disputed = partition.take_repair_orders().disputed.expect("a dispute");
+    assert_eq!((&disputed.offsets, partition.next_fetch(Duration::ZERO)), (&(0..3), None));
+    partition.refuse_truncation(&disputed);
     assert!(partition.is_failed());
     assert_eq!((partition.log_end_offset(), partition.next_fetch(Duration::from_secs(99))), (3, None));
 }

@@ -19,7 +19,7 @@ impl Log {
     /// Returns whether another replica's batch belongs to this log's history, committed or not.
     pub fn recognizes(&self, header: &BatchHeader) -> bool {
         self.crc_of_mislabeled(header.base_offset) == Some(header.crc)
-            || self.state.lock().epochs.at(header.base_offset) == Some(header.partition_leader_epoch)
+            || self.epoch_at(header.base_offset) == Some(header.partition_leader_epoch)
     }
 
     /// Returns the CRC of the batch at `offset`, if only its leader epoch is damaged.

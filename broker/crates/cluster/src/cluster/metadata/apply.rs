@@ -463,6 +463,9 @@ impl Parts {
                 self.pending_open.lock().remove(key);
                 let name = PartitionName { topic: Arc::from(&*key.topic), topic_id: key.id, index: key.index };
                 let counts = if is_hidden(&key.topic) { Arc::default() } else { self.metrics.topics.topic(&key.topic) };
+                if let Some(assigned) = image.topics.any_by_id(&key.id).and_then(|topic| topic.partition(key.index)) {
+                    log.suspect_epochs_above(assigned.leader_epoch);
+                }
                 let lost_until = log.loss().and_then(|loss| loss.until);
                 let missing = self.check_loss(key, &config, &log, dir);
                 let opened_end = self.opened_end(key, missing, dir, image);

@@ -21,6 +21,8 @@ enum RepairError {
     Incomplete(i64),
     #[error("cannot read the source replica: {0}")]
     Source(String),
+    #[error("the leader's log diverges below the high watermark, and the replica does not truncate there: {0}")]
+    Disputed(String),
     #[error(transparent)]
     Log(#[from] LogError),
     #[error(transparent)]
@@ -46,14 +48,14 @@ enum Step {
 
 struct Attempt<'a> {
     repairer: &'a SegmentRepairer,
-    partition: &'a Partition,
+    partition: &'a Arc<Partition>,
     log: Arc<Log>,
     sources: Sources<'a>,
     orders: RepairOrders,
     outcome: Outcome,
 }
 
-pub(super) async fn run(repairer: &SegmentRepairer, partition: &Partition, assigned: PartitionImage) -> Outcome {
+pub(super) async fn run(repairer: &SegmentRepairer, partition: &Arc<Partition>, assigned: PartitionImage) -> Outcome {
     let (sources, orders) = (Sources::new(repairer, partition, assigned), partition.take_repair_orders());
     let mut attempt =
         Attempt { repairer, partition, log: partition.log(), sources, orders, outcome: Outcome::default() };
@@ -80,6 +82,9 @@ pub(super) async fn run(repairer: &SegmentRepairer, partition: &Partition, assig
 impl Attempt<'_> {
     async fn repair_all(&mut self) -> Result<(), RepairError> {
         let mut result = Ok(());
+        if let Some(disputed) = self.orders.disputed.take() {
+            result = self.repairer.settle(self.partition, disputed).await.map_err(RepairError::Disputed);
+        }
         for (peer, offset) in std::mem::take(&mut self.orders.replacements) {
             result = result.and(self.replace(offset, Source::Replica(peer)).await);
         }

@@ -36,13 +36,20 @@ const START_TIMEOUT: Duration = Duration::from_secs(10);
 type Silent = Mutex<BTreeSet<i32>>;
 
 impl SegmentRepairer {
-    /// Completes the logs of eligible replicas. The broker must still be fenced.
+    /// Checks the last batches, and completes the logs of eligible replicas. The broker must still be fenced.
     pub fn restore_uncertain_ends(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let silent = &Silent::default();
             let round = stream::iter(self.partitions.all()).for_each_concurrent(MAX_LOGS, |partition| async move {
-                let assigned = self.assignment_of(&partition).filter(|it| is_eligible(it, self.node_id));
-                if let Some(assigned) = assigned.filter(|_| partition.opened_end().is_uncertain) {
+                let Some(assigned) = self.assignment_of(&partition) else { return };
+                if let Some(from) = partition.log().unconfirmed_from() {
+                    let end = partition.end_from(from);
+                    let copies = self.read_others(&partition, &assigned, from, silent).await;
+                    if let Err(error) = self.confirm_last_batch(&partition, end, copies).await {
+                        tracing::warn!(?partition, error, "cannot compare the last batch with other replicas");
+                    }
+                }
+                if is_eligible(&assigned, self.node_id) && partition.opened_end().is_uncertain {
                     self.copy_end(&partition, &assigned, silent).await;
                 }
             });
@@ -119,7 +126,7 @@ impl SegmentRepairer {
             }
             let (end, last_epoch) = (partition.log_end_offset(), partition.log().latest_epoch());
             let mut copies = self.read_others(partition, assigned, end, silent).await;
-            drop_doubtful(&mut copies, end, assigned.leader_epoch);
+            drop_doubtful(&mut copies, end);
             let have_all_responded = copies.len() + 1 == assigned.replicas.len();
             let of_leader = copies.iter().find(|(peer, _)| *peer == assigned.leader);
             leader_end = leader_end.or(of_leader.map(|(_, copy)| copy.log_end_offset));
@@ -179,14 +186,14 @@ fn is_eligible(assigned: &PartitionImage, node: i32) -> bool {
     assigned.isr.contains(&node) || assigned.elr.contains(&node)
 }
 
-/// No CRC covers a batch's base offset or leader epoch, so a replica that has crashed too may not know that its last
-/// batch is damaged. A copy with an unexplained gap or a future epoch counts only if another log ends the same way.
-fn drop_doubtful(copies: &mut Vec<(i32, ReadReplicaResponse)>, end: i64, leader_epoch: i32) {
+/// No CRC covers a batch's base offset, so a replica that has crashed too may not know yet that its last batch is
+/// damaged. A copy with an unexplained gap counts only if another log ends the same way.
+fn drop_doubtful(copies: &mut Vec<(i32, ReadReplicaResponse)>, end: i64) {
     let end_of = |copy: &ReadReplicaResponse| (copy.last_epoch, copy.log_end_offset);
     let ends: Vec<_> = copies.iter().map(|(_, copy)| end_of(copy)).collect();
     copies.retain(|(_, copy)| {
         let is_confirmed = ends.iter().filter(|other| **other == end_of(copy)).count() > 1;
-        is_confirmed || (copy.last_epoch <= leader_epoch && !has_unexplained_gap(copy, end))
+        is_confirmed || !has_unexplained_gap(copy, end)
     });
 }
 
@@ -204,4 +211,25 @@ fn best_copy(mut copies: Vec<(i32, ReadReplicaResponse)>, assigned: &PartitionIm
     copies.retain(|(_, copy)| !copy.batches.is_empty() && copy.last_epoch >= assigned.unclean_epoch);
     copies.sort_by_key(|(peer, copy)| (is_eligible(assigned, *peer), copy.last_epoch, copy.log_end_offset));
     copies.pop().map(|(_, copy)| copy)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::headers::tests::batch;
+    use super::*;
+
+    #[test]
+    fn a_gap_needs_compaction_or_a_second_copy() {
+        let copy = |offset, first_dirty_offset| {
+            let batches = batch(offset, 1, 0).to_bytes();
+            (1, ReadReplicaResponse { batches, log_end_offset: offset + 1, first_dirty_offset, ..Default::default() })
+        };
+        let kept_ends = |mut copies: Vec<_>| {
+            drop_doubtful(&mut copies, 5);
+            copies.iter().map(|(_, copy)| copy.log_end_offset).collect::<Vec<_>>()
+        };
+        assert_eq!(kept_ends(vec![copy(5, 0), copy(7, 0)]), [6]);
+        assert_eq!(kept_ends(vec![copy(7, 0), copy(7, 0)]), [8, 8]);
+        assert_eq!(kept_ends(vec![copy(7, 8)]), [8]);
+    }
 }

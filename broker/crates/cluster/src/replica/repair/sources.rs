@@ -11,10 +11,8 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use goatq_controller::image::PartitionImage;
 use goatq_partition::{Partition, verified_batches};
-use goatq_protocol::ErrorCode;
 use goatq_protocol::record::Batch;
 use goatq_protocol::wire::Records;
-use goatq_rpc::read_replica::{ReadReplicaRequest, VERSION};
 use tokio::time::timeout;
 
 use super::SegmentRepairer;
@@ -113,17 +111,11 @@ impl<'a> Sources<'a> {
 
     pub(super) async fn read(&self, source: Source, offset: i64) -> Result<Found, String> {
         let Source::Replica(peer) = source else { return self.read_store(offset).await };
-        let request =
-            ReadReplicaRequest { topic_id: self.partition.topic_id(), partition: self.partition.index(), offset };
-        let response = self.repairer.client.send(peer, &request, VERSION).await.map_err(|error| error.to_string())?;
-        if response.error_code != ErrorCode::None.code() {
-            return Err(ErrorCode::from_code(response.error_code)
-                .map_or("an unknown error", |code| code.name())
-                .into());
-        }
+        let response = self.repairer.read_replica(peer, self.partition, offset).await?;
         let is_in_sync = self.assigned.isr.contains(&peer);
-        if is_in_sync && response.log_start_offset > offset {
-            return Ok(Found::Deleted { until: response.log_start_offset });
+        if response.log_start_offset > offset {
+            let deleted = is_in_sync.then_some(Found::Deleted { until: response.log_start_offset });
+            return deleted.ok_or_else(|| format!("it has deleted offset {offset}, but is not in sync"));
         }
         let has_copy = !response.batches.is_empty();
         let batches = self.accepted(response.batches, if is_in_sync { response.high_watermark } else { 0 })?;

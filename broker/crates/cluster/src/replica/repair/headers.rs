@@ -1,0 +1,170 @@
+//! Corrects the base offset or leader epoch of a log's last batches.
+//!
+//! No CRC covers those fields. Elsewhere in a log the next batch or the epoch file reveals a wrong value, but after a
+//! crash the last batch has neither. Another replica's copy of the batch has the same CRC and the right values.
+//!
+//! 1. A replica that starts after a crash compares such a batch with the replicas that are running.
+//! 2. If a wrong epoch gets past that, a follower seems to diverge below its high watermark. It takes the leader's
+//!    batches if they hold the same records, and halts otherwise.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use goatq_partition::{LogEnd, Partition, verified_batches};
+use goatq_protocol::record::{Batch, BatchHeader};
+use goatq_protocol::wire::Records;
+use goatq_rpc::read_replica::ReadReplicaResponse;
+
+use super::SegmentRepairer;
+
+const MAX_READ_BYTES: usize = 1 << 20;
+
+/// How a follower's committed batches compare with the leader's.
+#[derive(Debug, PartialEq, Eq)]
+enum Comparison {
+    Equal,
+    SameRecords,
+    OtherRecords,
+}
+
+impl SegmentRepairer {
+    /// Replaces the last batch if the other replicas have it at a lower offset or epoch.
+    pub(super) async fn confirm_last_batch(
+        &self,
+        partition: &Arc<Partition>,
+        end: LogEnd,
+        responses: Vec<(i32, ReadReplicaResponse)>,
+    ) -> Result<(), String> {
+        let [own] = &read_local(partition, &end).await?[..] else { return Ok(()) };
+        let mut copies = Vec::new();
+        for (_, response) in responses {
+            copies.push((parse(response.batches)?, response.high_watermark));
+        }
+        let original = find_original(own.header(), &copies).filter(|it| it.header().base_offset == end.offsets.start);
+        let Some(original) = original else { return Ok(()) };
+        self.replace_end(partition, end, vec![original.clone()]).await
+    }
+
+    /// Compares committed records with those of a leader that reports them as diverged.
+    pub(super) async fn settle(&self, partition: &Arc<Partition>, disputed: LogEnd) -> Result<(), String> {
+        let committed = partition.high_watermark();
+        let mut leader = self.read_replica(disputed.leader, partition, disputed.offsets.start).await?;
+        if leader.log_start_offset > disputed.offsets.start {
+            leader = self.read_replica(disputed.leader, partition, leader.log_start_offset).await?;
+        }
+        if leader.log_end_offset < committed {
+            partition.refuse_truncation(&disputed);
+            return Ok(());
+        }
+        let mut ours = read_local(partition, &disputed).await?;
+        ours.retain(|batch| batch.header().base_offset < committed);
+        let mut theirs = parse(leader.batches)?;
+        theirs.retain(|batch| batch.header().partition_leader_epoch <= partition.leader_epoch());
+        let cleaned = leader.log_start_offset.max(leader.first_dirty_offset).max(partition.log().first_dirty_offset());
+        match compare(&ours, &theirs, cleaned) {
+            Comparison::OtherRecords => partition.refuse_truncation(&disputed),
+            _ if end_of(&ours).min(end_of(&theirs)) < committed => return Err("cannot compare all records".into()),
+            // One of the replicas has corrected its epochs since.
+            Comparison::Equal => {}
+            Comparison::SameRecords => self.replace_end(partition, disputed, theirs).await?,
+        }
+        Ok(())
+    }
+
+    async fn replace_end(&self, partition: &Arc<Partition>, end: LogEnd, batches: Vec<Batch>) -> Result<(), String> {
+        let offset = end.offsets.start;
+        let target = partition.clone();
+        let now_ms = self.clock.wall_ms();
+        let replaced = self.offload.run(move || target.replace_end(&end, batches, now_ms)).await;
+        if replaced.map_err(|error| error.to_string())? {
+            partition.wait_all_durable().await;
+            tracing::warn!(?partition, offset, "replicas had a batch at different offsets or epochs; copied it again");
+        }
+        Ok(())
+    }
+}
+
+async fn read_local(partition: &Partition, end: &LogEnd) -> Result<Vec<Batch>, String> {
+    let log = partition.log();
+    let offset = end.offsets.start.max(log.log_start_offset());
+    let chunks = async { log.read_in_background(offset, MAX_READ_BYTES, i64::MAX)?.load().await };
+    parse(chunks.await.map_err(|error| error.to_string())?.concat().into())
+}
+
+fn parse(batches: Bytes) -> Result<Vec<Batch>, String> {
+    verified_batches(Records::from_iter([batches])).map_err(|error| error.to_string())
+}
+
+fn end_of(batches: &[Batch]) -> i64 {
+    batches.last().map_or(0, |batch| batch.header().next_offset())
+}
+
+/// Returns the batch of which `own` is a damaged copy. Each replica supplies its batches from that place on, and its
+/// high watermark.
+fn find_original<'a>(own: &BatchHeader, copies: &'a [(Vec<Batch>, i64)]) -> Option<&'a Batch> {
+    if copies.iter().flat_map(|(batches, _)| batches).any(|batch| batch.header() == own) {
+        return None;
+    }
+    copies.iter().find_map(|(batches, high_watermark)| {
+        let batch = batches.first().filter(|batch| batch.header().crc == own.crc)?;
+        let header = batch.header();
+        let votes = copies.iter().filter(|(batches, _)| batches.first().map(Batch::header) == Some(header)).count();
+        // A producer may have sent the same batch to two leaders.
+        let is_final = header.base_offset < *high_watermark || votes > 1;
+        let is_lower = header.partition_leader_epoch < own.partition_leader_epoch;
+        (header.partition_leader_epoch == own.partition_leader_epoch || (is_lower && is_final)).then_some(batch)
+    })
+}
+
+/// Compares as far as `theirs` reach. Below `cleaned`, either replica may have removed records.
+fn compare(ours: &[Batch], theirs: &[Batch], cleaned: i64) -> Comparison {
+    let mut comparison = Comparison::Equal;
+    for own in ours.iter().map(Batch::header).filter(|own| own.base_offset < end_of(theirs)) {
+        let found = theirs.binary_search_by_key(&own.base_offset, |batch| batch.header().base_offset);
+        let copy = found.ok().map(|index| theirs[index].header());
+        if own.base_offset >= cleaned && copy.is_none_or(|copy| copy.crc != own.crc) {
+            return Comparison::OtherRecords;
+        }
+        if copy.is_none_or(|copy| copy.partition_leader_epoch != own.partition_leader_epoch) {
+            comparison = Comparison::SameRecords;
+        }
+    }
+    comparison
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use goatq_protocol::record::control::EndTxnMarker;
+
+    use super::*;
+
+    /// Batches with the same `content` have the same CRC.
+    pub(crate) fn batch(offset: i64, epoch: i32, content: i64) -> Batch {
+        let mut batch = EndTxnMarker { committed: true, coordinator_epoch: 0 }.to_batch(content, 0, 0).unwrap();
+        batch.assign(offset, epoch).unwrap();
+        batch
+    }
+
+    #[test]
+    fn only_the_same_records_may_replace_committed_ones() {
+        let ours = [batch(5, 1, 50), batch(6, 3, 60)];
+        assert_eq!(compare(&ours, &ours, 0), Comparison::Equal);
+        assert_eq!(compare(&ours, &[batch(5, 1, 50), batch(6, 1, 60)], 0), Comparison::SameRecords);
+        assert_eq!(compare(&ours, &[batch(5, 2, 50), batch(6, 4, 61)], 0), Comparison::OtherRecords);
+        assert_eq!(compare(&ours, &[batch(7, 4, 70)], 6), Comparison::OtherRecords);
+        assert_eq!(compare(&ours, &[batch(7, 4, 70)], 7), Comparison::SameRecords);
+    }
+
+    #[test]
+    fn a_copy_with_a_lower_offset_or_a_final_lower_epoch_is_the_original() {
+        let is_damaged = |own: Batch, copies: &[_]| find_original(own.header(), copies).is_some();
+        let copy = |high_watermark| (vec![batch(5, 1, 50)], high_watermark);
+        assert!(is_damaged(batch(7, 1, 50), &[copy(0)]));
+        assert!(is_damaged(batch(5, 3, 50), &[copy(6)]));
+        assert!(is_damaged(batch(5, 3, 50), &[copy(5), copy(5)]));
+        assert!(!is_damaged(batch(5, 3, 50), &[copy(5)]));
+        assert!(!is_damaged(batch(5, 0, 50), &[copy(6)]));
+        assert!(!is_damaged(batch(7, 1, 70), &[copy(6)]));
+        assert!(!is_damaged(batch(6, 1, 50), &[(vec![batch(5, 1, 50), batch(6, 1, 50)], 7)]));
+    }
+}
