@@ -5,6 +5,7 @@
 //! | 1 | the formats of release 0.1 |
 //! | 2 | the format level record, the removal history in snapshots, `.goatq-format` in log directories, mirrors |
 //! | 3 | annotations |
+//! | 4 | reversed mirrors, encrypted secrets |
 //!
 //! Each record type names its level in the table of [`crate::record`]. [`crate::replay::replay`] rejects a record above
 //! the cluster's level, and the leader replays every record before it proposes it, so such a record never reaches the
@@ -17,9 +18,15 @@ pub const FORMAT_FEATURE: &str = "goatq.format.version";
 /// The level of a cluster that has never raised it, and the only level of a node that reports none.
 pub const BASE_FORMAT_LEVEL: i16 = 1;
 /// The newest level that this build supports.
-pub const LATEST_FORMAT_LEVEL: i16 = 3;
+pub const LATEST_FORMAT_LEVEL: i16 = 4;
 /// The level from which the metadata can hold [annotations](crate::image::AnnotationsImage).
 pub const ANNOTATIONS_LEVEL: i16 = 3;
+/// The level from which a promotion records its origins, and a mirror can be reversed.
+#[doc(hidden)]
+pub const REVERSAL_LEVEL: i16 = 4;
+/// The level from which the metadata can hold encrypted secrets.
+#[doc(hidden)]
+pub const ENCRYPTION_LEVEL: i16 = 4;
 
 /// The cluster is at a format level that this build does not support.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

@@ -5,6 +5,8 @@
 
 mod acls;
 mod gaps;
+#[doc(hidden)]
+pub mod reversal;
 mod settings;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,7 +19,7 @@ use super::configs::{ConfigChange, IncrementalAlterConfigs};
 use super::partitions::{CreatePartitions, MorePartitions};
 use super::topics::{CreateTopics, NewTopic};
 use super::{Command, Context, Decision};
-use crate::format::ANNOTATIONS_LEVEL;
+use crate::format::{ANNOTATIONS_LEVEL, REVERSAL_LEVEL};
 use crate::image::{Acl, ConfigResource, MetadataImage, ProducerIdRanges};
 use crate::record::{
     MetadataRecord, MirrorProducerIdsRecord, MirrorRecord, MirrorTopicRecord, ProducerIdsRecord, RemoveTopicRecord,
@@ -61,11 +63,14 @@ pub enum MirrorChangeError {
     #[error("The mirror has {0} read-only topic(s). Promote it to keep them, or use --delete-topics.")]
     HasTopics(usize),
     /// The promotion was checked against other topics or partitions than the mirror has now.
-    #[error("The mirror's topics changed during the promotion. Try again.")]
+    #[error("The mirror's topics changed meanwhile. Try again.")]
     TopicsChanged,
     /// The change is stored in annotations, which the cluster's format level lacks.
     #[error("This needs format level {ANNOTATIONS_LEVEL}. Run `goatq cluster upgrade`.")]
     NeedsAnnotations,
+    /// The cluster's format level has no reversed mirrors.
+    #[error("Reversing a mirror needs format level {REVERSAL_LEVEL}. Run `goatq cluster upgrade`.")]
+    NeedsReversal,
 }
 
 /// Creates a mirror or replaces its settings.
@@ -174,6 +179,15 @@ pub enum MirrorChange {
         /// Its id in the source.
         source_topic_id: Uuid,
     },
+    /// As [`MirrorChange::Promote`], and records what a reversal needs. Needs format level 4.
+    #[doc(hidden)]
+    PromoteReversibly { topics: Vec<(Uuid, Vec<i32>)>, whole: bool, circumstances: reversal::Circumstances },
+    /// As [`MirrorChange::Adopt`], and gives up the records that the source lacks. Needs format level 4.
+    #[doc(hidden)]
+    Reclaim(Vec<reversal::Reclaimed>),
+    /// Lets the mirror delete these ACLs, as if it had copied them.
+    #[doc(hidden)]
+    TakeOverAcls(Vec<Acl>),
 }
 
 type Changed = Result<Decision<Vec<String>>, MirrorChangeError>;
@@ -222,16 +236,18 @@ fn change(mirror_id: Uuid, change: MirrorChange, cx: &mut Context<'_>) -> Change
             let results = response.resources.into_iter().map(|(resource, result)| (resource.name.into(), result));
             return Ok(Decision { records, response: failures(results) });
         }
-        MirrorChange::Adopt { topic_id, source_topic_id } => {
-            let is_free = mirrors.topic(topic_id).is_none_or(|known| known.promoted && known.mirror_id != mirror_id);
-            let topic = image.topics.by_id(&topic_id).filter(|_| is_free).ok_or(MirrorChangeError::TopicsChanged)?;
-            let leader_epochs = topic.partitions.iter().map(|it| it.leader_epoch.saturating_add(1)).collect();
-            let name = topic.name.clone();
-            vec![
-                MirrorTopicRecord { mirror_id, topic_id, name, source_topic_id, leader_epochs, ..Default::default() }
-                    .into(),
-            ]
+        MirrorChange::Adopt { topic_id, source_topic_id } => vec![adopt(image, mirror_id, topic_id, source_topic_id)?],
+        MirrorChange::PromoteReversibly { .. } | MirrorChange::Reclaim(_)
+            if image.features.format_level() < REVERSAL_LEVEL =>
+        {
+            return Err(MirrorChangeError::NeedsReversal);
         }
+        MirrorChange::PromoteReversibly { topics, whole, circumstances } => {
+            let promotion = promote(image, mirror, &topics.into_iter().collect(), whole)?;
+            [reversal::record_origins(image, mirror, &promotion, &circumstances), promotion].concat()
+        }
+        MirrorChange::Reclaim(topics) => reversal::reclaim(image, mirror_id, &topics)?,
+        MirrorChange::TakeOverAcls(taken) => acls::take_over(image, mirror_id, &taken),
         MirrorChange::Acls(changes) => acls::change(image, mirror, &changes),
         MirrorChange::Stop(topic_id, partitions) => {
             let mut topic = read_only(image, mirror_id, topic_id).ok_or(MirrorChangeError::TopicsChanged)?.clone();
@@ -245,6 +261,20 @@ fn change(mirror_id: Uuid, change: MirrorChange, cx: &mut Context<'_>) -> Change
         MirrorChange::Promote { topics, whole } => promote(image, mirror, &topics.into_iter().collect(), whole)?,
     };
     Ok(Decision { records, response: Vec::new() })
+}
+
+fn adopt(
+    image: &MetadataImage,
+    mirror_id: Uuid,
+    topic_id: Uuid,
+    source_topic_id: Uuid,
+) -> Result<MetadataRecord, MirrorChangeError> {
+    let is_free =
+        image.topics.mirrors().topic(topic_id).is_none_or(|known| known.promoted && known.mirror_id != mirror_id);
+    let topic = image.topics.by_id(&topic_id).filter(|_| is_free).ok_or(MirrorChangeError::TopicsChanged)?;
+    let leader_epochs = topic.partitions.iter().map(|it| it.leader_epoch.saturating_add(1)).collect();
+    let name = topic.name.clone();
+    Ok(MirrorTopicRecord { mirror_id, topic_id, name, source_topic_id, leader_epochs, ..Default::default() }.into())
 }
 
 fn has_annotations(image: &MetadataImage) -> bool {

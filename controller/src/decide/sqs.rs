@@ -20,6 +20,8 @@ pub enum SqsSubject {
     ReceiptKey,
     /// The latest move tasks, by the id of their source's topic.
     MoveTasks,
+    /// The id of the mirror that has copied each access key. Needs format level 4.
+    CopiedKeys,
 }
 
 impl SqsSubject {
@@ -28,6 +30,7 @@ impl SqsSubject {
             Self::AccessKeys => "access-key",
             Self::ReceiptKey => "sqs-receipt-key",
             Self::MoveTasks => "sqs-move-tasks",
+            Self::CopiedKeys => "copied-access-key",
         }
     }
 

@@ -36,6 +36,18 @@ impl ProducerIdRanges {
         if is_unchanged { Some(source_id) } else { source_id.checked_add(Self::SHIFT) }
     }
 
+    /// Undoes another cluster's [`Self::stored_id`]. Returns `None` for an id that can only be that cluster's own.
+    #[doc(hidden)]
+    pub fn before_copy(id: i64) -> Option<i64> {
+        if id >= Self::SHIFT { Some(id - Self::SHIFT) } else { (id < Self::FIRST_LOCAL).then_some(id) }
+    }
+
+    /// Returns whether mirrors may have turned one id into the other.
+    #[doc(hidden)]
+    pub fn may_be_copies(one: i64, other: i64) -> bool {
+        one % Self::SHIFT == other % Self::SHIFT
+    }
+
     /// Returns whether a stored id belongs to a source's producer.
     pub fn is_mirrored(self, id: i64) -> bool {
         (self.allocated..Self::FIRST_LOCAL).contains(&id) || id >= Self::SHIFT

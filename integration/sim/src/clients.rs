@@ -2,6 +2,7 @@
 
 pub(crate) mod combined;
 pub(crate) mod damage_table;
+pub(crate) mod fail_back;
 pub(crate) mod lasting;
 pub(crate) mod mirror;
 pub(crate) mod neighbors;

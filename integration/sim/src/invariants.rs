@@ -58,6 +58,15 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
     ]
 }
 
+/// Returns the invariants that also hold while a reversed mirror sets committed records aside.
+pub(crate) fn despite_truncation() -> Vec<Box<dyn Invariant>> {
+    vec![
+        Box::new(one_leader::OneLeader::default()),
+        Box::new(metadata::SameMetadata::default()),
+        Box::new(false_alarm::NoFalseAlarm),
+    ]
+}
+
 /// Reads every node's logs directly, bypassing the network. Skips replicas made unreadable by injected corruption.
 ///
 /// # Errors

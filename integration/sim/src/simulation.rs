@@ -10,6 +10,7 @@ pub(crate) mod backup;
 mod combined;
 mod damage;
 mod disks;
+mod fail_back;
 mod lasting;
 mod mirror;
 mod network;

@@ -2,6 +2,8 @@
 //!
 //! The rights are those for SCRAM credentials. Only the response to a creation has the secret.
 
+pub(crate) mod encrypt;
+
 use bytes::Bytes;
 use goatq_auth::access_keys::AccessKey;
 use goatq_controller::decide::sqs::{SwapError, SwapSqsValue};
@@ -10,7 +12,9 @@ use goatq_controller::image::AclOperation;
 use goatq_net::{CloseReason, Outcome};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::wire::Versioned;
-use goatq_rpc::access_keys::{AccessKeysRequest, AccessKeysResponse, CREATE, DescribedKey, LIST, REVOKE, VERSION};
+use goatq_rpc::access_keys::{
+    AccessKeysRequest, AccessKeysResponse, CREATE, DescribedKey, ENCRYPT, LIST, REVOKE, VERSION,
+};
 
 use super::RequestContext;
 use super::common::submit::{WireError, catch_up, error_fields, refusal, submit};
@@ -37,6 +41,7 @@ async fn respond(cx: &RequestContext, request: AccessKeysRequest) -> Result<Acce
     let keys = match request.operation {
         LIST => AccessKey::all(&cx.node.image()).map(|(id, key)| describe(id, &key)).collect(),
         CREATE => return create(cx, &request.name, request.lifetime_ms).await,
+        ENCRYPT => return Box::pin(encrypt::all(cx)).await,
         REVOKE => {
             catch_up(cx).await?;
             vec![revoke(cx, &request.name).await?]
@@ -53,7 +58,8 @@ async fn create(cx: &RequestContext, user: &str, lifetime_ms: i64) -> Result<Acc
     let ((id, secret), created_ms) = (AccessKey::generate(cx.node.sasl.users.random()), cx.node.clock.wall_ms());
     let expires_ms = (lifetime_ms > 0).then(|| created_ms.saturating_add(lifetime_ms));
     let key = AccessKey { principal: format!("User:{user}"), secret, created_ms, expires_ms };
-    swap(cx, key.creation(&id)).await?;
+    let stored = key.clone().protected(&id, cx.node.config.keyring(), &cx.node.image()).map_err(encrypt::wire_error)?;
+    swap(cx, stored.creation(&id)).await?;
     cx.log_change("created access key", &id, format_args!("for {}", key.principal));
     Ok(AccessKeysResponse { keys: vec![describe(&id, &key)], secret: Some(key.secret.into()), ..Default::default() })
 }

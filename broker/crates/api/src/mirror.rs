@@ -6,13 +6,15 @@
 mod rights;
 
 use bytes::Bytes;
+use goatq_controller::decide::mirrors::CreateMirror;
 use goatq_controller::image::{AclOperation, ConfigKind};
 use goatq_net::Outcome;
 use goatq_node::mirror::safety::add_differences;
 use goatq_node::mirror::standby;
 use goatq_protocol::wire::Versioned;
 use goatq_rpc::mirror::{
-    Exported, MirrorCall, MirrorError, MirrorRequest, MirrorResponse, Removal, Remove, UNKNOWN_CALL, VERSION,
+    Diverged, Exported, MirrorCall, MirrorError, MirrorRequest, MirrorResponse, Removal, Remove, Reversal,
+    UNKNOWN_CALL, VERSION,
 };
 
 use super::RequestContext;
@@ -30,17 +32,7 @@ async fn respond(cx: &RequestContext, body: Bytes) -> Result<MirrorResponse, Mir
     // The parser's message is dropped because it may quote a credential.
     let call = request.and_then(|request| serde_json::from_slice(&request.json).ok());
     let call = call.ok_or_else(|| MirrorError::invalid(UNKNOWN_CALL))?;
-    let operation = match call {
-        MirrorCall::Status { .. } | MirrorCall::Export { .. } => AclOperation::Describe,
-        MirrorCall::Create(_)
-        | MirrorCall::Promote(_)
-        | MirrorCall::Delete { .. }
-        | MirrorCall::Remove(_)
-        | MirrorCall::AcceptGaps { .. } => AclOperation::Alter,
-        MirrorCall::Report { .. } | MirrorCall::CopyOffsets { .. } | MirrorCall::Readers { .. } => {
-            AclOperation::ClusterAction
-        }
-    };
+    let operation = needed_right(&call);
     cx.check_cluster(operation)
         .map_err(|code| MirrorError::new(code, format!("This needs the {operation:?} permission on the cluster.")))?;
     rights::check(cx, &call).await?;
@@ -54,6 +46,11 @@ async fn respond(cx: &RequestContext, body: Bytes) -> Result<MirrorResponse, Mir
                 rights::set_owner(cx, &command.mirror.name).await?;
             }
             MirrorResponse::new(&Ok(survey))
+        }
+        MirrorCall::Reverse(command) => MirrorResponse::new(&reverse(cx, command).await),
+        MirrorCall::Promoted { name } => MirrorResponse::new(&mirrors.describe_promoted(&name)),
+        MirrorCall::ResetOffsets { mirror_id, applied_index, ends } => {
+            MirrorResponse::new(&Box::pin(mirrors.reset_own_offsets(mirror_id, applied_index, &ends)).await)
         }
         MirrorCall::Status { name } => {
             name.as_deref().map(|name| mirrors.find(name)).transpose()?;
@@ -89,6 +86,53 @@ async fn respond(cx: &RequestContext, body: Bytes) -> Result<MirrorResponse, Mir
             MirrorResponse::new(&Box::pin(mirrors.copy_final_offsets(mirror_id, applied_index, ends)).await)
         }
     })
+}
+
+fn needed_right(call: &MirrorCall) -> AclOperation {
+    match call {
+        MirrorCall::Status { .. } | MirrorCall::Export { .. } | MirrorCall::Promoted { .. } => AclOperation::Describe,
+        MirrorCall::Create(_)
+        | MirrorCall::Reverse(_)
+        | MirrorCall::Promote(_)
+        | MirrorCall::Delete { .. }
+        | MirrorCall::Remove(_)
+        | MirrorCall::AcceptGaps { .. } => AclOperation::Alter,
+        MirrorCall::Report { .. }
+        | MirrorCall::CopyOffsets { .. }
+        | MirrorCall::ResetOffsets { .. }
+        | MirrorCall::Readers { .. } => AclOperation::ClusterAction,
+    }
+}
+
+async fn reverse(cx: &RequestContext, command: CreateMirror) -> Result<Reversal, MirrorError> {
+    let name = command.mirror.name.clone();
+    let is_dry_run = command.validate_only;
+    let authorize = |plan: &Reversal| {
+        rights::check_reversal(cx, plan)?;
+        // Logged before the changes, because a repeated attempt no longer sees what an interrupted one has done.
+        if !is_dry_run {
+            log_reversal(cx, &name, plan);
+        }
+        Ok(())
+    };
+    let principal = cx.connection.actor().principal.to_string();
+    let reversal = cx.node.mirrors.reverse(command, &principal, &authorize).await?;
+    if !is_dry_run {
+        rights::set_owner(cx, &name).await?;
+    }
+    Ok(reversal)
+}
+
+fn log_reversal(cx: &RequestContext, name: &str, plan: &Reversal) {
+    cx.log_change("began to reverse mirror", name, format_args!("source={}", plan.source_cluster_id));
+    plan.set_aside.iter().for_each(|(topic, reason)| cx.log_change("set aside topic", topic, reason));
+    for Diverged { topic, partition, first_offset, last_offset } in &plan.diverged {
+        cx.log_change(
+            "set aside records",
+            topic,
+            format_args!("partition={partition} offsets={first_offset}-{last_offset}"),
+        );
+    }
 }
 
 async fn remove(cx: &RequestContext, options: &Remove) -> Result<Removal, MirrorError> {

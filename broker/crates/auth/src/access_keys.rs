@@ -1,11 +1,17 @@
 //! Access keys, with which clients of the SQS API sign their requests.
 //!
-//! Checking a signature takes the secret itself, so the metadata stores it.
+//! Checking a signature takes the secret itself, so the metadata stores it. Only an encrypted one leaves the cluster.
+
+use std::collections::BTreeMap;
 
 use goatq_controller::decide::sqs::{SqsSubject, SwapSqsValue};
 use goatq_controller::image::MetadataImage;
 use serde::{Deserialize, Serialize};
 
+use crate::keyring::{Keyring, KeyringError, is_encrypted};
+
+/// The context in which the secret for receipt handles is encrypted.
+pub const RECEIPT_CONTEXT: &str = "sqs-receipt-key";
 const ID_PREFIX: &str = "GQAK";
 /// Letters and digits need no escaping in a broker URL.
 const ALPHABET: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
@@ -27,13 +33,45 @@ impl AccessKey {
         (format!("{ID_PREFIX}{}", text(&random[..16])), text(&random[16..]))
     }
 
+    pub fn parse(stored: &str) -> Option<Self> {
+        serde_json::from_str(stored).ok()
+    }
+
+    fn context(&self, id: &str) -> String {
+        format!("access-key/{id}/{}/{}", self.expires_ms.unwrap_or(-1), self.principal)
+    }
+
+    /// Returns the key as the metadata should store it.
+    pub fn protected(self, id: &str, keyring: &Keyring, image: &MetadataImage) -> Result<Self, KeyringError> {
+        Ok(Self { secret: keyring.protect(image, &self.context(id), &self.secret)?, ..self })
+    }
+
+    /// Returns the key with the secret that its user has.
+    pub fn revealed(self, id: &str, keyring: &Keyring) -> Result<Self, KeyringError> {
+        Ok(Self { secret: keyring.reveal(&self.context(id), &self.secret)?, ..self })
+    }
+
+    /// Returns the stored form of each encrypted key, by id.
+    pub fn export(image: &MetadataImage) -> BTreeMap<String, String> {
+        let all = SqsSubject::AccessKeys.all(image);
+        let encrypted = all.filter(|(_, stored)| Self::parse(stored).is_some_and(|key| is_encrypted(&key.secret)));
+        encrypted.map(|(id, stored)| (id.to_owned(), stored.to_owned())).collect()
+    }
+
+    /// Returns an exported key as this cluster should store it.
+    pub fn import(id: &str, exported: &str, keyring: &Keyring, image: &MetadataImage) -> Result<Self, KeyringError> {
+        keyring.require(image)?;
+        let key = Self::parse(exported).filter(|key| is_encrypted(&key.secret));
+        key.ok_or(KeyringError::MissingKey)?.protected(id, keyring, image)
+    }
+
     pub fn find(image: &MetadataImage, id: &str) -> Option<Self> {
-        serde_json::from_str(SqsSubject::AccessKeys.get(image, id)?).ok()
+        Self::parse(SqsSubject::AccessKeys.get(image, id)?)
     }
 
     /// Iterates over the ids and keys.
     pub fn all(image: &MetadataImage) -> impl Iterator<Item = (&str, Self)> {
-        SqsSubject::AccessKeys.all(image).filter_map(|(id, json)| Some((id, serde_json::from_str(json).ok()?)))
+        SqsSubject::AccessKeys.all(image).filter_map(|(id, json)| Some((id, Self::parse(json)?)))
     }
 
     /// Returns the command that stores this new key.

@@ -11,6 +11,7 @@ pub mod access_keys;
 pub mod audit;
 pub mod authorizer;
 mod config;
+pub mod keyring;
 pub mod login;
 pub mod mechanisms;
 pub mod owners;

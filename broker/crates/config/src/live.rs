@@ -14,6 +14,7 @@ use super::layers::{Dynamic, Layers};
 use super::machine::Machine;
 use super::settings::{ConfigErrors, Problem, Settings};
 use super::{BrokerConfig, GroupSettings, TopicConfig, rules, table, tiering};
+use goatq_auth::keyring::Keyring;
 use goatq_storage::io::lanes;
 
 /// The current [`BrokerConfig`], replaced as a whole when a dynamic key changes.
@@ -153,6 +154,12 @@ impl LiveConfig {
         std::time::Duration::from_millis(self.with_layers(|layers| layers.get("log.dir.stall.timeout.ms")).unwrap_or(0))
     }
 
+    /// Returns `secrets.encryption.keys`.
+    #[doc(hidden)]
+    pub fn keyring(&self) -> &Keyring {
+        &self.settings.references.keyring
+    }
+
     /// Returns the dynamic configs.
     pub fn dynamic(&self) -> Arc<Dynamic> {
         self.current.read().dynamic.clone()
@@ -163,7 +170,9 @@ impl LiveConfig {
     /// # Errors
     /// Returns the cross-key constraints they would violate.
     pub fn check(&self, dynamic: &Dynamic) -> Result<(), ConfigErrors> {
-        build(&self.settings, dynamic, &self.machine).map(drop)
+        let mut dynamic = dynamic.clone();
+        self.settings.references.decrypt_dynamic(&mut dynamic).map_err(|problem| ConfigErrors(vec![problem]))?;
+        build(&self.settings, &dynamic, &self.machine).map(drop)
     }
 
     /// Applies dynamic configs.

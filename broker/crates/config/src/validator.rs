@@ -238,6 +238,12 @@ impl ConfigValidator for TableValidator {
     }
 }
 
+/// Returns whether a broker config holds a password.
+#[doc(hidden)]
+pub fn is_password(name: &str) -> bool {
+    overrides::definition(name).is_some_and(|key| key.kind == Kind::Password)
+}
+
 /// Returns whether a config's value is a secret.
 pub fn is_sensitive(kind: ConfigKind, key: &str) -> bool {
     let key = match kind {

@@ -11,8 +11,10 @@
 //! 6. Every leader of a promoted partition aborts the source's open transactions.
 //! 7. A leader records the offsets that the source deleted too early before its log passes them.
 //! 8. A mirror does not change who has access to a promoted topic, and audits every change of access.
+//! 9. A [reversed](reverse) mirror copies nothing until it has set aside all that the source lacks.
 
 mod access;
+mod access_keys;
 mod acls;
 mod boundary;
 mod create;
@@ -25,6 +27,7 @@ mod promote;
 mod queues;
 mod readers;
 pub mod restore;
+mod reverse;
 pub mod safety;
 mod schemas;
 pub(crate) mod security;
@@ -33,6 +36,7 @@ pub mod standby;
 mod status;
 mod topics;
 
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,6 +49,7 @@ use goatq_cluster::inter_broker::InterBrokerClient;
 use goatq_cluster::metadata::applied::AppliedMetadata;
 use goatq_config::LiveConfig;
 use goatq_controller::Controller;
+use goatq_controller::decide::mirrors::reversal::Origin;
 use goatq_controller::decide::mirrors::{ChangeMirror, MirrorChange};
 use goatq_controller::image::MetadataImage;
 use goatq_controller::record::MirrorRecord;
@@ -149,9 +154,15 @@ impl Mirrors {
             if partition.check_leader(epoch).is_err() || partition.is_mirrored() {
                 continue;
             }
-            if before.get(&id) == Some(&epoch)
-                || partition.abort_mirrored_transactions(ids, self.clock.wall_ms()).is_ok()
-            {
+            let abort = || {
+                let mut open = partition.log().open_transactions();
+                // A reversed mirror may not have copied the markers of this cluster's earlier producers.
+                let promoted_in = LazyCell::new(|| Origin::of(image, id.0).map(|origin| origin.fork(id.1).epoch));
+                let is_earlier = |offset| partition.epoch_at(offset).is_some_and(|epoch| Some(epoch) < *promoted_in);
+                open.retain(|it| ids.is_mirrored(it.producer_id) || is_earlier(it.current_txn_start_offset));
+                partition.abort_transactions(open, self.clock.wall_ms())
+            };
+            if before.get(&id) == Some(&epoch) || abort().is_ok() {
                 settled.insert(id, epoch);
             } else {
                 complete = false;

@@ -9,9 +9,9 @@ use goatq_schema::framing::{Guid, SchemaId};
 use rpds::{RedBlackTreeMapSync as Map, RedBlackTreeSetSync as Set};
 
 use crate::content::{Content, LATEST};
-use crate::record::Key;
+use crate::record::{Key, Record};
 use crate::settings::{Config, Mode};
-use crate::subject::{GLOBAL_CONTEXT, Selection, Subject};
+use crate::subject::{DEFAULT_CONTEXT, GLOBAL_CONTEXT, Selection, Subject};
 
 /// One version of a subject.
 #[derive(Debug, Clone)]
@@ -182,6 +182,13 @@ impl Registry {
 
     pub(crate) fn highest_id(&self, context: &str) -> i32 {
         self.ids.get(context).map_or(0, |ids| ids.highest)
+    }
+
+    /// Returns records after which the next `count` ids of each context stay unused.
+    pub fn skip_ids(&self, count: i32) -> Vec<Record> {
+        let others = self.ids.keys().map(|context| &**context).filter(|context| *context != DEFAULT_CONTEXT);
+        let skip = |context| Record::highest_id(context, self.highest_id(context).saturating_add(count));
+        others.chain([DEFAULT_CONTEXT]).map(skip).collect()
     }
 
     /// Returns the live versions that refer to a version.

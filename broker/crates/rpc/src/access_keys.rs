@@ -9,6 +9,8 @@ pub const VERSION: i16 = 10_040;
 pub const LIST: i8 = 0;
 pub const CREATE: i8 = 1;
 pub const REVOKE: i8 = 2;
+/// Encrypts all secrets in the metadata with the first key. Format level 4.
+pub const ENCRYPT: i8 = 3;
 
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = Envelope, versions = "10040", flexible = "10040+")]
@@ -38,4 +40,10 @@ pub struct AccessKeysResponse {
     pub keys: Vec<DescribedKey>,
     /// The secret of a new key.
     pub secret: Option<ByteString>,
+    /// What [`ENCRYPT`] has encrypted.
+    #[field(tag = 0)]
+    pub encrypted: Vec<ByteString>,
+    /// What it has not, each with the reason.
+    #[field(tag = 1)]
+    pub failures: Vec<ByteString>,
 }

@@ -105,6 +105,9 @@ pub struct Settings {
     /// Includes SCRAM credentials and quotas.
     pub configs: Vec<(ConfigResource, BTreeMap<String, String>)>,
     pub acls: Vec<Acl>,
+    /// The encrypted access keys by id, as the metadata stores them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub access_keys: BTreeMap<String, String>,
 }
 
 impl Settings {
@@ -112,13 +115,14 @@ impl Settings {
         self.configs.iter().filter(|(resource, _)| resource.kind == ConfigKind::ScramUser).count()
     }
 
-    /// Describes each user, quota and ACL, without a secret.
+    /// Describes each user, quota, access key and ACL, without a secret.
     pub fn access_changes(&self) -> Vec<String> {
         let configs = self.configs.iter().filter_map(|(resource, values)| match resource.kind {
             ConfigKind::ScramUser => Some(format!("create user {}", resource.name)),
             ConfigKind::ClientQuota => Some(format!("set quota {}: {values:?}", resource.name)),
             _ => None,
         });
-        configs.chain(self.acls.iter().map(|acl| format!("create ACL: {acl}"))).collect()
+        let keys = self.access_keys.keys().map(|id| format!("create access key {id}"));
+        configs.chain(keys).chain(self.acls.iter().map(|acl| format!("create ACL: {acl}"))).collect()
     }
 }

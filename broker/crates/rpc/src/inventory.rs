@@ -33,6 +33,8 @@ pub enum Carried {
     Yes,
     /// Only if `--copy` names the kind.
     OnRequest,
+    /// With the users, if both clusters have the key that encrypts it.
+    Encrypted,
     /// With what the operator must know or do.
     No(&'static str),
 }
@@ -96,7 +98,7 @@ impl StateKind {
             | Self::Quotas
             | Self::GroupConfigs
             | Self::ClusterConfigs => Carried::Yes,
-            Self::AccessKeys => Carried::No("create new ones with `goatq user create-key`"),
+            Self::AccessKeys => Carried::Encrypted,
             Self::Tokens => Carried::No("their owners must create new ones"),
             Self::BrokerConfigs => Carried::No("bring the config files, JAAS files and keystores"),
             Self::Owners => Carried::No("you become the owner of the queues' dead letters"),
@@ -118,6 +120,10 @@ impl StateKind {
     pub fn left_behind(procedure: fn(Self) -> Carried) -> Vec<String> {
         let line = |kind: Self| match procedure(kind) {
             Carried::No(advice) => Some(format!("{}, if any; {advice}", kind.name())),
+            Carried::Encrypted => Some(format!(
+                "{}, unless secrets.encryption.keys encrypts them with a key that both clusters have",
+                kind.name()
+            )),
             Carried::Yes | Carried::OnRequest => None,
         };
         Self::ALL.into_iter().filter_map(line).collect()

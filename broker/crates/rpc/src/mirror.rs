@@ -5,8 +5,10 @@ use std::fmt::Display;
 
 use bytes::Bytes;
 use bytestring::ByteString;
+use goatq_controller::decide::mirrors::reversal::Origin;
 use goatq_controller::decide::mirrors::{CreateMirror, Gaps, MirrorChangeError};
 use goatq_controller::image::{ConfigKind, ConfigResource};
+use goatq_controller::record::MirrorRecord;
 use goatq_controller::service::SubmitError;
 use goatq_protocol::wire::Message;
 use goatq_protocol::{ErrorCode, Uuid};
@@ -70,6 +72,12 @@ pub enum MirrorCall {
     Report { mirror_id: Uuid, applied_index: i64 },
     /// Between brokers: copies the final group offsets of these topics and returns [`CopiedOffsets`].
     CopyOffsets { mirror_id: Uuid, applied_index: i64, ends: EndOffsets },
+    /// Follows the cluster that promoted the mirror of that name. Returns a [`Reversal`].
+    Reverse(CreateMirror),
+    /// From the former source of a promoted mirror: returns a [`PromotedMirror`].
+    Promoted { name: String },
+    /// Between brokers: replaces the group offsets in these topics by the source's, and returns [`CopiedOffsets`].
+    ResetOffsets { mirror_id: Uuid, applied_index: i64, ends: EndOffsets },
 }
 
 impl MirrorCall {
@@ -152,6 +160,57 @@ pub struct Survey {
     pub warnings: Vec<String>,
 }
 
+/// What a cluster remembers of a promoted mirror.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct PromotedMirror {
+    /// Without credentials.
+    pub settings: MirrorRecord,
+    pub topics: Vec<PromotedTopic>,
+    /// The ids of the access keys that it copied.
+    pub access_keys: Vec<String>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct PromotedTopic {
+    pub origin: Origin,
+    /// `None` if the topic has been deleted.
+    pub topic_id: Option<Uuid>,
+    /// The time before which records have expired, if any do.
+    pub expired_before_ms: Option<i64>,
+    pub is_compacted: bool,
+    /// Whether tombstones from after the promotion may have expired.
+    pub may_lack_tombstones: bool,
+}
+
+/// What the reversal of a mirror does to this cluster.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Reversal {
+    pub source_cluster_id: ByteString,
+    /// The topics that keep their common history.
+    pub kept: BTreeSet<ByteString>,
+    /// The topics that become recoverable deletions, each with the reason.
+    pub set_aside: BTreeMap<ByteString, String>,
+    /// The topics that are copied in full.
+    pub copied: BTreeSet<ByteString>,
+    pub diverged: Vec<Diverged>,
+    /// The groups whose offsets may change.
+    pub groups: BTreeSet<ByteString>,
+    /// The words of [`COPY_PROPERTY`].
+    pub copies: Vec<String>,
+    pub access_changes: Vec<String>,
+    pub not_copied: Vec<String>,
+    pub warnings: Vec<String>,
+}
+
+/// Offsets whose records only this cluster has.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Diverged {
+    pub topic: ByteString,
+    pub partition: i32,
+    pub first_offset: i64,
+    pub last_offset: i64,
+}
+
 /// A safety setting with different values in the two clusters.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Difference {
@@ -189,6 +248,9 @@ pub struct Exported {
     pub applied_index: i64,
     pub digest: String,
     pub configs: Option<Vec<(ConfigResource, BTreeMap<String, String>)>>,
+    /// The encrypted access keys by id, as the metadata stores them. They come with the users.
+    #[serde(default)]
+    pub access_keys: BTreeMap<String, String>,
 }
 
 /// The state of a mirror or of one of its partitions.

@@ -185,7 +185,8 @@ impl Sqs {
         if key.expires_ms.is_some_and(|at_ms| at_ms <= self.node.clock.wall_ms()) {
             return Err(EXPIRED_KEY.because("The access key has expired. Create one with `goatq user create-key`."));
         }
-        Ok(key)
+        key.revealed(id, self.node.config.keyring())
+            .map_err(|error| UNAVAILABLE.because(format!("The broker's {error}.")))
     }
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use aws_lc_rs::hmac;
 use goatq_api::relay::Relay;
+use goatq_auth::access_keys::RECEIPT_CONTEXT;
 use goatq_cluster::inter_broker::InterBrokerClient;
 use goatq_cluster::peers::TcpPeers;
 use goatq_controller::decide::sqs::{SqsSubject, SwapError, SwapSqsValue};
@@ -120,13 +121,20 @@ impl Sqs {
             return Ok(key);
         }
         let subject = SqsSubject::ReceiptKey;
+        let keyring = self.node.config.keyring();
+        let unavailable = |error| UNAVAILABLE.because(format!("The broker has no key for receipt handles: {error}."));
         if subject.get(&self.node.image(), RECEIPT_KEY).is_none() {
-            let value = Some(hex(&self.random::<32>()));
+            let value = Some(
+                keyring
+                    .protect(&self.node.image(), RECEIPT_CONTEXT, &hex(&self.random::<32>()))
+                    .map_err(unavailable)?,
+            );
             self.swap(SwapSqsValue { subject, key: RECEIPT_KEY.to_owned(), expected: None, value }).await?;
         }
         let image = self.node.image();
         let secret = subject.get(&image, RECEIPT_KEY);
         let secret = secret.ok_or_else(|| UNAVAILABLE.because("The broker has no key for receipt handles yet."))?;
+        let secret = keyring.reveal(RECEIPT_CONTEXT, secret).map_err(unavailable)?;
         Ok(self.receipt_key.get_or_init(|| hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes())))
     }
 }

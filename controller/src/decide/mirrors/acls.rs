@@ -69,6 +69,11 @@ fn own(image: &MetadataImage, mirror_id: Uuid, acl: &Acl) -> Vec<MetadataRecord>
     [record].into_iter().chain(drop_claim(image, mirror_id, acl)).collect()
 }
 
+/// Makes a mirror the owner of those ACLs that exist.
+pub(super) fn take_over(image: &MetadataImage, mirror_id: Uuid, acls: &[Acl]) -> Vec<MetadataRecord> {
+    acls.iter().filter(|acl| image.acls.contains(acl)).flat_map(|acl| own(image, mirror_id, acl)).collect()
+}
+
 fn give_up(image: &MetadataImage, mirror_id: Uuid, acl: &Acl) -> Vec<MetadataRecord> {
     if image.topics.mirrors().owner_of(acl) != Some(mirror_id) {
         return Vec::from_iter(drop_claim(image, mirror_id, acl));

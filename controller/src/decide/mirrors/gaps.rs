@@ -143,6 +143,13 @@ pub(super) fn change(
     records.collect()
 }
 
+/// Records since when the copy of a compacted partition has been behind.
+pub(super) fn begin(mirror_id: Uuid, topic_id: Uuid, partition: i32, time_ms: i64) -> MetadataRecord {
+    let mut gaps = Gaps::default();
+    gaps.begin(time_ms);
+    annotation(&subject(mirror_id), &key(topic_id, partition), serde_json::to_string(&gaps).ok().as_deref())
+}
+
 /// Removes the entries of the topics that have been deleted or for which `ends` is true.
 pub(super) fn remove(image: &MetadataImage, mirror_id: Uuid, ends: impl Fn(Uuid) -> bool) -> Vec<MetadataRecord> {
     let subject = subject(mirror_id);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use goatq_controller::decide::mirrors::CreateMirror;
-use goatq_controller::record::MirrorRecord;
+use goatq_controller::record::{MirrorRecord, SourceProperty};
 use goatq_protocol::message::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use goatq_protocol::record::{BatchBuilder, BatchOptions, NewRecord};
 use goatq_protocol::wire::Message;
@@ -14,9 +14,10 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::{Value as Json, json};
 
+use super::fail_back::{REVOKED_USER, set_user};
 use goatq_traffic::client::Client;
 use goatq_traffic::group::{committed, coordinator};
-use goatq_traffic::history::Value;
+use goatq_traffic::history::{PartitionKey, Value};
 use goatq_traffic::{BEST_EFFORT_TOPIC, LOAD, Shared, TXN_TOPIC, committer, creator, random_sleep};
 
 const COMPACTED_TOPIC: &str = "compacted";
@@ -63,18 +64,31 @@ impl MirrorOperator {
         let mut client = self.client(shared).await;
         random_sleep(&mut client.rng, 3_000).await;
         let (source, topics) = (source.into(), topics.into());
-        let mirror = MirrorRecord { name: "m".into(), source, topics, groups: ".*".into(), ..MirrorRecord::default() };
+        let properties = vec![SourceProperty { key: "goatq.copy".into(), value: "users".into() }];
+        let mirror = MirrorRecord {
+            name: "m".into(),
+            source,
+            properties,
+            topics,
+            groups: ".*".into(),
+            ..MirrorRecord::default()
+        };
         let create = json!({ "create": CreateMirror { mirror, replace: true, validate_only: false } });
-        while call(shared, &mut client, &create).await.is_null() {}
+        while call(shared, &mut client, &create).await["Ok"].is_null() {}
+        set_user(&mut Client::new(shared, StdRng::seed_from_u64(shared.seed)), REVOKED_USER, true).await;
         while self.promote.get().is_none() {
             random_sleep(&mut client.rng, 100).await;
         }
-        let force = self.promote.get() == Some(true);
+        self.promote_now(shared, self.promote.get() == Some(true)).await;
+    }
+
+    pub(crate) async fn promote_now(&self, shared: &Shared, force: bool) {
+        let mut client = self.client(shared).await;
         for accept_gaps in [false, true] {
             let promote =
                 json!({ "promote": { "name": "m", "force": force, "dry_run": false, "accept_gaps": accept_gaps } });
             loop {
-                let result = call(shared, &mut client, &promote).await;
+                let result = call(shared, &mut client, &promote).await["Ok"].take();
                 if result["promoted"] == true {
                     return self.is_promoted.set(true);
                 }
@@ -93,27 +107,28 @@ impl MirrorOperator {
             random_sleep(&mut client.rng, 100).await;
         }
         let force = self.promote.get() == Some(true);
-        let copied = group_offset(&mut client).await;
-        let original = if force { None } else { Some(group_offset(&mut Client::new(shared, client.rng)).await) };
+        let copied = group_offset(&mut client, committer::GROUP).await;
+        let original =
+            if force { None } else { Some(group_offset(&mut Client::new(shared, client.rng), committer::GROUP).await) };
         self.offsets.set(Some((copied, original)));
     }
 }
 
-/// Returns the result of a call to a random node, or null if it failed.
-async fn call(shared: &Shared, client: &mut Client, call: &Json) -> Json {
+/// Returns the result of a call to a random node, or null without a response.
+pub(super) async fn call(shared: &Shared, client: &mut Client, call: &Json) -> Json {
     random_sleep(&mut client.rng, 300).await;
     let (node, request) = (client.random_node(), MirrorRequest { json: call.to_string().into() });
     let response = client.request_within(Duration::from_secs(8), node, &request, 10_000).await;
     let result: Json =
         response.ok().and_then(|response| serde_json::from_slice(&response.json).ok()).unwrap_or_default();
     shared.history.borrow_mut().trace.note(shared.now(), format_args!("mirror call at {node}: {result}"));
-    result["Ok"].clone()
+    result
 }
 
-async fn group_offset(client: &mut Client) -> i64 {
+pub(super) async fn group_offset(client: &mut Client, group: &'static str) -> i64 {
     loop {
-        let node = coordinator(client, committer::GROUP).await;
-        match committed(client, node, committer::GROUP, (LOAD, 0)).await {
+        let node = coordinator(client, group).await;
+        match committed(client, node, group, (LOAD, 0)).await {
             Some(offset) => return offset,
             None => random_sleep(&mut client.rng, 200).await,
         }
@@ -131,18 +146,23 @@ pub(crate) async fn produce_compacted(shared: Rc<Shared>) {
         let value = Value { producer: 2_000, number };
         shared.history.borrow_mut().best_effort.entry(target.clone()).or_default().insert(value);
         let bytes = value.to_bytes();
-        let key = Some(if client.rng.random_bool(0.2) { &bytes[..] } else { b"k" });
-        let mut builder = BatchBuilder::new(BatchOptions::default());
-        let record = NewRecord { timestamp: shared.env.wall_ms(), key, value: key, headers: &[] };
-        builder.push(record).expect("a small record always fits");
-        let records = Some(builder.build().expect("a small batch always encodes").into());
-        let partition_data = vec![PartitionProduceData { index: 0, records }];
-        let topic_data = vec![TopicProduceData { name: COMPACTED_TOPIC.into(), partition_data, ..Default::default() }];
-        let request = ProduceRequest { acks: -1, timeout_ms: 1_000, topic_data, ..ProduceRequest::default() };
-        if let Some(leader) = client.leader(&target).await {
-            // A lost record is lost for the mirror too.
-            let _ = client.request(leader.node, &request, 9).await;
-            client.invalidate_leader(&target);
-        }
+        let key = if client.rng.random_bool(0.2) { &bytes[..] } else { b"k" };
+        // A lost record is lost for the mirror too.
+        try_produce(&shared, &mut client, &target, key).await;
+    }
+}
+
+/// Sends one record, whose key is also its value.
+pub(super) async fn try_produce(shared: &Shared, client: &mut Client, target: &PartitionKey, key: &[u8]) {
+    let mut builder = BatchBuilder::new(BatchOptions::default());
+    let record = NewRecord { timestamp: shared.env.wall_ms(), key: Some(key), value: Some(key), headers: &[] };
+    builder.push(record).expect("a small record always fits");
+    let records = Some(builder.build().expect("a small batch always encodes").into());
+    let partition_data = vec![PartitionProduceData { index: target.1, records }];
+    let topic_data = vec![TopicProduceData { name: target.0.as_str().into(), partition_data, ..Default::default() }];
+    let request = ProduceRequest { acks: -1, timeout_ms: 1_000, topic_data, ..ProduceRequest::default() };
+    if let Some(leader) = client.leader(target).await {
+        let _ = client.request(leader.node, &request, 9).await;
+        client.invalidate_leader(target);
     }
 }

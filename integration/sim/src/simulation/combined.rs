@@ -159,7 +159,12 @@ impl CombinedRun {
         }
         simulation.invariants.push(Box::new(RecordedBeforeDeleted(shared)));
         if has(Feature::Mirror) {
-            simulation.add_destination(&STANDBY, ledger.topics().join("|"), false, Duration::from_secs(14));
+            simulation.add_destination(
+                &STANDBY,
+                ledger.topics().join("|") + "|_schemas",
+                false,
+                Duration::from_secs(14),
+            );
         }
         if let Some(scarcity) = scarcity {
             simulation.add_neighbors(scarcity);
@@ -247,7 +252,7 @@ impl CombinedRun {
         }
         let (nodes, originals) = (self.simulation.nodes(), Originals::new(&self.ledger, &logs));
         self.check_start_offsets(&nodes)?;
-        let (local, accounts) = (read_from_start(&nodes)?, self.ledger.accounts.borrow());
+        let (local, accounts) = (read_from_start(&nodes)?, self.ledger.accounts.borrow().clone());
         let whole = |key: &PartitionKey| Expected::new(&accounts[key], &accounts[key], promoted_ms);
         if self.has(Feature::Compaction) {
             originals.check((TABLE, TABLE), &local, whole)?;
@@ -258,7 +263,15 @@ impl CombinedRun {
             let checked = standby.as_ref().map(|standby| originals.check((&topic, &topic), standby, whole));
             checked.transpose().map_err(|problem| format!("in the promoted mirror, {problem}"))?;
         }
-        self.restores.borrow().iter().try_for_each(|restore| restore.check(&originals, &accounts, &local))
+        self.restores.borrow().iter().try_for_each(|restore| restore.check(&originals, &accounts, &local))?;
+        if !self.has(Feature::Mirror) {
+            return Ok(());
+        }
+        let has_table = self.has(Feature::Compaction) && !is_reported(&TABLE.to_owned());
+        let logs: Vec<_> = self.ledger.topics().into_iter().filter(|topic| topic != TABLE).collect();
+        let returned = self.simulation.fail_back(&logs, self.has(Feature::Schemas))?.filter(|_| has_table);
+        let checked = returned.map_or(Ok(()), |returned| originals.check((TABLE, TABLE), &returned, whole));
+        checked.map_err(|problem| format!("after the fail-back, {problem}"))
     }
 
     fn check_start_offsets(&self, nodes: &[NodeView]) -> Result<(), String> {

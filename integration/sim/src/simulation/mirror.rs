@@ -1,6 +1,7 @@
 //! Mirror runs: a second cluster copies an ordinary run, under faults of its own, and is promoted.
 //!
-//! Some runs force the promotion under load. The others promote once the source's clients have finished.
+//! Some runs force the promotion under load. The others promote once the source's clients have finished. Each ends
+//! with a [fail-back](super::fail_back).
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use rand::RngExt;
 
 use super::{Options, Report, Simulation, add_host, is_fully_replicated, poll_to_completion, running_nodes};
 use crate::clients::mirror::{MirrorOperator, TOPICS, produce_compacted};
-use crate::invariants::{self, Invariant};
+use crate::invariants::{self, Invariant, NodeView};
 use crate::machine::{ClusterSpec, CrashKind, DiskMode, Machine, PORT, host};
 use goatq_traffic::LOAD;
 use goatq_traffic::checks::Replicas;
@@ -45,25 +46,18 @@ pub fn run_mirror(seed: u64, options: Options) -> Report {
     });
     simulation.extra_load = EXTRA_LOAD;
     let outcome = simulation.run_faults().and_then(|()| simulation.promote_and_verify());
+    let outcome = outcome.and_then(|()| simulation.fail_back(&TOPICS.map(str::to_owned), false).map(drop));
     Report::new(seed, &simulation.shared, simulation.sim.elapsed(), simulation.injections, outcome)
 }
 
-impl Destination {
-    /// Whether every replica is in sync and knows that its whole log is committed and stable.
-    fn is_settled(&self) -> bool {
-        let mut nodes = running_nodes(&self.machines).into_iter().map(|view| view.node);
-        !self.is_faulty
-            && self.machines.iter().all(|machine| machine.is_serving())
-            && nodes.all(|node| {
-                let image = node.image();
-                image.topics.iter().flat_map(|topic| &topic.partitions).all(|partition| is_fully_replicated(partition))
-                    && node
-                        .partitions()
-                        .all()
-                        .iter()
-                        .all(|replica| replica.last_stable_offset() == replica.log_end_offset())
-            })
-    }
+/// Whether every replica is in sync, and those of some topics know that their whole log is committed and stable.
+pub(super) fn is_settled(machines: &[Arc<Machine>], has_topic: impl Fn(&str) -> bool) -> bool {
+    machines.iter().all(|machine| machine.is_serving())
+        && running_nodes(machines).iter().all(|NodeView { node, .. }| {
+            let mut replicas = node.partitions().all().into_iter().filter(|replica| has_topic(replica.topic()));
+            node.image().topics.iter().flat_map(|topic| &topic.partitions).all(|it| is_fully_replicated(it))
+                && replicas.all(|replica| replica.last_stable_offset() == replica.log_end_offset())
+        })
 }
 
 impl Simulation {
@@ -89,8 +83,11 @@ impl Simulation {
         let machines: Vec<_> = nodes.iter().map(|id| Machine::new(*id, &spec, self.rng.random())).collect();
         for machine in &machines {
             let voters = Vec::from_iter(nodes.iter().map(|id| format!("{id}@{}:9093", host(*id)))).join(",");
-            machine.state.lock().operator.settings =
-                vec![("cluster.id", "sheep-sheep-sheep-shew".to_owned()), ("controller.quorum.voters", voters)];
+            machine.state.lock().operator.settings = vec![
+                ("cluster.id", "sheep-sheep-sheep-shew".to_owned()),
+                ("controller.quorum.voters", voters),
+                ("schema.registry.listener", "127.0.0.1:8081".to_owned()),
+            ];
             add_host(&mut self.sim, machine);
         }
         let operator = Rc::new(MirrorOperator::new(nodes.to_vec()));
@@ -164,6 +161,18 @@ impl Simulation {
         self.destination.as_ref().expect("a mirror run has a destination")
     }
 
+    pub(super) fn standby_ids(&self) -> Vec<i32> {
+        self.destination().machines.iter().map(|machine| machine.id).collect()
+    }
+
+    pub(super) fn standby_nodes(&self) -> Vec<NodeView> {
+        running_nodes(&self.destination().machines)
+    }
+
+    pub(super) fn is_standby_settled(&self) -> bool {
+        !self.destination().is_faulty && is_settled(&self.destination().machines, |_| true)
+    }
+
     /// Promotes the mirror, unless that was forced before, and returns its records.
     pub(super) fn promote(&mut self) -> Result<Replicas, String> {
         let operator = self.destination().operator.clone();
@@ -172,8 +181,8 @@ impl Simulation {
             destination.is_forced = false;
         }
         self.run_until("the mirror is promoted", |_| operator.is_promoted.get())?;
-        self.run_until("the copy is replicated and stable", |simulation| simulation.destination().is_settled())?;
-        super::combined::read_from_start(&running_nodes(&self.destination().machines))
+        self.run_until("the copy is replicated and stable", Self::is_standby_settled)?;
+        super::combined::read_from_start(&self.standby_nodes())
     }
 
     /// Whether the promotion failed at first, because the mirror lacks records of the partition.

@@ -1,13 +1,19 @@
 //! The state around the records, in restores and standbys, and `goatq cluster compare`.
 
+mod fail_back;
+mod secrets;
+
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;
+
+use serde_json::json;
 
 use super::schemas::REGISTRY;
 use super::security::Secured;
 use super::*;
 
 const MIRROR_ALL: &str = "--copy users,quotas,group-configs";
+const REVOCATIONS: [&str; 2] = ["user delete u1 -y", "acl delete --principal u1 -y"];
 
 /// A command and its input for each kind of state that is compared. `@` stands for a number.
 const CHANGES: [(&str, &str, &str); 11] = [
@@ -24,9 +30,16 @@ const CHANGES: [(&str, &str, &str); 11] = [
     ("access-keys", "user create-key u@", ""),
 ];
 
+const KEY: &str = "secrets.encryption.keys=0123456789abcdef0123456789abcdef";
+
 fn cluster() -> (Node, Cli) {
+    cluster_with(KEY)
+}
+
+fn cluster_with(keys: &str) -> (Node, Cli) {
     let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-    let node = Node::start(&[&SMALL[..], &[REGISTRY, authorizer, "super.users=User:ANONYMOUS"]].concat()).unwrap();
+    let node =
+        Node::start(&[&SMALL[..], &[REGISTRY, keys, authorizer, "super.users=User:ANONYMOUS"]].concat()).unwrap();
     let cli = Cli::of(&node);
     cli.ok("cluster wait");
     (node, cli)
@@ -57,6 +70,11 @@ fn assert_differs(cli: &Cli, other: &str, kinds: &[&str]) {
     assert_eq!(found.collect::<BTreeSet<_>>(), kinds.iter().copied().collect(), "{report:#}");
 }
 
+#[track_caller]
+fn await_agreement(cli: &Cli, other: &str) {
+    cli.shows(&format!("cluster compare {other} --ignore cluster-configs --json"), r#""differences": []"#);
+}
+
 /// Mirrors and promotes. Returns the output of the creation.
 fn switch(source: &Node, target: &Cli) -> String {
     let created = target.ok(&format!("mirror create m --source {} {MIRROR_ALL}", source.bootstrap()));
@@ -70,9 +88,8 @@ fn a_restore_carries_each_kind_of_state_or_names_it_and_compare_finds_each_chang
     let ((old, old_cli), (_new, cli), dir) = (primary(), cluster(), tempfile::tempdir().unwrap());
     let at = dir.path().display();
     old_cli.ok(&format!("backup create {at}"));
-    assert!(cli.ok(&format!("backup restore {at}")).contains("Not in backups: access-keys"));
-    assert_differs(&cli, &format!("--with-cluster {}", old.bootstrap()), &["access-keys"]);
-    assert_differs(&cli, &format!("--with-cluster {} --ignore access-keys", old.bootstrap()), &[]);
+    assert!(cli.ok(&format!("backup restore {at}")).contains("delegation-tokens"));
+    assert_differs(&cli, &format!("--with-cluster {}", old.bootstrap()), &[]);
     let with_backup = format!("--with-backup {at}");
     assert_eq!(
         cli.json(&format!("cluster compare {with_backup}"))["compared"].as_object().unwrap().len(),
@@ -88,26 +105,44 @@ fn a_restore_carries_each_kind_of_state_or_names_it_and_compare_finds_each_chang
 }
 
 #[test]
-fn a_move_to_a_standby_and_back_carries_each_kind_of_state_or_names_it() {
-    let ((old, old_cli), (standby, cli)) = (primary(), cluster());
-    let (created, left_behind) = (switch(&old, &cli), ["access-keys", "cluster-configs"]);
-    assert!(left_behind.iter().all(|kind| created.contains(kind)), "{created}");
-    assert_differs(&cli, &format!("--with-cluster {}", old.bootstrap()), &left_behind);
+fn a_standby_carries_each_kind_of_state_or_names_it_and_a_deleted_queue_does_not_block_it() {
+    let ((old, old_cli), (_standby, cli)) = (primary(), cluster());
+    old_cli.ok("queue create gone -p 1");
+    assert!(cli.ok(&format!("mirror create m --source {} {MIRROR_ALL}", old.bootstrap())).contains("cluster-configs"));
+    cli.shows("queue list", "gone");
+    cli.ok("user create-key u1");
+    CHANGES.iter().for_each(|(kind, ..)| change(&old_cli, kind, "2"));
+    for line in ["user delete u1 -y", "queue delete gone -y"] {
+        old_cli.ok(line);
+    }
+    assert!(cli.ok("mirror promote m -y").contains("run `goatq topic delete gone`"));
+    cli.ok("topic delete gone dlq.gone -y");
+    assert_differs(&cli, &format!("--with-cluster {}", old.bootstrap()), &["cluster-configs"]);
+}
 
-    CHANGES.iter().for_each(|(kind, ..)| change(&cli, kind, "2"));
-    cli.ok("topic produce jobs --value open");
-    let revocations = ["user delete u1 -y", "acl delete --principal u1 -y"];
-    revocations.iter().for_each(|line| _ = cli.ok(line));
+#[test]
+fn an_undelete_brings_back_each_kind_of_state() {
+    let ((_node, cli), dir) = (primary(), tempfile::tempdir().unwrap());
+    let at = dir.path().display();
+    cli.ok("cluster config set deleted.topic.retention.ms=3600000");
+    cli.ok(&format!("backup create {at}"));
+    for line in ["topic delete t jobs -y", "topic undelete t", "topic undelete jobs"] {
+        cli.ok(line);
+    }
+    await_agreement(&cli, &format!("--with-backup {at}"));
+}
+
+#[test]
+fn a_new_mirror_on_a_former_primary_continues_its_registry_and_names_revoked_access() {
+    let ((old, old_cli), (standby, cli)) = (primary(), cluster());
+    switch(&old, &cli);
+    ["schemas", "queues"].iter().for_each(|kind| change(&cli, kind, "2"));
+    REVOCATIONS.iter().for_each(|line| _ = cli.ok(line));
     old_cli.ok("topic delete t jobs dlq.jobs -y");
     let created = switch(&standby, &old_cli);
     assert_eq!(created.lines().filter(|line| line.contains("u1") && line.contains("only in this cluster")).count(), 2);
-    let other = format!("--with-cluster {} --ignore {}", standby.bootstrap(), left_behind.join(","));
-    assert_differs(&old_cli, &other, &["users", "acls", "quotas"]);
-    revocations.iter().for_each(|line| _ = old_cli.ok(line));
-    change(&old_cli, "quotas", "2");
-    assert_differs(&old_cli, &other, &[]);
-    change(&old_cli, "schemas", "3");
-    assert_eq!(old_cli.json("schema list s3")[0]["id"], 3);
+    REVOCATIONS.iter().for_each(|line| _ = old_cli.ok(line));
+    assert_differs(&old_cli, &format!("--with-cluster {}", standby.bootstrap()), &["cluster-configs"]);
 }
 
 #[test]

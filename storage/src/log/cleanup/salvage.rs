@@ -18,6 +18,8 @@ use crate::io::OpenMode;
 use crate::log::Log;
 
 const FOLDER: &str = "truncated";
+/// Holds the acknowledged records that a reversed mirror gives up. They do not expire.
+const DIVERGED_FOLDER: &str = "diverged";
 /// Files kept per partition; those with the lowest offsets go first.
 const MAX_FILES: usize = 16;
 /// Bytes copied at a time.
@@ -29,11 +31,21 @@ impl Log {
     /// # Errors
     /// The batches cannot be read, or the disk has no space for them outside its reserve.
     pub fn save_before_truncation(self: &Arc<Self>, offset: i64) -> io::Result<Option<PathBuf>> {
+        self.save_in(FOLDER, offset)
+    }
+
+    /// As [`Self::save_before_truncation`], for records that must stay until an operator removes them.
+    #[doc(hidden)]
+    pub fn save_diverged(self: &Arc<Self>, offset: i64) -> io::Result<Option<PathBuf>> {
+        self.save_in(DIVERGED_FOLDER, offset)
+    }
+
+    fn save_in(self: &Arc<Self>, folder: &str, offset: i64) -> io::Result<Option<PathBuf>> {
         let (from, end) = (offset.max(self.log_start_offset()), self.log_end_offset());
         if from >= end {
             return Ok(None);
         }
-        let (disk, folder) = (self.resources.disk(), self.dir.join(FOLDER));
+        let (disk, folder) = (self.resources.disk(), self.dir.join(folder));
         disk.create_dir_all(&folder)?;
         let path = folder.join(format!("{from:020}-{end}-{}.log", self.latest_epoch().unwrap_or(0)));
         if let Err(error) = self.copy_batches(from, end, &path) {

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-use goatq_controller::format::ANNOTATIONS_LEVEL;
-use goatq_rpc::access_keys::{AccessKeysRequest, AccessKeysResponse, CREATE, DescribedKey, LIST, REVOKE, VERSION};
+use goatq_controller::format::{ANNOTATIONS_LEVEL, ENCRYPTION_LEVEL};
+use goatq_rpc::access_keys::{
+    AccessKeysRequest, AccessKeysResponse, CREATE, DescribedKey, ENCRYPT, LIST, REVOKE, VERSION,
+};
 use serde::Serialize;
 
 use super::{Admin, AdminError, ErrorKind, Result, Target, check, known, single};
@@ -51,6 +53,17 @@ impl Admin {
 
     pub(crate) async fn revoke_access_key(&self, id: &str) -> Result<AccessKey> {
         self.change_access_key(AccessKeysRequest { operation: REVOKE, name: id.into(), lifetime_ms: 0 }).await
+    }
+
+    /// Has all secrets in the metadata encrypted with the first of the brokers' keys.
+    pub(crate) async fn encrypt_secrets(&self) -> Result<AccessKeysResponse> {
+        if self.format_levels().await?.0 < ENCRYPTION_LEVEL {
+            let message = "encrypted secrets need a goatQ cluster at format level 4: run `goatq cluster upgrade`";
+            return Err(AdminError::new(ErrorKind::Conflict, message));
+        }
+        let request = AccessKeysRequest { operation: ENCRYPT, ..Default::default() };
+        let response = self.send(Target::Any, &request, VERSION).await?;
+        check(response.error_code, response.error_message.as_deref()).map(|()| response)
     }
 
     /// Sends the request once, because a retry could create a second key that nobody knows of.

@@ -87,6 +87,7 @@ impl Selection {
 
     fn filter(&self, mut settings: Settings) -> Settings {
         settings.acls.retain(|_| self.has(Part::Acls));
+        settings.access_keys.retain(|_, _| self.has(Part::Users));
         settings.configs.retain(|(resource, _)| match resource.kind {
             ConfigKind::ScramUser => self.has(Part::Users),
             ConfigKind::ClientQuota => self.has(Part::Quotas),

@@ -6,6 +6,7 @@ mod members;
 mod partitions;
 mod rebalance;
 mod report;
+mod secrets;
 pub mod status;
 mod store;
 mod unclean;
@@ -120,6 +121,8 @@ pub enum ClusterCommand {
     },
     /// Make the object store of tiered storage this cluster's own, after a copy, a rollback, a recovery or a move.
     ClaimStore(store::ClaimStore),
+    /// Encrypt the secrets in the metadata with the first of `secrets.encryption.keys`.
+    EncryptSecrets(ClientArgs),
     /// Raise the format level after all nodes were upgraded. Older releases cannot run in the cluster afterwards.
     Upgrade(upgrade::Upgrade),
 }
@@ -160,6 +163,7 @@ pub fn run(command: &ClusterCommand) -> anyhow::Result<ExitCode> {
             pass_or_fail(args, async |admin| unclean::run(admin, args, topic.as_deref(), *elect).await)
         }
         Command::ClaimStore(command) => command.args.run(async |admin| command.run(admin).await),
+        Command::EncryptSecrets(args) => args.run(async |admin| secrets::encrypt(admin, args).await),
         Command::Upgrade(command) => command.args.run(async |admin| command.run(admin).await),
     }
 }

@@ -1,5 +1,7 @@
 //! `goatq mirror`: copies another cluster with the same offsets, and promotes the copy.
 
+mod reverse;
+
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -16,6 +18,7 @@ use goatq_rpc::mirror::{
 };
 use goatq_security::providers::{Providers, read_file};
 use goatq_security::{Properties, properties};
+use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep};
 
 use super::connect::ClientArgs;
@@ -40,6 +43,8 @@ pub enum MirrorCommand {
     },
     /// Check that nothing is behind, stop copying and make the topics writable. Stop the source's clients first.
     Promote(PromoteArgs),
+    /// Fail back: make the former source of a promoted mirror follow the promoted cluster. Run it on the former source.
+    Reverse(reverse::ReverseArgs),
     /// Accept that the source deleted records before the mirror copied them, so that they no longer count as a problem.
     AcceptGaps {
         /// The mirror.
@@ -125,6 +130,7 @@ pub async fn run(admin: &Admin, client: &ClientArgs, command: &MirrorCommand) ->
     match command {
         MirrorCommand::Create(arguments) => create(client, admin, arguments).await,
         MirrorCommand::Promote(arguments) => promote(client, admin, arguments).await,
+        MirrorCommand::Reverse(arguments) => reverse::run(client, admin, arguments).await,
         MirrorCommand::Status { name, partitions } => {
             let mirrors: Vec<MirrorStatus> = admin.mirror(&MirrorCall::Status { name: name.clone() }).await?;
             let texts: Vec<_> = mirrors.iter().map(|mirror| status_text(mirror, *partitions)).collect();
@@ -202,34 +208,41 @@ fn section(heading: &str, lines: &[String]) -> String {
     text
 }
 
-/// Creates the mirror with its references, or else with the secrets that this command can resolve.
-async fn request_creation(admin: &Admin, arguments: &CreateArgs) -> anyhow::Result<Survey> {
+/// Makes a call with the references in the source's config, or else with the secrets that this command can resolve.
+/// Returns a warning in that case.
+async fn call_with_config<T: DeserializeOwned>(
+    admin: &Admin,
+    source_config: Option<&Path>,
+    call: impl Fn(Properties) -> MirrorCall,
+) -> anyhow::Result<(T, Option<String>)> {
     let read = |resolves_secrets| {
-        let Some(path) = &arguments.source_config else { return Ok(Properties::new()) };
+        let Some(path) = source_config else { return Ok(Properties::new()) };
         read_source_config(path, resolves_secrets).with_context(|| format!("--source-config: {}", path.display()))
     };
     let references = read(false)?;
-    let refusal = match admin.mirror(&creation(arguments, references.clone())).await {
+    let refusal = match admin.mirror(&call(references.clone())).await {
         Err(refusal) if refusal.code == Some(ErrorCode::InvalidConfig) => refusal,
-        result => return Ok(result?),
+        result => return Ok((result?, None)),
     };
     let Some(secrets) = read(true).ok().filter(|secrets| *secrets != references) else { return Err(refusal.into()) };
-    let mut survey: Survey = admin.mirror(&creation(arguments, secrets)).await?;
-    survey.warnings.push(format!(
+    let warning = format!(
         "the cluster stores the secret itself, which this command has resolved. To store only the reference, correct \
-         this and repeat with --replace: {refusal}"
-    ));
-    Ok(survey)
+         this and run `goatq mirror create` with --replace: {refusal}"
+    );
+    Ok((admin.mirror(&call(secrets)).await?, Some(warning)))
+}
+
+fn source_properties(properties: Properties) -> Vec<SourceProperty> {
+    properties.into_iter().map(|(key, value)| SourceProperty { key: key.into(), value: value.into() }).collect()
 }
 
 fn creation(arguments: &CreateArgs, mut properties: Properties) -> MirrorCall {
     properties.remove(COPY_PROPERTY);
     properties.extend((!arguments.copy.is_empty()).then(|| (COPY_PROPERTY.to_owned(), arguments.copy.join(","))));
-    let properties = properties.into_iter().map(|(key, value)| SourceProperty { key: key.into(), value: value.into() });
     let mirror = MirrorRecord {
         name: arguments.name.clone().into(),
         source: arguments.source.clone().into(),
-        properties: properties.collect(),
+        properties: source_properties(properties),
         topics: any_of(&arguments.topics).into(),
         excluded_topics: any_of(&arguments.exclude_topics).into(),
         groups: any_of(&arguments.groups).into(),
@@ -240,7 +253,9 @@ fn creation(arguments: &CreateArgs, mut properties: Properties) -> MirrorCall {
 }
 
 async fn create(client: &ClientArgs, admin: &Admin, arguments: &CreateArgs) -> anyhow::Result<ExitCode> {
-    let survey = request_creation(admin, arguments).await?;
+    let call = |properties| creation(arguments, properties);
+    let (mut survey, warning): (Survey, _) = call_with_config(admin, arguments.source_config.as_deref(), call).await?;
+    survey.warnings.extend(warning);
     anyhow::ensure!(
         arguments.copy.iter().all(|kind| survey.copies.contains(kind)),
         "the broker runs an earlier release and ignored --copy; upgrade the cluster, and repeat with --replace"

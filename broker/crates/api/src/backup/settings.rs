@@ -1,5 +1,6 @@
 //! Exports and imports users, quotas, ACLs, and the configs of groups and the cluster. An import overwrites nothing.
 
+use goatq_auth::access_keys::AccessKey;
 use goatq_config::queue::{DEAD_LETTER_TOPIC, registry};
 use goatq_config::validator::TableValidator;
 use goatq_controller::decide::ConfigValidator;
@@ -31,7 +32,11 @@ pub(super) fn export(node: &Node) -> Settings {
         values.retain(|key, _| resource.kind == ConfigKind::ScramUser || !validator.is_sensitive(resource.kind, key));
         (resource.clone(), values)
     });
-    Settings { configs: configs.collect(), acls: image.acls.iter().cloned().collect() }
+    Settings {
+        configs: configs.collect(),
+        acls: image.acls.iter().cloned().collect(),
+        access_keys: AccessKey::export(&image),
+    }
 }
 
 /// Returns the settings that the cluster lacks, and a warning for everything else that differs.
@@ -65,7 +70,12 @@ pub(super) fn missing(node: &Node, mut settings: Settings, restored_topics: usiz
         warnings.push("the ACLs have no effect until this cluster sets authorizer.class.name".to_owned());
     }
     settings.acls.retain(|acl| !image.acls.contains(acl));
-    (Settings { configs: resources, acls: settings.acls }, warnings)
+    settings.access_keys.retain(|id, stored| {
+        let imported = || AccessKey::import(id, stored, node.config.keyring(), &image);
+        AccessKey::find(&image, id).is_none()
+            && imported().map_err(|error| warnings.push(format!("access key {id}: not restored: {error}"))).is_ok()
+    });
+    (Settings { configs: resources, ..settings }, warnings)
 }
 
 /// Writes each change to the audit log. Returns a warning for everything that it leaves out.
@@ -104,6 +114,13 @@ pub(super) async fn import(
     for acls in settings.acls.chunks(PER_REQUEST) {
         cx.node.submit(CreateAcls { acls: acls.to_vec() }).await?.map_err(MirrorError::invalid)?;
         acls.iter().for_each(|acl| cx.log_acl_change("created ACL", acl));
+    }
+    for (id, stored) in &settings.access_keys {
+        let key = AccessKey::import(id, stored, cx.node.config.keyring(), &image).map_err(MirrorError::invalid)?;
+        match cx.node.submit(key.creation(id)).await? {
+            Ok(()) => cx.log_change("created access key", id, format_args!("for {}", key.principal)),
+            Err(error) => warnings.push(format!("access key {id}: not restored: {error}")),
+        }
     }
     Ok(warnings)
 }

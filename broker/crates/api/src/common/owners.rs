@@ -127,8 +127,9 @@ impl Claims {
     pub(crate) async fn submit(
         self,
         cx: &RequestContext,
-        update: ConfigUpdate,
+        mut update: ConfigUpdate,
     ) -> Result<AlterConfigsResponse, WireError> {
+        crate::access_keys::encrypt::passwords(cx, &mut update)?;
         let is_plain = !(self.has_groups && cx.stores_owners());
         match update {
             ConfigUpdate::Replace(command) if is_plain => submit(cx, command, 0).await,

@@ -5,7 +5,7 @@ use goatq_controller::decide::owners::SetMirrorOwner;
 use goatq_controller::image::AclOperation::{self, AlterConfigs, Create, Delete, Read, Write};
 use goatq_controller::image::ConfigKind;
 use goatq_node::mirror::{pattern, standby};
-use goatq_rpc::mirror::{MirrorCall, MirrorError, Remove};
+use goatq_rpc::mirror::{MirrorCall, MirrorError, Remove, Reversal};
 
 use crate::RequestContext;
 use crate::common::submit::WireError;
@@ -32,15 +32,38 @@ pub(super) async fn check(cx: &RequestContext, call: &MirrorCall) -> Result<(), 
         MirrorCall::Delete { name, topics: true } | MirrorCall::Remove(Remove { name, topics: true, .. }) => {
             check_topics(cx, name, None, (Delete, "--delete-topics"))
         }
+        // `check_reversal` needs the plan.
+        MirrorCall::Reverse(_) => Ok(()),
         MirrorCall::Delete { .. }
         | MirrorCall::Remove(_)
         | MirrorCall::Status { .. }
         | MirrorCall::Export { .. }
+        | MirrorCall::Promoted { .. }
+        | MirrorCall::ResetOffsets { .. }
         | MirrorCall::AcceptGaps { .. }
         | MirrorCall::Readers { .. }
         | MirrorCall::Report { .. }
         | MirrorCall::CopyOffsets { .. } => Ok(()),
     }
+}
+
+/// Authorizes all that a reversal would do.
+pub(super) fn check_reversal(cx: &RequestContext, plan: &Reversal) -> Result<(), MirrorError> {
+    const ACTION: &str = "Reversing a mirror";
+    if !plan.set_aside.is_empty() && !cx.node.config.current().topics.delete_enable {
+        return Err(MirrorError::invalid("The reversal must set topics aside, but delete.topic.enable is false."));
+    }
+    check_settings(cx, &standby::named(&plan.copies.join(",")).into_iter().map(|(_, kind)| kind).collect::<Vec<_>>())?;
+    for topic in plan.kept.iter().chain(plan.set_aside.keys()) {
+        [Write, Delete, AlterConfigs].into_iter().try_for_each(|right| cx.require_on_topic(right, topic, ACTION))?;
+    }
+    for topic in &plan.copied {
+        [Create, Write].into_iter().try_for_each(|right| cx.require_on_topic(right, topic, ACTION))?;
+    }
+    for group in &plan.groups {
+        [Read, Delete].into_iter().try_for_each(|right| cx.require_on_group(right, group, ACTION))?;
+    }
+    Ok(())
 }
 
 /// Checks the rights for the kinds of settings that a standby copies. ALTER on the cluster covers users.

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use goatq_auth::keyring::{KEYS, Keyring};
 use goatq_security::Properties;
 use goatq_security::providers::{PROVIDERS_KEY, ProviderError, Providers};
 
 use super::{Entry, Problem};
-use crate::key::Kind;
 use crate::layers::Dynamic;
-use crate::overrides;
+use crate::validator::is_password;
 
 /// The node's config providers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -17,6 +17,7 @@ pub struct References {
     providers: Properties,
     /// The static keys whose values came from a provider.
     resolved: BTreeSet<String>,
+    pub(crate) keyring: Keyring,
 }
 
 /// Returns whether the key sets a provider's class or one of its parameters.
@@ -33,7 +34,7 @@ impl References {
     pub(super) fn take_providers(entries: &mut Vec<Entry>) -> Self {
         let names = entries.iter().find(|entry| entry.name == PROVIDERS_KEY).cloned();
         let settings = entries.extract_if(.., |entry| is_provider_key(&entry.name)).chain(names);
-        Self { providers: settings.map(|entry| (entry.name, entry.value)).collect(), resolved: BTreeSet::new() }
+        Self { providers: settings.map(|entry| (entry.name, entry.value)).collect(), ..Self::default() }
     }
 
     /// Resolves the entries, and turns those that fail into errors. Blocks.
@@ -53,14 +54,35 @@ impl References {
                 false
             }
         });
+        if let Some(entry) = entries.iter().find(|entry| entry.name == KEYS) {
+            match Keyring::parse(&entry.value) {
+                Ok(keyring) => self.keyring = keyring,
+                Err(error) => errors.push(Problem {
+                    key: KEYS.to_owned(),
+                    origin: Some(entry.origin.clone()),
+                    what: error.to_string(),
+                }),
+            }
+        }
+    }
+
+    /// Decrypts dynamic passwords. The context of each is its name.
+    pub(crate) fn decrypt_dynamic(&self, dynamic: &mut Dynamic) -> Result<(), Problem> {
+        for (name, value) in dynamic.cluster.iter_mut().chain(&mut dynamic.broker).filter(|(name, _)| is_password(name))
+        {
+            let revealed = self.keyring.reveal(name, value);
+            *value = revealed.map_err(|error| Problem { key: name.clone(), origin: None, what: error.to_string() })?;
+        }
+        Ok(())
     }
 
     /// Resolves dynamic passwords, which keeps them out of the metadata log. Other keys are left alone, because
     /// DescribeConfigs would reveal the node's files and environment. Blocks.
     pub fn resolve_dynamic(&self, dynamic: &mut Dynamic) -> Result<(), Problem> {
+        self.decrypt_dynamic(dynamic)?;
         let providers = Providers::new(&self.providers).map_err(problem)?;
         for (name, value) in dynamic.cluster.iter_mut().chain(&mut dynamic.broker) {
-            if overrides::definition(name).is_some_and(|key| key.kind == Kind::Password) {
+            if is_password(name) {
                 *value = providers.substitute(name, value).map_err(problem)?.trim().to_owned();
             }
         }

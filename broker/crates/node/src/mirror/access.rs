@@ -13,7 +13,7 @@ use super::boundary::{Boundary, Sides};
 use super::link::{Link, shortened};
 use super::offsets::{is_share_group, list_groups};
 use super::source::SourceMetadata;
-use super::{Mirrors, acls, schemas, standby};
+use super::{Mirrors, access_keys, acls, reverse, schemas, standby};
 
 /// Ends the note on a user or a grant that the source lacks, as a former primary may have.
 pub(super) const ONLY_HERE: &str = "exists only in this cluster; delete it if it was revoked on the source";
@@ -108,13 +108,20 @@ impl Mirrors {
         let (mirror, image) = (self.find(&options.name)?, self.applied.image());
         let read_only = image.topics.mirrors().read_only_topics_of(mirror.id).map(|topic| topic.name.clone());
         let mut removal = Removal { topics: read_only.collect(), ..Removal::default() };
+        let is_reversed = reverse::is_reversed(&mirror);
+        if is_reversed && !removal.topics.is_empty() {
+            return Err(MirrorError::invalid(
+                "A reversed mirror holds this cluster's original topics. Promote it first, with --force if necessary.",
+            ));
+        }
         if !options.topics && !removal.topics.is_empty() {
             return Err(MirrorChangeError::HasTopics(removal.topics.len()).into());
         }
         let registry = schemas::needed_copy(&image, &mirror);
         removal.topics.retain(|name| registry.is_none_or(|topic| topic.name != *name));
         let (mut kept, mut removed, mut settings) = (Vec::from_iter(copied_acls(&image, mirror.id)), vec![], vec![]);
-        if !options.keep_access && !mirror.promoted {
+        let mut keys = Vec::new();
+        if !options.keep_access && !mirror.promoted && !is_reversed {
             let promoted = image.topics.mirrors().topics_of(mirror.id).filter(|topic| topic.promoted);
             let promoted = promoted.map(|topic| &topic.name).chain(registry.map(|topic| &topic.name));
             let topics = Sides { promoted: promoted.cloned().collect(), ..Sides::default() };
@@ -122,16 +129,21 @@ impl Mirrors {
             let boundary = Boundary::new(topics, groups, image.acls.iter());
             let plan = boundary.plan(&BTreeSet::new(), &kept.into_iter().collect(), |acl| image.acls.contains(acl));
             (kept, removed) = (plan.not_removed, plan.removed);
-            settings = self.plan_settings(&image, mirror.id, &boundary, &standby::Wanted::nothing()).changes;
+            let plan = self.plan_settings(&image, mirror.id, &boundary, &standby::Wanted::nothing());
+            (settings, keys) = (plan.changes, plan.keys);
         }
         let mut changes: Vec<_> = acls::deletions(&image, mirror.id, &removed).collect();
         changes.extend(settings.iter().filter_map(standby::describe));
+        changes.extend(keys.iter().filter_map(access_keys::describe));
         removal.changes = changes.iter().map(ToString::to_string).collect();
         let settings_kept = standby::kept(&image, mirror.id, &settings);
         removal.kept = shortened(kept.iter().map(|acl| format!("ACL {acl}")).chain(settings_kept).collect());
         removal.kept.extend(registry.map(|it| format!("topic {}, because other topics may need its schemas", it.name)));
         if options.dry_run {
             return Ok((removal, Vec::new()));
+        }
+        for key in keys {
+            self.change_key(key).await?;
         }
         if let Some(topic) = registry {
             let topics = vec![(topic.id, vec![0; topic.partitions.len()])];

@@ -22,7 +22,7 @@ use super::source::{SourceMetadata, check};
 const ANY: i8 = 1;
 /// The permission type ALLOW.
 const ALLOW: i8 = 3;
-const ACLS_PER_REQUEST: usize = 1_000;
+pub(super) const ACLS_PER_REQUEST: usize = 1_000;
 
 /// The source's ACLs.
 #[derive(Default)]
@@ -34,7 +34,7 @@ pub(super) struct SourceAcls {
 
 /// Reads all ACLs but those that name a topic or group outside the mirror. Returns `None` if the mirror copies no ACLs
 /// or the source has no authorizer.
-async fn read(link: &Link, source: &SourceMetadata) -> Result<Option<SourceAcls>, MirrorError> {
+pub(super) async fn read(link: &Link, source: &SourceMetadata) -> Result<Option<SourceAcls>, MirrorError> {
     if !link.mirror.acls {
         return Ok(None);
     }
@@ -75,7 +75,7 @@ fn convert(resource: &DescribeAclsResource, entry: &AclDescription) -> Option<Ac
     })
 }
 
-fn is_selected(link: &Link, acl: &Acl) -> bool {
+pub(super) fn is_selected(link: &Link, acl: &Acl) -> bool {
     match acl.resource_type {
         // A DENY may be the exception to a wider ALLOW.
         _ if !acl.allows || acl.pattern_type != PatternType::Literal || acl.resource_name == "*" => true,

@@ -21,7 +21,7 @@ use super::access::AccessChange;
 use super::link::{Link, pattern, shortened};
 use super::offsets::{is_share_group, list_groups};
 use super::source::{SourceMetadata, check};
-use super::{Mirrors, safety, security, standby};
+use super::{Mirrors, reverse, safety, security, standby};
 
 const MAX_PROPERTIES: usize = 100;
 const MAX_VALUE_BYTES: usize = i16::MAX as usize;
@@ -29,7 +29,7 @@ const MAX_VALUE_BYTES: usize = i16::MAX as usize;
 const MAX_NAMES: usize = 50;
 
 /// Checks the settings, and drops the client properties that do not concern security.
-fn validate(mirror: &mut MirrorRecord, config: &LiveConfig) -> Result<(), MirrorError> {
+pub(super) fn validate(mirror: &mut MirrorRecord, config: &LiveConfig) -> Result<(), MirrorError> {
     if topic_name::check(&mirror.name).is_err() {
         return Err(MirrorError::invalid(
             "A mirror's name has 1 to 249 letters, digits, dots, underscores and hyphens.",
@@ -52,7 +52,7 @@ fn validate(mirror: &mut MirrorRecord, config: &LiveConfig) -> Result<(), Mirror
 }
 
 /// Formats `what: names; remedy`, unless there are no names.
-fn note(what: &str, names: &[impl Display], remedy: &str) -> Option<String> {
+pub(super) fn note(what: &str, names: &[impl Display], remedy: &str) -> Option<String> {
     let shown: Vec<_> = names.iter().take(MAX_NAMES).map(ToString::to_string).collect();
     let more = if names.len() > MAX_NAMES { format!(" and {} more", names.len() - MAX_NAMES) } else { String::new() };
     (!names.is_empty()).then(|| format!("{what}: {}{more}; {remedy}", shown.join(", ")))
@@ -100,14 +100,22 @@ impl Mirrors {
         {
             return Err(MirrorChangeError::NeedsAnnotations.into());
         }
-        command.mirror.id = self.find(&command.mirror.name).map(|old| old.id).unwrap_or_default();
+        let old = self.find(&command.mirror.name).unwrap_or_default();
+        command.mirror.id = old.id;
+        command.mirror.properties.extend(old.properties.iter().filter(|it| reverse::is_own_property(it)).cloned());
         let link = Link::new(self, Arc::new(command.mirror.clone()))?;
         let source = link.refresh().await?;
         command.mirror.source_cluster_id = source.cluster_id.clone();
         let survey = Box::pin(self.survey(&link, &source)).await?;
+        self.store(command).await.map(|()| survey)
+    }
+
+    /// Stores a mirror's settings, and encrypts its secrets if the cluster can.
+    pub async fn store(&self, mut command: CreateMirror) -> Result<(), MirrorError> {
+        security::encrypt(&mut command.mirror, self.config.keyring(), &self.applied.image())?;
         self.controller.submit(command).await??;
         self.applied.wait_for(self.controller.image().applied_index).await;
-        Ok(survey)
+        Ok(())
     }
 
     async fn survey(&self, link: &Link, source: &SourceMetadata) -> Result<Survey, MirrorError> {
@@ -188,9 +196,7 @@ impl Mirrors {
 
     async fn add_settings(&self, survey: &mut Survey, link: &Link, source: &SourceMetadata) -> Result<(), MirrorError> {
         let plan = self.survey_settings(link, source).await?;
-        survey
-            .access_changes
-            .extend(plan.changes.iter().filter_map(standby::describe).map(|change| change.to_string()));
+        survey.access_changes.extend(plan.described());
         survey.warnings.extend(plan.notes);
         let selected = standby::selected(&link.mirror);
         survey.copies = selected.iter().map(|(word, _)| (*word).to_owned()).collect();

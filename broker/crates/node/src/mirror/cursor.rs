@@ -244,13 +244,24 @@ impl Cursor {
     fn localize(&self, batch: Batch) -> Result<Batch, Fault> {
         batch.verify_crc().map_err(Fault::invalid)?;
         let mut header = *batch.header();
-        header.producer_id =
-            self.ids.stored_id(header.producer_id).ok_or_else(|| Fault::invalid("producer id overflow"))?;
+        let stored_id = self.inherited_id(&header).or_else(|| self.ids.stored_id(header.producer_id));
+        header.producer_id = stored_id.ok_or_else(|| Fault::invalid("producer id overflow"))?;
         if header.producer_id == batch.header().producer_id {
             return Ok(batch);
         }
         header.crc = crc32c::crc32c_append(crc32c::crc32c(&header.to_bytes()[CRC_START..]), batch.body());
         Batch::parse([&header.to_bytes()[..], batch.body()].concat().into()).map_err(Fault::invalid)
+    }
+
+    /// Returns the id under which the log has a producer that the source got from this cluster, before their mirror was
+    /// reversed. It applies to the batch that both logs have, and to the end of a transaction that was open then.
+    fn inherited_id(&self, header: &BatchHeader) -> Option<i64> {
+        if header.base_offset < self.log.end {
+            let id = self.log.last_batch?.producer_id;
+            return ProducerIdRanges::may_be_copies(id, header.producer_id).then_some(id);
+        }
+        let id = ProducerIdRanges::before_copy(header.producer_id).filter(|_| header.is_transactional())?;
+        (!self.ids.is_mirrored(id) && self.log.open.contains_key(&id)).then_some(id)
     }
 
     /// Moves over offsets below `to` that the source no longer has.

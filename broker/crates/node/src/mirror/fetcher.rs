@@ -225,7 +225,7 @@ impl Fetcher {
             Ok(header) => header,
             Err(error) => return self.retry(followed, MirrorState::Retrying, error.to_string()),
         };
-        let open = partition.mirrored_transactions(self.ids).into_iter().map(|producer| {
+        let open = partition.log().open_transactions().into_iter().map(|producer| {
             let (producer_epoch, first_offset) = (producer.producer_epoch, producer.current_txn_start_offset);
             (producer.producer_id, OpenTxn { producer_epoch, first_offset })
         });

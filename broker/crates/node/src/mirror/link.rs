@@ -20,7 +20,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::access::Copied;
 use super::fetcher::{Assigned, Assignment, Fetcher};
 use super::source::{Address, Source, SourceMetadata};
-use super::{Mirrors, PartitionId, RETRY_BACKOFF, SYNC_INTERVAL, gaps};
+use super::{Mirrors, PartitionId, RETRY_BACKOFF, SYNC_INTERVAL, gaps, reverse};
 
 /// Most messages in one list of problems.
 const MAX_MESSAGES: usize = 100;
@@ -156,6 +156,10 @@ impl Link {
 
 /// Runs a mirror until the task is aborted.
 pub(super) async fn run(mirrors: Arc<Mirrors>, link: Arc<Link>) {
+    if let Some(problem) = reverse::unfinished(&link.mirror) {
+        link.problems.lock().insert("reverse", vec![problem]);
+        return;
+    }
     tokio::join!(
         Box::pin(refresh_metadata(&mirrors, &link)),
         Box::pin(run_fetchers(&mirrors, &link)),

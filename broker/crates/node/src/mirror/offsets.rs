@@ -6,7 +6,9 @@ use bytestring::ByteString;
 use goatq_config::internal_topic::InternalTopic;
 use goatq_config::queue::GroupQueue;
 use goatq_coordinator::group::error::GroupError;
-use goatq_coordinator::group::request::{CommitRequest, FetchRequest, FetchedOffset, OffsetToCommit, TopicToCommit};
+use goatq_coordinator::group::request::{
+    CommitRequest, FetchRequest, FetchedOffset, OffsetToCommit, TopicOutcomes, TopicToCommit,
+};
 use goatq_protocol::message::list_groups::ListedGroup;
 use goatq_protocol::message::offset_fetch::{OffsetFetchResponsePartition, OffsetFetchResponseTopic};
 use goatq_protocol::message::{ListGroupsRequest, OffsetFetchRequest};
@@ -21,7 +23,7 @@ use super::status::end_offsets;
 use super::{Mirrors, queues};
 
 /// Offsets per commit. With 4 KiB of metadata each, they fit into one batch.
-const OFFSETS_PER_COMMIT: usize = 200;
+pub(super) const OFFSETS_PER_COMMIT: usize = 200;
 
 /// Lists the mirror's groups with their coordinators in the source. Adds to `problems` if the list may be incomplete.
 pub(super) async fn list_groups(
@@ -50,7 +52,7 @@ pub(super) fn is_share_group(group: &ListedGroup) -> bool {
 }
 
 /// Returns what to commit for a partition whose high watermark is `end`, if anything.
-fn offset_to_commit(
+pub(super) fn offset_to_commit(
     source: &OffsetFetchResponsePartition,
     local: Option<&FetchedOffset>,
     end: i64,
@@ -198,7 +200,7 @@ impl Mirrors {
         Ok(changed)
     }
 
-    async fn commit(&self, group: &ByteString, topic: TopicToCommit) -> Result<(), GroupError> {
+    pub(super) async fn commit(&self, group: &ByteString, topic: TopicToCommit) -> Result<(), GroupError> {
         if !self.applied.image().topics.mirrors().is_read_only(topic.topic_id) {
             return Ok(());
         }
@@ -212,9 +214,12 @@ impl Mirrors {
             transaction: None,
             topics: vec![topic],
         };
-        let outcomes = self.groups.commit(Holder::default(), request).await?;
-        outcomes.into_iter().flat_map(|(_, partitions)| partitions).find_map(|(_, error)| error).map_or(Ok(()), Err)
+        first_error(self.groups.commit(Holder::default(), request).await?)
     }
+}
+
+pub(super) fn first_error(outcomes: TopicOutcomes) -> Result<(), GroupError> {
+    outcomes.into_iter().flat_map(|(_, partitions)| partitions).find_map(|(_, error)| error).map_or(Ok(()), Err)
 }
 
 #[cfg(test)]

@@ -10,6 +10,8 @@ use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
 use goatq_controller::decide::mirrors::MirrorChange;
+use goatq_controller::decide::mirrors::reversal::Circumstances;
+use goatq_controller::format::REVERSAL_LEVEL;
 use goatq_protocol::message::ListTransactionsRequest;
 use goatq_protocol::message::list_offsets::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
 use goatq_protocol::{ErrorCode, Uuid};
@@ -22,7 +24,7 @@ use super::offsets::{is_share_group, list_groups};
 use super::restore::{is_restore, unfinished};
 use super::source::{SourceMetadata, check};
 use super::status::end_offsets;
-use super::{Mirrors, PEER_WAIT, RETRY_BACKOFF, gaps, queues};
+use super::{Mirrors, PEER_WAIT, RETRY_BACKOFF, gaps, queues, reverse};
 
 const QUIET_PERIOD: Duration = Duration::from_secs(1);
 /// How long to wait for the leaders, and for the source, after the promotion.
@@ -65,6 +67,8 @@ struct Attempt<'a> {
     warnings: Vec<String>,
     /// The gaps that are not consumed.
     gaps: Vec<String>,
+    /// The topics that the source has deleted.
+    deleted: BTreeSet<Uuid>,
 }
 
 impl Mirrors {
@@ -94,6 +98,7 @@ impl Mirrors {
             partitions: Vec::new(),
             warnings: Vec::new(),
             gaps: Vec::new(),
+            deleted: BTreeSet::new(),
         };
         if options.force {
             attempt.accept_as_is().await;
@@ -109,7 +114,7 @@ impl Mirrors {
         let topics = attempt.source_epochs();
         let count = topics.len();
         if !options.dry_run {
-            self.change(mirror.id, MirrorChange::Promote { topics, whole: only.is_none() }).await?;
+            self.change(mirror.id, attempt.promotion(topics, options.force)).await?;
             if timeout(CONFIRM_TIMEOUT, Box::pin(attempt.confirm(options.force))).await.is_err() {
                 attempt
                     .warnings
@@ -155,6 +160,38 @@ impl Attempt<'_> {
         topics.into_iter().collect()
     }
 
+    fn promotion(&self, topics: Vec<(Uuid, Vec<i32>)>, force: bool) -> MirrorChange {
+        let whole = self.only.is_none();
+        if self.mirrors.applied.image().features.format_level() < REVERSAL_LEVEL {
+            return MirrorChange::Promote { topics, whole };
+        }
+        let mut copied: BTreeMap<Uuid, Vec<_>> = BTreeMap::new();
+        for PartitionReport { status, topic_id, .. } in &self.partitions {
+            let end = (status.state != MirrorState::Stopped).then_some(status.end_offset.max(0));
+            copied.entry(*topic_id).or_default().push(end);
+        }
+        let is_forced = force || reverse::follows_forced_promotion(&self.link.mirror);
+        let circumstances = Circumstances { now_ms: self.mirrors.clock.wall_ms(), is_forced, copied };
+        MirrorChange::PromoteReversibly { topics, whole, circumstances }
+    }
+
+    /// Finds the topics that the source has deleted. They have nothing left to copy.
+    async fn find_deleted(&mut self, source: &SourceMetadata) -> Result<(), Blockers> {
+        let unlisted = self.partitions.iter().filter(|report| !source.topics.contains_key(&report.status.topic));
+        let ids: BTreeMap<_, _> = unlisted.map(|report| (report.status.topic.clone(), report.topic_id)).collect();
+        for name in self.link.source.deleted_topics(source, ids.keys().cloned().collect()).await? {
+            self.deleted.extend(ids.get(&name));
+            self.warnings
+                .push(format!("the source has deleted topic {name}; to do the same, run `goatq topic delete {name}`"));
+        }
+        Ok(())
+    }
+
+    /// Iterates over the partitions that the source still has.
+    fn following(&self) -> impl Iterator<Item = &PartitionReport> {
+        self.partitions.iter().filter(|report| !self.deleted.contains(&report.topic_id))
+    }
+
     async fn accept_as_is(&mut self) {
         self.select().await;
         self.warnings.extend(self.mirrors.gather(self.link.mirror.id).await.notes);
@@ -168,8 +205,10 @@ impl Attempt<'_> {
     }
 
     async fn check(&mut self, accept_gaps: bool) -> Result<(), Blockers> {
+        require_none(Vec::from_iter(reverse::unfinished(&self.link.mirror)))?;
         let (source, _) = self.copy_metadata().await?;
         self.select().await;
+        self.find_deleted(&source).await?;
         self.compare_logs(&source).await?;
         self.copy_offsets().await?;
         sleep(QUIET_PERIOD).await;
@@ -227,7 +266,7 @@ impl Attempt<'_> {
     async fn compare_logs(&self, source: &SourceMetadata) -> Result<(), Blockers> {
         let image = self.mirrors.applied.image();
         let (mut blockers, mut by_broker) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
-        for report in &self.partitions {
+        for report in self.following() {
             let Some(topic) = image.topics.mirrors().topic(report.topic_id) else { continue };
             match locate(source, topic, report.status.partition) {
                 Ok((address, epoch))
@@ -282,8 +321,7 @@ impl Attempt<'_> {
                 unexplained.remove(&id);
             }
         }
-        let open =
-            self.partitions.iter().filter(|report| report.open_producers.iter().any(|id| unexplained.contains(id)));
+        let open = self.following().filter(|report| report.open_producers.iter().any(|id| unexplained.contains(id)));
         let message =
             "has an open transaction that the source does not list as ongoing; wait until it ends, or abort it there";
         require_none(open.map(|report| about(report, message)).collect())

@@ -42,6 +42,8 @@ pub(super) struct SourceQueues {
     pub(super) wanted: BTreeMap<ConfigResource, Values>,
     /// Whether the source has no other queues to copy.
     pub(super) is_complete: bool,
+    /// The share groups that are no queues.
+    pub(super) plain: Vec<ByteString>,
     /// Why others are not copied.
     pub(super) notes: Vec<String>,
 }
@@ -141,7 +143,10 @@ impl Mirrors {
                     continue;
                 }
             };
-            let Some(configs) = configs else { continue };
+            let Some(configs) = configs else {
+                found.plain.push(group.group_id.clone());
+                continue;
+            };
             let settings = GroupQueue::build(&configs);
             if !settings.topics.iter().any(|topic| link.selects(topic)) {
                 continue;

@@ -48,8 +48,8 @@ impl Mirrors {
         if image.topics.mirrors().is_read_only(local.id) {
             return Err(MirrorError::invalid("another mirror or a restore writes this cluster's registry"));
         }
-        let end = self.read_local(local, i64::MAX).await?.log_end_offset;
-        let last = BatchHeader::parse(&self.read_local(local, end - 1).await?.batches).ok();
+        let end = self.read_local(local, 0, i64::MAX).await?.log_end_offset;
+        let last = BatchHeader::parse(&self.read_local(local, 0, end - 1).await?.batches).ok();
         let Some(last) = last.filter(|_| local.partitions.len() == 1) else {
             return Err(MirrorError::invalid(OTHER_HISTORY));
         };
@@ -76,9 +76,14 @@ impl Mirrors {
         if is_same { Ok(()) } else { Err(MirrorError::invalid(OTHER_HISTORY)) }
     }
 
-    async fn read_local(&self, topic: &TopicImage, offset: i64) -> Result<ReadReplicaResponse, MirrorError> {
-        let leader = topic.partition(0).map_or(-1, |partition| partition.leader);
-        let request = ReadReplicaRequest { topic_id: topic.id, partition: 0, offset };
+    pub(super) async fn read_local(
+        &self,
+        topic: &TopicImage,
+        partition: i32,
+        offset: i64,
+    ) -> Result<ReadReplicaResponse, MirrorError> {
+        let leader = topic.partition(partition).map_or(-1, |partition| partition.leader);
+        let request = ReadReplicaRequest { topic_id: topic.id, partition, offset };
         let response = self.peers.send(leader, &request, VERSION).await.ok().filter(|it| it.error_code == 0);
         response
             .ok_or_else(|| MirrorError::unavailable("its leader in this cluster is down, or runs an earlier release"))

@@ -4,7 +4,9 @@
 //! there, a setting may name a secret on the broker, or a URL, only if the broker's static config lists it. That
 //! includes references to the broker's config providers, which the metadata keeps and each connection resolves.
 
+use goatq_auth::keyring::Keyring;
 use goatq_config::LiveConfig;
+use goatq_controller::image::MetadataImage;
 use goatq_controller::record::MirrorRecord;
 use goatq_protocol::ErrorCode;
 use goatq_rpc::mirror::{MirrorError, is_secret};
@@ -50,6 +52,19 @@ pub(super) fn check_references(mirror: &MirrorRecord, config: &LiveConfig) -> Re
     Ok(())
 }
 
+/// Binds a secret to the servers that may receive it.
+fn context(source: &str, key: &str) -> String {
+    format!("mirror/{key}/{source}")
+}
+
+pub(super) fn encrypt(mirror: &mut MirrorRecord, keyring: &Keyring, image: &MetadataImage) -> Result<(), MirrorError> {
+    for entry in mirror.properties.iter_mut().filter(|entry| is_secret(&entry.key)) {
+        entry.value =
+            keyring.protect(image, &context(&mirror.source, &entry.key), &entry.value).map_err(invalid)?.into();
+    }
+    Ok(())
+}
+
 /// Reads the stores and credentials for a connection to `host`. Blocks.
 pub(super) fn load(mirror: &MirrorRecord, config: &LiveConfig, host: &str) -> Result<ClientSecurity, MirrorError> {
     let is_listed = |value: &str| {
@@ -60,7 +75,8 @@ pub(super) fn load(mirror: &MirrorRecord, config: &LiveConfig, host: &str) -> Re
     let (mut properties, mut has_references) = (Properties::new(), false);
     for entry in &mirror.properties {
         let (key, mut value) = (&*entry.key, String::new());
-        for (piece, reference) in pieces(&entry.value) {
+        let revealed = config.keyring().reveal(&context(&mirror.source, key), &entry.value).map_err(invalid)?;
+        for (piece, reference) in pieces(&revealed) {
             let references = &config.settings().references;
             let Some((reference, _)) =
                 reference.filter(|(_, provider)| is_secret(key) && references.declares(provider))

@@ -13,7 +13,7 @@ use goatq_net::{Transport, dialer};
 use goatq_protocol::client::ClientCodec;
 use goatq_protocol::message::api_versions::ApiVersion;
 use goatq_protocol::message::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
-use goatq_protocol::message::metadata::{MetadataResponsePartition, MetadataResponseTopic};
+use goatq_protocol::message::metadata::{MetadataRequestTopic, MetadataResponsePartition, MetadataResponseTopic};
 use goatq_protocol::message::{
     ApiVersionsRequest, ListOffsetsRequest, ListOffsetsResponse, MetadataRequest, MetadataResponse,
 };
@@ -36,7 +36,7 @@ const MAX_IDLE_CONNECTIONS: usize = 3;
 /// The first Metadata version with leader epochs, from Kafka 2.1.
 const MIN_METADATA_VERSION: i16 = 7;
 const LIST_OFFSETS_VERSION: i16 = 7;
-const GOATQ_HINT: &str = "--copy needs a goatQ source of a release that has this option";
+const GOATQ_HINT: &str = "--copy needs a goatQ source of release 0.3 or later, and a reversal a later one";
 const SECURITY_HINT: &str = "check the address, and security.protocol in --source-config";
 
 /// The address of a source broker.
@@ -287,6 +287,29 @@ impl Source {
             }
         }
         Err(failures.pop().unwrap_or_else(|| MirrorError::unavailable("the source has no brokers")))
+    }
+
+    /// Returns those topics that no broker of the source has, as opposed to those that the mirror may not describe.
+    pub(super) async fn deleted_topics(
+        &self,
+        source: &SourceMetadata,
+        mut names: Vec<ByteString>,
+    ) -> Result<Vec<ByteString>, MirrorError> {
+        for address in source.brokers.values() {
+            if names.is_empty() {
+                break;
+            }
+            let topics = names.into_iter().map(|name| MetadataRequestTopic { name: Some(name), ..Default::default() });
+            let request = MetadataRequest {
+                topics: Some(topics.collect()),
+                allow_auto_topic_creation: false,
+                ..Default::default()
+            };
+            let topics = self.send(address, &request, 12).await?.topics.into_iter();
+            let unknown = topics.filter(|topic| topic.error_code == ErrorCode::UnknownTopicOrPartition.code());
+            names = unknown.filter_map(|topic| topic.name).collect();
+        }
+        Ok(names)
     }
 
     async fn metadata_from(&self, address: Address) -> Result<SourceMetadata, MirrorError> {

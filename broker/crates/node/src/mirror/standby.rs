@@ -9,8 +9,10 @@ use std::sync::Arc;
 use aws_lc_rs::digest;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use goatq_auth::access_keys::AccessKey;
 use goatq_config::queue::registry;
 use goatq_controller::decide::mirrors::{MirrorChange, SettingChange, copied_settings};
+use goatq_controller::decide::sqs::SwapSqsValue;
 use goatq_controller::image::{ConfigKind, ConfigResource, MetadataImage};
 use goatq_controller::record::MirrorRecord;
 use goatq_protocol::Uuid;
@@ -23,17 +25,21 @@ use super::boundary::Boundary;
 use super::link::Link;
 use super::queues::SourceQueues;
 use super::source::SourceMetadata;
-use super::{Mirrors, queues};
+use super::{Mirrors, access_keys, queues};
 
 /// The resources that [`COPY_PROPERTY`] can select, by the name of their [`StateKind`].
 const KINDS: [ConfigKind; 3] = [ConfigKind::ScramUser, ConfigKind::ClientQuota, ConfigKind::Group];
-const RESOURCES_PER_REQUEST: usize = 100;
+pub(super) const RESOURCES_PER_REQUEST: usize = 100;
 
 type Values = BTreeMap<String, String>;
 
 /// Returns the kinds of settings that a mirror copies, each with its word.
 pub(crate) fn selected(mirror: &MirrorRecord) -> Vec<(&'static str, ConfigKind)> {
-    let words = mirror.properties.iter().find(|entry| entry.key == COPY_PROPERTY).map_or("", |entry| &entry.value);
+    named(mirror.properties.iter().find(|entry| entry.key == COPY_PROPERTY).map_or("", |entry| &entry.value))
+}
+
+/// Returns the kinds in a comma-separated list, each with its word.
+pub fn named(words: &str) -> Vec<(&'static str, ConfigKind)> {
     let named = KINDS.into_iter().map(|kind| (StateKind::from(kind).name(), kind));
     named.filter(|(word, _)| words.split(',').any(|given| given == *word)).collect()
 }
@@ -42,7 +48,7 @@ pub fn kinds(mirror: &MirrorRecord) -> Vec<ConfigKind> {
     selected(mirror).into_iter().map(|(_, kind)| kind).collect()
 }
 
-fn digest_of(value: &impl Serialize) -> String {
+pub(super) fn digest_of(value: &impl Serialize) -> String {
     BASE64.encode(digest::digest(&digest::SHA256, &serde_json::to_vec(value).unwrap_or_default()))
 }
 
@@ -50,9 +56,16 @@ fn digest_of(value: &impl Serialize) -> String {
 pub fn export(image: &MetadataImage, kinds: &[ConfigKind], known: &str) -> Exported {
     let is_included = |kind| kinds.contains(&kind) && StateKind::from(kind).in_mirror() == Carried::OnRequest;
     let configs: Vec<_> = image.configs.iter().filter(|(resource, _)| is_included(resource.kind)).collect();
-    let digest = digest_of(&configs);
+    let mut access_keys = if is_included(ConfigKind::ScramUser) { AccessKey::export(image) } else { Values::new() };
+    let digest = digest_of(&(&configs, &access_keys));
+    access_keys.retain(|_, _| digest != known);
     let configs = configs.into_iter().map(|(resource, values)| (resource.clone(), values.clone()));
-    Exported { applied_index: image.applied_index, configs: (digest != known).then(|| configs.collect()), digest }
+    Exported {
+        applied_index: image.applied_index,
+        configs: (digest != known).then(|| configs.collect()),
+        digest,
+        access_keys,
+    }
 }
 
 /// What this cluster should have, for some kinds of resources.
@@ -63,7 +76,8 @@ pub(super) struct Wanted {
     queues: BTreeSet<String>,
     /// The groups that stay as they are.
     unchanged: BTreeSet<ConfigResource>,
-    values: BTreeMap<ConfigResource, Values>,
+    pub(super) values: BTreeMap<ConfigResource, Values>,
+    pub(super) access_keys: Values,
 }
 
 impl Wanted {
@@ -94,7 +108,16 @@ impl Wanted {
 #[derive(Default)]
 pub(super) struct SettingsPlan {
     pub(super) changes: Vec<SettingChange>,
+    /// The changes to access keys, in order.
+    pub(super) keys: Vec<SwapSqsValue>,
     pub(super) notes: Vec<String>,
+}
+
+impl SettingsPlan {
+    pub(super) fn described(&self) -> impl Iterator<Item = String> {
+        let keys = self.keys.iter().filter_map(access_keys::describe);
+        self.changes.iter().filter_map(describe).chain(keys).map(|change| change.to_string())
+    }
 }
 
 /// Describes a change without a user's credentials. Returns `None` if only the mark changes.
@@ -119,8 +142,11 @@ pub(super) fn kept(image: &MetadataImage, mirror_id: Uuid, changes: &[SettingCha
 }
 
 /// Reads the source's settings, or confirms that the last ones are current.
-async fn read(link: &Link, source: &SourceMetadata) -> Result<Wanted, MirrorError> {
+pub(super) async fn read(link: &Link, source: &SourceMetadata) -> Result<Wanted, MirrorError> {
     let (kinds, last) = (kinds(&link.mirror), link.exported.lock().clone());
+    if kinds.is_empty() {
+        return Ok(Wanted::default());
+    }
     let known = last.as_ref().map(|last| last.digest.clone()).unwrap_or_default();
     let exported: Exported =
         link.source.call(&source.origin, &MirrorCall::Export { kinds: kinds.clone(), known }).await?;
@@ -136,25 +162,34 @@ async fn read(link: &Link, source: &SourceMetadata) -> Result<Wanted, MirrorErro
         kinds.contains(&resource.kind) && (resource.kind != ConfigKind::Group || link.groups.matches(&resource.name))
     };
     let values = current.configs.iter().flatten().filter(|(resource, _)| is_selected(resource)).cloned().collect();
-    Ok(Wanted { kinds, values, ..Wanted::default() })
+    Ok(Wanted { kinds, values, access_keys: current.access_keys.clone(), ..Wanted::default() })
 }
 
 impl Mirrors {
+    pub(super) fn is_super_user(&self, principal: &str) -> bool {
+        self.config.with_layers(|layers| {
+            layers.value("super.users").unwrap_or_default().split(';').any(|it| it.trim() == principal)
+        })
+    }
+
     /// Returns why the mirror must not change a resource, if it must not.
-    fn reason_to_keep(&self, boundary: &Boundary, resource: &ConfigResource, exists: bool) -> Option<&'static str> {
+    pub(super) fn reason_to_keep(
+        &self,
+        boundary: &Boundary,
+        resource: &ConfigResource,
+        exists: bool,
+    ) -> Option<&'static str> {
         if resource.kind == ConfigKind::Group {
             return boundary.groups.promoted.contains(resource.name.as_str()).then_some("it reads a promoted topic");
         } else if resource.kind != ConfigKind::ScramUser {
             return None;
         }
         let principal = format!("User:{}", resource.name);
-        let (is_super, allows_everyone) = self.config.with_layers(|layers| {
-            let is_super = layers.value("super.users").unwrap_or_default().split(';').any(|it| it.trim() == principal);
-            (is_super, layers.flag("allow.everyone.if.no.acl.found").unwrap_or(false))
-        });
         if !exists {
-            return is_super.then_some("it would be a super user of this cluster");
+            return self.is_super_user(&principal).then_some("it would be a super user of this cluster");
         }
+        let allows_everyone =
+            self.config.with_layers(|layers| layers.flag("allow.everyone.if.no.acl.found").unwrap_or(false));
         let is_open = allows_everyone || self.config.current().security.access.is_none();
         let serves = boundary.serves(&principal) || is_open && !boundary.topics.promoted.is_empty();
         serves.then_some("it has access to a promoted topic")
@@ -199,6 +234,9 @@ impl Mirrors {
                 }
             }
         }
+        if wanted.kinds.contains(&ConfigKind::ScramUser) {
+            self.plan_keys(image, mirror_id, boundary, &wanted.access_keys, &mut plan);
+        }
         plan
     }
 
@@ -209,12 +247,12 @@ impl Mirrors {
         source: &SourceMetadata,
     ) -> Result<SettingsPlan, MirrorError> {
         let (image, id, kinds) = (self.applied.image(), link.mirror.id, kinds(&link.mirror));
-        let mut wanted = if kinds.is_empty() { Wanted::default() } else { read(link, source).await? };
+        let mut wanted = read(link, source).await?;
         let (found, copied) = (Box::pin(self.survey_queues(link, source)).await, queues::copied(&image, id));
         let is_queue = |it: &ConfigResource| it.kind == ConfigKind::Group && copied.contains(&it.name);
         wanted.set_queues(&found, &copied);
         let mut plan = self.plan_settings(&image, id, &Boundary::default(), &wanted);
-        if !plan.changes.is_empty() {
+        if !plan.changes.is_empty() || !plan.keys.is_empty() {
             plan = self.plan_settings(&image, id, &self.boundary(link, source, &image).await?, &wanted);
         }
         let is_noted = |it: &&ConfigResource| !found.is_complete && copied.contains(&it.name);
@@ -233,7 +271,14 @@ impl Mirrors {
     }
 
     pub(super) async fn copy_settings(&self, link: &Link, source: &SourceMetadata) -> Result<Copied, MirrorError> {
-        let SettingsPlan { changes, notes } = self.survey_settings(link, source).await?;
+        let SettingsPlan { changes, keys, notes } = self.survey_settings(link, source).await?;
+        // Keys go before their user, whose deletion no later round would notice.
+        for key in keys {
+            let change = access_keys::describe(&key);
+            if self.change_key(key).await? {
+                change.iter().for_each(|change| self.audit(link, change));
+            }
+        }
         let mut problems = Vec::new();
         for changes in changes.chunks(RESOURCES_PER_REQUEST) {
             problems.extend(self.change(link.mirror.id, MirrorChange::Settings(changes.to_vec())).await?);

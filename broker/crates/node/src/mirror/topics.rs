@@ -26,7 +26,7 @@ use super::link::Link;
 use super::source::{SourceMetadata, check};
 
 /// Topics per request to the source or the controller.
-const TOPICS_PER_REQUEST: usize = 100;
+pub(super) const TOPICS_PER_REQUEST: usize = 100;
 /// The `config_source` of a value that is set on the topic.
 const TOPIC_OVERRIDE: i8 = 1;
 /// Configs that name brokers, and so belong to one cluster.

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use goatq_config::schemas::{LISTENER, TOPIC};
+use goatq_controller::decide::mirrors::reversal::Origin;
 use goatq_partition::{InternalAppendError, Partition};
 use goatq_protocol::record::{BatchBuilder, BatchOptions, BuildError, NewRecord, RecordHeader};
 use goatq_registry::{Outcome, Record, Response};
@@ -22,6 +23,8 @@ use super::{Call, Leadership, Schemas, Unavailable, WriteError};
 /// state has changed. The rules' cache makes that fast.
 const TURN: Duration = Duration::from_millis(50);
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The ids that stay unused in each context after a forced promotion.
+const SKIPPED_IDS: i32 = 10_000;
 /// Confluent's code for a change that the mode does not permit.
 const NOT_PERMITTED: i32 = 42205;
 
@@ -58,6 +61,14 @@ impl Schemas {
             }
             let is_same_log = snapshot.history.is_some_and(|history| history.topic_id == leadership.topic_id);
             if is_same_log && self.led_partition(leadership)?.log_end_offset() == snapshot.next_offset {
+                if self.may_lack_ids(&partition) {
+                    let skip = Outcome { records: snapshot.registry.skip_ids(SKIPPED_IDS), change: None, ..outcome };
+                    let response = self.append(&partition, leadership, snapshot.next_offset, call, skip).await?;
+                    if self.may_lack_ids(&partition) {
+                        return Ok(response);
+                    }
+                    continue;
+                }
                 let response = self.append(&partition, leadership, snapshot.next_offset, call, outcome).await;
                 drop(turn);
                 return response;
@@ -65,6 +76,13 @@ impl Schemas {
             drop(turn);
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
+    }
+
+    /// Returns whether the log is unchanged since a forced promotion. Records and clients may then have ids that the
+    /// source gave out last.
+    fn may_lack_ids(&self, partition: &Partition) -> bool {
+        let origin = Origin::of(&self.parts.applied.image(), partition.topic_id());
+        origin.is_some_and(|origin| origin.is_forced && partition.log().latest_epoch() < Some(origin.fork(0).epoch))
     }
 
     /// Returns why this registry must not write the topic.

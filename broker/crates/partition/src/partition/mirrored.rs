@@ -2,6 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
+use goatq_controller::decide::mirrors::reversal::Rewind;
 use goatq_controller::image::ProducerIdRanges;
 use goatq_protocol::record::{Batch, BatchHeader};
 use goatq_storage::error::{AppendError as LogAppendError, LogError};
@@ -21,6 +22,39 @@ impl Partition {
     /// Set before the first assignment, and cleared after the assignment that promotes the topic.
     pub fn set_mirrored(&self, mirrored: bool) {
         self.mirrored.store(mirrored, Ordering::Release);
+    }
+
+    /// Sets aside the records that a reversed mirror's source lacks, committed or not. Call before [`Self::assign`].
+    /// Blocks.
+    #[doc(hidden)]
+    pub fn rewind(&self, Rewind { leader_epoch, offset }: Rewind) {
+        if self.leader_epoch() >= leader_epoch {
+            return;
+        }
+        let mut follower = self.follower.lock();
+        self.is_leader.store(false, Ordering::Release);
+        (*follower, *self.leader.lock()) = (None, None);
+        let log = self.log();
+        if log.log_end_offset() <= offset || log.latest_epoch().is_none_or(|latest| latest >= leader_epoch) {
+            return;
+        }
+        let set_aside = || -> Result<_, LogError> {
+            let file = log.save_diverged(offset)?;
+            self.high_watermark.restart(self.high_watermark().min(offset));
+            log.give_up_committed(offset)?;
+            log.truncate_to(offset).map(|()| file)
+        };
+        match set_aside() {
+            Ok(file) => {
+                tracing::warn!(partition = ?self, offset, ?file, "set aside the records that the mirror's source lacks")
+            }
+            Err(error) => {
+                tracing::error!(partition = ?self, offset, %error, "partition halted on this node: cannot set aside its diverged records; make room and restart the node");
+                return self.on_poisoned();
+            }
+        }
+        self.high_watermark.restart(self.high_watermark().min(log.log_end_offset()));
+        self.last_stable.restart(log.last_stable_offset(self.high_watermark()));
     }
 
     fn mirrors_in(&self, leader: Option<&Leader>, leader_epoch: i32) -> bool {
@@ -84,7 +118,13 @@ impl Partition {
 
     /// Aborts the transactions that the source left open in a promoted partition. No coordinator here knows them.
     pub fn abort_mirrored_transactions(&self, ids: ProducerIdRanges, now_ms: i64) -> Result<(), InternalAppendError> {
-        for open in self.mirrored_transactions(ids) {
+        self.abort_transactions(self.mirrored_transactions(ids), now_ms)
+    }
+
+    /// Aborts open transactions that no coordinator will end.
+    #[doc(hidden)]
+    pub fn abort_transactions(&self, transactions: Vec<ProducerInfo>, now_ms: i64) -> Result<(), InternalAppendError> {
+        for open in transactions {
             let producer = ProducerEpoch { id: open.producer_id, epoch: open.producer_epoch };
             let coordinator_epoch = open.coordinator_epoch.max(0);
             self.end_transaction(

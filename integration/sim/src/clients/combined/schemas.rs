@@ -86,7 +86,7 @@ async fn write(ledger: &Ledger, registered: &Registered, writer: u64) {
 }
 
 /// Returns the result of a call that succeeds.
-async fn call(client: &mut Client, node: i32, method: &str, target: &str, body: &Json) -> Option<Json> {
+pub(crate) async fn call(client: &mut Client, node: i32, method: &str, target: &str, body: &Json) -> Option<Json> {
     let body = if body.is_null() { Bytes::new() } else { body.to_string().into() };
     let request = SchemaRegistryRequest { method: method.into(), target: target.into(), body };
     let response: SchemaRegistryResponse = client.request(node, &request, VERSION).await.ok()?;

@@ -16,6 +16,7 @@ use goatq_config::validator::CLUSTER_WIDE_ONLY;
 use goatq_config::{LiveConfig, TopicConfig};
 use goatq_controller::decide::directories::PlacedReplica;
 use goatq_controller::decide::losses::ShortReplica;
+use goatq_controller::decide::mirrors::reversal::Rewind;
 use goatq_controller::entropy::Entropy;
 use goatq_controller::image::{ConfigResource, LOST_DIRECTORY, MetadataImage, PartitionImage};
 use goatq_controller::topic_name::is_hidden;
@@ -579,6 +580,11 @@ impl Parts {
             let is_mirrored = image.topics.mirrors().is_read_only(key.id);
             partition.set_mirrored(is_mirrored || partition.is_mirrored());
             self.set_remote(&partition, image);
+            if assigned.unclean_epoch >= 0
+                && let Some(rewind) = Rewind::of(image, key.id, key.index)
+            {
+                partition.rewind(rewind);
+            }
             partition.adopt_remote(&assignment(assigned));
             partition.assign(assignment(assigned), self.clock.monotonic());
             partition.set_mirrored(is_mirrored);

@@ -47,7 +47,7 @@ pub(crate) fn plan(before: &MetadataImage, after: &MetadataImage, node_id: i32) 
     plan.manifests = before.topics.remote_logs().changed(after.topics.remote_logs());
     for change in &delta.topics {
         plan_topic(&mut plan, change, node_id);
-        if before.topics.mirrors().is_read_only(change.id) && !after.topics.mirrors().is_read_only(change.id) {
+        if before.topics.mirrors().is_read_only(change.id) != after.topics.mirrors().is_read_only(change.id) {
             plan.reconfigure.insert(change.name.to_string());
         }
     }

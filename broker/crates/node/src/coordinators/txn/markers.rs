@@ -67,6 +67,10 @@ impl Markers {
             });
         }
         let partition = self.partitions.any_by_name(topic, index).ok_or(MarkerError::NotLeader)?;
+        if partition.is_mirrored() && partition.is_leader() {
+            // The topic follows a reversed mirror, whose source has ended the transaction.
+            return Ok(());
+        }
         let appended = partition.end_transaction(end, time_ms).map_err(write_error)?;
         let committed = partition.wait_committed(appended.last_offset, appended.leader_epoch);
         match tokio::time::timeout(self.timeout, committed).await {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use goatq_auth::access_keys::AccessKey;
 use goatq_protocol::Uuid;
 use goatq_protocol::message::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use goatq_protocol::record::{Batch, split};
@@ -98,7 +99,12 @@ impl<'a> Side<'a> {
     }
 
     pub(super) async fn access_keys(&self) -> Result<Items> {
-        let Source::Cluster(admin, _) = &self.source else { return Ok(Items::new()) };
+        let Source::Cluster(admin, _) = &self.source else {
+            let keys = self.manifest.settings.access_keys.iter();
+            return Ok(keys
+                .map(|(id, stored)| (id.clone(), AccessKey::parse(stored).map(|key| key.principal).unwrap_or_default()))
+                .collect());
+        };
         Ok(admin.access_keys(None).await?.into_iter().map(|key| (key.access_key_id, key.principal)).collect())
     }
 

@@ -35,11 +35,13 @@ impl Admin {
             Selection { topics: Vec::new(), excluded_topics: Vec::new(), skipped }.filter(stored.clone());
         let selected = options.selection.filter(stored.clone());
         let (users, acls) = (selected.users() - settings.users(), selected.acls.len() - settings.acls.len());
-        let warning = (topics.is_empty() && users + acls > 0).then(|| {
+        let keys = selected.access_keys.len() - settings.access_keys.len();
+        let warning = (topics.is_empty() && users + keys + acls > 0).then(|| {
+            let keys = if keys > 0 { format!(", access keys ({keys})") } else { String::new() };
             let reason = if is_whole { "this cluster is in use" } else { "it covers only some topics" };
             format!(
-                "the restore leaves out the backup's users ({users}) and ACLs ({acls}), because {reason}; to restore \
-                 them, use --include users,acls"
+                "the restore leaves out the backup's users ({users}){keys} and ACLs ({acls}), because {reason}; to \
+                 restore them, use --include users,acls"
             )
         });
         // A queue without its configs would discard its dead letters.

@@ -1,0 +1,173 @@
+//! Reverses a promoted mirror: its former source follows the cluster that was promoted.
+//!
+//! A reversal makes this cluster look as if a mirror had copied it and then paused. The ordinary mirror does the rest.
+//!
+//! 1. The new mirror gets the promoted one's selection, so it changes only what the other cluster has had a copy of.
+//! 2. [`topics`] keeps the common history, and sets aside the rest.
+//! 3. [`access`] hands the ACLs, users, keys, quotas and queues over to the mirror.
+//! 4. [`offsets`] replaces the groups' offsets, which may refer to records that were set aside.
+//!
+//! The mirror waits until all steps are done. Each can be repeated.
+
+mod access;
+mod offsets;
+mod topics;
+
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use goatq_controller::decide::mirrors::reversal::{Origin, promoted_mirrors};
+use goatq_controller::decide::mirrors::{CreateMirror, MirrorChange, MirrorChangeError};
+use goatq_controller::format::REVERSAL_LEVEL;
+use goatq_controller::image::ConfigResource;
+use goatq_controller::record::{MirrorRecord, SourceProperty};
+use goatq_protocol::ErrorCode;
+use goatq_rpc::inventory::StateKind;
+use goatq_rpc::mirror::{COPY_PROPERTY, MirrorCall, MirrorError, PromotedMirror, PromotedTopic, Reversal};
+
+use super::create::validate;
+use super::link::{Link, shortened};
+use super::{Mirrors, access_keys, standby};
+
+/// The property with the id of the promoted mirror. The others begin with its name.
+const REVERSES: &str = "goatq.reverses";
+const FORCED: &str = "goatq.reverses.forced";
+const UNFINISHED: &str = "goatq.reverses.unfinished";
+
+fn property<'a>(mirror: &'a MirrorRecord, key: &str) -> Option<&'a str> {
+    mirror.properties.iter().find(|property| property.key == key).map(|property| &*property.value)
+}
+
+pub(super) fn is_own_property(property: &SourceProperty) -> bool {
+    property.key.starts_with(REVERSES)
+}
+
+pub(super) fn is_reversed(mirror: &MirrorRecord) -> bool {
+    property(mirror, REVERSES).is_some()
+}
+
+pub(super) fn follows_forced_promotion(mirror: &MirrorRecord) -> bool {
+    property(mirror, FORCED).is_some()
+}
+
+/// Returns the problem of a mirror whose reversal has not ended.
+pub(super) fn unfinished(mirror: &MirrorRecord) -> Option<String> {
+    property(mirror, UNFINISHED).map(|_| "the reversal is not finished; run `goatq mirror reverse` again".to_owned())
+}
+
+/// Returns a mirror with the connection of `given` and the selection of the promoted one.
+fn settings(given: MirrorRecord, promoted: &PromotedMirror) -> MirrorRecord {
+    let MirrorRecord { id, topics, excluded_topics, groups, acls, .. } = promoted.settings.clone();
+    let mut mirror = MirrorRecord { topics, excluded_topics, groups, acls, ..given };
+    mirror.properties.retain(|property| property.key != COPY_PROPERTY);
+    let mut set =
+        |key: &str, value: &str| mirror.properties.push(SourceProperty { key: key.into(), value: value.into() });
+    set(COPY_PROPERTY, property(&promoted.settings, COPY_PROPERTY).unwrap_or_default());
+    set(REVERSES, &id.to_string());
+    set(UNFINISHED, "");
+    if promoted.topics.iter().any(|topic| topic.origin.is_forced) {
+        set(FORCED, "");
+    }
+    mirror
+}
+
+impl Mirrors {
+    /// Responds to [`MirrorCall::Promoted`].
+    pub fn describe_promoted(&self, name: &str) -> Result<PromotedMirror, MirrorError> {
+        let image = self.applied.image();
+        if self.find(name).is_ok_and(|mirror| !mirror.promoted) {
+            return Err(MirrorError::invalid(format!("its mirror {name} is still running. Promote all of it first.")));
+        }
+        let Some(settings) = promoted_mirrors(&image).find(|mirror| mirror.name == name) else {
+            let known: Vec<_> = promoted_mirrors(&image).map(|mirror| mirror.name).collect();
+            let message = format!(
+                "it has promoted no mirror named {name:.100} at format level {REVERSAL_LEVEL}, only {known:?}."
+            );
+            return Err(MirrorError::new(ErrorCode::ResourceNotFound, message));
+        };
+        let now_ms = self.clock.wall_ms();
+        let origins = Origin::all(&image).into_iter().filter(|(_, origin)| origin.mirror_id == settings.id);
+        let topics = origins.map(|(id, origin)| {
+            let config = self.config.topic(image.config(&ConfigResource::topic(&*origin.name)));
+            let expires = config.delete && config.log.retention_ms >= 0;
+            PromotedTopic {
+                topic_id: image.topics.id_of(&origin.name).filter(|current| *current == id),
+                expired_before_ms: expires.then(|| now_ms.saturating_sub(config.log.retention_ms).max(0)),
+                is_compacted: config.compact,
+                may_lack_tombstones: config.compact && now_ms - origin.promoted_ms >= config.log.delete_retention_ms,
+                origin,
+            }
+        });
+        let topics = topics.collect();
+        let access_keys = access_keys::copied(&image, settings.id).into_iter().map(str::to_owned).collect();
+        Ok(PromotedMirror { settings, topics, access_keys })
+    }
+
+    /// Plans the reversal for `principal` and, unless the command only validates, carries it out. `authorize` sees the
+    /// plan first.
+    pub fn reverse<'a>(
+        &'a self,
+        CreateMirror { mut mirror, validate_only, .. }: CreateMirror,
+        principal: &'a str,
+        authorize: &'a (dyn Fn(&Reversal) -> Result<(), MirrorError> + Sync),
+    ) -> BoxFuture<'a, Result<Reversal, MirrorError>> {
+        Box::pin(async move {
+            validate(&mut mirror, &self.config)?;
+            let earlier = self.find(&mirror.name).ok();
+            if self.applied.image().features.format_level() < REVERSAL_LEVEL {
+                return Err(MirrorChangeError::NeedsReversal.into());
+            } else if earlier.as_ref().is_some_and(|it| !it.promoted && unfinished(it).is_none()) {
+                let message = "This cluster runs a mirror of that name. `goatq mirror status` shows it.";
+                return Err(MirrorError::new(ErrorCode::DuplicateResource, message));
+            }
+            mirror.id = earlier.as_ref().filter(|it| !it.promoted).map(|it| it.id).unwrap_or_default();
+            let probe = Link::new(self, Arc::new(mirror.clone()))?;
+            let source = probe.refresh().await?;
+            let call = MirrorCall::Promoted { name: mirror.name.to_string() };
+            let promoted: PromotedMirror = probe.source.call(&source.origin, &call).await?;
+            self.check_direction(&promoted.settings)?;
+            mirror.source_cluster_id = source.cluster_id.clone();
+            let mut mirror = settings(mirror, &promoted);
+            let link = Link::new(self, Arc::new(mirror.clone()))?;
+            let mut report = Reversal {
+                source_cluster_id: source.cluster_id.clone(),
+                copies: standby::selected(&mirror).into_iter().map(|(word, _)| word.to_owned()).collect(),
+                ..Reversal::default()
+            };
+            let topics = self.plan_reclaiming(&link, &source, &promoted, &mut report).await?;
+            let access = self.plan_handover(&link, &source, &promoted, principal, &mut report).await?;
+            report.not_copied.extend(StateKind::left_behind(StateKind::in_mirror));
+            report.warnings = shortened(report.warnings);
+            authorize(&report)?;
+            if validate_only {
+                return Ok(report);
+            }
+            if let Some(earlier) = earlier.filter(|earlier| earlier.promoted) {
+                self.change(earlier.id, MirrorChange::Delete { topics: false }).await?;
+            }
+            self.store(CreateMirror { mirror: mirror.clone(), replace: true, validate_only }).await?;
+            let mirror_id = self.find(&mirror.name)?.id;
+            self.reclaim(mirror_id, &topics).await?;
+            self.hand_over(mirror_id, access).await?;
+            self.reset_offsets(mirror_id, topics.ends).await?;
+            mirror.properties.retain(|property| property.key != UNFINISHED);
+            self.store(CreateMirror { mirror, replace: true, validate_only }).await.map(|()| report)
+        })
+    }
+
+    /// Refuses to follow a cluster whose records are older than this one's, or unrelated.
+    fn check_direction(&self, promoted: &MirrorRecord) -> Result<(), MirrorError> {
+        let image = self.applied.image();
+        if promoted.source_cluster_id != image.cluster_id {
+            let former = &promoted.source_cluster_id;
+            return Err(MirrorError::invalid(format!("That mirror copied cluster {former}. Run the command there.")));
+        }
+        if promoted_mirrors(&image).any(|own| property(&own, REVERSES) == Some(&promoted.id.to_string())) {
+            return Err(MirrorError::invalid(
+                "This cluster was promoted after the source, so it has the newer records. To make the other cluster \
+                 the standby again, run the command there.",
+            ));
+        }
+        Ok(())
+    }
+}

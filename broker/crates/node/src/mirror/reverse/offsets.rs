@@ -1,0 +1,104 @@
+//! Replaces the offsets that groups committed in this cluster before its mirror was reversed. An ordinary mirror would
+//! keep those that are ahead of the source's, and those that the source lacks.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytestring::ByteString;
+use futures_util::future::try_join_all;
+use goatq_coordinator::group::error::GroupError;
+use goatq_coordinator::group::request::TopicToCommit;
+use goatq_protocol::Uuid;
+use goatq_protocol::message::OffsetFetchRequest;
+use goatq_protocol::message::offset_fetch::OffsetFetchResponseTopic;
+use goatq_rpc::mirror::{CopiedOffsets, EndOffsets, MirrorCall, MirrorError};
+
+use crate::mirror::Mirrors;
+use crate::mirror::link::Link;
+use crate::mirror::offsets::{OFFSETS_PER_COMMIT, first_error, list_groups, offset_to_commit};
+use crate::mirror::source::check;
+
+impl Mirrors {
+    /// Has every broker replace the offsets of its groups in the topics of `ends`.
+    pub(super) async fn reset_offsets(&self, mirror_id: Uuid, ends: EndOffsets) -> Result<(), MirrorError> {
+        let image = self.applied.image();
+        let applied_index = image.applied_index;
+        let (call, ends) = (&MirrorCall::ResetOffsets { mirror_id, applied_index, ends: ends.clone() }, &ends);
+        let brokers: Vec<_> = image.brokers.unfenced().map(|broker| broker.id).collect();
+        let resets = try_join_all(brokers.into_iter().map(|broker| async move {
+            match broker == self.node_id {
+                true => self.reset_own_offsets(mirror_id, applied_index, ends).await,
+                false => self.call_peer(broker, call).await,
+            }
+        }));
+        self.require_all_shards(&resets.await?.into_iter().flat_map(|reset| reset.shards).collect())
+    }
+
+    /// Responds to [`MirrorCall::ResetOffsets`].
+    pub async fn reset_own_offsets(
+        &self,
+        mirror_id: Uuid,
+        applied_index: i64,
+        ends: &EndOffsets,
+    ) -> Result<CopiedOffsets, MirrorError> {
+        self.wait_applied(applied_index).await?;
+        let mirror = self.applied.image().topics.mirrors().iter().find(|mirror| mirror.id == mirror_id).cloned();
+        let mirror = mirror.filter(|mirror| super::unfinished(mirror).is_some());
+        let link = Link::new(self, mirror.ok_or_else(|| MirrorError::invalid("The reversal has ended."))?)?;
+        let source = link.refresh().await?;
+        let mut problems = Vec::new();
+        let listed = list_groups(&link, &source, &mut problems).await;
+        problems.pop().map_or(Ok(()), |problem| Err(MirrorError::unavailable(problem)))?;
+        let coordinators: BTreeMap<_, _> =
+            listed.into_iter().map(|(address, group)| (group.group_id, address)).collect();
+        let mut readers = self.own_readers(&ends.keys().cloned().collect()).await?;
+        readers.groups.retain(|group, _| link.groups.matches(group));
+        for (group, local) in readers.groups {
+            let mut wanted = Vec::new();
+            if let Some(address) = coordinators.get(&group) {
+                let request = OffsetFetchRequest {
+                    group_id: group.clone(),
+                    topics: None,
+                    require_stable: false,
+                    groups: Vec::new(),
+                };
+                let response = link.source.send(address, &request, 7).await?;
+                check(response.error_code, "its offsets").map_err(MirrorError::unavailable)?;
+                wanted = response.topics;
+            }
+            self.reset_group(&group, local, &wanted, ends).await.map_err(|error| {
+                MirrorError::unavailable(format!(
+                    "cannot replace the offsets of group {:.200} ({error}); stop its consumers in this cluster",
+                    &*group
+                ))
+            })?;
+        }
+        Ok(CopiedOffsets { shards: readers.shards, ..CopiedOffsets::default() })
+    }
+
+    async fn reset_group(
+        &self,
+        group: &ByteString,
+        local: EndOffsets,
+        source: &[OffsetFetchResponseTopic],
+        ends: &EndOffsets,
+    ) -> Result<(), GroupError> {
+        for (topic, committed) in local {
+            let Some((topic_id, ends)) = self.applied.image().topics.id_of(&topic).zip(ends.get(&topic)) else {
+                continue;
+            };
+            let wanted = source.iter().filter(|it| it.name == topic).flat_map(|it| &it.partitions);
+            let offsets: Vec<_> =
+                wanted.filter_map(|it| offset_to_commit(it, None, *ends.get(&it.partition_index)?)).collect();
+            for offsets in offsets.chunks(OFFSETS_PER_COMMIT) {
+                self.commit(group, TopicToCommit { topic: topic.clone(), topic_id, offsets: offsets.to_vec() }).await?;
+            }
+            let replaced: BTreeSet<_> = offsets.iter().map(|offset| offset.partition).collect();
+            let stale: Vec<_> = committed.into_keys().filter(|partition| !replaced.contains(partition)).collect();
+            if !stale.is_empty() {
+                let outcomes = self.groups.delete_offsets(group.clone(), vec![(topic, stale)]).await?;
+                first_error(outcomes)?;
+            }
+        }
+        Ok(())
+    }
+}

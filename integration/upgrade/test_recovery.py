@@ -1,0 +1,42 @@
+"""The backups and running mirrors of an earlier release keep working."""
+
+from pathlib import Path
+
+from expect import until
+from launcher import Cluster, goatq_binary
+from schemas.testbed import Record, create_topic, read, write
+
+TOPIC = "orders"
+
+
+def test_backups_and_mirrors_outlast_an_upgrade(folder: Path) -> None:
+    def cluster(name: str, variable: str) -> Cluster:
+        return Cluster(folder, {"offsets.topic.num.partitions": 1}, ids=[1], name=name, binary=goatq_binary(variable))
+
+    def replicate(source: Cluster, copy: Cluster) -> None:
+        write(source.bootstrap, TOPIC, [Record(None, b"order", [])] * 10)
+        until("the topic exists", lambda: TOPIC in [topic["name"] for topic in copy.goatq("topic", "list")])
+        until("the mirror has caught up", lambda: read(copy.bootstrap, TOPIC) == read(source.bootstrap, TOPIC))
+
+    backups = str(folder / "backups")
+    with cluster("primary", "GOATQ_OLD") as primary, cluster("standby", "GOATQ_OLD") as standby:
+        create_topic(primary.bootstrap, TOPIC)
+        standby.goatq("mirror", "create", "dr", f"--source={primary.bootstrap}")
+        replicate(primary, standby)
+        primary.goatq("group", "reset-offsets", "readers", f"--topic={TOPIC}", "--to=end")
+        primary.goatq("backup", "create", backups)
+        with cluster("restored", "GOATQ") as restored:
+            restored.goatq("backup", "restore", backups)
+            restored.goatq("cluster", "compare", f"--with-backup={backups}")
+            assert read(restored.bootstrap, TOPIC) == read(primary.bootstrap, TOPIC)
+        for each in (primary, standby):
+            each.nodes[1].stop()
+            each.binary = each.nodes[1].binary = goatq_binary()
+            each.start(1)
+            replicate(primary, standby)
+            each.goatq("cluster", "upgrade")
+        primary.goatq("backup", "create", backups)
+        standby.goatq("mirror", "promote", "dr")
+        standby.goatq("cluster", "compare", f"--with-backup={backups}")
+        assert primary.goatq("mirror", "reverse", "dr", f"--source={standby.bootstrap}")["kept"] == [TOPIC]
+        replicate(standby, primary)
