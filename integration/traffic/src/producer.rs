@@ -71,6 +71,8 @@ impl Producer {
         let mut pending: Vec<_> =
             batches.map(|values| (values, self.batch(values, shared.env.wall_ms(), padding))).collect();
         self.next += count;
+        let earliest_offset = shared.history.borrow().acked_end(&self.partition);
+        let last = values.last();
         loop {
             let Some(leader) = client.leader(&self.partition).await else {
                 random_sleep(&mut client.rng, 200).await;
@@ -84,7 +86,11 @@ impl Producer {
                 let response = response.and_then(|topic| topic.partition_responses.into_iter().next());
                 let code = response.as_ref().and_then(|response| ErrorCode::from_code(response.error_code));
                 let offset = response.map_or(UNKNOWN_OFFSET, |response| response.base_offset);
-                !self.record_result(shared, values, code, offset)
+                // As in Kafka, a replica that restarted its log after a deleted batch knows only the one that followed.
+                let is_forgotten = code == Some(ErrorCode::OutOfOrderSequenceNumber)
+                    && values.last() != last
+                    && shared.history.borrow().deleted_to(&self.partition) > earliest_offset;
+                !is_forgotten && !self.record_result(shared, values, code, offset)
             });
             if pending.is_empty() {
                 return;

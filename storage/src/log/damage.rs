@@ -101,7 +101,13 @@ impl Log {
     /// Returns where the log ended before its last batch, if crash recovery found that batch after a gap or in a new
     /// leader epoch. A damaged base offset or epoch looks the same, so only another replica can confirm them.
     pub fn unconfirmed_from(&self) -> Option<i64> {
-        self.state.lock().found_end.unconfirmed_from
+        let state = self.state.lock();
+        state.found_end.unconfirmed_from.filter(|_| state.end == state.found_end.offset && state.truncated_at == 0)
+    }
+
+    /// Returns whether the producer state lacks batches that could not be read.
+    pub fn has_incomplete_producers(&self) -> bool {
+        self.state.lock().producers.missed_from.is_some()
     }
 
     /// Counts damage that the caller has found and repaired.

@@ -82,8 +82,11 @@ impl Epochs {
     pub(crate) fn splice(&mut self, found: &Epochs, end: i64) {
         let Some(&(first_epoch, start)) = found.entries.first() else { return };
         let old = std::mem::take(&mut self.entries);
-        let before = old.iter().filter(|(epoch, offset)| *offset < start && *epoch <= first_epoch);
-        for (epoch, offset) in before.chain(&found.entries).chain(old.iter().filter(|(_, offset)| *offset >= end)) {
+        // Earlier batches must stay covered, or no read would check them.
+        for (epoch, offset) in old.iter().filter(|(_, offset)| *offset < start) {
+            self.assign(first_epoch.min(*epoch), *offset);
+        }
+        for (epoch, offset) in found.entries.iter().chain(old.iter().filter(|(_, offset)| *offset >= end)) {
             self.assign(*epoch, *offset);
         }
     }

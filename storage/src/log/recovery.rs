@@ -75,6 +75,7 @@ pub(super) struct Recovered {
 /// What recovery learned about the end of a log.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct FoundEnd {
+    pub(super) offset: i64,
     /// The latest epoch in the epoch file. Later ones come from batches alone.
     pub(super) saved_epoch: Option<i32>,
     /// The latest epoch before recovery truncated them.
@@ -535,7 +536,7 @@ fn finish(
 ) -> Result<Recovered, OpenError> {
     let start = loader.options.log_start_offset;
     let epoch_count = epochs.entries().len();
-    let found_end = FoundEnd { epoch: epochs.latest(), ..parts.found_end };
+    let found_end = FoundEnd { offset: end, epoch: epochs.latest(), ..parts.found_end };
     if end < start {
         // All remaining data is below the log start offset, so restart the log there. The epochs of the missing records
         // before it are unknown.

@@ -110,6 +110,8 @@ pub(crate) struct Cursor {
     direct: Option<Arc<DirectReads>>,
     /// Whether the disk failed the last read.
     is_unreadable: bool,
+    /// The position of a batch that overlaps the next, if either may be the damaged one.
+    ambiguous_at: Option<u64>,
 }
 
 impl Cursor {
@@ -128,6 +130,7 @@ impl Cursor {
             expected: None,
             direct: None,
             is_unreadable: false,
+            ambiguous_at: None,
         }
     }
 
@@ -144,6 +147,11 @@ impl Cursor {
     /// Returns whether the last error came from the disk, which may read the bytes another time.
     pub(crate) fn is_unreadable(&self) -> bool {
         self.is_unreadable
+    }
+
+    /// Returns whether the error at the cursor's position may also come from the batch after it.
+    pub(crate) fn may_blame_next(&self) -> bool {
+        self.ambiguous_at == Some(self.position)
     }
 
     /// Seeds the cursor with bytes already read from `position`.
@@ -198,6 +206,8 @@ impl Cursor {
             && let Some(next) = self.header_after(&found).await
             && (self.floor + 1..header.next_offset()).contains(&next.base_offset)
         {
+            let fills_gap = next.base_offset - self.floor == header.next_offset() - header.base_offset;
+            self.ambiguous_at = (!fills_gap).then_some(position);
             return Err(invalid(position, format!("base offset {} overlaps the next batch", header.base_offset)));
         }
         self.floor = found.header.next_offset();

@@ -32,6 +32,7 @@ async fn read(cx: &RequestContext, body: Bytes) -> Result<ReadReplicaResponse, E
         previous_epoch: previous_epoch(),
         last_epoch: log.latest_epoch().unwrap_or(-1),
         first_dirty_offset: log.first_dirty_offset(),
+        is_unconfirmed: log.unconfirmed_from().is_some_and(|from| from < offset && offset < log.log_end_offset()),
         missing_until: i64::MAX,
         ..Default::default()
     };

@@ -31,4 +31,7 @@ pub struct ReadReplicaResponse {
     pub batches: Bytes,
     /// Without batches: the next offset that the replica may have.
     pub missing_until: i64,
+    /// Whether the requested offset is in or after a gap that may come from a damaged base offset.
+    #[field(tag = 0)]
+    pub is_unconfirmed: bool,
 }

@@ -128,7 +128,21 @@ impl Simulation {
             output.replace(Some(replicas));
             Ok(())
         });
-        self.run_until("every replica has been read from its start", |_| result.borrow().is_some())?;
+        self.run_until("every replica has been read from its start", |_| result.borrow().is_some())
+            .map_err(|problem| format!("{problem}; unstable: {:?}", self.unstable_replicas()))?;
         Ok(result.take().unwrap_or_default())
+    }
+
+    fn unstable_replicas(&self) -> Vec<String> {
+        let mut unstable = Vec::new();
+        for view in self.nodes() {
+            for replica in
+                view.node.partitions().all().iter().filter(|it| it.last_stable_offset() < it.high_watermark())
+            {
+                let open = replica.log().open_transactions();
+                unstable.push(format!("{replica:?} on node {} at {}: {open:?}", view.id, replica.last_stable_offset()));
+            }
+        }
+        unstable
     }
 }

@@ -78,6 +78,15 @@ fn one_good_copy_repairs_the_others_during_faults() {
     simulator(&["run", "--damage", "--first", "2", "--seeds", "2"]);
 }
 
+/// After a crash, a last batch has a flipped epoch (94) or base offset (212), and a corrupt batch names a producer that
+/// never was (304). A leader takes writes while a repair has yet to complete its producer state (650).
+#[test]
+fn damage_that_recovery_passes_over_does_not_spread() {
+    for seed in ["94", "212", "304", "650"] {
+        simulator(&["replay", seed, "--damage"]);
+    }
+}
+
 /// A voter with a new disk restarts, so the leader handles two of its announcements at once.
 #[test]
 fn a_voter_that_announces_twice_regains_its_vote() {

@@ -116,7 +116,7 @@ fn a_standby_carries_each_kind_of_state_or_names_it_and_a_deleted_queue_does_not
         old_cli.ok(line);
     }
     assert!(cli.ok("mirror promote m -y").contains("run `goatq topic delete gone`"));
-    cli.ok("topic delete gone dlq.gone -y");
+    cli.ok("topic delete gone -y");
     assert_differs(&cli, &format!("--with-cluster {}", old.bootstrap()), &["cluster-configs"]);
 }
 

@@ -61,6 +61,9 @@ impl Findings {
 
 /// Moves a cursor past the corruption at its position. Returns the offset of the next intact batch, if there is one.
 fn pass_damage(cursor: &mut Cursor) -> io::Result<Option<i64>> {
+    if cursor.may_blame_next() && !block_on(cursor.resync())? {
+        return Ok(None);
+    }
     while block_on(cursor.resync())? {
         match block_on(cursor.clone().next()) {
             Ok(found) => return Ok(found.map(|found| found.header.base_offset)),

@@ -143,7 +143,9 @@ pub(in crate::log) fn replay(
             continue;
         }
         let listed = listed.into_iter().map(|txn| (txn.last_offset, txn)).collect();
-        let mut run = SegmentReplay { state, offsets, reindex_from, listed, aborted: Vec::new() };
+        // Recovery may have passed over a corrupt batch.
+        let verified_from = if segment.condition.lock().is_sound() { reindex_from } else { i64::MAX };
+        let mut run = SegmentReplay { state, offsets, verified_from, listed, aborted: Vec::new() };
         match block_on(run.read(resources, segment, permit)) {
             Ok(()) => {}
             Err(ReadError::Io(error)) if is_resource_exhausted(&error) => return Err(error),
@@ -164,7 +166,7 @@ struct SegmentReplay<'a> {
     /// The offsets that remain.
     offsets: Range<i64>,
     /// Recovery has verified the CRCs from here on.
-    reindex_from: i64,
+    verified_from: i64,
     /// The entries of the transaction index, by the offset of their marker.
     listed: BTreeMap<i64, AbortedTxn>,
     aborted: Vec<AbortedTxn>,
@@ -216,7 +218,7 @@ impl SegmentReplay<'_> {
         let mut marker = None;
         if found.header.is_control() {
             marker = Batch::parse(cursor.load(&found).await?).ok().and_then(|batch| end_marker(&batch));
-        } else if (self.offsets.start..self.reindex_from).contains(&found.header.base_offset) {
+        } else if (self.offsets.start..self.verified_from).contains(&found.header.base_offset) {
             cursor.check_crc(&found).await?;
         }
         Ok(Some((found.header, marker)))
@@ -286,16 +288,20 @@ pub(in crate::log) fn rebuild_epochs(loader: &Loader<'_>, inventory: &Inventory)
         let segment = loader.segment(inventory, base, len);
         Ok(Cursor::new(segment.log.get()?, base, 0, len, HEADER_WINDOW))
     };
-    let first_epoch = |segment: (i64, u64), epochs: &Epochs| -> Result<Option<i32>, OpenError> {
+    let first_batch = |segment: (i64, u64), epochs: &Epochs| -> Result<Option<(i32, i64)>, OpenError> {
         let mut cursor = cursor(segment)?;
-        Ok(block_on(cursor.next()).ok().flatten().map(|found| super::likely_epoch(epochs, &cursor, &found)))
+        let found = block_on(cursor.next()).ok().flatten();
+        Ok(found.map(|found| (super::likely_epoch(epochs, &cursor, &found), found.header.base_offset)))
     };
     let mut epochs = Epochs::default();
     for (index, segment) in segments.iter().enumerate() {
-        let Some(first) = first_epoch(*segment, &epochs)? else { continue };
-        epochs.assign(first, segment.0);
-        let next = segments.get(index + 1).map(|next| first_epoch(*next, &epochs)).transpose()?.flatten();
-        if next == Some(first) {
+        let Some((first, offset)) = first_batch(*segment, &epochs)? else { continue };
+        // Compaction may have removed all batches of an earlier epoch. Elsewhere a gap may be damage.
+        let may_follow_gap = first > 0 && loader.options.config.cleanup_policy.compact;
+        let next = segments.get(index + 1);
+        let is_inside = next.is_some_and(|(next_base, _)| offset < *next_base);
+        epochs.assign(first, if may_follow_gap && is_inside { offset } else { segment.0 });
+        if next.map(|next| first_batch(*next, &epochs)).transpose()?.flatten().is_some_and(|(next, _)| next == first) {
             continue;
         }
         let mut cursor = cursor(*segment)?;

@@ -49,9 +49,6 @@ keys! { pub(super) KEYS:
         "The age beyond which a delegation token cannot be renewed.";
     "delegation.token.secret.key" Password None, Medium ReadOnly Any, Honoured
         "Enables delegation tokens. Use the same long random value on every broker.";
-    "secrets.encryption.keys" Password None, Medium ReadOnly Any, Honoured
-        "Random keys of at least 32 characters, separated by commas, for the secrets in the metadata and in backups. The \
-         first encrypts, and all decrypt. Use the same on every node.";
     "java.security.auth.login.config" Text None, Medium ReadOnly Any, Honoured
         "Path to a JAAS file with a KafkaServer section. Also taken from -Djava.security.auth.login.config in \
          KAFKA_OPTS.";
@@ -138,6 +135,9 @@ keys! { pub(super) KEYS:
     "sasl.server.callback.handler.class" Class None, Medium ReadOnly OneOf(SERVER_HANDLERS), Inert BUILT_IN;
     "sasl.server.max.receive.size" Int Some("524288"), Medium ReadOnly Any, Inert
         "Requests before authentication are limited to 512 KiB.";
+    "secrets.encryption.keys" Password None, Medium ReadOnly Any, Honoured
+        "Random keys of at least 32 characters, separated by commas, for the secrets in the metadata and in backups. The \
+         first encrypts, and all decrypt. Use the same on every node.";
     "security.providers" Text None, Low ReadOnly Any, Refused NO_JAVA;
     "super.users" Text None, Medium ReadOnly Any, Honoured
         "Semicolon-separated principals (User:name) that bypass ACLs. User:ANONYMOUS covers every \

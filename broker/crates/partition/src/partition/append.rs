@@ -163,6 +163,9 @@ impl Partition {
         if origin == Origin::Client && self.is_handing_over(epoch) {
             return Err(AppendError::HandsOver { leader_epoch: epoch });
         }
+        if origin == Origin::Client && batch.header().has_producer_id() && self.awaits_producers() {
+            return Err(AppendError::NotLeader);
+        }
         permit()?;
         if origin == Origin::Client {
             self.check_first_gap(batch.header(), epoch)?;

@@ -50,7 +50,7 @@ pub struct LogEnd {
 pub struct OpenedEnd {
     /// Whether the log may have had more records than it can tell.
     pub is_uncertain: bool,
-    /// The offset that the log had reached, if the last in-sync replica has lost records.
+    /// The offset that the log had reached, if an eligible replica has lost records.
     pub lost_until: Option<i64>,
 }
 
@@ -86,6 +86,16 @@ impl Partition {
     /// Lets the next report start a repair task.
     pub fn finish_repair(&self) {
         self.repair.is_reported.store(false, Ordering::Release);
+    }
+
+    /// Returns whether a repair may yet complete the producer state. Until then a retry could be stored twice, and the
+    /// next batch be refused for good.
+    pub(super) fn awaits_producers(&self) -> bool {
+        let log = self.log();
+        (log.is_damaged() || self.repair.is_attempting.load(Ordering::Acquire))
+            && self.is_replicated()
+            && log.has_incomplete_producers()
+            && self.repair.status.lock().lost.is_empty()
     }
 
     /// Has the records from `offset` on compared with the leader's.

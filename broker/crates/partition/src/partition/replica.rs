@@ -166,13 +166,14 @@ impl Partition {
         Ok(true)
     }
 
-    /// Appends another replica's batches, which continue a log that ends at `end` with `last_epoch`. Returns false if
-    /// this replica leads, or if its log has changed. Blocks.
+    /// Appends another replica's batches, which continue a log that ends at `end` with `last_epoch`. An empty log
+    /// restarts at `start`. Returns false if this replica leads, or if its log has changed. Blocks.
     #[doc(hidden)]
     pub fn append_restored(
         &self,
         end: i64,
         last_epoch: Option<i32>,
+        start: i64,
         batches: Vec<Batch>,
         now_ms: i64,
     ) -> Result<bool, ReplicaAppendError> {
@@ -181,10 +182,13 @@ impl Partition {
         if self.is_leader() || log.log_end_offset() != end || log.latest_epoch() != last_epoch {
             return Ok(false);
         }
+        if start > end {
+            log.truncate_fully_and_start_at(start)?;
+        }
         self.align_log_start(batches.first(), 0)?;
         log.append(batches, AppendOptions { leader_epoch: self.leader_epoch(), origin: Origin::Replication, now_ms })?;
         if last_epoch.is_none() {
-            log.advance_start_offset(end, end)?;
+            log.advance_start_offset(start, start)?;
         }
         self.on_durable();
         Ok(true)

@@ -28,13 +28,13 @@ fn a_planned_fail_back_keeps_the_records_and_brings_each_kind_of_state_in_line()
     let reversal = old_cli.json(&reverse(&standby));
     assert_eq!(reversal["kept"], json!(["_schemas", "dlq.jobs", "jobs", "t"]), "{reversal:#}");
     assert_eq!((&reversal["copied"], &reversal["diverged"]), (&json!(["new"]), &json!([])));
-    old_cli.fails("mirror delete m --delete-topics -y", 2, "Promote it first");
+    old_cli.fails("mirror delete m --delete-topics -y", 1, "Promote it first");
     old_cli.ok("mirror promote m -y");
     assert_differs(&old_cli, &with(&standby), &["cluster-configs"]);
 
     CHANGES.iter().for_each(|(kind, ..)| change(&old_cli, kind, "3"));
     assert_eq!(old_cli.json("schema list s3")[0]["id"], 3);
-    old_cli.fails(&reverse(&standby), 2, "run the command there");
+    old_cli.fails(&reverse(&standby), 1, "run the command there");
     cli.ok(&reverse(&old));
     await_agreement(&cli, &with(&old));
 }
@@ -66,7 +66,7 @@ fn a_fail_back_after_a_forced_promotion_sets_aside_what_diverged() {
     old.terminate().unwrap();
     old.restart().unwrap();
     await_agreement(&old_cli, &with(&standby));
-    assert_eq!(old_cli.ok("topic consume atomic -e"), "later\n");
+    assert_eq!(old_cli.ok("topic consume atomic -e --read-committed"), "later\n");
 
     let saved = std::fs::read_dir(old.data().join("jobs-0/diverged")).unwrap().next().unwrap().unwrap().path();
     assert!(String::from_utf8_lossy(&std::fs::read(saved).unwrap()).contains("lost"));
@@ -80,7 +80,7 @@ fn a_fail_back_leaves_alone_what_the_mirror_did_not_copy() {
     let dir = tempfile::tempdir().unwrap();
     old_cli.ok(&format!("backup create {}", dir.path().display()));
     cli.ok(&format!("mirror create m --source {} --topics t --groups none --no-acls", old.bootstrap()));
-    old_cli.fails(&reverse(&standby), 2, "Promote all of it first");
+    old_cli.fails(&reverse(&standby), 1, "Promote all of it first");
     cli.ok("mirror promote m -y");
     assert!(old_cli.ok(&reverse(&standby)).contains("did not copy: users, acls, quotas, group-configs"));
     old_cli.ok("mirror promote m -y");

@@ -31,7 +31,7 @@ fn the_metadata_log_has_no_secret_and_only_a_cluster_with_the_key_takes_access_k
         assert!(!has_text(&metadata, secret) && !node.log().contains(secret), "{secret}");
     }
 
-    plain_cli.fails("cluster encrypt-secrets", 2, "needs secrets.encryption.keys");
+    plain_cli.fails("cluster encrypt-secrets", 1, "needs secrets.encryption.keys");
     assert!(plain_cli.ok(&format!("backup restore {at}/backups")).contains("not restored: this needs secrets"));
     assert_eq!(plain_cli.json("user list-keys"), json!([]));
     plain_cli.ok("user create-key app");

@@ -30,6 +30,7 @@ use goatq_runtime::telemetry::metrics::Metrics;
 use goatq_runtime::threads::offload::Offload;
 use goatq_storage::commit::group_commit::NoListener;
 use goatq_storage::config::Durability;
+use goatq_storage::error::OpenError;
 use goatq_storage::log::Log;
 use goatq_storage::log_dir::{LastShutdown, LogDir, LogRequest, OpenLogError};
 use parking_lot::Mutex;
@@ -404,19 +405,27 @@ impl Parts {
             }
         }
         for (dir_index, to_open) in by_dir {
-            let requests = to_open.iter().map(|(key, config)| LogRequest {
+            let request = |key: &PartitionKey, config: &TopicConfig| LogRequest {
                 topic: key.topic.to_string(),
                 partition: key.index,
                 topic_id: Some(key.id),
                 config: config.log.clone(),
                 listener: Arc::new(NoListener),
-            });
+            };
+            let requests = to_open.iter().map(|(key, config)| request(key, config));
             let (dir, now_ms) = (&self.directories.open()[dir_index], self.clock.wall_ms());
             let Some(opened) = self.opener.open_logs((dir_index, dir), requests.collect(), now_ms, self.offload) else {
                 self.pending_open.lock().extend(to_open.into_iter().map(|(key, _)| key.clone()));
                 continue;
             };
-            for ((key, config), log) in to_open.into_iter().zip(opened) {
+            for ((key, config), mut log) in to_open.into_iter().zip(opened) {
+                // The folder has changed since the node listed it.
+                if matches!(log, Err(OpenLogError::Log(OpenError::TopicIdMismatch { .. }))) {
+                    self.reconciler.clear_name(key, dir);
+                    let location = LogLocation { dir_index, newly_created: true };
+                    self.directories.locations().insert((key.topic.clone(), key.index), location);
+                    log = dir.open_log(request(key, &config), now_ms);
+                }
                 if let Ok(log) = &log {
                     self.report_if_replaced(key, log, dir, image);
                 }
@@ -544,11 +553,13 @@ impl Parts {
         image: &MetadataImage,
     ) -> OpenedEnd {
         let assigned = image.topics.any_by_id(&key.id).and_then(|topic| topic.partition(key.index));
-        let is_last_in_sync = assigned.is_some_and(|assigned| assigned.isr == [self.context.node_id]);
+        // It becomes the last in-sync replica if the other eligible ones have lost records too.
+        let node = &self.context.node_id;
+        let is_eligible = assigned.is_some_and(|assigned| assigned.isr.contains(node) || assigned.elr.contains(node));
         OpenedEnd {
             is_uncertain: dir.last_shutdown() == LastShutdown::Unclean || missing == Some(MissingRecords::Suspected),
             lost_until: match missing {
-                Some(MissingRecords::Until(until)) if is_last_in_sync => Some(until),
+                Some(MissingRecords::Until(until)) if is_eligible => Some(until),
                 _ => None,
             },
         }

@@ -59,6 +59,13 @@ impl SegmentRepairer {
         let mut ours = read_local(partition, &disputed).await?;
         ours.retain(|batch| batch.header().base_offset < committed);
         let mut theirs = parse(leader.batches)?;
+        while needs_more(&theirs, committed) {
+            let more = parse(self.read_replica(disputed.leader, partition, end_of(&theirs)).await?.batches)?;
+            if more.is_empty() {
+                return Err("the leader cannot read those records".into());
+            }
+            theirs.extend(more);
+        }
         theirs.retain(|batch| batch.header().partition_leader_epoch <= partition.leader_epoch());
         let cleaned = leader.log_start_offset.max(leader.first_dirty_offset).max(partition.log().first_dirty_offset());
         match compare(&ours, &theirs, cleaned) {
@@ -86,9 +93,20 @@ impl SegmentRepairer {
 
 async fn read_local(partition: &Partition, end: &LogEnd) -> Result<Vec<Batch>, String> {
     let log = partition.log();
-    let offset = end.offsets.start.max(log.log_start_offset());
-    let chunks = async { log.read_in_background(offset, MAX_READ_BYTES, i64::MAX)?.load().await };
-    parse(chunks.await.map_err(|error| error.to_string())?.concat().into())
+    let mut batches = Vec::new();
+    loop {
+        let offset = end.offsets.start.max(log.log_start_offset()).max(end_of(&batches));
+        let chunks = async { log.read_in_background(offset, MAX_READ_BYTES, i64::MAX)?.load().await };
+        batches.extend(parse(chunks.await.map_err(|error| error.to_string())?.concat().into())?);
+        if end_of(&batches) <= offset || !needs_more(&batches, end.offsets.end) {
+            return Ok(batches);
+        }
+    }
+}
+
+/// A read ends with its segment.
+fn needs_more(batches: &[Batch], end: i64) -> bool {
+    !batches.is_empty() && end_of(batches) < end && batches.iter().map(Batch::size).sum::<usize>() < MAX_READ_BYTES
 }
 
 fn parse(batches: Bytes) -> Result<Vec<Batch>, String> {

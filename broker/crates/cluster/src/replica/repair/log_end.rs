@@ -126,19 +126,33 @@ impl SegmentRepairer {
             }
             let (end, last_epoch) = (partition.log_end_offset(), partition.log().latest_epoch());
             let mut copies = self.read_others(partition, assigned, end, silent).await;
-            drop_doubtful(&mut copies, end);
+            // An empty log begins where the others do.
+            let longer = copies.iter().filter(|(_, copy)| last_epoch.is_none() && copy.log_end_offset > end);
+            let start = longer.map(|(_, copy)| copy.log_start_offset).min().unwrap_or(0).max(end);
+            if start > end {
+                copies = self.read_others(partition, assigned, start, silent).await;
+            }
+            drop_doubtful(&mut copies, start);
             let have_all_responded = copies.len() + 1 == assigned.replicas.len();
             let of_leader = copies.iter().find(|(peer, _)| *peer == assigned.leader);
             leader_end = leader_end.or(of_leader.map(|(_, copy)| copy.log_end_offset));
             // An empty log has no epoch to compare.
             let takes_any = end == 0 || partition.opened_end().lost_until.is_some();
-            copies.retain(|(_, copy)| last_epoch.map_or(takes_any, |epoch| epoch == copy.previous_epoch));
+            copies.retain(|(peer, copy)| {
+                last_epoch.map_or(takes_any || is_eligible(assigned, *peer), |epoch| epoch == copy.previous_epoch)
+            });
             let Some(best) = best_copy(copies, assigned).filter(|_| leader_end.is_none_or(|it| end < it)) else {
                 break have_all_responded;
             };
             let (target, now_ms) = (partition.clone(), self.clock.wall_ms());
             let append = move || {
-                target.append_restored(end, last_epoch, verified_batches(Records::from_iter([best.batches]))?, now_ms)
+                target.append_restored(
+                    end,
+                    last_epoch,
+                    start,
+                    verified_batches(Records::from_iter([best.batches]))?,
+                    now_ms,
+                )
             };
             match self.offload.run(append).await {
                 Ok(true) => copied = copied.or(Some(end)),
@@ -193,7 +207,7 @@ fn drop_doubtful(copies: &mut Vec<(i32, ReadReplicaResponse)>, end: i64) {
     let ends: Vec<_> = copies.iter().map(|(_, copy)| end_of(copy)).collect();
     copies.retain(|(_, copy)| {
         let is_confirmed = ends.iter().filter(|other| **other == end_of(copy)).count() > 1;
-        is_confirmed || !has_unexplained_gap(copy, end)
+        is_confirmed || !(copy.is_unconfirmed || has_unexplained_gap(copy, end))
     });
 }
 

@@ -61,6 +61,10 @@ impl<'a> Sources<'a> {
         Self { repairer, partition, assigned, failures: BTreeMap::new(), last_good: None }
     }
 
+    pub(super) fn is_local_in_sync(&self) -> bool {
+        self.assigned.isr.contains(&self.repairer.node_id)
+    }
+
     /// Describes a source that failed, and may still have what is missing.
     pub(super) fn failure(&self) -> Option<String> {
         self.failures.first_key_value().map(|(source, error)| match source {
