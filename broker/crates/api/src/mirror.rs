@@ -65,6 +65,7 @@ async fn respond(cx: &RequestContext, body: Bytes) -> Result<MirrorResponse, Mir
                     format_args!("topics={} force={}", promotion.topics, options.force),
                 );
                 promotion.gaps.iter().for_each(|gap| cx.log_change("accepted gap", &options.name, gap));
+                Box::pin(cx.node.schemas.await_skipped_ids()).await;
             }
             MirrorResponse::new(&Ok(promotion))
         }

@@ -10,6 +10,7 @@ mod ownership;
 mod replay;
 mod rights;
 mod serve;
+mod skip;
 mod validate;
 mod write;
 

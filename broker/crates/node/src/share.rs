@@ -19,6 +19,7 @@ pub mod partition;
 pub mod queue;
 pub mod readable;
 mod retention;
+mod reversal;
 pub mod scheduler;
 pub mod session;
 pub mod setup;

@@ -184,11 +184,14 @@ impl Registry {
         self.ids.get(context).map_or(0, |ids| ids.highest)
     }
 
-    /// Returns records after which the next `count` ids of each context stay unused.
-    pub fn skip_ids(&self, count: i32) -> Vec<Record> {
+    /// Returns the records after which every context continues above `floor`, or none if the registry has had them.
+    pub fn skip_ids(&self, floor: i32) -> Vec<Record> {
+        if self.highest_id(DEFAULT_CONTEXT) >= floor {
+            return Vec::new();
+        }
         let others = self.ids.keys().map(|context| &**context).filter(|context| *context != DEFAULT_CONTEXT);
-        let skip = |context| Record::highest_id(context, self.highest_id(context).saturating_add(count));
-        others.chain([DEFAULT_CONTEXT]).map(skip).collect()
+        let behind = others.chain([DEFAULT_CONTEXT]).filter(|context| self.highest_id(context) < floor);
+        behind.map(|context| Record::highest_id(context, floor)).collect()
     }
 
     /// Returns the live versions that refer to a version.

@@ -14,6 +14,8 @@ use super::restore::{Append, BeginRestore, TopicDescription};
 
 /// The private version of Envelope.
 pub const VERSION: i16 = 10_008;
+/// Precedes the id of an access key in [`Settings::access_changes`].
+pub const CREATE_KEY: &str = "create access key ";
 
 #[derive(Clone, Message)]
 #[message(key = Envelope, versions = "10008", flexible = "10008+")]
@@ -122,7 +124,7 @@ impl Settings {
             ConfigKind::ClientQuota => Some(format!("set quota {}: {values:?}", resource.name)),
             _ => None,
         });
-        let keys = self.access_keys.keys().map(|id| format!("create access key {id}"));
+        let keys = self.access_keys.keys().map(|id| format!("{CREATE_KEY}{id}"));
         configs.chain(keys).chain(self.acls.iter().map(|acl| format!("create ACL: {acl}"))).collect()
     }
 }

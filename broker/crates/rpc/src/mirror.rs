@@ -7,7 +7,7 @@ use bytes::Bytes;
 use bytestring::ByteString;
 use goatq_controller::decide::mirrors::reversal::Origin;
 use goatq_controller::decide::mirrors::{CreateMirror, Gaps, MirrorChangeError};
-use goatq_controller::image::{ConfigKind, ConfigResource};
+use goatq_controller::image::{Acl, ConfigKind, ConfigResource};
 use goatq_controller::record::MirrorRecord;
 use goatq_controller::service::SubmitError;
 use goatq_protocol::wire::Message;
@@ -168,6 +168,9 @@ pub struct PromotedMirror {
     pub topics: Vec<PromotedTopic>,
     /// The ids of the access keys that it copied.
     pub access_keys: Vec<String>,
+    /// The users and ACLs that are still as it copied them. Empty once the mirror is deleted.
+    pub users: Vec<ConfigResource>,
+    pub acls: BTreeSet<Acl>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

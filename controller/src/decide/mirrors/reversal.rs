@@ -17,6 +17,8 @@ use crate::record::{MetadataRecord, MirrorRecord, PartitionChangeRecord, annotat
 const PROMOTED: &str = "promoted-mirror";
 const ORIGINS: &str = "mirror-origin";
 const REWINDS: &str = "mirror-rewind";
+const SCHEMA_IDS: &str = "schema-ids";
+const FLOOR: &str = "floor";
 /// Keeps an origin's annotation below [`MAX_VALUE_BYTES`].
 const FORKS_PER_VALUE: usize = 400;
 const MAX_VALUE_BYTES: usize = i16::MAX as usize;
@@ -70,6 +72,8 @@ impl Origin {
 pub struct Circumstances {
     pub now_ms: i64,
     pub is_forced: bool,
+    /// The new [`schema_id_floor`], if the registry may lack ids that are in use.
+    pub schema_id_floor: Option<i32>,
     /// The copied offsets of each partition, or `None` if it has stopped following the source.
     pub copied: BTreeMap<Uuid, Vec<Option<i64>>>,
 }
@@ -103,6 +107,11 @@ pub fn promoted_mirrors(image: &MetadataImage) -> impl Iterator<Item = MirrorRec
     image.annotations().of(PROMOTED).filter_map(|(_, json)| serde_json::from_str(json).ok())
 }
 
+/// Returns the id above which the schema registry must continue.
+pub fn schema_id_floor(image: &MetadataImage) -> Option<i32> {
+    image.annotations().get(SCHEMA_IDS, FLOOR)?.parse().ok()
+}
+
 fn key(topic_id: Uuid, number: i32) -> String {
     format!("{topic_id}/{number}")
 }
@@ -132,6 +141,7 @@ pub(super) fn record_origins(
     let mut settings = mirror.clone();
     settings.properties.retain(|property| property.key.starts_with(OWN_PROPERTY_PREFIX));
     records.push(set(PROMOTED, &mirror.name, &settings));
+    records.extend(circumstances.schema_id_floor.map(|floor| set(SCHEMA_IDS, FLOOR, &floor)));
     for record in promotion {
         let MetadataRecord::MirrorTopic(topic) = record else { continue };
         let copied = circumstances.copied.get(&topic.topic_id).into_iter().flatten();

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
+use goatq_config::schemas::TOPIC as SCHEMAS;
 use goatq_controller::decide::mirrors::MirrorChange;
 use goatq_controller::decide::mirrors::reversal::Circumstances;
 use goatq_controller::format::REVERSAL_LEVEL;
@@ -22,6 +23,7 @@ use tokio::time::{sleep, timeout};
 use super::link::{Link, locate, pattern, shortened};
 use super::offsets::{is_share_group, list_groups};
 use super::restore::{is_restore, unfinished};
+use super::schemas::id_floor;
 use super::source::{SourceMetadata, check};
 use super::status::end_offsets;
 use super::{Mirrors, PEER_WAIT, RETRY_BACKOFF, gaps, queues, reverse};
@@ -170,8 +172,11 @@ impl Attempt<'_> {
             let end = (status.state != MirrorState::Stopped).then_some(status.end_offset.max(0));
             copied.entry(*topic_id).or_default().push(end);
         }
-        let is_forced = force || reverse::follows_forced_promotion(&self.link.mirror);
-        let circumstances = Circumstances { now_ms: self.mirrors.clock.wall_ms(), is_forced, copied };
+        let now_ms = self.mirrors.clock.wall_ms();
+        let has_registry = self.link.selects(SCHEMAS) && self.only.is_none_or(|only| only.matches(SCHEMAS));
+        let may_lack_ids = has_registry && (force || reverse::has_dropped_schemas(&self.link.mirror));
+        let schema_id_floor = may_lack_ids.then(|| id_floor(now_ms));
+        let circumstances = Circumstances { now_ms, is_forced: force, schema_id_floor, copied };
         MirrorChange::PromoteReversibly { topics, whole, circumstances }
     }
 
@@ -195,6 +200,7 @@ impl Attempt<'_> {
     async fn accept_as_is(&mut self) {
         self.select().await;
         self.warnings.extend(self.mirrors.gather(self.link.mirror.id).await.notes);
+        self.warnings.extend(reverse::incomplete_copies(&self.mirrors.applied.image(), self.link, &self.partitions));
         self.warnings.extend(self.partitions.iter().filter_map(|report| match report.status.lag {
             _ if report.status.state == MirrorState::Stopped => Some(about(report, report.status.message.as_deref()?)),
             Some(0) => None,

@@ -13,26 +13,34 @@ mod access;
 mod offsets;
 mod topics;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use bytestring::ByteString;
 use futures_util::future::BoxFuture;
+use goatq_config::schemas::TOPIC as SCHEMAS;
 use goatq_controller::decide::mirrors::reversal::{Origin, promoted_mirrors};
-use goatq_controller::decide::mirrors::{CreateMirror, MirrorChange, MirrorChangeError};
+use goatq_controller::decide::mirrors::{CreateMirror, MirrorChange, MirrorChangeError, copied_acls, copied_settings};
 use goatq_controller::format::REVERSAL_LEVEL;
-use goatq_controller::image::ConfigResource;
+use goatq_controller::image::{ConfigKind, ConfigResource, MetadataImage, TopicImage};
 use goatq_controller::record::{MirrorRecord, SourceProperty};
 use goatq_protocol::ErrorCode;
 use goatq_rpc::inventory::StateKind;
-use goatq_rpc::mirror::{COPY_PROPERTY, MirrorCall, MirrorError, PromotedMirror, PromotedTopic, Reversal};
+use goatq_rpc::mirror::{
+    COPY_PROPERTY, MirrorCall, MirrorError, PartitionReport, PromotedMirror, PromotedTopic, Reversal,
+};
 
-use super::create::validate;
+use super::create::{note, validate};
 use super::link::{Link, shortened};
 use super::{Mirrors, access_keys, standby};
 
 /// The property with the id of the promoted mirror. The others begin with its name.
 const REVERSES: &str = "goatq.reverses";
-const FORCED: &str = "goatq.reverses.forced";
+/// Present if the reversal has set aside schemas that the source lacks.
+const DROPPED_SCHEMAS: &str = "goatq.reverses.dropped.schemas";
 const UNFINISHED: &str = "goatq.reverses.unfinished";
+const LOST_SCHEMAS: &str = "this cluster has schemas that the source lacks. Records that use them will not decode, or, \
+                            unless the source's promotion was forced, may decode with another schema of the same id";
 
 fn property<'a>(mirror: &'a MirrorRecord, key: &str) -> Option<&'a str> {
     mirror.properties.iter().find(|property| property.key == key).map(|property| &*property.value)
@@ -46,13 +54,34 @@ pub(super) fn is_reversed(mirror: &MirrorRecord) -> bool {
     property(mirror, REVERSES).is_some()
 }
 
-pub(super) fn follows_forced_promotion(mirror: &MirrorRecord) -> bool {
-    property(mirror, FORCED).is_some()
+pub(super) fn has_dropped_schemas(mirror: &MirrorRecord) -> bool {
+    property(mirror, DROPPED_SCHEMAS).is_some()
 }
 
 /// Returns the problem of a mirror whose reversal has not ended.
 pub(super) fn unfinished(mirror: &MirrorRecord) -> Option<String> {
     property(mirror, UNFINISHED).map(|_| "the reversal is not finished; run `goatq mirror reverse` again".to_owned())
+}
+
+/// Returns the topic of this name that a reversal has set aside, or that was deleted last.
+pub(super) fn predecessor<'a>(image: &'a MetadataImage, mirror: &MirrorRecord, name: &str) -> Option<&'a TopicImage> {
+    let newest = image.topics.deletions().formerly(&name.into()).into_iter().max_by_key(|it| it.deleted_ms)?;
+    image
+        .topics
+        .any_by_id(&newest.topic_id)
+        .map(|topic| &**topic)
+        .filter(|topic| topic.is_deleted() && is_reversed(mirror))
+}
+
+/// Warns a forced promotion of the topics that are set aside and not copied in full.
+pub(super) fn incomplete_copies(image: &MetadataImage, link: &Link, partitions: &[PartitionReport]) -> Option<String> {
+    let behind: BTreeSet<_> =
+        partitions.iter().filter(|it| it.status.lag != Some(0)).map(|it| &it.status.topic).collect();
+    let deleted = image.topics.all().filter(|topic| topic.is_deleted() && is_reversed(&link.mirror));
+    let names = deleted.filter_map(|topic| image.topics.deletions().get(topic.id)?.former_names.first());
+    let is_incomplete = |name: &&ByteString| behind.contains(*name) || image.topics.by_name(name).is_none();
+    let names: Vec<_> = names.filter(|name| link.selects(name)).filter(is_incomplete).collect();
+    note("topics that are set aside, and may have no complete copy", &names, "`goatq topic undelete` brings them back")
 }
 
 /// Returns a mirror with the connection of `given` and the selection of the promoted one.
@@ -65,9 +94,6 @@ fn settings(given: MirrorRecord, promoted: &PromotedMirror) -> MirrorRecord {
     set(COPY_PROPERTY, property(&promoted.settings, COPY_PROPERTY).unwrap_or_default());
     set(REVERSES, &id.to_string());
     set(UNFINISHED, "");
-    if promoted.topics.iter().any(|topic| topic.origin.is_forced) {
-        set(FORCED, "");
-    }
     mirror
 }
 
@@ -100,7 +126,14 @@ impl Mirrors {
         });
         let topics = topics.collect();
         let access_keys = access_keys::copied(&image, settings.id).into_iter().map(str::to_owned).collect();
-        Ok(PromotedMirror { settings, topics, access_keys })
+        let is_unchanged = |(resource, mark): &(ConfigResource, &str)| {
+            resource.kind == ConfigKind::ScramUser
+                && image.config(resource).is_some_and(|it| standby::digest_of(it) == *mark)
+        };
+        let users =
+            copied_settings(&image, settings.id).into_iter().filter(is_unchanged).map(|(user, _)| user).collect();
+        let acls = copied_acls(&image, settings.id);
+        Ok(PromotedMirror { settings, topics, access_keys, users, acls })
     }
 
     /// Plans the reversal for `principal` and, unless the command only validates, carries it out. `authorize` sees the
@@ -137,6 +170,12 @@ impl Mirrors {
             let topics = self.plan_reclaiming(&link, &source, &promoted, &mut report).await?;
             let access = self.plan_handover(&link, &source, &promoted, principal, &mut report).await?;
             report.not_copied.extend(StateKind::left_behind(StateKind::in_mirror));
+            if report.diverged.iter().any(|it| it.topic == SCHEMAS)
+                || earlier.as_deref().is_some_and(has_dropped_schemas)
+            {
+                mirror.properties.push(SourceProperty { key: DROPPED_SCHEMAS.into(), value: ByteString::new() });
+                report.warnings.insert(0, LOST_SCHEMAS.to_owned());
+            }
             report.warnings = shortened(report.warnings);
             authorize(&report)?;
             if validate_only {
@@ -162,10 +201,15 @@ impl Mirrors {
             let former = &promoted.source_cluster_id;
             return Err(MirrorError::invalid(format!("That mirror copied cluster {former}. Run the command there.")));
         }
-        if promoted_mirrors(&image).any(|own| property(&own, REVERSES) == Some(&promoted.id.to_string())) {
+        // After a forced promotion, the applications may have stayed on the source.
+        let origins = Origin::all(&image);
+        let was_planned = |own: &MirrorRecord| origins.values().any(|it| it.mirror_id == own.id && !it.is_forced);
+        if promoted_mirrors(&image)
+            .any(|own| property(&own, REVERSES) == Some(&promoted.id.to_string()) && was_planned(&own))
+        {
             return Err(MirrorError::invalid(
-                "This cluster was promoted after the source, so it has the newer records. To make the other cluster \
-                 the standby again, run the command there.",
+                "This cluster was promoted after the source. If the applications use this cluster, run the command \
+                 there. Otherwise follow \"Without a reversal\" in docs/operate/standby.md.",
             ));
         }
         Ok(())

@@ -23,6 +23,14 @@ const OTHER_HISTORY: &str = "this cluster's registry has another history than th
                              with the wrong schemas; if no record here needs its schemas, delete each subject with \
                              `goatq schema delete --permanent`, and then the topic";
 
+/// Returns an id above those that any related cluster has given out, however little this one has copied: the seconds
+/// since 2025. No registry takes a schema every second for long.
+pub(super) fn id_floor(now_ms: i64) -> i32 {
+    const START_OF_2025: i64 = 1_735_689_600;
+    // A wrong clock must not use up the ids.
+    (now_ms / 1_000 - START_OF_2025).clamp(1 << 20, 1 << 30) as i32
+}
+
 /// Returns a mirror's read-only `_schemas`, if the cluster has topics that outlast the mirror.
 pub(super) fn needed_copy<'a>(image: &'a MetadataImage, mirror: &MirrorRecord) -> Option<&'a TopicImage> {
     let follows = |topic: &TopicImage| {

@@ -21,9 +21,9 @@ use goatq_protocol::message::metadata::MetadataResponseTopic;
 use goatq_rpc::mirror::MirrorError;
 use goatq_runtime::re2::Pattern;
 
-use super::Mirrors;
 use super::link::Link;
 use super::source::{SourceMetadata, check};
+use super::{Mirrors, reverse};
 
 /// Topics per request to the source or the controller.
 pub(super) const TOPICS_PER_REQUEST: usize = 100;
@@ -144,6 +144,19 @@ impl Mirrors {
                     Err(error) => plan.problems.push(format!("topic {name}: {error}")),
                 }
             }
+        }
+        for (topic, _) in &mut plan.create {
+            let Some(earlier) = reverse::predecessor(&image, &link.mirror, &topic.name) else { continue };
+            // What does not follow the source stays as this cluster had it.
+            let configs = image.config(&ConfigResource::topic(&*earlier.name)).into_iter().flatten();
+            let is_compacted = topic
+                .configs
+                .iter()
+                .any(|(key, value)| key == "cleanup.policy" && value.iter().any(|it| it.contains("compact")));
+            let tiering = configs.filter(|(key, _)| is_tiering_key(key) && !is_compacted);
+            topic.configs.extend(tiering.map(|(key, value)| (key.as_str().into(), Some(value.as_str().into()))));
+            let replicas = earlier.partition(0).map_or(0, |it| it.replicas.len()).min(image.brokers.len());
+            topic.replication_factor = topic.replication_factor.max(i16::try_from(replicas).unwrap_or(1));
         }
         Ok(plan)
     }

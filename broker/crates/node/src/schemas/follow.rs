@@ -91,6 +91,7 @@ impl Schemas {
             progress.failure.lock().clone_from(&failure);
             if failure.is_none() {
                 self.publish(round, &follower.working);
+                self.skip_ids_if_leader(&follower.working).await;
             }
             self.report_problems(failure.as_ref().filter(|_| follower.read_at.elapsed() > CATCH_UP_TIMEOUT));
             if failure.is_some() {

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use goatq_config::schemas::{LISTENER, TOPIC};
-use goatq_controller::decide::mirrors::reversal::Origin;
 use goatq_partition::{InternalAppendError, Partition};
 use goatq_protocol::record::{BatchBuilder, BatchOptions, BuildError, NewRecord, RecordHeader};
 use goatq_registry::{Outcome, Record, Response};
@@ -23,8 +22,6 @@ use super::{Call, Leadership, Schemas, Unavailable, WriteError};
 /// state has changed. The rules' cache makes that fast.
 const TURN: Duration = Duration::from_millis(50);
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The ids that stay unused in each context after a forced promotion.
-const SKIPPED_IDS: i32 = 10_000;
 /// Confluent's code for a change that the mode does not permit.
 const NOT_PERMITTED: i32 = 42205;
 
@@ -61,12 +58,7 @@ impl Schemas {
             }
             let is_same_log = snapshot.history.is_some_and(|history| history.topic_id == leadership.topic_id);
             if is_same_log && self.led_partition(leadership)?.log_end_offset() == snapshot.next_offset {
-                if self.may_lack_ids(&partition) {
-                    let skip = Outcome { records: snapshot.registry.skip_ids(SKIPPED_IDS), change: None, ..outcome };
-                    let response = self.append(&partition, leadership, snapshot.next_offset, call, skip).await?;
-                    if self.may_lack_ids(&partition) {
-                        return Ok(response);
-                    }
+                if self.skip_ids(&partition, &snapshot)? {
                     continue;
                 }
                 let response = self.append(&partition, leadership, snapshot.next_offset, call, outcome).await;
@@ -78,15 +70,8 @@ impl Schemas {
         }
     }
 
-    /// Returns whether the log is unchanged since a forced promotion. Records and clients may then have ids that the
-    /// source gave out last.
-    fn may_lack_ids(&self, partition: &Partition) -> bool {
-        let origin = Origin::of(&self.parts.applied.image(), partition.topic_id());
-        origin.is_some_and(|origin| origin.is_forced && partition.log().latest_epoch() < Some(origin.fork(0).epoch))
-    }
-
     /// Returns why this registry must not write the topic.
-    async fn refusal(&self, partition: &Partition, snapshot: &Snapshot) -> Option<Response> {
+    pub(super) async fn refusal(&self, partition: &Partition, snapshot: &Snapshot) -> Option<Response> {
         let (code, message) = if partition.is_mirrored() {
             let remedy = "Make changes on the source, or wait until the mirror is promoted or the restore has ended";
             (NOT_PERMITTED, format!("The registry is read-only while a mirror or a restore writes {TOPIC}. {remedy}"))
@@ -144,7 +129,7 @@ async fn committed(partition: &Partition, end: i64, leadership: Leadership) -> R
     }
 }
 
-fn build_batch(records: &[Record], timestamp: i64) -> Result<Bytes, BuildError> {
+pub(super) fn build_batch(records: &[Record], timestamp: i64) -> Result<Bytes, BuildError> {
     let headers = &[RecordHeader { key: Bytes::from_static(WRITER_HEADER.as_bytes()), value: Some(Bytes::new()) }];
     let mut builder = BatchBuilder::new(BatchOptions::default());
     for Record { key, value } in records {

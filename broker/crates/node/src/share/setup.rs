@@ -104,7 +104,7 @@ impl Shares {
         self.setup.groups.share(group, request).await.map(|_| !members.is_empty())
     }
 
-    async fn describe_or_create(&self, group: &ByteString) -> Result<ShareGroupDescription, GroupError> {
+    pub(super) async fn describe_or_create(&self, group: &ByteString) -> Result<ShareGroupDescription, GroupError> {
         let describe = || self.setup.groups.share(group, ShareGroupRequest::Describe(group.clone()));
         let described = match describe().await {
             Err(GroupError::GroupNotFound) => {

@@ -52,7 +52,7 @@ fn a_fail_back_after_a_forced_promotion_sets_aside_what_diverged() {
     old_cli.ok("topic produce jobs --value lost");
     old_cli.ok("queue purge jobs -y");
     ["schemas", "records", "offsets"].iter().for_each(|kind| change(&cli, kind, "2"));
-    assert_eq!(cli.json("schema list s2")[0]["id"], 10_002, "the primary has given out id 2");
+    assert!(cli.json("schema list s2")[0]["id"].as_i64() > Some(1_000_000), "the primary has given out id 2");
     ["jobs", "atomic"].iter().for_each(|topic| _ = cli.ok(&format!("topic produce {topic} --value later")));
 
     let reversal = old_cli.json(&reverse(&standby));
@@ -85,4 +85,39 @@ fn a_fail_back_leaves_alone_what_the_mirror_did_not_copy() {
     assert!(old_cli.ok(&reverse(&standby)).contains("did not copy: users, acls, quotas, group-configs"));
     old_cli.ok("mirror promote m -y");
     assert_differs(&old_cli, &format!("--with-backup {}", dir.path().display()), &[]);
+}
+
+#[test]
+fn no_reader_stays_beyond_the_common_records_and_no_revoked_user_returns() {
+    let ((old, old_cli), (standby, cli)) = (primary(), cluster());
+    cli.ok(&format!("mirror create m --source {} --groups jobs,late {MIRROR_ALL}", old.bootstrap()));
+    cli.ok("mirror promote m -y");
+    old_cli.ok("topic produce jobs --value lost");
+    old_cli.ok("group reset-offsets unselected --topic jobs --to end -y");
+    for queue in ["late", "local"] {
+        old_cli.ok(&format!("queue create {queue} --topic jobs --from start"));
+        old_cli.ok(&format!("queue purge {queue} -y"));
+    }
+    old_cli.ok("user delete u1 -y");
+    old_cli.ok("user create-key late");
+    cli.ok("topic produce jobs --value new");
+    assert!(old_cli.ok(&reverse(&standby)).contains("stay revoked here"));
+    old_cli.ok("mirror promote m -y");
+    assert_eq!(old_cli.ok("topic consume jobs -e -g unselected"), "new\n");
+    assert_eq!(old_cli.json("queue purge local -y")["purged"], 1);
+    assert!(!old_cli.ok("queue list").contains("late"));
+    assert_eq!([old_cli.json("user list"), old_cli.json("user list-keys")], [json!([]), json!([])]);
+}
+
+#[test]
+fn a_backup_of_a_forced_standby_keeps_the_skipped_schema_ids() {
+    let ((old, _old_cli), (_standby, cli), (_new, new_cli)) = (primary(), cluster(), cluster());
+    let dir = tempfile::tempdir().unwrap();
+    cli.ok(&format!("mirror create m --source {}", old.bootstrap()));
+    cli.shows("schema list", "s1");
+    cli.ok("mirror promote m --force -y");
+    cli.ok(&format!("backup create {}", dir.path().display()));
+    new_cli.ok(&format!("backup restore {}", dir.path().display()));
+    change(&new_cli, "schemas", "2");
+    assert!(new_cli.json("schema list s2")[0]["id"].as_i64() > Some(1_000_000));
 }

@@ -32,6 +32,11 @@ fn the_metadata_log_has_no_secret_and_only_a_cluster_with_the_key_takes_access_k
     }
 
     plain_cli.fails("cluster encrypt-secrets", 1, "needs secrets.encryption.keys");
+    let plan = plain_cli.ok(&format!("backup restore {at}/backups --dry-run"));
+    assert!(plan.contains("use --exclude-topics '.*' --include users"), "{plan}");
+    let (_keyed, keyed_cli) = cluster();
+    keyed_cli.ok(&format!("backup restore {at}/backups --exclude-topics .* --include users"));
+    assert_eq!(keyed_cli.json("user list-keys")[0]["access_key_id"], key["access_key_id"]);
     assert!(plain_cli.ok(&format!("backup restore {at}/backups")).contains("not restored: this needs secrets"));
     assert_eq!(plain_cli.json("user list-keys"), json!([]));
     plain_cli.ok("user create-key app");

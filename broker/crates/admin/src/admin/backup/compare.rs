@@ -23,6 +23,7 @@ type Items = BTreeMap<String, String>;
 pub(crate) struct CompareOptions {
     pub(crate) selection: Selection,
     pub(crate) kinds: Vec<StateKind>,
+    pub(crate) excluded_users: Vec<String>,
     pub(crate) parallel: usize,
 }
 

@@ -42,6 +42,9 @@ pub struct Compare {
     /// Topics to leave out.
     #[arg(long, value_name = "PATTERNS")]
     exclude_topics: Vec<String>,
+    /// Users whose passwords to leave out, such as those that each cluster has for its own nodes.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    exclude_users: Vec<String>,
     /// Kinds of state to leave out, separated by commas.
     #[arg(long, value_name = "KINDS", value_delimiter = ',', value_parser = StateKind::ALL.map(StateKind::name))]
     ignore: Vec<String>,
@@ -60,7 +63,12 @@ impl Compare {
             skip: Vec::new(),
         };
         let kinds = StateKind::ALL.into_iter().filter(|kind| self.ignore.iter().all(|it| it != kind.name())).collect();
-        let options = CompareOptions { selection: selection.compile()?, kinds, parallel: self.parallel };
+        let options = CompareOptions {
+            selection: selection.compile()?,
+            kinds,
+            excluded_users: self.exclude_users.clone(),
+            parallel: self.parallel,
+        };
         let here = Side::of_cluster(admin, &options).await?;
         let (repository, other);
         let there = if let Some(location) = self.with_backup.clone() {

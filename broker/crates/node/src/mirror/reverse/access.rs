@@ -4,9 +4,10 @@
 //! Those who run the cluster are left out, because the source may have other passwords and grants for them: super
 //! users, brokers, and the user who reverses the mirror.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use goatq_auth::access_keys::AccessKey;
+use goatq_auth::keyring::is_encrypted;
 use goatq_config::queue::GroupQueue;
 use goatq_controller::decide::mirrors::{MirrorChange, SettingChange};
 use goatq_controller::image::{Acl, AclOperation, ConfigKind, MetadataImage, ResourceType};
@@ -25,7 +26,7 @@ use crate::mirror::{Mirrors, access_keys, acls, standby};
 pub(super) struct Handover {
     acls: Vec<Acl>,
     marks: Vec<SettingChange>,
-    access_keys: Vec<String>,
+    access_keys: BTreeSet<String>,
 }
 
 struct Planner<'a> {
@@ -94,11 +95,54 @@ impl Planner<'_> {
     }
 
     fn add_keys(&mut self, copied: &[String], source: &standby::Wanted) {
-        for id in copied {
-            let revocation = AccessKey::revocation(self.image, id).filter(|_| !source.access_keys.contains_key(id));
-            self.follows(None, revocation.as_ref().and_then(access_keys::describe));
+        let mut ids = BTreeSet::from_iter(copied.iter().cloned());
+        let mut kept = Vec::new();
+        for (id, key) in AccessKey::all(self.image).filter(|(id, _)| !source.access_keys.contains_key(*id)) {
+            let change = AccessKey::revocation(self.image, id).as_ref().and_then(access_keys::describe);
+            // A source that has copied any key can decrypt them.
+            if copied.is_empty() || !is_encrypted(&key.secret) {
+                kept.push(format!("{id} of {}", key.principal));
+            } else if self.follows((!ids.contains(id)).then_some(&key.principal), change) {
+                ids.insert(id.to_owned());
+            }
         }
-        self.handover.access_keys = copied.to_vec();
+        self.report.warnings.extend(note(
+            "access keys that do not follow the source",
+            &kept,
+            "revoke those of revoked users",
+        ));
+        self.handover.access_keys = ids;
+    }
+
+    /// Keeps the users and keys revoked that this cluster has deleted since the source copied them, and reports the
+    /// other `additions`.
+    fn add_revocations(&mut self, promoted: &PromotedMirror, mut additions: standby::SettingsPlan) {
+        let users: Vec<_> = promoted.users.iter().filter(|user| self.image.config(user).is_none()).collect();
+        for &user in &users {
+            // A mark that does not match says that an operator has changed the user.
+            self.handover.marks.push(SettingChange::new(
+                user.clone(),
+                BTreeMap::new(),
+                BTreeMap::new(),
+                Some("deleted".into()),
+            ));
+        }
+        additions.changes.retain(|change| !users.contains(&&change.resource));
+        additions.keys.retain(|change| !self.handover.access_keys.contains(&change.key));
+        self.report.access_changes.extend(additions.described());
+        let keys = promoted.access_keys.iter().filter(|id| AccessKey::find(self.image, id).is_none()).cloned();
+        let revoked: Vec<_> = users.iter().map(ToString::to_string).chain(keys).collect();
+        self.report.warnings.extend(note(
+            "these stay revoked here, but the source had them",
+            &revoked,
+            "revoke them there too",
+        ));
+        let grants: Vec<_> = promoted.acls.iter().filter(|acl| acl.allows && !self.image.acls.contains(acl)).collect();
+        self.report.warnings.extend(note(
+            "grants that were deleted here return from the source",
+            &grants,
+            "delete them there",
+        ));
     }
 }
 
@@ -125,7 +169,10 @@ impl Mirrors {
             &plain,
             "after the promotion, set each with `goatq group reset-offsets`",
         ));
-        report.access_changes.extend(self.survey_settings(link, source).await?.described());
+        // A missing permission must show before anything has changed.
+        for (address, group) in groups.iter().filter(|(_, group)| !is_share_group(group)) {
+            super::offsets::read_source(link, address, &group.group_id).await?;
+        }
 
         let is_broker = |acl: &&Acl| {
             acl.allows
@@ -140,6 +187,7 @@ impl Mirrors {
         let settings = standby::read(link, source).await?;
         planner.add_settings(&settings, &shares);
         planner.add_keys(&promoted.access_keys, &settings);
+        planner.add_revocations(promoted, self.survey_settings(link, source).await?);
 
         let Planner { handover, report, .. } = planner;
         let is_left = |kind: &StateKind| match kind.in_mirror() {

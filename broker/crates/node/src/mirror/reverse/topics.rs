@@ -187,6 +187,16 @@ impl Mirrors {
             }));
         }
         report.diverged.sort_by_key(|it| (it.topic.clone(), it.partition));
+        let is_returning = |copy: &&PromotedTopic| {
+            let id = copy.origin.source_topic_id;
+            copy.topic_id.is_some() && image.topics.by_id(&id).is_none() && link.mirror.id.is_zero()
+        };
+        let returning: Vec<_> = promoted.topics.iter().filter(is_returning).map(|copy| &copy.origin.name).collect();
+        report.warnings.extend(note(
+            "topics that were deleted here return from the source",
+            &returning,
+            "delete them there first",
+        ));
         self.report_other_topics(link, source, report);
         Ok(plan)
     }

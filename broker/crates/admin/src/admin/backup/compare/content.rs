@@ -16,6 +16,7 @@ use crate::admin::backup::failed;
 
 /// The most keys of one compacted partition. Each takes about 100 bytes.
 const MAX_KEYS: usize = 5_000_000;
+const NOOP_KEY: &[u8] = br#"{"keytype":"NOOP""#;
 
 #[derive(Clone, Copy, Default)]
 struct Sum {
@@ -47,6 +48,7 @@ struct Records {
 pub(super) struct Content {
     start: i64,
     is_compacted: bool,
+    is_registry: bool,
     groups: Vec<(String, QueueSnapshot)>,
     committed: Records,
     /// By producer id.
@@ -64,7 +66,12 @@ fn hash<'a>(fields: impl IntoIterator<Item = Option<&'a [u8]>>) -> u128 {
 
 impl Content {
     pub(super) fn new(start: i64, is_compacted: bool, groups: Vec<(String, QueueSnapshot)>) -> Self {
-        Self { start, is_compacted, groups, committed: Records::default(), open: BTreeMap::new() }
+        Self { start, is_compacted, is_registry: false, groups, committed: Records::default(), open: BTreeMap::new() }
+    }
+
+    /// In a registry's log, the records that hold neither a schema nor a setting do not count.
+    pub(super) fn of_registry(self, is_registry: bool) -> Self {
+        Self { is_registry, ..self }
     }
 
     pub(super) fn add(&mut self, batch: &Batch) -> Result<()> {
@@ -86,7 +93,8 @@ impl Content {
         };
         for record in batch.views(Limits::default(), memory_limit(batch.size())) {
             let record = record.map_err(failed)?;
-            if record.offset < self.start {
+            let is_noop = self.is_registry && record.key.as_deref().is_some_and(|key| key.starts_with(NOOP_KEY));
+            if record.offset < self.start || is_noop {
                 continue;
             }
             let numbers = [record.offset, record.timestamp].map(i64::to_be_bytes);

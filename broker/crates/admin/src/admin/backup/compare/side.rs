@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use goatq_auth::access_keys::AccessKey;
+use goatq_config::schemas;
+use goatq_controller::image::ConfigKind;
 use goatq_protocol::Uuid;
 use goatq_protocol::message::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use goatq_protocol::record::{Batch, split};
@@ -64,7 +66,7 @@ impl<'a> Side<'a> {
     fn new(
         source: Source<'a>,
         mut manifest: Manifest,
-        CompareOptions { selection, .. }: &CompareOptions,
+        CompareOptions { selection, excluded_users, .. }: &CompareOptions,
     ) -> Result<Self> {
         if let Some(pattern) = selection.unmatched(manifest.user_topics().map(|topic| &*topic.description.name)) {
             return Err(not_found(format!("no topic matches {pattern}")));
@@ -72,6 +74,10 @@ impl<'a> Side<'a> {
         manifest
             .topics
             .retain(|topic| holds_offsets(&topic.description) || selection.has_topic(&topic.description.name));
+        manifest
+            .settings
+            .configs
+            .retain(|(it, _)| it.kind != ConfigKind::ScramUser || !excluded_users.contains(&it.name));
         Ok(Self { source, manifest })
     }
 
@@ -124,6 +130,7 @@ impl<'a> Side<'a> {
         let name = &topic.description.name;
         let groups = self.share_groups(name, partition)?;
         let is_compacted = self.manifest.is_compacted(&topic.description);
+        let new_content = |start| Content::new(start, is_compacted, groups).of_registry(name == schemas::TOPIC);
         let add = |content: &mut Content, batch: &Batch| {
             meter.advance(0, batch.size() as u64);
             content.add(batch)
@@ -131,7 +138,7 @@ impl<'a> Side<'a> {
         match &self.source {
             Source::Backup(repository) => {
                 let start = topic.partitions[partition as usize].start_offset;
-                let mut content = Content::new(start, is_compacted, groups);
+                let mut content = new_content(start);
                 let point = RestorePoint { time_ms: self.manifest.time_ms, filters_records: false };
                 let visit = async |batches: Vec<Batch>, _| batches.iter().try_for_each(|it| add(&mut content, it));
                 StoredLog { repository, topic, partition }.replay(point, start, visit).await?;
@@ -139,7 +146,7 @@ impl<'a> Side<'a> {
             }
             Source::Cluster(admin, leaders) => {
                 let log = single(admin.locate(&[(name.clone(), vec![partition])].into(), Position::End, false).await?)?;
-                let mut content = Content::new(log.start, is_compacted, groups);
+                let mut content = new_content(log.start);
                 let mut offset = log.start;
                 while offset < log.end {
                     for batch in split(&fetch(admin, leaders, topic, partition, offset).await?) {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use goatq_config::internal_topic::InternalTopic;
 use goatq_config::queue::registry::TOPICS;
 use goatq_controller::image::ConfigKind;
-use goatq_rpc::backup::{BackupCall, Settings};
+use goatq_rpc::backup::{BackupCall, CREATE_KEY, Settings};
 
 use super::plan::Plan;
 use crate::admin::backup::calls::is_unknown_call;
@@ -71,7 +71,24 @@ impl Admin {
             Err(error) if is_unknown_call(&error) => settings.access_changes(),
             changes => changes?,
         };
+        let warning = warning.or(self.check_keys(&settings, &changes).await?);
         Ok(Access { settings, changes, warning })
+    }
+
+    /// Warns of the access keys that the cluster lacks and would not create.
+    async fn check_keys(&self, settings: &Settings, changes: &[String]) -> Result<Option<String>> {
+        let created: BTreeSet<_> = changes.iter().filter_map(|change| change.strip_prefix(CREATE_KEY)).collect();
+        let mut left: BTreeSet<_> = settings.access_keys.keys().filter(|id| !created.contains(id.as_str())).collect();
+        if !left.is_empty() {
+            self.access_keys(None).await?.iter().for_each(|key| _ = left.remove(&key.access_key_id));
+        }
+        Ok((!left.is_empty()).then(|| {
+            format!(
+                "secrets.encryption.keys lacks the key for {} access key(s); to restore them later, add it and use \
+                 --exclude-topics '.*' --include users",
+                left.len()
+            )
+        }))
     }
 
     /// Whether the topic gets a new name although the cluster has one with its old name.
