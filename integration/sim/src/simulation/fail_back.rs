@@ -1,4 +1,4 @@
-//! The end of a run with a mirror: the primary follows the promoted standby while its nodes crash, and takes over again.
+//! Ends a run with a mirror: the primary follows the promoted standby while its nodes crash, and takes over again.
 //!
 //! Every replica must then have the standby's records and no others, and every node the standby's users. The client
 //! checks the group offsets and the schema ids.

@@ -31,8 +31,14 @@ pub(crate) const SENDER: u32 = u32::from_be_bytes(*b"sqs:");
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 const EXTENSION_MS: i64 = 4_000;
 /// The errors that a correct request can get.
-const EXPECTED_ERRORS: [&str; 5] =
-    ["ServiceUnavailable", "QueueDoesNotExist", "MessageNotInflight", "receipt handle has expired", "is read-only"];
+const EXPECTED_ERRORS: [&str; 6] = [
+    "ServiceUnavailable",
+    "QueueDoesNotExist",
+    "MessageNotInflight",
+    "receipt handle has expired",
+    "is read-only",
+    "follows a mirror's source",
+];
 
 impl QueueLoad {
     /// Returns the response if the request succeeded. Otherwise it may still have had its effect.
