@@ -36,7 +36,7 @@ impl Epochs {
         self.assign(epoch, start);
     }
 
-    /// Removes the epochs above `highest`, and returns where they started. The previous epoch, or 0, takes their offsets.
+    /// Removes the epochs above `highest` and returns their start. The previous epoch, or 0, takes their offsets.
     pub(crate) fn remove_above(&mut self, highest: i32) -> Option<i64> {
         let start = self.entries.iter().find(|(epoch, _)| *epoch > highest)?.1;
         self.truncate_end(start);

@@ -280,7 +280,10 @@ impl LogDir {
         let untouched = self.unopened.lock().contains(&name);
         let hints = if untouched { self.open_hints(&name, &request) } else { OpenHints::default() };
         let high_watermark = self.checkpoints.high_watermark(&name);
-        let hints = OpenHints { is_start_saved: true, high_watermark, ..hints };
+        // Old releases delete segments before they save the log start offset, and may have crashed in between.
+        let has_crashed = untouched && self.last_shutdown == LastShutdown::Unclean;
+        let is_start_saved = !(has_crashed && self.checkpoints.predate_checksums);
+        let hints = OpenHints { is_start_saved, high_watermark, ..hints };
         let options = OpenOptions {
             dir: self.path.join(&name),
             topic_id: request.topic_id,

@@ -141,6 +141,8 @@ pub(super) struct OffsetCheckpoints {
     has_start_file: AtomicBool,
     /// Whether that file was lost at startup.
     pub(super) has_lost_starts: bool,
+    /// Whether the files found at startup are those of release 0.3 or older.
+    pub(super) predate_checksums: bool,
 }
 
 #[derive(Debug)]
@@ -208,7 +210,9 @@ impl OffsetCheckpoints {
         // The metadata log keeps its recovery point elsewhere, and would stay in this set for good.
         let lost = logs.iter().filter(|name| !intact && super::is_partition(name)).cloned().collect();
         let (start, has_start_file) = load(LOG_START_OFFSETS)?;
-        let has_lost_starts = !has_start_file && has_checksum(&*disk, &dir.join(RECOVERY_POINTS))?;
+        let is_current = has_checksum(&*disk, &dir.join(RECOVERY_POINTS))?;
+        let predate_checksums = intact && !is_current && !has_checksum(&*disk, &dir.join(LOG_START_OFFSETS))?;
+        let has_lost_starts = !has_start_file && is_current;
         if has_lost_starts {
             tracing::error!(dir = %dir.display(), "{LOG_START_OFFSETS} is missing or corrupt; records that DeleteRecords removed from a log's oldest segment may be readable again");
         }
@@ -240,6 +244,7 @@ impl OffsetCheckpoints {
             tables: Mutex::new(tables),
             has_start_file: has_start_file.into(),
             has_lost_starts,
+            predate_checksums,
         };
         if has_lost_starts {
             // On a full disk, the next startup reports the loss again.
