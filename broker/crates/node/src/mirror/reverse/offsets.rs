@@ -6,6 +6,8 @@ use std::fmt::Display;
 
 use bytestring::ByteString;
 use futures_util::future::try_join_all;
+use goatq_controller::decide::mirrors::{MirrorChange, SettingChange};
+use goatq_controller::image::{ConfigKind, ConfigResource};
 use goatq_coordinator::group::error::GroupError;
 use goatq_coordinator::group::request::{FetchRequest, ListFilter, OffsetToCommit, TopicToCommit};
 use goatq_protocol::message::OffsetFetchRequest;
@@ -87,12 +89,24 @@ impl Mirrors {
         let groups = self.groups.list(ListFilter::default()).await.map_err(MirrorError::unavailable)?;
         for group in groups.into_iter().filter(|listed| listed.kind == "share").map(|listed| listed.group) {
             let reset = match queues.contains(&*group) && !coordinators.contains_key(&group) {
-                true => self.shares.delete_group(&group).await,
+                true => {
+                    self.unregister_queue(mirror_id, &group).await?;
+                    self.shares.delete_group(&group).await
+                }
                 false => self.shares.rewind_group(&group, ends).await,
             };
             reset.map_err(|error| failure(&group, &error))?;
         }
         Ok(CopiedOffsets { shards: &readers.shards & &self.group_shards(), ..CopiedOffsets::default() })
+    }
+
+    /// Removes a queue's configs, which would otherwise make its coordinator create the group again.
+    async fn unregister_queue(&self, mirror_id: Uuid, name: &str) -> Result<(), MirrorError> {
+        let resource = ConfigResource { kind: ConfigKind::Group, name: name.to_owned() };
+        let configs = self.applied.image().config(&resource).cloned().unwrap_or_default();
+        let removal = SettingChange::new(resource, configs, BTreeMap::new(), None);
+        self.change(mirror_id, MirrorChange::Settings(vec![removal])).await?;
+        Ok(())
     }
 
     /// Lowers the offsets of a group that the source does not have, so that it skips none of the source's records.
