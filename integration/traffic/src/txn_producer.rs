@@ -73,8 +73,8 @@ pub struct TxnProducer {
     /// Whether the epoch is bumped with each transaction.
     bumps_epoch: bool,
     producer: (i64, i16),
-    /// The next sequence of each partition, in this epoch.
-    sequences: BTreeMap<i32, i32>,
+    /// The next sequence of each partition in this epoch, and the offset of the batch before it.
+    sequences: BTreeMap<i32, (i32, i64)>,
     coordinator: Option<i32>,
     /// When the current transaction started.
     started: Duration,
@@ -121,7 +121,7 @@ impl TxnProducer {
     ) -> TxnOutcome {
         self.started = shared.now();
         let outcome = match produce_batch(client, Some(self.id.clone()), target, batch, PRODUCE[1]).await {
-            Ok(()) => self.end(shared, client, commits).await,
+            Ok(_) => self.end(shared, client, commits).await,
             Err(error) => {
                 self.check_failure(shared, ApiKey::Produce, error);
                 TxnOutcome::Aborted
@@ -221,7 +221,13 @@ impl TxnProducer {
         }
         for partition in partitions {
             if let Err(error) = self.produce(shared, client, *partition, value).await {
-                self.check_failure(shared, ApiKey::Produce, error);
+                // As in Kafka, a replica that restarted its log between a batch and its marker expects sequence 0.
+                let deleted_to = shared.history.borrow().deleted_to(&(TXN_TOPIC.to_owned(), *partition));
+                let is_forgotten = self.sequences.get(partition).is_some_and(|(_, offset)| *offset < deleted_to);
+                match error {
+                    ErrorCode::OutOfOrderSequenceNumber if is_forgotten => self.needs_init = true,
+                    _ => self.check_failure(shared, ApiKey::Produce, error),
+                }
                 return TxnOutcome::Aborted;
             }
         }
@@ -262,13 +268,15 @@ impl TxnProducer {
         value: Value,
     ) -> Result<(), ErrorCode> {
         let target = (TXN_TOPIC.to_owned(), partition);
-        let sequence = self.sequences.get(&partition).copied().unwrap_or(0);
+        let sequence = self.sequences.get(&partition).map_or(0, |(next, _)| *next);
         let (mut builder, bytes) = (BatchBuilder::new(self.batch_options(sequence)), value.to_bytes());
         let record = NewRecord { timestamp: shared.env.wall_ms(), value: Some(&bytes), ..NewRecord::default() };
         builder.push(record).expect("a small record always fits");
         let batch = builder.build().expect("a small batch always encodes");
-        produce_batch(client, Some(self.id.clone()), &target, batch, PRODUCE[usize::from(self.bumps_epoch)]).await?;
-        self.sequences.insert(partition, sequence + 1);
+        let offset =
+            produce_batch(client, Some(self.id.clone()), &target, batch, PRODUCE[usize::from(self.bumps_epoch)])
+                .await?;
+        self.sequences.insert(partition, (sequence + 1, offset));
         Ok(())
     }
 
@@ -310,14 +318,14 @@ impl TxnProducer {
     }
 }
 
-/// Sends a batch until it is acknowledged or its transaction has failed.
+/// Sends a batch until it is acknowledged or its transaction has failed. Returns its offset.
 pub async fn produce_batch(
     client: &mut Client,
     transactional_id: Option<ByteString>,
     target: &PartitionKey,
     batch: Bytes,
     version: i16,
-) -> Result<(), ErrorCode> {
+) -> Result<i64, ErrorCode> {
     let partition_data = vec![PartitionProduceData { index: target.1, records: Some(batch.into()) }];
     let topic = TopicProduceData { name: target.0.as_str().into(), partition_data, ..TopicProduceData::default() };
     let request = ProduceRequest { transactional_id, acks: -1, timeout_ms: 1_000, topic_data: vec![topic] };
@@ -329,8 +337,9 @@ pub async fn produce_batch(
         let response = client.request(leader.node, &request, version).await;
         let response = response.ok().and_then(|response| response.responses.into_iter().next());
         let response = response.and_then(|topic| topic.partition_responses.into_iter().next());
+        let offset = response.as_ref().map_or(-1, |response| response.base_offset);
         match response.map(|response| code(response.error_code)) {
-            Some(ErrorCode::None) => return Ok(()),
+            Some(ErrorCode::None) => return Ok(offset),
             Some(
                 error @ (ErrorCode::InvalidProducerEpoch
                 | ErrorCode::InvalidProducerIdMapping

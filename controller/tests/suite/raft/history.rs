@@ -44,10 +44,13 @@ async fn two_empty_voters_form_no_cluster_whether_or_not_the_third_runs() {
     for node in NODES {
         quorum.crash(node).await;
     }
+    // No request of the old quorum may reach the empty voters.
+    sleep(SETTLE).await;
     replace_disk(&mut quorum, 2).await;
     replace_disk(&mut quorum, 3).await;
     sleep(SETTLE).await;
-    assert!(quorum.node(2).quorum_problem().unwrap().contains("voter 1 has not responded"));
+    let problem = quorum.node(2).quorum_problem().unwrap();
+    assert!(problem.contains("voter 1 has not responded"), "{problem}");
     quorum.start_node(1).await;
     sleep(SETTLE).await;
     for node in NODES {

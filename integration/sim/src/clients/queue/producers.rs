@@ -31,7 +31,7 @@ impl QueueLoad {
     async fn send(&self, client: &mut Client, partition: i32, (values, batch): (&[Value], Bytes)) {
         loop {
             match produce_batch(client, None, &(self.topic.to_owned(), partition), batch.clone(), 12).await {
-                Ok(()) => return self.history.borrow_mut().produced.extend(values),
+                Ok(_) => return self.history.borrow_mut().produced.extend(values),
                 // The broker has not learned yet that the restore is finished.
                 Err(ErrorCode::PolicyViolation) if self.shape.restores => random_sleep(&mut client.rng, 200).await,
                 Err(error) => return self.violation(format!("Produce failed with {error}")),
