@@ -18,7 +18,8 @@ fn first_seed(defect: &str) -> &'static str {
     match defect {
         "shared-follower-budget" => "2",
         "form-without-proof" | "spreading-log-start" => "3",
-        "truncation-to-high-watermark" | "retry-storm" => "4",
+        "retry-storm" => "4",
+        "truncation-to-high-watermark" => "5",
         "foreign-clean-up" | "forget-queue-locks" => "6",
         "isr-without-epoch" => "10",
         "delete-unknown-logs" => "11",
