@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use goatq_cluster::replica::in_sync::broker_status;
+use goatq_cluster::replica::in_sync::low_watermark;
 use goatq_cluster::replica::tiering::TierError;
 use goatq_controller::image::AclOperation;
 use goatq_partition::Partition;
@@ -125,11 +125,7 @@ async fn wait_for_low_watermark(cx: &RequestContext, deleted: &Deleted, deadline
         // Register before checking, so that an update in between is not missed.
         let signal = Signal::default();
         let _watch = partition.watch_log_starts(&signal);
-        let image = cx.node.image();
-        let replicas = image.topics.by_id(&partition.topic_id()).and_then(|topic| topic.partition(partition.index()));
-        let is_lost = |node| replicas.is_some_and(|replicas| replicas.is_lost(node));
-        let is_alive = |node| !is_lost(node) && broker_status(&image, node).is_some_and(|standing| standing.may_join);
-        let Some(low_watermark) = partition.low_watermark(is_alive) else {
+        let Some(low_watermark) = low_watermark(&cx.node.image(), partition) else {
             return (-1, ErrorCode::NotLeaderOrFollower);
         };
         if low_watermark >= *offset {

@@ -125,3 +125,9 @@ fn regression_seeds_pass() {
         simulator(&["run", "--first", seed, "--seeds", "1"]);
     }
 }
+
+/// The backup's log starts inside a batch, and a follower's fetch is in flight when the leader moves the start.
+#[test]
+fn every_replica_has_the_log_start_when_a_restore_ends() {
+    simulator(&["replay", "141", "--combined"]);
+}

@@ -10,9 +10,10 @@ use std::time::Duration;
 
 use goatq_controller::Controller;
 use goatq_controller::decide::alter_partition::{AlterPartition, AlterPartitionError, AlteredPartition, NewIsr};
+use goatq_controller::image::MetadataImage;
 use goatq_controller::planted::Planted;
 use goatq_partition::replication::leader::{BrokerStatus, IsrResponse, UNKNOWN_EPOCH};
-use goatq_partition::{PartitionProposal, PartitionRegistry};
+use goatq_partition::{Partition, PartitionProposal, PartitionRegistry};
 use goatq_runtime::clock::Clock;
 use goatq_runtime::telemetry::log_limiter::{SharedLogLimiter, log_limited};
 use tokio::sync::mpsc::UnboundedReceiver;
@@ -134,9 +135,17 @@ fn keep_newest(batch: &mut Vec<PartitionProposal>) {
 }
 
 /// Returns a broker's epoch and ISR eligibility from the metadata.
-pub fn broker_status(image: &goatq_controller::image::MetadataImage, id: i32) -> Option<BrokerStatus> {
+pub fn broker_status(image: &MetadataImage, id: i32) -> Option<BrokerStatus> {
     let broker = image.brokers.get(id)?;
     Some(BrokerStatus { epoch: broker.epoch, may_join: broker.may_lead() })
+}
+
+/// Returns the lowest log start offset of a partition's live replicas, or `None` if this node does not lead it.
+pub fn low_watermark(image: &MetadataImage, partition: &Partition) -> Option<i64> {
+    let replicas = image.topics.by_id(&partition.topic_id()).and_then(|topic| topic.partition(partition.index()));
+    let is_lost = |node| replicas.is_some_and(|replicas| replicas.is_lost(node));
+    let is_alive = |node| !is_lost(node) && broker_status(image, node).is_some_and(|standing| standing.may_join);
+    partition.low_watermark(is_alive)
 }
 
 fn to_isr_response(result: Result<AlteredPartition, AlterPartitionError>) -> IsrResponse {

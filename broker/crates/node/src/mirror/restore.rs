@@ -4,9 +4,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use goatq_cluster::auto_create::default_replication_factor;
+use goatq_cluster::replica::in_sync::low_watermark;
 use goatq_config::describe;
 use goatq_config::internal_topic::InternalTopic;
 use goatq_config::validator::TableValidator;
@@ -18,6 +20,7 @@ use goatq_controller::decide::topics::{CreateTopics, NewTopic};
 use goatq_controller::image::{ConfigResource, MetadataImage};
 use goatq_controller::record::MirrorRecord;
 use goatq_controller::topic_name;
+use goatq_partition::Partition;
 use goatq_protocol::{ErrorCode, Uuid};
 use goatq_rpc::mirror::MirrorError;
 use goatq_rpc::restore::{Append, BeginRestore, Begun, TopicDescription};
@@ -268,7 +271,26 @@ impl Mirrors {
             let log = partition.log();
             self.offload.run(move || dir.save_start_offset(log.name())).await.map_err(MirrorError::unavailable)?;
         }
+        // The last call for a partition has no records.
+        if records.is_empty() && start_offset > 0 {
+            let spread = tokio::time::timeout(PEER_WAIT, self.spread_log_start(&partition)).await;
+            spread
+                .map_err(|_| MirrorError::unavailable("a replica lacks the log start offset"))?
+                .ok_or_else(not_leader)?;
+        }
         Ok(cursor.end())
+    }
+
+    /// Waits until the live replicas have the log start offset, so that none revives deleted records when it leads.
+    /// Returns `None` if this broker no longer leads.
+    async fn spread_log_start(&self, partition: &Partition) -> Option<()> {
+        let (start, mut pause) = (partition.log_start_offset(), Duration::from_millis(5));
+        while low_watermark(&self.applied.image(), partition)? < start {
+            partition.nudge_readers();
+            tokio::time::sleep(pause).await;
+            pause *= 2;
+        }
+        Some(())
     }
 
     /// Makes all topics of a restore writable at once, and removes the restore.
