@@ -18,7 +18,7 @@ def write(bootstrap: str) -> None:
     assert producer.flush(30) == 0
 
 
-def read(bootstrap: str) -> list[tuple[int, bytes]]:
+def read(bootstrap: str) -> list[tuple[int | None, bytes | None]]:
     consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "unused", "enable.auto.commit": False})
     _, end = consumer.get_watermark_offsets(TopicPartition(TOPIC, 0), 30)
     consumer.assign([TopicPartition(TOPIC, 0, OFFSET_BEGINNING)])
