@@ -23,9 +23,8 @@ fn first_seed(defect: &str) -> &'static str {
         "foreign-clean-up" | "forget-queue-locks" => "6",
         "isr-without-epoch" => "10",
         "delete-unknown-logs" => "11",
-        "unreachable-controller" => "20",
+        "unreachable-controller" | "incomplete-backup" => "20",
         "stale-controller" => "67",
-        "incomplete-backup" => "116",
         _ => "1",
     }
 }
