@@ -21,7 +21,7 @@ fn first_seed(defect: &str) -> &'static str {
         "retry-storm" => "4",
         "truncation-to-high-watermark" => "5",
         "foreign-clean-up" | "forget-queue-locks" => "6",
-        "isr-without-epoch" => "31",
+        "isr-without-epoch" => "166",
         "delete-unknown-logs" => "11",
         "unreachable-controller" | "incomplete-backup" => "20",
         "stale-controller" => "67",
