@@ -305,10 +305,15 @@ pub fn is_out_of_descriptors(error: &io::Error) -> bool {
     [Errno::MFILE, Errno::NFILE].iter().any(|errno| error.raw_os_error() == Some(errno.raw_os_error()))
 }
 
+/// Returns whether an error was caused by a full disk or quota.
+pub(crate) fn is_out_of_space(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
 /// Returns whether an error was caused by a lack of disk space or file descriptors. The operation can be retried, and
 /// no existing data is lost.
 pub fn is_resource_exhausted(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) || is_out_of_descriptors(error)
+    is_out_of_space(error) || is_out_of_descriptors(error)
 }
 
 /// Ignores a lack of disk space or file descriptors.

@@ -277,7 +277,8 @@ impl Log {
         self.plan_read(Range { offset, upper_bound, max_bytes, min_one_batch }, |state| state.start)
     }
 
-    /// Like [`Self::read`] with `min_one_batch`.
+    /// Like [`Self::read`] with `min_one_batch`. Kept for existing callers.
+    #[doc(hidden)]
     pub fn read_in_background(
         self: &Arc<Self>,
         offset: i64,

@@ -377,12 +377,16 @@ impl Journal {
     /// Returns the size of the slots in use or ready for it.
     #[doc(hidden)]
     pub fn size(&self) -> u64 {
-        self.ready.load(Ordering::Acquire) as u64 * u64::from(self.limits.slot_bytes)
+        self.bytes_in(self.ready.load(Ordering::Acquire))
+    }
+
+    fn bytes_in(&self, slots: usize) -> u64 {
+        slots as u64 * u64::from(self.limits.slot_bytes)
     }
 
     /// Returns how far the journal has grown beyond its base size.
     pub(crate) fn grown_bytes(&self) -> u64 {
-        self.size().saturating_sub(BASE_SLOTS as u64 * u64::from(self.limits.slot_bytes))
+        self.size().saturating_sub(self.bytes_in(BASE_SLOTS))
     }
 
     /// Takes the base offsets of the log's segments whose `.log` file was synced during replay. A second call returns
@@ -399,7 +403,7 @@ impl Journal {
 
     /// Returns the limit on staged bytes across all logs.
     pub(crate) fn max_staged_bytes(&self) -> u64 {
-        u64::from(self.limits.slot_bytes) * self.limits.slots as u64
+        self.bytes_in(self.limits.slots)
     }
 
     /// Returns the configured limits.

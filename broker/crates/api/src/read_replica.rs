@@ -40,7 +40,7 @@ async fn read(cx: &RequestContext, body: Bytes) -> Result<ReadReplicaResponse, E
     if let Some(missing) = missing.find(|missing| missing.contains(&offset)) {
         response.missing_until = missing.end;
     } else if offset < log.log_end_offset() {
-        let chunks = async { log.read_in_background(offset, MAX_BYTES, i64::MAX)?.load().await };
+        let chunks = async { log.read(offset, MAX_BYTES, i64::MAX, true)?.load().await };
         response.batches = chunks.await.map_err(|_| ErrorCode::KafkaStorageError)?.concat().into();
     }
     // A truncation during the read may have put another history in place.

@@ -39,9 +39,7 @@ impl Machine {
     /// Returns how much more memory the host and the cgroups allow now, if they tell. Blocks briefly.
     #[doc(hidden)]
     pub fn available_memory() -> Option<u64> {
-        let host = std::fs::read_to_string("/proc/meminfo").ok().and_then(|text| meminfo_bytes(&text, "MemAvailable:"));
-        let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-        host.into_iter().chain(limit_files(&groups).iter().filter_map(|file| available_below(file))).min()
+        least_memory("MemAvailable:", available_below)
     }
 
     /// Returns the file descriptors that connections may use, and that journals borrow while they do not. The rest are
@@ -53,11 +51,18 @@ impl Machine {
 
 /// Returns the minimum of the host's memory and all applicable cgroup limits.
 fn memory() -> Option<u64> {
-    let machine = std::fs::read_to_string("/proc/meminfo").ok().and_then(|text| total_memory(&text));
+    least_memory("MemTotal:", read_number)
+}
+
+/// Returns the minimum of one line of `/proc/meminfo` and of what `of_cgroup` finds for each limit file.
+fn least_memory(label: &str, of_cgroup: fn(&Path) -> Option<u64>) -> Option<u64> {
+    let host = std::fs::read_to_string("/proc/meminfo").ok().and_then(|text| meminfo_bytes(&text, label));
     let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    let limits = limit_files(&groups).into_iter();
-    let limits = limits.filter_map(|path| std::fs::read_to_string(path).ok()?.trim().parse().ok());
-    machine.into_iter().chain(limits).min()
+    host.into_iter().chain(limit_files(&groups).iter().filter_map(|file| of_cgroup(file))).min()
+}
+
+fn read_number(path: &Path) -> Option<u64> {
+    std::fs::read_to_string(path).ok()?.trim().parse().ok()
 }
 
 /// Returns the cgroup v1 and v2 memory limit files for the groups in `/proc/self/cgroup` and their ancestors. This
@@ -88,8 +93,7 @@ fn limit_files(groups: &str) -> Vec<PathBuf> {
 
 /// Returns the memory that a cgroup has left below one of its limits. The page cache counts as free.
 fn available_below(limit_file: &Path) -> Option<u64> {
-    let number = |path: &Path| std::fs::read_to_string(path).ok()?.trim().parse::<u64>().ok();
-    let limit = number(limit_file)?;
+    let limit = read_number(limit_file)?;
     let (usage, cache) = match limit_file.ends_with("memory.limit_in_bytes") {
         true => ("memory.usage_in_bytes", ["total_active_file", "total_inactive_file"]),
         false => ("memory.current", ["active_file", "inactive_file"]),
@@ -97,11 +101,7 @@ fn available_below(limit_file: &Path) -> Option<u64> {
     let stat = std::fs::read_to_string(limit_file.with_file_name("memory.stat")).ok()?;
     let entries = stat.lines().filter_map(|line| line.split_once(' ')).filter(|(key, _)| cache.contains(key));
     let cached: u64 = entries.filter_map(|(_, bytes)| bytes.parse::<u64>().ok()).sum();
-    Some(limit.saturating_sub(number(&limit_file.with_file_name(usage))?.saturating_sub(cached)))
-}
-
-fn total_memory(meminfo: &str) -> Option<u64> {
-    meminfo_bytes(meminfo, "MemTotal:")
+    Some(limit.saturating_sub(read_number(&limit_file.with_file_name(usage))?.saturating_sub(cached)))
 }
 
 fn meminfo_bytes(meminfo: &str, label: &str) -> Option<u64> {
@@ -116,6 +116,7 @@ mod tests {
 
     #[test]
     fn parses_total_memory_from_meminfo() {
+        let total_memory = |text| meminfo_bytes(text, "MemTotal:");
         assert_eq!(total_memory("MemTotal:       24594968 kB\nMemFree: 1 kB\n"), Some(24_594_968 * 1024));
         assert_eq!(total_memory("MemTotal: many kB\n"), None);
         assert_eq!(total_memory(""), None);

@@ -42,7 +42,7 @@ impl Lane {
     }
 }
 
-/// Is told of each further part of a write that is done. The parts of a successful write add up to 1.
+/// A callback that receives the fraction of a write that has just completed. On success, the fractions add up to 1.
 pub(super) type Progress<'a> = &'a (dyn Fn(f64) + Sync);
 
 /// Contiguous blocks of [`crate::io::direct::ALIGNMENT`] bytes to write to a segment. The last block is padded with

@@ -117,7 +117,7 @@ impl GroupCommit {
         }
         let steps = shared.plan_pass(due.as_mut());
         let size = PassSize {
-            work_bytes: shared.health.staged().load(Ordering::Relaxed) + steps.len() as u64 * LOG_COST_BYTES,
+            work_bytes: self.staged_bytes() + steps.len() as u64 * LOG_COST_BYTES,
             // A pass that frees no slot must leave room for one that does.
             journal_room: journal.room() / if due.is_some() { 1 } else { 2 },
         };

@@ -10,7 +10,7 @@ use futures_util::future::{join, join_all, join3};
 
 use super::{GroupCommit, Slot, SyncBatch, Syncable};
 use crate::commit::journal::{Frame, Journal, Offer, Route};
-use crate::io::DiskFile;
+use crate::io::{DiskFile, is_out_of_space};
 
 /// A log taking part in a commit round.
 pub(super) struct DirtyLog {
@@ -114,7 +114,7 @@ impl GroupCommit {
     /// Handles a failed write to a slot. Returns whether the directory continues, without the journal.
     pub(super) fn on_journal_error(&self, journal: &Journal, error: &io::Error) -> bool {
         // The slot was preallocated, but copy-on-write file systems need new space to overwrite it.
-        let is_full = matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
+        let is_full = is_out_of_space(error);
         if is_full {
             journal.disable();
         } else {

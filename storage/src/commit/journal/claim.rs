@@ -23,7 +23,7 @@ pub(super) fn release(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
 impl Journal {
     /// Returns the space to claim for a journal of this many slots.
     pub(super) fn claim_bytes(&self, slots: usize) -> u64 {
-        (slots as u64 * u64::from(self.limits.slot_bytes)).saturating_sub(UNCLAIMED_BYTES)
+        self.bytes_in(slots).saturating_sub(UNCLAIMED_BYTES)
     }
 
     /// Extends the claim to this many slots. Blocks.

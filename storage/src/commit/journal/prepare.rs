@@ -8,7 +8,7 @@ use std::{
 
 use super::{BASE_SLOTS, Journal, Slot, SlotPhase, head, replay};
 use crate::health::DirHealth;
-use crate::io::{DirectFile, Disk, OpenMode};
+use crate::io::{DirectFile, Disk, OpenMode, is_out_of_space};
 
 /// Bytes of zeros written and synced per step, which bounds the delay for commit rounds. A whole slot at once would
 /// stall them for tens of milliseconds.
@@ -107,7 +107,7 @@ impl Journal {
                 self.disable();
                 Ok(())
             }
-            Err(error) if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => {
+            Err(error) if is_out_of_space(&error) => {
                 if !had_failed {
                     tracing::info!(dir = %self.dir().display(), %error, "the journal cannot grow because its disk or the data disk is nearly full; writes may be slower");
                 }

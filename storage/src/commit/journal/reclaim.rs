@@ -52,9 +52,9 @@ impl Journal {
     /// Returns the bytes that frames can use before the journal is nearly full, but at least a quarter of it.
     pub(crate) fn room(&self) -> u64 {
         let state = self.state.lock();
-        let (slots, slot_bytes) = (self.possible_slots(&state), u64::from(self.limits.slot_bytes));
+        let slots = self.possible_slots(&state);
         let unused = slots.saturating_sub(state.count(SlotPhase::Sealed) + 1);
-        (unused as u64 * slot_bytes).max(slots as u64 * slot_bytes / 4)
+        self.bytes_in(unused).max(self.bytes_in(slots) / 4)
     }
 
     fn must_free_all(&self, state: &State, demand: Demand) -> bool {
@@ -65,9 +65,9 @@ impl Journal {
     }
 
     fn should_free(&self, state: &State, demand: Demand) -> bool {
-        let (sealed, slot_bytes) = (state.count(SlotPhase::Sealed), u64::from(self.limits.slot_bytes));
-        let bytes = sealed as u64 * slot_bytes;
-        let half = self.possible_slots(state) as u64 * slot_bytes / 2;
+        let sealed = state.count(SlotPhase::Sealed);
+        let bytes = self.bytes_in(sealed);
+        let half = self.bytes_in(self.possible_slots(state)) / 2;
         let is_full = bytes.saturating_add(demand.upcoming_bytes) >= half || sealed == state.slots.len();
         let has_many_files = state.covered.len() >= self.file_sync_threshold();
         let is_cheap = !demand.is_busy && bytes >= state.covered.len() as u64 * BYTES_PER_SYNC;

@@ -13,7 +13,7 @@ use crate::log::{AbortedTxn, AppendOptions, Appended, Log, Origin};
 use crate::{
     cache::tail::Held,
     error::AppendError,
-    io::{DiskFile, is_out_of_descriptors, is_resource_exhausted},
+    io::{DiskFile, is_out_of_descriptors, is_out_of_space, is_resource_exhausted},
     producer::state::{AppendValidator, EndMarker},
     segment::{
         Segment,
@@ -321,8 +321,7 @@ impl Log {
 
 /// Converts the I/O error of an append that changed nothing.
 fn to_append_error(error: io::Error) -> AppendError {
-    let is_full = is_resource_exhausted(&error) && !is_out_of_descriptors(&error);
-    if is_full { AppendError::OutOfSpace } else { error.into() }
+    if is_out_of_space(&error) { AppendError::OutOfSpace } else { error.into() }
 }
 
 /// Assigns offsets and the leader epoch, or validates the offsets of a replicated batch.

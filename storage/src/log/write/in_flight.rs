@@ -92,11 +92,11 @@ impl Log {
         let state = &mut *state;
         // Requeue the runs of an abandoned write, if any.
         state.staging.requeue();
-        let (runs, end) = state.staging.take(scope, state.end);
+        let (mut runs, end) = state.staging.take(scope, state.end);
         if runs.is_empty() {
             return Ok(None);
         }
-        let runs = merge_adjacent(runs);
+        merge_adjacent(&mut runs, |_| true);
         let mut in_flight = InFlightWrite { runs: Vec::with_capacity(runs.len()), end };
         let mut blocks = Vec::new();
         let mut failed = None;

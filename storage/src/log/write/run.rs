@@ -1,5 +1,4 @@
-//! Runs of staged batches, which are not in any file yet. A run holds their buffers and writes them
-//! to its segment.
+//! Runs of staged batches, which are not in any file yet. A run holds their buffers and writes them to its segment.
 
 use std::{
     io::{self, IoSlice},
@@ -122,22 +121,10 @@ fn write<'a>(file: &dyn DiskFile, parts: impl Iterator<Item = &'a [u8]>, positio
     if slices.is_empty() { Ok(()) } else { file.write_at(&slices, position) }
 }
 
-/// Merges contiguous runs.
-pub(in crate::log) fn merge_adjacent(runs: impl IntoIterator<Item = Run>) -> Vec<Run> {
-    let mut merged: Vec<Run> = Vec::new();
-    for mut run in runs {
-        match merged.last_mut() {
-            Some(last) if last.ends_at(&run.segment, run.position) => last.join(&mut run),
-            _ => merged.push(run),
-        }
-    }
-    merged
-}
-
-/// Merges the contiguous runs that are journaled, so that a log has few runs however long they wait.
-pub(in crate::log) fn merge_journaled(runs: &mut Vec<Run>) {
+/// Merges the contiguous runs that `may_merge` accepts.
+pub(in crate::log) fn merge_adjacent(runs: &mut Vec<Run>, may_merge: impl Fn(&Run) -> bool) {
     runs.dedup_by(|next, last| {
-        let is_joined = last.journaled && next.journaled && last.ends_at(&next.segment, next.position);
+        let is_joined = may_merge(last) && may_merge(next) && last.ends_at(&next.segment, next.position);
         if is_joined {
             last.join(next);
         }

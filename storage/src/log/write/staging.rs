@@ -18,7 +18,7 @@ use goatq_protocol::record::Batch;
 use parking_lot::MutexGuard;
 
 use super::in_flight::{DirectTarget, InFlightWrite};
-use super::run::{Run, StagedBytes, merge_journaled};
+use super::run::{Run, StagedBytes, merge_adjacent};
 use crate::cache::tail;
 use crate::commit::group_commit::WriteScope;
 use crate::commit::journal::StagedWrite;
@@ -149,7 +149,8 @@ impl Staging {
         let writing = self.current_write.iter_mut().flat_map(InFlightWrite::runs_mut);
         let offered = writing.chain(&mut self.runs).filter(|run| run.offered && run.from < end);
         offered.for_each(|run| run.journaled = true);
-        merge_journaled(&mut self.runs);
+        // A log then has few runs, however long they wait.
+        merge_adjacent(&mut self.runs, |run| run.journaled);
     }
 
     /// Requeues the in-flight runs so that they are written again.

@@ -125,7 +125,10 @@ impl FetchOperation<'_> {
                 _ => -1,
             };
             // Locating costs disk reads too, and the response would leave these records out.
-            if let (Ok(read), None, true) = (&mut read, params.follower, cold > max_cold) {
+            if params.follower.is_none()
+                && cold > max_cold
+                && let Ok(read) = &mut read
+            {
                 read.slice.take_if(|slice| slice.in_memory().is_none());
             }
             // Records sent to a follower are always verified, even when they come from the page cache.

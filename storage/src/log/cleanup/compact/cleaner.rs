@@ -211,7 +211,7 @@ impl Cleaner<'_> {
                 let discard = matches!(selection, Selection::Latest(_)) && is_discardable(txns, &batch);
                 stats.records_before += u64::try_from(batch.header().record_count).unwrap_or(0);
                 let filtered = rules.filter(&batch, discard)?;
-                for kept in guards.around(batch, filtered).into_iter().flatten() {
+                for kept in guards.around(&batch, filtered).into_iter().flatten() {
                     stats.records_after += u64::try_from(kept.header().record_count).unwrap_or(0);
                     sink.write(&mut out, &kept).map_err(CleanError::Write)?;
                 }
@@ -244,18 +244,18 @@ struct Guards {
 
 impl Guards {
     /// Returns what to write for the next batch, of which the rules have kept `kept`.
-    fn around(&mut self, batch: Batch, kept: Option<Batch>) -> [Option<Batch>; 2] {
-        let header = *batch.header();
+    fn around(&mut self, batch: &Batch, kept: Option<Batch>) -> [Option<Batch>; 2] {
+        let header = batch.header();
         let before = self.last_dropped.take().filter(|before| before.header().next_offset() == header.base_offset);
         match kept {
             Some(kept) if kept.header().record_count > 0 && !header.is_control() => {
                 self.data_end = Some(header.next_offset());
-                [before.map(|before| before.emptied()), Some(kept)]
+                [before, Some(kept)]
             }
             Some(kept) => [None, Some(kept)],
             None if self.data_end == Some(header.base_offset) => [None, Some(batch.emptied())],
             None => {
-                self.last_dropped = Some(batch);
+                self.last_dropped = Some(batch.emptied());
                 [None, None]
             }
         }

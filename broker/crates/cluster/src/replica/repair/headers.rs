@@ -96,7 +96,7 @@ async fn read_local(partition: &Partition, end: &LogEnd) -> Result<Vec<Batch>, S
     let mut batches = Vec::new();
     loop {
         let offset = end.offsets.start.max(log.log_start_offset()).max(end_of(&batches));
-        let chunks = async { log.read_in_background(offset, MAX_READ_BYTES, i64::MAX)?.load().await };
+        let chunks = async { log.read(offset, MAX_READ_BYTES, i64::MAX, true)?.load().await };
         batches.extend(parse(chunks.await.map_err(|error| error.to_string())?.concat().into())?);
         if end_of(&batches) <= offset || !needs_more(&batches, end.offsets.end) {
             return Ok(batches);

@@ -125,7 +125,7 @@ impl Tiering {
             if task.leads || task.stop.is_cancelled() {
                 task.check_leader()?;
             }
-            let chunks = log.read_in_background(offsets.start, READ_BYTES, offsets.end)?.load().await?;
+            let chunks = log.read(offsets.start, READ_BYTES, offsets.end, true)?.load().await?;
             let batches = <[Bytes; 1]>::try_from(chunks).map_or_else(|chunks| chunks.concat().into(), |[only]| only);
             // Compaction may have removed the last records before the topic was tiered.
             offsets.start = split(&batches)
