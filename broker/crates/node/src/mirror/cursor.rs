@@ -83,6 +83,9 @@ pub(super) struct Cursor {
     probing: bool,
     /// The last stable offset of the previous response. That of the current one may be newer than its high watermark.
     last_stable: i64,
+    /// The source's latest offset, as ListOffsets returned it. A new leader serves fetches with an outdated high watermark, which
+    /// may lie between a finished transaction and its marker. It refuses ListOffsets meanwhile (KIP-207).
+    source_end: Option<i64>,
     /// Where the last compaction gap began.
     last_gap: i64,
     /// The source's log start offset in the last response.
@@ -113,6 +116,7 @@ impl Cursor {
             source_start: 0,
             probing: false,
             last_stable: -1,
+            source_end: None,
             last_gap: -1,
             log_start: 0,
             continued,
@@ -136,6 +140,20 @@ impl Cursor {
             None if self.is_verified() || self.probing => self.log.end.max(self.source_start),
             None => self.log.end - 1,
         }
+    }
+
+    /// Returns whether the cursor cannot tell a missing marker without [`Self::on_source_end`].
+    pub(super) fn needs_source_end(&self) -> bool {
+        self.source_end.is_none() && !self.log.open.is_empty()
+    }
+
+    pub(super) fn on_source_end(&mut self, offset: i64) {
+        self.source_end = Some(offset);
+    }
+
+    /// Returns whether the markers of all finished transactions lie below `offset`.
+    fn is_past_markers(&self, offset: i64, fetched: &Fetched) -> bool {
+        self.source_end.is_some_and(|end| offset >= end.max(fetched.high_watermark))
     }
 
     /// Handles OFFSET_OUT_OF_RANGE, given the source's log start offset.
@@ -181,7 +199,7 @@ impl Cursor {
         }
         // A transaction from below the log start offset may stand for a later one of its producer; see `Scan`.
         match self.log.open.values().find(|txn| (fetched.log_start..stable).contains(&txn.first_offset)) {
-            Some(txn) if self.log.end >= fetched.high_watermark => Err(Fault::LostOutcome(txn.first_offset)),
+            Some(txn) if self.is_past_markers(self.log.end, fetched) => Err(Fault::LostOutcome(txn.first_offset)),
             _ => Ok(appended),
         }
     }
@@ -216,7 +234,7 @@ impl Cursor {
             return Ok(self.scan.take().is_some());
         };
         let next = batches.last().map_or(self.fetch_offset(), |batch| batch.header().next_offset());
-        if next >= fetched.high_watermark && stable > fetched.log_start {
+        if self.is_past_markers(next, fetched) && stable > fetched.log_start {
             return Err(Fault::LostOutcome(txn.first_offset));
         }
         self.scan = Some(Scan { room, next });

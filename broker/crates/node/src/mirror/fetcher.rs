@@ -16,7 +16,7 @@ use goatq_controller::image::ProducerIdRanges;
 use goatq_controller::record::MirrorTopicRecord;
 use goatq_partition::Partition;
 use goatq_protocol::message::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic, PartitionData};
-use goatq_protocol::message::list_offsets::EARLIEST_TIMESTAMP;
+use goatq_protocol::message::list_offsets::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
 use goatq_protocol::{ErrorCode, Uuid};
 use goatq_rpc::mirror::{MirrorError, MirrorState};
 use goatq_runtime::backoff::{ExponentialBackoff, exponential_delay};
@@ -175,6 +175,7 @@ impl Fetcher {
             for followed in partitions.values_mut() {
                 self.open_cursor(followed).await;
             }
+            find_source_ends(&mut connection, &mut partitions).await?;
             let (request, order) = self.request(&partitions);
             if request.topics.is_empty() {
                 sleep(Duration::from_millis(request.max_wait_ms.unsigned_abs().into())).await;
@@ -389,6 +390,25 @@ impl Fetcher {
         self.link.set_fault(followed.id(), followed.assigned.leader_epoch, state, message);
         self.link.stale.notify_one();
     }
+}
+
+/// Gives the source's latest offset to the cursors that need it. A source that does not know it yet is asked again
+/// before the next fetch.
+async fn find_source_ends(connection: &mut Connection, partitions: &mut Partitions) -> Result<(), MirrorError> {
+    let mut waiting = Vec::from_iter(partitions.values_mut());
+    waiting.retain(|followed| followed.cursor.as_ref().is_some_and(Cursor::needs_source_end));
+    if waiting.is_empty() {
+        return Ok(());
+    }
+    let wanted = Vec::from_iter(waiting.iter().map(|followed| followed.assigned.in_source()));
+    let ends = connection.list_offsets(&wanted, LATEST_TIMESTAMP).await?;
+    for Followed { assigned, cursor, .. } in waiting {
+        let end = ends.get(&assigned.topic.name).and_then(|topic| topic.get(&assigned.partition.index()));
+        if let Some((cursor, end)) = cursor.as_mut().zip(end) {
+            cursor.on_source_end(*end);
+        }
+    }
+    Ok(())
 }
 
 fn reassign(partitions: &mut Partitions, assignment: Assignment) {

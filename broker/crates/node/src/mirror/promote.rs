@@ -376,3 +376,16 @@ impl Attempt<'_> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_with_records_that_the_source_has_deleted_blocks_the_promotion() {
+        let mut report = PartitionReport { log_start: 3, log_end: 9, ..PartitionReport::default() };
+        report.status.end_offset = 9;
+        assert_eq!(difference(&report, 3, 9), None);
+        assert_eq!(difference(&report, 4, 9).as_deref(), Some("has records that the source has deleted"));
+    }
+}

@@ -130,6 +130,7 @@ fn the_cursor_reads_ahead_until_it_knows_which_marker_was_deleted() {
     assert_eq!(feed_purged(&mut cursor, &[plain(3..9)], 10, 10), Ok(vec![(2, 2_000), (3, -1)]));
 
     let mut compacted = purged();
+    compacted.on_source_end(9);
     assert_eq!(feed_purged(&mut compacted, &[plain(3..9)], 9, 9), Ok(vec![]));
     assert_eq!(feed_purged(&mut compacted, &[], 9, 9), Err(Fault::LostOutcome(1)));
 }
@@ -148,7 +149,19 @@ fn a_marker_that_compaction_removed_stops_the_partition() {
     assert_eq!(feed(&mut start(), &[marker, in_txn(5, 2_000, 1)], 6), Ok(vec![(1, 1), (5, 1)]));
     let mut cursor = start();
     cursor.on_fetched(&Fetched { last_stable: 3, ..fetched(&[plain(2..3)], 3) }).unwrap();
+    cursor.on_source_end(3);
     assert_eq!(feed(&mut cursor, &[], 3), Err(Fault::LostOutcome(0)));
+}
+
+#[test]
+fn a_marker_above_an_outdated_high_watermark_is_not_lost() {
+    let mut cursor = after(None);
+    feed(&mut cursor, &[in_txn(0, 2_000, 0)], 1).unwrap();
+    let outdated = Fetched { last_stable: 1, ..fetched(&[], 1) };
+    assert!((0..3).all(|_| cursor.on_fetched(&outdated).is_ok()) && cursor.needs_source_end());
+    cursor.on_source_end(2);
+    assert!(cursor.on_fetched(&outdated).is_ok());
+    assert_eq!(feed(&mut cursor, &[commit(1, 2_000)], 2), Ok(vec![(1, 1)]));
 }
 
 #[test]
