@@ -281,7 +281,6 @@ impl Partition {
         };
         // The replica must not lead without those records.
         refill().inspect_err(|_| self.halt())?;
-        log.count_repair();
         self.on_durable();
         Ok(true)
     }

@@ -42,7 +42,12 @@ impl SegmentRepairer {
         }
         let original = find_original(own.header(), &copies).filter(|it| it.header().base_offset == end.offsets.start);
         let Some(original) = original else { return Ok(()) };
-        self.replace_end(partition, end, vec![original.clone()]).await
+        // Another epoch alone proves no damage: a producer may have sent the batch to two leaders.
+        let is_damage = own.header().base_offset != original.header().base_offset;
+        if self.replace_end(partition, end, vec![original.clone()]).await? && is_damage {
+            partition.log().count_repair();
+        }
+        Ok(())
     }
 
     /// Compares committed records with those of a leader that reports them as diverged.
@@ -73,21 +78,27 @@ impl SegmentRepairer {
             _ if end_of(&ours).min(end_of(&theirs)) < committed => return Err("cannot compare all records".into()),
             // One of the replicas has corrected its epochs since.
             Comparison::Equal => {}
-            Comparison::SameRecords => self.replace_end(partition, disputed, theirs).await?,
+            Comparison::SameRecords => {
+                if self.replace_end(partition, disputed, theirs).await? {
+                    partition.log().count_repair();
+                }
+            }
         }
         Ok(())
     }
 
-    async fn replace_end(&self, partition: &Arc<Partition>, end: LogEnd, batches: Vec<Batch>) -> Result<(), String> {
+    /// Returns false if the replica has changed meanwhile.
+    async fn replace_end(&self, partition: &Arc<Partition>, end: LogEnd, batches: Vec<Batch>) -> Result<bool, String> {
         let offset = end.offsets.start;
         let target = partition.clone();
         let now_ms = self.clock.wall_ms();
         let replaced = self.offload.run(move || target.replace_end(&end, batches, now_ms)).await;
-        if replaced.map_err(|error| error.to_string())? {
+        let is_replaced = replaced.map_err(|error| error.to_string())?;
+        if is_replaced {
             partition.wait_all_durable().await;
             tracing::warn!(?partition, offset, "replicas had a batch at different offsets or epochs; copied it again");
         }
-        Ok(())
+        Ok(is_replaced)
     }
 }
 
