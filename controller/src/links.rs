@@ -228,7 +228,8 @@ impl Links {
     }
 
     fn reports_full_disk(&self) -> bool {
-        self.is_disk_full && self.local.broker_epoch.is_none()
+        // Without beacons, neither the id nor the broker epoch is known here.
+        self.is_disk_full && !self.timeout.is_zero() && self.local.broker_epoch.is_none()
     }
 
     fn linked(&self) -> impl Iterator<Item = i32> + '_ {

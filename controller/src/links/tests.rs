@@ -165,6 +165,11 @@ fn the_full_disk_of_a_dedicated_controller_is_named_and_fences_nobody() {
 }
 
 #[test]
+fn a_node_without_beacons_names_no_node_for_its_full_disk() {
+    assert!(Links { is_disk_full: true, ..Links::default() }.faults().is_empty());
+}
+
+#[test]
 fn after_a_shared_stall_the_first_node_to_recover_accuses_no_other() {
     let mut cluster = Cluster::new(3, 0);
     cluster.writes.extend([(1, 0), (2, 0), (3, 0)]);
