@@ -28,6 +28,8 @@ pub mod configs;
 pub mod directories;
 pub mod elect_leaders;
 pub mod features;
+#[doc(hidden)]
+pub mod log_starts;
 pub mod losses;
 pub mod mirrors;
 pub mod owners;

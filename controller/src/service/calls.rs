@@ -33,6 +33,7 @@ use crate::{
         directories::AssignDirectories,
         elect_leaders::ElectLeaders,
         features::UpdateFeatures,
+        log_starts::RecordLogStarts,
         losses::ReportLosses,
         mirrors::{ChangeMirror, CreateMirror},
         owners::{ConfigureWithOwner, SetMirrorOwner},
@@ -183,7 +184,7 @@ macro_rules! calls {
 
 calls! {
     HideTopics, PurgeTopics, UndeleteTopic, UndeleteWithGrace,
-    ChangeRemoteLog, RemoveRemoteLogs, SwapStoreAnnotation,
+    ChangeRemoteLog, RecordLogStarts, RemoveRemoteLogs, SwapStoreAnnotation,
     AlterToken, CreateToken, RemoveExpiredTokens, RecordBackup,
     ConfigureWithOwner, SetMirrorOwner, SwapSqsValue,
     ChangeMirror, CreateMirror,

@@ -1,22 +1,24 @@
 //! DeleteRecords (key 21, versions 0-2): advances the log start offset (KIP-107). The records count as deleted, and the
-//! broker responds, once every replica on a live broker has the new offset on disk.
+//! broker responds, once every replica on a live broker has the new offset on disk, and the metadata has it for the
+//! others.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use goatq_cluster::replica::in_sync::low_watermark;
 use goatq_cluster::replica::tiering::TierError;
+use goatq_controller::decide::log_starts::{LogStart, RecordLogStarts};
 use goatq_controller::image::AclOperation;
 use goatq_partition::Partition;
-use goatq_protocol::ErrorCode;
 use goatq_protocol::message::delete_records::{
     DeleteRecordsPartition, DeleteRecordsPartitionResult, DeleteRecordsRequest, DeleteRecordsResponse,
     DeleteRecordsTopicResult,
 };
+use goatq_protocol::{ErrorCode, Uuid};
 use goatq_runtime::purgatory::Signal;
 use goatq_runtime::telemetry::log_limiter::log_limited;
 use goatq_storage::error::LogError;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use super::RequestContext;
 use super::common::partition_error::{find_leader_partition, is_internal, leader_code};
@@ -25,13 +27,26 @@ use super::common::partition_error::{find_leader_partition, is_internal, leader_
 const HIGH_WATERMARK: i64 = -1;
 /// How often to recheck replica liveness, which bounds the wait for a broker that has died.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The most partitions in one entry of the metadata log.
+const MAX_RECORDED: usize = 1000;
 
 /// A partition whose records below `offset` are being deleted.
 struct Deleted {
     partition: Arc<Partition>,
     offset: i64,
-    /// For a tiered partition, the leader epoch in which the manifest still has to record the offset.
-    tiered_epoch: Option<i32>,
+    leader_epoch: i32,
+    /// Whether the manifest of a tiered partition still has to record the offset.
+    is_tiered: bool,
+}
+
+impl Deleted {
+    /// Returns what the metadata must still record for other replicas.
+    fn unrecorded(&self, cx: &RequestContext) -> Option<(Uuid, i32, LogStart)> {
+        let (topic_id, index) = (self.partition.topic_id(), self.partition.index());
+        let start = LogStart { offset: self.offset, leader_epoch: self.leader_epoch };
+        let is_needed = !self.is_tiered && self.partition.is_replicated();
+        (is_needed && start.is_unrecorded(&cx.node.image(), topic_id, index)).then_some((topic_id, index, start))
+    }
 }
 
 pub(crate) async fn handle(cx: &RequestContext, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
@@ -49,6 +64,15 @@ pub(crate) async fn handle(cx: &RequestContext, request: DeleteRecordsRequest) -
             (topic.name, partitions)
         })
         .collect();
+    let unrecorded: Vec<_> = pending
+        .iter()
+        .flat_map(|(_, partitions)| partitions)
+        .filter_map(|(_, deleted)| deleted.as_ref().ok()?.unrecorded(cx))
+        .collect();
+    for starts in unrecorded.chunks(MAX_RECORDED) {
+        // The image shows what took effect.
+        let _ = timeout_at(deadline, Box::pin(cx.node.controller.submit(RecordLogStarts(starts.to_vec())))).await;
+    }
     let mut topics = Vec::with_capacity(pending.len());
     for (name, pending) in pending {
         let mut partitions = Vec::with_capacity(pending.len());
@@ -74,7 +98,8 @@ fn delete(cx: &RequestContext, topic: &str, requested: &DeleteRecordsPartition) 
     if (config.compact && !config.delete) || partition.is_mirrored() {
         return Err(ErrorCode::PolicyViolation);
     }
-    let tiered_epoch = partition.is_tiered().then(|| partition.leader_epoch());
+    let is_tiered = partition.is_tiered();
+    let leader_epoch = partition.leader_epoch();
     partition.check_leader(-1).map_err(leader_code)?;
     let high_watermark = partition.high_watermark();
     let offset = if requested.offset == HIGH_WATERMARK { high_watermark } else { requested.offset };
@@ -82,8 +107,8 @@ fn delete(cx: &RequestContext, topic: &str, requested: &DeleteRecordsPartition) 
         return Err(ErrorCode::OffsetOutOfRange);
     }
     cx.log_change("deleted records", topic, format_args!("partition={} before_offset={offset}", partition.index()));
-    if tiered_epoch.is_some() {
-        return Ok(Deleted { partition, offset, tiered_epoch });
+    if is_tiered {
+        return Ok(Deleted { partition, offset, leader_epoch, is_tiered });
     }
     partition.log().advance_start_offset(offset, high_watermark).map_err(|error| match error {
         LogError::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
@@ -93,13 +118,13 @@ fn delete(cx: &RequestContext, topic: &str, requested: &DeleteRecordsPartition) 
         }
     })?;
     partition.nudge_readers();
-    Ok(Deleted { partition, offset, tiered_epoch })
+    Ok(Deleted { partition, offset, leader_epoch, is_tiered })
 }
 
 /// Completes a deletion, and returns the low watermark.
 async fn complete(cx: &RequestContext, deleted: &Deleted, deadline: Instant) -> (i64, ErrorCode) {
-    let Deleted { partition, offset, tiered_epoch } = deleted;
-    if let Some(leader_epoch) = tiered_epoch {
+    let Deleted { partition, offset, leader_epoch, is_tiered } = deleted;
+    if *is_tiered {
         match Box::pin(cx.node.tiering.change(partition, *leader_epoch, *offset, None)).await {
             Ok(()) => {}
             Err(TierError::Rejected(_)) => return (-1, ErrorCode::NotLeaderOrFollower),
@@ -115,7 +140,10 @@ async fn complete(cx: &RequestContext, deleted: &Deleted, deadline: Instant) -> 
             }
         }
     }
-    wait_for_low_watermark(cx, deleted, deadline).await
+    match wait_for_low_watermark(cx, deleted, deadline).await {
+        (_, ErrorCode::None) if deleted.unrecorded(cx).is_some() => (-1, ErrorCode::RequestTimedOut),
+        result => result,
+    }
 }
 
 /// Waits until the low watermark reaches the requested offset or the deadline passes, then returns the low watermark.

@@ -63,4 +63,17 @@ fn deleted_records_stay_deleted_when_all_replicas_are_killed_at_once() {
         let saved = std::fs::read_to_string(node.data().join("log-start-offset-checkpoint")).unwrap();
         assert!(saved.contains(&format!("{TOPIC} 0 {start}\n")), "{saved}");
     }
+
+    // The metadata has the offset too.
+    for node in &cluster.nodes {
+        std::fs::remove_file(node.data().join("log-start-offset-checkpoint")).unwrap();
+    }
+    std::thread::scope(|scope| cluster.nodes.iter_mut().for_each(|node| drop(scope.spawn(|| node.restart().unwrap()))));
+    for node in &cluster.nodes {
+        wait_until("the replica has the log start offset again", || {
+            let saved = std::fs::read_to_string(node.data().join("log-start-offset-checkpoint"))?;
+            Ok(saved.contains(&format!("{TOPIC} 0 {start}\n")).then_some(()))
+        })
+        .unwrap();
+    }
 }

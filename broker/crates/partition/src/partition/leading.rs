@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use goatq_controller::decide::log_starts::LogStart;
 use goatq_controller::planted::Planted;
 use goatq_protocol::Uuid;
 use goatq_runtime::purgatory::{Signal, Watcher};
@@ -82,6 +83,29 @@ impl Partition {
         self.apply_effects(leader, effects);
         if assignment.leader_epoch > current_epoch {
             self.nudge_readers();
+        }
+    }
+
+    /// Carries out a deletion that this replica has missed, if it is about to lead. A follower's log may have diverged,
+    /// so it waits for its leader's offset. Call before [`Self::assign`].
+    #[doc(hidden)]
+    pub fn adopt_log_start(&self, start: LogStart, assignment: &Assignment<'_>) {
+        let LogStart { offset, leader_epoch } = start;
+        if assignment.leader != self.context.node_id || assignment.leader_epoch <= self.leader_epoch() {
+            return;
+        }
+        let _follower = self.follower.lock();
+        let log = self.log();
+        let is_within = log.log_start_offset() < offset && offset <= log.log_end_offset();
+        if !is_within || log.epoch_at(offset - 1).is_none_or(|epoch| epoch > leader_epoch) {
+            return;
+        }
+        self.publish(Some(offset));
+        match log.advance_start_offset(offset, offset) {
+            Ok(_) => {
+                tracing::info!(partition = ?self, offset, "applied a DeleteRecords request that this replica missed")
+            }
+            Err(error) => tracing::error!(partition = ?self, offset, %error, "deleted records are readable again"),
         }
     }
 

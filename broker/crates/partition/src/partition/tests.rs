@@ -12,6 +12,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use goatq_config::throttled::ThrottledReplicas;
 use goatq_config::topic::TopicCompression;
+use goatq_controller::decide::log_starts::LogStart;
 use goatq_protocol::record::{BatchBuilder, BatchOptions, NewRecord};
 use goatq_runtime::resources::{Resource, Resources};
 use goatq_storage::commit::group_commit::NoListener;
@@ -553,4 +554,29 @@ fn min_insync_is_lowered_only_by_set_config() {
     assert_eq!(fixture.partition.high_watermark(), 0);
     fixture.partition.set_config(Arc::new(topic_config(Durability::Fsync)));
     assert_eq!(fixture.partition.high_watermark(), 1);
+}
+
+#[test]
+fn a_new_leader_applies_a_missed_deletion_only_to_the_records_that_were_meant() {
+    let fixture = leading(Durability::Fsync);
+    fixture.produce(batch(&["a", "b", "c"])).expect("appended");
+    fixture.sync();
+    let adopt = |leader, offset, leader_epoch| {
+        let replicas = &[NODE, 2];
+        let assignment = Assignment {
+            leader,
+            leader_epoch: 6,
+            partition_epoch: 1,
+            replicas,
+            isr: replicas,
+            adding: &[],
+            unclean_epoch: -1,
+        };
+        fixture.partition.adopt_log_start(LogStart { offset, leader_epoch }, &assignment);
+        fixture.partition.log_start_offset()
+    };
+    assert_eq!(adopt(2, 2, 5), 0, "a follower");
+    assert_eq!(adopt(NODE, 2, 4), 0, "newer records");
+    assert_eq!(adopt(NODE, 4, 5), 0, "a shorter log");
+    assert_eq!(adopt(NODE, 2, 5), 2);
 }

@@ -15,6 +15,7 @@ use goatq_config::schemas::SchemaValidation;
 use goatq_config::validator::CLUSTER_WIDE_ONLY;
 use goatq_config::{LiveConfig, TopicConfig};
 use goatq_controller::decide::directories::PlacedReplica;
+use goatq_controller::decide::log_starts::LogStart;
 use goatq_controller::decide::losses::ShortReplica;
 use goatq_controller::decide::mirrors::reversal::Rewind;
 use goatq_controller::entropy::Entropy;
@@ -595,6 +596,9 @@ impl Parts {
                 && let Some(rewind) = Rewind::of(image, key.id, key.index)
             {
                 partition.rewind(rewind);
+            }
+            if let Some(start) = LogStart::of(image, key.id, key.index) {
+                partition.adopt_log_start(start, &assignment(assigned));
             }
             partition.adopt_remote(&assignment(assigned));
             partition.assign(assignment(assigned), self.clock.monotonic());
