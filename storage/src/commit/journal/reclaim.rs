@@ -41,6 +41,12 @@ impl State {
     pub(super) fn count(&self, phase: SlotPhase) -> usize {
         self.slots.iter().filter(|slot| slot.phase == phase).count()
     }
+
+    /// An idle journal would keep its last slots for ever, and so never shrink.
+    fn blocks_shrinking(&self) -> bool {
+        self.quiet_ticks >= SHRINK_TICKS / 2
+            && self.slots.iter().skip(BASE_SLOTS).any(|slot| slot.phase != SlotPhase::Free)
+    }
 }
 
 impl Journal {
@@ -58,10 +64,7 @@ impl Journal {
     }
 
     fn must_free_all(&self, state: &State, demand: Demand) -> bool {
-        // An idle journal would keep its last slots for ever, and so never shrink.
-        let blocks_shrinking = state.quiet_ticks >= SHRINK_TICKS / 2
-            && state.slots.iter().skip(BASE_SLOTS).any(|slot| slot.phase != SlotPhase::Free);
-        blocks_shrinking || demand.is_disk_full || state.closed || self.is_at_file_limit(state)
+        state.blocks_shrinking() || demand.is_disk_full || state.closed || self.is_at_file_limit(state)
     }
 
     fn should_free(&self, state: &State, demand: Demand) -> bool {
@@ -78,14 +81,16 @@ impl Journal {
     /// Returns whether [`Self::due`] may find slots.
     pub(crate) fn is_due(&self, demand: Demand) -> bool {
         let state = self.state.lock();
-        self.should_free(&state, demand) || (self.must_free_all(&state, demand) && state.covered.len() > 0)
+        self.should_free(&state, demand)
+            || state.blocks_shrinking()
+            || (self.must_free_all(&state, demand) && state.covered.len() > 0)
     }
 
     /// Returns the slots to free and the syncs that this requires, if it is due.
     pub(crate) fn due(&self, demand: Demand) -> Option<DueSlots> {
         let mut state = self.state.lock();
-        let has_files = state.active.is_some_and(|slot| state.covered.count_in(slot) > 0);
-        if self.must_free_all(&state, demand) && !state.in_flight && has_files {
+        let holds_space = state.active.is_some_and(|slot| slot >= BASE_SLOTS || state.covered.count_in(slot) > 0);
+        if self.must_free_all(&state, demand) && !state.in_flight && holds_space {
             state.seal();
         }
         if state.is_shut_down || !self.should_free(&state, demand) {
