@@ -21,7 +21,7 @@ use bytes::Bytes;
 use goatq_protocol::record::Batch;
 use parking_lot::Mutex;
 
-use crate::io::arena::Arena;
+use crate::io::arena::{Arena, MAX_AGE_TICKS};
 
 /// Batches up to this size are copied into their own allocation, so that a small slice does not pin a large request
 /// buffer.
@@ -35,9 +35,6 @@ pub(crate) const OVERHEAD: u64 = 160;
 
 /// The part of the budget that batches outside the arena may use, and that memory pressure leaves.
 const BASE_BYTES: u64 = 64 << 20;
-
-/// A batch is evicted after this many calls of [`TailBudget::tick`].
-const MAX_AGE_TICKS: usize = 30;
 
 /// The bytes of a batch, in the memory where they may stay.
 #[derive(Clone, Debug)]

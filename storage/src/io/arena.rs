@@ -1,8 +1,8 @@
 //! Memory for recent batches, in huge pages outside the heap.
 //!
 //! Batches are copied into *chunks* in the order of their arrival, and a chunk is reused once all of them are dropped.
-//! Unused chunks go back to the system, which the heap would not guarantee. Faulting in a new chunk can take
-//! milliseconds, so a background task does that, and an append that finds no chunk does without.
+//! Faulting in a new chunk can take milliseconds, so a background task does that, and an append that finds no chunk
+//! does without. For the same reason, a chunk goes back to the system only when it is old or exceeds the limit.
 
 use std::fmt;
 
@@ -21,13 +21,23 @@ const SLACK_CHUNKS: usize = 12;
 /// The arena looks for chunks after this many bytes within a tick. A nearly idle directory therefore has none.
 const SUPPLY_INTERVAL_BYTES: usize = 1 << 20;
 
+/// Batches and unused chunks are kept for this many calls of [`Arena::trim`].
+pub(crate) const MAX_AGE_TICKS: usize = 30;
+
+struct Chunk {
+    pages: Pages,
+    /// The tick at which it was last filled.
+    used_at: usize,
+}
+
 #[derive(Default)]
 struct Chunks {
     /// The rest of the chunk that is being filled.
     current: Option<Pages>,
     /// The rests of the chunks that hold batches.
-    filled: Vec<Pages>,
-    free: Vec<Pages>,
+    filled: Vec<Chunk>,
+    free: Vec<Chunk>,
+    ticks: usize,
     limit: usize,
     bytes_since_supply: usize,
     is_loaded: bool,
@@ -39,7 +49,12 @@ impl Chunks {
     }
 
     fn reclaim(&mut self) {
-        self.free.extend(self.filled.extract_if(.., Pages::rejoin));
+        self.free.extend(self.filled.extract_if(.., |chunk| chunk.pages.rejoin()));
+    }
+
+    fn replace_current(&mut self, next: Option<Pages>) {
+        let previous = std::mem::replace(&mut self.current, next);
+        self.filled.extend(previous.map(|pages| Chunk { pages, used_at: self.ticks }));
     }
 
     fn needs_more(&self) -> bool {
@@ -51,10 +66,10 @@ impl Chunks {
         if let Some(current) = self.current.as_mut().filter(|current| current.len() >= len) {
             return Some((current.split_to(len), None));
         }
-        let mut next = self.free.pop()?;
+        let mut next = self.free.pop()?.pages;
         let rest = self.current.as_mut().filter(|rest| rest.len() >= ALIGNMENT).map(|rest| rest.split_to(rest.len()));
         let start = next.split_to(len - rest.as_ref().map_or(0, |rest| rest.len()));
-        self.filled.extend(self.current.replace(next));
+        self.replace_current(Some(next));
         Some(match rest {
             Some(rest) => (rest, Some(start)),
             None => (start, None),
@@ -116,7 +131,9 @@ impl Arena {
                 self.needs_chunks.notify_one();
             }
         }
-        chunks.take(len)
+        // A trickle would otherwise fill one chunk per tick, and keep them all.
+        let is_trickle = chunks.current.is_none() && !chunks.is_loaded;
+        if is_trickle { None } else { chunks.take(len) }
     }
 
     /// Adds chunks as they are needed. Never returns, and blocks its thread for each chunk.
@@ -129,9 +146,11 @@ impl Arena {
 
     fn supply(&self) {
         while self.chunks.lock().needs_more() {
-            let Ok(mut chunk) = Pages::new(CHUNK_BYTES) else { return };
-            chunk.iter_mut().step_by(ALIGNMENT).for_each(|byte| *byte = 1);
-            self.chunks.lock().free.push(chunk);
+            let Ok(mut pages) = Pages::new(CHUNK_BYTES) else { return };
+            pages.iter_mut().step_by(ALIGNMENT).for_each(|byte| *byte = 1);
+            let mut chunks = self.chunks.lock();
+            let used_at = chunks.ticks;
+            chunks.free.push(Chunk { pages, used_at });
         }
     }
 
@@ -141,11 +160,16 @@ impl Arena {
         let mut chunks = self.chunks.lock();
         chunks.bytes_since_supply = 0;
         let is_loaded = std::mem::take(&mut chunks.is_loaded);
-        let unfinished = chunks.current.take_if(|_| !is_loaded);
-        chunks.filled.extend(unfinished);
+        if !is_loaded {
+            chunks.replace_current(None);
+        }
+        chunks.ticks += 1;
         chunks.reclaim();
-        let kept = if is_loaded { chunks.free.len().min(SLACK_CHUNKS) } else { 0 };
-        let unused = chunks.free.split_off(kept);
+        chunks.free.sort_by_key(|chunk| chunk.used_at);
+        let old = chunks.free.partition_point(|chunk| chunks.ticks - chunk.used_at > MAX_AGE_TICKS);
+        let excess = chunks.count().saturating_sub(chunks.limit);
+        let spare = chunks.free.len().saturating_sub(if is_loaded { SLACK_CHUNKS } else { 0 });
+        let unused = Vec::from_iter(chunks.free.drain(..old.max(excess).min(spare)));
         // Unmapping takes time.
         drop(chunks);
         drop(unused);
@@ -164,6 +188,7 @@ mod tests {
         arena.set_limit(8 << 20);
         assert!(arena.copy([b"a", b"b"]).is_none() && arena.bytes() == 0);
         let content = |number: usize| vec![number as u8; 1 + number * 7919 % 900_000];
+        assert!(arena.copy([b"", &vec![0; SUPPLY_INTERVAL_BYTES]]).is_none());
         let mut held = VecDeque::new();
         for number in 0..200 {
             arena.supply();
@@ -177,7 +202,13 @@ mod tests {
             }
         }
         held.truncate(1);
+        let before = arena.bytes();
         (0..2).for_each(|_| arena.trim());
+        assert_eq!(arena.bytes(), before, "the next load needs no new memory");
+        arena.set_limit(2 << 20);
+        arena.trim();
+        assert_eq!(arena.bytes(), 4 << 20);
+        (0..MAX_AGE_TICKS).for_each(|_| arena.trim());
         assert_eq!(arena.bytes(), 2 << 20);
         held.clear();
         arena.trim();
