@@ -48,6 +48,7 @@ pub(super) fn run(args: &SettingsArgs) -> anyhow::Result<ExitCode> {
     let options = node_options(settings, machine, workers, loggers)?;
     // The main thread runs metadata, coordinators, background tasks and HTTP.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().thread_name("goatq").build()?;
+    runtime.spawn(goatq_runtime::threads::heap::run_timer());
     let exit_code = runtime.block_on(async {
         let Some(node) = RunningNode::start_until(options, stop.clone()).await? else {
             tracing::info!("stopped before the node had joined the cluster");

@@ -3,6 +3,7 @@
 //! - [`workers`]: the network threads that serve connections.
 //! - `activity`: what a network thread is doing, for batching.
 //! - `commit`: the group commit threads.
+//! - `heap`: the memory of idle threads.
 //! - `tuning`: optional delays and rate limits.
 //! - `turns`: how connections share a network thread.
 //! - [`offload`]: blocking work.
@@ -10,6 +11,8 @@
 pub mod activity;
 pub mod background;
 pub mod commit;
+#[doc(hidden)]
+pub mod heap;
 pub mod offload;
 mod pacer;
 pub mod sockets;

@@ -15,7 +15,9 @@ pub fn start_thread(name: &str, cancel: CancellationToken) -> io::Result<Handle>
     let handle = runtime.handle().clone();
     // The runtime follows once the thread exists: a failed spawn would drop it, which panics in async code.
     let (sender, receiver) = oneshot::channel::<Runtime>();
-    let run = move || receiver.blocking_recv().map(|runtime| runtime.block_on(cancel.cancelled()));
+    let run = move || {
+        receiver.blocking_recv().map(|runtime| runtime.block_on(super::heap::collect_during(cancel.cancelled())))
+    };
     let spawned = std::thread::Builder::new().name(name.to_owned()).spawn(run);
     if let Err(runtime) = sender.send(runtime) {
         runtime.shutdown_background();

@@ -48,7 +48,7 @@ fn spawn(
     let (dir, runtime, token) = (dir.clone(), Handle::current(), tracker.token());
     let run = move || {
         let _context = runtime.enter();
-        dir.disk().block_on(pin!(work));
+        dir.disk().block_on(pin!(super::heap::collect_during(work)));
         drop(dir);
         drop(token);
     };

@@ -69,7 +69,7 @@ impl Workers {
             handles.push(runtime.handle().clone());
             let stop = stop.clone();
             let thread = std::thread::Builder::new().name(format!("net-{number}"));
-            threads.push(thread.spawn(move || runtime.block_on(stop.cancelled()))?);
+            threads.push(thread.spawn(move || runtime.block_on(super::heap::collect_during(stop.cancelled())))?);
         }
         let sockets = handles.iter().map(|_| Arc::default()).collect();
         Ok((
