@@ -205,6 +205,8 @@ DRIVERS = [
 ]
 # Such a disk takes 17 s to fill a journal of 2 GiB. A sync by the report would bypass the limit.
 SUSTAINED: dict[str, Any] = {"lead_in": 3.2, "sync": False}
+# The tail caches grow for 30 s at this rate.
+REPLICATED = [full_speed("rf3", "RF 3", 100, lead_in=3.2)]
 LIMITED_DISK = [
     Row(
         "limited-burst",
@@ -319,7 +321,7 @@ TABLES = [
     Table("headline", "A steady load on three nodes", distant_brokers, DISTANT, isolated=True),
     Table("limited", "A disk limited to 125 MB/s and 3,000 writes/s", on_limited_disks, LIMITED_DISK),
     Table("journal", "A second such disk for the journal", with_journal_disk, JOURNAL_DISK),
-    Table("writes", "Writes at full speed on three nodes", partial(goatqs, nodes=3), [full_speed("rf3", "RF 3", 100)]),
+    Table("writes", "Writes at full speed on three nodes", partial(goatqs, nodes=3), REPLICATED),
     Table("recovery", "Recovery", goatqs, RECOVERY),
     Table("container", "A container with 512 MiB", in_containers, CONTAINER),
     Table("streaming", "Three nodes", partial(brokers, nodes=3), THREE_NODES),
