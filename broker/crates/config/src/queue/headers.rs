@@ -27,6 +27,10 @@ pub const DLQ_OFFSET: &str = "__dlq.errors.offset";
 pub const DLQ_GROUP: &str = "__dlq.errors.group";
 pub const DLQ_DELIVERY_COUNT: &str = "__dlq.errors.delivery.count";
 pub const DLQ_MESSAGE: &str = "__dlq.errors.message";
+/// The timestamp that an SQS message had in its first queue. Kafka has no such header.
+pub const DLQ_SENT: &str = "__dlq.errors.sqs.sent";
+/// Marks a record as an SQS message.
+pub const SQS_MESSAGE_ID: &str = "sqs:message-id";
 
 pub(crate) const MAX_MESSAGE_ID_BYTES: usize = 256;
 /// As milliseconds these times are in 1970, so the producer has sent seconds.

@@ -81,12 +81,18 @@ impl Shares {
     ) -> Result<Loaded, LoadError> {
         loop {
             let cell = self.partitions.lock().entry(key.clone()).or_default().clone();
-            let found = cell.get_or_try_init(|| Box::pin(self.load(&key, partition, rules))).await;
+            let found = cell.get_or_try_init(|| Box::pin(self.load(&key, partition, rules, None))).await;
             let loaded = found.inspect_err(|_| self.evict(&key, &cell))?;
             let is_current = match loaded {
                 Loaded::Plain(plain) if self.has_queue_settings(&key.group, partition) => {
                     while plain.is_saving() && !self.cancel.is_cancelled() {
                         tokio::time::sleep(CONVERSION_POLL).await;
+                    }
+                    if plain.is_current(partition) {
+                        let load = || Box::pin(self.load(&key, partition, rules, Some(plain)));
+                        let successor = plain.successor.get_or_try_init(load).await?;
+                        self.replace(&key, &cell, successor.clone());
+                        plain.notify();
                     }
                     false
                 }
@@ -153,11 +159,13 @@ impl Shares {
             && image.features.format_level() > BASE_FORMAT_LEVEL
     }
 
+    /// A queue continues the locks of its `predecessor`.
     async fn load(
         self: &Arc<Self>,
         key: &ShareKey,
         partition: &Arc<Partition>,
         rules: &ShareRules,
+        predecessor: Option<&LoadedSharePartition>,
     ) -> Result<Loaded, LoadError> {
         let epoch = partition.leader_epoch();
         if partition.check_leader(epoch).is_err() || self.cancel.is_cancelled() {
@@ -191,7 +199,8 @@ impl Shares {
             tracing::error!(group = ?key.group, ?partition, "the stored state of a queue is malformed; reset the share group's offsets");
             return Err(ShareStateError::Unexpected.into());
         };
-        Ok(Loaded::Queue(Queue::start(self, key, (partition, epoch), ledger)))
+        let locks = predecessor.map(LoadedSharePartition::retire).unwrap_or_default();
+        Ok(Loaded::Queue(Queue::start(self, key, (partition, epoch), ledger, &locks)))
     }
 
     /// Starts a group after the log start offset. If it becomes a queue later, it can then take in what it has skipped.
@@ -201,6 +210,13 @@ impl Shares {
         let head = QueueHead { end_offset: start_offset, skipped_end: start_offset, ..head };
         let change = QueueChange { state_epoch: stored.state_epoch, head, start_offset, ..QueueChange::default() };
         self.coordinator.write_queue(key.clone(), epoch, change).await
+    }
+
+    /// Replaces a share partition, unless another caller has replaced or evicted it.
+    fn replace(&self, key: &ShareKey, known: &Arc<OnceCell<Loaded>>, successor: Loaded) {
+        if let Some(cell) = self.partitions.lock().get_mut(key).filter(|cell| Arc::ptr_eq(cell, known)) {
+            *cell = Arc::new(OnceCell::from(successor));
+        }
     }
 
     /// Evicts a share partition, unless its entry has since been replaced.

@@ -13,11 +13,13 @@ use goatq_coordinator::share::state::{ShareKey, ShareProgress};
 use goatq_partition::Partition;
 use goatq_runtime::purgatory::OffsetGate;
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
+use tokio::sync::{OnceCell, oneshot};
 
-use super::Shares;
 use super::memory::{PLAIN_BYTES, PartitionMemory};
-use super::partition::{AcknowledgeType, AcquireRequest, AcquiredRange, InvalidAcknowledgement, SharePartition};
+use super::partition::{
+    AcknowledgeType, AcquireRequest, AcquiredRange, HeldLock, InvalidAcknowledgement, SharePartition,
+};
+use super::{Loaded, Shares};
 
 /// The result of persisting share state.
 type SaveResult = Result<(), ShareStateError>;
@@ -36,11 +38,15 @@ pub struct LoadedSharePartition {
     contended: AtomicBool,
     /// Set when a newer leader or state epoch has invalidated this state.
     is_fenced: AtomicBool,
+    /// What replaces this state once the group has queue settings.
+    pub(super) successor: OnceCell<Loaded>,
 }
 
 struct State {
     machine: SharePartition,
     memory: PartitionMemory,
+    /// Whether a queue has taken over the locks.
+    is_retired: bool,
     /// The group's configuration at the latest request. It applies when a connection closes.
     config: ShareRules,
     /// Acknowledgements waiting for a save, by save number. Bounded by the number of requests in flight.
@@ -86,6 +92,7 @@ impl LoadedSharePartition {
         let state = State {
             machine: SharePartition::new(stored, initial_offset, epoch),
             memory: PartitionMemory::new(shares.pool(), &key, PLAIN_BYTES),
+            is_retired: false,
             config: *rules,
             waiting: BTreeMap::new(),
         };
@@ -97,6 +104,7 @@ impl LoadedSharePartition {
             fetch_locked: AtomicBool::new(false),
             contended: AtomicBool::new(false),
             is_fenced: AtomicBool::new(false),
+            successor: OnceCell::new(),
         });
         loaded.save(shares, *rules);
         loaded
@@ -153,7 +161,12 @@ impl LoadedSharePartition {
         request: &AcquireRequest<'_>,
         rules: &ShareRules,
     ) -> Vec<AcquiredRange> {
-        let acquired = self.state.lock().machine.acquire(request, rules, shares.clock.monotonic());
+        let mut state = self.state.lock();
+        if state.is_retired {
+            return Vec::new();
+        }
+        let acquired = state.machine.acquire(request, rules, shares.clock.monotonic());
+        drop(state);
         self.save(shares, *rules);
         acquired
     }
@@ -195,6 +208,13 @@ impl LoadedSharePartition {
         if tokio::runtime::Handle::try_current().is_ok() {
             self.save(shares, config);
         }
+    }
+
+    /// Returns the locks for a queue to continue, and grants no more.
+    pub(super) fn retire(&self) -> Vec<Run<HeldLock>> {
+        let mut state = self.state.lock();
+        state.is_retired = true;
+        state.machine.locks()
     }
 
     /// Whether a write to the share coordinator is in flight.

@@ -95,6 +95,14 @@ pub struct AcquireRequest<'a> {
 /// A range of acquired records and their delivery count.
 pub type AcquiredRange = Run<i16>;
 
+/// An acquisition lock that a queue takes over.
+#[derive(Debug)]
+pub(crate) struct HeldLock {
+    pub(crate) member: ByteString,
+    pub(crate) deliveries: i16,
+    pub(crate) until: Duration,
+}
+
 /// A member's acknowledgement type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AcknowledgeType {
@@ -380,6 +388,16 @@ impl SharePartition {
             .iter()
             .filter(|run| matches!(run.value.state, RecordState::Acquired { until, .. } if until > now));
         held.map(|run| run.last - run.first + 1).sum()
+    }
+
+    /// Returns the acquisition locks, in offset order.
+    pub(super) fn locks(&self) -> Vec<Run<HeldLock>> {
+        let locks = self.records.iter().filter_map(|run| {
+            let RecordState::Acquired { member, until } = run.value.state.clone() else { return None };
+            let value = HeldLock { member, deliveries: run.value.count, until };
+            Some(Run { first: run.first, last: run.last, value })
+        });
+        locks.collect()
     }
 
     /// Whether a save awaits [`Self::on_saved`].

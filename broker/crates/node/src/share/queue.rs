@@ -33,7 +33,7 @@ use tokio_util::sync::CancellationToken;
 use super::Shares;
 use super::loaded::AcknowledgeError;
 use super::memory::{PartitionMemory, QUEUE_BYTES};
-use super::partition::AcknowledgeType;
+use super::partition::{AcknowledgeType, HeldLock};
 use super::scheduler::ledger::Ledger;
 use super::scheduler::{Allowance, Grant, Holder, QueueRules, Scheduler};
 use super::stats::QueueStats;
@@ -86,12 +86,14 @@ impl Queue {
         key: ShareKey,
         (partition, leader_epoch): (&Arc<Partition>, i32),
         mut ledger: Ledger,
+        locks: &[Run<HeldLock>],
     ) -> Arc<Self> {
         // An unclean election can shorten the log.
         ledger.truncate(partition.log_end_offset());
         let rules = shares.queue_rules(&key.group, partition);
         let jitter = StdRng::from_rng(&mut *shares.rng.lock());
         let mut scheduler = Scheduler::new(ledger, rules, jitter, shares.now());
+        scheduler.adopt(locks, shares.now());
         if shares.planted.is_some_and(|planted| planted.forgets_queue_locks()) {
             scheduler.forget_locks(shares.now());
         }
@@ -166,7 +168,7 @@ impl Queue {
         let scheduler = self.scheduler.lock();
         let rules = scheduler.rules();
         let reorders = rules.topic.is_some() || rules.group.fairness_header.is_some();
-        reorders && scheduler.next_scan().is_some_and(|next| next < offset)
+        reorders && scheduler.next_scan_in_order().is_some_and(|next| next < offset)
     }
 
     /// Locks the next records for a member.

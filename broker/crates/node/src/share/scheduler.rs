@@ -11,6 +11,7 @@
 //! Only the [`ledger`] is durable. Scanning its unfinished offsets rebuilds the [`window`] and the [`index`].
 //!
 //! 1. An unfinished offset below the scan's cursor is in exactly one of the window, the index and the archiving set.
+//!    So is one that the [`fair_scan`] has taken.
 //! 2. The window knows the key of each such record that is ordered by key. The scan is in offset order, so the window
 //!    knows the first record of each of its keys.
 //! 3. Nothing is rolled back. After a failed write, the next write carries the same changes.
@@ -19,6 +20,7 @@ mod attempt;
 mod backlog;
 mod delivery;
 pub(crate) mod entry;
+mod fair_scan;
 pub(crate) mod index;
 pub(crate) mod ledger;
 pub(crate) mod memory;
@@ -46,6 +48,7 @@ use attempt::{Attempt, Phase};
 use delivery::Lock;
 pub use delivery::{Allowance, Grant};
 use entry::Entry;
+use fair_scan::FairScan;
 use index::Index;
 use ledger::Ledger;
 use window::Window;
@@ -127,6 +130,7 @@ pub(crate) struct Scheduler {
     rules: Arc<QueueRules>,
     /// The scan has covered the offsets below this one.
     cursor: i64,
+    fair_scan: FairScan,
     /// At most twice the look-ahead, times [`STALLED_GROWTH`].
     window: Window,
     /// The entries in the index whose records are no longer waiting. The index cannot remove them.
@@ -166,6 +170,7 @@ impl Scheduler {
             index: Index::new(rules.lookahead),
             rules: Arc::new(rules),
             cursor: 0,
+            fair_scan: FairScan::default(),
             window: Window::default(),
             stale_entries: 0,
             must_rebuild: false,
@@ -216,18 +221,38 @@ impl Scheduler {
     pub(crate) fn rebuild(&mut self) {
         (self.cursor, self.window, self.index) = (0, Window::default(), Index::new(self.rules.lookahead));
         (self.stale_entries, self.must_rebuild, self.paused_until_ms) = (0, false, None);
+        self.fair_scan = FairScan::default();
     }
 
     /// Returns the offset from which to read the log, unless there is no room for more records.
     pub(crate) fn next_scan(&self) -> Option<i64> {
-        if !self.has_room(self.rules.lookahead) || self.index.needs_spill() || self.scan_lacks_memory() {
+        self.next_scan_in_order().or_else(|| self.scan_from(self.next_fair_scan()?))
+    }
+
+    /// Like [`Self::next_scan`], without the fair scan.
+    pub(crate) fn next_scan_in_order(&self) -> Option<i64> {
+        self.has_room(self.rules.lookahead).then(|| self.scan_from(self.cursor)).flatten()
+    }
+
+    fn scan_from(&self, offset: i64) -> Option<i64> {
+        if self.index.needs_spill() || self.scan_lacks_memory() {
             return None;
         }
-        self.ledger.next_unfinished(self.cursor).or((!self.ledger.is_full()).then_some(self.ledger.end()))
+        self.ledger.next_unfinished(offset).or((!self.ledger.is_full()).then_some(self.ledger.end()))
     }
 
     /// Takes in the records of a range that starts at [`Self::next_scan`]. Its other offsets have no deliverable record.
     pub(crate) fn on_scanned(&mut self, range: Range<i64>, entries: &[Entry], now: Now) {
+        if self.is_fair_scan(range.start) {
+            return self.on_fair_scan(range, entries, now);
+        }
+        self.take_in(&range, entries, now, |scheduler, entry| !scheduler.fair_scan.forget(entry.offset));
+        self.cursor = range.end;
+        self.fair_scan.on_cursor(self.cursor);
+    }
+
+    /// Notes the records of a range in the ledger, and places those that `admits` chooses.
+    fn take_in(&mut self, range: &Range<i64>, entries: &[Entry], now: Now, admits: impl Fn(&mut Self, &Entry) -> bool) {
         let mut next = range.start;
         for entry in entries {
             let offset = entry.offset;
@@ -238,20 +263,15 @@ impl Scheduler {
             } else if !self.ledger.is_unfinished(offset) || self.archiving.contains(&offset) {
                 continue;
             }
-            if self.locks.contains_key(&offset) {
-                self.window.insert(*entry);
-                self.window.hold(offset);
-                self.events.available |= !self.returns.is_empty();
-            } else if entry.is_filtered {
+            if entry.is_filtered && !self.locks.contains_key(&offset) {
                 self.events.filtered += 1;
                 self.finish(offset, now);
-            } else {
+            } else if admits(self, entry) {
                 self.place(*entry, now);
             }
         }
         self.finish_range(next..range.end, now);
         self.ledger.skip_to(range.end);
-        self.cursor = range.end;
         self.events.available |= self.window.peek().is_some();
     }
 
@@ -411,8 +431,17 @@ impl Scheduler {
         self.window.entries().len() < limit && self.archiving.len() < MAX_ARCHIVING
     }
 
-    /// Puts an unlocked record where it waits for delivery.
+    /// Returns whether a record that is unfinished, and awaits no dead letter, is in the index.
+    fn is_indexed(&self, offset: i64) -> bool {
+        (offset < self.cursor || self.fair_scan.has_taken(offset)) && !self.window.entries().contains_key(&offset)
+    }
+
+    /// Puts a record where it waits for delivery, or for the end of its lock.
     fn place(&mut self, mut entry: Entry, now: Now) {
+        if self.locks.contains_key(&entry.offset) {
+            self.events.available |= !self.returns.is_empty();
+            return self.window.insert(entry);
+        }
         let mut may_leave_window = self.window.may_park(&entry) && !(self.is_short_of_memory && entry.key.is_some());
         if let Some(retry_ms) = self.backoff_end_ms(entry.offset, now) {
             entry.due_ms = entry.due_ms.max(retry_ms);
@@ -450,6 +479,7 @@ impl Scheduler {
         self.archiving.remove(&offset);
         self.lapsed.remove(&offset);
         self.first_received.remove(&offset);
+        self.fair_scan.forget(offset);
         self.ledger.finish(offset);
     }
 

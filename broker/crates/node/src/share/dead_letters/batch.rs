@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use goatq_config::queue::headers::{DLQ_DELIVERY_COUNT, DLQ_GROUP, DLQ_MESSAGE, DLQ_OFFSET, DLQ_PARTITION, DLQ_TOPIC};
+use goatq_config::queue::headers::{
+    self, DLQ_DELIVERY_COUNT, DLQ_GROUP, DLQ_MESSAGE, DLQ_OFFSET, DLQ_PARTITION, DLQ_SENT, DLQ_TOPIC, SQS_MESSAGE_ID,
+};
 use goatq_partition::Partition;
 use goatq_protocol::record::{BatchBuilder, BatchOptions, BuildError, NewRecord, RecordHeader, RecordView, split};
 
@@ -77,7 +79,7 @@ impl LetterBatch {
     fn add(&mut self, record: Option<RecordView>) -> Result<(), BuildError> {
         let (letter, is_copy) = (self.letters[self.builder.record_count()], record.is_some());
         let (key, value) = record.as_ref().map_or((None, None), |it| (it.key.as_deref(), it.value.as_deref()));
-        let context = self.context(letter);
+        let context = Vec::from_iter(self.context(letter).into_iter().chain(record.as_ref().and_then(sent_header)));
         let copied = record.iter().flat_map(RecordView::headers);
         let copied = copied.filter(|(name, _)| context.iter().all(|own| own.key != name));
         let headers = copied.chain(context.iter().map(|own| (&own.key[..], own.value.as_deref())));
@@ -118,4 +120,11 @@ impl LetterBatch {
         ]
         .map(|(key, value)| RecordHeader { key: key.into(), value: Some(value.into()) })
     }
+}
+
+/// Keeps the time of an SQS message that becomes a dead letter for the first time.
+fn sent_header(record: &RecordView) -> Option<RecordHeader> {
+    let has = |name| headers::last(record.headers(), name).is_some();
+    (has(SQS_MESSAGE_ID) && !has(DLQ_SENT))
+        .then(|| RecordHeader { key: DLQ_SENT.into(), value: Some(record.timestamp.to_string().into()) })
 }

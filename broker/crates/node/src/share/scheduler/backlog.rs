@@ -37,8 +37,7 @@ impl Scheduler {
             {
                 from = offset + 1;
                 if !self.locks.contains_key(&offset) && !self.archiving.contains(&offset) {
-                    self.stale_entries +=
-                        usize::from(offset < self.cursor && !self.window.entries().contains_key(&offset));
+                    self.stale_entries += usize::from(self.is_indexed(offset));
                     self.archive(offset, Cause::Overflow, self.ledger.deliveries(offset), now);
                 }
             }

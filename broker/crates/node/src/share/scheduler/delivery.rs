@@ -12,7 +12,7 @@ use goatq_coordinator::share::state::DeliveryState;
 use super::Scheduler;
 use super::attempt::{Attempt, Holder, Phase, Terms};
 use crate::share::dead_letters::Cause;
-use crate::share::partition::{AcknowledgeType, InvalidAcknowledgement};
+use crate::share::partition::{AcknowledgeType, HeldLock, InvalidAcknowledgement};
 
 /// A new leader keeps a lock this much longer than its deadline, because the clocks of brokers differ.
 const CLOCK_ALLOWANCE_MS: i64 = 5_000;
@@ -76,6 +76,23 @@ impl Scheduler {
         // Kafka's clients discard an acknowledgement for another broker than the one that sent the record.
         self.returns
             .extend(terms.filter(|terms| terms.broker != self.rules.broker).map(|terms| (terms.holder, offset)));
+    }
+
+    /// Continues the locks of a plain share partition that has become this queue. The scan must not have begun.
+    pub(crate) fn adopt(&mut self, locks: &[Run<HeldLock>], now: Now) {
+        for Run { first, last, value: lock } in locks {
+            let unknown = self.ledger.end()..last + 1;
+            self.ledger.skip_to(unknown.end);
+            self.events.lost += self.ledger.reopen(unknown);
+            self.events.must_write = true;
+            let holder = Holder::of(&lock.member);
+            let left = lock.until.saturating_sub(now.monotonic);
+            for offset in *first..=*last {
+                if self.ledger.is_unfinished(offset) {
+                    self.lock_for(offset, holder, (lock.deliveries, false), left, now);
+                }
+            }
+        }
     }
 
     /// Locks the next records for one of `idle` waiting workers, and returns them in offset order. If locks are durable,
@@ -295,13 +312,11 @@ impl Scheduler {
     fn add_lock(&mut self, offset: i64, lock: Lock) {
         self.next_lock_expiry = Some(self.next_lock_expiry.map_or(lock.until, |expiry| expiry.min(lock.until)));
         self.locks.insert(offset, lock);
-        self.window.hold(offset);
     }
 
     pub(super) fn unlock(&mut self, offset: i64) {
         let blocked_others = self.is_at_lock_limit() || self.rules.group.single_active_consumer;
         if let Some(lock) = self.locks.remove(&offset) {
-            self.window.release(offset);
             self.events.available |= blocked_others;
             lock.holder.iter().for_each(|holder| _ = self.returns.remove(&(*holder, offset)));
         }
@@ -341,10 +356,5 @@ impl Scheduler {
         // During a rebuild, the scan may not have reached the record yet.
         let Some(entry) = self.window.entries().get(&offset).copied() else { return };
         self.place(entry, now);
-        // The lock may have held up an earlier record of its key.
-        let first = entry.key.and_then(|key| self.window.first_entry_of(key));
-        if let Some(first) = first.filter(|first| first.offset != offset && !self.locks.contains_key(&first.offset)) {
-            self.place(first, now);
-        }
     }
 }

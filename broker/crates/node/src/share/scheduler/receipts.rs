@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use goatq_config::queue::registry::NO_DELIVERY_LIMIT;
 use goatq_coordinator::runtime::machine::Now;
 
 use super::attempt::{Holder, Phase};
@@ -57,18 +58,24 @@ impl Scheduler {
                 self.first_received.entry(entry.offset).or_insert(now.wall_ms);
             }
             grants.push(Grant { offset: entry.offset, deliveries, size: entry.size as usize, is_return: false });
-            // A record that has failed goes alone, or its followers would reach the delivery limit with it.
-            let follower = (request.keeps_order && deliveries == 1).then(|| self.follower(&entry, now)).flatten();
+            let may_lead = request.keeps_order && !self.goes_alone(deliveries - 1);
+            let follower = may_lead.then(|| self.follower(&entry, now)).flatten();
             next = follower.or_else(|| self.window.peek());
         }
         grants.sort_unstable_by_key(|grant| grant.offset);
         grants
     }
 
+    /// A record that has failed goes alone, or its followers would reach the delivery limit with it.
+    fn goes_alone(&self, failures: i16) -> bool {
+        failures > 0 && self.rules.share.max_deliveries != NO_DELIVERY_LIMIT
+    }
+
     fn follower(&self, entry: &Entry, now: Now) -> Option<Entry> {
         self.window
             .follower(entry)
-            .filter(|next| next.due_ms <= now.wall_ms && self.ledger.deliveries(next.offset) == 0)
+            .filter(|next| next.due_ms <= now.wall_ms && !self.locks.contains_key(&next.offset))
+            .filter(|next| !self.goes_alone(self.ledger.deliveries(next.offset)))
     }
 
     /// Renews the holder's locks, and returns their records as the same deliveries.
@@ -111,10 +118,12 @@ impl Scheduler {
     fn apply(&mut self, offset: i64, holder: Holder, change: Change, now: Now) -> Result<(), ChangeError> {
         let Some(lock) = self.locks.get(&offset).copied() else {
             return match change {
-                Change::Relock(_) => Err(ChangeError::NotLocked),
+                Change::Relock(duration) => self.lock_again(offset, holder, duration, now),
                 Change::Revoke => Ok(()),
                 Change::Delete => {
-                    self.delete_unlocked(offset, now);
+                    if self.awaits_retry(offset) {
+                        self.delete(offset, now);
+                    }
                     Ok(())
                 }
             };
@@ -122,7 +131,7 @@ impl Scheduler {
         let is_own = lock.holder == Some(holder);
         match change {
             _ if !is_own && self.rules.group.key_order => return Err(ChangeError::HeldByOther),
-            Change::Delete => self.finish(offset, now),
+            Change::Delete => self.delete(offset, now),
             Change::Revoke => {
                 self.revoke(holder, &[Grant { offset, deliveries: lock.deliveries, size: 0, is_return: false }], now);
             }
@@ -140,13 +149,30 @@ impl Scheduler {
         Ok(())
     }
 
-    /// Finishes a record that waits for another delivery. One that was never delivered is not the worker's: the group's
-    /// offsets were reset, or the log was truncated.
-    fn delete_unlocked(&mut self, offset: i64, now: Now) {
-        if self.ledger.attempts().get(&offset).is_some_and(|attempt| matches!(attempt.phase, Phase::Retry(_))) {
-            self.stale_entries += usize::from(offset < self.cursor && !self.window.entries().contains_key(&offset));
-            self.finish(offset, now);
+    /// Returns whether a record waits for another delivery. One that was never delivered is not the worker's: the
+    /// group's offsets were reset, or the log was truncated.
+    fn awaits_retry(&self, offset: i64) -> bool {
+        self.ledger.attempts().get(&offset).is_some_and(|attempt| matches!(attempt.phase, Phase::Retry(_)))
+    }
+
+    fn delete(&mut self, offset: i64, now: Now) {
+        self.stale_entries += usize::from(self.is_indexed(offset));
+        self.finish(offset, now);
+    }
+
+    /// Continues a delivery whose lock has ended.
+    fn lock_again(&mut self, offset: i64, holder: Holder, duration: Duration, now: Now) -> Result<(), ChangeError> {
+        if !self.awaits_retry(offset) || self.is_at_lock_limit() {
+            return Err(ChangeError::NotLocked);
         }
+        if !duration.is_zero() {
+            if let Some(entry) = self.window.entries().get(&offset).copied() {
+                self.window.unschedule(&entry);
+            }
+            self.lapsed.remove(&offset);
+            self.lock_for(offset, holder, (self.ledger.deliveries(offset), false), duration, now);
+        }
+        Ok(())
     }
 
     /// Like [`Self::purge`], but also finishes the records that workers hold, and those that await their dead letters.

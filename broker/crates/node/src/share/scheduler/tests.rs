@@ -1,10 +1,12 @@
 mod backlog;
+mod fair_scan;
 mod fixture;
 mod locks;
 mod memory;
 mod receipts;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use goatq_coordinator::share::error::ShareStateError;
 use goatq_coordinator::share::runs::Run;
@@ -18,7 +20,7 @@ use proptest::prelude::*;
 
 use super::{Allowance, Holder, Ledger};
 use crate::share::dead_letters::Cause;
-use crate::share::partition::{AcknowledgeType, InvalidAcknowledgement};
+use crate::share::partition::{AcknowledgeType, HeldLock, InvalidAcknowledgement};
 use fixture::{Fixture, LOCK_MS, key, rules};
 
 const NONE: [i64; 0] = [];
@@ -223,6 +225,19 @@ fn a_queue_continues_from_a_plain_share_partition() {
 }
 
 #[test]
+fn a_queue_continues_the_locks_of_a_plain_share_partition() {
+    let mut queue = Fixture::new("");
+    queue.produce(&[""; 4]);
+    let value = HeldLock { member: "b".into(), deliveries: 1, until: Duration::from_secs(7) };
+    queue.scheduler.adopt(&[Run { first: 1, last: 2, value }], queue.now);
+    assert_eq!(queue.drain(), [0, 3]);
+    queue.fail_over();
+    queue.ack("b", &[1], ACCEPT).unwrap();
+    queue.advance(7_000);
+    assert_eq!(queue.drain(), [2]);
+}
+
+#[test]
 fn stale_writes_are_fenced() {
     let reset = |queue: &mut Fixture| {
         queue.coordinator.call(ShareRequest::Initialize { key: key(), state_epoch: 1, start_offset: 0 }, 9).unwrap();
@@ -255,18 +270,19 @@ proptest! {
 
     #[test]
     fn no_record_is_lost_early_or_out_of_order(steps in prop::collection::vec((0..12, 0_i64..60), 1..300)) {
-        run_steps(steps);
+        run_steps("queue.ordering=key", &steps);
+        run_steps("queue.fairness.header=key", &steps);
     }
 }
 
 /// Interleaves single steps of the intake with deliveries, torn writes and reloads.
-fn run_steps(steps: Vec<(i32, i64)>) {
-    let mut queue = Fixture::new(
-        "queue.ordering=key queue.lookahead.records=10 queue.retry.backoff.ms=9 errors.deadletterqueue.topic.name=dlq.a",
-    );
+fn run_steps(order: &str, steps: &[(i32, i64)]) {
+    let mut queue = Fixture::new(&format!(
+        "{order} queue.lookahead.records=10 queue.retry.backoff.ms=9 errors.deadletterqueue.topic.name=dlq.a"
+    ));
     let (mut due, mut held, mut accepted, mut durable) =
         (BTreeMap::new(), Vec::new(), BTreeSet::new(), BTreeSet::new());
-    for (step, number) in steps {
+    for &(step, number) in steps {
         match step {
             0..=2 => {
                 queue.log_end += number * 9;
@@ -279,7 +295,7 @@ fn run_steps(steps: Vec<(i32, i64)>) {
             6 => {
                 for offset in queue.acquire("a", 3) {
                     assert!(due[&offset] <= queue.now.wall_ms && !durable.contains(&offset));
-                    let key = &queue.log[&offset].key;
+                    let key = &queue.log[&offset].key.clone().filter(|_| queue.scheduler.rules().group.key_order);
                     for (earlier, _) in
                         queue.log.range(..offset).filter(|(_, other)| key.is_some() && other.key == *key)
                     {

@@ -23,8 +23,8 @@ pub(super) struct Window {
     entries: BTreeMap<i64, Entry>,
     /// The offsets of each key. Only a key's first may be delivered.
     keys: BTreeSet<(NonZeroU64, i64)>,
-    /// Those that are locked. Their key has no ready record, although one worker may hold several of its records.
-    held: BTreeSet<(NonZeroU64, i64)>,
+    /// The number of entries of each tenant.
+    tenants: BTreeMap<u64, usize>,
     /// The keys of the records that wait in the index, by offset. Each is the first of its key.
     parked: BTreeMap<i64, NonZeroU64>,
     /// The records that may be delivered now.
@@ -39,7 +39,7 @@ pub(super) struct Window {
 
 impl Window {
     pub(super) fn bytes(&self) -> usize {
-        let keys = set_bytes(&self.keys) + set_bytes(&self.held) + map_bytes(&self.parked);
+        let keys = set_bytes(&self.keys) + map_bytes(&self.tenants) + map_bytes(&self.parked);
         map_bytes(&self.entries) + keys + set_bytes(&self.ready) + set_bytes(&self.alarms) + set_bytes(&self.overdue)
     }
 
@@ -51,7 +51,13 @@ impl Window {
     pub(super) fn insert(&mut self, entry: Entry) {
         self.keys.extend(entry.key.map(|key| (key, entry.offset)));
         self.parked.remove(&entry.offset);
-        self.entries.insert(entry.offset, entry);
+        if self.entries.insert(entry.offset, entry).is_none() {
+            *self.tenants.entry(entry.tenant).or_default() += 1;
+        }
+    }
+
+    pub(super) fn count_of(&self, tenant: u64) -> usize {
+        self.tenants.get(&tenant).copied().unwrap_or(0)
     }
 
     /// Returns whether a record may wait outside the window. One behind another of its key may not: when it falls due,
@@ -63,9 +69,7 @@ impl Window {
 
     /// Removes a record that goes to the index. It continues to hold up its key.
     pub(super) fn park(&mut self, entry: &Entry) {
-        if let Some(before) = self.entries.remove(&entry.offset) {
-            self.unschedule(&before);
-        }
+        self.remove_entry(entry.offset);
         self.keys.extend(entry.key.map(|key| (key, entry.offset)));
         self.parked.extend(entry.key.map(|key| (entry.offset, key)));
     }
@@ -76,11 +80,8 @@ impl Window {
 
     /// Removes a record, and returns the record that is now first of its key.
     pub(super) fn remove(&mut self, offset: i64) -> Option<Entry> {
-        let key = match self.entries.remove(&offset) {
-            Some(entry) => {
-                self.unschedule(&entry);
-                entry.key?
-            }
+        let key = match self.remove_entry(offset) {
+            Some(entry) => entry.key?,
             None => self.parked.remove(&offset)?,
         };
         self.keys.remove(&(key, offset));
@@ -96,8 +97,7 @@ impl Window {
             self.alarms.insert((entry.due_ms, entry.offset));
             return false;
         }
-        entry.key.is_none_or(|key| self.first_of(key) == Some(entry.offset) && !self.is_held(key))
-            && self.ready.insert(rank(entry))
+        entry.key.is_none_or(|key| self.first_of(key) == Some(entry.offset)) && self.ready.insert(rank(entry))
     }
 
     /// Schedules a record as if it had no expiry time, until [`Self::resume_expiry`].
@@ -131,23 +131,7 @@ impl Window {
         self.served.insert(entry.priority, entry.tenant);
     }
 
-    /// Notes that a record is locked.
-    pub(super) fn hold(&mut self, offset: i64) {
-        let Some(key) = self.entries.get(&offset).and_then(|entry| entry.key) else { return };
-        self.held.insert((key, offset));
-        if let Some(first) = self.first_entry_of(key) {
-            self.ready.remove(&rank(&first));
-        }
-    }
-
-    /// Notes that a record's lock has ended. The caller schedules the first record of its key again.
-    pub(super) fn release(&mut self, offset: i64) {
-        if let Some(key) = self.entries.get(&offset).and_then(|entry| entry.key) {
-            self.held.remove(&(key, offset));
-        }
-    }
-
-    pub(super) fn first_entry_of(&self, key: NonZeroU64) -> Option<Entry> {
+    fn first_entry_of(&self, key: NonZeroU64) -> Option<Entry> {
         self.entries.get(&self.first_of(key)?).copied()
     }
 
@@ -168,15 +152,21 @@ impl Window {
         self.entries.get(&self.alarms.pop_first()?.1).copied()
     }
 
-    fn unschedule(&mut self, entry: &Entry) {
+    pub(super) fn unschedule(&mut self, entry: &Entry) {
         self.ready.remove(&rank(entry));
         self.overdue.remove(&entry.offset);
         self.alarms.remove(&(entry.due_ms, entry.offset));
         self.alarms.remove(&(entry.expires_ms, entry.offset));
     }
 
-    fn is_held(&self, key: NonZeroU64) -> bool {
-        self.held.range((key, i64::MIN)..=(key, i64::MAX)).next().is_some()
+    fn remove_entry(&mut self, offset: i64) -> Option<Entry> {
+        let entry = self.entries.remove(&offset)?;
+        self.unschedule(&entry);
+        match self.tenants.get_mut(&entry.tenant) {
+            Some(count) if *count > 1 => *count -= 1,
+            _ => _ = self.tenants.remove(&entry.tenant),
+        }
+        Some(entry)
     }
 
     fn first_of(&self, key: NonZeroU64) -> Option<i64> {

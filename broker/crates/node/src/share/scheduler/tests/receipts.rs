@@ -65,20 +65,37 @@ fn a_former_holder_deletes_and_extends_but_does_not_release() {
 }
 
 #[test]
-fn a_key_waits_until_its_holder_has_settled_all_its_records() {
+fn a_released_record_returns_at_once_and_none_overtakes_a_held_one() {
     let mut queue = Fixture::new("queue.ordering=key");
     queue.produce(&["key=x", "key=y", "key=x", "key=x"]);
     assert_eq!(queue.receive("a", 2), [0, 2]);
     assert_eq!(queue.change("a", 0, RELEASE), Ok(()));
-    assert_eq!(queue.receive("b", 4), [1]);
+    assert_eq!(queue.receive("b", 4), [0, 1]);
+    assert_eq!(queue.change("a", 0, Delete), Err(HeldByOther));
+    assert_eq!(queue.change("b", 0, Delete), Ok(()));
     queue.fail_over();
     assert_eq!(queue.fetch("kafka", 4), NONE);
     assert_eq!(queue.change("a", 2, RELEASE), Ok(()));
-    // The records that have failed come alone.
-    assert_eq!(queue.receive("c", 4), [0]);
-    assert_eq!(queue.change("a", 0, Delete), Err(HeldByOther));
-    assert_eq!(queue.change("c", 0, Delete), Ok(()));
-    assert_eq!(queue.receive("d", 4), [2]);
+    // A record that has failed comes alone.
+    assert_eq!(queue.receive("c", 4), [2]);
+}
+
+#[test]
+fn a_late_change_locks_the_record_again_without_a_delivery() {
+    for configs in ["", "queue.retry.backoff.ms=100", "queue.retry.backoff.ms=100 queue.ordering=key"] {
+        let mut queue = Fixture::new(configs);
+        queue.produce(&["key=x"]);
+        assert_eq!(queue.receive("a", 1), [0]);
+        queue.advance(10_000);
+        assert_eq!(queue.change("a", 0, RELEASE), Ok(()));
+        assert_eq!(queue.change("a", 0, Relock(Duration::from_secs(5))), Ok(()));
+        queue.advance(4_999);
+        assert_eq!(queue.receive("b", 1), NONE);
+        assert_eq!(queue.change("a", 0, RELEASE), Ok(()));
+        queue.advance(120);
+        assert_eq!(queue.receive("b", 2), [0]);
+        assert_eq!(queue.scheduler.ledger.deliveries(0), 2);
+    }
 }
 
 #[test]
