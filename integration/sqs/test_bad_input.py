@@ -57,10 +57,10 @@ def test_malformed_json_is_refused(node: Node, body: bytes) -> None:
     assert wire.post(node, SEND, body) == MALFORMED
 
 
-def test_other_operations_and_protocols_are_refused(node: Node) -> None:
+def test_other_operations_are_refused(node: Node) -> None:
     assert wire.post(node, wire.headers("Publish"), b"{}") == wire.Response(400, "InvalidAction")
     query = {"Content-Type": "application/x-www-form-urlencoded"}
-    assert wire.post(node, query, b"Action=ListQueues") == wire.Response(400, "InvalidAction")
+    assert wire.post(node, query, b"Action=Publish") == wire.Response(400, "InvalidAction")
     assert wire.post(node, SEND, b"{}") == wire.Response(400, "MissingParameter")
 
 
@@ -95,6 +95,21 @@ def test_a_message_and_a_batch_have_one_mebibyte(queue: Queue) -> None:
     with refused("InvalidMessageContents"):
         queue.send("\x00")
     queue.expect()
+
+
+def test_errors_have_the_wording_of_sqs(queue: Queue) -> None:
+    with refused("InvalidParameterValue", "Reason: Must be between 1 and 10, if provided."):
+        queue.receive(MaxNumberOfMessages=11)
+    with refused("InvalidParameterValue", "Reason: Must be >= 0 and <= 20, if provided."):
+        queue.receive(WaitTimeSeconds=21)
+    with refused("InvalidParameterValue", "MessageGroupId can only include alphanumeric and punctuation characters."):
+        queue.send("job", MessageGroupId="a b")
+    with refused("InvalidParameterValue", "Message (user) attribute 'größe' must contain a non-empty value"):
+        queue.send("job", MessageAttributes={"größe": {"DataType": "String", "StringValue": ""}})
+    with refused("InvalidAttributeName", "only when FifoQueue is set to true."):
+        queue.call("set_queue_attributes", Attributes={"DeduplicationScope": "queue"})
+    with refused("InvalidParameterValue", "Value for parameter TaskHandle is invalid."):
+        queue.sqs.cancel_message_move_task(TaskHandle="x")
 
 
 def test_a_response_has_four_mebibytes(node: Node) -> None:

@@ -5,9 +5,11 @@ import hashlib
 import json
 
 from confluent_kafka import AcknowledgeType, ShareConsumer
+from confluent_kafka.admin import AdminClient, ConfigResource, ResourceType
 
-from launcher import Cluster, Node, until
+from launcher import TIMEOUT_S, Cluster, Node, until
 from schemas.testbed import Record, read, write
+from sqs import wire
 from sqs.testbed import FIFO, Queue, bodies, new_name, refused
 
 
@@ -88,6 +90,35 @@ def test_the_maximum_size_follows_the_topic(cluster: Cluster, node: Node) -> Non
     queue = Queue.create(node)
     cluster.goatq("topic", "alter", queue.name, "-c", "max.message.bytes=2000")
     until("the queue reports the topic's limit", lambda: queue.attributes()["MaximumMessageSize"] == "2000")
+    # The leader refuses the batch, as for a record that fails its schema.
+    entries = [{"Id": str(size), "MessageBody": "x" * size} for size in (1, 3000, 2)]
+
+    def failed() -> list[str]:
+        return [entry["Id"] for entry in queue.call("send_message_batch", Entries=entries).get("Failed", [])]
+
+    until("only the large entry fails", lambda: failed() == ["3000"])
+
+
+def test_the_trace_header_becomes_an_attribute(node: Node) -> None:
+    queue = Queue.create(node)
+    body = json.dumps({"QueueUrl": queue.url, "MessageBody": "job"}).encode()
+    assert wire.post(node, wire.headers("SendMessage") | {"X-Amzn-Trace-Id": "Root=1"}, body).code == "ok"
+    assert queue.take(1)[0]["Attributes"]["AWSTraceHeader"] == "Root=1"
+
+
+def test_the_topic_follows_the_retention_period_until_an_operator_changes_it(cluster: Cluster, node: Node) -> None:
+    queue = Queue.create(node, **FIFO, MessageRetentionPeriod="60")
+    admin, topic = AdminClient({"bootstrap.servers": cluster.bootstrap}), ConfigResource(ResourceType.TOPIC, queue.name)
+
+    def configs() -> list[int]:
+        found = admin.describe_configs([topic])[topic].result(TIMEOUT_S)
+        return [int(found[key].value) for key in ("retention.ms", "segment.ms", "queue.deduplication.max.records")]
+
+    queue.call("set_queue_attributes", Attributes={"MessageRetentionPeriod": "70"})
+    until("the topic has the period", lambda: configs() == [70_000, 70_000, 10**8])
+    cluster.goatq("topic", "alter", queue.name, "-c", "retention.ms=-1")
+    queue.call("set_queue_attributes", Attributes={"MessageRetentionPeriod": "80"})
+    until("the topic has the operator's retention", lambda: configs() == [-1, 70_000, 10**8])
 
 
 def test_kafka_and_sqs_workers_share_the_jobs(cluster: Cluster, node: Node) -> None:

@@ -37,6 +37,20 @@ def test_a_failed_message_comes_alone_and_keeps_its_place(node: Node) -> None:
     dead_letters.expect(in_flight=1)
 
 
+def test_without_a_policy_failed_messages_return_together_by_group(node: Node) -> None:
+    queue = Queue.create(node, **FIFO)
+    for body in ["a1", "b1", "a2"]:
+        queue.send(body, MessageGroupId=body[0])
+    queue.expect(visible=3)
+    assert bodies(queue.receive(VisibilityTimeout=0)) == ["a1", "a2", "b1"]
+    held = queue.receive()
+    assert bodies(held) == ["a1", "a2", "b1"]
+    queue.hide(held[0], 0)
+    queue.send("c1", MessageGroupId="c")
+    queue.expect(visible=2, in_flight=2)
+    assert bodies(queue.receive()) == ["c1", "a1"]
+
+
 def test_workers_on_three_nodes_keep_each_groups_order(cluster: Cluster, node: Node) -> None:
     queue = Queue.create(node, **FIFO)
     entries = [queue.through(each) for each in cluster.nodes.values()]
@@ -85,16 +99,19 @@ def test_a_fifo_message_needs_a_group_and_a_deduplication_id(node: Node) -> None
     queue = Queue.create(node, FifoQueue="true")
     with refused("MissingParameter", "MessageGroupId"):
         queue.send("job", MessageDeduplicationId="id")
+    with refused("InvalidParameterValue", "MessageGroupId"):
+        queue.send_all(["job"], MessageDeduplicationId="id")
     with refused("InvalidParameterValue", "MessageDeduplicationId"):
         queue.send("job", MessageGroupId="group")
     queue.expect()
 
 
-def test_a_quiet_tenant_does_not_wait_for_a_noisy_one(node: Node) -> None:
+def test_a_quiet_tenant_does_not_wait_for_a_noisy_one(cluster: Cluster, node: Node) -> None:
     queue = Queue.create(node)
-    queue.send_all(["noisy"] * 100, MessageGroupId="noisy")
+    cluster.goatq("queue", "alter", queue.name, "-c", "queue.lookahead.records=200")
+    queue.send_all(["noisy"] * 300, MessageGroupId="noisy")
     queue.send_all(["quiet"] * 3, MessageGroupId="quiet")
-    queue.expect(visible=103)
+    queue.expect(visible=303)
     assert bodies(queue.take(10)).count("quiet") == 3
     # Unlike in a FIFO queue, the messages in flight hold up no others of their group.
     assert bodies(queue.take(10)) == ["noisy"] * 10

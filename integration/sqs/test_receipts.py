@@ -90,3 +90,14 @@ def test_an_old_receipt_fails_in_a_fifo_queue_while_another_worker_has_the_messa
     queue.expect(in_flight=1)
     queue.delete(current)
     queue.expect()
+
+
+def test_a_late_change_hides_the_message_again_until_it_is_deleted(node: Node) -> None:
+    queue = Queue.create(node)
+    queue.send("job")
+    [message] = queue.take(1, VisibilityTimeout=0)
+    queue.hide(message, 3600)
+    queue.expect(in_flight=1)
+    queue.delete(message)
+    with refused("InvalidParameterValue", "Message does not exist"):
+        queue.hide(message, 1)

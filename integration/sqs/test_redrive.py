@@ -1,13 +1,12 @@
 """Redrive policies fill dead-letter queues, and move tasks empty them."""
 
-import json
 import time
 
 import pytest
 
 from launcher import Cluster, Node, until
 from sqs.redrive import Redrive
-from sqs.testbed import FIFO, UNSUPPORTED, Queue, bodies, receive_count, refused
+from sqs.testbed import FIFO, Queue, bodies, receive_count, refused
 
 ATTRIBUTES = {"tries": {"DataType": "Number", "StringValue": "3"}, "raw": {"DataType": "Binary", "BinaryValue": b"x"}}
 
@@ -19,11 +18,13 @@ def numbered(count: int) -> list[str]:
 def test_a_message_becomes_a_dead_letter_after_its_last_receive(node: Node) -> None:
     dead_letters = Queue.create(node)
     queue = Queue.create(node, RedrivePolicy=dead_letters.as_dead_letter_queue(3))
-    assert json.loads(queue.attributes()["RedrivePolicy"])["maxReceiveCount"] == 3
+    assert queue.attributes()["RedrivePolicy"] == dead_letters.as_dead_letter_queue(3).replace(" ", "")
     assert dead_letters.call("list_dead_letter_source_queues")["queueUrls"] == [queue.url]
     sent = queue.send("poison", MessageAttributes=ATTRIBUTES)
-    assert [receive_count(queue.take(1, VisibilityTimeout=seconds)[0]) for seconds in (0, 0, 1)] == [1, 2, 3]
+    received = [queue.take(1, VisibilityTimeout=seconds)[0] for seconds in (0, 0, 1)]
     [letter] = dead_letters.take(1)
+    assert [receive_count(message) for message in [*received, letter]] == [1, 2, 3, 4]
+    assert letter["Attributes"]["SentTimestamp"] == received[0]["Attributes"]["SentTimestamp"]
     assert (letter["MessageId"], letter["Body"]) == (sent["MessageId"], "poison")
     assert letter["MessageAttributes"] == ATTRIBUTES
     assert letter["Attributes"]["DeadLetterQueueSourceArn"] == queue.arn
@@ -44,7 +45,8 @@ def test_without_a_policy_a_message_keeps_returning(node: Node) -> None:
 def test_a_policy_needs_a_fitting_dead_letter_queue(node: Node) -> None:
     redrive = Redrive.create(node)
     missing, fifo, looping = Queue("missing", node), Queue.create(node, **FIFO), redrive.source
-    for target in [missing, fifo, looping, redrive.dead_letters]:
+    closed = Queue.create(node, RedriveAllowPolicy='{"redrivePermission":"denyAll","sourceQueueArns":null}')
+    for target in [missing, fifo, closed, looping, redrive.dead_letters]:
         with refused("InvalidParameterValue"):
             policy = {"RedrivePolicy": target.as_dead_letter_queue(1)}
             redrive.dead_letters.call("set_queue_attributes", Attributes=policy)
@@ -106,7 +108,7 @@ def test_a_message_without_a_source_does_not_hold_back_the_others(node: Node) ->
     assert (task["Status"], task["ApproximateNumberOfMessagesMoved"]) == ("FAILED", 1)
     assert redrive.source.name in task["FailureReason"] and "Messages that stay: 13." in task["FailureReason"]
     assert bodies(other.take(1)) == ["other"]
-    assert [receive_count(message) for message in dead_letters.receive()] == [1] * 10
+    assert [receive_count(message) for message in dead_letters.receive()] == [2] * 10
 
 
 def test_the_command_deletes_a_dead_letter_queue_whose_sources_are_gone(cluster: Cluster, node: Node) -> None:
@@ -139,7 +141,7 @@ def test_a_cancelled_task_leaves_the_rest_for_the_next(cluster: Cluster, node: N
     redrive.fail(numbered(60))
     handle = redrive.start(MaxNumberOfMessagesPerSecond=1)
     assert [(task["Status"], task["TaskHandle"]) for task in redrive.tasks()] == [("RUNNING", handle)]
-    with refused(UNSUPPORTED):
+    with refused("InvalidParameterValue", "already a task running"):
         redrive.start()
     until("the task has moved a message", lambda: redrive.tasks()[0]["ApproximateNumberOfMessagesMoved"])
 

@@ -2,6 +2,7 @@
 
 import json
 import secrets
+import sys
 import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
@@ -16,13 +17,15 @@ from botocore.config import Config
 from botocore.exceptions import ClientError
 
 from expect import equal
-from launcher import TIMEOUT_S, Cluster, Node, Settings, check, reserve_address, until
+from launcher import ROOT, TIMEOUT_S, Cluster, Node, Settings, check, reserve_address, until
 
 LISTENER = "sqs.listener"
 REGION = "us-east-1"
 FIFO = {"FifoQueue": "true", "ContentBasedDeduplication": "true"}
 BATCH = 10
 UNSUPPORTED = "AWS.SimpleQueueService.UnsupportedOperation"
+# A Python whose boto3 uses the query protocol.
+OLD_BOTOCORE = ["env", f"PYTHONPATH={sys.prefix}/old-botocore:{ROOT}/integration", sys.executable]
 
 Message = dict[str, Any]
 

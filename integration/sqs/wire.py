@@ -32,11 +32,19 @@ def signed_headers(node: Node, key: Key, operation: str, body: bytes) -> dict[st
     return dict(request.headers)
 
 
-def begin(node: Node, fields: Mapping[str, object]) -> socket.socket:
+def signed_get(node: Node, key: Key, path: str, **parameters: str) -> tuple[dict[str, str], str]:
+    """Returns the headers, and the method with its target, of a request in the query protocol."""
+    request = AWSRequest("GET", endpoint(node) + path, params=parameters)
+    SigV4Auth(Credentials(key.id, key.secret), "sqs", REGION).add_auth(request)
+    return dict(request.headers), f"GET {request.prepare().url.removeprefix(endpoint(node))}"
+
+
+def begin(node: Node, fields: Mapping[str, object], target: str = "POST /") -> socket.socket:
     """Connects and sends the head of a request."""
     host, port = address(node).split(":")
     connection = socket.create_connection((host, int(port)), TIMEOUT_S)
-    lines = ["POST / HTTP/1.1", f"Host: {address(node)}", *(f"{name}: {value}" for name, value in fields.items())]
+    fields = {"Host": address(node), **fields}
+    lines = [f"{target} HTTP/1.1", *(f"{name}: {value}" for name, value in fields.items())]
     connection.sendall("\r\n".join([*lines, "", ""]).encode())
     return connection
 
@@ -55,7 +63,7 @@ def read(connection: socket.socket) -> Response:
     if response.status == HTTPStatus.OK:
         return Response(response.status, "ok")
     if body.startswith("<"):
-        return Response(response.status, ElementTree.fromstring(body).findtext("Error/Code", ""))
+        return Response(response.status, ElementTree.fromstring(body).findtext("{*}Error/{*}Code", ""))
     return Response(response.status, response.getheader("x-amzn-query-error", "").removesuffix(";Sender"))
 
 

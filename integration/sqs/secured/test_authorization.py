@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 import pytest
@@ -177,9 +178,9 @@ def test_a_user_over_its_quota_is_throttled(secured: Cluster, admin: Key, quota:
     secured.goatq("acl", "create", f"--allow-principal={user}", "--operation=all", *resources)
     limited = replace(queue, key=create_key(secured, user))
 
-    def transfer(queue: Queue) -> str:
-        return outcome(lambda: queue.send(body) if quota == "producer_byte_rate" else queue.take(1))
-
-    assert transfer(limited) == "ok"
-    assert transfer(limited) == "RequestThrottled"
-    assert transfer(queue) == "ok"
+    if quota == "producer_byte_rate":
+        outcomes = [outcome(partial(each.send, body)) for each in (limited, limited, queue)]
+        assert outcomes == ["ok", "RequestThrottled", "ok"]
+    else:
+        # An error would end a Celery worker.
+        assert [len(limited.take(1)), len(limited.receive()), len(queue.take(1))] == [1, 0, 1]

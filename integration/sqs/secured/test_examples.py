@@ -17,7 +17,7 @@ EXAMPLES = ROOT / "docs/examples/sqs"
 def env(secured: Cluster, admin: Key) -> dict[str, str]:
     tested = (ROOT / "integration/pyproject.toml").read_text()
     for pin in (EXAMPLES / "requirements.txt").read_text().split():
-        assert f'"{pin}"' in tested, "the examples name an untested client"
+        assert pin in tested.replace('"', " ").split(), "the examples name an untested client"
     goatq = {"AWS_ENDPOINT_URL_SQS": endpoint(secured.nodes[1]), "AWS_DEFAULT_REGION": REGION}
     return os.environ | goatq | admin.variables()
 
@@ -34,6 +34,7 @@ def test_boto3_script(secured: Cluster, admin: Key, env: dict[str, str]) -> None
 
 
 def test_celery_application(secured: Cluster, admin: Key, env: dict[str, str], folder: Path) -> None:
+    env |= {"PYTHONPATH": f"{sys.prefix}/old-celery"}
     log = folder / "worker.log"
     with Process([sys.executable, "-m", "celery", "-A", "tasks", "worker", "--concurrency=1"], log, env, EXAMPLES):
         run("tasks.py", env)

@@ -11,16 +11,18 @@ import pytest
 import jvm
 from launcher import ROOT, TIMEOUT_S, Cluster
 from sqs.secured.logins import ADMIN, await_outcome, create_key, secured_cluster
-from sqs.testbed import Key, Queue, endpoint, new_name
+from sqs.testbed import OLD_BOTOCORE, Key, Queue, endpoint, new_name
 from upgrade.certificates import Authority
 
 CLIENTS = ROOT / "integration/clients"
-LANGUAGES = ["python", "java", "go", "javascript"]
+LANGUAGES = ["python", "old-python", "java", "go", "javascript"]
 
 
 def build(language: str, folder: Path) -> list[str]:
     """Returns the command that runs a round trip."""
     match language:
+        case "old-python":
+            return [*OLD_BOTOCORE, "-m", "sqs.secured.round_trip"]
         case "java":
             jars = folder / "jars"
             jvm.maven("dependency:copy-dependencies", f"-DoutputDirectory={jars}", cwd=CLIENTS / "java/sqs")

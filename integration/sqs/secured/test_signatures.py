@@ -31,6 +31,15 @@ def test_an_unsigned_or_changed_request_is_refused(secured: Cluster, admin: Key)
     queue.expect(visible=1)
 
 
+def test_a_signature_covers_the_query_string(secured: Cluster, admin: Key) -> None:
+    node = secured.nodes[1]
+    queue = Queue.create(node, admin)
+    signed, target = wire.signed_get(node, admin, f"/0/{queue.name}", Action="SendMessage", MessageBody="a +~é")
+    assert wire.read(wire.begin(node, signed, target.replace("SendMessage", "DeleteQueue"))).status == 403
+    assert wire.read(wire.begin(node, signed, target)).code == "ok"
+    assert queue.take(1)[0]["Body"] == "a +~é"
+
+
 @pytest.mark.parametrize(("minutes", "expected"), [(-20, "RequestExpired"), (-10, "ok"), (20, "RequestExpired")])
 def test_a_signature_is_valid_for_15_minutes(secured: Cluster, admin: Key, minutes: int, expected: str) -> None:
     node = secured.nodes[1]

@@ -11,7 +11,6 @@ mod send;
 mod settle;
 mod tags;
 
-use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use serde::Deserialize;
@@ -19,10 +18,10 @@ use tokio::sync::oneshot;
 
 use crate::call::Call;
 use crate::error::{Result, UNAVAILABLE};
-use crate::input::parse;
+use crate::input::Input;
 
 /// JSON can take six bytes for a byte of a message.
-const MAX_SEND_BYTES: usize = 8 << 20;
+pub(crate) const MAX_SEND_BYTES: usize = 8 << 20;
 const MAX_OTHER_BYTES: usize = 256 << 10;
 
 /// The response of an action without a result.
@@ -53,11 +52,10 @@ macro_rules! actions {
                 }
             }
 
-            /// Each action has a future of its own size, so that a waiting long poll stays small. The body's share of
-            /// the memory budget stands for the parsed request.
-            fn start(self, call: Call, body: Bytes) -> BoxFuture<'static, Result<Vec<u8>>> {
+            /// Each action has a future of its own size, so that a waiting long poll stays small.
+            fn start(self, call: Call, mut input: Input) -> BoxFuture<'static, Result<Vec<u8>>> {
                 match self {
-                    $(Self::$name => async move { $handler(&call, parse(&body)?).await }.boxed(),)*
+                    $(Self::$name => async move { $handler(&call, input.take()?).await }.boxed(),)*
                 }
             }
         }
@@ -92,11 +90,14 @@ actions! {
 
 impl Action {
     pub(crate) fn from_target(target: &str) -> Option<Self> {
-        let name = target.strip_prefix("AmazonSQS.")?;
+        Self::named(target.strip_prefix("AmazonSQS.")?)
+    }
+
+    pub(crate) fn named(name: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|action| action.name() == name)
     }
 
-    fn is_send(self) -> bool {
+    pub(crate) fn is_send(self) -> bool {
         matches!(self, Self::SendMessage | Self::SendMessageBatch)
     }
 
@@ -114,12 +115,12 @@ impl Action {
     }
 
     /// An action of several steps runs to its end, even if its client leaves.
-    pub(crate) fn run(self, call: Call, body: Bytes) -> BoxFuture<'static, Result<Vec<u8>>> {
+    pub(crate) fn run(self, call: Call, input: Input) -> BoxFuture<'static, Result<Vec<u8>>> {
         if !matches!(self, Self::CreateQueue | Self::DeleteQueue | Self::SetQueueAttributes | Self::TagQueue) {
-            return self.start(call, body);
+            return self.start(call, input);
         }
         let (sqs, (sender, finished)) = (call.sqs.clone(), oneshot::channel());
-        sqs.spawn(self.start(call, body).map(|result| drop(sender.send(result))));
+        sqs.spawn(self.start(call, input).map(|result| drop(sender.send(result))));
         finished.map(|result| result.unwrap_or_else(|_| Err(UNAVAILABLE.because("The broker is stopping.")))).boxed()
     }
 }

@@ -108,7 +108,7 @@ pub(crate) fn changes(attributes: &BTreeMap<String, String>, is_fifo: bool) -> R
             "RedrivePolicy" => changes.extend(redrive::parse_policy(attribute.text)?),
             "RedriveAllowPolicy" => changes.extend([redrive::parse_allow_policy(attribute.text)?]),
             "FifoQueue" if attribute.text.eq_ignore_ascii_case("true") == is_fifo => {}
-            "FifoQueue" => return Err(invalid_value(name, "A queue's type cannot change")),
+            "FifoQueue" if is_fifo => return Err(invalid_value(name, "Modifying queue type is not supported")),
             "ContentBasedDeduplication" if is_fifo => {
                 changes.extend([set(sqs::DEDUPLICATES_CONTENT, attribute.flag()?)])
             }
@@ -118,6 +118,10 @@ pub(crate) fn changes(attributes: &BTreeMap<String, String>, is_fifo: bool) -> R
             }
             "FifoThroughputLimit" if is_fifo => {
                 changes.extend([set(sqs::THROUGHPUT_LIMIT, attribute.one_of(["perQueue", "perMessageGroupId"])?)]);
+            }
+            "DeduplicationScope" | "FifoThroughputLimit" => {
+                let message = format!("You can specify the {name} only when FifoQueue is set to true.");
+                return Err(INVALID_ATTRIBUTE_NAME.because(message));
             }
             _ => attribute.check_unsupported()?,
         }
@@ -188,6 +192,6 @@ mod tests {
     fn a_standard_queue_has_no_fifo_attributes() {
         assert_eq!(change("ContentBasedDeduplication", "false"), Ok(Changes::new()));
         assert_eq!(change("ContentBasedDeduplication", "true"), Err(unknown("ContentBasedDeduplication")));
-        assert_eq!(change("FifoQueue", "true").unwrap_err().kind, INVALID_ATTRIBUTE_VALUE);
+        assert_eq!(change("FifoQueue", "true"), Err(unknown("FifoQueue")));
     }
 }

@@ -35,6 +35,8 @@ pub(crate) struct Call {
     /// The scheme and authority under which the client has reached the broker.
     pub(crate) origin: String,
     pub(crate) region: String,
+    /// The header `X-Amzn-Trace-Id` of a send.
+    pub(crate) trace: Option<String>,
     /// Tells the connection that a long poll has begun to wait.
     pub(crate) waits: Arc<Notify>,
 }

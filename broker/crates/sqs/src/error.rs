@@ -41,9 +41,9 @@ kinds! {
     MISSING_PARAMETER = 400 "MissingRequiredParameterException" "MissingParameter";
     MISSING_SIGNATURE = 403 "MissingAuthenticationTokenException" "MissingAuthenticationToken";
     NAME_EXISTS = 400 "QueueNameExists" "QueueAlreadyExists";
+    NO_ACTION = 404 "UnknownOperationException" "MissingAction";
     NO_QUEUE = 400 "QueueDoesNotExist" "AWS.SimpleQueueService.NonExistentQueue";
     NOT_FOUND = 404 "ResourceNotFoundException" "ResourceNotFoundException";
-    NOT_IN_FLIGHT = 400 "MessageNotInflight" "AWS.SimpleQueueService.MessageNotInflight";
     OVER_LIMIT = 403 "OverLimit" "OverLimit";
     PURGE_IN_PROGRESS = 403 "PurgeQueueInProgress" "AWS.SimpleQueueService.PurgeQueueInProgress";
     THROTTLED = 403 "RequestThrottled" "RequestThrottled";
@@ -67,6 +67,10 @@ impl Kind {
 
     pub(crate) fn is_sender_fault(self) -> bool {
         self.status < 500
+    }
+
+    pub(crate) fn fault(self) -> &'static str {
+        if self.is_sender_fault() { "Sender" } else { "Receiver" }
     }
 }
 

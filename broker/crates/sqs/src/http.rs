@@ -1,5 +1,6 @@
 //! One HTTP request: its action, its signature, its body and its response.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,68 +17,91 @@ use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
 use hyper::header::{CONTENT_TYPE, HOST, HeaderValue, ORIGIN};
 use hyper::http::request::Parts;
+use hyper::http::uri::Authority;
 use hyper::{Method, Request, Response, StatusCode};
 use jiff::fmt::rfc2822::DateTimePrinter;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
-use crate::actions::Action;
+use crate::actions::{Action, MAX_SEND_BYTES};
 use crate::call::Call;
 use crate::error::{
     ACCESS_DENIED, EXPIRED_KEY, Error, INVALID_ACTION, MALFORMED, Result, THROTTLED, TOO_LARGE, UNAVAILABLE,
     UNKNOWN_KEY, UNSUPPORTED,
 };
+use crate::input::Input;
 use crate::listener::Client;
 use crate::service::Sqs;
 use crate::signature::{Signature, TARGET};
 use crate::text::{is_name, uuid};
+use crate::{query, xml};
 
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a request waits for memory before it is throttled.
 pub(crate) const MEMORY_TIMEOUT: Duration = Duration::from_secs(20);
 /// How much of a refused body the broker still reads. A client that cannot finish sending misses the response.
 const MAX_DISCARDED_BYTES: usize = 64 << 20;
-/// A user who is throttled for longer gets an error instead.
-const MAX_THROTTLE_WAIT: Duration = Duration::from_secs(2);
+/// A user who is throttled for longer gets an error instead, or an empty response to a receive.
+pub(crate) const MAX_THROTTLE_WAIT: Duration = Duration::from_secs(2);
 /// Smaller bodies are part of a connection's memory.
 const UNCHARGED_BYTES: usize = 16 << 10;
 const DEFAULT_REGION: &str = "us-east-1";
-/// An old SDK can only show an error in its own protocol.
-const NO_QUERY_PROTOCOL: &str = "<ErrorResponse><Error><Type>Sender</Type><Code>InvalidAction</Code><Message>This \
-    port serves only the JSON protocol of SQS, which AWS SDKs use since November 2023. It has no SNS and no query \
-    protocol.</Message></Error></ErrorResponse>";
+const JSON: &str = "application/x-amz-json-1.0";
+const XML: &str = "text/xml";
+
+#[derive(Clone, Copy)]
+enum Protocol {
+    /// A header names the action, which may be unknown.
+    Json(Option<Action>),
+    /// A parameter names the action.
+    Query,
+}
+
+impl Protocol {
+    fn action(self) -> Option<Action> {
+        if let Self::Json(action) = self { action } else { None }
+    }
+}
 
 /// The request is in a box of its own, so that it takes no memory while a long poll waits.
 pub(crate) fn respond(client: Arc<Client>, request: Request<Incoming>) -> impl Future<Output = Response<Bytes>> {
     let target = request.headers().get(TARGET).map(|target| target.to_str().unwrap_or_default());
-    let (action, is_json, own) = (target.and_then(Action::from_target), target.is_some(), client.clone());
-    let admitted = async move { admit(&own, action, request).await.map(|(action, call, body)| action.run(call, body)) };
+    let protocol = target.map_or(Protocol::Query, |target| Protocol::Json(Action::from_target(target)));
+    let own = client.clone();
+    let admitted = async move {
+        admit(&own, protocol, request).await.map(|(action, call, input)| (action, action.run(call, input)))
+    };
     let admitted = admitted.boxed();
     async move {
-        let result = match admitted.await {
-            Ok(running) => running.await,
-            Err(error) => Err(error),
+        let (action, result) = match admitted.await {
+            Ok((action, running)) => (Some(action), running.await),
+            Err(error) => (protocol.action(), Err(error)),
         };
         client.slot.set_busy(false);
-        to_response(&client, (action, is_json), result)
+        to_response(&client, protocol, action, result)
     }
 }
 
-fn to_response(client: &Client, (action, is_json): (Option<Action>, bool), result: Result<Vec<u8>>) -> Response<Bytes> {
+fn to_response(
+    client: &Client,
+    protocol: Protocol,
+    action: Option<Action>,
+    result: Result<Vec<u8>>,
+) -> Response<Bytes> {
+    let request_id = uuid(client.sqs.random());
+    let (media_type, result) = match (protocol, action) {
+        (Protocol::Query, Some(action)) => (XML, result.and_then(|json| xml::response(action, &json, &request_id))),
+        _ => (JSON, result),
+    };
     let mut response = match result {
-        Ok(json) => with_type(charged(client, json), "application/x-amz-json-1.0"),
-        Err(error) if is_json => error_response(&error),
-        Err(_) => {
-            let mut response = with_type(NO_QUERY_PROTOCOL.into(), "text/xml");
-            *response.status_mut() = StatusCode::BAD_REQUEST;
-            response
-        }
+        Ok(body) => with_type(charged(client, body), media_type),
+        Err(error) => error_response(protocol, &error, &request_id),
     };
     client.sqs.metrics.count(action, response.status().as_u16());
     // SDKs correct their clocks by the date.
     let now = jiff::Timestamp::from_millisecond(client.sqs.node.clock.wall_ms()).unwrap_or_default();
     let date = DateTimePrinter::new().timestamp_to_rfc9110_string(&now).unwrap_or_default();
-    for (name, value) in [("date", date), ("x-amzn-requestid", uuid(client.sqs.random()))] {
+    for (name, value) in [("date", date), ("x-amzn-requestid", request_id)] {
         set_header(&mut response, name, value);
     }
     response
@@ -95,12 +119,18 @@ fn set_header(response: &mut Response<Bytes>, name: &'static str, value: String)
     }
 }
 
-fn error_response(Error { kind, message }: &Error) -> Response<Bytes> {
-    let body = json!({ "__type": format!("com.amazonaws.sqs#{}", kind.shape), "message": message });
-    let mut response = with_type(body.to_string().into(), "application/x-amz-json-1.0");
+fn error_response(protocol: Protocol, error: &Error, request_id: &str) -> Response<Bytes> {
+    let Error { kind, message } = error;
+    let mut response = match protocol {
+        Protocol::Query => with_type(xml::error(error, request_id).into(), XML),
+        Protocol::Json(_) => {
+            let body = json!({ "__type": format!("com.amazonaws.sqs#{}", kind.shape), "message": message });
+            let mut response = with_type(body.to_string().into(), JSON);
+            set_header(&mut response, "x-amzn-query-error", format!("{};{}", kind.code, kind.fault()));
+            response
+        }
+    };
     *response.status_mut() = StatusCode::from_u16(kind.status).unwrap_or(StatusCode::BAD_REQUEST);
-    let fault = if kind.is_sender_fault() { "Sender" } else { "Receiver" };
-    set_header(&mut response, "x-amzn-query-error", format!("{};{fault}", kind.code));
     response
 }
 
@@ -113,16 +143,17 @@ fn charged(client: &Client, bytes: Vec<u8>) -> Bytes {
 }
 
 /// Reads and authenticates a request.
-async fn admit(client: &Client, action: Option<Action>, request: Request<Incoming>) -> Result<(Action, Call, Bytes)> {
+async fn admit(client: &Client, protocol: Protocol, request: Request<Incoming>) -> Result<(Action, Call, Input)> {
     let (request, mut stream) = request.into_parts();
     let read = async {
-        let action = check_headers(client, action, &request)?;
+        check_headers(client, protocol, &request)?;
         // Nobody without a key's id gets any memory.
         let key = client.port.checks_signatures.then(|| find_key(client, &request)).transpose()?;
-        Ok((action, key, read_body(client, &mut stream, action.max_body_bytes()).await?))
+        let limit = protocol.action().map_or(MAX_SEND_BYTES, Action::max_body_bytes);
+        Ok((key, read_body(client, &mut stream, limit).await?))
     };
     let late = |_| MALFORMED.because(format!("The request's body did not arrive within {BODY_TIMEOUT:?}."));
-    let (action, key, body) = match timeout(BODY_TIMEOUT, read).await.map_err(late)? {
+    let (key, body) = match timeout(BODY_TIMEOUT, read).await.map_err(late)? {
         Ok(admitted) => admitted,
         Err(error) => {
             let _ = timeout(BODY_TIMEOUT, discard(stream)).await;
@@ -135,6 +166,7 @@ async fn admit(client: &Client, action: Option<Action>, request: Request<Incomin
         }
         None => (None, Login::ANONYMOUS.to_owned(), Signature::parse(&request).ok()),
     };
+    let (action, input) = to_input(protocol, &request, body)?;
     client.slot.set_busy(true);
     let (sqs, channel) = (client.sqs.clone(), Channel { principal, kind: action.quota_channel() });
     if sqs.node.image().features.format_level() < KEEPING_LEVEL {
@@ -144,6 +176,7 @@ async fn admit(client: &Client, action: Option<Action>, request: Request<Incomin
     let user = User { node: sqs.node.clone(), relay: sqs.relay.clone(), channel, peer: client.peer };
     match user.throttle_time() {
         Duration::ZERO => {}
+        _ if action == Action::ReceiveMessage => {}
         time if time <= MAX_THROTTLE_WAIT => sleep(time).await,
         time => {
             return Err(THROTTLED.because(format!("This user has exceeded a quota; retry in {} ms.", time.as_millis())));
@@ -151,24 +184,59 @@ async fn admit(client: &Client, action: Option<Action>, request: Request<Incomin
     }
     let region = signature.map(|signature| signature.region).filter(|region| is_name(region));
     let (origin, region) = (origin(client, &request), region.unwrap_or(DEFAULT_REGION).to_owned());
-    let call = Call { sqs, user, key_id, origin, region, waits: client.waits.clone() };
+    let trace = header(&request, "x-amzn-trace-id").filter(|_| action.is_send()).map(str::to_owned);
+    let call = Call { sqs, user, key_id, origin, region, trace, waits: client.waits.clone() };
     *client.holder.lock() = call.holder();
-    Ok((action, call, body))
+    Ok((action, call, input))
 }
 
-fn check_headers(client: &Client, action: Option<Action>, request: &Parts) -> Result<Action> {
-    // A page that has made its own name resolve to this broker counts as the same origin.
-    if !client.port.checks_signatures && request.headers.contains_key(ORIGIN) {
-        return Err(ACCESS_DENIED.because("The broker checks no signatures, so it refuses requests from web pages."));
+fn to_input(protocol: Protocol, request: &Parts, body: Bytes) -> Result<(Action, Input)> {
+    if let Some(action) = protocol.action() {
+        return Ok((action, Input { body, form: None }));
     }
-    let unknown = || INVALID_ACTION.because("Send a POST request whose X-Amz-Target is an action of AmazonSQS.");
-    action.filter(|_| request.method == Method::POST).ok_or_else(unknown)
+    let (action, form) = query::parse(&request.uri, &body)?;
+    if body.len() > action.max_body_bytes() {
+        return Err(too_large(action.max_body_bytes()));
+    }
+    Ok((action, Input { body, form: Some(form) }))
+}
+
+fn check_headers(client: &Client, protocol: Protocol, request: &Parts) -> Result<()> {
+    if !client.port.checks_signatures && may_be_from_web_page(request) {
+        return Err(ACCESS_DENIED.because(
+            "The broker checks no signatures, so it refuses requests that web pages can send. Use POST, without Origin.",
+        ));
+    }
+    match (protocol, &request.method) {
+        (Protocol::Json(Some(_)), &Method::POST) | (Protocol::Query, &Method::POST | &Method::GET) => Ok(()),
+        _ => Err(INVALID_ACTION.because("Send a POST request whose X-Amz-Target is an action of AmazonSQS.")),
+    }
+}
+
+/// A browser gives each POST an origin, but not each GET. A page can sign such a GET only for its own host name, which
+/// it can make resolve to this broker.
+fn may_be_from_web_page(request: &Parts) -> bool {
+    let has_fixed_host = || {
+        let authority = header(request, HOST.as_str()).and_then(|host| host.parse::<Authority>().ok());
+        authority
+            .is_some_and(|it| it.host() == "localhost" || it.host().trim_matches(['[', ']']).parse::<IpAddr>().is_ok())
+    };
+    request.headers.contains_key(ORIGIN)
+        || (request.method == Method::GET && !(Signature::parse(request).is_ok() && has_fixed_host()))
+}
+
+fn header<'a>(request: &'a Parts, name: &str) -> Option<&'a str> {
+    request.headers.get(name)?.to_str().ok()
 }
 
 fn origin(client: &Client, request: &Parts) -> String {
-    let header = |name: &str| request.headers.get(name).and_then(|value| value.to_str().ok());
-    let is_secure = client.port.tls.is_some() || header("x-forwarded-proto") == Some("https");
-    format!("http{}://{:.300}", if is_secure { "s" } else { "" }, header(HOST.as_str()).unwrap_or("localhost"))
+    let is_secure = client.port.tls.is_some() || header(request, "x-forwarded-proto") == Some("https");
+    let host = header(request, HOST.as_str()).unwrap_or("localhost");
+    format!("http{}://{host:.300}", if is_secure { "s" } else { "" })
+}
+
+fn too_large(limit: usize) -> Error {
+    TOO_LARGE.because(format!("The body of this request must be shorter than {limit} bytes."))
 }
 
 impl Sqs {
@@ -226,9 +294,8 @@ fn audit_failure(client: &Client, claimed: &str, error: &Error) {
 /// A large body waits for all of its memory once its first bytes have arrived. Bodies that grew step by step could wait
 /// for each other.
 async fn read_body(client: &Client, stream: &mut Incoming, limit: usize) -> Result<Bytes> {
-    let too_large = || TOO_LARGE.because(format!("The body of this request must be shorter than {limit} bytes."));
     if stream.size_hint().lower() > limit as u64 {
-        return Err(too_large());
+        return Err(too_large(limit));
     }
     let expected = stream.size_hint().exact().map_or(limit, |bytes| bytes as usize);
     let mut bytes = Vec::new();
@@ -237,7 +304,7 @@ async fn read_body(client: &Client, stream: &mut Incoming, limit: usize) -> Resu
         let frame = frame.map_err(|_| MALFORMED.because("The request's body is incomplete."))?;
         let chunk = frame.into_data().unwrap_or_default();
         if bytes.len() + chunk.len() > limit {
-            return Err(too_large());
+            return Err(too_large(limit));
         }
         if lease.is_none() && bytes.len() + chunk.len() > UNCHARGED_BYTES {
             let holder = client.holder.lock().clone();

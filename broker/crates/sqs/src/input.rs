@@ -3,20 +3,37 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
+use bytes::Bytes;
 use goatq_rpc::queue_messages::MAX_RECORDS;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 
 use crate::error::{
     BATCH_EMPTY, BATCH_ID_INVALID, BATCH_IDS_REPEATED, BATCH_TOO_MANY, INTERNAL, MALFORMED, Result, invalid, missing,
 };
-use crate::text::is_name;
+use crate::text::{is_name, is_token};
 
 /// A small value takes far more memory than its text.
-const MAX_VALUES: usize = 4_096;
+pub(crate) const MAX_VALUES: usize = 4_096;
+
+/// The parameters of a request.
+pub(crate) struct Input {
+    /// Its share of the memory budget stands for the parsed request.
+    pub(crate) body: Bytes,
+    /// The fields of a request in the query protocol.
+    pub(crate) form: Option<Value>,
+}
+
+impl Input {
+    pub(crate) fn take<T: DeserializeOwned>(&mut self) -> Result<T> {
+        let Some(form) = self.form.take() else { return parse(&self.body) };
+        serde_json::from_value(form).map_err(|error| MALFORMED.because(format!("A parameter is invalid: {error}.")))
+    }
+}
 
 /// An empty body has no parameters. A missing text parameter is empty; see [`required`].
-pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
+fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
     if body.len() > MAX_VALUES && commas(body) >= MAX_VALUES {
         return Err(MALFORMED.because(format!("The request has more than {MAX_VALUES} values.")));
     }
@@ -51,14 +68,21 @@ pub(crate) fn required<'a>(parameter: &str, value: &'a str) -> Result<&'a str> {
 }
 
 pub(crate) fn in_range(parameter: &str, value: Option<i64>, range: RangeInclusive<i64>) -> Result<Option<i64>> {
-    match value.filter(|value| !range.contains(value)) {
-        Some(value) => Err(invalid(
-            parameter,
-            value,
-            format_args!("{parameter} must be >= {} and <= {}", range.start(), range.end()),
-        )),
-        None => Ok(value),
-    }
+    let Some(wrong) = value.filter(|value| !range.contains(value)) else { return Ok(value) };
+    let (min, max) = range.into_inner();
+    // SQS's wording depends on the parameter.
+    let reason = match parameter {
+        "MaxNumberOfMessages" => format!("Must be between {min} and {max}, if provided"),
+        "WaitTimeSeconds" => format!("Must be >= {min} and <= {max}, if provided"),
+        _ => format!("{parameter} must be >= {min} and <= {max}"),
+    };
+    Err(invalid(parameter, wrong, reason))
+}
+
+pub(crate) fn check_token(parameter: &str, value: Option<&String>) -> Result<()> {
+    let Some(wrong) = value.filter(|value| !is_token(value)) else { return Ok(()) };
+    let reason = format!("{parameter} can only include alphanumeric and punctuation characters. 1 to 128 in length");
+    Err(invalid(parameter, wrong, reason))
 }
 
 /// Checks the number of a batch's entries and their ids.
@@ -135,8 +159,6 @@ impl<'a, T> BatchResults<'a, T> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::Value;
-
     use super::*;
 
     #[test]

@@ -4,6 +4,7 @@
 //! throttle and audit them as they do for any client.
 //!
 //! - [`listener`] accepts connections, and [`http`] authenticates their requests with [`signature`].
+//! - [`query`] and [`xml`] translate the query protocol's requests and responses to and from JSON.
 //! - [`actions`] has SQS's operations. Each gets a [`call::Call`], which finds a [`queue`] and reaches its [`leaders`].
 //! - [`record`] and [`attributes`] map messages to records, and queue attributes to group configs.
 //! - [`waiting`] holds the long polls, and [`parked`] their connections. [`mover`] runs move tasks.
@@ -25,14 +26,17 @@ mod metrics;
 mod move_task;
 mod mover;
 mod parked;
+mod query;
 mod queue;
 mod receipt;
 mod record;
 mod redrive;
+mod retention;
 mod service;
 mod signature;
 mod text;
 mod waiting;
+mod xml;
 
 pub use listener::Port;
 pub use service::{Sqs, SqsParts};

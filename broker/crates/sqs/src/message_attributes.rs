@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::{BufMut, Bytes};
 use serde::{Deserialize, Serialize};
 
-use crate::error::{INVALID_CONTENTS, INVALID_PARAMETER, Result};
+use crate::error::{INVALID_PARAMETER, Result};
 use crate::text::{is_allowed, md5_hex};
 
 pub(crate) const STRING: &str = "String";
@@ -43,7 +43,7 @@ pub(crate) fn base_type(data_type: &str) -> Option<&str> {
 }
 
 pub(crate) fn is_name(name: &str) -> bool {
-    (1..=256).contains(&name.len()) && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte))
+    (1..=256).contains(&name.len()) && name.chars().all(|char| char.is_alphanumeric() || "_-.".contains(char))
 }
 
 pub(crate) fn parse(sent: BTreeMap<String, JsonAttribute>) -> Result<Attributes> {
@@ -99,14 +99,14 @@ impl Attribute {
                 return Err(refuse("is not a number"));
             }
             (_, Some(text)) if !is_allowed(&text) => {
-                return Err(
-                    INVALID_CONTENTS.because(format!("The message attribute '{name}' has a forbidden character."))
-                );
+                return Err(refuse("has a character that XML forbids; use the type Binary"));
             }
             (_, text) => text.unwrap_or_default().into_bytes(),
         };
         if value.is_empty() {
-            return Err(refuse(&format!("must contain a non-empty value of type '{data_type}'")));
+            return Err(INVALID_PARAMETER.because(format!(
+                "Message (user) attribute '{name}' must contain a non-empty value of type '{data_type}'."
+            )));
         }
         Ok(Self { data_type, value: value.into() })
     }

@@ -96,7 +96,7 @@ impl Mover {
         let channel = Channel { principal: task.principal.clone(), kind: "move" };
         let user = User { node: sqs.node.clone(), relay: sqs.relay.clone(), channel, peer: task.peer };
         let (key_id, (origin, region, waits)) = (task.key_id.clone(), Default::default());
-        let call = Call { sqs: sqs.clone(), user, key_id, origin, region, waits };
+        let call = Call { sqs: sqs.clone(), user, key_id, origin, region, trace: None, waits };
         Self { call, topic_id, task, stranded: BTreeMap::new(), stranded_reason: None }
     }
 

@@ -14,7 +14,7 @@ use crate::queue::Queue;
 use crate::text::as_text;
 
 // No attribute can have these names, because of the colon.
-pub(crate) const MESSAGE_ID: &str = "sqs:message-id";
+pub(crate) const MESSAGE_ID: &str = headers::SQS_MESSAGE_ID;
 pub(crate) const SENDER: &str = "sqs:sender";
 pub(crate) const GROUP_ID: &str = "sqs:group-id";
 pub(crate) const DEDUPLICATION_ID: &str = "sqs:deduplication-id";

@@ -37,13 +37,13 @@ enum Permission {
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct AllowPolicy {
     redrive_permission: Permission,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    source_queue_arns: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    source_queue_arns: Option<Vec<String>>,
 }
 
 pub(crate) fn describe(call: &Call, queue: &Queue) -> Option<String> {
     let (arn, count) = (call.arn(queue.dead_letter_topic()?), queue.share.max_deliveries);
-    Some(format!(r#"{{"deadLetterTargetArn": "{arn}", "maxReceiveCount": {count}}}"#))
+    Some(format!(r#"{{"deadLetterTargetArn":"{arn}","maxReceiveCount":{count}}}"#))
 }
 
 /// Without a policy, a message is delivered until it expires.
@@ -56,7 +56,7 @@ pub(crate) fn parse_policy(text: &str) -> Result<Changes> {
     let policy: Policy =
         policy.ok_or_else(|| refuse("It is a JSON object with deadLetterTargetArn and maxReceiveCount"))?;
     let target =
-        name_in_arn(&policy.dead_letter_target_arn).ok_or_else(|| refuse("Its target is not a queue's ARN"))?;
+        name_in_arn(&policy.dead_letter_target_arn).ok_or_else(|| refuse("Invalid value for deadLetterTargetArn"))?;
     let count = &policy.max_receive_count;
     let count = count.as_i64().or_else(|| count.as_str()?.parse().ok()).filter(|count| (1..=1_000).contains(count));
     let count = count.ok_or_else(|| refuse("Its maxReceiveCount is an integer from 1 to 1000"))?;
@@ -70,7 +70,8 @@ pub(crate) fn parse_allow_policy(text: &str) -> Result<(String, Option<String>)>
     let refuse = |reason: &str| invalid_value("RedriveAllowPolicy", reason);
     let policy = Some(text).filter(|text| text.len() <= MAX_POLICY_BYTES).and_then(|it| serde_json::from_str(it).ok());
     let policy: AllowPolicy = policy.ok_or_else(|| refuse("Its redrivePermission is allowAll, denyAll or byQueue"))?;
-    let (sources, is_by_queue) = (&policy.source_queue_arns, matches!(policy.redrive_permission, Permission::ByQueue));
+    let sources = policy.source_queue_arns.as_deref().unwrap_or_default();
+    let is_by_queue = matches!(policy.redrive_permission, Permission::ByQueue);
     if sources.is_empty() == is_by_queue || sources.len() > 10 || sources.iter().any(|arn| name_in_arn(arn).is_none()) {
         return Err(refuse("With byQueue, and only then, sourceQueueArns has the ARNs of 1 to 10 queues"));
     }
@@ -82,7 +83,7 @@ fn allows(target: &Queue, source: &str) -> bool {
     serde_json::from_str::<AllowPolicy>(text).is_ok_and(|policy| match policy.redrive_permission {
         Permission::AllowAll => true,
         Permission::DenyAll => false,
-        Permission::ByQueue => policy.source_queue_arns.iter().any(|arn| name_in_arn(arn) == Some(source)),
+        Permission::ByQueue => policy.source_queue_arns.iter().flatten().any(|arn| name_in_arn(arn) == Some(source)),
     })
 }
 

@@ -3,16 +3,18 @@
 use aws_lc_rs::hmac::{self, HMAC_SHA256, Key};
 use hyper::header::AUTHORIZATION;
 use hyper::http::request::Parts;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode, utf8_percent_encode};
 
 use crate::error::{EXPIRED_SIGNATURE, Error, INCOMPLETE_SIGNATURE, MISSING_SIGNATURE, Result, WRONG_SIGNATURE};
+use crate::query;
 use crate::text::sha256_hex;
 
 pub(crate) const TARGET: &str = "x-amz-target";
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 /// How far a request's time may be from the broker's.
 const MAX_SKEW_MS: u64 = 15 * 60_000;
-const ESCAPED_IN_PATH: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~').remove(b'/');
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
+const ESCAPED_IN_PATH: &AsciiSet = &ESCAPED.remove(b'/');
 
 /// A well-formed signature, which may still be wrong.
 pub(crate) struct Signature<'a> {
@@ -58,7 +60,9 @@ impl<'a> Signature<'a> {
         }
         // Without the target, a signed GetQueueAttributes would also be a DeleteQueue.
         let names = || self.signed_headers.split(';');
-        if !names().is_sorted_by(|a, b| a < b) || !["host", TARGET].iter().all(|name| names().any(|it| it == *name)) {
+        let covers = |name: &str| names().any(|it| it == name);
+        let covers_action = covers(TARGET) || !self.request.headers.contains_key(TARGET);
+        if !names().is_sorted_by(|a, b| a < b) || !covers("host") || !covers_action {
             return Err(incomplete("must cover Host and X-Amz-Target, and list its headers in order"));
         }
         if time.as_millisecond().abs_diff(now_ms) > MAX_SKEW_MS {
@@ -87,10 +91,10 @@ impl<'a> Signature<'a> {
 
     fn canonical_request(&self, body: &[u8]) -> Vec<u8> {
         let Parts { method, uri, headers, .. } = self.request;
-        let pairs = uri.query().into_iter().flat_map(|query| query.split('&')).filter(|pair| !pair.is_empty());
-        let mut pairs: Vec<_> = pairs.map(|pair| pair.split_once('=').unwrap_or((pair, ""))).collect();
+        let pairs = query::pairs(uri.query().unwrap_or_default().as_bytes());
+        let mut pairs: Vec<_> = pairs.map(|pair| pair.map(|part| percent_encode(&part, ESCAPED).to_string())).collect();
         pairs.sort_unstable();
-        let query = pairs.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join("&");
+        let query = pairs.iter().map(|pair| pair.join("=")).collect::<Vec<_>>().join("&");
         let mut text =
             format!("{method}\n{}\n{query}\n", utf8_percent_encode(uri.path(), ESCAPED_IN_PATH)).into_bytes();
         for name in self.signed_headers.split(';') {

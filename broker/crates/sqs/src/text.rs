@@ -30,7 +30,11 @@ pub(crate) fn uuid(mut bytes: [u8; 16]) -> String {
 
 /// Returns whether SQS allows this text in a message: it has only the characters of XML.
 pub(crate) fn is_allowed(text: &str) -> bool {
-    text.chars().all(|char| matches!(char, '\t' | '\n' | '\r' | ' '..='\u{fffd}' | '\u{10000}'..))
+    text.chars().all(is_allowed_char)
+}
+
+pub(crate) fn is_allowed_char(char: char) -> bool {
+    matches!(char, '\t' | '\n' | '\r' | ' '..='\u{fffd}' | '\u{10000}'..)
 }
 
 pub(crate) fn as_text(bytes: &[u8]) -> Option<&str> {

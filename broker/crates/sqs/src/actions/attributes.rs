@@ -12,7 +12,7 @@ use crate::attributes::{self, COUNTS, OPTIONAL, to_configs};
 use crate::call::Call;
 use crate::error::{Result, missing};
 use crate::input::to_json;
-use crate::redrive;
+use crate::{redrive, retention};
 
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -49,6 +49,7 @@ pub(super) async fn set(call: &Call, request: Request) -> Result<Vec<u8>> {
     let group = ConfigResource::group(&*queue.name);
     call.validate(group.clone(), to_configs(&changes)).await?;
     redrive::prepare_target(call, &queue.name, queue.is_fifo(), &changes).await?;
+    retention::follow(call, &queue, &changes).await?;
     call.alter(group, to_configs(&changes)).await?;
     done()
 }

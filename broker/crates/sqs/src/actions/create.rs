@@ -24,10 +24,12 @@ use crate::input::to_json;
 use crate::leaders::leader_of;
 use crate::queue::{self, Queue};
 use crate::text::is_name;
-use crate::{record, redrive};
+use crate::{record, redrive, retention};
 
 /// Fits SQS's largest batch with its headers.
 const MAX_BATCH_BYTES: &str = "2097152";
+/// The most that the config allows, so that only time ends the deduplication window. The node bounds its memory.
+const MAX_DEDUPLICATED: &str = "100000000";
 const LATEST: i64 = -1;
 
 #[derive(Default, Deserialize)]
@@ -120,7 +122,8 @@ async fn set_up(call: &Call, name: &str, is_fifo: bool, mut changes: Changes) ->
     retrying(|| check_group(call, name)).await?;
     redrive::prepare_target(call, name, is_fifo, &changes).await?;
     let stored = queue::overrides(&call.sqs.node.image(), name);
-    retrying(|| create_topic(call, name, is_fifo)).await?;
+    let retention = retention::period_ms(&changes).map(|ms| retention::topic_configs(call, ms)).unwrap_or_default();
+    retrying(|| create_topic(call, name, is_fifo, &retention)).await?;
     // A queue that had only lost its topic gets the new attributes.
     if call.sqs.queue(name).is_none() || stored == queue::overrides(&call.sqs.node.image(), name) {
         // The configs of a deleted group remain, and could filter the new queue's messages.
@@ -160,8 +163,10 @@ pub(super) async fn coordinator(call: &Call, group: &str) -> Result<i32> {
 }
 
 /// Creates the topic, or finds the one that an unfinished creation has left.
-async fn create_topic(call: &Call, name: &str, is_fifo: bool) -> Result<()> {
+async fn create_topic(call: &Call, name: &str, is_fifo: bool, retention: &Changes) -> Result<()> {
     let mut configs = BTreeMap::from(NEW_TOPIC_CONFIGS);
+    configs.extend(retention.iter().filter_map(|(key, value)| Some((key.as_str(), value.as_deref()?))));
+    configs.extend(is_fifo.then_some(("queue.deduplication.max.records", MAX_DEDUPLICATED)));
     configs.extend([("max.message.bytes", MAX_BATCH_BYTES), ("cleanup.policy", "delete")]);
     // The redrive policies that named a deleted queue apply to the new one.
     if redrive::is_target(&call.sqs.node.image(), name) {

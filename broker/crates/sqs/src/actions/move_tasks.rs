@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::call::{Call, name_in_arn};
-use crate::error::{NOT_FOUND, Result, UNSUPPORTED, invalid};
+use crate::error::{INVALID_PARAMETER, NOT_FOUND, Result, invalid};
 use crate::input::{in_range, required, to_json};
 use crate::move_task::{self, MAX_TASKS, MoveTask, Status};
 use crate::mover::check_destination;
@@ -40,11 +40,7 @@ pub(super) async fn start(call: &Call, request: Request) -> Result<Vec<u8>> {
     source.check_writable()?;
     call.sqs.catch_up().await?;
     if !redrive::is_target(&call.sqs.node.image(), &source.topic) || source.group.single_active_consumer {
-        return Err(invalid(
-            "SourceArn",
-            &request.source_arn,
-            "Source queue must be configured as a Dead Letter Queue",
-        ));
+        return Err(INVALID_PARAMETER.because("Source queue must be configured as a Dead Letter Queue."));
     }
     let mut destination = None;
     if let Some(arn) = request.destination_arn.as_ref().filter(|arn| !arn.is_empty()) {
@@ -69,8 +65,9 @@ pub(super) async fn start(call: &Call, request: Request) -> Result<Vec<u8>> {
     };
     let started = move_task::update(&call.sqs, source.topic_id, |tasks| match tasks.first() {
         Some(latest) if latest.handle == task.handle => Ok(()),
-        Some(latest) if latest.status.is_active() => Err(UNSUPPORTED
-            .because("There is already a task running. Only one active task is allowed for a source queue at a time.")),
+        Some(latest) if latest.status.is_active() => Err(INVALID_PARAMETER.because(
+            "There is already a task running. Only one active task is allowed for a source queue arn at a given time.",
+        )),
         _ => {
             tasks.insert(0, task.clone());
             Ok(())
@@ -109,9 +106,10 @@ fn describe(call: &Call, task: &MoveTask) -> Value {
 }
 
 pub(super) async fn cancel(call: &Call, Request { task_handle, .. }: Request) -> Result<Vec<u8>> {
-    let unknown = || NOT_FOUND.because("Task does not exist, or has ended.");
-    let (name, _) = required("TaskHandle", &task_handle)?.split_once('/').ok_or_else(unknown)?;
-    let source = call.find(name).await?.ok_or_else(unknown)?;
+    let unknown = || NOT_FOUND.because("Task does not exist.");
+    let malformed = || INVALID_PARAMETER.because("Value for parameter TaskHandle is invalid.");
+    let (name, _) = required("TaskHandle", &task_handle)?.split_once('/').ok_or_else(malformed)?;
+    let source = find(call, "SourceArn", &call.arn(name)).await?;
     call.require_on_queue(AclOperation::Read, &source)?;
     call.sqs.catch_up().await?;
     let cancelled = move_task::update(&call.sqs, source.topic_id, |tasks| {

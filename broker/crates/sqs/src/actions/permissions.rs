@@ -20,5 +20,5 @@ pub(super) async fn add(call: &Call, request: Request) -> Result<Vec<u8>> {
 
 pub(super) async fn remove(call: &Call, request: Request) -> Result<Vec<u8>> {
     call.queue(&request.queue_url).await?;
-    Err(invalid("Label", request.label, "can't find label on existing policy"))
+    Err(invalid("Label", request.label, "can't find label"))
 }

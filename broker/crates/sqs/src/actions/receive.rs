@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use goatq_config::queue::headers::{self, DLQ_GROUP};
+use goatq_config::queue::headers::{self, DLQ_DELIVERY_COUNT, DLQ_GROUP, DLQ_SENT};
 use goatq_controller::image::AclOperation;
 use goatq_protocol::record::RecordView;
 use goatq_rpc::queue_messages::{DeliveredRecord, MAX_RECORDS, QueueMessagesResponse, ReceiveTerms};
@@ -15,9 +15,9 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use super::done;
 use super::send::sequence_number;
 use crate::call::Call;
-use crate::error::{OVER_LIMIT, Result, UNSUPPORTED, invalid};
-use crate::http::MEMORY_TIMEOUT;
-use crate::input::{in_range, to_json};
+use crate::error::{OVER_LIMIT, Result, UNSUPPORTED};
+use crate::http::{MAX_THROTTLE_WAIT, MEMORY_TIMEOUT};
+use crate::input::{check_token, in_range, to_json};
 use crate::message_attributes::{self, JsonAttribute};
 use crate::queue::Queue;
 use crate::receipt::{Receipt, Receipts};
@@ -77,6 +77,9 @@ pub(super) async fn receive(call: &Call, request: Receive) -> Result<Vec<u8>> {
     let receipts = Receipts { key, topic_id: queue.topic_id, queue: &queue.name };
     let mut lease = None;
     for misses in 0.. {
+        if !call.user.throttle_time().is_zero() && !Box::pin(wait_for_quota(call, deadline)).await? {
+            break;
+        }
         terms.max_bytes = Box::pin(response_room(call)).await?;
         let taken = Box::pin(call.take(&queue, &terms)).await?;
         if !taken.delivered.is_empty() {
@@ -103,6 +106,15 @@ pub(super) async fn receive(call: &Call, request: Receive) -> Result<Vec<u8>> {
         call.check_key()?;
     }
     done()
+}
+
+/// Returns whether the user's throttle time has ended. Workers such as Celery's exit if a receive fails. A short poll
+/// waits too, so that its client does not spin.
+async fn wait_for_quota(call: &Call, deadline: Instant) -> Result<bool> {
+    let deadline = deadline.max(Instant::now() + MAX_THROTTLE_WAIT);
+    let throttled = call.sqs.node.fetch.stopping.run_until_cancelled(sleep(call.user.throttle_time()));
+    let has_ended = matches!(timeout_at(deadline, throttled).await, Ok(Some(())));
+    call.check_key().map(|()| has_ended)
 }
 
 /// Waits until the client has room for a response, and returns how much. It then gets at least one message.
@@ -138,14 +150,8 @@ impl Receive {
         let max_records = in_range("MaxNumberOfMessages", self.max_number_of_messages, 1..=MAX_RECORDS as i64)?;
         let visibility = in_range("VisibilityTimeout", self.visibility_timeout, 0..=MAX_VISIBILITY_SECONDS)?;
         let attempt = self.receive_request_attempt_id.as_ref().filter(|_| queue.is_fifo());
+        check_token("ReceiveRequestAttemptId", attempt)?;
         let holder = match attempt {
-            Some(id) if !is_token(id) => {
-                return Err(invalid(
-                    "ReceiveRequestAttemptId",
-                    id,
-                    "It has 1 to 128 letters, digits and punctuation marks",
-                ));
-            }
             Some(id) => fingerprint(format!("{id} {}", call.user.channel.principal).as_bytes()),
             None => call.sqs.random(),
         };
@@ -167,7 +173,16 @@ impl Receive {
         taken: &QueueMessagesResponse,
     ) -> Result<Vec<u8>> {
         let (partition, mut messages) = (taken.partition, Vec::new());
-        for (record, delivery) in call.decode(taken).await?.iter().zip(&taken.delivered) {
+        let records = call.decode(taken).await?;
+        let mut deliveries = Vec::from_iter(records.iter().zip(&taken.delivered));
+        if queue.is_fifo() {
+            // SQS returns one group after another, and the groups that have failed last.
+            deliveries.sort_by_key(|(record, _)| {
+                let first = records.iter().zip(&taken.delivered).find(|(first, _)| first.key == record.key);
+                first.map(|(_, delivery)| (delivery.deliveries > 1, delivery.offset))
+            });
+        }
+        for (record, delivery) in deliveries {
             let (body, attributes) = record::content(record, |name| self.wants_attribute(name));
             messages.push(Message {
                 message_id: field(record, record::MESSAGE_ID)
@@ -202,9 +217,13 @@ impl Receive {
         // The group of a record from a Kafka producer is its key, where that orders it.
         let key =
             || record.key.as_deref().filter(|_| queue.group.key_order).and_then(as_text).filter(|key| is_token(key));
+        let number = |name| field(record, name)?.parse::<i64>().ok();
+        // A dead letter continues its count and, except in a FIFO queue, keeps its time.
+        let receives = || number(DLQ_DELIVERY_COUNT).unwrap_or(0).saturating_add(delivery.deliveries.into());
+        let sent_ms = || number(DLQ_SENT).filter(|_| !queue.is_fifo()).unwrap_or(record.timestamp);
         let all: [(_, &dyn Fn() -> Option<String>); 9] = [
             ("ApproximateFirstReceiveTimestamp", &|| Some(delivery.first_received_ms.to_string())),
-            ("ApproximateReceiveCount", &|| Some(delivery.deliveries.to_string())),
+            ("ApproximateReceiveCount", &|| Some(receives().to_string())),
             ("AWSTraceHeader", &|| header(record::TRACE)),
             ("DeadLetterQueueSourceArn", &|| field(record, DLQ_GROUP).map(|source| call.arn(source))),
             ("MessageDeduplicationId", &|| {
@@ -212,7 +231,7 @@ impl Receive {
             }),
             ("MessageGroupId", &|| header(record::GROUP_ID).or_else(|| key().map(str::to_owned))),
             ("SenderId", &|| Some(header(record::SENDER).unwrap_or_else(|| call.sqs.account_id.clone()))),
-            ("SentTimestamp", &|| Some(record.timestamp.to_string())),
+            ("SentTimestamp", &|| Some(sent_ms().to_string())),
             ("SequenceNumber", &|| queue.is_fifo().then(|| sequence_number(record.offset))),
         ];
         let selected = all.into_iter().filter(|(name, _)| wanted().any(|it| it == "All" || it == name));

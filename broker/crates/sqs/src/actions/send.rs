@@ -9,11 +9,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::call::{Call, single, unless_all_failed};
 use crate::error::{BATCH_TOO_LONG, INVALID_CONTENTS, INVALID_PARAMETER, Result, UNSUPPORTED, invalid, missing};
-use crate::input::{BatchResults, check_batch, in_range, required, to_json};
+use crate::input::{BatchResults, check_batch, check_token, in_range, required, to_json};
 use crate::message_attributes::{self, JsonAttribute, STRING};
 use crate::queue::Queue;
 use crate::record::{self, Outgoing};
-use crate::text::{is_allowed, is_token, md5_hex, sha256_hex, uuid};
+use crate::text::{is_allowed, md5_hex, sha256_hex, uuid};
 
 const MAX_BATCH_BYTES: usize = 1 << 20;
 const MAX_TRACE_BYTES: usize = 4 << 10;
@@ -72,6 +72,10 @@ pub(super) async fn send_batch(call: &Call, Batch { queue_url, mut entries }: Ba
     let queue = open(call, &queue_url).await?;
     let ids: Vec<_> = entries.iter_mut().map(|entry| std::mem::take(&mut entry.id)).collect();
     check_batch("SendMessageBatch", ids.iter().map(String::as_str))?;
+    if queue.is_fifo() && entries.iter().any(|entry| entry.message_group_id.is_none()) {
+        // SQS has another code for this in a batch.
+        return Err(INVALID_PARAMETER.because(missing("MessageGroupId").message));
+    }
     entries.iter().try_for_each(|entry| entry.check_fifo(&queue))?;
     let (mut prepared, mut size) = (Vec::new(), 0);
     for entry in entries {
@@ -103,7 +107,14 @@ async fn store(call: &Call, queue: &Queue, prepared: Vec<Result<(Outgoing, Sent)
             sent
         }));
     }
-    let offsets = unless_all_failed(call.append(queue, &records).await?)?;
+    let mut offsets = call.append(queue, &records).await?;
+    // A leader refuses a whole batch for one invalid record.
+    for (offset, record) in offsets.iter_mut().zip(records.chunks(1)) {
+        if records.len() > 1 && offset.as_ref().is_err_and(|error| error.kind == INVALID_PARAMETER) {
+            *offset = call.append(queue, record).await.and_then(single).flatten();
+        }
+    }
+    let offsets = unless_all_failed(offsets)?;
     for (result, offset) in results.iter_mut().filter(|result| result.is_ok()).zip(offsets) {
         match (result.as_mut(), offset) {
             (Ok(sent), Ok(offset)) => sent.sequence_number = queue.is_fifo().then(|| sequence_number(offset)),
@@ -150,7 +161,7 @@ impl Message {
             message_id: uuid(call.sqs.random()),
             body_digest: md5_hex(self.message_body.as_bytes()),
             attributes_digest: message_attributes::digest(&attributes),
-            system_attributes_digest: self.add_trace(&mut record)?,
+            system_attributes_digest: self.add_trace(call, &mut record)?,
             sequence_number: None,
             size,
         };
@@ -165,7 +176,7 @@ impl Message {
     }
 
     /// Returns the digest of the system attributes.
-    fn add_trace(&mut self, record: &mut Outgoing) -> Result<Option<String>> {
+    fn add_trace(&mut self, call: &Call, record: &mut Outgoing) -> Result<Option<String>> {
         let attributes = message_attributes::parse(self.message_system_attributes.take().unwrap_or_default())?;
         for (name, attribute) in &attributes {
             if name != "AWSTraceHeader" || attribute.data_type != STRING || attribute.value.len() > MAX_TRACE_BYTES {
@@ -173,6 +184,10 @@ impl Message {
                 return Err(invalid("MessageSystemAttributes", name, reason));
             }
             record.add(record::TRACE, attribute.value.clone());
+        }
+        // A proxy may have added the header, so one that is too long does not fail the send.
+        if let Some(trace) = call.trace.as_ref().filter(|it| attributes.is_empty() && it.len() <= MAX_TRACE_BYTES) {
+            record.add(record::TRACE, trace.clone());
         }
         Ok(message_attributes::digest(&attributes))
     }
@@ -191,11 +206,8 @@ impl Message {
 
     fn add_ids(&self, queue: &Queue, record: &mut Outgoing) -> Result<()> {
         let (group, copy) = (&self.message_group_id, &self.message_deduplication_id);
-        for (parameter, value) in [("MessageGroupId", group), ("MessageDeduplicationId", copy)] {
-            if let Some(value) = value.as_ref().filter(|value| !is_token(value)) {
-                return Err(invalid(parameter, value, "It has 1 to 128 letters, digits and punctuation marks"));
-            }
-        }
+        check_token("MessageGroupId", group.as_ref())?;
+        check_token("MessageDeduplicationId", copy.as_ref())?;
         if let Some(group) = group {
             record.key = Some(group.clone().into());
             record.add(record::GROUP_ID, group.clone());

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use super::done;
 use super::receive::MAX_VISIBILITY_SECONDS;
 use crate::call::{Call, single, unless_all_failed};
-use crate::error::{INVALID_RECEIPT, NOT_IN_FLIGHT, Result, invalid, missing};
+use crate::error::{INVALID_RECEIPT, Result, invalid, missing};
 use crate::input::{BatchResults, check_batch, in_range, required, to_json};
 use crate::queue::Queue;
 use crate::receipt::Receipts;
@@ -60,12 +60,7 @@ pub(super) async fn change_visibility_batch(call: &Call, batch: Batch) -> Result
 async fn settle_one(call: &Call, entry: Entry, intent: Intent) -> Result<Vec<u8>> {
     let queue = call.queue(&entry.queue_url).await?;
     required("ReceiptHandle", &entry.receipt_handle)?;
-    match single(settle(call, &queue, &[entry], intent).await?)? {
-        Err(error) if error.kind == INVALID_RECEIPT => {
-            Err(INVALID_RECEIPT.because("The input receipt handle is invalid."))
-        }
-        result => result.and_then(|()| done()),
-    }
+    single(settle(call, &queue, &[entry], intent).await?)?.and_then(|()| done())
 }
 
 async fn settle_batch(
@@ -99,7 +94,11 @@ async fn settle(call: &Call, queue: &Queue, entries: &[Entry], intent: Intent) -
     for ((result, entry), outcome) in results.iter_mut().zip(entries).filter(|(it, _)| it.is_ok()).zip(outcomes) {
         *result = outcome.and_then(|outcome| match outcome {
             APPLIED => Ok(()),
-            NOT_LOCKED => Err(NOT_IN_FLIGHT.because("The message is deleted, or its visibility timeout has ended.")),
+            NOT_LOCKED => Err(invalid(
+                "ReceiptHandle",
+                &entry.receipt_handle,
+                "Message does not exist or is not available for visibility timeout change",
+            )),
             _ => Err(invalid("ReceiptHandle", &entry.receipt_handle, "The receipt handle has expired")),
         });
     }

@@ -34,7 +34,7 @@ const EXTENSION_MS: i64 = 4_000;
 const EXPECTED_ERRORS: [&str; 6] = [
     "ServiceUnavailable",
     "QueueDoesNotExist",
-    "MessageNotInflight",
+    "is not available for visibility timeout change",
     "receipt handle has expired",
     "is read-only",
     "follows a mirror's source",
