@@ -110,17 +110,29 @@ impl AvroSchema {
         matches!(root.shape, Shape::Record(_)).then(|| root.name().to_owned())
     }
 
+    /// Confluent's serializers write a value of the type `bytes` without its length, unless another type contains it.
+    fn is_raw(&self) -> bool {
+        matches!(self.types[self.root].shape, Shape::Bytes)
+    }
+
     pub(crate) fn validate(&self, payload: &[u8]) -> Result<(), InvalidValue> {
+        if self.is_raw() {
+            return Ok(());
+        }
         Ok(validate::validate(&self.types, self.root, payload)?)
     }
 
     pub(crate) fn decode(&self, payload: &[u8]) -> Result<String, InvalidValue> {
+        if self.is_raw() {
+            return Ok(decode::bytes(&self.types[self.root], payload).to_string());
+        }
         self.validate(payload)?;
         Ok(decode::decode(&self.types, self.root, payload)?)
     }
 
     pub(crate) fn encode(&self, json: &str) -> Result<Vec<u8>, InvalidValue> {
-        let value = Document::parse(json, Syntax::Strict).map_err(|error| wire::Fault::new(error.to_string()))?;
-        Ok(encode::encode(&self.types, self.root, &value, json.len())?)
+        let value = Document::parse(json, Syntax::UniqueKeys).map_err(|error| wire::Fault::new(error.to_string()))?;
+        let payload = encode::encode(&self.types, self.root, &value, json.len())?;
+        Ok(if self.is_raw() { wire::Input(&payload).bytes()?.to_vec() } else { payload })
     }
 }

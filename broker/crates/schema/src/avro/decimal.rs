@@ -1,10 +1,13 @@
-//! The logical type `decimal`. Its values are JSON numbers if they fit 128 bits, and strings of bytes otherwise.
+//! The logical type `decimal`. Its values are JSON numbers.
+
+use num_bigint::BigInt;
 
 use super::types::{Shape, Type};
+use super::wire::Fault;
 use crate::document::{Document, Number};
 
-const MAX_BYTES: usize = size_of::<i128>();
-const MAX_SCALE: usize = 76;
+/// Bounds the digits and the scale of a value, because converting it takes quadratic time.
+const MAX_DIGITS: usize = 1000;
 
 pub(super) struct Decimal {
     precision: usize,
@@ -29,34 +32,31 @@ impl Decimal {
         (is_decimal && fits && precision > 0 && scale <= precision).then_some(Self { precision, scale, size })
     }
 
-    /// Returns the number that big-endian bytes hold, if [`Self::to_bytes`] accepts that number.
+    /// Returns the number that big-endian bytes hold, even if it exceeds the precision: Java reads it too.
     pub(super) fn to_number(&self, bytes: &[u8]) -> Option<Number> {
-        let sign = if *bytes.first()? < 0x80 { 0 } else { 0xff };
-        let (padding, bytes) = bytes.split_at(bytes.len().saturating_sub(MAX_BYTES));
-        let mut wide = [sign; MAX_BYTES];
-        wide[MAX_BYTES - bytes.len()..].copy_from_slice(bytes);
-        let unscaled = i128::from_be_bytes(wide);
-        let fits = padding.iter().all(|&byte| byte == sign) && (unscaled < 0) == (sign != 0) && unscaled != i128::MIN;
-        let digits = unscaled.unsigned_abs().to_string();
-        (fits && digits.len() <= self.precision && self.scale <= MAX_SCALE)
-            .then(|| Number::scaled(unscaled, self.scale))
+        let unscaled = BigInt::from_signed_bytes_be(bytes);
+        let is_bounded = unscaled.bits() <= 4 * MAX_DIGITS as u64 && self.scale <= MAX_DIGITS;
+        (is_bounded && !bytes.is_empty()).then(|| Number::scaled(&unscaled.to_string(), self.scale))
     }
 
-    /// Returns `None` if the number has too many digits before or after the point. Nothing is rounded.
-    pub(super) fn to_bytes(&self, number: &Number) -> Option<Vec<u8>> {
-        let (digits, power) = number.digits();
-        let significant = digits.trim_end_matches('0');
-        let mut unscaled = 0;
-        if !significant.is_empty() {
-            let zeros = u32::try_from(power + (digits.len() - significant.len() + self.scale) as i64).ok()?;
-            if significant.len() + zeros as usize > self.precision {
-                return None;
-            }
-            unscaled = significant.parse::<i128>().ok()?.checked_mul(10_i128.checked_pow(zeros)?)?;
+    /// Fails if the number has too many digits before or after the point. Nothing is rounded.
+    pub(super) fn to_bytes(&self, number: &Number) -> Result<Vec<u8>, Fault> {
+        let (digits, power) = number.significant_digits();
+        if digits.is_empty() {
+            return Ok(vec![0]);
         }
-        let unscaled = if number.as_f64().is_sign_negative() { -unscaled } else { unscaled };
-        let sign_bits = if unscaled < 0 { unscaled.leading_ones() } else { unscaled.leading_zeros() };
-        Some(unscaled.to_be_bytes()[(sign_bits as usize - 1) / 8..].to_vec())
+        let misfit = || Fault::new("the number exceeds the decimal's precision or scale");
+        let zeros = usize::try_from(power + self.scale as i64).map_err(|_| misfit())?;
+        let length = digits.len() + zeros;
+        if length > self.precision {
+            return Err(misfit());
+        }
+        if length.max(self.scale) > MAX_DIGITS {
+            return Err(Fault::new(format!("the decimal has more than the limit of {MAX_DIGITS} digits")));
+        }
+        let magnitude: BigInt = format!("{digits:0<length$}").parse().map_err(|_| misfit())?;
+        let unscaled = if number.as_f64().is_sign_negative() { -magnitude } else { magnitude };
+        Ok(unscaled.to_signed_bytes_be())
     }
 
     /// Returns how many bytes of sign must precede `bytes`.

@@ -137,7 +137,7 @@ fn floating(number: Number) -> Document {
     }
 }
 
-fn bytes(of: &Type, bytes: &[u8]) -> Document {
+pub(super) fn bytes(of: &Type, bytes: &[u8]) -> Document {
     match Decimal::of(of).and_then(|decimal| decimal.to_number(bytes)) {
         Some(number) => Document::Number(number),
         None => Document::String(bytes.iter().copied().map(char::from).collect()),

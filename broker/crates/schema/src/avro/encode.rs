@@ -1,4 +1,6 @@
-//! Turns JSON into a payload. It accepts what [decoding](super::decode) gives, and Avro's own JSON encoding.
+//! Turns JSON into a payload. It accepts what [decoding](super::decode) gives, and unions in Avro's JSON encoding.
+//!
+//! A value that its type cannot hold is refused, and never rounded or read as something else.
 
 use super::decimal::Decimal;
 use super::steps::Steps;
@@ -95,9 +97,13 @@ impl Encoder<'_> {
         let named = wrapper.and_then(|wrapper| wrapper.iter().next());
         let named = named.and_then(|(name, inner)| Some((union::position_of(types, branches, name)?, inner)));
         let plain = (0..branches.len()).filter(|&index| union::may_hold(&types[branches[index]], value));
+        let mut plain: Vec<_> = plain.collect();
+        if !self.in_default {
+            plain.sort_by_key(|&index| !matches!(types[branches[index]].shape, Shape::String | Shape::Enum(_)));
+        }
         let start = self.payload.len();
         let mut first_fault = None;
-        for (index, value) in named.into_iter().chain(plain.map(|index| (index, value))) {
+        for (index, value) in named.into_iter().chain(plain.into_iter().map(|index| (index, value))) {
             write_long(&mut self.payload, index as i64);
             match self.value(branches[index], value, depth) {
                 Err(fault) if !self.steps.exhausted() => first_fault.get_or_insert(fault),
@@ -116,13 +122,7 @@ impl Encoder<'_> {
             (Shape::Boolean, Document::Bool(value)) => self.payload.push(u8::from(*value)),
             (Shape::Int, Document::Number(number)) => self.integer(number, i32::MIN.into(), i32::MAX.into())?,
             (Shape::Long, Document::Number(number)) => self.integer(number, i64::MIN, i64::MAX)?,
-            (Shape::Float | Shape::Double, Document::Number(number)) => {
-                let value = if matches!(of.shape, Shape::Float) { number.as_f32().into() } else { number.as_f64() };
-                if !value.is_finite() && !self.in_default {
-                    return Err(Fault::new(format!("the number is too large for a {of}")));
-                }
-                self.floating(&of.shape, value);
-            }
+            (Shape::Float | Shape::Double, Document::Number(number)) => self.real(of, number)?,
             (Shape::Float | Shape::Double, Document::String(text)) => {
                 self.floating(&of.shape, union::non_finite(text).ok_or_else(mismatch)?);
             }
@@ -148,6 +148,24 @@ impl Encoder<'_> {
         Ok(())
     }
 
+    fn real(&mut self, of: &Type, number: &Number) -> Result<(), Fault> {
+        let is_float = matches!(of.shape, Shape::Float);
+        let nearest = if is_float { number.as_f32().into() } else { number.as_f64() };
+        if !self.in_default {
+            if !nearest.is_finite() {
+                return Err(Fault::new(format!("the number is too large for a {of}")));
+            }
+            let is_kept = number.is_kept_by(nearest) || (is_float && number.is_kept_by(number.as_f32()));
+            if !is_kept {
+                return Err(Fault::new(format!(
+                    "a {of} would lose digits of the number; round it, or use a wider type"
+                )));
+            }
+        }
+        self.floating(&of.shape, nearest);
+        Ok(())
+    }
+
     fn floating(&mut self, shape: &Shape, value: f64) {
         match shape {
             Shape::Float => self.payload.extend((value as f32).to_le_bytes()),
@@ -156,8 +174,8 @@ impl Encoder<'_> {
     }
 
     fn characters(&mut self, of: &Type, text: &str) -> Result<(), Fault> {
-        // As bytes, "1.50" would be a very different number.
-        if !self.in_default && Decimal::of(of).is_some() && text.parse::<f64>().is_ok() {
+        // As bytes, any text is some number: "N/A" is 5123905.
+        if !self.in_default && Decimal::of(of).is_some() {
             return Err(Fault::new("write a decimal as a number, without quotes"));
         }
         let bytes: Result<Vec<_>, _> = text.chars().map(u8::try_from).collect();
@@ -166,8 +184,7 @@ impl Encoder<'_> {
     }
 
     fn decimal(&mut self, of: &Type, decimal: &Decimal, number: &Number) -> Result<(), Fault> {
-        let digits = decimal.to_bytes(number);
-        let digits = digits.ok_or_else(|| Fault::new("the number exceeds the decimal's precision or scale"))?;
+        let digits = decimal.to_bytes(number)?;
         let padding = decimal.padding(&digits);
         self.steps.take_bytes(padding)?;
         let mut bytes = vec![if digits[0] < 0x80 { 0 } else { 0xff }; padding];

@@ -106,14 +106,56 @@ fn extreme_scalars_round_trip() {
 #[test]
 fn decimals_are_numbers_and_are_never_rounded() {
     let text = r#"{"type": "fixed", "name": "D", "size": 20, "logicalType": "decimal", "precision": 40, "scale": 2}"#;
-    let beyond_128_bits = format!("\"{}\"", "a".repeat(20));
+    let beyond_128_bits = format!("-{}.99", "9".repeat(38));
     round_trip(text, &["0.00", "-0.01", "1.28", "-1.28", "1234567890123456789012345678901234.56", &beyond_128_bits]);
     let decimal = schema(text);
     assert_eq!(decimal.encode("1.5e1").unwrap(), decimal.encode("15.0000").unwrap());
     for json in ["0.001", "1e38", "1e2000000000"] {
         assert_eq!(decimal.encode(json).unwrap_err().reason, "the number exceeds the decimal's precision or scale");
     }
-    assert_eq!(decimal.encode(r#""1.50""#).unwrap_err().reason, "write a decimal as a number, without quotes");
+    for json in [r#""1.50""#, r#""N/A""#, r#""""#, r#""twenty bytes of text""#] {
+        assert_eq!(decimal.encode(json).unwrap_err().reason, "write a decimal as a number, without quotes");
+    }
+}
+
+#[test]
+fn wide_decimals_are_numbers_up_to_a_limit() {
+    let text = r#"{"type": "bytes", "logicalType": "decimal", "precision": 2000000000, "scale": 38}"#;
+    round_trip(text, &[&format!("19.99{}", "0".repeat(36))]);
+    assert!(schema(text).encode("1e1000000000").unwrap_err().reason.contains("limit of 1000 digits"));
+    assert!(schema(text).decode(&[b'a'; 1000]).unwrap().starts_with("\"aaa"));
+}
+
+#[test]
+fn floating_point_numbers_keep_their_digits() {
+    let [float, double] = [r#""float""#, r#""double""#].map(schema);
+    for json in ["0.1", "0.1000000000", "0.10000000149011612", "16777216", "2097152.2", "2097152.3", "0e5", "1e30"] {
+        assert!(float.encode(json).is_ok() && double.encode(json).is_ok(), "{json}");
+    }
+    for (of, json) in [(&float, "16777217"), (&float, "1e-50"), (&double, "9007199254740993"), (&double, "1e-400")] {
+        assert!(of.encode(json).unwrap_err().reason.contains("would lose digits"), "{json}");
+    }
+}
+
+#[test]
+fn a_union_selects_a_branch_that_keeps_the_value() {
+    let union = schema(r#"["float", "double", "long", "bytes", "string"]"#);
+    for (json, branch) in [("0.5", 0), ("1234567.89", 1), ("9007199254740993", 2), (r#""NaN""#, 4), (r#""é""#, 4)] {
+        assert!(union.encode(json).unwrap().starts_with(&longs(&[branch])), "{json}");
+    }
+}
+
+#[test]
+fn a_repeated_key_is_refused() {
+    let error = schema(ORDER).encode(r#"{"id":1,"items":[],"id":2}"#).unwrap_err();
+    assert!(error.reason.contains(r#"the key "id" is repeated"#), "{error}");
+}
+
+#[test]
+fn only_the_outermost_bytes_have_no_length() {
+    assert_eq!(schema(r#""bytes""#).encode(r#""hi""#).unwrap(), b"hi");
+    assert_eq!(schema(r#"{"type": "bytes"}"#).validate(b"hi"), Ok(()));
+    assert_eq!(schema(r#"["bytes"]"#).encode(r#""hi""#).unwrap(), b"\0\x04hi");
 }
 
 #[test]

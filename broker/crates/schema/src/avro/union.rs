@@ -1,7 +1,7 @@
 //! How JSON selects the branch of a union.
 //!
-//! A plain value selects the first branch that it fits. An object whose only key is the name of a branch selects that
-//! branch, as in Avro's JSON encoding: `{"long": 5}`.
+//! A plain value selects the first branch that it fits, except that text prefers a string or an enum. An object whose
+//! only key is the name of a branch selects that branch, as in Avro's JSON encoding: `{"long": 5}`.
 
 use super::decimal::Decimal;
 use super::steps::{Steps, TooManySteps};

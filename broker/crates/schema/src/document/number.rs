@@ -36,11 +36,20 @@ impl Number {
         self.0.parse().unwrap_or(f32::NAN)
     }
 
-    /// Returns `unscaled` with its last `scale` digits after the point.
-    pub(crate) fn scaled(unscaled: i128, scale: usize) -> Self {
-        let digits = format!("{:0>width$}", unscaled.unsigned_abs(), width = scale + 1);
+    /// Whether a finite value has all the digits that were written. An `f32` keeps 0.1, and not 16777217.
+    pub(crate) fn is_kept_by(&self, nearest: impl std::fmt::LowerExp) -> bool {
+        let written = self.significant_digits();
+        let decimals = written.0.len().saturating_sub(1);
+        // The shortest text that identifies a value is not always its correct rounding.
+        let texts = [format!("{nearest:e}"), format!("{nearest:.decimals$e}")];
+        texts.into_iter().any(|text| Self(text).significant_digits() == written)
+    }
+
+    /// Returns the integer `unscaled` with its last `scale` digits after the point.
+    pub(crate) fn scaled(unscaled: &str, scale: usize) -> Self {
+        let digits = format!("{:0>width$}", unscaled.trim_start_matches('-'), width = scale + 1);
         let (whole, fraction) = digits.split_at(digits.len() - scale);
-        let sign = if unscaled < 0 { "-" } else { "" };
+        let sign = if unscaled.starts_with('-') { "-" } else { "" };
         let point = if scale == 0 { "" } else { "." };
         Self(format!("{sign}{whole}{point}{fraction}"))
     }
@@ -62,6 +71,14 @@ impl Number {
         let digits = format!("{whole}{fraction}").trim_start_matches('0').to_owned();
         // The parser has checked that the exponent fits.
         (digits, exponent.parse::<i64>().unwrap_or(0) - fraction.len() as i64)
+    }
+
+    /// Like [`Self::digits`], without trailing zeros. Equal magnitudes give equal results.
+    pub(crate) fn significant_digits(&self) -> (String, i64) {
+        let (digits, power) = self.digits();
+        let significant = digits.trim_end_matches('0');
+        let zeros = (digits.len() - significant.len()) as i64;
+        (significant.to_owned(), if significant.is_empty() { 0 } else { power + zeros })
     }
 
     fn java_decimal(&self) -> String {

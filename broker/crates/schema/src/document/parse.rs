@@ -6,10 +6,12 @@ use crate::limits::MAX_DEPTH;
 /// Jackson's limit on the characters of a number.
 const MAX_NUMBER_LENGTH: usize = 1000;
 
-/// Each syntax accepts a byte order mark and repeated keys.
+/// Each syntax accepts a byte order mark.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Syntax {
     Strict,
+    /// Refuses a repeated key, and names it. The others keep its last value.
+    UniqueKeys,
     /// Also accepts `//` and `/* */` comments, except after the value.
     Avro,
     /// Ignores text after the value.
@@ -119,6 +121,9 @@ impl Parser<'_> {
                 return Err(self.expected("a key in double quotes"));
             }
             let key = self.string()?;
+            if self.syntax == Syntax::UniqueKeys && object.get(&key).is_some() {
+                return Err(self.error(format!("the key {key:?} is repeated; remove one of its values")));
+            }
             if !self.take_token(":")? {
                 return Err(self.expected("':'"));
             }
