@@ -64,6 +64,10 @@ impl JsonSchema {
         let _ = self.validator();
     }
 
+    pub(crate) fn check_usable(&self) -> Result<(), InvalidValue> {
+        self.validator().map(drop)
+    }
+
     fn validator(&self) -> Result<&Validator, InvalidValue> {
         let built = if let Some(built) = self.validator.get() {
             built

@@ -97,7 +97,7 @@ pub struct Schema(Parsed);
 enum Parsed {
     Avro(avro::AvroSchema),
     Json(json::JsonSchema),
-    Protobuf(protobuf::ProtobufSchema),
+    Protobuf(Box<protobuf::ProtobufSchema>),
 }
 
 macro_rules! each_format {
@@ -123,7 +123,7 @@ impl Schema {
         Ok(Self(match kind {
             SchemaType::Avro => Parsed::Avro(avro::AvroSchema::parse(text, dependencies)?),
             SchemaType::Json => Parsed::Json(json::JsonSchema::parse(text, dependencies)?),
-            SchemaType::Protobuf => Parsed::Protobuf(protobuf::ProtobufSchema::parse(text, dependencies)?),
+            SchemaType::Protobuf => Parsed::Protobuf(Box::new(protobuf::ProtobufSchema::parse(text, dependencies)?)),
         }))
     }
 
@@ -183,6 +183,11 @@ impl Schema {
             Parsed::Json(schema) => schema.compile(),
             Parsed::Protobuf(schema) => schema.compile(),
         }
+    }
+
+    /// Fails for a JSON schema that a registry accepts, although [`Self::validate`] cannot run it.
+    pub fn check_usable(&self) -> Result<(), InvalidValue> {
+        if let Parsed::Json(schema) = &self.0 { schema.check_usable() } else { Ok(()) }
     }
 
     /// Checks that the whole payload is one value of this schema.

@@ -92,6 +92,7 @@ impl Recorded {
                 compare("the text of an import", &ours, self.unchecked.as_deref().unwrap_or_default())?;
                 return Ok(None);
             }
+            (Ok(_), None) if self.has_tuple_of_draft_2019() => return Ok(None),
             (Ok(_), None) => return Err("we accept a schema that Confluent refuses".into()),
             (Err(error), Some(_)) => return Err(format!("we refuse a schema that Confluent accepts: {error}")),
         };
@@ -109,6 +110,12 @@ impl Recorded {
             compare(&format!("format={name}"), &stored.format(name).unwrap_or_default(), theirs)?;
         }
         Ok(Some(Parsed { sent, stored }))
+    }
+
+    /// Confluent refuses these, although they are valid.
+    fn has_tuple_of_draft_2019(&self) -> bool {
+        let text: String = self.show().split_whitespace().collect();
+        text.contains("/draft/2019-09/") && text.contains(r#""items":["#)
     }
 
     fn show(&self) -> String {

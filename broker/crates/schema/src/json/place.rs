@@ -69,6 +69,14 @@ impl<'a> Place<'a> {
         self.value.get(self.draft.id_keyword())?.as_str()
     }
 
+    /// The empty name stands for `$recursiveAnchor`.
+    pub(super) fn has_dynamic_anchor(&self, name: &str) -> bool {
+        match name {
+            "" => self.value.get("$recursiveAnchor") == Some(&Document::Bool(true)),
+            _ => self.value.get("$dynamicAnchor").and_then(Document::as_str) == Some(name),
+        }
+    }
+
     pub(super) fn get(&self, key: &str) -> Option<Self> {
         self.value.get(key).map(|value| self.enter(value))
     }

@@ -79,7 +79,7 @@ impl<'a> Resolver<'a> {
         self.targets.get(number).cloned()
     }
 
-    pub(super) fn number(&mut self, target: &Place<'a>) -> usize {
+    fn number(&mut self, target: &Place<'a>) -> usize {
         *self.numbers.entry(target.value).or_insert_with(|| {
             self.targets.push(target.clone());
             self.targets.len() - 1
@@ -88,6 +88,12 @@ impl<'a> Resolver<'a> {
 
     /// Returns the number of the target that the value of a `$ref` names.
     pub(super) fn resolve(&mut self, reference: &Place<'a>) -> Result<usize, InvalidSchema> {
+        let target = self.find(reference)?;
+        Ok(self.number(&target))
+    }
+
+    /// Returns the schema that the value of a `$ref` names.
+    pub(super) fn find(&self, reference: &Place<'a>) -> Result<Place<'a>, InvalidSchema> {
         let uri = checked_uri(reference)?;
         let (address, fragment) = split_fragment(uri);
         let Some(resource) = self.resource(reference, address) else {
@@ -99,26 +105,17 @@ impl<'a> Resolver<'a> {
             _ if fragment.is_empty() => Some(resource),
             [Some(target), _] => Some(target.clone()),
             [None, Some(target)] if address.is_empty() => Some(target.clone()),
-            _ => follow_pointer(resource, fragment),
+            _ => follow_pointer(&resource, fragment),
         };
-        let target = target.ok_or_else(|| reference.error(format!("no schema is at {:?}", brief(uri))))?;
-        Ok(self.number(&target))
+        target.ok_or_else(|| reference.error(format!("no schema is at {:?}", brief(uri))))
     }
 
-    /// Resolves a `$dynamicRef` or `$recursiveRef`. The root may replace its target. Other documents on the way to it
-    /// should be able to as well, but a target here does not depend on the way.
-    pub(super) fn resolve_dynamic(&mut self, reference: &Place<'a>) -> Result<usize, InvalidSchema> {
-        let number = self.resolve(reference)?;
-        let fragment = split_fragment(reference.string()?).1;
-        let is_dynamic = |place: &Place<'a>| match fragment {
-            "" => place.value.get("$recursiveAnchor") == Some(&Document::Bool(true)),
-            name => place.value.get("$dynamicAnchor").and_then(Document::as_str) == Some(name),
-        };
-        let in_root = self.named.get(&(self.root.base.to_string(), fragment)).cloned();
-        match in_root {
-            Some(outer) if is_dynamic(&outer) && is_dynamic(&self.targets[number]) => Ok(self.number(&outer)),
-            _ => Ok(number),
-        }
+    /// Returns the schemas that a `$dynamicRef` or `$recursiveRef` can select, with their anchors' names.
+    pub(super) fn dynamic_anchors(&self) -> impl Iterator<Item = (&'a str, &Place<'a>)> {
+        self.named
+            .iter()
+            .map(|((_, name), place)| (*name, place))
+            .filter(|(name, place)| place.has_dynamic_anchor(name))
     }
 
     fn resource(&self, from: &Place<'a>, address: &str) -> Option<Place<'a>> {
@@ -144,16 +141,18 @@ pub(super) fn checked_uri<'a>(place: &Place<'a>) -> Result<&'a str, InvalidSchem
     }
 }
 
-fn follow_pointer<'a>(resource: Place<'a>, fragment: &str) -> Option<Place<'a>> {
-    // In the older drafts, Confluent ignores slashes at the end, and takes an unknown anchor for the document.
-    let is_modern = resource.draft == Draft::Modern;
-    let mut segments = if is_modern { fragment } else { fragment.trim_end_matches('/') }.split('/');
-    if segments.next() != Some("") && is_modern {
-        return None;
+fn follow_pointer<'a>(resource: &Place<'a>, fragment: &str) -> Option<Place<'a>> {
+    let follow = |pointer: &str| {
+        pointer.split('/').skip(1).try_fold(resource.clone(), |place, segment| {
+            place.step(&percent_decode(segment)?.replace("~1", "/").replace("~0", "~"))
+        })
+    };
+    if resource.draft == Draft::Modern {
+        return follow(fragment).filter(|_| fragment.starts_with('/'));
     }
-    segments.try_fold(resource, |place, segment| {
-        place.step(&percent_decode(segment)?.replace("~1", "/").replace("~0", "~"))
-    })
+    // In the older drafts, Confluent ignores slashes at the end, and takes an unknown anchor for the document.
+    let exact = follow(fragment).filter(|place| matches!(place.value, Document::Object(_) | Document::Bool(_)));
+    exact.or_else(|| follow(fragment.trim_end_matches('/')))
 }
 
 fn percent_decode(text: &str) -> Option<String> {

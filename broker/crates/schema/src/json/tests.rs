@@ -6,6 +6,7 @@ use super::*;
 use crate::limits::MAX_DEPTH;
 
 const DRAFT_4: &str = "http://json-schema.org/draft-04/schema#";
+const DRAFT_2019: &str = "https://json-schema.org/draft/2019-09/schema";
 const DRAFT_2020: &str = "https://json-schema.org/draft/2020-12/schema";
 
 fn schema(schema: &Value) -> JsonSchema {
@@ -124,6 +125,9 @@ fn validation_follows_each_draft() {
     let string = json!({"type": "string"});
     for (text, accepted, refused) in [
         (json!({"items": [string], "additionalItems": false}), json!(["a"]), json!(["a", 1])),
+        (json!({"$schema": DRAFT_2019, "items": [string], "additionalItems": false}), json!(["a"]), json!(["a", 1])),
+        (json!({"$ref": "#/x/", "x": {"": string}}), json!("a"), json!(1)),
+        (json!({"$ref": "#/x/", "x": string}), json!("a"), json!(1)),
         (json!({"pattern": r"^[\w-.]+\@\_\<$"}), json!("a-b.c@_<"), json!("a+b@_<")),
         (json!({"$ref": "#/x", "maxLength": 1, "x": string}), json!("ab"), json!(1)),
         (json!({"dependencies": {"a": ["b"], "c": false}}), json!({"a": 1, "b": 1}), json!({"a": 1})),
@@ -154,6 +158,40 @@ fn the_root_replaces_the_target_of_a_dynamic_ref() {
     let named = json!({"$schema": DRAFT_2020, "$dynamicAnchor": "node", "$ref": "tree.json", "required": ["name"]});
     let named = JsonSchema::parse(&named.to_string(), &[Dependency { name: "tree.json", text: &tree }]).unwrap();
     assert!(invalid(&named, &json!({"name": "a", "child": {}})).starts_with("field child.name:"));
+}
+
+#[test]
+fn the_target_of_a_dynamic_ref_depends_on_the_way_to_it() {
+    let page = json!({"$id": "page", "items": {"$dynamicRef": "#row"}, "$defs": {"row": {"$dynamicAnchor": "row"}}});
+    let page_of =
+        |name| json!({"$id": name, "$ref": "page", "$defs": {"row": {"$dynamicAnchor": "row", "type": name}}});
+    let report = schema(&json!({
+        "$schema": DRAFT_2020,
+        "properties": {"names": page_of("string"), "counts": page_of("integer"), "any": {"$ref": "page"}},
+        "$defs": {"page": page},
+    }));
+    report.validate(br#"{"names": ["a"], "counts": [1], "any": [null]}"#).unwrap();
+    assert!(invalid(&report, &json!({"names": [1]})).starts_with("field names[0]:"));
+    assert!(invalid(&report, &json!({"counts": ["a"]})).starts_with("field counts[0]:"));
+}
+
+#[test]
+fn dynamic_scopes_are_bounded() {
+    let level = |index: usize| {
+        let next = format!("root#/levels/{}", index + 1);
+        let side = |side| json!({"$id": format!("{side}{index}"), "$dynamicAnchor": format!("a{index}"), "$ref": next});
+        json!({"allOf": [side("left"), side("right")]})
+    };
+    let levels: Vec<_> = (0..40).map(level).chain([json!(true)]).collect();
+    let doubling = schema(&json!({"$schema": DRAFT_2020, "$id": "root", "$ref": "#/levels/0", "levels": levels}));
+    assert!(invalid(&doubling, &json!(1)).contains("use fewer dynamic anchors"));
+}
+
+#[test]
+fn tuples_of_draft_2019_are_compared() {
+    let tuple = |name, rest| json!({"$schema": DRAFT_2019, "items": [{"type": name}], "additionalItems": rest});
+    assert_eq!(problems(&tuple("integer", false), &tuple("number", true)), [""; 0]);
+    assert_eq!(problems(&tuple("number", true), &tuple("integer", false)).len(), 2);
 }
 
 #[test]

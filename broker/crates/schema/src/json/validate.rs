@@ -7,6 +7,7 @@
 mod budget;
 mod bundle;
 mod chains;
+mod definitions;
 
 use jsonschema::error::ValidationErrorKind;
 use jsonschema::{PatternOptions, Registry, ValidationError, ValidationOptions};

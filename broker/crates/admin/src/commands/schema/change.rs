@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use clap::Args;
 use serde_json::json;
 
+use super::compare::warn_if_unusable;
 use super::source::Source;
 use super::{subject_name, version_number};
 use crate::admin::{Admin, AdminError, ErrorKind};
@@ -27,6 +28,7 @@ impl Register {
     pub(super) async fn run(&self, admin: &Admin, args: &ClientArgs) -> anyhow::Result<ExitCode> {
         let definition = self.source.read(&self.file)?;
         let registered = admin.register_schema(&self.subject, &definition, self.source.normalize).await?;
+        warn_if_unusable(admin, &self.subject, &definition).await;
         let version = optional(registered.version.map(|version| format!("version {version} of ")));
         let text = format!("Registered as {version}{}, with id {}.", self.subject, optional(registered.id));
         args.finish(&registered, || escape(&text))

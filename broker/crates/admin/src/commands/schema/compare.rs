@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Args;
+use goatq_schema::SchemaType;
 use serde_json::json;
 
 use super::source::Source;
@@ -38,12 +39,26 @@ impl Check {
             args.print(&verdict, || format!("The schema is not compatible with {}:\n{reasons}", escape(subject)))?;
             return Ok(ExitCode::from(RISKS_FOUND));
         }
+        warn_if_unusable(admin, subject, &definition).await;
         // A misspelled subject accepts every schema.
         if admin.subject_versions(subject, false).await.is_err_and(|error| error.kind == ErrorKind::NotFound) {
             eprintln!("warning: subject {} does not exist, so there was nothing to check against", escape(subject));
         }
         args.finish(&verdict, || format!("The schema is compatible with {}.", escape(subject)))
     }
+}
+
+/// The registry accepts the JSON schemas that Confluent's does, and cannot run a few of them.
+pub(super) async fn warn_if_unusable(admin: &Admin, subject: &str, definition: &Definition) {
+    if definition.schema_type != SchemaType::Json {
+        return;
+    }
+    let warning = match admin.resolve_schema(definition, Some(subject)).await.map(|it| it.schema.check_usable()) {
+        Ok(Ok(())) => return,
+        Ok(Err(error)) => format!("--encode and payload validation will refuse every record, because {error}"),
+        Err(error) => format!("cannot check whether the schema can validate records: {error}"),
+    };
+    eprintln!("warning: {}", escape(&warning));
 }
 
 #[derive(Debug, Args)]

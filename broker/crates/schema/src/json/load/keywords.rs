@@ -98,6 +98,12 @@ impl<'a> Loader<'a> {
     fn items(&mut self, typed: &mut Typed, schema: &Place<'a>, items: &Place<'a>) -> Loaded<()> {
         let has_tuple = schema.value.get("prefixItems").and_then(Document::as_array).is_some_and(|it| !it.is_empty());
         match (items.value, self.draft(schema)) {
+            (Document::Array(_), Draft::Modern) if !has_tuple && self.is_draft_2019(schema) => {
+                typed.tuple = self.nodes(items)?;
+                if let Some(rest) = schema.get("additionalItems") {
+                    typed.additional = self.additional(&rest)?;
+                }
+            }
             (Document::Array(_), Draft::Modern) => {
                 return Err(items.error("expected a schema; write a tuple with prefixItems and draft 2020-12"));
             }
@@ -109,6 +115,11 @@ impl<'a> Loader<'a> {
             _ => typed.items = Some(self.node(items)?),
         }
         Ok(())
+    }
+
+    fn is_draft_2019(&self, schema: &Place<'a>) -> bool {
+        let uri = schema.document.get("$schema").or(self.resolver.root.value.get("$schema"));
+        uri.and_then(Document::as_str).is_some_and(|uri| uri.contains("/draft/2019-09/"))
     }
 
     fn additional(&mut self, value: &Place<'a>) -> Loaded<Additional> {

@@ -9,10 +9,11 @@ use jsonschema::paths::Location;
 use jsonschema::{Keyword, ValidationError};
 use serde_json::{Map, Value, json};
 
+use super::definitions::{Definitions, Scope};
 use super::{budget, chains};
 use crate::document::Document;
 use crate::json::pattern;
-use crate::json::place::{Draft, Place};
+use crate::json::place::{Draft, Place, split_fragment};
 use crate::json::resolve::{Resolver, Sources};
 use crate::{InvalidSchema, memory};
 
@@ -35,11 +36,19 @@ pub(super) struct Bundle {
 }
 
 pub(super) fn bundle(sources: &Sources) -> Bundled<Bundle> {
-    let mut bundler = Bundler { resolver: Resolver::new(sources), patterns: BTreeSet::new(), has_unevaluated: false };
-    let root = bundler.resolver.root.clone();
-    let root = bundler.define(&root);
+    let resolver = Resolver::new(sources);
+    let root = resolver.root.clone();
+    let mut bundler = Bundler {
+        definitions: Definitions::new(&resolver),
+        scope: Scope::default(),
+        resolver,
+        patterns: BTreeSet::new(),
+        has_unevaluated: false,
+    };
+    let root = bundler.define(&root)?;
     let mut definitions = Map::new();
-    while let Some(target) = bundler.resolver.target(definitions.len()) {
+    while let Some((target, scope)) = bundler.definitions.get(definitions.len()) {
+        bundler.scope = scope;
         let guard = json!({ budget::KEYWORD: target.value.weight() });
         let guarded = object([("if", guard), ("then", bundler.schema(&target, 0)?), ("else", false.into())]);
         definitions.insert(definitions.len().to_string(), guarded);
@@ -80,32 +89,55 @@ fn current_name<'a>(keyword: &'a str, schema: &Place<'_>) -> Option<&'a str> {
 
 struct Bundler<'a> {
     resolver: Resolver<'a>,
+    definitions: Definitions<'a>,
+    /// That of the schema which is being rewritten.
+    scope: Scope,
     patterns: BTreeSet<String>,
     has_unevaluated: bool,
 }
 
 impl<'a> Bundler<'a> {
     /// Makes a schema a definition, and returns a `$ref` to it.
-    fn define(&mut self, schema: &Place<'a>) -> Value {
-        reference(self.resolver.number(schema))
+    fn define(&mut self, schema: &Place<'a>) -> Bundled {
+        self.definitions.number(self.scope, schema).map(reference)
+    }
+
+    fn static_reference(&mut self, uri: &Place<'a>) -> Bundled {
+        self.define(&self.resolver.find(uri)?)
+    }
+
+    /// The scope replaces only a target that has the dynamic anchor itself.
+    fn dynamic_reference(&mut self, uri: &Place<'a>) -> Bundled {
+        let target = self.resolver.find(uri)?;
+        let name = split_fragment(uri.string()?).1;
+        let outermost = self.definitions.anchor(self.scope, name).filter(|_| target.has_dynamic_anchor(name));
+        self.define(&outermost.unwrap_or(target))
     }
 
     fn schema(&mut self, schema: &Place<'a>, depth: usize) -> Bundled {
+        let outer = self.scope;
+        self.scope = self.definitions.enter(outer, schema)?;
+        let bundled = self.schema_in_scope(schema, depth);
+        self.scope = outer;
+        bundled
+    }
+
+    fn schema_in_scope(&mut self, schema: &Place<'a>, depth: usize) -> Bundled {
         memory::reserve(SUBSCHEMA_BYTES)?;
         if schema.value.as_object().is_none() {
             return Ok(schema.value.as_bool().unwrap_or(true).into());
         }
         if depth == MAX_INLINE_DEPTH {
-            return Ok(self.define(schema));
+            return self.define(schema);
         }
         if let Some(uri) = schema.get("$ref").filter(|_| schema.draft != Draft::Modern) {
-            return self.resolver.resolve(&uri).map(reference);
+            return self.static_reference(&uri);
         }
         let (mut keywords, mut all_of) = (Map::new(), Vec::new());
         for (keyword, value) in schema.members()? {
             match current_name(keyword, schema) {
-                Some("$ref") => all_of.push(reference(self.resolver.resolve(&value)?)),
-                Some("$dynamicRef" | "$recursiveRef") => all_of.push(reference(self.resolver.resolve_dynamic(&value)?)),
+                Some("$ref") => all_of.push(self.static_reference(&value)?),
+                Some("$dynamicRef" | "$recursiveRef") => all_of.push(self.dynamic_reference(&value)?),
                 Some("allOf") => all_of.extend(self.schemas(&value, depth + 1)?),
                 Some(name @ ("anyOf" | "oneOf")) => all_of.push(self.union(name, &value, depth + 1)?),
                 Some(name) => keywords.extend(self.keyword(name, &value, depth + 1)?.map(|value| (name.into(), value))),
@@ -163,7 +195,7 @@ impl<'a> Bundler<'a> {
             && (allows_only_null(first) || allows_only_null(second))
         {
             // Errors of an optional value then name the field within it.
-            let other = self.define(if allows_only_null(first) { second } else { first });
+            let other = self.define(if allows_only_null(first) { second } else { first })?;
             let for_null = if keyword == "oneOf" { json!({ "not": other }) } else { true.into() };
             return Ok(json!({ "if": { "type": "null" }, "then": for_null, "else": other }));
         }
