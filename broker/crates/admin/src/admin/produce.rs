@@ -42,6 +42,10 @@ pub struct Producer<'a> {
     keyless_bytes: usize,
     /// Whether a record that is too large for the topic is sent again compressed.
     pub(super) compresses: bool,
+    /// Whether the records that the broker names as invalid are left out, so that the others are written.
+    pub(super) skips_invalid: bool,
+    /// The indexes of the records that the last call of [`Self::send`] left out, with the reasons.
+    pub(super) skipped: BTreeMap<usize, String>,
     refused: Option<usize>,
 }
 
@@ -76,6 +80,8 @@ impl Admin {
             sequences: BTreeMap::new(),
             keyless_bytes: 0,
             compresses: false,
+            skips_invalid: false,
+            skipped: BTreeMap::new(),
             refused: None,
         })
     }
@@ -85,6 +91,7 @@ impl Producer<'_> {
     /// Writes the records and returns where each went. After an error, some may have been written and the producer
     /// must not be used again. The caller bounds the size of `records`.
     pub async fn send(&mut self, records: &[NewRecord]) -> Result<Vec<Produced>> {
+        self.skipped.clear();
         let mut queues: BTreeMap<i32, Queue> = BTreeMap::new();
         for (index, record) in records.iter().enumerate() {
             let queue = queues.entry(self.partition_for(record)?).or_default();
@@ -179,6 +186,18 @@ impl Producer<'_> {
         builder.build()
     }
 
+    /// Removes the records that a refusal names from their queue. Returns whether there were any.
+    fn skip_blamed(&mut self, queue: &mut Queue, result: &PartitionProduceResponse) -> bool {
+        let before = queue.indexes.len();
+        self.skipped.extend(result.record_errors.iter().filter_map(|error| {
+            let index = *queue.indexes.get(usize::try_from(error.batch_index).ok()?)?;
+            Some((index, error.batch_index_error_message.as_deref().unwrap_or("it is invalid").to_owned()))
+        }));
+        queue.indexes.retain(|index| !self.skipped.contains_key(index));
+        queue.batch_length = queue.batch_length.min(queue.indexes.len());
+        queue.indexes.len() < before
+    }
+
     /// Removes an acknowledged batch from its queue, or halves or compresses a batch that is too large for the topic.
     fn complete(
         &mut self,
@@ -197,6 +216,9 @@ impl Producer<'_> {
         }
         let blamed = result.record_errors.first();
         if code == Some(ErrorCode::InvalidRecord) {
+            if self.skips_invalid && self.skip_blamed(queue, result) {
+                return Ok(());
+            }
             self.refused =
                 blamed.and_then(|error| queue.indexes.get(usize::try_from(error.batch_index).ok()?).copied());
         }

@@ -41,6 +41,9 @@ pub(crate) struct Totals {
     pub(crate) sent: u64,
     /// Dead letters without a copy of their record, which the source topic no longer has.
     pub(crate) unavailable: u64,
+    /// Dead letters that their topic refused. `None` unless the redrive skips them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) invalid: Option<u64>,
 }
 
 pub(crate) struct Redrive<'a> {
@@ -56,6 +59,16 @@ pub(crate) struct Redrive<'a> {
     fetched: VecDeque<ConsumedRecord>,
     producers: BTreeMap<String, Producer<'a>>,
     pub(crate) totals: Totals,
+    /// Names each invalid dead letter that the last step skipped, with the reason.
+    pub(crate) skipped: Vec<String>,
+}
+
+/// The records of one step for one topic.
+#[derive(Default)]
+struct Outgoing {
+    records: Vec<NewRecord>,
+    /// The partition and the offset of each record's dead letter.
+    letters: Vec<(i32, i64)>,
 }
 
 /// Where a dead letter's record was.
@@ -136,6 +149,7 @@ impl Admin {
             fetched: VecDeque::new(),
             producers: BTreeMap::new(),
             totals: Totals::default(),
+            skipped: Vec::new(),
         })
     }
 
@@ -164,8 +178,14 @@ impl Admin {
 }
 
 impl Redrive<'_> {
+    /// Makes the redrive pass over the records that their topic refuses. No later redrive sends them.
+    pub(crate) fn skip_invalid(&mut self) {
+        self.totals.invalid = Some(0);
+    }
+
     /// Sends up to `max_records` records with the timestamp `now_ms`. Returns false when no dead letters are left.
     pub(crate) async fn step(&mut self, max_records: u64, now_ms: i64) -> Result<bool> {
+        self.skipped.clear();
         if self.fetched.is_empty() {
             let is_before_end = |partition: i32, offset: i64| self.end.get(&partition).is_some_and(|end| offset < *end);
             self.cursor.next.retain(|partition, next| is_before_end(*partition, *next));
@@ -177,7 +197,7 @@ impl Redrive<'_> {
             self.fetched = self.admin.fetch(&mut self.cursor, LIMITS).await?.into();
             self.fetched.retain(|letter| is_before_end(letter.partition, letter.offset));
         }
-        let mut by_topic: BTreeMap<String, Vec<NewRecord>> = BTreeMap::new();
+        let mut by_topic: BTreeMap<String, Outgoing> = BTreeMap::new();
         let (mut count, mut bytes, unavailable) = (0, 0, self.totals.unavailable);
         while count < max_records
             && bytes < LIMITS.max_bytes
@@ -187,25 +207,43 @@ impl Redrive<'_> {
             if let Some(origin) = self.select(&mut letter).await? {
                 count += 1;
                 bytes += letter.size();
-                by_topic.entry(origin.topic).or_default().push(self.record(letter, origin.partition, now_ms));
+                let outgoing = by_topic.entry(origin.topic).or_default();
+                outgoing.letters.push((letter.partition, letter.offset));
+                outgoing.records.push(self.record(letter, origin.partition, now_ms));
             }
         }
         if !self.dry_run {
-            for (topic, records) in by_topic {
-                let producer = match self.producers.entry(topic.clone()) {
-                    Entry::Occupied(entry) => entry.into_mut(),
-                    Entry::Vacant(entry) => entry.insert(self.admin.producer(&topic, false).await?),
-                };
-                // The record's own producer may have compressed it to fit.
-                producer.compresses = true;
-                producer.send(&records).await?;
+            for (topic, outgoing) in by_topic {
+                self.send(&topic, &outgoing).await?;
             }
         }
-        self.totals.sent += count;
+        let skipped = self.skipped.len() as u64;
+        self.totals.sent += count - skipped;
+        self.totals.invalid = self.totals.invalid.map(|invalid| invalid + skipped);
         if count > 0 || self.totals.unavailable > unavailable {
             self.history.save(now_ms).await?;
         }
         Ok(true)
+    }
+
+    async fn send(&mut self, topic: &str, outgoing: &Outgoing) -> Result<()> {
+        let producer = match self.producers.entry(topic.to_owned()) {
+            Entry::Occupied(entry) => entry.into_mut(),
+            Entry::Vacant(entry) => entry.insert(self.admin.producer(topic, false).await?),
+        };
+        // The record's own producer may have compressed it to fit.
+        producer.compresses = true;
+        producer.skips_invalid = self.totals.invalid.is_some();
+        let sent = producer.send(&outgoing.records).await;
+        let letter = |index: usize| {
+            let (partition, offset) = outgoing.letters[index];
+            format!("the dead letter at offset {offset} of {}-{partition}", self.cursor.topic)
+        };
+        self.skipped.extend(producer.skipped.iter().map(|(index, reason)| format!("{}: {reason}", letter(*index))));
+        sent.map(drop).map_err(|error| match producer.refused_record(&error) {
+            Some(index) => error.about(format_args!("{} is invalid (--skip-invalid sends the others)", letter(index))),
+            None => error,
+        })
     }
 
     /// Returns the origin of a dead letter that must be sent, after adding its record if the broker copied none.

@@ -44,6 +44,9 @@ pub struct Redrive {
     /// The dead-letter topic [default: the queue's]
     #[arg(long, value_name = "TOPIC")]
     from: Option<String>,
+    /// Skip and name the records that the topic refuses as invalid. No later redrive sends them.
+    #[arg(long, conflicts_with = "dry_run")]
+    skip_invalid: bool,
     /// Count the records without sending them.
     #[arg(long)]
     dry_run: bool,
@@ -74,6 +77,9 @@ impl Redrive {
         let (filter, key, topic) = (self.filter.join(","), self.key.clone(), self.topic.clone());
         let selection = Selection { filter, key, topic, since_ms: self.since };
         let mut redrive = admin.redrive(&self.queue, self.from.as_deref(), &selection, self.dry_run).await?;
+        if self.skip_invalid {
+            redrive.skip_invalid();
+        }
         // A signal takes effect between steps, when the position is saved.
         let stop = signals::graceful()?;
         let (clock, mut progress) = (SystemClock::new(), Progress::new());
@@ -84,6 +90,9 @@ impl Redrive {
             let stopped = || format!("the redrive stopped after {}", count(before, "record"));
             if limit == 0 || !redrive.step(limit, clock.wall_ms()).await.with_context(stopped)? {
                 return Ok(redrive.totals);
+            }
+            for letter in &redrive.skipped {
+                eprintln!("warning: skipped {}", escape(letter));
             }
             progress.update(count(redrive.totals.sent, "record"));
             let pause = Duration::from_micros((redrive.totals.sent - before) * 1_000_000 / rate);
