@@ -45,11 +45,12 @@ impl Registry {
         call.dispatch(&request.route).and_then(|outcome| self.finish(outcome)).unwrap_or_else(Outcome::from)
     }
 
-    /// Repeats each tombstone for the other spellings of its key, and bounds the batch.
+    /// Settles conflicts, repeats each tombstone for the other spellings of its key, and bounds the batch.
     fn finish(&self, mut outcome: Outcome) -> Handled {
+        let mut records = self.settle_conflicts(&mut outcome);
         let tombstones = outcome.records.iter().filter(|record| record.value.is_none());
         let spellings = tombstones.filter_map(|record| self.spellings.get(&record.key)).flatten();
-        let mut records: Vec<_> = spellings.map(|key| Record { key: key.clone(), value: None }).collect();
+        records.extend(spellings.map(|key| Record { key: key.clone(), value: None }));
         records.append(&mut outcome.records);
 
         let size = |record: &Record| record.key.len() + record.value.as_ref().map_or(0, |value| value.len());

@@ -36,9 +36,19 @@ pub(crate) struct Parsed {
     printed: OnceLock<String>,
     normalized: OnceLock<Result<String, InvalidSchema>>,
     shape: OnceLock<String>,
+    checked: OnceLock<Result<(), InvalidSchema>>,
 }
 
 impl Parsed {
+    pub(crate) fn check_new(&self) -> Result<(), InvalidSchema> {
+        if let Some(known) = self.checked.get() {
+            return known.clone();
+        }
+        let checked = self.schema.check_new();
+        memory::check()?;
+        self.checked.get_or_init(|| checked).clone()
+    }
+
     pub(crate) fn printed(&self) -> &str {
         self.printed.get_or_init(|| self.schema.print())
     }
@@ -107,8 +117,16 @@ impl Cache {
             memory::scoped(|| Schema::parse(source.content.schema_type, &source.content.schema, &dependencies));
         let bytes = source.bytes() + schema.as_ref().map_or_else(|error| error.0.len(), |_| reserved);
         let parsed = schema.map(|schema| {
-            let (printed, normalized, shape) = Default::default();
-            Arc::new(Parsed { source: source.clone(), schema: Arc::new(schema), bytes, printed, normalized, shape })
+            let (printed, normalized, shape, checked) = Default::default();
+            Arc::new(Parsed {
+                source: source.clone(),
+                schema: Arc::new(schema),
+                bytes,
+                printed,
+                normalized,
+                shape,
+                checked,
+            })
         });
         self.insert(key, Value::Schema(parsed.clone()), bytes);
         parsed

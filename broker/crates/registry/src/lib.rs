@@ -10,6 +10,7 @@
 mod access;
 mod api;
 mod cache;
+mod conflicts;
 mod content;
 mod contract;
 mod json;

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use goatq_schema::framing::SchemaId;
 use rpds::{RedBlackTreeMapSync as Map, RedBlackTreeSetSync as Set};
 
+use crate::conflicts::Conflict;
 use crate::record::{IdValue, Key, ModeValue, SchemaValue, VersionValue, decode};
 use crate::settings::Config;
 use crate::state::{Ids, Include, Place, Versions, select};
@@ -20,7 +21,7 @@ impl Registry {
     /// Estimates the memory of this state.
     pub fn bytes(&self) -> usize {
         let settings = self.modes.size() + self.contexts.size() + self.ids.size() + self.spellings.size();
-        self.bytes + settings * SETTING_BYTES
+        self.bytes + (settings + self.conflicts.size()) * SETTING_BYTES
     }
 
     /// Returns what a change would add to [`Self::bytes`].
@@ -40,11 +41,12 @@ impl Registry {
         let unreadable = |reason| BadRecord::Unreadable { offset, reason };
         let Some(decoded) = Key::decode(key).map_err(unreadable)? else { return Ok(()) };
         self.note_spelling(&decoded, key, value.is_some());
+        self.conflicts.remove_mut(key);
         match (decoded, value) {
             (key, None) => self.apply_tombstone(key),
             (Key::Schema(subject, version), Some(value)) => {
                 let value = self.decode_schema(&subject, value).map_err(unreadable)?;
-                self.apply_schema(value.into_stored(subject, version, timestamp_ms), offset)?;
+                self.apply_schema(key, value.into_stored(subject, version, timestamp_ms), offset)?;
             }
             (key, Some(value)) => self.apply_value(key, value).map_err(unreadable)?,
         }
@@ -72,10 +74,13 @@ impl Registry {
         })
     }
 
-    fn apply_schema(&mut self, mut stored: StoredSchema, offset: i64) -> Result<(), BadRecord> {
-        if let Some(first) = self.holders(stored.subject.context(), SchemaId::Number(stored.id)).next() {
+    fn apply_schema(&mut self, key: &[u8], mut stored: StoredSchema, offset: i64) -> Result<(), BadRecord> {
+        let first = self.holders(stored.subject.context(), SchemaId::Number(stored.id)).next();
+        if let Some(first) = first {
             // Other registries accept a record that differs only beside the text, so their topics may hold one.
             if first.content.schema != stored.content.schema {
+                let conflict = Conflict { subject: stored.subject.clone(), version: stored.version, id: stored.id };
+                self.conflicts.insert_mut(Bytes::copy_from_slice(key), conflict);
                 return Err(BadRecord::IdConflict { offset, id: stored.id, subject: stored.subject.to_string() });
             }
             if first.content == stored.content {

@@ -8,6 +8,7 @@ use goatq_schema::SchemaType;
 use goatq_schema::framing::{Guid, SchemaId};
 use rpds::{RedBlackTreeMapSync as Map, RedBlackTreeSetSync as Set};
 
+use crate::conflicts::Conflict;
 use crate::content::{Content, LATEST};
 use crate::record::{Key, Record};
 use crate::settings::{Config, Mode};
@@ -95,6 +96,8 @@ pub struct Registry {
     pub(crate) modes: Map<Subject, Mode>,
     /// Other registries' spellings of a key. Compaction keeps their records until each gets its own tombstone.
     pub(crate) spellings: Map<Bytes, Set<Bytes>>,
+    /// By the key of the skipped record.
+    pub(crate) conflicts: Map<Bytes, Conflict>,
     pub(crate) counts: Counts,
     /// The memory of the versions and the configs.
     pub(crate) bytes: usize,

@@ -5,7 +5,7 @@ use crate::{Dependency, InvalidSchema};
 /// The text of one schema. A stored record with its escapes must also fit `_schemas`.
 pub const MAX_SCHEMA_BYTES: usize = 1 << 20;
 /// The schemas that one refers to, directly or not.
-pub const MAX_DEPENDENCIES: usize = 256;
+pub const MAX_DEPENDENCIES: usize = 1024;
 /// The text of those together.
 pub const MAX_DEPENDENCY_BYTES: usize = 8 << 20;
 /// The memory of one JSON value as a tree.

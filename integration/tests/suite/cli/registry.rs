@@ -163,3 +163,40 @@ fn a_broker_serves_its_copy_while_the_topic_has_no_leader() {
     })
     .unwrap();
 }
+
+#[test]
+fn validation_without_a_registry_names_the_cause() {
+    let (_node, cli) = start();
+    cli.ok("topic create t -c value.schema.validation=id");
+    cli.shows("cluster doctor", "the schema registry is off");
+    refuses(&cli, "topic produce t --raw", VALID, "the schema registry is off; set schema.registry.listener");
+}
+
+#[test]
+fn a_schema_that_cannot_validate_gets_a_warning() {
+    let (_node, cli) = start_registry();
+    for verb in ["check", "register"] {
+        let output = cli.output(&format!("schema {verb} s - -t json"), br#"{"multipleOf": -1}"#);
+        let is_warned = String::from_utf8_lossy(&output.stderr).contains("will refuse every record");
+        assert!(output.status.success() && is_warned, "{output:?}");
+    }
+}
+
+#[test]
+fn a_redrive_names_an_invalid_dead_letter_and_can_skip_it() {
+    let (_node, cli) = start_registry();
+    cli.ok("queue create jobs -p 1");
+    cli.pipe("schema register jobs-value - -t avro", ORDER);
+    for value in [VALID, TRUNCATED, VALID, "text"] {
+        cli.pipe("topic produce jobs --raw -H goatq-ttl-ms=0", value);
+    }
+    cli.shows("queue list", "jobs jobs 0 0 0 0 4 ");
+    cli.ok("topic alter jobs -c value.schema.validation=payload -y");
+    refuses(&cli, "queue redrive jobs", "", "offset 1 of dlq.jobs-0 is invalid (--skip-invalid");
+    let output = cli.output("queue redrive jobs --skip-invalid --json", b"");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("skipped the dead letter at offset 3"), "{output:?}");
+    let totals: Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert_eq!(totals, json!({ "sent": 2, "unavailable": 0, "invalid": 2 }));
+    assert_eq!(cli.json("queue redrive jobs")["sent"], 0);
+    assert_eq!(cli.ok("topic consume jobs -e -o 4 --decode").lines().count(), 2);
+}

@@ -9,6 +9,7 @@ mod tiering;
 use std::fmt::Display;
 use std::time::Duration;
 
+use goatq_config::schemas;
 use goatq_controller::format::BASE_FORMAT_LEVEL;
 use goatq_net::certificates::CERTIFICATE_EXPIRY;
 use goatq_protocol::message::DescribeLogDirsRequest;
@@ -50,6 +51,7 @@ pub(crate) const CHECKS: [&str; 19] = [
 const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 /// The most names that a summary lists.
 const MAX_EXAMPLES: usize = 5;
+const VALIDATION_KEYS: [&str; 2] = ["key.schema.validation", "value.schema.validation"];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -196,7 +198,8 @@ impl Admin {
 
     async fn check_topic_configs(&self, topics: &[Topic]) -> Result<Vec<Finding>> {
         let resources: Vec<_> = topics.iter().map(|topic| Resource::Topic(topic.name.clone())).collect();
-        let response = self.send(Target::Any, &describe_request(&resources, &replication::CONFIG_KEYS), 4).await?;
+        let keys = [&replication::CONFIG_KEYS[..], &VALIDATION_KEYS].concat();
+        let response = self.send(Target::Any, &describe_request(&resources, &keys), 4).await?;
         let mut configured = Vec::new();
         for result in &response.results {
             let Ok(index) = topics.binary_search_by(|topic| (*topic.name).cmp(&result.resource_name)) else { continue };
@@ -205,7 +208,27 @@ impl Admin {
                 entries => configured.push((&topics[index], entries?)),
             }
         }
-        Ok(replication::configs(&configured))
+        let mut findings = replication::configs(&configured);
+        // Validation also works with the schemas that another registry keeps in that topic.
+        if !topics.iter().any(|topic| topic.name == schemas::TOPIC) {
+            findings.extend(or_skipped("schemas", self.check_validation(&configured).await));
+        }
+        Ok(findings)
+    }
+
+    async fn check_validation(&self, configured: &[(&Topic, Vec<ConfigEntry>)]) -> Result<Vec<Finding>> {
+        let mut names = Vec::new();
+        for (topic, entries) in configured {
+            if VALIDATION_KEYS.iter().filter_map(|key| value_of::<String>(entries, key)).any(|level| level != "none") {
+                names.push(&topic.name);
+            }
+        }
+        if names.is_empty() || !self.lacks_registry().await? {
+            return Ok(Vec::new());
+        }
+        let summary = "the schema registry is off, so topics that validate schemas refuse records";
+        let remedy = format!("Set {} on every broker, or turn the topics' validation off.", schemas::LISTENER);
+        Ok(Vec::from_iter(Finding::new(Severity::Critical, "schemas", summary, remedy).affecting(names.iter())))
     }
 
     async fn broker_configs(&self, brokers: &[i32], keys: &[&str]) -> Vec<(i32, Result<Vec<ConfigEntry>>)> {

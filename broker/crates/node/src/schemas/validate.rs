@@ -92,6 +92,14 @@ impl PartCheck<'_> {
     #[inline(never)]
     fn check(&mut self, record: &RecordRef<'_>) -> Result<(), String> {
         let (Some(data), header) = self.read(record) else { return Ok(()) };
+        // Another registry may write the topic, so the setting alone is no fault.
+        if !self.schemas.is_enabled() && self.registry.is_empty() {
+            return Err(format!(
+                "needs a schema, but the schema registry is off; set {LISTENER} on every broker, or set the topic's \
+                 {}.schema.validation=none",
+                self.name()
+            ));
+        }
         let framed = Framed::read(data, header);
         let framed = framed.ok_or("names no schema; write it with a schema registry serializer")?;
         let id = framed.id;

@@ -19,8 +19,10 @@ use super::serve::STORE_ERROR;
 use super::{Call, Leadership, Schemas, Unavailable, WriteError};
 
 /// How long other changes wait while one is decided. A slower one then loses its turn, and is decided again if the
-/// state has changed. The rules' cache makes that fast.
+/// state has changed.
 const TURN: Duration = Duration::from_millis(50);
+/// The turn for deciding again. If it were short too, each commit would make all other slow changes start over.
+const REPEATED_TURN: Duration = Duration::from_secs(2);
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Confluent's code for a change that the mode does not permit.
 const NOT_PERMITTED: i32 = 42205;
@@ -34,6 +36,7 @@ impl Schemas {
             Ok(request) => request,
             Err(response) => return Ok(response),
         };
+        let mut turn_length = TURN;
         loop {
             let mut turn = self.turn.lock().await;
             let partition = self.led_partition(leadership)?;
@@ -42,10 +45,11 @@ impl Schemas {
             }
             let snapshot = self.current().await?;
             let mut deciding = pin!(self.evaluate(snapshot.clone(), &call.caller, &request));
-            let outcome = if let Ok(outcome) = timeout(TURN, &mut deciding).await {
+            let outcome = if let Ok(outcome) = timeout(turn_length, &mut deciding).await {
                 outcome
             } else {
                 drop(turn);
+                turn_length = REPEATED_TURN;
                 let outcome = deciding.await;
                 turn = self.turn.lock().await;
                 outcome

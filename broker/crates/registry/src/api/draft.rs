@@ -98,7 +98,7 @@ impl Call<'_> {
         let targets = if is_strict { Include::Live } else { Include::All };
         let parsed = self.parse(subject, &submitted, targets)?;
         if is_strict {
-            parsed.schema.check_new()?;
+            parsed.check_new()?;
         }
 
         let mut definition = Definition::clone(&submitted);

@@ -94,7 +94,8 @@ impl<'a> Call<'a> {
 
     pub(super) fn schema_not_found(&self, subject: &Subject) -> Refusal {
         if self.registry.has_subject(subject, self.query.include()) {
-            Refusal::new(Code::SchemaNotFound, format!("Schema not found in subject '{subject}'"))
+            // Some clients compare the whole message.
+            Refusal::new(Code::SchemaNotFound, "Schema not found")
         } else {
             Refusal::subject_not_found(subject)
         }

@@ -41,15 +41,15 @@ fn deep_bodies_are_refused_and_a_byte_order_mark_is_not() {
 #[test]
 fn long_chains_and_cycles_of_references_end() {
     let mut server = Server::default();
-    for id in 1..=1000 {
+    for id in 1..=2000 {
         plant(&mut server, id, &format!("R{}", id + 1));
     }
     let refusal = server.send("POST", "/subjects/a/versions", &avro("A", "id", "int", &["R1"]));
-    assert!(refusal["message"].as_str().unwrap().contains("over 256 references"), "{refusal}");
+    assert!(refusal["message"].as_str().unwrap().contains("over 1024 references"), "{refusal}");
 
-    plant(&mut server, 1001, "R1000");
-    assert_eq!(server.register("a", &avro("A", "part", "R1000", &["R1000"]))["id"], 1002);
-    let user = server.registry.find(SchemaId::Number(1002), "a").unwrap();
+    plant(&mut server, 2001, "R2000");
+    assert_eq!(server.register("a", &avro("A", "part", "R2000", &["R2000"]))["id"], 2002);
+    let user = server.registry.find(SchemaId::Number(2002), "a").unwrap();
     assert!(server.registry.parse(&user, &server.cache).is_ok());
 }
 

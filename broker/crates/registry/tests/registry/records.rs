@@ -147,3 +147,34 @@ fn a_version_stays_while_a_soft_deleted_schema_refers_to_it() {
     assert_eq!(server.get("/subjects/Base/versions?deleted=true"), json!([1, 2]));
     server.get("/schemas/ids/2?format=resolved");
 }
+
+#[test]
+fn a_skipped_schema_does_not_get_its_id_after_deletion_and_compaction() {
+    let respelled = r#"{"keytype":"SCHEMA","magic":1,"subject":"other","version":1}"#.to_owned();
+    let soft = ["/subjects/orders/versions/1"];
+    let permanent = ["/subjects/orders", "/subjects/orders?permanent=true"];
+    for key in [schema_key("skipped", 1), schema_key("orders", 1), schema_key("other", 1), respelled] {
+        for deletions in [&soft[..], &permanent] {
+            let mut server = Server::default();
+            server.register("orders", &schema("Order"));
+            server.register("other", &schema("Other"));
+            let skipped = record(&key, Some(r#"{"id":1,"schema":"\"int\""}"#));
+            server.registry.apply(&skipped.key, skipped.value.as_deref(), 2, 0).unwrap_err();
+            server.log.push(skipped);
+            for target in deletions {
+                server.delete(target);
+            }
+            let before = server.send("GET", "/schemas/ids/1", &Value::Null);
+            server.compact();
+            assert_eq!(server.send("GET", "/schemas/ids/1", &Value::Null), before, "{key}");
+            assert_eq!(server.get("/subjects"), json!(["other"]));
+        }
+    }
+}
+
+#[test]
+fn a_failed_look_up_has_confluents_message() {
+    let mut server = Server::default();
+    server.register("orders", &schema("Order"));
+    assert_eq!(server.send("POST", "/subjects/orders", &schema("Other"))["message"], "Schema not found");
+}

@@ -30,6 +30,13 @@ fn off(message: &str) -> AdminError {
     AdminError { kind: ErrorKind::Conflict, code: Some(ErrorCode::PolicyViolation), message: message.to_owned() }
 }
 
+impl Admin {
+    pub(crate) async fn lacks_registry(&self) -> Result<bool> {
+        let response = RegistryCall::get("/".to_owned()).exchange(self).await?;
+        Ok(successful_body(response).is_err_and(|error| is_off(&error)))
+    }
+}
+
 pub(super) struct RegistryCall(SchemaRegistryRequest);
 
 impl RegistryCall {
