@@ -3,16 +3,19 @@
 //! Both become a [`syntax`] tree. The stored text keeps what a descriptor loses: the order and spelling of options, and
 //! names as their author wrote them. Confluent also accepts files that `protoc` refuses, and a mirrored `_schemas` may
 //! hold them. So this module has its own parser, and builds descriptors only to serve them and to read payloads.
+//! Only a new schema must also follow the [`rules`] of `protoc`.
 
 mod builtin;
 mod compatibility;
 mod descriptor;
+mod features;
 mod names;
 mod normalize;
 mod number;
 mod parse;
 mod payload;
 mod print;
+mod rules;
 mod syntax;
 #[cfg(test)]
 mod tests;
@@ -29,6 +32,8 @@ use crate::{Dependency, InvalidSchema, InvalidValue};
 pub(crate) struct ProtobufSchema {
     root: Source,
     dependencies: Vec<Source>,
+    /// Whether it came as serializers send it: as a descriptor, or in its printed form.
+    is_generated: bool,
     /// Built for the first payload. A registry serves most schemas without reading one.
     codec: OnceLock<Result<Codec, InvalidSchema>>,
     /// An estimate: twice the parsed schema.
@@ -40,7 +45,8 @@ impl ProtobufSchema {
         let read_dependency = |&Dependency { name, text }: &Dependency<'_>| {
             read(name, text).map_err(|error| InvalidSchema(format!("in the reference {name:?}: {error}")))
         };
-        let schema = Self {
+        let mut schema = Self {
+            is_generated: false,
             root: read("", text)?,
             dependencies: dependencies.iter().map(read_dependency).collect::<Result<_, _>>()?,
             codec: OnceLock::new(),
@@ -50,6 +56,8 @@ impl ProtobufSchema {
         if printed != text {
             check_printed(&printed)?;
         }
+        // Unlike base64, every statement has a semicolon or a brace.
+        schema.is_generated = printed.trim() == text.trim() || !text.contains([';', '{']);
         Ok(schema)
     }
 
@@ -57,8 +65,8 @@ impl ProtobufSchema {
         if self.print().is_empty() {
             return Err(InvalidSchema("the schema declares nothing; add a message".to_owned()));
         }
-        // Normalizing resolves every type.
-        self.normalize().map(drop)
+        self.normalize()?;
+        rules::check(&self.names()?, self.is_generated)
     }
 
     pub(crate) fn print(&self) -> String {
@@ -139,10 +147,7 @@ fn check_printed(text: &str) -> Result<(), InvalidSchema> {
              refer to them"
         )));
     }
-    parse::file(text).map(drop).map_err(|error| {
-        InvalidSchema(format!(
-            "the printed schema is not valid ({error}); check its names, and remove defaults of bytes fields that are \
-             not one word"
-        ))
-    })
+    parse::file(text)
+        .map(drop)
+        .map_err(|error| InvalidSchema(format!("the printed schema is not valid ({error}); check its names")))
 }

@@ -1,9 +1,11 @@
 //! Decides whether one schema can read what another wrote, with the verdicts of Confluent's registry.
 //!
 //! Messages are matched by name, and fields by number. Enums, groups, extensions, services and options do not matter.
+//! The features of an edition count as the labels and encodings that they stand for.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::features::{Features, Presence};
 use super::names::{Declared, Names, Steps, join};
 use super::syntax::{Field, FieldType, Label, Message, Oneof, Type, label_name};
 use crate::InvalidSchema;
@@ -99,13 +101,14 @@ impl<'a> Check<'a> {
         for (number, read) in by_number(&read.fields) {
             match written_fields.remove(&number) {
                 Some(written) => self.field(scopes, read, written)?,
-                None if read.label == Some(Label::Required) => {
+                None if label(self.reader, &scopes.reader, read) == Some(Label::Required) => {
                     self.report(|| format!("{}: the reader requires it, and the writer lacks it", place(scopes, read)));
                 }
                 None => {}
             }
         }
-        for written in written_fields.into_values().filter(|field| field.label == Some(Label::Required)) {
+        written_fields.retain(|_, field| label(self.writer, &scopes.writer, field) == Some(Label::Required));
+        for written in written_fields.into_values() {
             self.report(|| format!("{}: the writer requires it, and the reader lacks it", place(scopes, written)));
         }
         self.match_messages(scopes, &read.messages, &written.messages);
@@ -151,12 +154,18 @@ impl<'a> Check<'a> {
     fn field(&mut self, scopes: &Scopes, read: &Field, written: &Field) -> Done {
         let (read_shape, written_shape) = self.shapes(scopes, &read.kind, &written.kind)?;
         let is_number = matches!(read_shape, Shape::Scalar(scalar) if scalar != Type::Bytes);
+        let is_message = matches!(read_shape, Shape::Message(..));
+        let read_encoding = message_encoding(self.reader, &scopes.reader, read);
+        let written_encoding = message_encoding(self.writer, &scopes.writer, written);
         let differ = |reader: &dyn std::fmt::Display, writer: &dyn std::fmt::Display| {
             format!("{}: it is {reader} for the reader, and {writer} for the writer", place(scopes, read))
         };
         if !self.same_shape(scopes, read_shape, written_shape)? {
             self.report(|| differ(&read.kind, &written.kind));
-        } else if let (Some(reader), Some(writer)) = (read.label, written.label)
+        } else if is_message && read_encoding != written_encoding {
+            self.report(|| differ(&read_encoding, &written_encoding));
+        } else if let Some(reader) = label(self.reader, &scopes.reader, read)
+            && let Some(writer) = label(self.writer, &scopes.writer, written)
             && is_number
             && reader != writer
         {
@@ -215,6 +224,29 @@ impl<'a> Check<'a> {
             (unknown @ Shape::Unknown(_), Shape::Message(..)) => (unknown, Shape::Unknown(written.to_string())),
             shapes => shapes,
         })
+    }
+}
+
+/// Returns the features of a field, if the file of its message can have any.
+fn features(names: &Names<'_>, message: &str, field: &Field) -> Option<Features> {
+    let (_, declared) = names.find_type("", message)?;
+    let file = &declared.source.file;
+    (file.syntax.is_none() || file.edition() > 0).then(|| declared.features.with(&field.options))
+}
+
+fn label(names: &Names<'_>, message: &str, field: &Field) -> Option<Label> {
+    match (field.label, features(names, message, field).map(|features| features.presence)) {
+        (_, Some(Presence::Required)) => Some(Label::Required),
+        (None, Some(Presence::Explicit)) => Some(Label::Optional),
+        (label, _) => label,
+    }
+}
+
+fn message_encoding(names: &Names<'_>, message: &str, field: &Field) -> &'static str {
+    if features(names, message, field).is_some_and(|features| features.delimited) {
+        "delimited"
+    } else {
+        "length-prefixed"
     }
 }
 

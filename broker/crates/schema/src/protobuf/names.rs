@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use super::builtin;
+use super::features::Features;
 use super::syntax::{Enum, Extend, Field, File, Message};
 use crate::InvalidSchema;
 use crate::limits::MAX_STEPS;
@@ -27,6 +28,18 @@ pub(super) struct Declared<'a> {
     pub(super) source: &'a Source,
     /// `None` for an enum.
     pub(super) message: Option<&'a Message>,
+    pub(super) enumeration: Option<&'a Enum>,
+    /// Those of the file, with the type's own.
+    pub(super) features: Features,
+    pub(super) is_exported: bool,
+}
+
+/// A field of an `extend` block.
+#[derive(Clone, Copy)]
+pub(super) struct Extension<'a> {
+    pub(super) source: &'a Source,
+    pub(super) extendee: &'a str,
+    pub(super) field: &'a Field,
 }
 
 impl<'a> Declared<'a> {
@@ -37,7 +50,7 @@ impl<'a> Declared<'a> {
 
 pub(super) struct Names<'a> {
     pub(super) root: &'a Source,
-    dependencies: &'a [Source],
+    pub(super) dependencies: &'a [Source],
     table: Table<'a>,
 }
 
@@ -58,7 +71,7 @@ impl<'a> Names<'a> {
     }
 
     /// The same for a field of an `extend` block, such as a custom option.
-    pub(super) fn find_extension(&self, scope: &str, name: &str) -> Option<(String, &'a Field)> {
+    pub(super) fn find_extension(&self, scope: &str, name: &str) -> Option<(String, Extension<'a>)> {
         search(scope, name, |full| self.table.extensions.get(full).or_else(|| BUILT_IN.extensions.get(full)).copied())
     }
 }
@@ -76,9 +89,24 @@ fn search<T>(mut scope: &str, name: &str, get: impl Fn(&str) -> Option<T>) -> Op
         if scope.is_empty() {
             break;
         }
-        scope = scope.rsplit_once('.').map_or("", |(outer, _)| outer);
+        scope = outer(scope);
     }
     None
+}
+
+/// Returns the scope around a full name.
+pub(super) fn outer(name: &str) -> &str {
+    name.rsplit_once('.').map_or("", |(outer, _)| outer)
+}
+
+/// Returns the default JSON name of a field: `unit_price` gives `unitPrice`.
+pub(super) fn camel_case(name: &str) -> String {
+    let mut words = name.split('_');
+    let mut camel = words.next().unwrap_or_default().to_owned();
+    for (first, rest) in words.filter_map(|word| word.split_at_checked(1)) {
+        camel += &(first.to_ascii_uppercase() + rest);
+    }
+    camel
 }
 
 pub(super) fn join(scope: &str, name: &str) -> String {
@@ -116,7 +144,7 @@ impl Steps {
 #[derive(Default)]
 struct Table<'a> {
     types: BTreeMap<String, Declared<'a>>,
-    extensions: BTreeMap<String, &'a Field>,
+    extensions: BTreeMap<String, Extension<'a>>,
     name_bytes: usize,
 }
 
@@ -127,7 +155,14 @@ impl<'a> Table<'a> {
         for source in sources {
             let file = &source.file;
             let package = table.full_name("", &file.package)?;
-            table.add(source, &package, &file.messages, &file.enums, &file.extends)?;
+            table.add(
+                source,
+                Features::of(file),
+                &package,
+                file.all_messages().collect(),
+                &file.enums,
+                &file.extends,
+            )?;
         }
         Ok(table)
     }
@@ -135,23 +170,34 @@ impl<'a> Table<'a> {
     fn add(
         &mut self,
         source: &'a Source,
+        features: Features,
         scope: &str,
-        messages: &'a [Message],
-        enums: &[Enum],
+        messages: Vec<&'a Message>,
+        enums: &'a [Enum],
         extends: &'a [Extend],
     ) -> Result<(), InvalidSchema> {
-        for field in extends.iter().flat_map(|extend| &extend.fields) {
-            let name = self.full_name(scope, &field.name)?;
-            self.extensions.insert(name, field);
+        for extend in extends {
+            for field in extend.all_fields() {
+                let name = self.full_name(scope, &field.name)?;
+                self.extensions.insert(name, Extension { source, extendee: &extend.message, field });
+            }
         }
+        let declared = |visibility, options| Declared {
+            source,
+            message: None,
+            enumeration: None,
+            features: features.with(options),
+            is_exported: features.is_exported(visibility, scope == source.file.package),
+        };
         for message in messages {
             let name = self.full_name(scope, &message.name)?;
-            self.add(source, &name, &message.messages, &message.enums, &message.extends)?;
-            self.types.insert(name, Declared { source, message: Some(message) });
+            self.add(source, features, &name, message.all_messages().collect(), &message.enums, &message.extends)?;
+            self.types
+                .insert(name, Declared { message: Some(message), ..declared(message.visibility, &message.options) });
         }
         for item in enums {
             let name = self.full_name(scope, &item.name)?;
-            self.types.insert(name, Declared { source, message: None });
+            self.types.insert(name, Declared { enumeration: Some(item), ..declared(item.visibility, &item.options) });
         }
         Ok(())
     }

@@ -18,7 +18,7 @@ type Done = Result<(), InvalidSchema>;
 pub(super) fn file(file: &File, names: &Names<'_>) -> Result<File, InvalidSchema> {
     let mut normalizer = Normalizer { names, steps: Steps::default() };
     let (scope, mut file) = (&file.package, file.clone());
-    for imports in [&mut file.imports, &mut file.public_imports] {
+    for imports in [&mut file.imports, &mut file.public_imports, &mut file.option_imports] {
         imports.sort();
         imports.dedup();
     }
@@ -69,8 +69,14 @@ impl Normalizer<'_> {
     }
 
     fn groups(&mut self, scope: &str, groups: &mut [Group]) -> Done {
-        groups.sort_by_key(|group| group.number);
-        groups.iter_mut().try_for_each(|group| self.fields(scope, &mut group.fields))
+        groups.sort_by_key(|group| group.field.number);
+        for Group { field, body } in groups {
+            self.options(scope, &mut field.options)?;
+            let scope = join(scope, &body.name);
+            self.members(&scope, body)?;
+            self.types(&scope, &mut body.messages, &mut body.enums)?;
+        }
+        Ok(())
     }
 
     fn fields(&mut self, scope: &str, fields: &mut [Field]) -> Done {
@@ -140,6 +146,9 @@ impl Normalizer<'_> {
         for extend in filled {
             let message = self.full_name(scope, &extend.message)?;
             fields.extend(extend.fields.into_iter().map(|field| (message.clone(), field)));
+            if !extend.groups.is_empty() {
+                extends.push(Extend { message, fields: Vec::new(), groups: extend.groups });
+            }
         }
         extends.extend(Extend::gather(fields));
         extends.iter_mut().try_for_each(|extend| self.fields(scope, &mut extend.fields))
@@ -164,10 +173,13 @@ impl Normalizer<'_> {
                 option.path.clear();
             }
         }
-        options.sort_by(|a, b| a.name.text.cmp(&b.name.text));
+        options.sort_by_cached_key(|option| {
+            let feature = option.path.first().filter(|_| !option.name.custom && option.name.text == "features");
+            (option.name.text.clone(), feature.map(|feature| feature.text.clone()))
+        });
         for same in std::mem::take(options).chunk_by(|a, b| a.name.text == b.name.text) {
             match self.names.find_extension("", &same[0].name.text) {
-                Some((_, field)) if field.label != Some(Label::Repeated) => options.extend(merge(same.iter())),
+                Some((_, found)) if found.field.label != Some(Label::Repeated) => options.extend(merge(same.iter())),
                 _ => options.extend_from_slice(same),
             }
         }

@@ -36,6 +36,13 @@ fn integer(word: &str) -> Option<u128> {
     u128::from_str_radix(digits, radix).ok()
 }
 
+/// Reads a decimal, octal or hexadecimal integer, as `protoc` does.
+pub(super) fn literal(word: &str) -> Option<i128> {
+    let (sign, digits) = word.strip_prefix('-').map_or((1, word), |digits| (-1, digits));
+    let magnitude = integer(digits).filter(|_| !digits.ends_with(['l', 'L']))?;
+    Some(sign * i128::try_from(magnitude).ok()?)
+}
+
 fn rounded(number: f64) -> String {
     let shortest = number.to_string();
     match shortest.split_once('.') {

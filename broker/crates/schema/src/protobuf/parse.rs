@@ -1,4 +1,4 @@
-//! Reads `.proto` text. Like Confluent's registry, it checks the grammar and little else.
+//! Reads `.proto` text. It accepts the grammar of `protoc` and that of Confluent's registry, and checks little else.
 
 mod options;
 mod scanner;
@@ -7,12 +7,24 @@ use std::collections::BTreeSet;
 
 use self::scanner::{Parsed, Scanner};
 use super::syntax::{
-    Argument, Constant, Enum, Extend, Extensions, Field, FieldType, File, Group, Label, MAX_NUMBER, Message, Method,
-    Oneof, Range, Reserved, Service, Setting, Syntax, label_name,
+    Argument, Constant, EDITIONS, Enum, Extend, Extensions, Field, FieldType, File, Group, Label, MAX_NUMBER, Message,
+    Method, Oneof, Range, Reserved, Service, Setting, Syntax, Type, Value, Visibility, label_name,
 };
 
 pub(super) fn file(text: &str) -> Parsed<File> {
-    let input = &mut Scanner::new(text);
+    let mut input = Scanner::new(text);
+    let file = statements(&mut input);
+    if !input.has_split_keyword {
+        return file;
+    }
+    // In Confluent's grammar, `stream.v1.Event` is one name. Stored text keeps that meaning.
+    let mut input = Scanner::new(text);
+    input.splits_keywords = false;
+    let is_stored = |other: &File| super::print::file(other, super::print::Style::Plain) == text;
+    statements(&mut input).ok().filter(|other| file.is_err() || is_stored(other)).map_or(file, Ok)
+}
+
+fn statements(input: &mut Scanner<'_>) -> Parsed<File> {
     let mut file = File::default();
     let mut is_first = true;
     while input.peek()?.is_some() {
@@ -23,7 +35,12 @@ pub(super) fn file(text: &str) -> Parsed<File> {
     }
     check_unique(file.messages.iter().map(|message| &message.name).chain(file.enums.iter().map(|item| &item.name)))?;
     check_unique(file.services.iter().map(|service| &service.name))?;
-    Ok(file)
+    Ok(File { syntax: input.syntax, tolerated: input.tolerated.take(), ..file })
+}
+
+/// Returns whether the text can be a value without quotes.
+pub(super) fn is_word(text: &str) -> bool {
+    Scanner::new(text).word() == Ok(text)
 }
 
 fn check_unique<'a>(mut names: impl Iterator<Item = &'a String>) -> Parsed<()> {
@@ -35,19 +52,21 @@ fn check_unique<'a>(mut names: impl Iterator<Item = &'a String>) -> Parsed<()> {
 }
 
 fn file_statement(input: &mut Scanner<'_>, file: &mut File, is_first: bool) -> Parsed<()> {
-    match input.word()? {
-        "syntax" if is_first => file.syntax = Some(syntax(input)?),
-        "syntax" => return Err(input.error("syntax must be the first statement")),
-        "edition" => return Err(input.error("editions are not supported; use syntax \"proto2\" or \"proto3\"")),
+    let word = input.first_word(&["extend"])?;
+    let (visibility, word) = visibility(input, word)?;
+    match word {
+        "syntax" | "edition" if is_first => input.syntax = Some(syntax(input, word)?),
+        "syntax" | "edition" => return Err(input.error(format_args!("{word} must be the first statement"))),
         "package" => {
-            file.package = input.name()?.to_owned();
+            input.tolerate(!file.package.is_empty(), "the file has two packages; remove one");
+            file.package = input.full_name()?;
             input.expect(';')?;
         }
         "import" => import(input, file)?,
         "option" => file.options.push(options::statement(input)?),
-        "message" => file.messages.push(message(input, file.syntax)?),
-        "enum" => file.enums.push(enumeration(input)?),
-        "extend" => file.extends.push(extend(input, file.syntax)?),
+        "message" => file.messages.push(message(input, visibility)?),
+        "enum" => file.enums.push(enumeration(input, visibility)?),
+        "extend" => file.extends.push(extend(input)?),
         "service" => file.services.push(service(input)?),
         other => misplaced(input, other, "message, enum, import, package, option, extend or service")?,
     }
@@ -59,28 +78,60 @@ fn misplaced(input: &mut Scanner<'_>, word: &str, expected: &str) -> Parsed<()> 
     let mut ahead = input.clone();
     if word == "reserved" && reserved(&mut ahead).is_ok() && !ahead.at_end() {
         *input = ahead;
+        input.tolerate(true, "reserved belongs in a message or an enum; move it there");
         return Ok(());
     }
     Err(input.error(format_args!("expected {expected}, but found {word:?}")))
 }
 
-fn syntax(input: &mut Scanner<'_>) -> Parsed<Syntax> {
+/// If `word` is `export` or `local`, reads the keyword after it.
+fn visibility<'a>(input: &mut Scanner<'a>, word: &'a str) -> Parsed<(Option<Visibility>, &'a str)> {
+    let visibility = match (word, input.edition()) {
+        ("export", 2024..) => Visibility::Export,
+        ("local", 2024..) => Visibility::Local,
+        _ => return Ok((None, word)),
+    };
+    match input.word()? {
+        next @ ("message" | "enum") => Ok((Some(visibility), next)),
+        next => Err(input.error(format_args!("expected message or enum after {word}, but found {next:?}"))),
+    }
+}
+
+fn syntax(input: &mut Scanner<'_>, keyword: &str) -> Parsed<Syntax> {
     input.expect('=')?;
     let name = input.string()?;
-    let syntax = Syntax::from_name(&name)
-        .ok_or_else(|| input.error(format_args!("{name:?} is no syntax; use \"proto2\" or \"proto3\"")))?;
+    let syntax = if keyword == "edition" {
+        let years = EDITIONS.map(|(year, _)| year);
+        let known = years.into_iter().find(|year| year.to_string() == name).map(Syntax::Edition);
+        known.ok_or_else(|| input.error(format_args!("{name:?} is no known edition; use one of {years:?}")))?
+    } else {
+        let known = Syntax::from_name(&name);
+        known.ok_or_else(|| input.error(format_args!("{name:?} is no syntax; use \"proto2\" or \"proto3\"")))?
+    };
     input.expect(';')?;
     Ok(syntax)
 }
 
 fn import(input: &mut Scanner<'_>, file: &mut File) -> Parsed<()> {
-    let mut text = || if input.at_string()? { input.string() } else { input.word().map(str::to_owned) };
-    match text()?.as_str() {
-        "public" => file.public_imports.push(clean_path(&text()?)),
-        // The stored text has no weak imports.
-        "weak" => drop(text()?),
-        path => file.imports.push(clean_path(path)),
-    }
+    let word = if input.at_string()? { None } else { Some(input.word()?) };
+    let is_late = word != Some("option") && !file.option_imports.is_empty();
+    input.tolerate(is_late, "option imports come last; move this import before them");
+    let (imports, unquoted) = match (word, input.edition()) {
+        (Some("public"), _) => (&mut file.public_imports, None),
+        (Some("weak"), ..2024) => (&mut file.weak_imports, None),
+        (Some("weak"), _) => return Err(input.error("this edition has no weak imports; use import option")),
+        (Some("option"), 2024..) => (&mut file.option_imports, None),
+        _ => (&mut file.imports, word),
+    };
+    let is_quoted = input.at_string()?;
+    let path = match unquoted {
+        Some(path) => path.to_owned(),
+        None if is_quoted => input.string()?,
+        None => input.word()?.to_owned(),
+    };
+    let clean = clean_path(&path);
+    input.tolerate(!is_quoted || clean != path, format_args!("this is no valid path; write {clean:?}"));
+    imports.push(clean);
     input.expect(';')
 }
 
@@ -99,7 +150,7 @@ fn block<'a>(input: &mut Scanner<'a>, statement: impl FnMut(&mut Scanner<'a>, &'
     read_block(input, true, statement)
 }
 
-/// The same for oneofs and groups, which cannot have empty statements.
+/// The same for oneofs, which cannot have empty statements.
 fn strict_block<'a>(
     input: &mut Scanner<'a>,
     statement: impl FnMut(&mut Scanner<'a>, &'a str) -> Parsed<()>,
@@ -119,7 +170,7 @@ fn read_block<'a>(
                 return Err(input.expected("'}'"));
             }
             if !(allows_empty && input.eat(';')?) {
-                let word = input.word()?;
+                let word = input.first_word(&["optional", "required", "repeated", "extend"])?;
                 statement(input, word)?;
             }
         }
@@ -127,45 +178,52 @@ fn read_block<'a>(
     })
 }
 
-fn message(input: &mut Scanner<'_>, syntax: Option<Syntax>) -> Parsed<Message> {
-    let mut parent = Message { name: input.name()?.to_owned(), ..Message::default() };
+fn message(input: &mut Scanner<'_>, visibility: Option<Visibility>) -> Parsed<Message> {
+    let mut message = Message { visibility, name: input.name()?.to_owned(), ..Message::default() };
+    body(input, &mut message)?;
+    Ok(message)
+}
+
+fn body(input: &mut Scanner<'_>, parent: &mut Message) -> Parsed<()> {
     block(input, |input, word| {
-        match word {
-            "message" => parent.messages.push(message(input, syntax)?),
-            _ => member(input, word, syntax, &mut parent)?,
+        match visibility(input, word)? {
+            (visibility, "message") => parent.messages.push(message(input, visibility)?),
+            (visibility, "enum") => parent.enums.push(enumeration(input, visibility)?),
+            _ => member(input, word, parent)?,
         }
         Ok(())
-    })?;
-    Ok(parent)
+    })
 }
 
 /// Reads a statement of a message. It is apart from [`message`] to keep the frames of that recursion small.
-fn member(input: &mut Scanner<'_>, word: &str, syntax: Option<Syntax>, message: &mut Message) -> Parsed<()> {
+fn member(input: &mut Scanner<'_>, word: &str, message: &mut Message) -> Parsed<()> {
     match word {
         "option" => message.options.push(options::statement(input)?),
         "reserved" => message.reserved.push(reserved(input)?),
-        "enum" => message.enums.push(enumeration(input)?),
-        "extend" => message.extends.push(extend(input, syntax)?),
-        "oneof" => message.oneofs.push(oneof(input, syntax)?),
+        "extend" => message.extends.push(extend(input)?),
+        "oneof" => message.oneofs.push(oneof(input)?),
         "extensions" => message.extensions.push(extensions(input)?),
-        _ => match label_and_type(input, word, syntax)? {
-            (label, kind) if is_group(&kind) => message.groups.push(group(input, label, syntax)?),
+        _ => match label_and_type(input, word)? {
+            (label, kind) if is_group(&kind) => message.groups.push(group(input, label)?),
             (label, kind) => message.fields.push(field(input, label, kind)?),
         },
     }
     Ok(())
 }
 
-fn label_and_type(input: &mut Scanner<'_>, word: &str, syntax: Option<Syntax>) -> Parsed<(Option<Label>, FieldType)> {
+fn label_and_type(input: &mut Scanner<'_>, word: &str) -> Parsed<(Option<Label>, FieldType)> {
     let label =
         [Label::Optional, Label::Required, Label::Repeated].into_iter().find(|&label| label_name(label) == word);
     let first = if label.is_some() { input.word()? } else { word };
     let kind = field_type(input, first)?;
-    let (is_map, is_proto3) = (matches!(kind, FieldType::Map(..)), syntax == Some(Syntax::Proto3));
+    let (is_map, is_proto3) = (matches!(kind, FieldType::Map(..)), input.syntax == Some(Syntax::Proto3));
     match label {
+        Some(Label::Optional | Label::Required) if input.edition() > 0 => {
+            Err(input.error(format_args!("editions have no label {word}; remove it, and use features.field_presence")))
+        }
         Some(Label::Required) if is_proto3 => Err(input.error("proto3 has no required fields; remove the label")),
         Some(_) if is_map => Err(input.error("a map takes no label; remove it")),
-        None if !is_map && !is_proto3 => Err(input.error(format_args!(
+        None if !is_map && !is_proto3 && input.edition() == 0 => Err(input.error(format_args!(
             "expected optional, required or repeated before {word:?}; add one, or begin with syntax = \"proto3\";"
         ))),
         _ => Ok((label, kind)),
@@ -173,8 +231,8 @@ fn label_and_type(input: &mut Scanner<'_>, word: &str, syntax: Option<Syntax>) -
 }
 
 fn field_type(input: &mut Scanner<'_>, word: &str) -> Parsed<FieldType> {
-    if word != "map" {
-        return Ok(FieldType::from_name(word));
+    if word != "map" || input.peek()? != Some('<') {
+        return Ok(FieldType::from_name(&input.dotted(word)?));
     }
     let mut type_after = |mark| {
         input.expect(mark)?;
@@ -193,19 +251,34 @@ fn is_group(kind: &FieldType) -> bool {
 fn field(input: &mut Scanner<'_>, label: Option<Label>, kind: FieldType) -> Parsed<Field> {
     let name = input.name()?;
     let mut field = Field::new(label, kind, name, number_of(input, name)?);
-    for option in options::bracketed(input)? {
-        let single = || {
-            let text = option.value.scalar().filter(|_| option.path.is_empty()).map(str::to_owned);
-            text.ok_or_else(|| input.error(format_args!("{} of {name} must be a single value", option.name.text)))
-        };
-        match option.name.text.as_str() {
-            "default" => field.default = Some(single()?),
-            "json_name" => field.json_name = Some(single()?),
-            _ => field.options.push(option),
-        }
-    }
+    field_options(input, &mut field)?;
     input.expect(';')?;
     Ok(field)
+}
+
+fn field_options(input: &mut Scanner<'_>, field: &mut Field) -> Parsed<()> {
+    let is_bytes = field.kind == FieldType::Scalar(Type::Bytes);
+    for option in options::of_field(input, is_bytes)? {
+        let is_quoted = matches!(option.value, Value::Text(_));
+        let (slot, needs_quotes) = match (option.name.text.as_str(), option.name.custom) {
+            // Confluent prints bytes without quotes.
+            ("default", false) if is_bytes => (&mut field.default, is_quoted),
+            ("default", false) => (&mut field.default, field.kind == FieldType::Scalar(Type::String)),
+            ("json_name", false) => (&mut field.json_name, true),
+            _ => {
+                field.options.push(option);
+                continue;
+            }
+        };
+        let what = format!("{} of {}", option.name.text, field.name);
+        let text = option.value.scalar().filter(|_| option.path.is_empty());
+        let text = text.ok_or_else(|| input.error(format_args!("{what} must be a single value")))?;
+        let remedy = if needs_quotes { "put it in quotes" } else { "remove the quotes" };
+        input.tolerate(is_quoted != needs_quotes, format_args!("{what} has the wrong type; {remedy}"));
+        input.tolerate(slot.is_some(), format_args!("{what} is set twice; remove one"));
+        *slot = Some(text.to_owned());
+    }
+    Ok(())
 }
 
 /// Reads `= 1` after the name of a field or a constant.
@@ -217,12 +290,12 @@ fn number_of(input: &mut Scanner<'_>, name: &str) -> Parsed<i32> {
     input.integer()
 }
 
-fn oneof(input: &mut Scanner<'_>, syntax: Option<Syntax>) -> Parsed<Oneof> {
+fn oneof(input: &mut Scanner<'_>) -> Parsed<Oneof> {
     let mut oneof = Oneof { name: input.name()?.to_owned(), ..Oneof::default() };
     strict_block(input, |input, word| {
         match word {
             "option" => oneof.options.push(options::statement(input)?),
-            "group" => oneof.groups.push(group(input, None, syntax)?),
+            "group" => oneof.groups.push(group(input, None)?),
             _ => {
                 let kind = field_type(input, word)?;
                 oneof.fields.push(field(input, None, kind)?);
@@ -233,37 +306,47 @@ fn oneof(input: &mut Scanner<'_>, syntax: Option<Syntax>) -> Parsed<Oneof> {
     Ok(oneof)
 }
 
-fn group(input: &mut Scanner<'_>, label: Option<Label>, syntax: Option<Syntax>) -> Parsed<Group> {
+fn group(input: &mut Scanner<'_>, label: Option<Label>) -> Parsed<Group> {
+    let is_proto2 = matches!(input.syntax, None | Some(Syntax::Proto2));
+    input.tolerate(!is_proto2, "only proto2 has groups; use a message");
     let name = input.word()?.to_owned();
+    let is_capital = name.starts_with(|first: char| first.is_ascii_uppercase());
+    input.tolerate(!is_capital, "the name of a group must start with a capital letter");
     input.expect('=')?;
-    let mut group = Group { label, name, number: input.integer()?, fields: Vec::new() };
-    strict_block(input, |input, word| {
-        let (label, kind) = label_and_type(input, word, syntax)?;
-        if is_group(&kind) {
-            return Err(input.error("a group cannot contain a group; use a message"));
-        }
-        group.fields.push(field(input, label, kind)?);
-        Ok(())
-    })?;
+    let field = Field::new(label, FieldType::Named(name.clone()), &name.to_ascii_lowercase(), input.integer()?);
+    let mut group = Group { field, body: Message { name, ..Message::default() } };
+    field_options(input, &mut group.field)?;
+    body(input, &mut group.body)?;
     Ok(group)
 }
 
-fn extend(input: &mut Scanner<'_>, syntax: Option<Syntax>) -> Parsed<Extend> {
-    let message = input.name()?.to_owned();
-    // The stored text keeps only the fields.
+fn extend(input: &mut Scanner<'_>) -> Parsed<Extend> {
+    let message = input.full_name()?;
     let mut members = Message::default();
     block(input, |input, word| match word {
         "enum" | "extend" | "oneof" | "extensions" => misplaced(input, word, "a field"),
-        _ => member(input, word, syntax, &mut members),
+        _ => member(input, word, &mut members),
     })?;
-    Ok(Extend { message, fields: members.fields })
+    let has_more = !members.options.is_empty() || !members.reserved.is_empty();
+    input.tolerate(has_more, "an extend block holds only fields; remove the other statements");
+    Ok(Extend { message, fields: members.fields, groups: members.groups })
 }
 
 fn reserved(input: &mut Scanner<'_>) -> Parsed<Vec<Reserved>> {
+    let is_edition = input.edition() > 0;
     let mut items = Vec::new();
     while items.is_empty() || input.eat(',')? {
-        items.push(if input.at_string()? { Reserved::Name(input.string()?) } else { Reserved::Numbers(range(input)?) });
+        items.push(match input.peek()? {
+            Some('"' | '\'') if is_edition => {
+                return Err(input.error("editions reserve names without quotes; remove them"));
+            }
+            Some('"' | '\'') => Reserved::Name(input.string()?),
+            Some('a'..='z' | 'A'..='Z' | '_') if is_edition => Reserved::Name(input.word()?.to_owned()),
+            _ => Reserved::Numbers(range(input)?),
+        });
     }
+    let names = items.iter().filter(|item| matches!(item, Reserved::Name(_))).count();
+    input.tolerate(names > 0 && names < items.len(), "one statement reserves names and numbers; split it");
     input.expect(';')?;
     Ok(items)
 }
@@ -284,15 +367,12 @@ fn range(input: &mut Scanner<'_>) -> Parsed<Range> {
         return Ok(Range { first, to: None });
     }
     input.keyword("to")?;
-    let last = match input.word()? {
-        "max" => MAX_NUMBER,
-        word => word.parse().map_err(|_| input.error(format_args!("expected max or a decimal, but found {word:?}")))?,
-    };
+    let last = if input.peek()? == Some('m') { input.keyword("max").map(|()| MAX_NUMBER) } else { input.integer() }?;
     Ok(Range { first, to: Some(last) })
 }
 
-fn enumeration(input: &mut Scanner<'_>) -> Parsed<Enum> {
-    let mut item = Enum { name: input.name()?.to_owned(), ..Enum::default() };
+fn enumeration(input: &mut Scanner<'_>, visibility: Option<Visibility>) -> Parsed<Enum> {
+    let mut item = Enum { visibility, name: input.name()?.to_owned(), ..Enum::default() };
     block(input, |input, word| {
         match word {
             "option" => item.options.push(options::statement(input)?),
@@ -338,9 +418,9 @@ fn method(input: &mut Scanner<'_>) -> Parsed<Method> {
 
 fn argument(input: &mut Scanner<'_>) -> Parsed<Argument> {
     input.expect('(')?;
-    let first = input.word()?;
+    let first = input.first_word(&["stream"])?;
     let stream = first == "stream";
-    let message = if stream { input.word()? } else { first }.to_owned();
+    let message = if stream { input.full_name()? } else { input.dotted(first)? };
     input.expect(')')?;
     Ok(Argument { stream, message })
 }

@@ -4,11 +4,12 @@ mod check;
 mod from_json;
 pub(super) mod indexes;
 mod pool;
+mod scalar;
 mod to_json;
 
 use std::collections::BTreeMap;
 
-use prost_reflect::{Cardinality, DescriptorPool, DynamicMessage, FieldDescriptor, MessageDescriptor};
+use prost_reflect::{Cardinality, DescriptorPool, FieldDescriptor, MessageDescriptor};
 
 use self::check::Check;
 use super::names::Names;
@@ -17,13 +18,14 @@ use crate::{InvalidSchema, InvalidValue};
 
 pub(super) struct Codec {
     pool: DescriptorPool,
+    traits: pool::Traits,
     /// By full name, for the messages that have such fields.
     required: BTreeMap<String, Vec<FieldDescriptor>>,
 }
 
 impl Codec {
     pub(super) fn new(names: &Names<'_>) -> Result<Self, InvalidSchema> {
-        let pool = pool::build(names)?;
+        let (pool, traits) = pool::build(names)?;
         let mut required = BTreeMap::new();
         for message in pool.all_messages() {
             let fields: Vec<_> =
@@ -32,7 +34,7 @@ impl Codec {
                 required.insert(message.full_name().to_owned(), fields);
             }
         }
-        Ok(Self { pool, required })
+        Ok(Self { pool, traits, required })
     }
 
     /// Like a deserializer, it does not look into an `Any`.
@@ -43,15 +45,14 @@ impl Codec {
     pub(super) fn decode(&self, name: &str, body: &[u8]) -> Result<String, InvalidValue> {
         let message = self.message(name)?;
         Check { codec: self, opens_any: true }.message(&message, &[body], 0)?;
-        let value = DynamicMessage::decode(message, body).map_err(|error| invalid(error.to_string()))?;
-        to_json::print(&value)
+        to_json::print(&self.traits, &message, body)
     }
 
     pub(super) fn encode(&self, name: &str, json: &str) -> Result<Vec<u8>, InvalidValue> {
         let message = self.message(name)?;
-        let body = from_json::encode(&message, json)?;
+        let body = from_json::encode(&self.traits, &message, json)?;
         Check { codec: self, opens_any: true }.message(&message, &[&body], 0)?;
-        Ok(from_json::sort_maps(&message, &body))
+        Ok(body)
     }
 
     fn message(&self, name: &str) -> Result<MessageDescriptor, InvalidValue> {
@@ -90,26 +91,27 @@ fn any_content<'a>(message: &MessageDescriptor, parts: &[&'a [u8]]) -> Option<(M
     Some((message.parent_pool().get_message_by_name(name)?, last(ANY_VALUE)))
 }
 
-/// Returns whether the JSON mapping writes this message in a special way, rather than as an object of its fields.
-fn has_special_json(message: &MessageDescriptor) -> bool {
-    const SPECIAL: [&str; 17] = [
-        "Any",
-        "BoolValue",
-        "BytesValue",
-        "DoubleValue",
-        "Duration",
-        "Empty",
-        "FieldMask",
-        "FloatValue",
-        "Int32Value",
-        "Int64Value",
-        "ListValue",
-        "StringValue",
-        "Struct",
-        "Timestamp",
-        "UInt32Value",
-        "UInt64Value",
-        "Value",
-    ];
-    message.full_name().strip_prefix("google.protobuf.").is_some_and(|name| SPECIAL.contains(&name))
+/// How the JSON mapping writes a message.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Form {
+    Fields,
+    Any,
+    /// As its field 1: a wrapper, a `Struct` or a `ListValue`.
+    OnlyField,
+    /// As whichever field is set.
+    Value,
+    Text,
+}
+
+impl Form {
+    fn of(message: &MessageDescriptor) -> Self {
+        match message.full_name().strip_prefix("google.protobuf.").unwrap_or_default() {
+            "Any" => Self::Any,
+            "BoolValue" | "BytesValue" | "DoubleValue" | "FloatValue" | "Int32Value" | "Int64Value" | "ListValue"
+            | "StringValue" | "Struct" | "UInt32Value" | "UInt64Value" => Self::OnlyField,
+            "Value" => Self::Value,
+            "Duration" | "FieldMask" | "Timestamp" => Self::Text,
+            _ => Self::Fields,
+        }
+    }
 }

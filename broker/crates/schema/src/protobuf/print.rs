@@ -2,7 +2,7 @@
 
 use super::syntax::{
     Argument, Enum, Extend, Extensions, Field, File, Group, Label, MAX_NUMBER, Message, Method, Oneof, Range, Reserved,
-    Service, Setting, Syntax, Value, label_name,
+    Service, Setting, Syntax, Value, Visibility, label_name,
 };
 use crate::limits::MAX_SCHEMA_BYTES;
 
@@ -17,7 +17,13 @@ pub(super) enum Style {
 
 /// Returns the text. It ends early once it exceeds [`MAX_SCHEMA_BYTES`], which makes the schema invalid.
 pub(super) fn file(file: &File, style: Style) -> String {
-    let mut printer = Printer { text: String::new(), depth: 0, style };
+    let mut printer = Printer {
+        text: String::new(),
+        depth: 0,
+        style,
+        is_edition: file.edition() > 0,
+        shows_all_groups: file.reuses_a_group(),
+    };
     printer.file(file);
     printer.text
 }
@@ -26,6 +32,8 @@ struct Printer {
     text: String,
     depth: usize,
     style: Style,
+    is_edition: bool,
+    shows_all_groups: bool,
 }
 
 impl Printer {
@@ -65,16 +73,19 @@ impl Printer {
     }
 
     fn file(&mut self, file: &File) {
-        if let Some(syntax) = file.syntax.filter(|&syntax| syntax == Syntax::Proto3 || self.style != Style::Normalized)
-        {
-            self.write(&format!("syntax = \"{}\";\n", syntax.name()));
+        match file.syntax {
+            None => {}
+            Some(Syntax::Proto2) if self.style == Style::Normalized => {}
+            Some(Syntax::Edition(year)) => self.write(&format!("edition = \"{year}\";\n")),
+            Some(syntax) => self.write(&format!("syntax = \"{}\";\n", syntax.name())),
         }
         if !file.package.is_empty() {
             self.write(&format!("package {};\n", file.package));
         }
         let imports = file.imports.iter().map(|path| format!("import \"{path}\";\n"));
         let public = file.public_imports.iter().map(|path| format!("import public \"{path}\";\n"));
-        self.top_section(&imports.chain(public).collect::<Vec<_>>(), |out, line| out.write(line));
+        let for_options = file.option_imports.iter().map(|path| format!("import option \"{path}\";\n"));
+        self.top_section(&imports.chain(public).chain(for_options).collect::<Vec<_>>(), |out, line| out.write(line));
         self.top_section(&self.shown(&file.options), |out, option| out.option_statement(option));
         self.break_if(!file.messages.is_empty() || !file.enums.is_empty());
         file.messages.iter().for_each(|message| self.message(message));
@@ -85,8 +96,22 @@ impl Printer {
         self.top_section(&file.services, Self::service);
     }
 
+    fn visibility(&mut self, visibility: Option<Visibility>) {
+        match visibility {
+            Some(Visibility::Export) => self.write("export "),
+            Some(Visibility::Local) => self.write("local "),
+            None => {}
+        }
+    }
+
     fn message(&mut self, message: &Message) {
-        self.write(&format!("message {} {{", message.name));
+        self.visibility(message.visibility);
+        self.write(&format!("message {}", message.name));
+        self.body(message);
+    }
+
+    fn body(&mut self, message: &Message) {
+        self.write(" {");
         self.section(&message.reserved, |out, items| out.reserved(items));
         self.option_section(&message.options);
         self.section(&message.fields, Self::field);
@@ -116,7 +141,7 @@ impl Printer {
     }
 
     fn oneof(&mut self, oneof: &Oneof) {
-        if self.style == Style::Normalized && oneof.fields.is_empty() {
+        if self.style == Style::Normalized && oneof.fields.is_empty() && !self.shows_all_groups {
             return;
         }
         self.write(&format!("oneof {} {{", oneof.name));
@@ -127,16 +152,17 @@ impl Printer {
     }
 
     fn group(&mut self, group: &Group) {
-        self.label(group.label);
-        self.write(&format!("group {} = {} {{", group.name, group.number));
-        self.section(&group.fields, Self::field);
-        self.write("}\n");
+        self.label(group.field.label);
+        self.write(&format!("group {} = {}", group.body.name, group.field.number));
+        self.bracketed(&group.field.bracketed());
+        self.body(&group.body);
     }
 
     fn reserved(&mut self, items: &[Reserved]) {
+        let quote = if self.is_edition { "" } else { "\"" };
         let text = |item: &Reserved| match item {
             Reserved::Numbers(numbers) => range(numbers),
-            Reserved::Name(name) => format!("\"{name}\""),
+            Reserved::Name(name) => format!("{quote}{name}{quote}"),
         };
         self.write(&format!("reserved {};\n", items.iter().map(text).collect::<Vec<_>>().join(", ")));
     }
@@ -147,15 +173,18 @@ impl Printer {
     }
 
     fn extend(&mut self, extend: &Extend) {
-        if self.style == Style::Normalized && extend.fields.is_empty() {
+        let groups = if self.shows_all_groups { &extend.groups[..] } else { &[] };
+        if self.style == Style::Normalized && extend.fields.is_empty() && groups.is_empty() {
             return;
         }
         self.write(&format!("extend {} {{", extend.message));
         self.section(&extend.fields, Self::field);
+        self.section(groups, Self::group);
         self.write("}\n");
     }
 
     fn enumeration(&mut self, item: &Enum) {
+        self.visibility(item.visibility);
         self.write(&format!("enum {} {{", item.name));
         self.break_if(!item.reserved.is_empty() || !item.options.is_empty() || !item.constants.is_empty());
         self.indented(&item.reserved, |out, items| out.reserved(items));
@@ -202,12 +231,16 @@ impl Printer {
     }
 
     fn end_statement(&mut self, options: &[Setting]) {
+        self.bracketed(options);
+        self.write(";\n");
+    }
+
+    fn bracketed(&mut self, options: &[Setting]) {
         let options = self.shown(options);
         if !options.is_empty() {
             self.write(" ");
             self.short_list(&options, |out, option| out.option(option));
         }
-        self.write(";\n");
     }
 
     fn option(&mut self, option: &Setting) {

@@ -1,8 +1,13 @@
 //! A `.proto` file as its author wrote it, without comments.
 
+mod options;
+
+use std::collections::BTreeSet;
 use std::fmt;
 
 pub(super) use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
+
+pub(super) use self::options::{OptionName, Setting, Value, flag, group_by_name};
 
 /// The highest field number, which a range calls `max`.
 pub(super) const MAX_NUMBER: i32 = (1 << 29) - 1;
@@ -14,17 +19,59 @@ pub(super) struct File {
     pub(super) package: String,
     pub(super) imports: Vec<String>,
     pub(super) public_imports: Vec<String>,
+    /// The stored text omits them.
+    pub(super) weak_imports: Vec<String>,
+    pub(super) option_imports: Vec<String>,
     pub(super) options: Vec<Setting>,
     pub(super) messages: Vec<Message>,
     pub(super) enums: Vec<Enum>,
     pub(super) extends: Vec<Extend>,
     pub(super) services: Vec<Service>,
+    /// The first mistake in the text that Confluent's grammar tolerates. Only a new schema is refused for it.
+    pub(super) tolerated: Option<crate::InvalidSchema>,
 }
+
+impl File {
+    /// Returns 0 if the file uses no edition.
+    pub(super) fn edition(&self) -> u16 {
+        self.syntax.map_or(0, Syntax::edition)
+    }
+
+    /// Returns the messages of the top level, with those that groups declare.
+    pub(super) fn all_messages(&self) -> impl Iterator<Item = &Message> {
+        self.messages.iter().chain(self.extends.iter().flat_map(Extend::bodies))
+    }
+
+    /// Returns whether a field has the type that a group declares. Confluent's registry refuses such a file. From
+    /// other files it drops some groups, and ids depend on that.
+    pub(super) fn reuses_a_group(&self) -> bool {
+        let mut messages: Vec<_> = self.all_messages().collect();
+        let mut next = 0;
+        while let Some(&message) = messages.get(next) {
+            messages.extend(message.all_messages());
+            next += 1;
+        }
+        let extends = || self.extends.iter().chain(messages.iter().flat_map(|message| &message.extends));
+        let groups = messages.iter().flat_map(|message| message.all_groups()).map(|group| &group.body);
+        let mut names: BTreeSet<_> = groups.chain(extends().flat_map(Extend::bodies)).map(|body| &*body.name).collect();
+        for namesake in self.messages.iter().chain(messages.iter().flat_map(|message| &message.messages)) {
+            names.remove(&*namesake.name);
+        }
+        let fields = messages.iter().flat_map(|message| message.plain_fields());
+        let mut fields = fields.chain(extends().flat_map(|extend| &extend.fields));
+        !names.is_empty()
+            && fields.any(|field| field.kind.to_string().split(['.', ' ', '>']).any(|part| names.contains(part)))
+    }
+}
+
+/// The year of each edition, and its number in a descriptor.
+pub(super) const EDITIONS: [(u16, i32); 3] = [(2023, 1000), (2024, 1001), (2026, 1002)];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Syntax {
     Proto2,
     Proto3,
+    Edition(u16),
 }
 
 impl Syntax {
@@ -36,12 +83,24 @@ impl Syntax {
         match self {
             Self::Proto2 => "proto2",
             Self::Proto3 => "proto3",
+            Self::Edition(_) => "editions",
         }
     }
+
+    pub(super) fn edition(self) -> u16 {
+        if let Self::Edition(year) = self { year } else { 0 }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Visibility {
+    Export,
+    Local,
 }
 
 #[derive(Clone, Default)]
 pub(super) struct Message {
+    pub(super) visibility: Option<Visibility>,
     pub(super) name: String,
     /// One list for each statement.
     pub(super) reserved: Vec<Vec<Reserved>>,
@@ -57,6 +116,29 @@ pub(super) struct Message {
 }
 
 impl Message {
+    /// Returns the fields that are no groups, with those of oneofs.
+    fn plain_fields(&self) -> impl Iterator<Item = &Field> {
+        self.fields.iter().chain(self.oneofs.iter().flat_map(|oneof| &oneof.fields))
+    }
+
+    fn all_groups(&self) -> impl Iterator<Item = &Group> {
+        self.groups.iter().chain(self.oneofs.iter().flat_map(|oneof| &oneof.groups))
+    }
+
+    pub(super) fn all_fields(&self) -> impl Iterator<Item = &Field> {
+        self.plain_fields().chain(self.all_groups().map(|group| &group.field))
+    }
+
+    /// Returns the nested messages, with those that groups declare.
+    pub(super) fn all_messages(&self) -> impl Iterator<Item = &Self> {
+        let groups = self.all_groups().map(|group| &group.body);
+        self.messages.iter().chain(groups).chain(self.extends.iter().flat_map(Extend::bodies))
+    }
+
+    pub(super) fn is_message_set(&self) -> bool {
+        flag(&self.options, "message_set_wire_format") == Some(true)
+    }
+
     /// Returns whether `protoc` made this message for a map field.
     pub(super) fn is_map_entry(&self) -> bool {
         flag(&self.options, "map_entry") == Some(true)
@@ -76,6 +158,7 @@ pub(super) struct Field {
     pub(super) name: String,
     pub(super) number: i32,
     pub(super) options: Vec<Setting>,
+    /// That of a bytes field has C escapes, as in a descriptor.
     pub(super) default: Option<String>,
     pub(super) json_name: Option<String>,
 }
@@ -90,6 +173,7 @@ impl Field {
         let default = self.default.clone().map(|text| match self.kind {
             FieldType::Scalar(Type::String) => Value::Text(text),
             FieldType::Scalar(Type::Bool) | FieldType::Named(_) | FieldType::Map(..) => Value::Word(text),
+            FieldType::Scalar(Type::Bytes) if !super::parse::is_word(&text) => Value::Word(format!("\"{text}\"")),
             FieldType::Scalar(_) => Value::Number(text),
         });
         let mut options = self.options.clone();
@@ -170,10 +254,13 @@ pub(super) struct Oneof {
 
 #[derive(Clone)]
 pub(super) struct Group {
-    pub(super) label: Option<Label>,
-    pub(super) name: String,
-    pub(super) number: i32,
-    pub(super) fields: Vec<Field>,
+    /// Its type is the body, and its name is the body's in lower case.
+    pub(super) field: Field,
+    pub(super) body: Message,
+}
+
+pub(super) fn with_groups<'a>(fields: &'a [Field], groups: &'a [Group]) -> impl Iterator<Item = &'a Field> {
+    fields.iter().chain(groups.iter().map(|group| &group.field))
 }
 
 #[derive(Clone)]
@@ -210,18 +297,28 @@ pub(super) struct Extensions {
 pub(super) struct Extend {
     pub(super) message: String,
     pub(super) fields: Vec<Field>,
+    pub(super) groups: Vec<Group>,
 }
 
 impl Extend {
+    pub(super) fn all_fields(&self) -> impl Iterator<Item = &Field> {
+        with_groups(&self.fields, &self.groups)
+    }
+
+    fn bodies(&self) -> impl Iterator<Item = &Message> {
+        self.groups.iter().map(|group| &group.body)
+    }
+
     /// Makes one block for each extended message, in the order of their first fields.
     pub(super) fn gather(fields: Vec<(String, Field)>) -> Vec<Self> {
         let blocks = group_by_name(fields).into_iter();
-        blocks.map(|(message, fields)| Self { message, fields }).collect()
+        blocks.map(|(message, fields)| Self { message, fields, groups: Vec::new() }).collect()
     }
 }
 
 #[derive(Clone, Default)]
 pub(super) struct Enum {
+    pub(super) visibility: Option<Visibility>,
     pub(super) name: String,
     pub(super) reserved: Vec<Vec<Reserved>>,
     pub(super) options: Vec<Setting>,
@@ -254,96 +351,4 @@ pub(super) struct Method {
 pub(super) struct Argument {
     pub(super) stream: bool,
     pub(super) message: String,
-}
-
-/// An option with its value, such as `(validate.rules).string.min_len = 1`.
-#[derive(Clone)]
-pub(super) struct Setting {
-    pub(super) name: OptionName,
-    /// The parts after the first.
-    pub(super) path: Vec<OptionName>,
-    pub(super) value: Value,
-}
-
-#[derive(Clone)]
-pub(super) struct OptionName {
-    pub(super) text: String,
-    /// Whether it stands in parentheses.
-    pub(super) custom: bool,
-}
-
-impl Setting {
-    pub(super) fn new(name: &str, value: Value) -> Self {
-        Self { name: OptionName { text: name.to_owned(), custom: false }, path: Vec::new(), value }
-    }
-
-    /// Returns the value of the whole option: `(a).b = 1` gives `{b: 1}`.
-    pub(super) fn whole_value(&self) -> Value {
-        self.path.iter().rev().fold(self.value.clone(), |value, part| Value::Map(vec![(part.text.clone(), value)]))
-    }
-}
-
-/// Returns the last value of a boolean option.
-pub(super) fn flag(options: &[Setting], name: &str) -> Option<bool> {
-    options.iter().rfind(|option| option.name.text == name).map(|option| option.value.is_true())
-}
-
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Value {
-    Text(String),
-    /// `true`, `false` or an enum's constant.
-    Word(String),
-    /// As it was spelled.
-    Number(String),
-    List(Vec<Value>),
-    Map(Vec<(String, Value)>),
-}
-
-impl Value {
-    pub(super) fn scalar(&self) -> Option<&str> {
-        match self {
-            Self::Text(text) | Self::Word(text) | Self::Number(text) => Some(text),
-            Self::List(_) | Self::Map(_) => None,
-        }
-    }
-
-    pub(super) fn is_true(&self) -> bool {
-        self.scalar().is_some_and(|text| text.eq_ignore_ascii_case("true"))
-    }
-
-    pub(super) fn get(&self, key: &str) -> Option<&Self> {
-        let Self::Map(entries) = self else { return None };
-        entries.iter().find(|(known, _)| known == key).map(|(_, value)| value)
-    }
-
-    /// Returns the items of a list. Any other value stands for a list of one.
-    pub(super) fn items(&self) -> &[Self] {
-        match self {
-            Self::List(items) => items,
-            single => std::slice::from_ref(single),
-        }
-    }
-
-    /// Makes a map in which the values of a repeated key form a list.
-    pub(super) fn map(entries: Vec<(String, Self)>) -> Self {
-        let join = |(key, values): (String, Vec<Self>)| match <[Self; 1]>::try_from(values) {
-            Ok([value]) => (key, value),
-            Err(values) => (key, Self::List(values.iter().flat_map(Self::items).cloned().collect())),
-        };
-        Self::Map(group_by_name(entries).into_iter().map(join).collect())
-    }
-}
-
-/// Groups items by name, in the order in which the names first appear.
-pub(super) fn group_by_name<T>(items: Vec<(String, T)>) -> Vec<(String, Vec<T>)> {
-    let mut positions = std::collections::BTreeMap::new();
-    let mut groups: Vec<(String, Vec<T>)> = Vec::new();
-    for (name, item) in items {
-        let position = *positions.entry(name.clone()).or_insert(groups.len());
-        match groups.get_mut(position) {
-            Some((_, group)) => group.push(item),
-            None => groups.push((name, vec![item])),
-        }
-    }
-    groups
 }

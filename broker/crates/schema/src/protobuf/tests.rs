@@ -134,10 +134,55 @@ fn refused_json_names_the_field_and_not_the_value() {
         (r#"{"items":[{},{"price":"secret"}]}"#, "field items[1].price: expected double"),
         (r#"{"state":"secret"}"#, "field state: expected a constant of shop.Order.State"),
         (r#"{"parent":{"idd":1}}"#, "field parent.idd: shop.Order has no such field"),
-        (r#"{"card":"a","token":""}"#, "several fields of one oneof of shop.Order are set; keep one"),
+        (r#"{"card":"a","token":""}"#, "field token: another field of the oneof payment is set; keep one"),
+        (
+            r#"{"counts":{"secret":1.5}}"#,
+            "field counts[0].value: int32 cannot hold this number; round it, or use another type",
+        ),
     ];
     for (json, error) in cases {
         assert_eq!(parse(SHOP).encode(json, None).unwrap_err().to_string(), error);
+    }
+}
+
+#[test]
+fn a_value_is_kept_or_refused() {
+    let cases = [
+        ("int64", "9007199254740993.0", Some(r#""9007199254740993""#)),
+        ("uint32", r#""1e3""#, Some("1000")),
+        ("int64", "9223372036854775808.0", None),
+        ("int32", "1.0000000000000000001", None),
+        ("uint64", "-1", None),
+        ("int32", r#""""#, None),
+        ("float", "16777217", None),
+        ("float", "1e-60", None),
+        ("float", r#""1e39""#, None),
+        ("double", "9007199254740993", None),
+        ("double", r#""N/A""#, None),
+        ("bytes", r#""N/B""#, None),
+        ("Closed", "2", None),
+        ("map<int32, bool>", r#"{"1":true,"01":false}"#, None),
+        ("repeated int32", "[null]", None),
+        ("int32", r#"1,"a_b":2"#, None),
+        ("Any", "{}", Some("{}")),
+        ("Any", r#"{"aB":{}}"#, None),
+        ("Value", "9007199254740993", None),
+        ("Timestamp", r#""2016-12-31T23:59:60Z""#, None),
+        ("Timestamp", r#""2026-02-30T00:00:00Z""#, None),
+        ("Timestamp", r#""2026-01-01T00:00:00.0000000001Z""#, None),
+        ("Duration", r#""0.0000000001s""#, None),
+        ("Duration", r#""-0.5s""#, Some(r#""-0.500s""#)),
+    ];
+    for (kind, given, kept) in cases {
+        let schema = parse(&format!(
+            "edition = '2023'; package google.protobuf; message M {{ {kind} a_b = 1; }} \
+             enum Closed {{ option features.enum_type = CLOSED; ONE = 1; }}"
+        ));
+        match (schema.encode(&format!(r#"{{"aB":{given}}}"#), None), kept) {
+            (Ok(payload), Some(kept)) => assert_eq!(schema.decode(&payload).unwrap(), format!(r#"{{"aB":{kept}}}"#)),
+            (Err(error), None) if error.field.starts_with("a_b") => {}
+            (other, _) => panic!("{kind} {given}: {other:?}"),
+        }
     }
 }
 
@@ -188,6 +233,68 @@ fn a_refused_schema_names_the_place() {
 fn valid_text_that_confluent_refuses_is_accepted() {
     let schema = parse("\u{feff}message M { optional double a = 1 [default = 1e+9]; /* b */ }\r\n");
     assert_eq!(schema.print(), "\nmessage M {\n  optional double a = 1 [default = 1e+9];\n}\n");
+}
+
+#[test]
+fn other_spellings_print_as_the_usual_one() {
+    let usual = "package a.b; message M { repeated .a.b.M m = 8 [(a.o).p.(q) = {r: [{s: -1}]}]; }";
+    for text in [
+        "package a . b; message M { repeated.a\n  .b. /* c */ M m = 010 [(a . o) . p . (q) = {r [<s: - 1>]}]; }",
+        &format!("// Lines end with CR.\r{usual}\r"),
+        &format!("// A comment\rgoes on.\n{usual}"),
+    ] {
+        assert_eq!(parse(text).print(), parse(usual).print());
+    }
+    assert!(refusal("package a;\n// b\rmessage M {}").contains("carriage return"));
+}
+
+#[test]
+fn rare_forms_keep_their_printed_text() {
+    for text in [
+        "syntax = \"proto3\";\n\nmessage M {\n  extend.v1.A a = 1;\n  optional.B b = 2;\n  int32 .c = 3;\n}\n",
+        "\nservice S {\n  rpc A (stream.v1.B) returns (stream .C);\n}\n",
+        "edition = \"2024\";\n\nimport option \"a\";\n\noption features.(b).c = D;\n\nlocal message M {\n  reserved e;\n}\n",
+        "\nmessage M {\n  optional bytes a = 1 [default = \"\\000 \\\"\\377\"];\n}\n",
+        "\nmessage M {\n  optional group G = 1 [deprecated = true] {\n    repeated group H = 2 {}\n  }\n}\n",
+        "\nmessage M {\n  optional G a = 1;\n}\n\nextend M {\n  optional group G = 2 {}\n}\n",
+    ] {
+        assert_eq!(parse(text).print(), text);
+    }
+}
+
+#[test]
+fn what_converters_print_is_a_valid_new_schema() {
+    let text = "syntax = 'proto3'; package io.confluent.shop; enum E { NONE = 0; BAD = -1; } \
+                message M { confluent.type.Decimal a = 1 [(confluent.field_meta).doc = 'd']; }";
+    assert!(refusal(text).contains("is not imported"));
+    assert_eq!(parse(&parse(text).print()).check_new(), Ok(()));
+    assert_eq!(parse(&parse(text).normalize().unwrap()).check_new(), Ok(()));
+}
+
+#[test]
+fn features_count_for_compatibility() {
+    let edition = |fields| parse(&format!("edition = '2023'; message M {{ {fields} }}"));
+    let writer = parse("message M { required int32 a = 1; optional M b = 2; }");
+    let same = edition("int32 a = 1 [features.field_presence = LEGACY_REQUIRED]; M b = 2;");
+    assert_eq!(same.problems_reading(&writer), [""; 0]);
+    let expected = [
+        "field a (1) of message M: it is optional for the reader, and required for the writer",
+        "field b (2) of message M: it is delimited for the reader, and length-prefixed for the writer",
+    ];
+    assert_eq!(
+        edition("int32 a = 1; M b = 2 [features.message_encoding = DELIMITED];").problems_reading(&same),
+        expected
+    );
+}
+
+#[test]
+fn the_deepest_groups_and_values_fit_the_stack() {
+    let schema =
+        parse(&format!("message M {{{}{}", "optional group G = 1 {".repeat(MAX_DEPTH - 1), "}".repeat(MAX_DEPTH)));
+    assert_eq!(schema.check_new(), Ok(()));
+    assert_eq!(schema.validate(&[0]), Ok(()));
+    let objects = format!("{}1{}", r#"{"labels":"#.repeat(MAX_DEPTH), "}".repeat(MAX_DEPTH));
+    assert!(parse(SHOP).encode(&objects, None).unwrap_err().reason.contains("nested deeper"));
 }
 
 #[test]

@@ -26,6 +26,8 @@ pub(super) struct File {
     pub(super) weak_dependencies: Vec<i32>,
     #[prost(string, optional, tag = "12")]
     pub(super) syntax: Option<String>,
+    #[prost(int32, optional, tag = "14")]
+    pub(super) edition: Option<i32>,
 }
 
 #[derive(Message)]

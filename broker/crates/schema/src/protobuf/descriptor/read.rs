@@ -1,4 +1,6 @@
 //! Turns a descriptor into a syntax tree. Map entries stay messages, and groups become messages.
+//!
+//! An edition becomes a file without a syntax that keeps its features, as in Confluent's registry. Ids depend on that.
 
 use super::{model, options};
 use crate::InvalidSchema;
@@ -33,6 +35,7 @@ pub(super) fn file(file: model::File) -> Result<File, InvalidSchema> {
         enums: file.enums.iter().map(enumeration).collect(),
         extends: extends(&file.extensions, is_proto3),
         services: file.services.iter().map(service).collect(),
+        ..File::default()
     })
 }
 
@@ -73,6 +76,7 @@ fn message(message: &model::MessageType, messages: Vec<Message>, is_proto3: bool
         options: options::read(options::EXTENSION_RANGE, range.options()),
     };
     Ok(Message {
+        visibility: None,
         name: message.name().to_owned(),
         reserved: reserved(message.reserved_ranges.iter().map(exclusive), &message.reserved_names),
         options: options::read(options::MESSAGE, message.options()),
@@ -121,6 +125,7 @@ fn enumeration(item: &model::Enum) -> Enum {
     };
     let ranges = item.reserved_ranges.iter().map(|range| Range::new(range.start(), range.end()));
     Enum {
+        visibility: None,
         name: item.name().to_owned(),
         reserved: reserved(ranges, &item.reserved_names),
         options: options::read(options::ENUM, item.options()),

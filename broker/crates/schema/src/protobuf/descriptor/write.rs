@@ -1,19 +1,19 @@
 //! Turns a syntax tree into the descriptor that Confluent's registry serves.
 //!
 //! It differs from `protoc`'s: names stay as written, the fields of oneofs come first, map entries come last, and groups
-//! are missing.
+//! are missing unless a field reuses the type of one.
 
 use std::collections::BTreeSet;
 
 use super::{model, options};
 use crate::protobuf::names::{Names, join};
 use crate::protobuf::syntax::{
-    Enum, Extend, Extensions, Field, FieldType, File, Label, Message, Method, Range, Reserved, Service, Setting,
-    Syntax, Type, Value,
+    EDITIONS, Enum, Extend, Extensions, Field, FieldType, File, Group, Label, Message, Method, Range, Reserved,
+    Service, Setting, Syntax, Type, Value,
 };
 
 pub(super) fn file(file: &File, names: &Names<'_>) -> model::File {
-    let writer = Writer { names, is_proto3: file.syntax == Some(Syntax::Proto3) };
+    let writer = Writer { names, is_proto3: file.syntax == Some(Syntax::Proto3), has_groups: file.reuses_a_group() };
     let mut seen = BTreeSet::new();
     let imports = file.imports.iter().chain(&file.public_imports);
     let dependencies: Vec<_> = imports.filter(|path| names.import(path).is_some() && seen.insert(*path)).collect();
@@ -24,26 +24,29 @@ pub(super) fn file(file: &File, names: &Names<'_>) -> model::File {
         public_dependencies: file.public_imports.iter().filter_map(position).collect(),
         weak_dependencies: Vec::new(),
         dependencies: dependencies.into_iter().cloned().collect(),
-        messages: writer.messages(&file.package, &file.messages),
+        messages: writer.messages(&file.package, &file.messages, file.all_messages().collect()),
         enums: file.enums.iter().map(enumeration).collect(),
         services: file.services.iter().map(service).collect(),
         extensions: writer.extends(&file.package, &file.extends),
         options: options::write(options::FILE, &file.options),
         syntax: file.syntax.map(|syntax| syntax.name().to_owned()),
+        edition: EDITIONS.into_iter().find(|(year, _)| *year == file.edition()).map(|(_, number)| number),
     }
 }
 
 struct Writer<'a> {
     names: &'a Names<'a>,
     is_proto3: bool,
+    has_groups: bool,
 }
 
 impl Writer<'_> {
-    fn messages(&self, scope: &str, messages: &[Message]) -> Vec<model::MessageType> {
+    fn messages(&self, scope: &str, plain: &[Message], with_groups: Vec<&Message>) -> Vec<model::MessageType> {
+        let messages = if self.has_groups { with_groups } else { plain.iter().collect() };
         let mut all = Vec::new();
         for message in messages {
             let scope = join(scope, &message.name);
-            let nested = self.messages(&scope, &message.messages);
+            let nested = self.messages(&scope, &message.messages, message.all_messages().collect());
             all.push(self.message(&scope, message, nested));
         }
         all
@@ -68,7 +71,13 @@ impl Writer<'_> {
             let label = Some(Label::Optional.into());
             let member = |field| model::Field { oneof_index, label, ..self.field(scope, field) };
             out.fields.extend(oneof.fields.iter().map(member));
+            out.fields.extend(self.groups(scope, &oneof.groups).map(|group| model::Field {
+                oneof_index,
+                label,
+                ..group
+            }));
         }
+        out.fields.extend(self.groups(scope, &message.groups));
         for field in &message.fields {
             let mut member = self.field(scope, field);
             if let FieldType::Map(key, value) = &field.kind {
@@ -83,6 +92,11 @@ impl Writer<'_> {
             out.fields.push(member);
         }
         out
+    }
+
+    fn groups(&self, scope: &str, groups: &[Group]) -> impl Iterator<Item = model::Field> {
+        let groups = groups.iter().filter(|_| self.has_groups);
+        groups.map(move |group| model::Field { kind: Some(Type::Group.into()), ..self.field(scope, &group.field) })
     }
 
     fn map_entry(&self, scope: &str, field: &str, key: Type, value: &FieldType) -> model::MessageType {
@@ -122,6 +136,8 @@ impl Writer<'_> {
         for extend in extends {
             let member = |field| model::Field { extendee: Some(extend.message.clone()), ..self.field(scope, field) };
             fields.extend(extend.fields.iter().map(member));
+            let groups = self.groups(scope, &extend.groups);
+            fields.extend(groups.map(|group| model::Field { extendee: Some(extend.message.clone()), ..group }));
         }
         fields
     }

@@ -5,6 +5,8 @@ use std::fmt::Display;
 use crate::InvalidSchema;
 use crate::limits::MAX_DEPTH;
 use crate::protobuf::names::MAX_NAME_BYTES;
+use crate::protobuf::number;
+use crate::protobuf::syntax::Syntax;
 
 pub(super) type Parsed<T> = Result<T, InvalidSchema>;
 
@@ -13,18 +15,47 @@ pub(super) struct Scanner<'a> {
     text: &'a str,
     rest: &'a str,
     depth: usize,
+    /// A carriage return if no line feed separates lines.
+    line_end: char,
+    /// See [`Self::first_word`].
+    pub(super) splits_keywords: bool,
+    pub(super) has_split_keyword: bool,
+    pub(super) syntax: Option<Syntax>,
+    pub(super) tolerated: Option<InvalidSchema>,
 }
 
 impl<'a> Scanner<'a> {
     pub(super) fn new(text: &'a str) -> Self {
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-        Self { text, rest: text, depth: 0 }
+        let lines = text.trim();
+        let line_end = if lines.contains('\r') && !lines.contains('\n') { '\r' } else { '\n' };
+        Self {
+            text,
+            rest: text,
+            depth: 0,
+            line_end,
+            splits_keywords: true,
+            has_split_keyword: false,
+            syntax: None,
+            tolerated: None,
+        }
+    }
+
+    pub(super) fn edition(&self) -> u16 {
+        self.syntax.map_or(0, Syntax::edition)
+    }
+
+    /// Notes a mistake that a stored schema can have, and a new one cannot.
+    pub(super) fn tolerate(&mut self, is_mistake: bool, problem: impl Display) {
+        if is_mistake && self.tolerated.is_none() {
+            self.tolerated = Some(self.error(problem));
+        }
     }
 
     pub(super) fn error(&self, problem: impl Display) -> InvalidSchema {
         let before = &self.text[..self.text.len() - self.rest.len()];
-        let line = before.matches('\n').count() + 1;
-        let column = before.chars().rev().take_while(|&c| c != '\n').count() + 1;
+        let line = before.matches(self.line_end).count() + 1;
+        let column = before.chars().rev().take_while(|&c| c != self.line_end).count() + 1;
         InvalidSchema(format!("line {line}, column {column}: {problem}"))
     }
 
@@ -58,9 +89,15 @@ impl<'a> Scanner<'a> {
     /// Skips spaces and comments, and returns the next character.
     pub(super) fn peek(&mut self) -> Parsed<Option<char>> {
         loop {
-            self.rest = self.rest.trim_start_matches([' ', '\t', '\r', '\n']);
+            self.rest = self.rest.trim_start_matches([' ', '\t', '\r', '\n', '\x0b', '\x0c']);
             if let Some(comment) = self.rest.strip_prefix("//") {
-                self.rest = comment.split_once('\n').map_or("", |(_, rest)| rest);
+                let (comment, rest) = comment.split_once(self.line_end).unwrap_or((comment, ""));
+                let hides_code = comment.split_once('\r').is_some_and(|(_, hidden)| hidden.contains([';', '{', '}']));
+                self.tolerate(
+                    hides_code,
+                    "this comment hides the code after its carriage return; use one kind of line end",
+                );
+                self.rest = rest;
             } else if let Some(comment) = self.rest.strip_prefix("/*") {
                 self.rest = comment.split_once("*/").ok_or_else(|| self.error("this comment has no closing */"))?.1;
             } else {
@@ -109,10 +146,51 @@ impl<'a> Scanner<'a> {
         }
     }
 
+    /// Reads the first word of a statement or an argument. One of `keywords` ends before a dot, as in `repeated.a.B`.
+    pub(super) fn first_word(&mut self, keywords: &[&'static str]) -> Parsed<&'a str> {
+        self.peek()?;
+        for &keyword in keywords {
+            if let Some(rest) =
+                self.rest.strip_prefix(keyword).filter(|rest| self.splits_keywords && rest.starts_with('.'))
+            {
+                self.has_split_keyword = true;
+                self.rest = rest;
+                return Ok(keyword);
+            }
+        }
+        self.word()
+    }
+
+    pub(super) fn at_word(&mut self) -> Parsed<bool> {
+        Ok(self.peek()?.is_some_and(|next| next.is_ascii_alphanumeric() || matches!(next, '_' | '.')))
+    }
+
+    /// Reads the rest of a name that can have spaces and comments around its dots.
+    pub(super) fn dotted(&mut self, first: &str) -> Parsed<String> {
+        let mut name = first.to_owned();
+        while self.at_word()? && (name.ends_with('.') || self.rest.starts_with('.')) {
+            let before = self.rest;
+            let part = self.word()?;
+            // In a stored schema, the name of a field can start with a dot.
+            if self.peek()? == Some('=') {
+                self.rest = before;
+                break;
+            }
+            name += part;
+        }
+        Ok(name)
+    }
+
+    pub(super) fn full_name(&mut self) -> Parsed<String> {
+        let first = self.name()?;
+        self.dotted(first)
+    }
+
     /// Reads a word, and drops any parentheses or brackets around it.
     pub(super) fn name(&mut self) -> Parsed<&'a str> {
         for (open, close) in [('(', ')'), ('[', ']')] {
             if self.eat(open)? {
+                self.tolerate(true, format_args!("expected a name, but found {open:?}"));
                 let word = self.word()?;
                 self.expect(close)?;
                 return Ok(word);
@@ -121,12 +199,18 @@ impl<'a> Scanner<'a> {
         self.word()
     }
 
-    /// Reads a decimal or hexadecimal integer. As in Confluent's registry, a leading zero does not make it octal.
-    pub(super) fn integer(&mut self) -> Parsed<i32> {
+    /// Reads a word whose minus sign can stand apart.
+    pub(super) fn signed(&mut self) -> Parsed<String> {
         let word = self.word()?;
-        let hex = word.strip_prefix("0x").or_else(|| word.strip_prefix("0X"));
-        let number = hex.map_or_else(|| word.parse(), |digits| i32::from_str_radix(digits, 16));
-        number.map_err(|_| self.error(format_args!("expected a 32-bit integer, but found {word:?}")))
+        Ok(if word == "-" && self.at_word()? { format!("-{}", self.word()?) } else { word.to_owned() })
+    }
+
+    pub(super) fn integer(&mut self) -> Parsed<i32> {
+        let word = self.signed()?;
+        let literal = number::literal(&word);
+        self.tolerate(literal.is_none(), format_args!("{word} is no octal number; remove its leading zeros"));
+        let number = literal.or_else(|| word.parse().ok()).and_then(|number| i32::try_from(number).ok());
+        number.ok_or_else(|| self.error(format_args!("expected a 32-bit integer, but found {word:?}")))
     }
 
     pub(super) fn at_string(&mut self) -> Parsed<bool> {
@@ -135,6 +219,31 @@ impl<'a> Scanner<'a> {
 
     /// Reads a quoted string, and joins those that follow it.
     pub(super) fn string(&mut self) -> Parsed<String> {
+        self.quoted(|input, text, character| {
+            text.push(if character == '\\' { input.escape()? } else { character });
+            Ok(())
+        })
+    }
+
+    /// The same for the default of a bytes field. Returns it with the escapes that a descriptor has.
+    pub(super) fn bytes(&mut self) -> Parsed<String> {
+        self.quoted(|input, text, character| {
+            let unicode = if character == '\\' { input.unicode_escape() } else { Some(character) };
+            let bytes = match unicode {
+                Some(character) => character.to_string().into_bytes(),
+                None => vec![input.escape()? as u8],
+            };
+            for byte in bytes {
+                match byte {
+                    b'\t' | b'\n' | b'\r' | b' '..=b'~' => text.extend(char::from(byte).escape_default()),
+                    _ => text.push_str(&format!("\\{byte:03o}")),
+                }
+            }
+            Ok(())
+        })
+    }
+
+    fn quoted(&mut self, push: impl Fn(&mut Self, &mut String, char) -> Parsed<()>) -> Parsed<String> {
         if !self.at_string()? {
             return Err(self.expected("a quoted string"));
         }
@@ -142,15 +251,23 @@ impl<'a> Scanner<'a> {
         while self.at_string()? {
             let quote = self.next_char();
             loop {
+                self.tolerate(self.rest.starts_with('\n'), "a string cannot span lines; write \\n");
                 match self.next_char() {
                     None => return Err(self.expected("a closing quote")),
-                    Some('\\') => text.push(self.escape()?),
                     closing if closing == quote => break,
-                    Some(other) => text.push(other),
+                    Some(other) => push(self, &mut text, other)?,
                 }
             }
         }
         Ok(text)
+    }
+
+    fn unicode_escape(&mut self) -> Option<char> {
+        let (rest, length) = self.rest.strip_prefix('u').zip(Some(4)).or(self.rest.strip_prefix('U').zip(Some(8)))?;
+        let (digits, rest) = rest.split_at_checked(length)?;
+        let character = char::from_u32(u32::from_str_radix(digits, 16).ok()?)?;
+        self.rest = rest;
+        Some(character)
     }
 
     fn escape(&mut self) -> Parsed<char> {
@@ -166,7 +283,12 @@ impl<'a> Scanner<'a> {
             't' => '\t',
             'v' => '\x0b',
             'x' | 'X' => self.character_code(16, 2).ok_or_else(|| self.expected("a hexadecimal digit"))?,
-            other => other,
+            other => {
+                let digits = self.rest.bytes().take(8).take_while(u8::is_ascii_hexdigit).count();
+                let is_known = matches!((other, digits), ('\\' | '?' | '\'' | '"', _) | ('u', 4..) | ('U', 8));
+                self.tolerate(!is_known, format_args!("\\{other} is no valid escape; write a backslash as \\\\"));
+                other
+            }
         })
     }
 

@@ -1,7 +1,7 @@
 //! Checks that bytes are a message, without building its values. This runs for each produced record.
 
 use prost::encoding::WireType;
-use prost_reflect::{Cardinality, Kind, MessageDescriptor, Syntax};
+use prost_reflect::{Cardinality, Kind, MessageDescriptor};
 
 use super::{Codec, any_content, invalid, within};
 use crate::limits::MAX_DEPTH;
@@ -17,8 +17,8 @@ pub(super) struct Check<'a> {
 /// A field or an extension.
 pub(super) struct Member {
     pub(super) kind: Kind,
-    cardinality: Cardinality,
-    is_group: bool,
+    pub(super) cardinality: Cardinality,
+    pub(super) is_group: bool,
 }
 
 impl Member {
@@ -94,7 +94,7 @@ impl Check<'_> {
                 None => invalid(error.reason),
             })?;
             let Some(member) = Member::find(message, number) else { continue };
-            if let Some(bytes) = value(message, &member, raw).map_err(|reason| at(number, reason))? {
+            if let Some(bytes) = value(self.codec, message, &member, raw).map_err(|reason| at(number, reason))? {
                 push(&mut children, (number, bytes))?;
             }
             if member.cardinality == Cardinality::Required {
@@ -111,14 +111,21 @@ impl Check<'_> {
 }
 
 /// Checks one value. Returns its bytes if it is a message.
-fn value<'a>(parent: &MessageDescriptor, member: &Member, raw: Raw<'a>) -> Result<Option<&'a [u8]>, String> {
+fn value<'a>(
+    codec: &Codec,
+    parent: &MessageDescriptor,
+    member: &Member,
+    raw: Raw<'a>,
+) -> Result<Option<&'a [u8]>, String> {
     let expected = member.kind.wire_type();
     match (raw, &member.kind) {
         (Raw::Delimited(bytes), Kind::Message(_)) if !member.is_group => return Ok(Some(bytes)),
-        // The stored text of a descriptor has a message where the producer has a group.
-        (Raw::Group(bytes), Kind::Message(_)) if parent.parent_file().syntax() == Syntax::Proto2 => {
+        (Raw::Group(bytes), Kind::Message(_))
+            if member.is_group || codec.traits.proto2_files.contains(parent.parent_file().name()) =>
+        {
             return Ok(Some(bytes));
         }
+        (_, Kind::Message(_)) if member.is_group => return Err(wrong_wire_type(raw, "a group")),
         (_, Kind::Message(_)) => return Err(wrong_wire_type(raw, "a message")),
         (Raw::Delimited(bytes), Kind::String) => drop(std::str::from_utf8(bytes).map_err(|_| "the text is not UTF-8")?),
         (Raw::Delimited(_), Kind::Bytes) => {}
@@ -167,7 +174,7 @@ pub(super) fn describe(kind: &Kind) -> String {
     }
 }
 
-fn field_name(message: &MessageDescriptor, number: u32) -> String {
+pub(super) fn field_name(message: &MessageDescriptor, number: u32) -> String {
     let field = message.get_field(number).map(|field| field.name().to_owned());
     let extension = || message.get_extension(number).map(|field| field.json_name().to_owned());
     field.or_else(extension).unwrap_or_else(|| number.to_string())

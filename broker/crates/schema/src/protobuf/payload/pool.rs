@@ -1,6 +1,8 @@
 //! Describes a schema to `prost-reflect`, with only what decides the encoding of its messages.
+//!
+//! That library has no editions. So every file becomes `proto2`, and [`Traits`] holds what that cannot say.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use prost_reflect::DescriptorPool;
 use prost_reflect::prost_types::descriptor_proto::ExtensionRange;
@@ -10,8 +12,9 @@ use prost_reflect::prost_types::{
 };
 
 use crate::InvalidSchema;
-use crate::protobuf::names::{Names, Source, Steps, join, unknown_type};
-use crate::protobuf::syntax::{Enum, Extend, Field, FieldType, Group, Label, Message, Syntax, Type, flag};
+use crate::protobuf::features::{Features, Presence};
+use crate::protobuf::names::{Declared, Names, Source, Steps, camel_case, join, unknown_type};
+use crate::protobuf::syntax::{Enum, Extend, Field, FieldType, Group, Label, MAX_NUMBER, Message, Syntax, Type, flag};
 
 type Built<T> = Result<T, InvalidSchema>;
 
@@ -21,11 +24,28 @@ const WRAPPED_ENUM: &str = "Enum";
 /// The JSON mapping recognizes this enum by its name, so it is not wrapped.
 pub(super) const NULL_VALUE: &str = "google.protobuf.NullValue";
 
-pub(super) fn build(names: &Names<'_>) -> Built<DescriptorPool> {
+#[derive(Default)]
+pub(super) struct Traits {
+    /// The fields whose zero is not written, by the full name of their message.
+    implicit: BTreeMap<String, BTreeSet<i32>>,
+    pub(super) closed_enums: BTreeSet<String>,
+    /// The text of a `proto2` descriptor has a message where the producer has a group.
+    pub(super) proto2_files: BTreeSet<String>,
+}
+
+impl Traits {
+    pub(super) fn omits_zero(&self, message: &str, number: u32) -> bool {
+        self.implicit.get(message).is_some_and(|numbers| numbers.contains(&(number as i32)))
+    }
+}
+
+pub(super) fn build(names: &Names<'_>) -> Built<(DescriptorPool, Traits)> {
     let mut builder = Builder {
         names,
         sources: vec![names.root],
         current: 0,
+        features: Features::of(&names.root.file),
+        traits: Traits::default(),
         used: Vec::new(),
         extensions: 0,
         steps: Steps::default(),
@@ -37,7 +57,7 @@ pub(super) fn build(names: &Names<'_>) -> Built<DescriptorPool> {
     }
     let mut pool = DescriptorPool::new();
     pool.add_file_descriptor_protos(files.into_iter().rev()).map_err(|error| InvalidSchema(error.to_string()))?;
-    Ok(pool)
+    Ok((pool, builder.traits))
 }
 
 struct Builder<'a> {
@@ -45,6 +65,9 @@ struct Builder<'a> {
     /// The files found so far. In the pool, each is named after its position here.
     sources: Vec<&'a Source>,
     current: usize,
+    /// Those of the current file.
+    features: Features,
+    traits: Traits,
     /// The positions of the files that the current one needs.
     used: Vec<usize>,
     extensions: usize,
@@ -54,13 +77,17 @@ struct Builder<'a> {
 impl<'a> Builder<'a> {
     fn file(&mut self) -> Built<FileDescriptorProto> {
         let file = &self.sources[self.current].file;
+        self.features = Features::of(file);
+        if matches!(file.syntax, None | Some(Syntax::Proto2)) {
+            self.traits.proto2_files.insert(self.current.to_string());
+        }
         // An `Any` can hold a type that is imported and not otherwise used.
         for path in file.imports.iter().chain(&file.public_imports) {
             if let Some(source) = self.names.import(path) {
                 self.use_source(source);
             }
         }
-        let types = self.types(&file.package, &file.messages, &file.enums)?;
+        let types = self.types(&file.package, file.all_messages().collect(), &file.enums)?;
         Ok(FileDescriptorProto {
             name: Some(self.current.to_string()),
             package: Some(file.package.clone()),
@@ -68,7 +95,6 @@ impl<'a> Builder<'a> {
             enum_type: types.enum_type,
             extension: self.extends(&file.package, &file.extends)?,
             dependency: self.used.drain(..).map(|position| position.to_string()).collect(),
-            syntax: Some(file.syntax.unwrap_or(Syntax::Proto2).name().to_owned()),
             ..FileDescriptorProto::default()
         })
     }
@@ -90,12 +116,12 @@ impl<'a> Builder<'a> {
     }
 
     /// Returns a nameless message that holds these types.
-    fn types(&mut self, scope: &str, messages: &[Message], enums: &[Enum]) -> Built<DescriptorProto> {
+    fn types(&mut self, scope: &str, messages: Vec<&Message>, enums: &[Enum]) -> Built<DescriptorProto> {
         let mut out = DescriptorProto::default();
         for message in messages {
             let scope = join(scope, &message.name);
             if !self.is_replaced(&scope) {
-                let mut nested = self.types(&scope, &message.messages, &message.enums)?;
+                let mut nested = self.types(&scope, message.all_messages().collect(), &message.enums)?;
                 self.members(&scope, message, &mut nested)?;
                 out.nested_type.push(nested);
             }
@@ -127,7 +153,11 @@ impl<'a> Builder<'a> {
             out.oneof_decl.push(OneofDescriptorProto { name: Some(oneof.name.clone()), options: None });
             self.add_fields(scope, &oneof.fields, &oneof.groups, Some(index), out)?;
         }
-        separate_similar_names(&mut out.field);
+        separate_json_names(&mut out.field);
+        let is_implicit =
+            |field: &&Field| field.label.is_none() && self.features.with(&field.options).presence == Presence::Implicit;
+        let implicit = message.fields.iter().filter(is_implicit).map(|field| field.number).collect();
+        self.traits.implicit.insert(scope.to_owned(), implicit);
         for range in message.extensions.iter().flat_map(|statement| &statement.ranges) {
             // prost-reflect compares each range with each field.
             self.steps.add(out.field.len())?;
@@ -152,7 +182,12 @@ impl<'a> Builder<'a> {
                 out.nested_type.push(self.map_entry(scope, &name, *key, value)?);
                 FieldDescriptorProto {
                     json_name: field.json_name.clone(),
-                    ..nested_field(&field.name, field.number, Label::Repeated, Type::Message, &join(scope, &name))
+                    name: Some(field.name.clone()),
+                    number: Some(field.number),
+                    label: Some(Label::Repeated.into()),
+                    r#type: Some(Type::Message.into()),
+                    type_name: Some(format!(".{}", join(scope, &name))),
+                    ..FieldDescriptorProto::default()
                 }
             } else {
                 self.field(scope, field)?
@@ -160,87 +195,101 @@ impl<'a> Builder<'a> {
             out.field.push(FieldDescriptorProto { oneof_index, ..member });
         }
         for group in groups {
-            let mut nested = named_message(&group.name);
-            self.add_fields(scope, &group.fields, &[], None, &mut nested)?;
-            out.nested_type.push(nested);
-            let (name, label) = (group.name.to_ascii_lowercase(), group.label.unwrap_or(Label::Optional));
-            let member = nested_field(&name, group.number, label, Type::Group, &join(scope, &group.name));
-            out.field.push(FieldDescriptorProto { oneof_index, ..member });
+            out.field.push(FieldDescriptorProto { oneof_index, ..self.group(scope, group)? });
         }
         Ok(())
     }
 
+    fn group(&mut self, scope: &str, group: &Group) -> Built<FieldDescriptorProto> {
+        Ok(FieldDescriptorProto { r#type: Some(Type::Group.into()), ..self.field(scope, &group.field)? })
+    }
+
     fn map_entry(&mut self, scope: &str, name: &str, key: Type, value: &FieldType) -> Built<DescriptorProto> {
         let key = self.field(scope, &Field::new(None, FieldType::Scalar(key), "key", 1))?;
-        let value = self.field(scope, &Field::new(None, value.clone(), "value", 2))?;
+        let mut value = self.field(scope, &Field::new(None, value.clone(), "value", 2))?;
+        // The file's message encoding does not apply to maps.
+        if value.r#type() == Type::Group {
+            value.set_type(Type::Message);
+        }
         let options = Some(MessageOptions { map_entry: Some(true), ..MessageOptions::default() });
         Ok(DescriptorProto { field: vec![key, value], options, ..named_message(name) })
     }
 
     fn field(&mut self, scope: &str, field: &Field) -> Built<FieldDescriptorProto> {
+        let features = self.features.with(&field.options);
         let (kind, type_name) = match &field.kind {
             FieldType::Scalar(scalar) => (*scalar, None),
-            other => self.resolve(scope, &other.to_string()).map(|(kind, name)| (kind, Some(name)))?,
+            other => {
+                let (name, declared) = self.resolve(scope, &other.to_string())?;
+                let kind = match declared.message {
+                    Some(message) if features.delimited && !message.is_map_entry() => Type::Group,
+                    Some(_) => Type::Message,
+                    None => Type::Enum,
+                };
+                (kind, Some(name))
+            }
         };
-        let is_proto3 = self.sources[self.current].file.syntax == Some(Syntax::Proto3);
-        let packed = flag(&field.options, "packed");
+        let label = if features.presence == Presence::Required { Some(Label::Required) } else { field.label };
+        let packed =
+            (label == Some(Label::Repeated)).then(|| flag(&field.options, "packed").unwrap_or(features.packed));
         Ok(FieldDescriptorProto {
             name: Some(field.name.clone()),
             number: Some(field.number),
-            label: Some(field.label.unwrap_or(Label::Optional).into()),
+            label: Some(label.unwrap_or(Label::Optional).into()),
             r#type: Some(kind.into()),
             type_name,
             json_name: field.json_name.clone(),
             options: packed.map(|_| FieldOptions { packed, ..FieldOptions::default() }),
-            proto3_optional: Some(is_proto3 && field.label == Some(Label::Optional)),
             ..FieldDescriptorProto::default()
         })
     }
 
-    fn resolve(&mut self, scope: &str, name: &str) -> Built<(Type, String)> {
+    fn resolve(&mut self, scope: &str, name: &str) -> Built<(String, Declared<'a>)> {
         self.steps.search(scope)?;
         let (full, declared) = self.names.find_type(scope, name).ok_or_else(|| unknown_type(scope, name))?;
         self.use_source(declared.source);
-        Ok(match declared.message {
-            Some(_) => (Type::Message, format!(".{full}")),
-            None if full == NULL_VALUE => (Type::Enum, format!(".{full}")),
-            None => (Type::Enum, format!(".{full}.{WRAPPED_ENUM}")),
-        })
+        let is_wrapped = declared.message.is_none() && full != NULL_VALUE;
+        let full = if is_wrapped { join(&full, WRAPPED_ENUM) } else { full };
+        if is_wrapped && declared.features.closed_enums == Some(true) {
+            self.traits.closed_enums.insert(full.clone());
+        }
+        Ok((format!(".{full}"), declared))
     }
 
     fn extends(&mut self, scope: &str, extends: &[Extend]) -> Built<Vec<FieldDescriptorProto>> {
         let mut fields = Vec::new();
-        for extend in extends.iter().filter(|extend| !extend.fields.is_empty()) {
-            let (_, extendee) = self.resolve(scope, &extend.message)?;
-            // Custom options are no part of a payload.
-            if extendee.starts_with(".google.protobuf.") {
+        for extend in extends.iter().filter(|extend| extend.all_fields().next().is_some()) {
+            let (extendee, declared) = self.resolve(scope, &extend.message)?;
+            // Custom options are no part of a payload. The items of a message set pass as unknown fields.
+            if extendee.starts_with(".google.protobuf.") || declared.message.is_some_and(Message::is_message_set) {
                 continue;
             }
-            for field in &extend.fields {
+            let first = fields.len();
+            for field in extend.fields.iter().filter(|field| field.number <= MAX_NUMBER) {
+                fields.push(self.field(scope, field)?);
+            }
+            for group in &extend.groups {
+                fields.push(self.group(scope, group)?);
+            }
+            for field in &mut fields[first..] {
                 // prost-reflect finds an extension by searching them all.
                 self.extensions += 1;
                 self.steps.add(self.extensions)?;
-                fields.push(FieldDescriptorProto { extendee: Some(extendee.clone()), ..self.field(scope, field)? });
+                field.extendee = Some(extendee.clone());
             }
         }
         Ok(fields)
     }
 }
 
-/// `prost-reflect` refuses `username` beside `user_name`, which `protoc` accepts. The later field gets its number as a
-/// suffix, and keeps its JSON name.
-fn separate_similar_names(fields: &mut [FieldDescriptorProto]) {
-    let mut seen = BTreeSet::new();
+/// `proto2` allows `user_name` beside `userName`. Such fields go by their own names in JSON.
+fn separate_json_names(fields: &mut [FieldDescriptorProto]) {
+    let mut users = BTreeMap::<_, Vec<_>>::new();
     for field in fields {
-        if !seen.insert(field.name().replace('_', "").to_ascii_lowercase()) {
-            let mut words = field.name().split('_');
-            let mut json_name = words.next().unwrap_or_default().to_owned();
-            for (first, rest) in words.filter_map(|word| word.split_at_checked(1)) {
-                json_name += &(first.to_ascii_uppercase() + rest);
-            }
-            field.json_name.get_or_insert(json_name);
-            field.name = Some(format!("{}#{}", field.name(), field.number()));
-        }
+        users.entry(field.json_name.clone().unwrap_or_else(|| camel_case(field.name()))).or_default().push(field);
+    }
+    for field in users.into_values().filter(|fields| fields.len() > 1).flatten() {
+        field.json_name.clone_from(&field.name);
     }
 }
 
@@ -248,20 +297,8 @@ fn named_message(name: &str) -> DescriptorProto {
     DescriptorProto { name: Some(name.to_owned()), ..DescriptorProto::default() }
 }
 
-/// Returns a field whose message type was made for it.
-fn nested_field(name: &str, number: i32, label: Label, kind: Type, message: &str) -> FieldDescriptorProto {
-    FieldDescriptorProto {
-        name: Some(name.to_owned()),
-        number: Some(number),
-        label: Some(label.into()),
-        r#type: Some(kind.into()),
-        type_name: Some(format!(".{message}")),
-        ..FieldDescriptorProto::default()
-    }
-}
-
 fn enumeration(name: &str, item: &Enum) -> EnumDescriptorProto {
-    // prost-reflect wants zero first, but a normalized enum begins with its negative constants.
+    // The first constant is the default, but a normalized enum begins with its negative constants.
     let (zero, others): (Vec<_>, Vec<_>) = item.constants.iter().partition(|constant| constant.number == 0);
     let values = zero.into_iter().chain(others).map(|constant| EnumValueDescriptorProto {
         name: Some(constant.name.clone()),

@@ -1,47 +1,95 @@
 //! Prints a message in Protobuf's JSON mapping.
 //!
-//! `prost-reflect` prints maps in hash order, so it is given only the well-known types. Their maps are sorted.
+//! `prost-reflect` prints maps in hash order, so it is given only some well-known types, whose maps it sorts.
 
 use std::fmt::Write as _;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use prost::Message as _;
-use prost_reflect::{DynamicMessage, Kind, MapKey, ReflectMessage as _, Value};
+use prost_reflect::{DynamicMessage, Kind, MapKey, MessageDescriptor, ReflectMessage as _, Value};
 
-use super::pool::NULL_VALUE;
-use super::{ANY, ANY_TYPE_URL, any_content, has_special_json, invalid, within};
+use super::check::Member;
+use super::pool::{NULL_VALUE, Traits};
+use super::{ANY_TYPE_URL, Form, any_content, invalid, within};
 use crate::InvalidValue;
+use crate::protobuf::wire::{self, Raw};
 
 /// Field names make JSON far longer than its payload.
 const MAX_JSON_BYTES: usize = 64 << 20;
 
 type Done = Result<(), InvalidValue>;
 
-pub(super) fn print(message: &DynamicMessage) -> Result<String, InvalidValue> {
-    let mut json = Json(String::new());
-    json.message(message)?;
-    Ok(json.0)
+/// Prints a checked message.
+pub(super) fn print(traits: &Traits, message: &MessageDescriptor, bytes: &[u8]) -> Result<String, InvalidValue> {
+    let mut json = Json { text: String::new(), traits };
+    json.message(&decode(message, bytes)?)?;
+    Ok(json.text)
 }
 
-struct Json(String);
+fn decode(message: &MessageDescriptor, bytes: &[u8]) -> Result<DynamicMessage, InvalidValue> {
+    DynamicMessage::decode(message.clone(), bytes)
+        .or_else(|_| DynamicMessage::decode(message.clone(), with_declared_framing(message, bytes).as_slice()))
+        .map_err(|error| invalid(error.to_string()))
+}
 
-impl Json {
+/// Rewrites the groups that the schema has as messages. The check has bounded the depth.
+fn with_declared_framing(message: &MessageDescriptor, bytes: &[u8]) -> Vec<u8> {
+    let mut out = Vec::new();
+    for (number, raw) in wire::fields(bytes).flatten() {
+        match (raw, Member::find(message, number)) {
+            (Raw::Group(bytes) | Raw::Delimited(bytes), Some(Member { kind: Kind::Message(child), is_group, .. })) => {
+                let bytes = with_declared_framing(&child, bytes);
+                wire::put(&mut out, number, if is_group { Raw::Group(&bytes) } else { Raw::Delimited(&bytes) });
+            }
+            _ => wire::put(&mut out, number, raw),
+        }
+    }
+    out
+}
+
+/// Negative zero is a value of its own.
+fn is_zero(value: &Value, kind: &Kind) -> bool {
+    match value {
+        Value::F32(number) => number.to_bits() == 0,
+        Value::F64(number) => number.to_bits() == 0,
+        Value::EnumNumber(number) => *number == 0,
+        Value::Message(_) | Value::List(_) | Value::Map(_) => false,
+        _ => value.is_default(kind),
+    }
+}
+
+struct Json<'a> {
+    text: String,
+    traits: &'a Traits,
+}
+
+impl Json<'_> {
     fn message(&mut self, message: &DynamicMessage) -> Done {
         let descriptor = message.descriptor();
-        if descriptor.full_name() != ANY && has_special_json(&descriptor) {
-            let is_invalid = |_| invalid(format!("the value is not a valid {}", descriptor.full_name()));
-            self.0 += &serde_json::to_string(message).map_err(is_invalid)?;
-            return Ok(());
+        let not_valid = || invalid(format!("the value is not a valid {}", descriptor.full_name()));
+        match Form::of(&descriptor) {
+            Form::OnlyField => {
+                let field = descriptor.get_field(1).ok_or_else(not_valid)?;
+                self.value(&message.get_field(&field), &field.kind())?;
+            }
+            Form::Value | Form::Text => self.text += &serde_json::to_string(message).map_err(|_| not_valid())?,
+            form @ (Form::Fields | Form::Any) => {
+                self.text.push('{');
+                if form == Form::Any { self.any(message) } else { self.fields(message) }?;
+                self.text.push('}');
+            }
         }
-        self.0.push('{');
-        if descriptor.full_name() == ANY { self.any(message) } else { self.fields(message) }?;
-        self.0.push('}');
         Ok(())
     }
 
     fn fields(&mut self, message: &DynamicMessage) -> Done {
         for (field, value) in message.fields() {
+            if is_zero(value, &field.kind())
+                && self.traits.omits_zero(field.parent_message().full_name(), field.number())
+            {
+                continue;
+            }
             self.key(field.json_name());
             self.value(value, &field.kind()).map_err(|error| within(field.name(), error))?;
         }
@@ -54,15 +102,15 @@ impl Json {
 
     fn any(&mut self, any: &DynamicMessage) -> Done {
         let encoded = any.encode_to_vec();
-        if encoded.is_empty() {
+        if any.fields().all(|(field, value)| is_zero(value, &field.kind())) {
             return Ok(());
         }
         let (descriptor, bytes) = any_content(&any.descriptor(), &[&encoded])
             .ok_or_else(|| invalid("this Any holds a type that the schema neither declares nor imports"))?;
-        let content = DynamicMessage::decode(descriptor.clone(), bytes).map_err(|error| invalid(error.to_string()))?;
+        let content = decode(&descriptor, bytes)?;
         self.key("@type");
         self.string(any.get_field_by_number(ANY_TYPE_URL).as_deref().and_then(Value::as_str).unwrap_or_default());
-        if has_special_json(&descriptor) {
+        if Form::of(&descriptor) != Form::Fields {
             self.key("value");
             return self.message(&content);
         }
@@ -70,28 +118,28 @@ impl Json {
     }
 
     fn value(&mut self, value: &Value, kind: &Kind) -> Done {
-        if self.0.len() > MAX_JSON_BYTES {
+        if self.text.len() > MAX_JSON_BYTES {
             return Err(invalid(format!("the message has more than {MAX_JSON_BYTES} bytes as JSON")));
         }
         match (value, kind) {
             (Value::Message(message), _) => self.message(message)?,
             (Value::List(items), _) => {
-                self.0.push('[');
+                self.text.push('[');
                 for item in items {
                     self.separate();
                     self.value(item, kind)?;
                 }
-                self.0.push(']');
+                self.text.push(']');
             }
             (Value::Map(map), Kind::Message(entry)) => {
                 let mut entries: Vec<_> = map.iter().collect();
                 entries.sort_by_key(|entry| entry.0);
-                self.0.push('{');
+                self.text.push('{');
                 for (key, value) in entries {
                     self.key(&key_text(key));
                     self.value(value, &entry.map_entry_value_field().kind())?;
                 }
-                self.0.push('}');
+                self.text.push('}');
             }
             _ => self.scalar(value, kind),
         }
@@ -130,7 +178,7 @@ impl Json {
 
     fn plain(&mut self, value: &dyn std::fmt::Display) {
         // Writing to a string cannot fail.
-        let _ = write!(self.0, "{value}");
+        let _ = write!(self.text, "{value}");
     }
 
     fn string(&mut self, text: &str) {
@@ -140,12 +188,12 @@ impl Json {
     fn key(&mut self, key: &str) {
         self.separate();
         self.string(key);
-        self.0.push(':');
+        self.text.push(':');
     }
 
     fn separate(&mut self) {
-        if !self.0.ends_with(['{', '[']) {
-            self.0.push(',');
+        if !self.text.ends_with(['{', '[']) {
+            self.text.push(',');
         }
     }
 }
