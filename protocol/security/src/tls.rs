@@ -13,6 +13,7 @@ mod name_constraints;
 mod pem;
 pub(crate) mod principal_rules;
 mod protocols;
+mod rsa_pss;
 mod server;
 mod store;
 #[cfg(test)]

@@ -21,6 +21,7 @@ use x509_parser::certificate::X509Certificate;
 use x509_parser::time::ASN1Time;
 use x509_parser::x509::X509Version;
 
+use super::rsa_pss;
 use super::store::{self, Certificates};
 
 /// The content of a trust store.
@@ -78,7 +79,9 @@ impl Trust {
         let mut roots = RootCertStore::empty();
         let authorities = certificates.iter().filter(|der| parse(der).is_ok_and(|parsed| is_authority(&parsed)));
         roots.add_parsable_certificates(authorities.cloned());
-        Self { certificates, roots: Arc::new(roots), algorithms: provider.signature_verification_algorithms }
+        let all = rsa_pss::certificate_algorithms();
+        let algorithms = WebPkiSupportedAlgorithms { all, ..provider.signature_verification_algorithms };
+        Self { certificates, roots: Arc::new(roots), algorithms }
     }
 
     fn parsed(&self) -> impl Iterator<Item = X509Certificate<'_>> {

@@ -49,3 +49,16 @@ fn a_signature_covers_the_masked_extensions() {
         assert!(judge(&chain.map(Clone::clone)).is_err());
     }
 }
+
+#[test]
+fn rsa_pss_signatures_may_have_the_longest_salt() {
+    let root = CertificateDer::from_pem_slice(include_bytes!("../../../testdata/tls/self-signed.crt")).unwrap();
+    let leaves = Vec::from_iter(CertificateDer::pem_slice_iter(include_bytes!("../../../testdata/tls/pss.crt")));
+    assert_eq!(leaves.len(), 3);
+    for leaf in leaves.into_iter().map(Result::unwrap) {
+        let mut altered = leaf.to_vec();
+        *altered.last_mut().unwrap() ^= 1;
+        assert_eq!(judge(&[leaf, root.clone()]), Ok(()));
+        assert_eq!(judge(&[altered.into(), root.clone()]), Err(CertificateError::BadSignature.into()));
+    }
+}
