@@ -95,9 +95,11 @@ pub fn add(membership: &Membership, id: i32, directory: Uuid, caught_up: bool) -
 /// # Errors
 /// See [`VoterError`].
 pub fn remove(membership: &Membership, id: i32, directory: Uuid) -> Result<u64, VoterError> {
-    let raft_id = validate(id, directory)?;
+    let raft_id = to_raft_id(id)?;
+    // A voter that stopped before it announced its directory has the zero id.
     let known = membership.get_node(&raft_id).is_some_and(|node| node.directory_id == directory);
     if !known || !is_voter(membership, raft_id) {
+        validate(id, directory)?;
         return Err(VoterError::NotFound { id, directory });
     }
     if membership.voter_ids().count() > 1 { Ok(raft_id) } else { Err(VoterError::Last(id)) }
@@ -174,6 +176,13 @@ mod tests {
         assert_eq!(remove(&three, 7, directory(7)), missing(7, 7));
         assert_eq!(remove(&three, 2, Uuid::ZERO), Err(VoterError::Invalid));
         assert_eq!(remove(&one, 1, directory(1)), Err(VoterError::Last(1)));
+    }
+
+    #[test]
+    fn a_voter_that_never_announced_its_directory_can_be_removed() {
+        let nodes = BTreeMap::from([1, 2].map(|id| (id, QuorumNode::default())));
+        let two = Membership::new(vec![[1, 2].into()], nodes).unwrap();
+        assert_eq!(remove(&two, 2, Uuid::ZERO), Ok(2));
     }
 
     #[test]
