@@ -5,7 +5,7 @@
 
 mod read;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytestring::ByteString;
@@ -75,6 +75,7 @@ async fn process(cx: &RequestContext, mut request: ShareFetchRequest) -> Result<
     if cx.node.shares.has_queue(&group) {
         cx.connection.departure().watch();
     }
+    let added = added_partitions(&request);
     let acknowledgements = acknowledgements(&mut request);
     let partitions = match cx.node.shares.open(session_request) {
         Ok(partitions) => partitions,
@@ -109,7 +110,11 @@ async fn process(cx: &RequestContext, mut request: ShareFetchRequest) -> Result<
     // Lock renewals get an immediate response and fetch nothing.
     let should_fetch = !request.is_renew_ack && request.share_session_epoch != FINAL;
     let reader = Reader { cx, params };
-    let fetching = reader.run(if should_fetch { partitions } else { Vec::new() });
+    let partitions = if should_fetch { partitions } else { Vec::new() };
+    // The response confirms added partitions even if they have no records. A result of the read replaces the entry.
+    let confirmed = partitions.iter().filter(|partition| added.contains(partition));
+    let mut results: Vec<_> = confirmed.filter_map(|&(topic, index)| reader.empty_result(topic, index)).collect();
+    let fetching = reader.run(partitions);
     let (ack_results, fetched) =
         futures_util::future::join(acknowledge(cx, &acknowledger, acknowledgements), fetching).await;
     if request.share_session_epoch == FINAL {
@@ -118,7 +123,8 @@ async fn process(cx: &RequestContext, mut request: ShareFetchRequest) -> Result<
         // Without its connection, librdkafka discards the acknowledgements of the jobs that it holds.
         cx.connection.departure().expect_silence(rules.lock);
     }
-    Ok(response(cx, fetched, ack_results, lock_timeout_ms(&rules)))
+    results.extend(fetched);
+    Ok(response(cx, results, ack_results, lock_timeout_ms(&rules)))
 }
 
 /// Authorizes the request and runs the stateless checks.
@@ -140,6 +146,16 @@ fn check(cx: &RequestContext, request: &ShareFetchRequest) -> Result<(), WireErr
         return invalid("A new share session has nothing to acknowledge.");
     }
     Ok(())
+}
+
+/// Returns the partitions that the request names only to have them in its session.
+fn added_partitions(request: &ShareFetchRequest) -> BTreeSet<(Uuid, i32)> {
+    let mut added = BTreeSet::new();
+    for topic in &request.topics {
+        let entries = topic.partitions.iter().filter(|entry| entry.acknowledgement_batches.is_empty());
+        added.extend(entries.map(|entry| (topic.topic_id, entry.partition_index)));
+    }
+    added
 }
 
 /// Takes the acknowledgements out of the request.

@@ -27,7 +27,7 @@ use super::common::txn_verification::add_or_verify_partitions;
 
 /// First version for which the broker adds the offsets partition to the transaction implicitly.
 const IMPLICIT_ADD_VERSION: i16 = 5;
-/// First version that identifies topics by id.
+/// First version that identifies topics by id, and that has the errors of consumer groups.
 const TOPIC_ID_VERSION: i16 = 6;
 
 pub(crate) async fn handle(cx: &RequestContext, request: TxnOffsetCommitRequest) -> TxnOffsetCommitResponse {
@@ -41,7 +41,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: TxnOffsetCommitRequest)
         instance: request.group_instance_id,
         generation: request.generation_id,
         retention_ms: None,
-        supports_group_not_found: false,
+        supports_group_not_found: cx.api_version >= TOPIC_ID_VERSION,
         transaction: None,
         topics: Vec::new(),
     };

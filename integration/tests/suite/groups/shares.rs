@@ -97,6 +97,16 @@ fn a_record_that_kills_its_consumers_is_archived_at_the_delivery_limit() {
 }
 
 #[test]
+fn a_session_confirms_its_empty_partitions_once() {
+    let node = Node::start(&SMALL_INTERNAL_TOPICS).unwrap();
+    let first = fetch_request(1, create_queue(&node, "jobs"));
+    let mut peer = Peer::connect(node.address()).unwrap();
+    assert_eq!(peer.request(&first, 1).unwrap().unwrap().responses[0].partitions[0].error_code, 0);
+    let next = ShareFetchRequest { share_session_epoch: 1, topics: Vec::new(), ..first };
+    assert_eq!(peer.request(&next, 1).unwrap().unwrap().responses, []);
+}
+
+#[test]
 fn a_member_that_replaces_its_session_keeps_its_records() {
     let (node, topic_id) = start_with_one_record();
     let mut peer = Peer::connect(node.address()).unwrap();

@@ -20,7 +20,7 @@ pub(crate) fn error_code(error: GroupError) -> ErrorCode {
         GroupError::InconsistentProtocol => ErrorCode::InconsistentGroupProtocol,
         GroupError::MemberIdRequired => ErrorCode::MemberIdRequired,
         GroupError::GroupFull => ErrorCode::GroupMaxSizeReached,
-        GroupError::GroupNotFound | GroupError::NotClassic => ErrorCode::GroupIdNotFound,
+        GroupError::GroupNotFound | GroupError::NotClassic | GroupError::CustomAssignor => ErrorCode::GroupIdNotFound,
         GroupError::NonEmptyGroup => ErrorCode::NonEmptyGroup,
         GroupError::SubscribedToTopic => ErrorCode::GroupSubscribedToTopic,
         GroupError::FencedEpoch => ErrorCode::FencedMemberEpoch,

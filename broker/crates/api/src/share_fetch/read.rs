@@ -146,6 +146,12 @@ impl Reader<'_> {
         }
     }
 
+    /// Returns a result without records, if the client may read the partition on this node.
+    pub(super) fn empty_result(&self, topic: Uuid, partition: i32) -> Option<PartitionResult> {
+        self.find(topic, partition).ok()?;
+        Some(PartitionResult { topic, partition, outcome: Ok(AcquiredBatches::default()) })
+    }
+
     async fn open(&self, partitions: &Partitions) -> Opened {
         let open =
             async |&(topic, partition): &(Uuid, i32)| ((topic, partition), self.open_partition(topic, partition).await);

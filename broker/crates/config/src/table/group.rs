@@ -180,6 +180,12 @@ pub(super) const BOUNDS: &[Bounds] = &[
         max: "group.share.max.session.timeout.ms",
     },
     Bounds {
+        group: "streams.acceptable.recovery.lag",
+        default: "group.streams.acceptable.recovery.lag",
+        min: "",
+        max: "",
+    },
+    Bounds {
         group: "streams.assignment.interval.ms",
         default: "group.streams.assignment.interval.ms",
         min: "group.streams.min.assignment.interval.ms",

@@ -41,6 +41,12 @@ pub enum GroupError {
     /// The group exists but is not a classic group.
     #[error("the group is not a classic group")]
     NotClassic,
+    /// The assignments of a classic group have data that the coordinator cannot compute.
+    #[error(
+        "the classic group cannot be upgraded, because its assignor adds data to the assignments; switch its members \
+         to a standard assignor, or stop them all first"
+    )]
+    CustomAssignor,
     /// The group has members.
     #[error("the group is not empty")]
     NonEmptyGroup,

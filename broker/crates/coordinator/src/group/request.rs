@@ -156,7 +156,8 @@ pub struct CommitRequest {
     pub generation: i32,
     /// Overrides the configured offset retention, in milliseconds.
     pub retention_ms: Option<i64>,
-    /// Whether the client supports GROUP_ID_NOT_FOUND (version 9). Older clients get ILLEGAL_GENERATION.
+    /// Whether the client supports GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH (OffsetCommit 9, TxnOffsetCommit 6).
+    /// Older clients get ILLEGAL_GENERATION.
     pub supports_group_not_found: bool,
     /// The transactional producer, if any. Its offsets take effect when the transaction commits.
     pub transaction: Option<TxnWriter>,

@@ -136,7 +136,9 @@ impl ConsumerGroup {
         let has_denied = found.target.keys().any(|topic| topics.is_denied(&id, topic));
         // A running assignment knows a static member under its old id.
         let is_renamed = replaces.is_some() && schedule.is_running();
-        let bumps = member_changed || is_renamed || (!is_covered && (topics_changed || has_denied));
+        let assignor_changed = updated.assignor != known.assignor
+            && self.changes_assignor(&cx.rules.consumers, replaces.unwrap_or(&id), &updated);
+        let bumps = member_changed || assignor_changed || is_renamed || (!is_covered && (topics_changed || has_denied));
         let epoch = self.epoch.saturating_add(i32::from(bumps));
         effects.cached_topics = Some(CachedTopics { at: image.changed_index, is_stale: false, topics: topics.clone() });
         effects.bumped = bumps;

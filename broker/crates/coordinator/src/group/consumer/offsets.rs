@@ -23,14 +23,13 @@ impl ConsumerGroup {
             return Ok(());
         }
         let member = self.members.get(&request.member).ok_or(GroupError::UnknownMember)?;
-        // Transactional producers and classic protocol members do not understand member epoch errors.
-        let uses_member_epoch = request.transaction.is_none() && member.classic.is_none();
-        if uses_member_epoch && !request.supports_group_not_found {
+        let uses_member_epoch = member.classic.is_none();
+        if uses_member_epoch && request.transaction.is_none() && !request.supports_group_not_found {
             return Err(GroupError::TooOld);
         }
         let none = CurrentAssignment::default();
         let current = self.current_assignments.get(&request.member).unwrap_or(&none);
-        match uses_member_epoch {
+        match uses_member_epoch && request.supports_group_not_found {
             _ if request.generation == current.epoch => Ok(()),
             // The member may have missed the response with the new epoch. It can still commit partitions it has owned
             // throughout.

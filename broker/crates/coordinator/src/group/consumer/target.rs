@@ -78,6 +78,12 @@ impl ConsumerGroup {
     pub(super) fn assignor(&self, rules: &ConsumerRules) -> Assignor {
         select_assignor(rules, self.members.values())
     }
+
+    /// Returns whether the group gets another assignor once `updated` takes the place of member `id`.
+    pub(super) fn changes_assignor(&self, rules: &ConsumerRules, id: &ByteString, updated: &Arc<Subscriber>) -> bool {
+        let others = self.members.iter().filter(|(other, _)| *other != id).map(|(_, member)| member);
+        select_assignor(rules, others.chain([updated])) != self.assignor(rules)
+    }
 }
 
 /// Selects the assignor preferred by the most members. Ties go to the one configured first.

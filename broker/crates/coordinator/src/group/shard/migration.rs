@@ -26,6 +26,9 @@ use crate::group::state::partitions::{Partitions, iter_partitions};
 use crate::own::own;
 use crate::runtime::machine::CallId;
 
+/// With this assignor, librdkafka copies a member's subscription data into its assignment. No member needs the copy.
+const COOPERATIVE_STICKY: &str = "cooperative-sticky";
+
 /// An upgraded group and the records that create it.
 pub(super) type Upgrade = (ConsumerGroup, Vec<Change>);
 
@@ -44,7 +47,7 @@ impl GroupShard {
         if !classic.is_fully_synced() {
             return Err(GroupError::Loading);
         }
-        let changes = upgrade_records(classic, &self.metadata).map_err(|_| GroupError::GroupNotFound)?;
+        let changes = upgrade_records(classic, &self.metadata)?;
         let mut group = ConsumerGroup::default();
         changes.iter().cloned().for_each(|change| group.replay(change));
         Ok(Some((group, changes)))
@@ -77,12 +80,17 @@ fn upgrade_records(classic: &Group, image: &MetadataImage) -> Result<Vec<Change>
     let mut members = BTreeMap::new();
     let mut ownership = BTreeMap::new();
     for member in classic.members() {
-        let decoded = decode_subscription(&member.metadata(classic.protocol.as_ref()))?;
+        let decoded =
+            decode_subscription(&member.metadata(classic.protocol.as_ref())).map_err(|_| GroupError::GroupNotFound)?;
         let assigned = match member.assignment.is_empty() {
             true => Partitions::new(),
             false => {
                 let read = decode_lenient::<ConsumerProtocolAssignment>(member.assignment.clone());
-                let (_, read) = read.map_err(|_| GroupError::Unexpected)?;
+                let (_, read) = read.map_err(|_| GroupError::GroupNotFound)?;
+                let has_data = read.user_data.as_ref().is_some_and(|data| !data.is_empty());
+                if has_data && classic.protocol.as_deref() != Some(COOPERATIVE_STICKY) {
+                    return Err(GroupError::CustomAssignor);
+                }
                 by_id(read.assigned_partitions.iter().map(|entry| (&entry.topic, &entry.partitions)), image)
             }
         };

@@ -301,6 +301,7 @@ impl Update<'_> {
         };
         if *version >= 1 {
             response.task_offset_interval_ms = settings.task_offset_interval_ms;
+            response.acceptable_recovery_lag = settings.acceptable_recovery_lag;
             let is_due = volatile.description.is_none() && now.monotonic >= volatile.request_description_after;
             if is_due && !self.has_stale_topology() {
                 volatile.request_description_after = now.monotonic.saturating_add(DESCRIPTION_BACKOFF);

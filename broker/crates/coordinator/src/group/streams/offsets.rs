@@ -31,8 +31,7 @@ impl StreamsGroup {
         if epoch == current.epoch || (epoch < current.epoch && has_run_since_epoch()) {
             return Ok(());
         }
-        // Transactional producers do not understand member epoch errors.
-        Err(if is_transactional { GroupError::IllegalGeneration } else { GroupError::StaleEpoch })
+        Err(if request.supports_group_not_found { GroupError::StaleEpoch } else { GroupError::IllegalGeneration })
     }
 
     /// Validates an offset fetch. A request that carries a member id must match that member's current epoch.

@@ -40,6 +40,7 @@ impl App {
             assignment_interval_ms: 0,
             offloads_assignor: false,
             task_offset_interval_ms: 60_000,
+            acceptable_recovery_lag: 10_000,
             standby_replicas,
             rack_aware_tags: Vec::new(),
             max_members: 6,

@@ -24,14 +24,17 @@ pub(super) fn subscription(topics: &str) -> Bytes {
     encode_versioned(&subscription, 3).expect("short names fit")
 }
 
-/// Encodes text such as `t/0+t/1` as a consumer assignment. Any other text is passed through unchanged.
+/// Encodes text such as `t/0+t/1` as a consumer assignment, with any user data after a `~`. Any other text is passed
+/// through unchanged.
 pub(super) fn assignment(text: &str) -> Bytes {
     let parse_partition = |item: &str| {
         let (topic, partition) = item.split_once('/')?;
         Some(AssignedPartition { topic: topic.into(), partitions: vec![partition.parse().ok()?] })
     };
-    let items: Option<Vec<_>> = text.split('+').map(parse_partition).collect();
-    let message = |assigned_partitions| ConsumerProtocolAssignment { assigned_partitions, user_data: None };
+    let (partitions, data) = text.split_once('~').map_or((text, None), |(partitions, data)| (partitions, Some(data)));
+    let user_data = data.map(|data| Bytes::from(data.to_owned()));
+    let items: Option<Vec<_>> = partitions.split('+').map(parse_partition).collect();
+    let message = |assigned_partitions| ConsumerProtocolAssignment { assigned_partitions, user_data };
     items.map_or_else(
         || Bytes::from(text.to_owned()),
         |all| encode_versioned(&message(all), 3).expect("short names fit"),
