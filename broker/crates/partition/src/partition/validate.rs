@@ -52,7 +52,8 @@ pub enum RefusalKind {
     Magic,
     /// The codec is unknown or not allowed in this Produce version.
     Compression,
-    /// The batch exceeds `max.message.bytes`, or decompresses to more than `max.decompressed.message.bytes`.
+    /// The batch exceeds `max.message.bytes`, or its records together decompress to more
+    /// than `max.decompressed.message.bytes`.
     TooLarge,
     /// A timestamp is out of range.
     Timestamp,
@@ -244,6 +245,13 @@ fn inspect(
         Ok(_) => checks.finish().and(Err(Refusal::new(RefusalKind::TakesLong, "A record needs a full check."))),
         Err(error @ BatchError::TooLarge { limit }) if limit < topic_limit => {
             Err(Refusal::new(RefusalKind::TakesLong, error.to_string()))
+        }
+        // Kafka applies the limit to each record. A batch of several stays "too large", so the producer can split it.
+        Err(BatchError::TooLarge { limit })
+            if limit == config.max_decompressed_message_bytes as u64 && batch.header().record_count == 1 =>
+        {
+            let message = format!("The decompressed record exceeds max.decompressed.message.bytes, which is {limit}.");
+            Err(Refusal::new(RefusalKind::Invalid, message))
         }
         Err(error) => Err(error.into()),
     }

@@ -258,7 +258,9 @@ fn a_bomb_is_refused_where_the_topic_sets_a_limit() {
     for codec in [Compression::Gzip, Compression::Lz4, Compression::Zstd, Compression::Snappy] {
         let bomb = compressed(codec, &[(NOW, None, &text)]);
         assert!(validate(bomb.clone(), &config(), NOW).is_ok(), "{codec}");
-        assert_eq!(kind(validate(bomb, &limited, NOW)), RefusalKind::TooLarge, "{codec}");
+        assert_eq!(kind(validate(bomb, &limited, NOW)), RefusalKind::Invalid, "{codec}");
+        let divisible = compressed(codec, &[(NOW, None, &text[..60_000]); 2]);
+        assert_eq!(kind(validate(divisible, &limited, NOW)), RefusalKind::TooLarge, "{codec}");
     }
 }
 
@@ -311,7 +313,7 @@ fn large_decompression_is_deferred() {
         assert_eq!(kind(inline(&long, &config())), RefusalKind::TakesLong);
         assert_eq!(validate(long.clone(), &config(), NOW).expect("accepted").batch, long);
         let strict = TopicConfig { max_decompressed_message_bytes: 1_000, ..config() };
-        assert_eq!(kind(inline(&long, &strict)), RefusalKind::TooLarge, "exceeds the topic limit in either mode");
+        assert_eq!(kind(inline(&long, &strict)), RefusalKind::Invalid, "exceeds the topic limit in either mode");
     }
 }
 
