@@ -70,7 +70,8 @@ impl SupportedFeatures {
             (KRAFT_VERSION, FeatureRange { min: 0, max: 1, initial: 1 }),
             (TRANSACTION_VERSION, FeatureRange { min: 0, max: 2, initial: 2 }),
             (GROUP_VERSION, FeatureRange { min: 0, max: 1, initial: 1 }),
-            (SHARE_VERSION, FeatureRange { min: 0, max: 1, initial: 1 }),
+            // Level 1 has dead-letter queues too, and unlike level 2 it lets nodes of release 0.3 register.
+            (SHARE_VERSION, FeatureRange { min: 0, max: 2, initial: 1 }),
             // Enabled together with the format level that has its records.
             (STREAMS_VERSION, FeatureRange { min: 0, max: 1, initial: 0 }),
             // The level of a new cluster depends on all its nodes; the leader sets it when it forms the cluster.

@@ -50,6 +50,7 @@ mod balance;
 mod beacons;
 pub mod calls;
 mod clocks;
+mod configs;
 mod diagnosis;
 mod disconnects;
 pub(crate) mod export;

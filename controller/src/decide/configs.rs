@@ -122,11 +122,23 @@ pub struct AlterConfigsResponse {
     pub resources: Vec<(ConfigResource, Result<(), AlterConfigError>)>,
 }
 
+/// A command that changes configs.
+pub(crate) trait ConfigCommand: Command {
+    /// Decides the command. Besides registered brokers, it may configure the nodes in `quorum`.
+    fn decide_with(self, cx: &Context<'_>, quorum: &[i32]) -> Decision<AlterConfigsResponse>;
+}
+
 impl Command for AlterConfigs {
     type Response = AlterConfigsResponse;
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<AlterConfigsResponse> {
-        decide_each(self.resources, self.validate_only, cx, |cx, resource, values| {
+        self.decide_with(cx, &[])
+    }
+}
+
+impl ConfigCommand for AlterConfigs {
+    fn decide_with(self, cx: &Context<'_>, quorum: &[i32]) -> Decision<AlterConfigsResponse> {
+        decide_each(self.resources, self.validate_only, cx, quorum, |cx, resource, values| {
             let keys = values.iter().map(|(key, _)| key);
             check_unique(keys)?;
             let mut after = BTreeMap::new();
@@ -144,7 +156,13 @@ impl Command for IncrementalAlterConfigs {
     type Response = AlterConfigsResponse;
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<AlterConfigsResponse> {
-        decide_each(self.resources, self.validate_only, cx, |cx, resource, changes| {
+        self.decide_with(cx, &[])
+    }
+}
+
+impl ConfigCommand for IncrementalAlterConfigs {
+    fn decide_with(self, cx: &Context<'_>, quorum: &[i32]) -> Decision<AlterConfigsResponse> {
+        decide_each(self.resources, self.validate_only, cx, quorum, |cx, resource, changes| {
             check_unique(changes.iter().map(|change| &change.key))?;
             let mut after = cx.image.config(resource).cloned().unwrap_or_default();
             for change in changes {
@@ -166,6 +184,7 @@ fn decide_each<C>(
     resources: Vec<(ConfigResource, Vec<C>)>,
     validate_only: bool,
     cx: &Context<'_>,
+    quorum: &[i32],
     after: impl Fn(&Context<'_>, &ConfigResource, &[C]) -> Result<BTreeMap<String, String>, AlterConfigError>,
 ) -> Decision<AlterConfigsResponse> {
     let mut occurrences: BTreeMap<ConfigResource, usize> = BTreeMap::new();
@@ -177,7 +196,7 @@ fn decide_each<C>(
     for (resource, changes) in resources {
         let decided = match occurrences.remove(&resource) {
             None => continue,
-            Some(1) => check_resource(cx, &resource).and_then(|()| after(cx, &resource, &changes)),
+            Some(1) => check_resource(cx, quorum, &resource).and_then(|()| after(cx, &resource, &changes)),
             Some(_) => Err(AlterConfigError::DuplicateResource),
         };
         let decided = decided.and_then(|after| {
@@ -225,7 +244,7 @@ fn clear_stale_elrs(cx: &Context<'_>, changes: &[MetadataRecord]) -> Vec<Metadat
     records
 }
 
-fn check_resource(cx: &Context<'_>, resource: &ConfigResource) -> Result<(), AlterConfigError> {
+fn check_resource(cx: &Context<'_>, quorum: &[i32], resource: &ConfigResource) -> Result<(), AlterConfigError> {
     match (resource.kind, resource.name.as_str()) {
         (ConfigKind::Broker, "") => Ok(()),
         (kind, "") => Err(AlterConfigError::NoName(kind)),
@@ -236,10 +255,10 @@ fn check_resource(cx: &Context<'_>, resource: &ConfigResource) -> Result<(), Alt
         (ConfigKind::Broker, name) => {
             let id: i32 = name.parse().map_err(|_| AlterConfigError::NotANode(name.to_owned()))?;
             // "+1" and "01" parse as numbers, but the broker would never look up its config under those names.
-            match cx.image.brokers.get(id) {
-                Some(_) if id.to_string() == name => Ok(()),
-                Some(_) => Err(AlterConfigError::NotANode(name.to_owned())),
-                None => Err(AlterConfigError::UnknownBroker(id)),
+            match cx.image.brokers.get(id).is_some() || quorum.contains(&id) {
+                true if id.to_string() == name => Ok(()),
+                true => Err(AlterConfigError::NotANode(name.to_owned())),
+                false => Err(AlterConfigError::UnknownBroker(id)),
             }
         }
         (ConfigKind::ClientMetrics | ConfigKind::Group | ConfigKind::ClientQuota | ConfigKind::ScramUser, _) => Ok(()),

@@ -188,9 +188,9 @@ calls! {
     AlterToken, CreateToken, RemoveExpiredTokens, RecordBackup,
     ConfigureWithOwner, SetMirrorOwner, SwapSqsValue,
     ChangeMirror, CreateMirror,
-    AllocateProducerIds, AlterConfigs, AlterPartition, AlterPartitionReassignments, AssignDirectories, ChangeBroker, CreateAcls,
-    DeleteAcls, DeleteTopics, ElectLeaders, IncrementalAlterConfigs, RegisterBroker, ReportLosses, UnregisterBroker;
-    CompareClock, CreatePartitions, CreateTopics, DescribeUsage, ReadSnapshot,
+    AllocateProducerIds, AlterPartition, AlterPartitionReassignments, AssignDirectories, ChangeBroker, CreateAcls,
+    DeleteAcls, DeleteTopics, ElectLeaders, RegisterBroker, ReportLosses, UnregisterBroker;
+    AlterConfigs, IncrementalAlterConfigs, CompareClock, CreatePartitions, CreateTopics, DescribeUsage, ReadSnapshot,
     AddVoter, Announce, BrokerHeartbeat, BrokerReport, Describe, DescribeFormat, ForgetNode, LogDiverged, ProbeLog,
     BeaconCall, ConfirmLoss, RemoveVoter, RequestStop, Superseded, UpdateFeatures, WantHeartbeat
 }

@@ -17,6 +17,7 @@ mod fetch_sessions;
 mod groups;
 mod http_limits;
 mod mirror;
+mod node_settings;
 mod output;
 mod queues;
 mod quorum;

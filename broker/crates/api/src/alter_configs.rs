@@ -11,7 +11,7 @@ use goatq_protocol::message::alter_configs::{
 };
 
 use super::RequestContext;
-use super::common::config_resource::{BROKER_LOGGER, Resource, check_effects, check_form, outcome, resolve};
+use super::common::config_resource::{BROKER_LOGGER, Resource, check_effects, check_form, outcome, resolve, store};
 use super::common::distinct::duplicates;
 use super::common::owners::Claims;
 use super::common::submit::WireError;
@@ -70,7 +70,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: AlterConfigsRequest) ->
     }
     if !changes.is_empty() {
         let command = AlterConfigs { resources: changes, validate_only: request.validate_only };
-        let result = claims.submit(cx, ConfigUpdate::Replace(command)).await;
+        let result = store(cx, claims, ConfigUpdate::Replace(command)).await;
         if affects_tls {
             cx.node.certificates.reload(cx.node.offload).await;
         }

@@ -4,6 +4,8 @@
 //! it records the preferred directory and returns REPLICA_NOT_AVAILABLE, as Kafka does. Kafka's reassignment tool
 //! relies on this to place new replicas. Unlike Kafka, it refuses a directory that has no room for the replica.
 
+use std::collections::BTreeMap;
+
 use goatq_controller::image::AclOperation;
 use goatq_partition::directories::{MoveRequestError, ReplicaName};
 use goatq_protocol::ErrorCode;
@@ -46,16 +48,22 @@ async fn request_move(cx: &RequestContext, name: ReplicaName, path: &str) -> Err
 }
 
 pub(crate) async fn handle(cx: &RequestContext, request: AlterReplicaLogDirsRequest) -> AlterReplicaLogDirsResponse {
-    let mut results = Vec::new();
+    // As in Kafka, the last directory counts for a partition that the request repeats.
+    let mut destinations = BTreeMap::<_, BTreeMap<_, _>>::new();
     for AlterReplicaLogDir { path, topics } in request.dirs {
-        for topic in topics {
-            let mut partitions = Vec::new();
-            for partition_index in topic.partitions {
-                let error_code = request_move(cx, (topic.name.clone(), partition_index), &path).await.code();
-                partitions.push(AlterReplicaLogDirPartitionResult { partition_index, error_code });
-            }
-            results.push(AlterReplicaLogDirTopicResult { topic_name: topic.name.clone(), partitions });
+        for topic in topics.into_iter().filter(|topic| !topic.partitions.is_empty()) {
+            let paths = topic.partitions.into_iter().map(|index| (index, path.clone()));
+            destinations.entry(topic.name).or_default().extend(paths);
         }
+    }
+    let mut results = Vec::new();
+    for (topic_name, paths) in destinations {
+        let mut partitions = Vec::new();
+        for (partition_index, path) in paths {
+            let error_code = request_move(cx, (topic_name.clone(), partition_index), &path).await.code();
+            partitions.push(AlterReplicaLogDirPartitionResult { partition_index, error_code });
+        }
+        results.push(AlterReplicaLogDirTopicResult { topic_name, partitions });
     }
     AlterReplicaLogDirsResponse { throttle_time_ms: 0, results }
 }

@@ -3,7 +3,7 @@
 //! KIP-511 (client software names, response to unknown versions), KIP-584 (features), KIP-1242 (detecting a client that
 //! reached the wrong cluster or node). The version list is derived entirely from the API table.
 
-use goatq_controller::feature::{FeatureRange, METADATA_VERSION, SupportedFeatures};
+use goatq_controller::feature::{ELIGIBLE_LEADER_REPLICAS_VERSION, FeatureRange, METADATA_VERSION, SupportedFeatures};
 use goatq_controller::format::FORMAT_FEATURE;
 use goatq_protocol::message::api_versions::{
     ApiVersion, ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
@@ -56,12 +56,14 @@ pub(crate) async fn handle(cx: &RequestContext, request: ApiVersionsRequest) -> 
             min_version: range.min,
             max_version: max(name, range),
         })
+        // Eligible leader replicas are always on, so the metadata has no level for them.
+        .chain([SupportedFeatureKey { name: ELIGIBLE_LEADER_REPLICAS_VERSION.into(), min_version: 1, max_version: 1 }])
         .collect();
     // The image does not list format level 1.
     let others = image.features.iter().filter(|(name, _)| **name != FORMAT_FEATURE);
     let finalized_features = others
         .map(|(name, level)| (name.clone(), level))
-        .chain([(FORMAT_FEATURE.into(), image.features.format_level())])
+        .chain([(FORMAT_FEATURE.into(), image.features.format_level()), (ELIGIBLE_LEADER_REPLICAS_VERSION.into(), 1)])
         .map(|(name, level)| FinalizedFeatureKey { name, max_version_level: level, min_version_level: level })
         .collect();
     ApiVersionsResponse {

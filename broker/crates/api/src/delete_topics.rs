@@ -139,6 +139,11 @@ fn protect_internal(cx: &RequestContext, topic: TopicReference) -> Result<TopicR
 async fn protect_schemas(cx: &RequestContext, topics: &mut Vec<TopicReference>) -> Option<DeletableTopicResult> {
     let id = cx.node.image().topics.id_of(schemas::TOPIC);
     let position = topics.iter().position(|it| it.name.as_deref() == Some(schemas::TOPIC) || Some(it.id) == id)?;
+    if id.is_some() && !cx.node.config.current().quorum.is_broker {
+        let message =
+            "A controller cannot tell whether the schema registry needs this topic; ask a broker to delete it.";
+        return Some(result(topics.remove(position), Some((ErrorCode::PolicyViolation, message.into()))));
+    }
     let is_needed = cx.node.schemas.needs_topic(schemas::TOPIC).await;
     is_needed.then(|| result(topics.remove(position), Some((ErrorCode::PolicyViolation, SCHEMAS.into()))))
 }

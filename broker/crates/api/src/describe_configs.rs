@@ -35,6 +35,13 @@ const CLIENT_METRICS_SOURCE: i8 = 7;
 /// Groups and subscriptions per request. Any name gets kilobytes of defaults, whether or not it exists.
 const MAX_FREE_NAMES: usize = 5_000;
 
+/// Kafka describes these keys only while they are set, and tools take any value for an active throttle.
+const THROTTLES: [&str; 3] = [
+    "follower.replication.throttled.rate",
+    "leader.replication.throttled.rate",
+    "replica.alter.log.dirs.io.max.bytes.per.second",
+];
+
 /// Returns Kafka's code for a config type.
 fn type_id(kind: Kind) -> i8 {
     match kind {
@@ -115,6 +122,7 @@ fn broker(cx: &RequestContext, name: &str, options: &DescribeOptions<'_>) -> Res
         Ok(id) if id == own => {
             let mut entries =
                 cx.node.config.with_layers(|layers| describe::broker(layers, |key| options.includes(key)));
+            entries.retain(|entry| entry.source != Source::Default || !THROTTLES.contains(&entry.name));
             in_effect::apply(&mut entries, &cx.node.config, &cx.node.image());
             Ok(entries)
         }

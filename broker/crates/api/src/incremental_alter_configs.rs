@@ -14,7 +14,7 @@ use goatq_protocol::message::incremental_alter_configs::{
 use goatq_runtime::telemetry::loggers::{LoggerError, Loggers};
 
 use super::RequestContext;
-use super::common::config_resource::{Resource, check_effects, check_form, outcome, resolve};
+use super::common::config_resource::{Resource, check_effects, check_form, outcome, resolve, store};
 use super::common::distinct::duplicates;
 use super::common::owners::Claims;
 use super::common::submit::WireError;
@@ -112,7 +112,7 @@ pub(crate) async fn handle(
     }
     if !updates.is_empty() {
         let command = IncrementalAlterConfigs { resources: updates, validate_only: request.validate_only };
-        let result = claims.submit(cx, ConfigUpdate::Change(command)).await;
+        let result = store(cx, claims, ConfigUpdate::Change(command)).await;
         if affects_tls {
             cx.node.certificates.reload(cx.node.offload).await;
         }

@@ -24,33 +24,11 @@ pub(crate) struct Api {
     pub(crate) handle: Handler,
 }
 
-/// APIs that Kafka's tools send directly to a controller (`--bootstrap-controller`).
-const CONTROLLER_APIS: [ApiKey; 19] = [
-    ApiKey::SaslHandshake,
-    ApiKey::SaslAuthenticate,
-    ApiKey::ApiVersions,
-    ApiKey::DescribeAcls,
-    ApiKey::CreateAcls,
-    ApiKey::DeleteAcls,
-    ApiKey::DescribeConfigs,
-    ApiKey::ElectLeaders,
-    ApiKey::IncrementalAlterConfigs,
-    ApiKey::AlterPartitionReassignments,
-    ApiKey::ListPartitionReassignments,
-    ApiKey::AlterClientQuotas,
-    ApiKey::DescribeQuorum,
-    ApiKey::UpdateFeatures,
-    ApiKey::DescribeCluster,
-    ApiKey::UnregisterBroker,
-    ApiKey::AddRaftVoter,
-    ApiKey::RemoveRaftVoter,
-    ApiKey::UnregisterController,
-];
-
 impl Api {
-    /// Returns whether controller listeners also serve this API.
+    /// Returns whether controller listeners also serve this API. Kafka replicates its metadata with Fetch; goatQ does
+    /// not.
     pub(crate) fn is_on_controllers(&self) -> bool {
-        CONTROLLER_APIS.contains(&self.key)
+        self.key.scope().on_controller() && self.key != ApiKey::Fetch
     }
 
     /// Returns the versions that ApiVersions advertises. Produce starts at 0 although 0 to 2 were removed: otherwise
@@ -256,7 +234,6 @@ mod tests {
     fn table_is_sorted_and_matches_api_scopes() {
         assert!(APIS.is_sorted_by(|a, b| a.key < b.key));
         assert!(APIS.iter().all(|api| api.key.scope().on_broker()));
-        assert!(APIS.iter().all(|api| !api.is_on_controllers() || api.key.scope().on_controller()));
         assert!(APIS.iter().all(|api| api.pipelined == (api.key == ApiKey::Produce)));
     }
 }

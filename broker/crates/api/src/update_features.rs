@@ -6,7 +6,7 @@
 use goatq_controller::decide::features::{
     FeatureRefusal, FeatureUpdate, UpdateFeatures, UpdateFeaturesError, UpgradeType,
 };
-use goatq_controller::feature::STREAMS_VERSION;
+use goatq_controller::feature::{ELIGIBLE_LEADER_REPLICAS_VERSION, STREAMS_VERSION};
 use goatq_controller::format::FORMAT_FEATURE;
 use goatq_controller::image::AclOperation;
 use goatq_protocol::ErrorCode;
@@ -38,12 +38,17 @@ fn explain(error: &UpdateFeaturesError) -> String {
         (STREAMS_VERSION, FeatureRefusal::OutOfRange { max: 0, .. }) => {
             format!("{STREAMS_VERSION} needs {FORMAT_FEATURE} 2. Raise that level; doing so enables streams groups.")
         }
+        (ELIGIBLE_LEADER_REPLICAS_VERSION, FeatureRefusal::Unsupported) => {
+            format!("{ELIGIBLE_LEADER_REPLICAS_VERSION} is always 1 in goatQ. Leave it out of the request.")
+        }
         _ => error.to_string(),
     }
 }
 
 pub(crate) async fn handle(cx: &RequestContext, request: UpdateFeaturesRequest) -> UpdateFeaturesResponse {
-    let updates = request.feature_updates.iter().map(|key| update(key, cx.api_version)).collect();
+    let updates = request.feature_updates.iter().map(|key| update(key, cx.api_version));
+    let is_built_in = |update: &FeatureUpdate| update.name == ELIGIBLE_LEADER_REPLICAS_VERSION && update.level == 1;
+    let updates = updates.filter(|update| !is_built_in(update)).collect();
     let command = UpdateFeatures { updates, validate_only: request.validate_only };
     let error = match submit_authorized(cx, AclOperation::Alter, command, request.timeout_ms).await {
         Ok(Ok(())) => None,

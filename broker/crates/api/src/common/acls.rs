@@ -111,6 +111,9 @@ pub(crate) fn parse_acl(cx: &RequestContext, new: &AclCreation) -> Result<Acl, W
     if !new.principal.contains(':') {
         return invalid("The principal must have the form Type:name, such as User:alice.");
     }
+    if new.host.is_empty() {
+        return invalid("The host is empty. Use * for all hosts.".to_owned());
+    }
     if new.host.contains('/') && Hosts::parse(&new.host).is_none() {
         return invalid(format!("The host {:.100} is not a network in CIDR notation, such as 10.0.0.0/8.", new.host));
     }

@@ -2,13 +2,15 @@
 
 use bytestring::ByteString;
 use goatq_controller::decide::configs::{AlterConfigError, AlterConfigsResponse, ConfigChange};
+use goatq_controller::decide::owners::ConfigUpdate;
 use goatq_controller::image::{AclOperation, ConfigKind, ConfigResource};
 use goatq_controller::topic_name;
 use goatq_protocol::ErrorCode;
 
 use super::distinct::duplicates;
+use super::owners::Claims;
 use super::submit::{WireError, refusal};
-use super::{schemas_topic, tls_update};
+use super::{cordons, schemas_topic, tls_update};
 use crate::RequestContext;
 
 /// Resource type of broker loggers, which are not stored in the cluster metadata.
@@ -98,8 +100,22 @@ pub(crate) async fn check_effects(
     changes: &[ConfigChange],
     replaces: bool,
 ) -> Result<bool, WireError> {
+    cordons::check(cx, target, changes)?;
     schemas_topic::check(cx, target, changes, replaces).await?;
     tls_update::check(cx, target, changes, replaces).await
+}
+
+/// Stores config changes, and waits until changed cordons are in effect.
+pub(crate) async fn store(
+    cx: &RequestContext,
+    claims: Claims,
+    update: ConfigUpdate,
+) -> Result<AlterConfigsResponse, WireError> {
+    let response = claims.submit(cx, update).await?;
+    if response.resources.iter().any(|(resource, result)| resource.kind == ConfigKind::Broker && result.is_ok()) {
+        cordons::report(cx).await?;
+    }
+    Ok(response)
 }
 
 /// Maps a rejected config change to its error code and message.

@@ -160,8 +160,10 @@ impl AutoCreate {
     /// Like [`Self::topic`], with config overrides.
     pub async fn topic_with(&self, name: &str, configs: &[(&str, &str)]) -> Result<Uuid, AutoCreateError> {
         let (config, image) = (self.config.current(), self.controller.image());
+        // -1 selects the controller's default (KIP-1211).
+        let has_own_default = self.config.settings().get("num.partitions").is_some();
         let topic = NewTopic {
-            partitions: config.topics.num_partitions,
+            partitions: if has_own_default { config.topics.num_partitions } else { -1 },
             replication_factor: default_replication_factor(&config, &image),
             configs: configs.iter().map(|&(key, value)| (key.into(), text(value))).collect(),
             ..NewTopic::named(name.to_owned())

@@ -29,7 +29,8 @@ keys! { pub(super) KEYS:
         "Minimum number of in-sync replicas that must have an acks=all write. With a smaller ISR, the write is \
          rejected.";
     "num.partitions" Int Some("1"), Medium ReadOnly AtLeast(1), Honoured
-        "Default number of partitions for new topics.";
+        "Default number of partitions for new topics. The active controller's value applies, but a broker that sets \
+         it uses its own for the topics that it creates automatically.";
     "unclean.leader.election.enable" Boolean Some("false"), High Cluster Any, Honoured UNCLEAN_ELECTION;
     "undeleted.topic.grace.ms" Long Some("3600000"), Low Cluster AtLeast(0), Honoured
         "How long a topic ignores retention.ms after `goatq topic undelete`, so that there is time to raise it.";

@@ -107,6 +107,12 @@ impl Directories {
             .any(|named| named == ALL || normalize_path(Path::new(named)) == normalize_path(path))
     }
 
+    /// Returns whether an item of `cordoned.log.dirs` selects a directory, which may have failed.
+    pub fn can_cordon(&self, item: &str) -> bool {
+        let is_named = |path: &Path| normalize_path(Path::new(item)) == normalize_path(path);
+        item == ALL || self.open.iter().any(|dir| is_named(dir.path())) || self.failed.iter().any(|path| is_named(path))
+    }
+
     fn healthy(&self) -> impl Iterator<Item = (usize, &Arc<LogDir>)> {
         self.open.iter().enumerate().filter(|(_, dir)| !dir.health().is_poisoned())
     }
