@@ -13,6 +13,7 @@ use crate::connection::{PASSWORD, Server};
 
 const SETTINGS: &str = include_str!("../server.properties");
 const KAFKA_SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../kafka/kafka.sh");
+const KAFKA_VERSION: &str = "4.4.0";
 pub(crate) const CLUSTER_ID: &str = "goats-goats-goats-goaw";
 /// Includes the download of Kafka on first use.
 const START_TIMEOUT: Duration = Duration::from_secs(600);
@@ -42,6 +43,7 @@ impl Launcher {
         let mut command = Command::new(KAFKA_SCRIPT);
         command.arg("run").env("DATA", self.directory.join("kafka")).env("EXTRA", overrides).env_remove("VOTERS");
         command.env("CTRL_PORT", controller.port().to_string()).env("CLUSTER_ID", CLUSTER_ID);
+        command.env("KAFKA_VERSION", KAFKA_VERSION);
         // A run is too short for the optimizing compiler to repay its CPU time.
         command.env("JVM_EXTRA", "-XX:TieredStopAtLevel=1");
         self.start("Kafka", command, clients)

@@ -24,6 +24,8 @@ const NEVER_DENIED: &[ApiKey] = &[
     ApiKey::DescribeCluster,
     ApiKey::ListGroups,
     ApiKey::ListTransactions,
+    // Kafka needs a plugin for it.
+    ApiKey::StreamsGroupTopologyDescriptionUpdate,
 ];
 
 /// The title under which similar differences or failures are grouped.

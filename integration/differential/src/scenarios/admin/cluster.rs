@@ -37,7 +37,9 @@ pub(super) fn run(s: &Sequence) -> Result<()> {
             _ => s.check(client, &UnregisterBrokerRequest { broker_id: s.pick(UNKNOWN_NODES) })?,
         }
     }
-    s.check(s.pick(&clients), &UnregisterControllerRequest { controller_id: s.pick(UNKNOWN_NODES) })?;
+    for &client in &clients {
+        s.check(client, &UnregisterControllerRequest { controller_id: s.pick(UNKNOWN_NODES) })?;
+    }
     // Both servers advertise Produce 0 to 2 for old librdkafka releases, and disconnect a client that sends them.
     (0..3).try_for_each(|version| s.request(ADMIN, version, &ProduceRequest { acks: 1, ..Default::default() }).check())
 }
@@ -76,8 +78,13 @@ fn describe_quorum(s: &Sequence, client: Client) -> Result<()> {
 fn update_features(s: &Sequence, client: Client) -> Result<()> {
     let version = s.version::<UpdateFeaturesRequest>();
     let updates = s.several(0..3, || {
-        let (feature, level) =
-            s.pick(&[("group.version", 1), ("transaction.version", 2), ("share.version", 1), ("unknown", 1), ("", 1)]);
+        let (feature, level) = s.pick(&[
+            ("group.version", 1),
+            ("transaction.version", 2),
+            ("streams.version", 1),
+            ("unknown", 1),
+            ("", 1),
+        ]);
         FeatureUpdateKey {
             feature: feature.into(),
             max_version_level: s.pick(&[level, level, level - 1, -1, i16::MAX]),

@@ -73,6 +73,7 @@ const GROUP_SETTINGS: Settings = &[
 ];
 const BROKER_SETTINGS: Settings = &[
     ("compression.type", &["lz4", "none"]),
+    ("leader.replication.throttled.rate", &["0", "1000"]),
     ("log.cleanup.policy", &["compact", "delete"]),
     ("log.retention.ms", &["-1", "86400000"]),
     ("log.segment.bytes", &["1048575", "1048576"]),

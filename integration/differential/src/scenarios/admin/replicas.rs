@@ -34,9 +34,12 @@ pub(super) fn run(s: &Sequence) -> Result<()> {
             2 => elect(s, client)?,
             3 => describe_directories(s, client)?,
             _ => {
-                let path = s.mostly(directory.clone(), &["".into(), s.name("directory")]);
-                let topics = partitions(s, |name, partitions| AlterReplicaLogDirTopic { name, partitions });
-                s.check(client, &AlterReplicaLogDirsRequest { dirs: vec![AlterReplicaLogDir { path, topics }] })?;
+                let dirs = s.several(1..4, || {
+                    let path = s.mostly(directory.clone(), &["".into(), s.name("directory")]);
+                    let topics = partitions(s, |name, partitions| AlterReplicaLogDirTopic { name, partitions });
+                    AlterReplicaLogDir { path, topics }
+                });
+                s.check(client, &AlterReplicaLogDirsRequest { dirs })?;
             }
         }
     }
@@ -81,7 +84,12 @@ fn describe_directories(s: &Sequence, client: Client) -> Result<()> {
     s.request(client, s.version::<DescribeLogDirsRequest>(), &DescribeLogDirsRequest { topics })
         // Other sequences write to the internal topics.
         .normalize(|response| {
-            response.results.iter_mut().for_each(|result| result.topics.retain(|topic| !topic.name.starts_with("__")));
+            let topics = response.results.iter_mut().flat_map(|result| &mut result.topics);
+            for partition in topics.filter(|topic| topic.name.starts_with("__")).flat_map(|topic| &mut topic.partitions)
+            {
+                partition.partition_size = 0;
+                partition.offset_lag = 0;
+            }
         })
         .check()
 }

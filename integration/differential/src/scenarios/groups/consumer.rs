@@ -140,6 +140,8 @@ pub(super) fn regex_subscriptions(seq: &Sequence) -> Result<()> {
         fixture.group = seq.name(&format!("regex-{round}"));
         let expression = seq.pick(if seq.chance(70) { VALID } else { INVALID });
         let request = ConsumerGroupHeartbeatRequest {
+            // Kafka would spend an epoch on the change of assignor before it resolves the expression.
+            server_assignor: None,
             subscribed_topic_names: None,
             subscribed_topic_regex: Some(seq.name(expression)),
             ..join(&fixture, &Identity { id: "a".into(), instance: None, epoch: 0 })

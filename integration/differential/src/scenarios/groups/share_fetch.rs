@@ -75,8 +75,8 @@ pub(super) fn redelivery(seq: &Sequence) -> Result<()> {
         // Kafka does not wake a waiting fetch when it releases a record, so the consumer polls.
         let fetch = ShareFetchRequest { member_id: member_id.clone(), max_wait_ms: 50, ..queue.fetch_request(0) };
         let exchange = seq.request(client, seq.version::<ShareFetchRequest>(), &fetch).normalize(normalize);
-        let response = exchange.until(|response| !response.responses.is_empty()).send()?;
-        ensure!(!response.responses.is_empty(), "delivery {delivery} of {limit} did not happen");
+        let response = exchange.until(has_records).send()?;
+        ensure!(has_records(&response), "delivery {delivery} of {limit} did not happen");
         queue.members[0].1 = 1;
         let release = AcknowledgementBatch { first_offset: 0, last_offset: 0, acknowledge_types: vec![RELEASE] };
         let release = ShareAcknowledgeRequest { member_id, ..queue.acknowledge_request(0, vec![release]) };
@@ -94,13 +94,13 @@ pub(super) fn redelivery(seq: &Sequence) -> Result<()> {
     queue.fixture.finish()
 }
 
-/// Drops partitions that report nothing, which Kafka includes depending on timing, and lists acquired records one by
-/// one.
+fn has_records(response: &ShareFetchResponse) -> bool {
+    response.responses.iter().flat_map(|topic| &topic.partitions).any(|one| !one.acquired_records.is_empty())
+}
+
+/// Lists acquired records one by one.
 fn normalize(response: &mut ShareFetchResponse) {
     for topic in &mut response.responses {
-        topic
-            .partitions
-            .retain(|one| one.error_code != 0 || one.acknowledge_error_code != 0 || !one.acquired_records.is_empty());
         for partition in &mut topic.partitions {
             let singles = partition.acquired_records.iter().flat_map(|range| {
                 (range.first_offset..=range.last_offset).map(|offset| AcquiredRecords {
@@ -112,7 +112,6 @@ fn normalize(response: &mut ShareFetchResponse) {
             partition.acquired_records = singles.collect();
         }
     }
-    response.responses.retain(|topic| !topic.partitions.is_empty());
 }
 
 fn has_type_per_record<'a>(mut batches: impl Iterator<Item = &'a AcknowledgementBatch>) -> bool {
@@ -189,6 +188,8 @@ impl<'a> Queue<'a> {
         let response = exchange
             .case(NOTHING_IN_FLIGHT, self.is_drained())
             .case(TYPE_PER_RECORD, per_record)
+            .case("open session", request.share_session_epoch > 0)
+            .case("zero limit", request.max_records == 0 || request.max_bytes == 0)
             .normalize(normalize)
             .send()?;
         if response.error_code != 0 {

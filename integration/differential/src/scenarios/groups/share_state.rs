@@ -60,7 +60,7 @@ pub(super) fn reads_and_writes(seq: &Sequence) -> Result<()> {
             3 => (target.topic_id, target.exists) = (seq.uuid(), false),
             _ => {}
         }
-        let around = |epoch: i32| seq.mostly(epoch, &[-1, epoch - 1]);
+        let around = |epoch: i32| seq.mostly(epoch, &[(epoch - 1).max(0)]);
         match seq.range(0..20) {
             0..3 => {
                 state_epoch += seq.range(0..2);

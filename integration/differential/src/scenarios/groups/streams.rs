@@ -59,6 +59,12 @@ pub(super) fn heartbeats(seq: &Sequence) -> Result<()> {
     let source = if seq.chance(50) { fixture.topics[0].clone() } else { seq.create_topic("two", 2, &[])? };
     let mut members = ["a", "b"].map(|id| Identity { id: id.into(), instance: None, epoch: 0 });
     for _ in 0..150 {
+        // A lone member takes the free tasks first. The servers break a tie between two idle members differently.
+        if let [Identity { epoch: 0, .. }, lone] | [lone, Identity { epoch: 0, .. }] = &mut members
+            && lone.epoch > 0
+        {
+            lone.epoch = seq.send(ADMIN, 0, &heartbeat(&fixture, &lone.id, lone.epoch))?.member_epoch;
+        }
         let member = &mut members[seq.range(0..2)];
         let join = join(&fixture, &member.id, vec![reading("0", &[&source.name])]);
         match seq.range(0..40) {
@@ -178,7 +184,7 @@ pub(super) fn topologies(seq: &Sequence) -> Result<()> {
             // Another topology is rejected, unless it has an older epoch.
             let mut other = join(&fixture, "a", topology[..1].to_vec());
             other.topology.iter_mut().for_each(|topology| topology.epoch = seq.range(0..3));
-            seq.check(reader, &other)?;
+            seq.request(reader, seq.version::<Heartbeat>(), &other).case("rejoins without endpoint", true).check()?;
         }
         seq.check(reader, &heartbeat(&fixture, "a", LEAVE))?;
         describe(&fixture, reader)?;

@@ -50,7 +50,7 @@ fn entry(s: &Sequence, entity: Entity, ops: Vec<QuotaChange>) -> QuotaChanges {
 fn alter(s: &Sequence, client: Client) -> Result<()> {
     let change = || QuotaChange {
         key: s.mostly(s.pick(&KEYS), &["", "bytes", "connection_creation_rate"]).into(),
-        value: s.mostly(s.pick(&[1.0, 1e6, i64::MAX as f64]), &[0.0, -1.0, 0.5, 1.5, 1e19, f64::INFINITY]),
+        value: s.mostly(s.pick(&[1.0, 1e6, i64::MAX as f64]), &[0.0, -1.0, 0.5, 1.5, 1e19]),
         remove: s.chance(25),
     };
     let entities = s.several(0..3, || s.mostly(s.pick(&ENTITIES), &INVALID_ENTITIES));
@@ -68,9 +68,10 @@ fn validate_connection_rate(s: &Sequence) -> Result<()> {
     s.check(ADMIN, &AlterClientQuotasRequest { entries, validate_only: true })
 }
 
-/// Validates a quota that only Kafka accepts.
+/// Validates a quota that at least one server refuses.
 fn validate_unsupported(s: &Sequence) -> Result<()> {
-    let cases: [(&str, Entity, &str, f64); 2] = [
+    let cases: [(&str, Entity, &str, f64); 3] = [
+        ("infinity", ENTITIES[0], KEYS[2], f64::INFINITY),
         ("NaN", ENTITIES[0], KEYS[0], f64::NAN),
         ("repeated entity type", &[(USER, Some("a")), (USER, Some("b"))], KEYS[0], 1.0),
     ];

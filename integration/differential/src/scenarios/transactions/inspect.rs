@@ -57,6 +57,8 @@ pub(super) fn fetch_committed(s: &Sequence, topic: &Topic) -> Result<()> {
 fn trim_aborted(response: &mut FetchResponse) {
     for partition in response.responses.iter_mut().flat_map(|topic| &mut topic.partitions) {
         let end = partition.last_stable_offset;
-        partition.aborted_transactions.get_or_insert_default().retain(|aborted| aborted.first_offset < end);
+        if let Some(aborted) = &mut partition.aborted_transactions {
+            aborted.retain(|aborted| aborted.first_offset < end);
+        }
     }
 }

@@ -192,9 +192,12 @@ impl<'s> Producer<'s> {
         }
         let mut topics =
             vec![TxnOffsetCommitRequestTopic { name: self.topic.name.clone(), topic_id: self.topic.id, partitions }];
-        // Kafka has no version with topic ids, and so no error to compare for an unknown one.
-        if version < 6 && s.chance(10) {
-            topics.push(TxnOffsetCommitRequestTopic { name: s.name("unknown"), ..topics[0].clone() });
+        if s.chance(10) {
+            topics.push(TxnOffsetCommitRequestTopic {
+                name: s.name("unknown"),
+                topic_id: s.uuid(),
+                ..topics[0].clone()
+            });
         }
         let has_other_id = transactional_id != self.transactional_id;
         let request = TxnOffsetCommitRequest {
