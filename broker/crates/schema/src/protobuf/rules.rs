@@ -111,6 +111,8 @@ impl<'a> Rules<'a> {
         editions::check_exports(place, message, outer(&place.name) == self.file.package)?;
         // Confluent prints the entry of a map as a message.
         let role = if message.is_map_entry() { Role::InMapEntry } else { Role::Plain };
+        let is_incomplete = role == Role::InMapEntry && message.map_type().is_none();
+        refuse_if(is_incomplete, &place.name, "the map entry lacks a valid key or value; use a map field")?;
         for field in with_groups(&message.fields, &message.groups) {
             self.field(place, field, role)?;
         }

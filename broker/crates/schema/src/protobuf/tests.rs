@@ -154,6 +154,7 @@ fn a_value_is_kept_or_refused() {
         ("int32", "1.0000000000000000001", None),
         ("uint64", "-1", None),
         ("int32", r#""""#, None),
+        ("float", "5.684341886080802e-14", Some("5.684342e-14")),
         ("float", "16777217", None),
         ("float", "1e-60", None),
         ("float", r#""1e39""#, None),
@@ -226,6 +227,7 @@ fn problems_name_the_message_and_the_field() {
 fn a_refused_schema_names_the_place() {
     assert_eq!(refusal("message M {\n  optional int32 a = 1\n}"), "line 3, column 1: expected ';', but found '}'");
     assert!(refusal("message M { optional N a = 1; }").starts_with("M uses the unknown type N;"));
+    assert!(refusal("message M { option map_entry = true; }").starts_with("M: the map entry lacks"));
     assert_eq!(refusal("// message M {}"), "the schema declares nothing; add a message");
 }
 

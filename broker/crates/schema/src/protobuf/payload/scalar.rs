@@ -87,7 +87,10 @@ where
         return word.parse().ok();
     }
     let number = number(value)?;
-    Some(nearest(&number)).filter(|&nearest| nearest.into().is_finite() && number.is_kept_by(nearest))
+    let nearest = nearest(&number);
+    // Many languages print a float with the digits of a double.
+    let double: f64 = nearest.into();
+    (double.is_finite() && (number.is_kept_by(nearest) || number.is_kept_by(double))).then_some(nearest)
 }
 
 fn constant(traits: &Traits, item: &EnumDescriptor, value: &Document) -> Option<i32> {
