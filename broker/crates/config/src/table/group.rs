@@ -25,7 +25,7 @@ keys! { pub(super) KEYS:
         "Comma-separated conditions on headers, such as region=eu, kind!=test, urgent or !draft. The share group \
          skips records that fail any of them.";
     "queue.lookahead.records" Int Some("20000"), Low Cluster Between(10, 1_000_000), Honoured
-        "Unfinished records per partition among which priorities, fairness and key order choose. Each takes about 200 \
+        "Unfinished records per partition among which priorities and key order choose. Each takes about 200 \
          bytes of memory.";
     "queue.max.depth" Long Some("-1"), Medium Cluster AtLeast(-1), Honoured
         "Number of unfinished records in one partition at which queue.overflow applies; -1 for no limit.";
