@@ -4,7 +4,8 @@
 //! - Otherwise the scan starts at the recovery point. Data before it was synced and checkpointed. After it, the prefix
 //!   with valid CRCs is kept. The remainder, including later segments, was never acknowledged and is truncated.
 //! - Corruption before the recovery point is bit rot. It is left in place for a repair, and the data after it is
-//!   kept. If the recovery point is unknown, all corruption is treated this way.
+//!   kept. If the recovery point is unknown, all corruption is treated this way. So is corruption that ends below the
+//!   saved high watermark of a synced log, because those batches were complete.
 //! - Unreadable data is left in place too, unless it ends the segment past the recovery point. A replicated log is then
 //!   truncated, and any other fails to open.
 //!
@@ -28,6 +29,7 @@ use super::epochs::Epochs;
 use super::files;
 use super::write::run::BLOCK;
 use crate::cache::files::FileSlot;
+use crate::config::Durability;
 use crate::error::OpenError;
 use crate::io::DiskFile;
 use crate::io::block_on::block_on;
@@ -91,11 +93,20 @@ pub(super) struct Trust {
     pub(super) below: i64,
     /// Corruption at or after this offset ends the log. Earlier corruption is skipped.
     pub(super) truncate_from: i64,
+    /// The batches below this offset were synced. Corruption among them does not end the log if more batches follow.
+    pub(super) synced: i64,
     /// An offset at which a batch is known to end. It reveals a base offset that is too high.
     pub(super) batch_end: Option<i64>,
 }
 
 impl Trust {
+    /// Returns whether the corruption at the cursor covers only synced offsets, and an intact batch follows.
+    fn is_amid_synced(&self, cursor: &Cursor) -> std::io::Result<bool> {
+        let mut ahead = cursor.clone();
+        let has_more = cursor.floor() < self.synced && block_on(ahead.resync())?;
+        Ok(has_more && matches!(block_on(ahead.next()), Ok(Some(next)) if next.header.base_offset <= self.synced))
+    }
+
     fn refutes_gap(&self, found: &ScannedBatch, floor: i64) -> bool {
         let header = &found.header;
         header.base_offset > floor && self.batch_end.is_some_and(|end| floor < end && end < header.next_offset())
@@ -124,13 +135,19 @@ impl Loader<'_> {
         self.options.clean || self.options.recovery_point.is_some_and(|point| point >= end)
     }
 
-    fn trust(&self, batch_end: Option<i64>) -> Trust {
+    fn trust(&self, next_base: Option<i64>, hints: &OpenHints) -> Trust {
         let (below, truncate_from) = match (self.options.clean, self.options.recovery_point) {
             (true, _) => (i64::MAX, i64::MAX),
             (false, Some(point)) => (point, point),
             (false, None) => (0, i64::MAX),
         };
-        Trust { below, truncate_from, batch_end }
+        let synced = self.synced_end(hints);
+        let batch_end = next_base.or(self.options.recovery_point.max(hints.high_watermark));
+        Trust { below, truncate_from, synced, batch_end }
+    }
+
+    fn synced_end(&self, hints: &OpenHints) -> i64 {
+        hints.high_watermark.filter(|_| self.options.config.durability == Durability::Fsync).unwrap_or(0)
     }
 
     /// Scans a segment from its last trusted index entry and rebuilds the remaining entries in memory. The index files
@@ -181,7 +198,7 @@ impl Loader<'_> {
             let path = writer.segment.log.path();
             tracing::warn!(path = %path.display(), offset = floor, %error, "recovery found a corrupt or incomplete batch; truncating the log there if it is past the recovery \
              point, otherwise skipping it");
-            scanned.truncated = floor >= trust.truncate_from && !is_unreadable;
+            scanned.truncated = floor >= trust.truncate_from && !is_unreadable && !trust.is_amid_synced(&cursor)?;
             if scanned.truncated {
                 break;
             }
@@ -405,7 +422,8 @@ pub(super) fn recover(
     let mut last = None::<Scanned>;
     for (index, (base, len)) in to_scan.iter().enumerate() {
         if let Some(previous) = &last
-            && (previous.outcome.truncated || !follows(loader, *base, previous.end))
+            && (previous.outcome.truncated
+                || !(*base <= loader.synced_end(hints) || follows(loader, *base, previous.end)))
         {
             if to_scan[index..]
                 .iter()
@@ -425,12 +443,16 @@ pub(super) fn recover(
             parts.seal(previous)?;
         }
         let next_base = to_scan.get(index + 1).map(|(base, _)| *base);
-        let trust = loader.trust(next_base.or(loader.options.recovery_point.max(hints.high_watermark)));
+        let trust = loader.trust(next_base, hints);
         let mut scanned = loader.scan(loader.segment(inventory, *base, *len), trust, &mut epochs)?;
         if scanned.outcome.truncated && next_base == Some(scanned.end) {
             // The journal has restored every batch. The rest is padding whose write was torn and whose trim was lost.
             scanned.outcome = ScanOutcome::default();
             scanned.writer.padded = true;
+        }
+        if next_base.is_some_and(|end| scanned.end < end && end <= trust.synced) {
+            scanned.outcome = ScanOutcome { corrupt_tail: !scanned.writer.padded, ..ScanOutcome::default() };
+            scanned.writer.segment.condition.lock().is_suspect = true;
         }
         if let Some(error) = &scanned.outcome.unreadable_tail {
             if hints.high_watermark.is_none() {

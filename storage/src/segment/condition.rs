@@ -28,6 +28,8 @@ pub(crate) struct Condition {
     /// The segment must be rewritten. It has no holes if only an open handle still has its bytes.
     pub(crate) is_damaged: bool,
     pub(crate) holes: Vec<Hole>,
+    /// How often its batches have outvoted the leader epoch file.
+    pub(crate) epoch_corrections: u8,
     /// The bytes below this position may have come from the disk.
     unverified_end: u64,
     /// The part of those that a reader has verified since.

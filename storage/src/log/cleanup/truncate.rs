@@ -291,7 +291,7 @@ impl Log {
             first_dirty_offset: 0,
         };
         let loader = Loader { resources: &self.resources, options: &options, now_ms: state.writer.created_ms };
-        let trust = Trust { below: i64::MAX, truncate_from: i64::MAX, batch_end: None };
+        let trust = Trust { below: i64::MAX, truncate_from: i64::MAX, synced: 0, batch_end: None };
         let scanned = loader.scan(segment.clone(), trust, &mut state.epochs.clone());
         let mut scanned = scanned.map_err(|error| match error {
             OpenError::Io(error) => error,

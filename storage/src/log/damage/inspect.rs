@@ -14,6 +14,9 @@ use crate::segment::cursor::{Cursor, Expected, FULL_SCAN_WINDOW, ScanError, Scan
 
 /// The holes kept per segment. The last one then covers all further corruption.
 const MAX_HOLES: usize = 4096;
+/// A wrong epoch file can take a few rounds to correct. Segments that contradict each other would take turns for ever,
+/// so after that another replica decides.
+const MAX_EPOCH_CORRECTIONS: u8 = 3;
 
 /// The result of reading one file.
 #[derive(Default)]
@@ -135,7 +138,8 @@ impl Log {
             return Ok(true);
         }
         drop(state);
-        if findings.refutes_epoch_file() {
+        if findings.refutes_epoch_file() && segment.condition.lock().epoch_corrections < MAX_EPOCH_CORRECTIONS {
+            segment.condition.lock().epoch_corrections += 1;
             self.correct_epochs(segment, &findings.epochs, expected.end_offset)?;
             drop(structure);
             return self.inspect_segment(segment);

@@ -209,6 +209,7 @@ impl SegmentRepair {
                  {next}..{end}"
                 )));
             }
+            self.epochs.assign_trusted(header.partition_leader_epoch, header.base_offset);
             self.write(batch)?;
         }
         Ok(())
@@ -230,7 +231,7 @@ impl SegmentRepair {
         batch.chunks().into_iter().for_each(|chunk| self.buffer.extend_from_slice(chunk));
         self.out.record_written(position, header)?;
         self.producer_epochs.entry(header.producer_id).and_modify(|epoch| *epoch = Some(header.producer_epoch));
-        self.epochs.assign_trusted(header.partition_leader_epoch, header.base_offset);
+        self.epochs.assign(header.partition_leader_epoch, header.base_offset);
         // Epochs that were rebuilt while the oldest records were missing do not cover those.
         let is_uncovered = self.log.topic_id().is_some() && self.expected.epoch_at(header.base_offset).is_none();
         self.has_other_epochs |= is_uncovered || self.expected.contradicts_epoch(header);
@@ -315,7 +316,13 @@ impl SegmentRepair {
         counts.skipped_offsets += self.skipped_offsets;
         drop(counts);
         log.publish_damage(segment.base_offset);
-        if self.has_other_epochs { log.correct_epochs(segment, &self.epochs, self.end) } else { Ok(()) }
+        if self.has_other_epochs {
+            let corrected = log.correct_epochs(segment, &self.epochs, self.end);
+            // The batches that were kept agreed with the wrong epochs.
+            log.suspect_segment(segment);
+            corrected?;
+        }
+        Ok(())
     }
 }
 

@@ -158,6 +158,43 @@ fn an_old_epoch_file_is_corrected_from_the_batches() {
 }
 
 #[test]
+fn equally_wrong_epochs_do_not_outvote_the_next_segment_for_good() {
+    let (disk, good) = written();
+    [2, 3].into_iter().for_each(|index| disk.flip_bit(&segment(4), index * BATCH_BYTES + 15, 2).unwrap());
+    let (_dir, log) = open_log(&disk);
+    assert!(read(&log, 6).is_err());
+    (0..30).for_each(|_| repair(&log, &good, None));
+    assert!(unreadable(&log, &good).is_empty() && !log.is_damaged());
+    assert_eq!(log.epochs(), [(0, 0), (1, 3), (2, 6), (3, 9), (4, 12), (5, 15)]);
+}
+
+#[test]
+fn a_lowered_epoch_that_the_epoch_file_has_adopted_is_repaired() {
+    let (disk, good) = written();
+    disk.flip_bit(&segment(8), 2 * BATCH_BYTES + 15, 0).unwrap();
+    let epochs = b"0\n6\n0 0\n1 3\n2 6\n3 11\n4 12\n5 15\n";
+    goatq_storage::io::replace_file(&disk, &segment(0).with_file_name("leader-epoch-checkpoint"), epochs).unwrap();
+    let (_dir, log) = open_log(&disk);
+    assert!(read(&log, 9).is_err());
+    (0..4).for_each(|_| repair(&log, &good, None));
+    assert!(unreadable(&log, &good).is_empty() && !log.is_damaged());
+}
+
+#[test]
+fn after_a_crash_damage_below_the_high_watermark_costs_no_later_batch() {
+    for offset in [1, 3, 5] {
+        let (disk, good) = written();
+        disk.remove_file(&Path::new(DIR).join(".kafka_cleanshutdown")).unwrap();
+        for (file, saved) in [("recovery-point", 0), ("replication", 6)] {
+            let path = Path::new(DIR).join(format!("{file}-offset-checkpoint"));
+            goatq_storage::io::replace_file(&disk, &path, format!("0\n1\nt 0 {saved}\n").as_bytes()).unwrap();
+        }
+        disk.flip_bit(&segment(offset / 4 * 4), offset as u64 % 4 * BATCH_BYTES + 65, 0).unwrap();
+        assert_found_and_repaired(&disk, &good, offset..offset + 1, &format!("offset {offset}"));
+    }
+}
+
+#[test]
 fn the_lost_end_of_an_only_replica_stays_a_hole() {
     for first in [0, 12] {
         let (disk, good) = written();

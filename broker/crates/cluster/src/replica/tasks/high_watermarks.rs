@@ -40,6 +40,7 @@ pub fn checkpoint<'a>(partitions: &PartitionRegistry, dirs: impl Iterator<Item =
     let known: Vec<_> = replicated.map(|partition| (partition.log(), partition.high_watermark())).collect();
     for dir in dirs {
         let here = known.iter().filter(|(log, _)| log.dir().parent() == Some(dir.path()));
-        dir.set_high_watermarks(here.map(|(log, high_watermark)| (log.name(), *high_watermark)));
+        // A follower outside the ISR may not have synced all that is committed. Recovery relies on the saved offset.
+        dir.set_high_watermarks(here.map(|(log, high_watermark)| (log.name(), log.durable_end().min(*high_watermark))));
     }
 }
