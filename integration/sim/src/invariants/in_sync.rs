@@ -44,7 +44,9 @@ impl Invariant for IsrHasCommitted {
                     (known.isr.contains(&view.id) || known.elr.contains(&view.id)) && !known.is_lost(view.id)
                 });
                 let (end, committed) = (partition.log().durable_end(), self.committed[&key]);
-                if eligible && end < committed {
+                // A log that opens late reports its loss late, and must not lead until then.
+                let is_reporting = partition.log().loss().is_some() && !partition.is_leader();
+                if eligible && end < committed && !is_reporting {
                     let detail = format!(
                         "{partition:?} on node {} is durable up to {end}, but {committed} is committed",
                         view.id

@@ -589,6 +589,12 @@ impl Parts {
         let topic = image.topics.any_by_id(&key.id);
         let assigned = topic.and_then(|topic| topic.partition(key.index));
         if let (Some(partition), Some(assigned)) = (partition, assigned) {
+            // A log that opens late may have been elected before the controller has its loss report.
+            let is_elected = assigned.leader == self.context.node_id && !partition.is_leader();
+            if is_elected && assigned.replicas.len() > 1 && partition.log().loss().is_some() {
+                self.pending_open.lock().insert(key.clone());
+                return;
+            }
             let is_mirrored = image.topics.mirrors().is_read_only(key.id);
             partition.set_mirrored(is_mirrored || partition.is_mirrored());
             self.set_remote(&partition, image);
