@@ -135,10 +135,7 @@ impl Log {
     /// Verifies the indexes that readers had to do without. Blocks.
     pub(super) fn verify_suspect_indexes(&self) {
         self.on_repaired(0..0);
-        let missed_from = self.state.lock().producers.missed_from;
-        if let Some(offset) = missed_from {
-            self.suspect(offset);
-        }
+        self.suspect_missed_batches();
         let suspect: Vec<Arc<Segment>> =
             self.state.lock().segments().filter(|segment| segment.has_suspect_indexes()).cloned().collect();
         for segment in suspect.iter().filter(|segment| !segment.condition.lock().is_damaged) {
@@ -296,13 +293,24 @@ impl Log {
         if !is_due(&self.state.lock()) {
             return;
         }
-        let _structure = self.structure.lock();
+        let structure = self.structure.lock();
         let mut state = self.state.lock();
         if is_due(&state)
             && let Err(error) = self.write_all_staged(&mut state).and_then(|()| self.replay_producers(&mut state))
         {
             tracing::warn!(log = %self.name, %error, "failed to rebuild producer state after a repair; retrying at the next retention check");
             state.segment_at(intact.start).set_suspect_indexes(true);
+            return;
+        }
+        drop((state, structure));
+        // The replay may have met further damage. Producers wait only while the log counts as damaged.
+        self.suspect_missed_batches();
+    }
+
+    fn suspect_missed_batches(&self) {
+        let missed_from = self.state.lock().producers.missed_from;
+        if let Some(offset) = missed_from {
+            self.suspect(offset);
         }
     }
 

@@ -183,6 +183,9 @@ impl Log {
         let mut cursor = Cursor::new(file, base, 0, size, FULL_SCAN_WINDOW)
             .expecting(Expected { end_offset, epochs: Vec::new() })
             .past_cache(self.resources.ahead.direct_reads.clone());
+        let dense_from = if self.config().cleanup_policy.compact { i64::MAX } else { self.first_dirty_offset() };
+        // Where the previous batch began, if it follows an unexplained gap. Only the next batch confirms its offset.
+        let mut unconfirmed = None;
         loop {
             let (position, floor) = (cursor.position(), cursor.floor());
             match block_on(cursor.next_verified()) {
@@ -190,7 +193,12 @@ impl Log {
                     let surplus = self.check_sealed_end(segment, &cursor).err().map(|error| error.to_string());
                     return Ok(Findings { reason: findings.reason.or(surplus), ..findings });
                 }
-                Ok(Some(found)) => findings.add_intact(&found, floor, expected),
+                Ok(Some(found)) => {
+                    let follows_gap = dense_from <= floor && floor < found.header.base_offset;
+                    let is_hole = expected.contradicts_epoch(&found.header);
+                    unconfirmed = (follows_gap && !is_hole).then_some((position, floor));
+                    findings.add_intact(&found, floor, expected);
+                }
                 Err(ScanError::Io(error)) => return Err(error),
                 Err(error @ ScanError::Invalid { .. }) => {
                     let cause = if cursor.is_unreadable() { Cause::Unreadable } else { Cause::Corrupt };
@@ -199,6 +207,7 @@ impl Log {
                         Some(next) => cursor.rewind(cursor.position(), next),
                         None => cursor.rewind(size, end_offset),
                     }
+                    let (position, floor) = unconfirmed.take().unwrap_or((position, floor));
                     let (offsets, positions) = (floor..cursor.floor(), position..cursor.position());
                     findings.add(Hole { offsets, positions, cause }, error);
                 }

@@ -195,6 +195,34 @@ fn after_a_crash_damage_below_the_high_watermark_costs_no_later_batch() {
 }
 
 #[test]
+fn a_log_stays_damaged_until_its_producer_state_is_complete() {
+    let (disk, good) = written();
+    let folder = Path::new(DIR).join("t-0");
+    let snapshots = disk.list(&folder).unwrap().into_iter().filter(|entry| entry.name.ends_with(".snapshot"));
+    snapshots.for_each(|entry| disk.remove_file(&folder.join(entry.name)).unwrap());
+    disk.flip_bit(&segment(0), BATCH_BYTES + 16, 0).unwrap();
+    let (_dir, log) = open_log(&disk);
+    disk.flip_bit(&segment(8), BATCH_BYTES + 16, 0).unwrap();
+    repair(&log, &good, None);
+    assert!(log.has_incomplete_producers() && log.is_damaged());
+    repair(&log, &good, None);
+    assert!(!log.has_incomplete_producers() && !log.is_damaged());
+}
+
+#[test]
+fn a_raised_offset_at_the_end_of_a_shortened_file_is_part_of_the_hole() {
+    let (disk, good) = written();
+    let content = disk.inspect(&segment(4)).unwrap();
+    disk.overwrite(&segment(4), &content[..BATCH_BYTES as usize]).unwrap();
+    disk.flip_bit(&segment(4), 7, 0).unwrap();
+    let (_dir, log) = open_log(&disk);
+    assert!(!log.verify(4, u64::MAX, &mut |_| {}).unwrap().is_intact);
+    assert_eq!(unreadable(&log, &good), [4, 5, 6, 7]);
+    repair(&log, &good, None);
+    assert!(unreadable(&log, &good).is_empty());
+}
+
+#[test]
 fn the_lost_end_of_an_only_replica_stays_a_hole() {
     for first in [0, 12] {
         let (disk, good) = written();
