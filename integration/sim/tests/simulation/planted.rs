@@ -24,7 +24,7 @@ fn first_seed(defect: &str) -> &'static str {
         "isr-without-epoch" => "166",
         "delete-unknown-logs" => "11",
         "unreachable-controller" | "incomplete-backup" => "20",
-        "stale-controller" => "67",
+        "stale-controller" => "7",
         _ => "1",
     }
 }
