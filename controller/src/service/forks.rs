@@ -41,6 +41,10 @@ impl Forks {
     pub(super) fn new(is_new: bool, auto_join: bool) -> Self {
         Self { is_new, auto_join, ..Self::default() }
     }
+
+    pub(super) fn is_superseded(&self) -> bool {
+        self.notice.lock().is_some()
+    }
 }
 
 /// Tells any member of the cluster with this origin that `witness` belongs to an older one.

@@ -180,7 +180,8 @@ impl Controller {
 
     /// Adds a node to the quorum or updates its endpoints, if this node is the leader.
     pub(super) async fn admit(&self, announce: Announce) -> Result<Result<(), Refusal>, SubmitError> {
-        if !self.running.is_leader() {
+        // A younger cluster that is stopping would tell the older one's node that it has diverged.
+        if !self.running.is_leader() || self.running.forks.is_superseded() {
             return Err(self.not_leader());
         }
         // Membership changes are serialized. A node that arrives during one retries.
