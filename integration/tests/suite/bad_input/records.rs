@@ -50,11 +50,11 @@ pub(crate) const ROWS: &[Row] = &[
     row("47 zstd in version 7", |b| zstd(b, 7), "0 NONE"),
     row("48 the control bit", |b| attributes(b, CONTROL), "87 INVALID_RECORD"),
     // Kafka 4.3 has no max.decompressed.message.bytes.
-    row("49 16 MiB in gzip where 1 MiB is allowed", |b| bomb(b, Compression::Gzip), "10 MESSAGE_TOO_LARGE")
+    row("49 16 MiB in gzip where 1 MiB is allowed", |b| bomb(b, Compression::Gzip), "87 INVALID_RECORD")
         .skip_on_kafka(),
-    row("49 16 MiB in snappy", |b| bomb(b, Compression::Snappy), "10 MESSAGE_TOO_LARGE").skip_on_kafka(),
-    row("49 16 MiB in lz4", |b| bomb(b, Compression::Lz4), "10 MESSAGE_TOO_LARGE").skip_on_kafka(),
-    row("49 16 MiB in zstd", |b| bomb(b, Compression::Zstd), "10 MESSAGE_TOO_LARGE").skip_on_kafka(),
+    row("49 16 MiB in snappy", |b| bomb(b, Compression::Snappy), "87 INVALID_RECORD").skip_on_kafka(),
+    row("49 16 MiB in lz4", |b| bomb(b, Compression::Lz4), "87 INVALID_RECORD").skip_on_kafka(),
+    row("49 16 MiB in zstd", |b| bomb(b, Compression::Zstd), "87 INVALID_RECORD").skip_on_kafka(),
     row("49 20 MiB in zstd", |b| large_when_decompressed(b, Some(b"key")), "0 NONE"),
     row("49 20 MiB, and no key", |b| large_when_decompressed(b, None), "87 INVALID_RECORD"),
     // Kafka keeps only the last batch for a partition that a request names twice.
