@@ -146,8 +146,11 @@ fn private_requests_count_as_request_time() {
     let node = start("producer_byte_rate");
     set_quota(&node, "request_percentage", 1e-7);
     let mut peer = goatq_integration::peer::Peer::connect(node.address()).unwrap();
-    // DescribeActivity, without a client id.
-    let frame = [&[0, 0, 0, 12, 0, 58][..], &10_002_i16.to_be_bytes(), &[0, 0, 0, 7, 0xff, 0xff, 0, 0]].concat();
+    // DescribeActivity, with the client id of the next request, so that both count against one quota.
+    let id = b"goatq-test";
+    let len = id.len() as u8;
+    let frame =
+        [&[0, 0, 0, 12 + len, 0, 58][..], &10_002_i16.to_be_bytes(), &[0, 0, 0, 7, 0, len], id, &[0, 0]].concat();
     peer.write(&frame).unwrap();
     peer.receive().unwrap().unwrap();
     assert_eq!(send_request(&node, &MetadataRequest::default(), 12).unwrap().throttle_time_ms, 1_000_000);
