@@ -31,4 +31,10 @@ final class Launcher {
             throw new UncheckedIOException(error);
         }
     }
+
+    /** Ends the launcher and all its nodes. */
+    void close() throws IOException, InterruptedException {
+        process.getOutputStream().close();
+        process.waitFor();
+    }
 }
