@@ -118,7 +118,7 @@ fn parsed_bytes(kind: SchemaType, text: &str, dependencies: &[Dependency<'_>]) -
 impl Schema {
     /// Parses a schema. Each dependency comes after those that it refers to.
     pub fn parse(kind: SchemaType, text: &str, dependencies: &[Dependency<'_>]) -> Result<Self, InvalidSchema> {
-        limits::check(text, dependencies)?;
+        limits::check(kind, text, dependencies)?;
         memory::reserve(parsed_bytes(kind, text, dependencies))?;
         Ok(Self(match kind {
             SchemaType::Avro => Parsed::Avro(avro::AvroSchema::parse(text, dependencies)?),

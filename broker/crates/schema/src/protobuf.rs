@@ -26,7 +26,7 @@ use std::sync::OnceLock;
 use self::names::{Names, Source};
 use self::payload::Codec;
 use self::print::Style;
-use crate::limits::MAX_SCHEMA_BYTES;
+use crate::limits::MAX_PRINTED_PROTOBUF_BYTES;
 use crate::{Dependency, InvalidSchema, InvalidValue};
 
 pub(crate) struct ProtobufSchema {
@@ -141,10 +141,10 @@ fn read(name: &str, text: &str) -> Result<Source, InvalidSchema> {
 
 /// A registry stores the printed text, and must be able to read it again.
 fn check_printed(text: &str) -> Result<(), InvalidSchema> {
-    if text.len() > MAX_SCHEMA_BYTES {
+    if text.len() > MAX_PRINTED_PROTOBUF_BYTES {
         return Err(InvalidSchema(format!(
-            "the printed schema exceeds the limit of {MAX_SCHEMA_BYTES} bytes; move parts of it to other subjects and \
-             refer to them"
+            "the printed schema exceeds the limit of {MAX_PRINTED_PROTOBUF_BYTES} bytes; move parts of it to other \
+             subjects and refer to them"
         )));
     }
     parse::file(text)

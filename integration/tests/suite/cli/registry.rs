@@ -59,7 +59,7 @@ fn the_port_has_the_logins_and_acls_of_kafka_clients() {
     assert_eq!(call("/subjects", &["-H", "Host: rebound.example", "-A", "Mozilla/5.0"]).0, 403);
     assert_eq!(call("/subjects", &["-H", "Origin: https://other.example"]).0, 403);
     let large = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&large, vec![b' '; (4 << 20) + 1]).unwrap();
+    std::fs::write(&large, vec![b' '; (8 << 20) + 1]).unwrap();
     assert_eq!(call("/subjects/own/versions", &["--data-binary", &format!("@{}", large.path().display())]).0, 413);
 }
 

@@ -13,7 +13,8 @@ use super::*;
 use crate::data_safety::support::{assert_undamaged, metric, tree, while_stopped};
 use crate::groups::shares::fetch_request;
 
-const SETTINGS: [&str; 8] = [
+const SETTINGS: [&str; 9] = [
+    super::schemas::REGISTRY,
     "remote.log.storage.url=store",
     "remote.log.manager.task.interval.ms=50",
     "log.segment.delete.delay.ms=0",
@@ -121,6 +122,20 @@ fn a_queue_and_recoverable_topics_open_whole_at_the_newest_level() {
     let mut upgraded = Upgraded::start();
     upgraded.raise_level();
     check_queue_and_recoverable_topics(&upgraded);
+}
+
+#[test]
+fn a_large_protobuf_schema_is_stored_only_once_every_release_can_parse_it() {
+    let upgraded = Upgraded::start();
+    let cli = &upgraded.cli;
+    let register = "schema register large - -t protobuf";
+    assert!(cli.pipe(register, format!("message A {{}} // {}", "x".repeat(5 << 20))).contains("version 1"));
+
+    let large = format!("option java_package = '{}'; message A {{}}", "x".repeat(1 << 20));
+    let refusal = cli.output(register, large.as_bytes());
+    assert!(String::from_utf8_lossy(&refusal.stderr).contains("needs format level 4"), "{refusal:?}");
+    cli.ok("cluster upgrade");
+    assert!(cli.pipe(register, &large).contains("version 2"));
 }
 
 #[test]

@@ -18,7 +18,7 @@ use super::replay::Snapshot;
 use super::{Caller, Leadership, Location, Schemas, Unavailable, WriteError, locate};
 
 /// The limit on a request's body, which holds a schema with JSON's escapes.
-pub const MAX_BODY_BYTES: usize = 4 << 20;
+pub const MAX_BODY_BYTES: usize = 8 << 20;
 const MAX_TARGET_BYTES: usize = 16 << 10;
 /// Below the 30 seconds that clients commonly wait.
 const CALL_TIMEOUT: Duration = Duration::from_secs(20);
@@ -30,7 +30,7 @@ pub(super) const STORE_ERROR: i32 = 50001;
 const TIMED_OUT: i32 = 50002;
 const NO_LEADER: i32 = 50004;
 /// Confluent's code for a schema that is too large.
-const TOO_LARGE: i32 = 42209;
+pub(super) const TOO_LARGE: i32 = 42209;
 
 /// A request of the API, as it arrived.
 #[derive(Debug, Clone)]

@@ -4,7 +4,7 @@ use super::syntax::{
     Argument, Enum, Extend, Extensions, Field, File, Group, Label, MAX_NUMBER, Message, Method, Oneof, Range, Reserved,
     Service, Setting, Syntax, Value, Visibility, label_name,
 };
-use crate::limits::MAX_SCHEMA_BYTES;
+use crate::limits::MAX_PRINTED_PROTOBUF_BYTES;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Style {
@@ -15,7 +15,7 @@ pub(super) enum Style {
     WithoutExtensions,
 }
 
-/// Returns the text. It ends early once it exceeds [`MAX_SCHEMA_BYTES`], which makes the schema invalid.
+/// Returns the text. It ends early once it exceeds [`MAX_PRINTED_PROTOBUF_BYTES`], which makes the schema invalid.
 pub(super) fn file(file: &File, style: Style) -> String {
     let mut printer = Printer {
         text: String::new(),
@@ -39,7 +39,7 @@ struct Printer {
 impl Printer {
     fn write(&mut self, text: &str) {
         for line in text.split_inclusive('\n') {
-            if self.text.len() > MAX_SCHEMA_BYTES {
+            if self.text.len() > MAX_PRINTED_PROTOBUF_BYTES {
                 return;
             }
             if self.text.ends_with('\n') {

@@ -334,7 +334,7 @@ fn deeper_schemas_are_refused() {
 
 #[test]
 fn schemas_that_expand_are_refused() {
-    let indented = format!("option a = {}{}{};", "[".repeat(99), "1,".repeat(6000), "]".repeat(99));
+    let indented = format!("option a = {}{}{};", "[".repeat(99), "1,".repeat(12_000), "]".repeat(99));
     assert!(refusal(&indented).contains("the printed schema exceeds"));
     let copied = format!("message M {{ extensions {}1 [a = '{}']; }}", "1,".repeat(2000), "x".repeat(2000));
     assert!(refusal(&copied).contains("steps"));

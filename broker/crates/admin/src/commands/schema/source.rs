@@ -7,7 +7,7 @@ use std::path::Path;
 use anyhow::{Context, ensure};
 use clap::Args;
 use goatq_schema::SchemaType;
-use goatq_schema::limits::MAX_SCHEMA_BYTES;
+use goatq_schema::limits::max_text_bytes;
 
 use super::version_number;
 use crate::admin::schemas::{Definition, Reference};
@@ -36,7 +36,8 @@ impl Source {
     pub(super) fn read(&self, path: &Path) -> anyhow::Result<Definition> {
         let schema_type = self.schema_type.or_else(|| type_by_extension(path));
         let schema_type = schema_type.ok_or_else(|| usage("name the schema's type: --type avro, protobuf or json"))?;
-        let schema = read_text(path).with_context(|| format!("cannot read the schema in {}", path.display()))?;
+        let schema = read_text(path, max_text_bytes(schema_type))
+            .with_context(|| format!("cannot read the schema in {}", path.display()))?;
         Ok(Definition { schema_type, schema, references: self.reference.clone(), ..Definition::default() })
     }
 }
@@ -51,13 +52,13 @@ fn type_by_extension(path: &Path) -> Option<SchemaType> {
 }
 
 #[expect(clippy::disallowed_methods, reason = "the command reads a file that the user names")]
-fn read_text(path: &Path) -> anyhow::Result<String> {
+fn read_text(path: &Path, limit: usize) -> anyhow::Result<String> {
     let source: Box<dyn Read> = if path == "-" { Box::new(io::stdin()) } else { Box::new(File::open(path)?) };
     let mut content = Vec::new();
-    source.take(MAX_SCHEMA_BYTES as u64 + 1).read_to_end(&mut content)?;
+    source.take(limit as u64 + 1).read_to_end(&mut content)?;
     ensure!(
-        content.len() <= MAX_SCHEMA_BYTES,
-        "it is longer than {MAX_SCHEMA_BYTES} bytes; move parts of it to other subjects and refer to them"
+        content.len() <= limit,
+        "it is longer than {limit} bytes; move parts of it to other subjects and refer to them"
     );
     Ok(goatq_protocol::text::decode(&content)?)
 }
