@@ -1,5 +1,7 @@
 """Redrive policies fill dead-letter queues, and move tasks empty them."""
 
+import base64
+import json
 import time
 
 import pytest
@@ -159,6 +161,18 @@ def test_a_cancelled_task_leaves_the_rest_for_the_next(cluster: Cluster, node: N
     assert [task["Status"] for task in redrive.tasks()] == ["COMPLETED", "CANCELLED"]
     assert sorted(bodies(redrive.source.take(60))) == numbered(60)
     redrive.source.expect(in_flight=60)
+
+
+def test_a_task_handle_has_the_form_of_sqs_and_that_of_release_0_3_still_works(node: Node) -> None:
+    redrive = Redrive.create(node)
+    redrive.fail(numbered(60))
+    handle = json.loads(base64.b64decode(redrive.start(MaxNumberOfMessagesPerSecond=1)))
+    assert handle["sourceArn"] == redrive.dead_letters.arn
+    for change, message in [({"taskId": "other"}, "Task does not"), ({"sourceArn": handle["sourceArn"] + "x"}, "Arn")]:
+        with refused("ResourceNotFoundException", message):
+            redrive.cancel(base64.b64encode(json.dumps(handle | change).encode()).decode())
+    redrive.cancel(f"{redrive.dead_letters.name}/{handle['taskId']}")
+    assert redrive.await_end()["Status"] == "CANCELLED"
 
 
 def test_a_task_keeps_the_order_of_a_fifo_queue(node: Node) -> None:

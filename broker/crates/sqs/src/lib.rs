@@ -34,6 +34,7 @@ mod redrive;
 mod retention;
 mod service;
 mod signature;
+mod task_handle;
 mod text;
 mod waiting;
 mod xml;

@@ -32,7 +32,7 @@ impl Status {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct MoveTask {
-    /// The source's name, a slash and a random id.
+    /// The source's name, a slash and a random id. Clients get it as a [`crate::task_handle`].
     pub(crate) handle: String,
     pub(crate) source: String,
     /// Without one, each message returns to the queue that it came from.

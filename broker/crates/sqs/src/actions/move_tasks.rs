@@ -12,8 +12,8 @@ use crate::input::{in_range, required, to_json};
 use crate::move_task::{self, MAX_TASKS, MoveTask, Status};
 use crate::mover::check_destination;
 use crate::queue::Queue;
-use crate::redrive;
 use crate::text::uuid;
+use crate::{redrive, task_handle};
 
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -77,7 +77,7 @@ pub(super) async fn start(call: &Call, request: Request) -> Result<Vec<u8>> {
     let details =
         format!("messages={to_move} destination={}", task.destination.as_deref().unwrap_or("(their sources)"));
     call.user.log_change("started move task", &task.handle, &details);
-    to_json(&json!({ "TaskHandle": task.handle }))
+    to_json(&json!({ "TaskHandle": task_handle::for_client(call, &task) }))
 }
 
 pub(super) async fn list(call: &Call, request: Request) -> Result<Vec<u8>> {
@@ -91,7 +91,7 @@ pub(super) async fn list(call: &Call, request: Request) -> Result<Vec<u8>> {
 
 fn describe(call: &Call, task: &MoveTask) -> Value {
     let mut entry = json!({
-        "TaskHandle": (task.status == Status::Running).then_some(&task.handle),
+        "TaskHandle": (task.status == Status::Running).then(|| task_handle::for_client(call, task)),
         "Status": task.status,
         "SourceArn": call.arn(&task.source),
         "DestinationArn": task.destination.as_ref().map(|name| call.arn(name)),
@@ -105,20 +105,21 @@ fn describe(call: &Call, task: &MoveTask) -> Value {
     entry
 }
 
-pub(super) async fn cancel(call: &Call, Request { task_handle, .. }: Request) -> Result<Vec<u8>> {
+pub(super) async fn cancel(call: &Call, request: Request) -> Result<Vec<u8>> {
     let unknown = || NOT_FOUND.because("Task does not exist.");
     let malformed = || INVALID_PARAMETER.because("Value for parameter TaskHandle is invalid.");
-    let (name, _) = required("TaskHandle", &task_handle)?.split_once('/').ok_or_else(malformed)?;
+    let handle = task_handle::to_stored(required("TaskHandle", &request.task_handle)?);
+    let (name, _) = handle.split_once('/').ok_or_else(malformed)?;
     let source = find(call, "SourceArn", &call.arn(name)).await?;
     call.require_on_queue(AclOperation::Read, &source)?;
     call.sqs.catch_up().await?;
     let cancelled = move_task::update(&call.sqs, source.topic_id, |tasks| {
-        let task = tasks.first_mut().filter(|task| task.handle == task_handle && task.status.is_active());
+        let task = tasks.first_mut().filter(|task| task.handle == handle && task.status.is_active());
         let task = task.ok_or_else(unknown)?;
         task.status = Status::Cancelling;
         Ok(task.moved)
     });
     let moved = cancelled.await?;
-    call.user.log_change("cancelled move task", &task_handle, "");
+    call.user.log_change("cancelled move task", &handle, "");
     to_json(&json!({ "ApproximateNumberOfMessagesMoved": moved }))
 }
