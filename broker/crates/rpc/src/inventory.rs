@@ -1,6 +1,7 @@
-//! The kinds of state that a cluster has, and whether a backup or a mirror carries each.
+//! The kinds of state that a cluster has, and whether a backup, a mirror or an undelete carries each.
 //!
-//! Every match on [`StateKind`] is exhaustive, so a new kind needs an answer here and in `goatq cluster compare`.
+//! Every match on [`StateKind`] is exhaustive, so a new kind needs an answer here and in `goatq cluster compare`. The
+//! tests of each procedure then fail until it carries what it claims to.
 
 use goatq_controller::image::{ConfigKind, ConfigResource};
 
@@ -113,6 +114,25 @@ impl StateKind {
             Self::ClusterConfigs => Carried::No("set them with `goatq cluster config set`"),
             Self::Owners => Carried::No("after the promotion, run `goatq queue alter NAME --dead-letter-topic TOPIC`"),
             Self::AccessKeys | Self::Tokens | Self::BrokerConfigs | Self::StoreClaim => self.in_backup(),
+        }
+    }
+
+    /// An undelete brings back all that a deletion removed. Under a new name, it leaves what refers to the old one.
+    pub fn in_rename(self) -> Carried {
+        match self {
+            Self::Topics | Self::Records | Self::Offsets | Self::Owners => Carried::Yes,
+            Self::Schemas => Carried::No("their subjects keep the old name"),
+            Self::Queues => Carried::No("their settings keep the old name"),
+            Self::Acls => Carried::No("grant access to the new name with `goatq acl create`"),
+            // These name no topic.
+            Self::Users
+            | Self::AccessKeys
+            | Self::Tokens
+            | Self::Quotas
+            | Self::GroupConfigs
+            | Self::ClusterConfigs
+            | Self::BrokerConfigs
+            | Self::StoreClaim => Carried::Yes,
         }
     }
 

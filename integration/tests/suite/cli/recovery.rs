@@ -130,6 +130,12 @@ fn an_undelete_brings_back_each_kind_of_state() {
         cli.ok(line);
     }
     await_agreement(&cli, &format!("--with-backup {at}"));
+
+    cli.ok("topic delete t -y");
+    let renamed = cli.json("topic undelete t --as other");
+    let lines = renamed["not_carried"].as_array().unwrap().iter();
+    let kinds: Vec<_> = lines.filter_map(|line| line.as_str()?.split(',').next()).collect();
+    assert_eq!(kinds, ["schemas", "queues", "acls"]);
 }
 
 #[test]

@@ -4,6 +4,7 @@ use std::process::ExitCode;
 
 use clap::{ArgGroup, Args};
 use goatq_protocol::Uuid;
+use goatq_rpc::inventory::StateKind;
 use goatq_rpc::undelete::DeletedTopic;
 use jiff::Timestamp;
 use serde_json::json;
@@ -90,9 +91,10 @@ impl Undelete {
         args.note(
             "Retention by time resumes after undeleted.topic.grace.ms. Raise retention.ms to keep older records.",
         );
-        args.finish(&json!({ "name": name, "id": topic.id, "status": "undeleted" }), || {
-            format!("Undeleted topic {name}.")
-        })
+        let not_carried = if topic.name == name { Vec::new() } else { StateKind::left_behind(StateKind::in_rename) };
+        not_carried.iter().for_each(|line| args.note(format!("Not carried to the new name: {line}.")));
+        let result = json!({ "name": name, "id": topic.id, "status": "undeleted", "not_carried": not_carried });
+        args.finish(&result, || format!("Undeleted topic {name}."))
     }
 }
 
