@@ -49,7 +49,7 @@ use delivery::Lock;
 pub use delivery::{Allowance, Grant};
 use entry::Entry;
 use fair_scan::FairScan;
-use index::Index;
+use index::{Index, Wait};
 use ledger::Ledger;
 use window::Window;
 
@@ -296,13 +296,17 @@ impl Scheduler {
     /// Ends the locks, delays and lifetimes that have run out.
     pub(crate) fn tick(&mut self, now: Now) {
         self.expire_locks(now);
-        while self.has_room_for_due()
-            && let Some(entry) = self.index.pop(now.wall_ms)
-        {
-            if self.ledger.is_unfinished(entry.offset) && !self.archiving.contains(&entry.offset) {
-                self.place(entry, now);
-            } else {
-                self.stale_entries = self.stale_entries.saturating_sub(1);
+        for wait in [Wait::Turn, Wait::Time] {
+            while self.has_room_after(wait)
+                && let Some(entry) = self.index.pop(wait, now.wall_ms)
+            {
+                if !self.ledger.is_unfinished(entry.offset) || self.archiving.contains(&entry.offset) {
+                    self.stale_entries = self.stale_entries.saturating_sub(1);
+                } else if self.must_wait_for_turn(&entry) {
+                    self.index.push(Wait::Turn, entry);
+                } else {
+                    self.place(entry, now);
+                }
             }
         }
         self.events.available |= self.paused_until_ms.take_if(|until_ms| *until_ms <= now.wall_ms).is_some();
@@ -329,8 +333,9 @@ impl Scheduler {
 
     /// Returns the time until [`Self::tick`] has work.
     pub(crate) fn next_tick(&self, now: Now) -> Option<Duration> {
-        let indexed = self.index.next_ms().filter(|_| self.has_room_for_due());
-        let wall = indexed.into_iter().chain(self.window.next_alarm_ms()).chain(self.paused_until_ms);
+        let waits = [Wait::Turn, Wait::Time].into_iter().filter(|wait| self.has_room_after(*wait));
+        let indexed = waits.filter_map(|wait| self.index.next_ms(wait));
+        let wall = indexed.chain(self.window.next_alarm_ms()).chain(self.paused_until_ms);
         let wall = wall.map(|at_ms| Duration::from_millis(at_ms.saturating_sub(now.wall_ms).try_into().unwrap_or(0)));
         let monotonic = self.next_lock_expiry.into_iter().chain(self.active.as_ref().map(|(_, until)| *until));
         let deferred = self.window.has_deferred_expiry().then_some(DEFERRED_EXPIRY_INTERVAL);
@@ -431,6 +436,11 @@ impl Scheduler {
         self.window.entries().len() < limit && self.archiving.len() < MAX_ARCHIVING
     }
 
+    /// Returns whether the window takes a record from the index.
+    fn has_room_after(&self, wait: Wait) -> bool {
+        self.has_room_for_due() && (wait == Wait::Time || !self.is_crowded())
+    }
+
     /// Returns whether a record that is unfinished, and awaits no dead letter, is in the index.
     fn is_indexed(&self, offset: i64) -> bool {
         (offset < self.cursor || self.fair_scan.has_taken(offset)) && !self.window.entries().contains_key(&offset)
@@ -452,7 +462,8 @@ impl Scheduler {
         }
         if may_leave_window && entry.wake_ms() > now.wall_ms {
             self.window.park(&entry);
-            self.index.push(entry);
+            self.fair_scan.on_indexed(entry.offset);
+            self.index.push(Wait::Time, entry);
         } else {
             self.window.insert(entry);
             self.events.available |= self.window.schedule(&entry, now.wall_ms);

@@ -21,6 +21,44 @@ fn tenants_behind_a_long_backlog_get_their_turns() {
     assert_eq!(order.len(), 601);
 }
 
+/// Returns how many records are delivered before the last one, which is a quiet tenant's.
+fn wait_of_last(queue: &mut Fixture) -> usize {
+    let order = queue.drain();
+    order.iter().position(|offset| *offset == queue.log_end - 1).unwrap()
+}
+
+#[test]
+fn a_backlog_that_falls_due_at_once_does_not_hold_up_other_tenants() {
+    let mut queue = Fixture::new(FAIR);
+    queue.produce(&["t=noisy goatq-delay-ms=5"; 500]);
+    queue.produce(&["t=quiet goatq-delay-ms=5"]);
+    while queue.step() {}
+    queue.advance(5);
+    assert!(wait_of_last(&mut queue) < 3);
+    assert!(queue.scheduler.is_drained());
+}
+
+#[test]
+fn delayed_records_do_not_stop_the_fair_scan() {
+    let mut queue = Fixture::new(FAIR);
+    queue.produce(&["t=noisy"; 100]);
+    queue.produce(&["t=reminders goatq-delay-ms=900"; 100]);
+    queue.produce(&["t=quiet"]);
+    assert!(wait_of_last(&mut queue) < 3);
+    queue.advance(900);
+    assert_eq!(queue.drain(), Vec::from_iter(100..200));
+}
+
+#[test]
+fn many_busy_tenants_leave_room_for_a_quiet_one() {
+    let mut queue = Fixture::new("queue.fairness.header=t queue.lookahead.records=640");
+    for tenant in 0..80 {
+        queue.produce(&[format!("t={tenant}").as_str(); 40]);
+    }
+    queue.produce(&["t=quiet"]);
+    assert!(wait_of_last(&mut queue) <= 80);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(50))]
 
