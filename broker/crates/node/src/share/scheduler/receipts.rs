@@ -166,6 +166,10 @@ impl Scheduler {
             return Err(ChangeError::NotLocked);
         }
         if !duration.is_zero() {
+            let is_held_by_other = |offset| self.locks.get(&offset).is_some_and(|lock| lock.holder != Some(holder));
+            if self.window.predecessors(offset).any(is_held_by_other) {
+                return Err(ChangeError::HeldByOther);
+            }
             if let Some(entry) = self.window.entries().get(&offset).copied() {
                 self.window.unschedule(&entry);
             }

@@ -142,6 +142,12 @@ impl Window {
         self.entries.get(offset).copied()
     }
 
+    /// Iterates over the offsets of a record's key that come before it.
+    pub(super) fn predecessors(&self, offset: i64) -> impl Iterator<Item = i64> {
+        let key = self.entries.get(&offset).and_then(|entry| entry.key);
+        key.into_iter().flat_map(move |key| self.keys.range((key, i64::MIN)..(key, offset))).map(|(_, offset)| *offset)
+    }
+
     pub(super) fn next_alarm_ms(&self) -> Option<i64> {
         self.alarms.first().map(|(at_ms, _)| *at_ms)
     }

@@ -81,6 +81,18 @@ fn a_released_record_returns_at_once_and_none_overtakes_a_held_one() {
 }
 
 #[test]
+fn a_late_change_does_not_pass_the_worker_that_holds_the_key() {
+    let mut queue = Fixture::new("queue.ordering=key");
+    queue.produce(&["key=x", "key=x"]);
+    assert_eq!(queue.receive("a", 2), [0, 1]);
+    queue.advance(10_000);
+    assert_eq!(queue.receive("b", 1), [0]);
+    assert_eq!(queue.change("a", 1, Relock(Duration::from_secs(5))), Err(HeldByOther));
+    assert_eq!(queue.change("b", 0, Delete), Ok(()));
+    assert_eq!(queue.receive("b", 1), [1]);
+}
+
+#[test]
 fn a_late_change_locks_the_record_again_without_a_delivery() {
     for configs in ["", "queue.retry.backoff.ms=100", "queue.retry.backoff.ms=100 queue.ordering=key"] {
         let mut queue = Fixture::new(configs);
