@@ -175,8 +175,12 @@ impl Encoder<'_> {
 
     fn characters(&mut self, of: &Type, text: &str) -> Result<(), Fault> {
         // As bytes, any text is some number: "N/A" is 5123905.
-        if !self.in_default && Decimal::of(of).is_some() {
-            return Err(Fault::new("write a decimal as a number, without quotes"));
+        if Decimal::of(of).is_some() {
+            if !self.in_default {
+                return Err(Fault::new("write a decimal as a number, without quotes"));
+            } else if text.parse::<f64>().is_ok() {
+                return Err(Fault::new("Avro reads the default as bytes, which are another number; give a value"));
+            }
         }
         let bytes: Result<Vec<_>, _> = text.chars().map(u8::try_from).collect();
         let bytes = bytes.map_err(|_| Fault::new("write each byte as a character from U+0000 to U+00FF"))?;

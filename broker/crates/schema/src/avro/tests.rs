@@ -135,6 +135,21 @@ fn floating_point_numbers_keep_their_digits() {
     for (of, json) in [(&float, "16777217"), (&float, "1e-50"), (&double, "9007199254740993"), (&double, "1e-400")] {
         assert!(of.encode(json).unwrap_err().reason.contains("would lose digits"), "{json}");
     }
+    for (of, json) in [(&float, "123456790"), (&float, "1700000000000"), (&double, "1700000000123456800")] {
+        assert!(of.encode(json).unwrap_err().reason.contains("would lose digits"), "{json}");
+    }
+    assert!(float.encode("-0").is_ok() && double.encode("-1700000000123456768").is_ok());
+}
+
+#[test]
+fn a_decimal_default_that_looks_like_a_number_is_not_stored() {
+    let with_default = |default: &str| {
+        let price = r#"{"type": "bytes", "logicalType": "decimal", "precision": 12, "scale": 2}"#;
+        let field = format!(r#"{{"name": "price", "type": {price}, "default": "{default}"}}"#);
+        schema(&format!(r#"{{"type": "record", "name": "R", "fields": [{field}]}}"#)).encode("{}")
+    };
+    assert!(with_default("0.00").unwrap_err().reason.contains("give a value"));
+    assert_eq!(with_default("\\u0000").unwrap(), [2, 0]);
 }
 
 #[test]

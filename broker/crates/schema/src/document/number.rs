@@ -36,9 +36,14 @@ impl Number {
         self.0.parse().unwrap_or(f32::NAN)
     }
 
-    /// Whether a finite value has all the digits that were written. An `f32` keeps 0.1, and not 16777217.
+    /// Whether a finite value has all the digits that were written. An `f32` keeps 0.1 and 1e30, and not 16777217.
+    /// The zeros at the end of an integer count too.
     pub(crate) fn is_kept_by(&self, nearest: impl std::fmt::LowerExp) -> bool {
         let written = self.significant_digits();
+        if self.is_integer() {
+            // No `f64` has more digits before its point.
+            return Self(format!("{nearest:.308e}")).significant_digits() == written;
+        }
         let decimals = written.0.len().saturating_sub(1);
         // The shortest text that identifies a value is not always its correct rounding.
         let texts = [format!("{nearest:e}"), format!("{nearest:.decimals$e}")];

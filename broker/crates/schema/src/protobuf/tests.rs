@@ -156,6 +156,7 @@ fn a_value_is_kept_or_refused() {
         ("int32", r#""""#, None),
         ("float", "5.684341886080802e-14", Some("5.684342e-14")),
         ("float", "16777217", None),
+        ("float", "1700000000000", None),
         ("float", "1e-60", None),
         ("float", r#""1e39""#, None),
         ("double", "9007199254740993", None),
