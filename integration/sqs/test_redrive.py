@@ -33,6 +33,14 @@ def test_a_message_becomes_a_dead_letter_after_its_last_receive(node: Node) -> N
     queue.expect()
 
 
+def test_the_receive_count_continues_through_several_dead_letter_queues(node: Node) -> None:
+    queues = [Queue.create(node)]
+    for _ in range(3):
+        queues.insert(0, Queue.create(node, RedrivePolicy=queues[0].as_dead_letter_queue(1)))
+    queues[0].send("poison")
+    assert [receive_count(queue.take(1, VisibilityTimeout=0)[0]) for queue in queues] == [1, 2, 3, 4]
+
+
 def test_without_a_policy_a_message_keeps_returning(node: Node) -> None:
     redrive = Redrive.create(node)
     queue = redrive.source

@@ -29,6 +29,8 @@ pub const DLQ_DELIVERY_COUNT: &str = "__dlq.errors.delivery.count";
 pub const DLQ_MESSAGE: &str = "__dlq.errors.message";
 /// The timestamp that an SQS message had in its first queue. Kafka has no such header.
 pub const DLQ_SENT: &str = "__dlq.errors.sqs.sent";
+/// How often an SQS message was received in the queues before the one that the other headers describe.
+pub const DLQ_EARLIER_RECEIVES: &str = "__dlq.errors.sqs.earlier.receives";
 /// Marks a record as an SQS message.
 pub const SQS_MESSAGE_ID: &str = "sqs:message-id";
 
@@ -38,6 +40,12 @@ pub(crate) const UNIX_SECONDS: std::ops::Range<i64> = 1_000_000_000..10_000_000_
 
 /// A header's name and value.
 pub type Header<'a> = (&'a [u8], Option<&'a [u8]>);
+
+/// Returns how often a dead letter was delivered in all its earlier queues, if the record is one.
+pub fn earlier_receives<'a>(headers: impl Iterator<Item = Header<'a>> + Clone) -> Option<i64> {
+    let count = |name| std::str::from_utf8(last(headers.clone(), name)?).ok()?.parse::<i64>().ok();
+    Some(count(DLQ_DELIVERY_COUNT)?.saturating_add(count(DLQ_EARLIER_RECEIVES).unwrap_or(0)))
+}
 
 /// Returns the value of the last header with this name. A null value is empty.
 pub fn last<'a>(headers: impl Iterator<Item = Header<'a>>, name: &str) -> Option<&'a [u8]> {

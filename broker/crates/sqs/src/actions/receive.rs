@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use goatq_config::queue::headers::{self, DLQ_DELIVERY_COUNT, DLQ_GROUP, DLQ_SENT};
+use goatq_config::queue::headers::{self, DLQ_GROUP, DLQ_SENT};
 use goatq_controller::image::AclOperation;
 use goatq_protocol::record::RecordView;
 use goatq_rpc::queue_messages::{DeliveredRecord, MAX_RECORDS, QueueMessagesResponse, ReceiveTerms};
@@ -219,7 +219,8 @@ impl Receive {
             || record.key.as_deref().filter(|_| queue.group.key_order).and_then(as_text).filter(|key| is_token(key));
         let number = |name| field(record, name)?.parse::<i64>().ok();
         // A dead letter continues its count and, except in a FIFO queue, keeps its time.
-        let receives = || number(DLQ_DELIVERY_COUNT).unwrap_or(0).saturating_add(delivery.deliveries.into());
+        let receives =
+            || headers::earlier_receives(record.headers()).unwrap_or(0).saturating_add(delivery.deliveries.into());
         let sent_ms = || number(DLQ_SENT).filter(|_| !queue.is_fifo()).unwrap_or(record.timestamp);
         let all: [(_, &dyn Fn() -> Option<String>); 9] = [
             ("ApproximateFirstReceiveTimestamp", &|| Some(delivery.first_received_ms.to_string())),

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use goatq_config::queue::headers::{
-    self, DLQ_DELIVERY_COUNT, DLQ_GROUP, DLQ_MESSAGE, DLQ_OFFSET, DLQ_PARTITION, DLQ_SENT, DLQ_TOPIC, SQS_MESSAGE_ID,
+    self, DLQ_DELIVERY_COUNT, DLQ_EARLIER_RECEIVES, DLQ_GROUP, DLQ_MESSAGE, DLQ_OFFSET, DLQ_PARTITION, DLQ_SENT,
+    DLQ_TOPIC, SQS_MESSAGE_ID,
 };
 use goatq_partition::Partition;
 use goatq_protocol::record::{BatchBuilder, BatchOptions, BuildError, NewRecord, RecordHeader, RecordView, split};
@@ -79,7 +80,7 @@ impl LetterBatch {
     fn add(&mut self, record: Option<RecordView>) -> Result<(), BuildError> {
         let (letter, is_copy) = (self.letters[self.builder.record_count()], record.is_some());
         let (key, value) = record.as_ref().map_or((None, None), |it| (it.key.as_deref(), it.value.as_deref()));
-        let context = Vec::from_iter(self.context(letter).into_iter().chain(record.as_ref().and_then(sent_header)));
+        let context = Vec::from_iter(self.context(letter).into_iter().chain(record.iter().flat_map(sqs_headers)));
         let copied = record.iter().flat_map(RecordView::headers);
         let copied = copied.filter(|(name, _)| context.iter().all(|own| own.key != name));
         let headers = copied.chain(context.iter().map(|own| (&own.key[..], own.value.as_deref())));
@@ -122,9 +123,15 @@ impl LetterBatch {
     }
 }
 
-/// Keeps the time of an SQS message that becomes a dead letter for the first time.
-fn sent_header(record: &RecordView) -> Option<RecordHeader> {
+/// Keeps the time of an SQS message that becomes a dead letter, and its receive count if it already is one.
+fn sqs_headers(record: &RecordView) -> Vec<RecordHeader> {
     let has = |name| headers::last(record.headers(), name).is_some();
-    (has(SQS_MESSAGE_ID) && !has(DLQ_SENT))
-        .then(|| RecordHeader { key: DLQ_SENT.into(), value: Some(record.timestamp.to_string().into()) })
+    if !has(SQS_MESSAGE_ID) {
+        return Vec::new();
+    }
+    let sent = (!has(DLQ_SENT)).then_some((DLQ_SENT, record.timestamp));
+    let receives = headers::earlier_receives(record.headers()).map(|count| (DLQ_EARLIER_RECEIVES, count));
+    let header =
+        |(key, value): (&'static str, i64)| RecordHeader { key: key.into(), value: Some(value.to_string().into()) };
+    sent.into_iter().chain(receives).map(header).collect()
 }
