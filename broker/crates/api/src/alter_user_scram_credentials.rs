@@ -85,9 +85,9 @@ fn reject(code: ErrorCode, message: impl Into<ByteString>) -> Change {
 
 fn hash(user: &str, mechanism: i8) -> Result<Hash, WireError> {
     if user.is_empty() {
-        return Err((ErrorCode::UnacceptableCredential, "Username must not be empty.".into()));
+        return Err((ErrorCode::UnacceptableCredential, "Username must not be empty".into()));
     }
-    let unknown = || (ErrorCode::UnsupportedSaslMechanism, "Unknown SCRAM mechanism.".into());
+    let unknown = || (ErrorCode::UnsupportedSaslMechanism, "Unknown SCRAM mechanism".into());
     Hash::from_id(mechanism).ok_or_else(unknown)
 }
 

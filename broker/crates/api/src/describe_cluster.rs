@@ -46,12 +46,16 @@ pub(crate) async fn handle(cx: &RequestContext, request: DescribeClusterRequest)
         _ if cx.is_controller_listener() && cx.check_cluster(AclOperation::Alter).is_err() => {
             Some((ErrorCode::ClusterAuthorizationFailed, "A controller listener requires ALTER on the cluster"))
         }
-        BROKERS if cx.is_controller_listener() => {
-            Some((ErrorCode::MismatchedEndpointType, "The request was sent to an endpoint of type CONTROLLER"))
-        }
+        BROKERS if cx.is_controller_listener() => Some((
+            ErrorCode::MismatchedEndpointType,
+            "The request was sent to an endpoint of type CONTROLLER, but we wanted an endpoint of type BROKER",
+        )),
         BROKERS => None,
         CONTROLLERS if cx.is_controller_listener() => return controllers(cx, &request),
-        CONTROLLERS => Some((ErrorCode::MismatchedEndpointType, "The request was sent to an endpoint of type BROKER")),
+        CONTROLLERS => Some((
+            ErrorCode::MismatchedEndpointType,
+            "The request was sent to an endpoint of type BROKER, but we wanted an endpoint of type CONTROLLER",
+        )),
         _ => Some((ErrorCode::UnsupportedEndpointType, "Unsupported endpoint type")),
     };
     if let Some((error, message)) = rejection {

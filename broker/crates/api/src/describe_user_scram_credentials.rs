@@ -46,8 +46,12 @@ fn describe(image: &MetadataImage, user: ByteString, occurrences: usize) -> Scra
     let credential_infos: Vec<_> = Hash::ALL.into_iter().filter_map(info).collect();
     let error = match (occurrences, credential_infos.is_empty()) {
         (1, false) => return ScramUserResult { user, credential_infos, ..Default::default() },
-        (1, true) => (ErrorCode::ResourceNotFound, "The user has no SCRAM credentials."),
-        _ => (ErrorCode::DuplicateResource, "The request names the user more than once."),
+        (1, true) => (ErrorCode::ResourceNotFound, "Attempt to describe a user credential that does not exist"),
+        _ => (
+            ErrorCode::DuplicateResource,
+            "Cannot describe SCRAM credentials for the same user twice in a single request",
+        ),
     };
-    ScramUserResult { user, error_code: error.0.code(), error_message: Some(error.1.into()), ..Default::default() }
+    let error_message = Some(format!("{}: {user:.255}", error.1).into());
+    ScramUserResult { user, error_code: error.0.code(), error_message, ..Default::default() }
 }

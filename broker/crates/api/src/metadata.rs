@@ -233,7 +233,7 @@ fn describe_partition(
         Some(_) if cx.api_version >= 6 => (ErrorCode::ListenerNotFound, -1),
         Some(_) => (ErrorCode::LeaderNotAvailable, -1),
     };
-    MetadataResponsePartition {
+    let mut described = MetadataResponsePartition {
         error_code: error.code(),
         partition_index: index,
         leader_id,
@@ -241,7 +241,19 @@ fn describe_partition(
         replica_nodes: partition.replicas.clone(),
         isr_nodes: partition.isr.clone(),
         offline_replicas: offline_replicas(image, listener, partition),
+    };
+    // Clients of version 0 look up every replica among the listed brokers.
+    if cx.api_version == 0 {
+        let is_listed = |id: &i32| {
+            image.brokers.get(*id).is_some_and(|broker| !broker.fenced && broker.endpoint(listener).is_some())
+        };
+        described.replica_nodes.retain(is_listed);
+        described.isr_nodes.retain(is_listed);
+        if error == ErrorCode::None && described.replica_nodes.len() < partition.replicas.len() {
+            described.error_code = ErrorCode::ReplicaNotAvailable.code();
+        }
     }
+    described
 }
 
 #[cfg(test)]

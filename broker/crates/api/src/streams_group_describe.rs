@@ -25,7 +25,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: StreamsGroupDescribeReq
             }
             Err((code, message)) => {
                 let error_message = Some(match code {
-                    ErrorCode::GroupIdNotFound => format!("Streams group {group_id:.255} not found.").into(),
+                    ErrorCode::GroupIdNotFound => format!("Group {group_id:.255} not found.").into(),
                     _ => message,
                 });
                 DescribedGroup { group_id, error_code: code.code(), error_message, ..DescribedGroup::default() }
