@@ -9,7 +9,7 @@ from upstream.runner import Run
 
 # The tests of these categories look into the broker's JVM, or put code there.
 INTERNAL = ("internals", "plugin")
-CATEGORIES = (*INTERNAL, "difference", "wording", "timing", "fault")
+CATEGORIES = (*INTERNAL, "difference", "wording", "timing", "slow", "fault")
 
 
 @dataclass(frozen=True)
@@ -51,14 +51,17 @@ class Expected:
         ]
 
     def is_surprise(self, run: Run) -> bool:
-        return run.outcome not in (("failed",) if self.entry(run.name) else ("passed", "skipped"))
+        if entry := self.entry(run.name):
+            # JUnit starts all runs of a test, also one that the list leaves out.
+            return entry.is_run and run.outcome != "failed"
+        return run.outcome not in ("passed", "skipped")
 
     def summary(self, tests: list[str], runs: list[Run]) -> str:
         """Counts tests, not runs. A test passes only if none of its runs fails."""
         results = {test: entry.category if (entry := self.entry(test)) else "skipped" for test in tests}
         results |= {run.test: "passed" for run in runs if run.outcome == "passed"}
         for run in runs:
-            if run.outcome not in ("passed", "skipped"):
+            if self.entry(run.name) or run.outcome not in ("passed", "skipped"):
                 results[run.test] = entry.category if (entry := self.entry(run.name)) else "not listed"
         counts = Counter(results.values())
         external = len(tests) - sum(counts[name] for name in (*INTERNAL, "skipped"))

@@ -31,7 +31,7 @@ class Runner:
         sources = [jvm.HERE / "launcher/Launcher.java", *SOURCES.glob("**/*.java")]
         # The stand-ins come first on the class path, and so hide Kafka's classes.
         class_path = f"{jvm.compile_java(folder / 'classes', [jars()], *sources)}:{SOURCES}"
-        self.java = ["java", *jvm.SMALL, "-Xmx1g", "-ea", jvm.LOGGING, jvm.LAUNCHER, "-cp", class_path]
+        self.java = ["java", *jvm.SMALL, "-Xms256m", "-Xmx1g", "-ea", jvm.LOGGING, jvm.LAUNCHER, "-cp", class_path]
         self.java += ["-Djava.net.preferIPv4Stack=true", "--add-opens=java.security.jgss/sun.security.krb5=ALL-UNNAMED"]
 
     def tests(self) -> list[str]:
@@ -58,7 +58,7 @@ class Runner:
         env["PATH"] = f"{Path(sys.executable).parent}:{env['PATH']}"
         while waiting := count_waiting():
             data.mkdir(parents=True, exist_ok=True)
-            command = [*self.java, f"-Djava.io.tmpdir={data}", "Runner", "run", folder]
+            command = [*self.java, "-Xverify:none", f"-Djava.io.tmpdir={data}", "Runner", "run", folder]
             with Process(command, log, env, cwd=data) as process:
                 process.wait()
             shutil.rmtree(data, ignore_errors=True)

@@ -12,8 +12,14 @@ from upstream.runner import Runner
 # The tests that CI runs. They are short, and wait for conditions instead of racing against timers.
 QUICK = r"""
     \.(?:
-        DeleteRecordsRequestTest
-    )\.
+        AuthorizerIntegrationTest\.test(?:AuthorizationWith|ProduceWith)\w*
+        | AlterUserScramCredentialsRequestTest\.testAlter(?:EmptyUser|TooFewIterations|UnknownMechanism)
+        | BootstrapControllersIntegrationTest\.testPut\w+
+        | DescribeStreamsGroupTest\.testDescribeNonExistingStreamsGroup
+        | DescribeUserScramCredentialsRequestTest\.test(?:DescribeSameUserTwice|UnknownUser)
+        | MetadataRequestTest\.testReplicaDownResponse
+        | OffsetCommitRequestTest\.\w+
+    )$
 """
 
 

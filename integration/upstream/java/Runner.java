@@ -84,7 +84,8 @@ public final class Runner implements TestExecutionListener {
                 var code = new String(jar.getInputStream(entry).readAllBytes(), UTF_8);
                 var name = entry.getName().replace(".class", "").replace('/', '.');
                 var type = Class.forName(name, false, Runner.class.getClassLoader());
-                boolean hasCluster = QuorumTestHarness.class.isAssignableFrom(type) || code.contains("KafkaClusterTestKit");
+                boolean hasCluster =
+                    QuorumTestHarness.class.isAssignableFrom(type) || code.contains("KafkaClusterTestKit");
                 if (!Modifier.isAbstract(type.getModifiers()) && (hasCluster || code.contains("ClusterInstance"))) {
                     tests(type).filter(method -> hasCluster || isClusterTest(method))
                         .map(method -> name + "." + method.getName()).distinct().forEach(System.out::println);
@@ -99,7 +100,8 @@ public final class Runner implements TestExecutionListener {
     }
 
     private static boolean isClusterTest(Method method) {
-        return Stream.of(ClusterTest.class, ClusterTests.class, ClusterTemplate.class).anyMatch(method::isAnnotationPresent);
+        return Stream.of(ClusterTest.class, ClusterTests.class, ClusterTemplate.class)
+            .anyMatch(method::isAnnotationPresent);
     }
 
     private static void runAll(Path results) throws Exception {
@@ -140,7 +142,8 @@ public final class Runner implements TestExecutionListener {
         var type = Class.forName(test.substring(0, dot), false, Runner.class.getClassLoader());
         var methods = tests(type).filter(method -> method.getName().equals(test.substring(dot + 1)))
             .map(method -> DiscoverySelectors.selectMethod(type, method)).toList();
-        var request = LauncherDiscoveryRequestBuilder.request().selectors(methods).configurationParameters(JUNIT).build();
+        var request = LauncherDiscoveryRequestBuilder.request().selectors(methods)
+            .configurationParameters(JUNIT).build();
         var launcher = new Launcher(folder);
         Cluster.launcher = launcher::call;
         var before = log;
@@ -161,7 +164,8 @@ public final class Runner implements TestExecutionListener {
             timeout = new TimerTask() {
                 @Override
                 public void run() {
-                    Thread.getAllStackTraces().forEach((thread, stack) -> System.err.println(thread + Arrays.toString(stack)));
+                    Thread.getAllStackTraces()
+                        .forEach((thread, stack) -> System.err.println(thread + Arrays.toString(stack)));
                     Runtime.getRuntime().halt(0);
                 }
             };

@@ -42,7 +42,8 @@ public final class CheapKeys extends KeyPairGeneratorSpi {
             modulus, EXPONENT, d, p, q, d.mod(p.subtract(ONE)), d.mod(q.subtract(ONE)), q.modInverse(p));
         try {
             var factory = KeyFactory.getInstance("RSA");
-            return new KeyPair(factory.generatePublic(new RSAPublicKeySpec(modulus, EXPONENT)), factory.generatePrivate(secret));
+            var open = factory.generatePublic(new RSAPublicKeySpec(modulus, EXPONENT));
+            return new KeyPair(open, factory.generatePrivate(secret));
         } catch (GeneralSecurityException error) {
             throw new AssertionError(error);
         }

@@ -39,7 +39,8 @@ final class Connection implements AutoCloseable {
         var key = ApiKeys.forId(request.apiKey());
         var header = new RequestHeader(key, key.latestVersion(false), "adapter", 0);
         var body = RequestUtils.serialize(header.data(), header.headerVersion(), request, header.apiVersion());
-        socket.getOutputStream().write(ByteBuffer.allocate(4 + body.remaining()).putInt(body.remaining()).put(body).array());
+        var frame = ByteBuffer.allocate(4 + body.remaining()).putInt(body.remaining()).put(body);
+        socket.getOutputStream().write(frame.array());
         var input = new DataInputStream(socket.getInputStream());
         var response = new byte[input.readInt()];
         input.readFully(response);

@@ -42,7 +42,6 @@ public final class Logs {
             return liveLogDirs().stream().map(dir -> new File(dir, id.toString()))
                 .filter(dir -> !isFuture && dir.exists()).findAny().map(dir -> log(id, dir));
         }
-        // A running node creates a log's directory only when it needs it.
         var request = new DescribeLogDirsRequestData().setTopics(null);
         return ((DescribeLogDirsResponseData) node.ask(request)).results().stream()
             .filter(dir -> dir.topics().stream().filter(topic -> topic.name().equals(id.topic()))
@@ -55,7 +54,8 @@ public final class Logs {
         String[] labels = {"topic=\"" + id.topic() + "\"", "partition=\"" + id.partition() + "\""};
         return Stub.of(UnifiedLog.class, Map.of(
             "config", () -> new LogConfig(metadata.topicConfigs(id.topic()).stream()
-                .filter(config -> config.value() != null).collect(toMap(config -> config.name(), config -> config.value()))),
+                .filter(config -> config.value() != null)
+                .collect(toMap(config -> config.name(), config -> config.value()))),
             "dir", () -> dir,
             "logEndOffset", () -> node.metric("kafka_log_log_logendoffset", labels),
             "logStartOffset", () -> node.metric("kafka_log_log_logstartoffset", labels),

@@ -35,7 +35,8 @@ public record Metadata(Node node) {
     }
 
     private Optional<MetadataResponseTopic> topic(String name) {
-        return of(node.broker(), List.of(name)).topics().stream().filter(topic -> !topic.partitions().isEmpty()).findAny();
+        return of(node.broker(), List.of(name)).topics().stream()
+            .filter(topic -> !topic.partitions().isEmpty()).findAny();
     }
 
     Optional<MetadataResponsePartition> partition(String topic, int index) {
@@ -71,7 +72,8 @@ public record Metadata(Node node) {
 
     Optional<org.apache.kafka.common.Node> getAliveBrokerNode(int id, ListenerName listener) {
         return Optional.ofNullable(of(node.broker(), List.of()).brokers().find(id)).map(broker ->
-            new org.apache.kafka.common.Node(id, broker.host(), node.cluster().node(id).port(listener.value()), broker.rack()));
+            new org.apache.kafka.common.Node(
+                id, broker.host(), node.cluster().node(id).port(listener.value()), broker.rack()));
     }
 
     Optional<org.apache.kafka.common.Node> getPartitionLeaderEndpoint(String topic, int index, ListenerName listener) {
@@ -95,12 +97,13 @@ public record Metadata(Node node) {
     // Controller
 
     boolean isActive() {
-        return node.isServing() && node.metric("kafka_server_raftmetrics_current_leader") == node.id();
+        return node.isServing() && node.quorumLeader().isLeader(node.id());
     }
 
     CompletableFuture<Void> waitForReadyBrokers(int count) {
         if (count > 0) {
-            Cluster.until(count + " brokers are unfenced", () -> of(node.broker(), List.of()).brokers().size() >= count);
+            Cluster.until(count + " brokers are unfenced",
+                () -> of(node.broker(), List.of()).brokers().size() >= count);
         }
         return CompletableFuture.completedFuture(null);
     }

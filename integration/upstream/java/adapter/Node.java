@@ -5,6 +5,7 @@ import static adapter.Cluster.until;
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static java.util.stream.Collectors.toMap;
 
+import java.io.File;
 import java.io.IOException;
 import java.io.UncheckedIOException;
 import java.net.InetAddress;
@@ -15,9 +16,11 @@ import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
+import java.util.OptionalInt;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.stream.Stream;
 import kafka.server.KafkaConfig;
 import kafka.server.SharedServer;
 import org.apache.kafka.common.KafkaException;
@@ -25,6 +28,7 @@ import org.apache.kafka.common.message.ApiVersionsRequestData;
 import org.apache.kafka.common.message.ApiVersionsResponseData;
 import org.apache.kafka.common.protocol.ApiMessage;
 import org.apache.kafka.common.utils.Utils;
+import org.apache.kafka.raft.LeaderAndEpoch;
 import org.apache.kafka.server.ProcessRole;
 
 /** A goatQ process, which can stop and start again with the same data and ports. */
@@ -91,12 +95,13 @@ public final class Node {
     }
 
     /** Returns a listener's port. The test kit has chosen some, and this holds each as launcher/ports.py does. */
-    public synchronized int reserve(SharedServer server, String listener) {
+    public synchronized int reserve(SharedServer server, String listener, int wanted) {
         return ports.computeIfAbsent(listener, unused -> {
             var loopback = InetAddress.getLoopbackAddress();
             try {
                 int port;
-                try (var bound = server.socketFactory().openServerSocket(listener, new InetSocketAddress(loopback, 0), 1, -1)) {
+                var address = new InetSocketAddress(loopback, wanted);
+                try (var bound = server.socketFactory().openServerSocket(listener, address, 1, -1)) {
                     port = bound.socket().getLocalPort();
                 }
                 var holder = new Socket();
@@ -112,6 +117,10 @@ public final class Node {
 
     public void startController(SharedServer server) {
         start(server, server.config().processRoles().contains(ProcessRole.BrokerRole));
+        awaitController();
+    }
+
+    private void awaitController() {
         var listener = config().controllerListenerNames().get(0);
         awaitStart(() -> {
             new Connection(port(listener)).close();
@@ -134,6 +143,7 @@ public final class Node {
             stop();
             if (config().processRoles().contains(ProcessRole.ControllerRole) && !Cluster.isTearingDown) {
                 start(shared, false);
+                awaitController();
             }
         }
     }
@@ -163,6 +173,11 @@ public final class Node {
     synchronized void close() {
         stop();
         portHolders.forEach(holder -> Utils.closeQuietly(holder, "port"));
+        if (wasStarted()) {
+            // Kafka's harness leaves these to the end of the JVM, and each node has preallocated files.
+            Stream.concat(Settings.directories(config()).stream(), Stream.of(config().metadataLogDir()))
+                .forEach(dir -> Utils.closeQuietly(() -> Utils.delete(new File(dir)), dir));
+        }
     }
 
     private synchronized void start(SharedServer server, boolean asBroker) {
@@ -241,6 +256,12 @@ public final class Node {
     public Map<String, Short> features() {
         return (name == null ? broker() : this).apiVersions().finalizedFeatures().stream()
             .collect(toMap(feature -> feature.name(), feature -> feature.maxVersionLevel()));
+    }
+
+    public LeaderAndEpoch quorumLeader() {
+        int leader = (int) metric("kafka_server_raftmetrics_current_leader");
+        int epoch = (int) metric("kafka_server_raftmetrics_current_epoch");
+        return new LeaderAndEpoch(leader < 0 ? OptionalInt.empty() : OptionalInt.of(leader), epoch);
     }
 
     /** Returns the value of the Prometheus metric that has this name and these labels. */

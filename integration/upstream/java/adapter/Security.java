@@ -73,21 +73,25 @@ public record Security(Node node) {
     // Authorizer
 
     Iterable<AclBinding> acls(AclBindingFilter filter) {
-        var response = (DescribeAclsResponseData) node.broker().ask(new DescribeAclsRequest.Builder(filter).build().data());
+        var request = new DescribeAclsRequest.Builder(filter).build().data();
+        var response = (DescribeAclsResponseData) node.broker().ask(request);
         Errors.forCode(response.errorCode()).maybeThrow();
         return DescribeAclsResponse.aclBindings(response.resources());
     }
 
     List<CompletableFuture<AclCreateResult>> createAcls(AuthorizableRequestContext context, List<AclBinding> acls) {
-        var request = new CreateAclsRequestData().setCreations(acls.stream().map(CreateAclsRequest::aclCreation).toList());
+        var request = new CreateAclsRequestData()
+            .setCreations(acls.stream().map(CreateAclsRequest::aclCreation).toList());
         return ((CreateAclsResponseData) node.broker().ask(request)).results().stream().map(result -> {
             Errors.forCode(result.errorCode()).maybeThrow();
             return CompletableFuture.completedFuture(AclCreateResult.SUCCESS);
         }).toList();
     }
 
-    List<CompletableFuture<AclDeleteResult>> deleteAcls(AuthorizableRequestContext context, List<AclBindingFilter> filters) {
-        var request = new DeleteAclsRequestData().setFilters(filters.stream().map(DeleteAclsRequest::deleteAclsFilter).toList());
+    List<CompletableFuture<AclDeleteResult>> deleteAcls(AuthorizableRequestContext context,
+            List<AclBindingFilter> filters) {
+        var request = new DeleteAclsRequestData()
+            .setFilters(filters.stream().map(DeleteAclsRequest::deleteAclsFilter).toList());
         return ((DeleteAclsResponseData) node.broker().ask(request)).filterResults().stream().map(result -> {
             Errors.forCode(result.errorCode()).maybeThrow();
             return CompletableFuture.completedFuture(new AclDeleteResult(List.of()));
@@ -97,7 +101,8 @@ public record Security(Node node) {
     // DelegationTokenCache
 
     List<TokenInformation> tokens() {
-        var response = (DescribeDelegationTokenResponseData) node.ask(new DescribeDelegationTokenRequestData().setOwners(null));
+        var request = new DescribeDelegationTokenRequestData().setOwners(null);
+        var response = (DescribeDelegationTokenResponseData) node.ask(request);
         return new DescribeDelegationTokenResponse(response).tokens().stream().map(DelegationToken::tokenInfo).toList();
     }
 

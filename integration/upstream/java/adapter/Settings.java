@@ -23,6 +23,8 @@ import org.apache.kafka.common.record.internal.MemoryRecords;
 import org.apache.kafka.common.security.auth.KafkaPrincipalBuilder;
 import org.apache.kafka.common.security.auth.SecurityProtocol;
 import org.apache.kafka.common.utils.Utils;
+import org.apache.kafka.server.ProcessRole;
+import org.apache.kafka.storage.internals.log.LogConfig;
 
 /** Turns the config that a test gives Kafka into the settings for one start of a goatQ node. */
 final class Settings {
@@ -79,6 +81,9 @@ final class Settings {
         if ("true".equals(values.get("remote.log.storage.system.enable"))) {
             values.put("remote.log.storage.url", Path.of("remote-" + node.cluster().id()).toAbsolutePath().toString());
         }
+        // Kafka ignores a topic's keys in a broker's config, and goatQ reports them as mistakes.
+        LogConfig.configNames().stream().filter(key -> !config.values().containsKey(key)).forEach(values::remove);
+        values.put("log.dirs", String.join(",", directories(config)));
         values.put("cluster.id", node.cluster().id());
         var jaasFile = System.getProperty("java.security.auth.login.config");
         if (jaasFile != null) {
@@ -88,6 +93,10 @@ final class Settings {
         if (Files.isRegularFile(kerberos)) {
             Files.write(Path.of(System.getenv("KRB5_CONFIG")), Files.readAllBytes(kerberos));
         }
+        if (isBroker && config.interBrokerSecurityProtocol().name.startsWith("SASL")) {
+            values.putIfAbsent("sasl.enabled.mechanisms", "GSSAPI");
+            values.putIfAbsent("sasl.mechanism.inter.broker.protocol", "GSSAPI");
+        }
         if (!isBroker) {
             values.put("process.roles", "controller");
         }
@@ -95,6 +104,12 @@ final class Settings {
             .map(voter -> voter.getKey() + "@localhost:" + voter.getValue().getPort()).collect(joining(","));
         values.put("controller.quorum.voters", voters.isEmpty() ? node.initialVoters() : voters);
         setListeners(isBroker);
+    }
+
+    /** A controller of the tests names no log directory, and Kafka's default is outside the test's folder. */
+    static List<String> directories(KafkaConfig config) {
+        return config.processRoles().contains(ProcessRole.BrokerRole)
+            ? config.logDirs() : List.of(config.metadataLogDir());
     }
 
     /** Deletes the metadata log that Kafka's formatter wrote, and returns the voters that it named. */
@@ -131,7 +146,8 @@ final class Settings {
     }
 
     private void setListeners(boolean isBroker) {
-        config.effectiveListenerSecurityProtocolMap().forEach((name, protocol) -> protocols.put(name.value(), protocol.name));
+        config.effectiveListenerSecurityProtocolMap()
+            .forEach((name, protocol) -> protocols.put(name.value(), protocol.name));
         var listeners = new ArrayList<String>();
         var advertised = new ArrayList<String>();
         for (var endpoint : asJava(config.listeners())) {
@@ -140,7 +156,7 @@ final class Settings {
             if (!isForControllers && !isBroker) {
                 continue;
             }
-            int port = node.reserve(shared, name);
+            int port = node.reserve(shared, name, endpoint.port());
             if (!isForControllers) {
                 advertised.add(advertise(name, port));
             }
@@ -152,7 +168,7 @@ final class Settings {
                 } else {
                     proxied.put(name, newBuilder(builder));
                     acceptLogins(name);
-                    port = node.reserve(shared, Node.behindProxy(name));
+                    port = node.reserve(shared, Node.behindProxy(name), 0);
                 }
             }
             listeners.add(name + "://localhost:" + port);
@@ -180,7 +196,7 @@ final class Settings {
     }
 
     private void addOwnListener(List<String> listeners, List<String> advertised) {
-        var own = LISTENER + "://localhost:" + node.reserve(shared, LISTENER);
+        var own = LISTENER + "://localhost:" + node.reserve(shared, LISTENER, 0);
         listeners.add(own);
         advertised.add(own);
         acceptLogins(LISTENER);

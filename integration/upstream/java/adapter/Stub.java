@@ -1,6 +1,7 @@
 package adapter;
 
 import java.lang.reflect.InvocationTargetException;
+import java.lang.reflect.Modifier;
 import java.util.Arrays;
 import java.util.Map;
 import java.util.function.Supplier;
@@ -41,7 +42,9 @@ public final class Stub {
     }
 
     private static <T> T answering(Class<T> type, Answer<?> answer) {
-        return Mockito.mock(type, Mockito.withSettings().mockMaker(MockMakers.SUBCLASS).stubOnly().defaultAnswer(
+        // A final class needs a Java agent, which is slow to start.
+        var maker = Modifier.isFinal(type.getModifiers()) ? MockMakers.INLINE : MockMakers.SUBCLASS;
+        return Mockito.mock(type, Mockito.withSettings().mockMaker(maker).stubOnly().defaultAnswer(
             call -> call.getMethod().getName().equals("toString") ? type.getSimpleName() : answer.answer(call)));
     }
 

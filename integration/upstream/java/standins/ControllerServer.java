@@ -4,7 +4,6 @@ import adapter.Metadata;
 import adapter.Node;
 import adapter.Security;
 import adapter.Stub;
-import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import kafka.network.SocketServer;
 import kafka.raft.KafkaRaftManager;
@@ -12,8 +11,6 @@ import org.apache.kafka.common.internals.Plugin;
 import org.apache.kafka.controller.Controller;
 import org.apache.kafka.metadata.KafkaConfigSchema;
 import org.apache.kafka.metadata.bootstrap.BootstrapMetadata;
-import org.apache.kafka.raft.LogOffsetMetadata;
-import org.apache.kafka.raft.RaftLog;
 import org.apache.kafka.server.authorizer.Authorizer;
 import org.apache.kafka.server.quota.QuotaFactory.QuotaManagers;
 import scala.Option;
@@ -44,7 +41,7 @@ public final class ControllerServer {
 
     public void startup() {
         // QuorumTestHarness derives the voters from this port.
-        firstPort.complete(node.reserve(shared, config().controllerListenerNames().get(0)));
+        firstPort.complete(node.reserve(shared, config().controllerListenerNames().get(0), 0));
         node.startController(shared);
     }
 
@@ -65,8 +62,7 @@ public final class ControllerServer {
     }
 
     public KafkaRaftManager<?> raftManager() {
-        var log = Stub.of(RaftLog.class, Map.of("endOffset", () -> new LogOffsetMetadata(node.appliedOffset() + 1)));
-        return Stub.of(KafkaRaftManager.class, Map.of("raftLog", () -> log));
+        return shared.raftManager();
     }
 
     public QuotaManagers quotaManagers() {

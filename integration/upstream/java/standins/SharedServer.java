@@ -8,11 +8,15 @@ import java.util.Collection;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import kafka.network.SocketServer;
+import kafka.raft.KafkaRaftManager;
 import org.apache.kafka.common.metrics.Metrics;
 import org.apache.kafka.common.network.ListenerName;
 import org.apache.kafka.common.utils.Time;
 import org.apache.kafka.image.loader.MetadataLoader;
 import org.apache.kafka.metadata.properties.MetaPropertiesEnsemble;
+import org.apache.kafka.raft.KafkaRaftClient;
+import org.apache.kafka.raft.LogOffsetMetadata;
+import org.apache.kafka.raft.RaftLog;
 import org.apache.kafka.server.ServerSocketFactory;
 
 /** What a test says about a node. A test that changes a node's config makes a new one for the same node. */
@@ -55,6 +59,12 @@ public final class SharedServer {
 
     public MetadataLoader loader() {
         return Stub.of(MetadataLoader.class, Map.of("lastAppliedOffset", node::appliedOffset));
+    }
+
+    public KafkaRaftManager<?> raftManager() {
+        var log = Stub.of(RaftLog.class, Map.of("endOffset", () -> new LogOffsetMetadata(node.appliedOffset() + 1)));
+        return Stub.of(KafkaRaftManager.class, Map.of("raftLog", () -> log,
+            "client", () -> Stub.of(KafkaRaftClient.class, Map.of("leaderAndEpoch", node::quorumLeader))));
     }
 
     public void stopForBroker() {}
