@@ -84,8 +84,13 @@ impl Node {
 
     /// Like [`Node::restart`], with one more `key=value` setting for this run.
     pub fn restart_with(&mut self, setting: &str) -> anyhow::Result<()> {
+        self.restart_with_all(&[setting])
+    }
+
+    /// Like [`Node::restart_with`], with several settings.
+    pub fn restart_with_all(&mut self, settings: &[&str]) -> anyhow::Result<()> {
         let mut serve = self.command(&["serve"])?;
-        serve.args(["--set", setting]);
+        serve.args(settings.iter().flat_map(|setting| ["--set", setting]));
         self.spawn(serve)
     }
 

@@ -3,7 +3,7 @@
 use std::process::{Command, Output};
 
 use goatq_integration::client;
-use goatq_integration::cluster::{CLUSTER_ID, Cluster, create_topic, quorum, wait_for_brokers, wait_until};
+use goatq_integration::cluster::{CLUSTER_ID, Cluster, create_topic, partition, quorum, wait_for_brokers, wait_until};
 use goatq_integration::ledger::Ledger;
 use goatq_integration::node::{Node, binary};
 use goatq_integration::workload::{Writer, read_all};
@@ -97,6 +97,20 @@ fn a_second_node_with_a_running_voters_id_is_refused() {
     wait_until("it is refused", || Ok(duplicate.log().contains("uses the same node.id").then_some(()))).unwrap();
     all_vote_with_their_disks(&cluster);
     wait_for_brokers(&cluster.nodes[0], 3).unwrap();
+}
+
+#[test]
+fn the_broker_of_an_active_controller_that_has_lost_its_broker_role_is_fenced() {
+    let mut cluster = Cluster::start(1).unwrap();
+    let broker = cluster.start_broker(2, CLUSTER_ID).unwrap();
+    goatq(&broker, "cluster wait --brokers 2 --healthy");
+    goatq(&broker, "topic create shared -p 2 -r 2");
+    cluster.node(1).kill().unwrap();
+    cluster.node(1).restart_with_all(&DEDICATED).unwrap();
+    wait_for_brokers(&broker, 1).unwrap();
+    for index in 0..2 {
+        assert_eq!(partition(&broker, "shared", index).unwrap().unwrap().leader_id, 2);
+    }
 }
 
 /// Three dedicated controllers, of which the first is stopped and has missed a topic, and two brokers that hold it.
