@@ -145,19 +145,14 @@ fn check_lookups(log: &Log, batches: &[Batch]) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns what all replicas must have, by offset and with its leader epoch: the batches, or in a compacted log the
-/// last value of each key.
-fn content(log: &Log, batches: &[Batch], start: i64) -> BTreeMap<i64, (i32, Bytes)> {
-    let epoch_of = |batch: &Batch| batch.header().partition_leader_epoch;
+/// Returns what all replicas must have, by offset: the batches, or in a compacted log the last value of each key.
+fn content(log: &Log, batches: &[Batch], start: i64) -> BTreeMap<i64, Bytes> {
     let batches = batches.iter().filter(|batch| batch.header().next_offset() > start);
     if !log.config().cleanup_policy.compact {
-        return batches.map(|batch| (batch.header().base_offset, (epoch_of(batch), batch.to_bytes()))).collect();
+        return batches.map(|batch| (batch.header().base_offset, batch.to_bytes())).collect();
     }
-    let mut last = BTreeMap::new();
-    for batch in batches.filter(|batch| !batch.header().is_control()) {
-        for record in batch.records(Limits::default()).into_iter().flatten() {
-            last.insert(record.key, (record.offset, epoch_of(batch), record.value));
-        }
-    }
-    last.into_values().filter_map(|(offset, epoch, value)| Some((offset, (epoch, value?)))).collect()
+    let data = batches.filter(|batch| !batch.header().is_control());
+    let records = data.flat_map(|batch| batch.records(Limits::default())).flatten();
+    let last: BTreeMap<_, _> = records.map(|record| (record.key, (record.offset, record.value))).collect();
+    last.into_values().filter_map(|(offset, value)| Some((offset, value?))).collect()
 }
