@@ -9,7 +9,7 @@ from upstream.runner import Run
 
 # The tests of these categories look into the broker's JVM, or put code there.
 INTERNAL = ("internals", "plugin")
-CATEGORIES = (*INTERNAL, "difference", "wording", "timing", "slow", "fault")
+CATEGORIES = (*INTERNAL, "difference", "wording", "timing", "fault")
 
 
 @dataclass(frozen=True)
