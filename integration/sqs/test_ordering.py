@@ -108,10 +108,11 @@ def test_a_fifo_message_needs_a_group_and_a_deduplication_id(node: Node) -> None
 
 def test_a_quiet_tenant_does_not_wait_for_a_noisy_one(cluster: Cluster, node: Node) -> None:
     queue = Queue.create(node)
-    cluster.goatq("queue", "alter", queue.name, "-c", "queue.lookahead.records=200")
-    queue.send_all(["noisy"] * 300, MessageGroupId="noisy")
+    # Beyond this look-ahead, a tenant gets four records at a time.
+    cluster.goatq("queue", "alter", queue.name, "-c", "queue.lookahead.records=400")
+    queue.send_all(["noisy"] * 500, MessageGroupId="noisy")
     queue.send_all(["quiet"] * 3, MessageGroupId="quiet")
-    queue.expect(visible=303)
+    queue.expect(visible=503)
     assert bodies(queue.take(10)).count("quiet") == 3
     # Unlike in a FIFO queue, the messages in flight hold up no others of their group.
     assert bodies(queue.take(10)) == ["noisy"] * 10
