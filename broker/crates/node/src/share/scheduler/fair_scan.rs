@@ -84,10 +84,9 @@ impl Scheduler {
 
     /// Decides about a record that has become due.
     pub(super) fn must_wait_for_turn(&self, entry: &Entry) -> bool {
-        let free = (2 * self.rules.lookahead).saturating_sub(self.window.entries().len());
-        let has_share = self.window.count_of(entry.tenant) >= share_of(free);
         let may_wait = self.has_fair_scan() && entry.priority == 0 && self.index.has_room(Wait::Turn);
-        may_wait && has_share && self.is_crowded()
+        let free = (2 * self.rules.lookahead).saturating_sub(self.window.entries().len());
+        may_wait && self.is_crowded() && self.window.count_of(entry.tenant) >= share_of(free)
     }
 
     pub(super) fn next_fair_scan(&self) -> Option<i64> {
