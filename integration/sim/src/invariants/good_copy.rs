@@ -84,9 +84,15 @@ pub(crate) fn check_repaired(machines: &[Arc<Machine>], key: &PartitionKey) -> R
             return Err(format!("{key:?} differs between nodes {node} and {other} at offset {offset}"));
         }
     }
-    // That leaves out tombstones and replaced values, which damage can move within a gap.
-    let mut offsets = BTreeMap::new();
+    // That leaves out tombstones and replaced values, which damage can move within a gap or into another epoch.
+    let (mut offsets, mut epochs) = (BTreeMap::new(), BTreeMap::new());
     for (node, batches, _) in copies.iter().filter(|(_, _, log)| log.config().cleanup_policy.compact) {
+        for header in batches.iter().map(Batch::header).filter(|it| it.record_count > 0 && it.next_offset() > start) {
+            let (offset, epoch) = (header.base_offset, header.partition_leader_epoch);
+            if let Some(known) = epochs.insert(offset, epoch).filter(|known| *known != epoch) {
+                return Err(format!("{key:?} on node {node} has epoch {epoch} at offset {offset}, not {known}"));
+            }
+        }
         for header in batches.iter().map(Batch::header).filter(|it| it.base_sequence > 0 && it.record_count > 0) {
             let offset = header.base_offset;
             let known = offsets.insert((header.producer_id, header.producer_epoch, header.base_sequence), offset);

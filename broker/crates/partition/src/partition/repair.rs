@@ -32,7 +32,7 @@ pub struct RepairOrders {
     pub accepted_losses: Vec<Range<i64>>,
     /// A replica, and an offset whose segment is to be copied from it.
     pub replacements: Vec<(i32, i64)>,
-    /// Committed records that the leader would have this follower truncate.
+    /// Records that may be committed, and that the leader would have this follower truncate.
     pub disputed: Option<LogEnd>,
 }
 
@@ -52,6 +52,9 @@ pub struct OpenedEnd {
     pub is_uncertain: bool,
     /// The offset that the log had reached, if an eligible replica has lost records.
     pub lost_until: Option<i64>,
+    /// Whether the log may have committed records above its high watermark that a leader has yet to confirm. That is
+    /// so for an eligible replica after a crash.
+    pub may_be_committed: bool,
 }
 
 #[derive(Debug, Default)]
@@ -129,6 +132,11 @@ impl Partition {
 
     pub fn set_opened_end(&self, end: OpenedEnd) {
         *self.repair.opened_end.lock() = end;
+    }
+
+    /// Records that this log was compared with the leader's, so that the high watermark alone limits truncation.
+    pub fn confirm_opened_end(&self) {
+        self.repair.opened_end.lock().may_be_committed = false;
     }
 
     pub fn repair_status(&self) -> RepairStatus {

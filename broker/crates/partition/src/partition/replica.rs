@@ -132,6 +132,7 @@ impl Partition {
             follower.on_failure(now);
         }
         appended?;
+        self.confirm_opened_end();
         let Progress { high_watermark, log_start } =
             follower.on_appended(response.high_watermark, response.log_start, &Replica(&self.log()));
         if let Some(start) = log_start {
@@ -223,6 +224,13 @@ impl Partition {
         let is_in_doubt = matches!(rejection, FetchRejection::Diverging { .. }) && log.has_doubtful_epochs();
         let rejection = if is_in_doubt { FetchRejection::Failed } else { rejection };
         let step = follower.on_rejection(requested, rejection, &Replica(&self.log()), now);
+        if let Step::Truncate(offset) = step
+            && self.opened_end().may_be_committed
+        {
+            follower.on_failure(now);
+            self.dispute(offset);
+            return Ok(());
+        }
         if let Step::Truncate(offset) | Step::CutAfterUnclean { offset, .. } | Step::StartOver(offset) = step {
             self.save_before_truncation(offset);
         }

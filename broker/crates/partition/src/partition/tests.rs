@@ -450,6 +450,27 @@ fn follower_truncates_but_never_below_the_high_watermark() {
 }
 
 #[test]
+fn an_eligible_follower_compares_before_it_truncates_after_a_crash() {
+    let fixture = fixture(Durability::Fsync);
+    follow(&fixture, 3);
+    let partition = &fixture.partition;
+    let position = partition.next_fetch(Duration::ZERO).expect("ready to fetch");
+    let response = LeaderRecords { high_watermark: 1, ..from_leader(0, &[1, 2, 3]) };
+    partition.on_leader_records(&position, response, Duration::ZERO, NOW).expect("appended");
+    fixture.sync();
+    partition.set_opened_end(OpenedEnd { may_be_committed: true, ..OpenedEnd::default() });
+    follow(&fixture, 4);
+    let position = partition.next_fetch(Duration::ZERO).expect("ready to fetch");
+    let diverged = FetchRejection::Diverging { epoch: 2, end_offset: 2 };
+    partition.on_fetch_rejected(&position, diverged, Duration::ZERO).expect("nothing to do");
+    assert_eq!(partition.take_repair_orders().disputed.map(|disputed| disputed.offsets), Some(2..3));
+    assert_eq!(partition.log_end_offset(), 3);
+    partition.confirm_opened_end();
+    partition.on_fetch_rejected(&position, diverged, Duration::from_secs(1)).expect("truncated");
+    assert_eq!(partition.log_end_offset(), 2);
+}
+
+#[test]
 fn waiters_fail_when_the_epoch_ends() {
     let fixture = leading(Durability::Fsync);
     fixture.produce(batch(&["a"])).expect("appended");

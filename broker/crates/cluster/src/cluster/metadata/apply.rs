@@ -557,8 +557,10 @@ impl Parts {
         // It becomes the last in-sync replica if the other eligible ones have lost records too.
         let node = &self.context.node_id;
         let is_eligible = assigned.is_some_and(|assigned| assigned.isr.contains(node) || assigned.elr.contains(node));
+        let is_uncertain = dir.last_shutdown() == LastShutdown::Unclean || missing == Some(MissingRecords::Suspected);
         OpenedEnd {
-            is_uncertain: dir.last_shutdown() == LastShutdown::Unclean || missing == Some(MissingRecords::Suspected),
+            is_uncertain,
+            may_be_committed: is_uncertain && is_eligible,
             lost_until: match missing {
                 Some(MissingRecords::Until(until)) if is_eligible => Some(until),
                 _ => None,

@@ -6,6 +6,8 @@
 //! 1. A replica that starts after a crash compares such a batch with the replicas that are running.
 //! 2. If a wrong epoch gets past that, a follower seems to diverge below its high watermark. It takes the leader's
 //!    batches if they hold the same records, and halts otherwise.
+//! 3. After a crash, the saved high watermark may be old. An eligible follower therefore compares above it too, and
+//!    truncates only once it has seen that the leader has other records.
 
 use std::sync::Arc;
 
@@ -53,6 +55,9 @@ impl SegmentRepairer {
     /// Compares committed records with those of a leader that reports them as diverged.
     pub(super) async fn settle(&self, partition: &Arc<Partition>, disputed: LogEnd) -> Result<(), String> {
         let committed = partition.high_watermark();
+        if disputed.offsets.start >= committed {
+            return self.settle_uncommitted(partition, disputed).await;
+        }
         let mut leader = self.read_replica(disputed.leader, partition, disputed.offsets.start).await?;
         if leader.log_start_offset > disputed.offsets.start {
             leader = self.read_replica(disputed.leader, partition, leader.log_start_offset).await?;
@@ -87,6 +92,34 @@ impl SegmentRepairer {
         Ok(())
     }
 
+    /// Swaps in the leader's batches if they begin with the same records. Otherwise lets the follower truncate.
+    async fn settle_uncommitted(&self, partition: &Arc<Partition>, disputed: LogEnd) -> Result<(), String> {
+        let ours = read_local(partition, &disputed).await.unwrap_or_default();
+        let mut theirs = Vec::new();
+        // A leader of an earlier release refuses the request, and a damaged one may be unable to read.
+        while let Ok(leader) =
+            self.read_replica(disputed.leader, partition, end_of(&theirs).max(disputed.offsets.start)).await
+        {
+            let more = parse(leader.batches).unwrap_or_default();
+            let is_last = more.is_empty();
+            theirs.extend(more);
+            if is_last || !needs_more(&theirs, disputed.offsets.end) {
+                break;
+            }
+        }
+        let shared = ours.iter().zip(&theirs).take_while(|(own, copy)| has_same_records(own, copy)).count();
+        theirs.truncate(shared);
+        if theirs.iter().any(|batch| batch.header().partition_leader_epoch > partition.leader_epoch()) {
+            return Err("the leader has those records with a later epoch than its own".into());
+        }
+        if theirs.is_empty() || compare(&ours, &theirs, 0) == Comparison::Equal {
+            partition.confirm_opened_end();
+        } else {
+            self.replace_end(partition, disputed, theirs).await?;
+        }
+        Ok(())
+    }
+
     /// Returns false if the replica has changed meanwhile.
     async fn replace_end(&self, partition: &Arc<Partition>, end: LogEnd, batches: Vec<Batch>) -> Result<bool, String> {
         let offset = end.offsets.start;
@@ -113,6 +146,10 @@ async fn read_local(partition: &Partition, end: &LogEnd) -> Result<Vec<Batch>, S
             return Ok(batches);
         }
     }
+}
+
+fn has_same_records(own: &Batch, copy: &Batch) -> bool {
+    (own.header().base_offset, own.header().crc) == (copy.header().base_offset, copy.header().crc)
 }
 
 /// A read ends with its segment.
