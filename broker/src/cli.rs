@@ -16,10 +16,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, CommandFactory, Parser, Subcommand};
-use goatq_admin::commands::exit::format_error_chain;
-use goatq_admin::commands::{
-    acl, backup, cluster, connect, group, mirror, output, queue, quota, schema, signals, topic, user,
-};
+use goatq_cli::exit::format_error_chain;
+use goatq_cli::{acl, backup, cluster, connect, group, mirror, output, queue, quota, schema, signals, topic, user};
 
 /// A log broker that speaks the Kafka protocol.
 #[derive(Debug, Parser)]

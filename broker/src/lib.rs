@@ -6,7 +6,7 @@
 
 // The `print!` family that does not panic on a closed pipe.
 #[macro_use]
-extern crate goatq_admin;
+extern crate goatq_cli;
 
 pub mod cli;
 mod compat;

@@ -1,11 +1,7 @@
 //! The format level: which metadata records and files the nodes of a cluster may write.
 //!
-//! | level | adds |
-//! |---|---|
-//! | 1 | the formats of release 0.1 |
-//! | 2 | the format level record, the removal history in snapshots, `.goatq-format` in log directories, mirrors |
-//! | 3 | annotations |
-//! | 4 | reversed mirrors, encrypted secrets |
+//! Level 1 has the formats of release 0.1. [`Gate`] lists what each later level allows. Level 2 also adds the format
+//! level record, the removal history in snapshots, and `.goatq-format` in log directories.
 //!
 //! Each record type names its level in the table of [`crate::record`]. [`crate::replay::replay`] rejects a record above
 //! the cluster's level, and the leader replays every record before it proposes it, so such a record never reaches the
@@ -20,13 +16,69 @@ pub const BASE_FORMAT_LEVEL: i16 = 1;
 /// The newest level that this build supports.
 pub const LATEST_FORMAT_LEVEL: i16 = 4;
 /// The level from which the metadata can hold [annotations](crate::image::AnnotationsImage).
-pub const ANNOTATIONS_LEVEL: i16 = 3;
-/// The level from which a promotion records its origins, and a mirror can be reversed.
-#[doc(hidden)]
-pub const REVERSAL_LEVEL: i16 = 4;
-/// The level from which the metadata can hold encrypted secrets.
-#[doc(hidden)]
-pub const ENCRYPTION_LEVEL: i16 = 4;
+pub const ANNOTATIONS_LEVEL: i16 = Gate::Annotations.level();
+
+macro_rules! gates {
+    ($($(#[$doc:meta])* $name:ident = $level:literal,)*) => {
+        /// Something that nodes may do only from a format level on.
+        #[doc(hidden)]
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        #[non_exhaustive]
+        pub enum Gate {
+            $($(#[$doc])* $name,)*
+        }
+
+        impl Gate {
+            /// Returns the lowest level that allows it.
+            pub const fn level(self) -> i16 {
+                match self {
+                    $(Self::$name => $level,)*
+                }
+            }
+        }
+    };
+}
+
+gates! {
+    /// Mirrors and restores.
+    Mirrors = 2,
+    /// Queue settings and their durable state.
+    Queues = 2,
+    /// Recoverable topics.
+    Undelete = 2,
+    /// Delegation tokens.
+    DelegationTokens = 2,
+    /// Streams groups.
+    StreamsGroups = 2,
+    /// ACLs whose host is a network.
+    AclNetworks = 2,
+    /// Every broker serves FetchAhead.
+    FetchAhead = 2,
+    /// Every broker serves the private requests that report on queues, tiers and backups.
+    PrivateRequests = 2,
+    /// [Annotations](crate::image::AnnotationsImage) in the metadata, and all that is stored in them.
+    Annotations = 3,
+    /// A queue's locks are durable, and retention spares its backlog.
+    KeptJobs = 3,
+    /// Every broker validates records against their schemas.
+    SchemaValidation = 3,
+    /// Active segments may end in more than a block of zeros.
+    ExtendedSegments = 3,
+    /// A promotion records its origins, and a mirror can be reversed.
+    MirrorReversal = 4,
+    /// Encrypted secrets in the metadata.
+    EncryptedSecrets = 4,
+    /// The journal may be on another disk.
+    ExternalJournal = 4,
+    /// Log start offsets in the metadata.
+    LogStarts = 4,
+    /// Every broker parses a stored Protobuf schema of more than 1 MiB.
+    LargeSchemas = 4,
+    /// Every broker reads SQS's form of a task handle.
+    SqsTaskHandles = 4,
+    /// Every controller keeps leaderships off a broker in maintenance.
+    Maintenance = 4,
+}
 
 /// The cluster is at a format level that this build does not support.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

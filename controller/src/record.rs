@@ -4,6 +4,7 @@
 //! is framed by its type, version and length, and an entry carries a list of records. An unknown type or version is an
 //! error, because metadata must never be skipped.
 
+use crate::format::Gate;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use goatq_protocol::wire::{DecodeError, EncodeError, Versioned};
 
@@ -74,7 +75,7 @@ macro_rules! metadata_records {
             /// The format level that a cluster must have reached before this record is written.
             pub(crate) fn format_level(&self) -> i16 {
                 match self {
-                    MetadataRecord::Config(record) if record.is_annotation() => crate::format::ANNOTATIONS_LEVEL,
+                    MetadataRecord::Config(record) if record.is_annotation() => Gate::Annotations.level(),
                     $(MetadataRecord::$variant(_) => $level),+
                 }
             }

@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use clap::{Args, value_parser};
-use goatq_admin::commands::connect::ClientArgs;
-use goatq_admin::commands::parse;
-use goatq_admin::commands::progress::{POLL_INTERVAL, poll};
-use goatq_admin::commands::table::{Table, count};
+use goatq_cli::connect::ClientArgs;
+use goatq_cli::parse;
+use goatq_cli::progress::{POLL_INTERVAL, poll};
+use goatq_cli::table::{Table, count};
 use goatq_config::{schemas, sqs};
 use goatq_runtime::clock::{Clock, SystemClock};
 use rustix::process::{Signal, getpid, kill_process};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use goatq_admin::commands::signals;
+use goatq_cli::signals;
 use goatq_config::listener::SecurityProtocol;
 use goatq_config::machine::Machine;
 use goatq_config::{LiveConfig, Settings};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use goatq_admin::Target;
-use goatq_admin::commands::connect::ClientArgs;
+use goatq_cli::connect::ClientArgs;
 use goatq_config::internal_topic::InternalTopic;
 use goatq_controller::decide::configs::AlterConfigs;
 use goatq_controller::decide::topics::{CreateTopics, DeleteTopics, NewTopic, TopicReference};

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use goatq_admin::commands::connect::ClientArgs;
 use goatq_admin::topics::NewTopic;
+use goatq_cli::connect::ClientArgs;
 use goatq_protocol::ErrorCode;
 use goatq_storage::io::sim::SimDisk;
 

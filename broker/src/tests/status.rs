@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use goatq_admin::commands::cluster::status::problems;
-use goatq_admin::commands::connect::ClientArgs;
+use goatq_cli::cluster::status::problems;
+use goatq_cli::connect::ClientArgs;
 use goatq_storage::io::sim::SimDisk;
 use tokio::time::timeout;
 

@@ -4,7 +4,7 @@ use goatq_protocol::Uuid;
 use serde::{Deserialize, Serialize};
 
 use super::{Command, Context, Decision};
-use crate::format::ANNOTATIONS_LEVEL;
+use crate::format::Gate;
 use crate::image::MetadataImage;
 use crate::record::annotation;
 
@@ -31,7 +31,7 @@ pub fn backup_series(image: &MetadataImage) -> impl Iterator<Item = (Uuid, Backu
     all.filter_map(|(id, value)| Some((id.parse().ok()?, serde_json::from_str(value).ok()?)))
 }
 
-/// Records a backup, before and after its manifest is written. Has no effect below [`ANNOTATIONS_LEVEL`].
+/// Records a backup, before and after its manifest is written. Has no effect below format level 3.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct RecordBackup {
     /// Id of the series.
@@ -48,7 +48,7 @@ impl Command for RecordBackup {
     type Response = ();
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<()> {
-        if cx.image.features.format_level() < ANNOTATIONS_LEVEL {
+        if !cx.image.features.allows(Gate::Annotations) {
             return Decision::unchanged(());
         }
         let (own, others): (Vec<_>, Vec<_>) = backup_series(cx.image).partition(|(id, _)| *id == self.series);

@@ -6,6 +6,7 @@ use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 
 use super::{Command, Context, Decision};
+use crate::format::Gate;
 use crate::{
     feature::{FeatureRange, KRAFT_VERSION, METADATA_VERSION, STREAMS_VERSION},
     format::{BASE_FORMAT_LEVEL, FORMAT_FEATURE},
@@ -135,7 +136,7 @@ impl Command for UpdateFeatures {
 /// The records that raise the format level. Leaving the base level also enables streams groups.
 pub(crate) fn raise_format_level(cx: &Context<'_>, level: i16) -> Vec<MetadataRecord> {
     let mut records = vec![FormatLevelRecord { level }.into()];
-    if cx.image.features.format_level() == BASE_FORMAT_LEVEL && cx.supported.get(STREAMS_VERSION).is_some() {
+    if !cx.image.features.allows(Gate::StreamsGroups) && cx.supported.get(STREAMS_VERSION).is_some() {
         records.push(level_record(&STREAMS_VERSION.into(), 1));
     }
     records
@@ -167,7 +168,7 @@ fn check(update: &FeatureUpdate, cx: &Context<'_>) -> Result<(), FeatureRefusal>
     }
     let FeatureRange { min, max, .. } = cx.supported.get(&update.name).ok_or(FeatureRefusal::Unsupported)?;
     // A node that is rolled back could neither register nor read the records of streams groups.
-    let needs_format = update.name == STREAMS_VERSION && cx.image.features.format_level() == BASE_FORMAT_LEVEL;
+    let needs_format = update.name == STREAMS_VERSION && !cx.image.features.allows(Gate::StreamsGroups);
     let max = if needs_format { 0 } else { max };
     if !(min..=max).contains(&update.level) {
         return Err(FeatureRefusal::OutOfRange { min, max });

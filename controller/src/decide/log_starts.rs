@@ -7,11 +7,11 @@ use goatq_protocol::Uuid;
 use serde::{Deserialize, Serialize};
 
 use super::{Command, Context, Decision};
+use crate::format::Gate;
 use crate::image::MetadataImage;
 use crate::record::annotation;
 
 const SUBJECT: &str = "log-start";
-const FORMAT_LEVEL: i16 = 4;
 /// The most entries of deleted topics that one command removes.
 const MAX_REMOVALS: usize = 1000;
 
@@ -34,7 +34,7 @@ impl LogStart {
 
     /// Returns whether the metadata can hold this deletion, and lacks it.
     pub fn is_unrecorded(self, image: &MetadataImage, topic_id: Uuid, partition: i32) -> bool {
-        image.features.format_level() >= FORMAT_LEVEL
+        image.features.allows(Gate::LogStarts)
             && self.offset > Self::of(image, topic_id, partition).map_or(0, |known| known.offset)
     }
 }

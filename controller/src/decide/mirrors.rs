@@ -19,7 +19,7 @@ use super::configs::{ConfigChange, IncrementalAlterConfigs};
 use super::partitions::{CreatePartitions, MorePartitions};
 use super::topics::{CreateTopics, NewTopic};
 use super::{Command, Context, Decision};
-use crate::format::{ANNOTATIONS_LEVEL, REVERSAL_LEVEL};
+use crate::format::Gate;
 use crate::image::{Acl, ConfigResource, MetadataImage, ProducerIdRanges};
 use crate::record::{
     MetadataRecord, MirrorProducerIdsRecord, MirrorRecord, MirrorTopicRecord, ProducerIdsRecord, RemoveTopicRecord,
@@ -66,10 +66,10 @@ pub enum MirrorChangeError {
     #[error("The mirror's topics changed meanwhile. Try again.")]
     TopicsChanged,
     /// The change is stored in annotations, which the cluster's format level lacks.
-    #[error("This needs format level {ANNOTATIONS_LEVEL}. Run `goatq cluster upgrade`.")]
+    #[error("This needs format level {level}. Run `goatq cluster upgrade`.", level = Gate::Annotations.level())]
     NeedsAnnotations,
     /// The cluster's format level has no reversed mirrors.
-    #[error("Reversing a mirror needs format level {REVERSAL_LEVEL}. Run `goatq cluster upgrade`.")]
+    #[error("Reversing a mirror needs format level {level}. Run `goatq cluster upgrade`.", level = Gate::MirrorReversal.level())]
     NeedsReversal,
 }
 
@@ -238,7 +238,7 @@ fn change(mirror_id: Uuid, change: MirrorChange, cx: &mut Context<'_>) -> Change
         }
         MirrorChange::Adopt { topic_id, source_topic_id } => vec![adopt(image, mirror_id, topic_id, source_topic_id)?],
         MirrorChange::PromoteReversibly { .. } | MirrorChange::Reclaim(_)
-            if image.features.format_level() < REVERSAL_LEVEL =>
+            if !image.features.allows(Gate::MirrorReversal) =>
         {
             return Err(MirrorChangeError::NeedsReversal);
         }
@@ -278,7 +278,7 @@ fn adopt(
 }
 
 fn has_annotations(image: &MetadataImage) -> bool {
-    image.features.format_level() >= ANNOTATIONS_LEVEL
+    image.features.allows(Gate::Annotations)
 }
 
 fn read_only(image: &MetadataImage, mirror_id: Uuid, topic_id: Uuid) -> Option<&MirrorTopicRecord> {

@@ -1,6 +1,6 @@
 //! Owners: the users for whom brokers copy records after a request has ended.
 //!
-//! An owner is an annotation whose value only brokers interpret. Below [`ANNOTATIONS_LEVEL`] none is stored.
+//! An owner is an annotation whose value only brokers interpret. Below format level 3 none is stored.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::configs::{AlterConfigs, AlterConfigsResponse, IncrementalAlterConfigs};
 use super::{Command, Context, Decision};
-use crate::format::ANNOTATIONS_LEVEL;
+use crate::format::Gate;
 use crate::image::ConfigKind;
 use crate::record::{MetadataRecord, annotation};
 
@@ -48,7 +48,7 @@ impl Command for ConfigureWithOwner {
             ConfigUpdate::Replace(command) => (command.validate_only, command.decide(cx)),
             ConfigUpdate::Change(command) => (command.validate_only, command.decide(cx)),
         };
-        if validate_only || cx.image.features.format_level() < ANNOTATIONS_LEVEL {
+        if validate_only || !cx.image.features.allows(Gate::Annotations) {
             return decision;
         }
         let mut new_topics = BTreeMap::new();
@@ -88,7 +88,7 @@ impl Command for SetMirrorOwner {
     type Response = ();
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<()> {
-        if cx.image.features.format_level() < ANNOTATIONS_LEVEL {
+        if !cx.image.features.allows(Gate::Annotations) {
             return Decision::unchanged(());
         }
         let (mirrors, owners) = (cx.image.topics.mirrors(), cx.image.annotations());

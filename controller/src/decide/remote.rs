@@ -8,7 +8,7 @@ use goatq_protocol::Uuid;
 use serde::{Deserialize, Serialize};
 
 use super::{Command, Context, Decision, InvalidConfig};
-use crate::format::ANNOTATIONS_LEVEL;
+use crate::format::Gate;
 use crate::image::{ConfigKind, ConfigResource, MetadataImage};
 use crate::record::{MetadataRecord, RemoteEntry, RemoteEpoch, RemoteLogRecord, RemoveRemoteLogsRecord, annotation};
 
@@ -182,7 +182,7 @@ impl Command for SwapStoreAnnotation {
     fn decide(self, cx: &mut Context<'_>) -> Decision<Swapped> {
         let (image, based_on) = (cx.image, cx.image.applied_index);
         let current = image.annotations().get(STORE_SUBJECT, &self.key).map(str::to_owned);
-        if current != self.expected || current == self.value || image.features.format_level() < ANNOTATIONS_LEVEL {
+        if current != self.expected || current == self.value || !image.features.allows(Gate::Annotations) {
             return Decision::unchanged(Swapped { value: current, based_on });
         }
         let is_obsolete = |key: &str| {

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Command, Context, Decision};
-use crate::format::ANNOTATIONS_LEVEL;
+use crate::format::Gate;
 use crate::image::MetadataImage;
 use crate::record::annotation;
 
@@ -61,7 +61,7 @@ pub enum SwapError {
     #[error("The cluster holds {MAX_KEYS} of these, which is the limit.")]
     Full,
     /// The metadata cannot store annotations yet.
-    #[error("This needs format level {ANNOTATIONS_LEVEL}; raise it with `goatq cluster upgrade`.")]
+    #[error("This needs format level {level}; raise it with `goatq cluster upgrade`.", level = Gate::Annotations.level())]
     FormatLevel,
 }
 
@@ -83,7 +83,7 @@ impl Command for SwapSqsValue {
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<Self::Response> {
         let (image, subject) = (cx.image, self.subject);
-        if image.features.format_level() < ANNOTATIONS_LEVEL {
+        if !image.features.allows(Gate::Annotations) {
             return Decision::unchanged(Err(SwapError::FormatLevel));
         }
         if subject.get(image, &self.key) != self.expected.as_deref() {

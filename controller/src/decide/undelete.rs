@@ -12,13 +12,13 @@ use serde::{Deserialize, Serialize};
 
 use super::topics::{CreateTopicError, DeleteTopics, DeleteTopicsResponse, NewTopic, check_name};
 use super::{Command, Context, Decision};
-use crate::format::ANNOTATIONS_LEVEL;
+use crate::format::Gate;
 use crate::image::{MetadataImage, TopicImage};
 use crate::record::{MetadataRecord, RemoveTopicRecord, TopicDeletionRecord, annotation};
 use crate::topic_name;
 
 /// The format level from which on topics can be recoverable.
-pub const FORMAT_LEVEL: i16 = 2;
+pub const FORMAT_LEVEL: i16 = Gate::Undelete.level();
 /// The subject of the annotations that say until when an undeleted topic ignores `retention.ms`.
 const GRACE_SUBJECT: &str = "undelete-grace";
 /// Former names that a topic keeps.
@@ -153,7 +153,7 @@ impl UndeleteTopic {
 }
 
 /// Undeletes a topic and suspends its `retention.ms`, so that the operator has time to raise it. Needs
-/// [`ANNOTATIONS_LEVEL`].
+/// format level 3.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct UndeleteWithGrace {
     /// The undelete.
@@ -170,7 +170,7 @@ impl Command for UndeleteWithGrace {
     fn decide(self, cx: &mut Context<'_>) -> Decision<Self::Response> {
         let (image, key) = (cx.image, self.undelete.deletion.topic_id.to_string());
         let mut decision = self.undelete.decide(cx);
-        if !decision.records.is_empty() && image.features.format_level() >= ANNOTATIONS_LEVEL {
+        if !decision.records.is_empty() && image.features.allows(Gate::Annotations) {
             let is_over = |id: &str, until: &str| {
                 until.parse::<i64>().is_ok_and(|until_ms| until_ms <= self.now_ms)
                     || id.parse().is_ok_and(|id| image.topics.any_by_id(&id).is_none())
@@ -184,11 +184,11 @@ impl Command for UndeleteWithGrace {
     }
 }
 
-/// Returns whether an undeleted topic still ignores `retention.ms`. Below [`ANNOTATIONS_LEVEL`] the metadata lacks the
+/// Returns whether an undeleted topic still ignores `retention.ms`. Below format level 3 the metadata lacks the
 /// time of the undelete, so that lasts until the topic would have been purged.
 pub fn is_in_grace(image: &MetadataImage, topic_id: Uuid, now_ms: i64) -> bool {
     let Some(deletion) = image.topics.deletions().get(topic_id) else { return false };
-    if image.features.format_level() < ANNOTATIONS_LEVEL {
+    if !image.features.allows(Gate::Annotations) {
         return now_ms < deletion.expires_ms;
     }
     let until = image.annotations().get(GRACE_SUBJECT, &topic_id.to_string());

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use bytestring::ByteString;
 
-use crate::format::{BASE_FORMAT_LEVEL, FORMAT_FEATURE};
+use crate::format::{BASE_FORMAT_LEVEL, FORMAT_FEATURE, Gate};
 
 /// The cluster's finalized feature levels. Level 0 is equivalent to absent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,6 +21,12 @@ impl FeaturesImage {
     /// The cluster's format level; see [`mod@crate::format`].
     pub fn format_level(&self) -> i16 {
         self.level(FORMAT_FEATURE).max(BASE_FORMAT_LEVEL)
+    }
+
+    /// Returns whether the cluster's format level allows something.
+    #[doc(hidden)]
+    pub fn allows(&self, gate: Gate) -> bool {
+        self.format_level() >= gate.level()
     }
 
     /// Iterates over the finalized features in name order. ApiVersions reports the image's applied index as their

@@ -63,11 +63,15 @@ const BROKER_CRATES: &[(&str, &[&str])] = &[
     ("partition", &["config"]),
     ("cluster", &["partition", "net", "rpc"]),
     ("coordinator", &["config", "rpc"]),
-    ("node", &["cluster", "coordinator", "registry"]),
+    ("coordinator-host", &["cluster", "coordinator"]),
+    ("queues", &["coordinator-host"]),
+    ("mirror", &["queues"]),
+    ("node", &["mirror", "registry"]),
     ("api", &["node"]),
     ("admin", &["net", "rpc", "schema"]),
     ("sqs", &["api"]),
-    ("broker", &["sqs", "admin", "commit"]),
+    ("cli", &["admin"]),
+    ("broker", &["sqs", "cli", "commit"]),
 ];
 const MAX_BROKER_CRATE_LINES: usize = 20_000;
 
@@ -97,12 +101,12 @@ const PURE: &[&str] = &[
     "broker/crates/partition/src/fetch/session.rs",
     "broker/crates/partition/src/fetch/planner.rs",
     "broker/crates/cluster/src/replica/fetcher/session.rs",
-    "broker/crates/cluster/src/replica/tiering/ledger.rs",
+    "broker/crates/cluster/src/tiering/ledger.rs",
     "broker/crates/partition/src/replication",
-    "broker/crates/node/src/share/scheduler",
-    "broker/crates/node/src/mirror/boundary.rs",
-    "broker/crates/node/src/mirror/cursor.rs",
-    "broker/crates/admin/src/admin/backup/cut.rs",
+    "broker/crates/queues/src/scheduler",
+    "broker/crates/mirror/src/boundary.rs",
+    "broker/crates/mirror/src/cursor.rs",
+    "broker/crates/admin/src/backup/cut.rs",
     "broker/crates/partition/src/partition/validate.rs",
     "broker/crates/partition/src/partition/queue/message_ids.rs",
     "broker/crates/cluster/src/cluster/probes/targets.rs",
@@ -120,9 +124,8 @@ const UNFINISHED: &[&str] = &["TODO", "FIXME", "XXX", "todo!(", "unimplemented!(
 /// The top-level modules of a crate, highest first. A module may import only those that follow it.
 const LAYERS: &[(&str, &str)] = &[
     ("broker/src/", "main lib compat cli server"),
-    ("broker/crates/admin/src/", "lib commands admin"),
-    ("broker/crates/node/src/", "lib node schemas mirror share coordinators working_memory"),
-    ("broker/crates/cluster/src/", "lib replica cluster"),
+    ("broker/crates/node/src/", "lib node schemas working_memory"),
+    ("broker/crates/cluster/src/", "lib tiering replica cluster"),
     ("broker/crates/partition/src/", "lib compat partition producer_memory remote fetch replication"),
     ("broker/crates/runtime/src/", "lib compat telemetry runtime"),
     (

@@ -1,12 +1,59 @@
-//! The administration client and its commands.
+//! Administrative operations as a Kafka client, shared by the command line and the console.
 //!
-//! [`Admin`] sends Kafka requests like any other client, for the console and for the [`commands`] of `goatq`.
+//! Every operation consists of Kafka requests, so the brokers authorize, throttle and audit it. Operations on many
+//! partitions or groups send a few requests per broker. The caller supplies the connections through a [`Connector`].
 //!
 //! This crate is internal to `goatq-broker`. Its items change between releases.
 
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
 
-mod admin;
-pub mod commands;
+pub mod access_keys;
+pub mod acls;
+pub mod backlog;
+pub mod backup;
+mod client;
+pub mod cluster;
+pub mod configs;
+pub mod consume;
+pub mod doctor;
+pub mod elections;
+mod error;
+mod format;
+pub mod groups;
+mod mirrors;
+pub mod offsets;
+pub mod placement;
+pub mod produce;
+pub mod queue_summaries;
+pub mod queues;
+pub mod quotas;
+pub mod redrive;
+pub mod reset;
+pub mod schemas;
+pub mod scrub;
+pub mod survey;
+mod tiering;
+pub mod topics;
+pub(crate) mod transactions;
+mod undelete;
+pub mod users;
 
-pub use admin::*;
+pub use client::Admin;
+pub use client::Connection;
+pub use client::Connector;
+pub(crate) use client::TIMEOUT_MS;
+pub use client::Target;
+pub use error::AdminError;
+pub use error::ErrorKind;
+pub use error::Result;
+pub use error::check;
+
+/// Converts Kafka's -1 for "unknown" to `None`.
+fn known(number: i64) -> Option<i64> {
+    (number >= 0).then_some(number)
+}
+
+/// Returns the result for the only item of a request.
+fn single<T>(results: Vec<T>) -> Result<T> {
+    results.into_iter().next().ok_or_else(|| AdminError::new(ErrorKind::Failed, "the broker's response has no result"))
+}

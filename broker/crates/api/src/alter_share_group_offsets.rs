@@ -9,7 +9,7 @@ use goatq_coordinator::group::consumer::Partitions;
 use goatq_coordinator::group::error::GroupError;
 use goatq_coordinator::group::share::request::{ShareGroupRequest, ShareGroupResponse};
 use goatq_coordinator::share::state::UNINITIALIZED_START_OFFSET;
-use goatq_node::coordinators::placement::Coordinator;
+use goatq_coordinator_host::placement::Coordinator;
 use goatq_protocol::message::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, AlterSharePartition, AlteredSharePartition,
     AlteredShareTopic,

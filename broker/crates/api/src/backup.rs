@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use goatq_config::internal_topic::InternalTopic;
 use goatq_controller::decide::backups::backup_series;
-use goatq_controller::format::ANNOTATIONS_LEVEL;
+use goatq_controller::format::Gate;
 use goatq_controller::image::AclOperation;
 use goatq_net::Outcome;
 use goatq_node::Node;
@@ -123,7 +123,7 @@ fn describe(node: &Node) -> ClusterDescription {
 fn series(node: &Node) -> Option<BTreeMap<Uuid, i64>> {
     let image = node.image();
     let announced = backup_series(&image).map(|(id, series)| (id, series.announced_ms));
-    (image.features.format_level() >= ANNOTATIONS_LEVEL).then(|| announced.collect())
+    image.features.allows(Gate::Annotations).then(|| announced.collect())
 }
 
 async fn settle(node: &Node, time_ms: i64) -> Result<Settled, MirrorError> {

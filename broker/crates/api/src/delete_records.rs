@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use goatq_cluster::replica::in_sync::low_watermark;
-use goatq_cluster::replica::tiering::TierError;
+use goatq_cluster::tiering::TierError;
 use goatq_controller::decide::log_starts::{LogStart, RecordLogStarts};
 use goatq_controller::image::AclOperation;
 use goatq_partition::Partition;

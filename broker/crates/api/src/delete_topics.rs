@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 
 use goatq_config::schemas;
 use goatq_controller::decide::topics::{DeleteTopicError, DeleteTopics, TopicReference};
-use goatq_controller::decide::undelete::{self, HideTopics};
+use goatq_controller::decide::undelete::HideTopics;
+use goatq_controller::format::Gate;
 use goatq_controller::image::AclOperation;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::delete_topics::{DeletableTopicResult, DeleteTopicsRequest, DeleteTopicsResponse};
@@ -64,7 +65,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: DeleteTopicsRequest) ->
     let (delete, retention_ms) = (DeleteTopics { topics: topics.clone() }, cx.node.config.deleted_topic_retention_ms());
     let submitted = if retention_ms == 0 {
         submit(cx, delete, request.timeout_ms).await
-    } else if cx.node.image().features.format_level() >= undelete::FORMAT_LEVEL {
+    } else if cx.node.image().features.allows(Gate::Undelete) {
         submit(cx, HideTopics { delete, now_ms: cx.node.clock.wall_ms(), retention_ms }, request.timeout_ms).await
     } else {
         Err((ErrorCode::PolicyViolation, NOT_RECOVERABLE.into()))

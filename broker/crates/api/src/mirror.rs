@@ -8,9 +8,9 @@ mod rights;
 use bytes::Bytes;
 use goatq_controller::decide::mirrors::CreateMirror;
 use goatq_controller::image::{AclOperation, ConfigKind};
+use goatq_mirror::safety::add_differences;
+use goatq_mirror::standby;
 use goatq_net::Outcome;
-use goatq_node::mirror::safety::add_differences;
-use goatq_node::mirror::standby;
 use goatq_protocol::wire::Versioned;
 use goatq_rpc::mirror::{
     Diverged, Exported, MirrorCall, MirrorError, MirrorRequest, MirrorResponse, Removal, Remove, Reversal,

@@ -5,15 +5,16 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use goatq_config::queue::{GroupQueue, KEEPING_LEVEL, TopicQueue};
+use goatq_config::queue::{GroupQueue, TopicQueue};
+use goatq_controller::format::Gate;
 use goatq_controller::image::AclOperation;
 use goatq_coordinator::share::state::ShareKey;
 use goatq_net::{CloseReason, Outcome};
-use goatq_node::share::Loaded;
-use goatq_node::share::queue::{Preview, Queue};
 use goatq_partition::Partition;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::wire::Versioned;
+use goatq_queues::Loaded;
+use goatq_queues::queue::{Preview, Queue};
 use goatq_rpc::queue_backlog::{EXPORT, IMPORT, PREVIEW, PURGE, QueueBacklogRequest, QueueBacklogResponse, VERSION};
 
 use super::RequestContext;
@@ -39,8 +40,11 @@ async fn respond(cx: &RequestContext, request: QueueBacklogRequest) -> Result<Qu
     cx.require_on_group(right, &group, "This")?;
     cx.require_on_topic(right, &topic, "This")?;
     let (image, shares) = (cx.node.image(), &cx.node.shares);
-    if image.features.format_level() < KEEPING_LEVEL {
-        let message = format!("This needs format level {KEEPING_LEVEL}; raise it with `goatq cluster upgrade`.");
+    if !image.features.allows(Gate::KeptJobs) {
+        let message = format!(
+            "This needs format level {level}; raise it with `goatq cluster upgrade`.",
+            level = Gate::KeptJobs.level()
+        );
         return Err((ErrorCode::InvalidRequest, message.into()));
     }
     let id = image.topics.id_of(&topic).ok_or_else(|| refusal(ErrorCode::UnknownTopicOrPartition))?;

@@ -12,12 +12,12 @@ use goatq_config::queue::registry;
 use goatq_controller::image::{AclOperation, ConfigResource, TopicImage};
 use goatq_coordinator::share::state::ShareKey;
 use goatq_net::{CloseReason, Outcome};
-use goatq_node::share::queue::Queue;
-use goatq_node::share::scheduler::receipts::{Change, ChangeError, Receive};
-use goatq_node::share::scheduler::{Allowance, Holder};
 use goatq_partition::Partition;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::wire::Versioned;
+use goatq_queues::queue::Queue;
+use goatq_queues::scheduler::receipts::{Change, ChangeError, Receive};
+use goatq_queues::scheduler::{Allowance, Holder};
 use goatq_rpc::queue_messages::{
     APPLIED, CHANGE, COUNT, DELETE, DeliveredRecord, HELD_BY_OTHER, LockChange, MAX_RECORDS, NOT_LOCKED, PURGE,
     QueueMessagesRequest, QueueMessagesResponse as Response, RECEIVE, REVOKE, ReceiveTerms, VERSION, WAIT,

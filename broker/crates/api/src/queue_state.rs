@@ -2,13 +2,13 @@
 //! its queue state, or writes that state. Needs format level 2.
 
 use bytes::Bytes;
-use goatq_controller::format::BASE_FORMAT_LEVEL;
+use goatq_controller::format::Gate;
 use goatq_coordinator::share::error::ShareStateError;
 use goatq_coordinator::share::records::to_batch;
 use goatq_coordinator::share::shard::{ShareReply, ShareRequest};
 use goatq_coordinator::share::state::ShareKey;
+use goatq_coordinator_host::share::remote::code;
 use goatq_net::{CloseReason, Outcome};
-use goatq_node::coordinators::share::remote::code;
 use goatq_protocol::wire::Versioned;
 use goatq_rpc::queue_state::{QueuePage, QueueStateRequest, QueueStateResponse, VERSION};
 
@@ -27,7 +27,7 @@ pub(super) async fn handle(cx: RequestContext, body: Bytes) -> Outcome {
 }
 
 async fn process(cx: &RequestContext, request: QueueStateRequest) -> Result<QueueStateResponse, ShareStateError> {
-    if cx.node.image().features.format_level() <= BASE_FORMAT_LEVEL {
+    if !cx.node.image().features.allows(Gate::Queues) {
         // The sender has seen the level rise, and this node is about to.
         return Err(ShareStateError::Loading);
     }

@@ -1,11 +1,11 @@
 //! ShareAcknowledge (79), versions 1-2: acknowledges records acquired by a share group member (KIP-932, KIP-1222).
 
 use goatq_controller::image::AclOperation;
-use goatq_node::share::session::{FINAL, SessionError};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::share_acknowledge::{
     AcknowledgedPartition, AcknowledgedTopic, ShareAcknowledgeRequest, ShareAcknowledgeResponse,
 };
+use goatq_queues::session::{FINAL, SessionError};
 
 use super::RequestContext;
 use super::common::acknowledgements::{Acknowledger, PartitionAckResult, PartitionAcks, acknowledge, needs_no_session};

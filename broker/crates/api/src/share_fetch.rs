@@ -12,14 +12,14 @@ use bytestring::ByteString;
 use goatq_auth::quotas::QuotaType;
 use goatq_controller::image::AclOperation;
 use goatq_net::Outcome;
-use goatq_node::share::SessionGuard;
-use goatq_node::share::session::{FINAL, FIRST, SessionError, ShareSessionRequest};
 use goatq_protocol::message::fetch::LeaderIdAndEpoch;
 use goatq_protocol::message::share_fetch::{
     ShareFetchRequest, ShareFetchResponse, ShareFetchedPartition, ShareFetchedTopic,
 };
 use goatq_protocol::wire::Records;
 use goatq_protocol::{ErrorCode, Uuid};
+use goatq_queues::SessionGuard;
+use goatq_queues::session::{FINAL, FIRST, SessionError, ShareSessionRequest};
 use goatq_runtime::resources::Resource;
 
 use super::RequestContext;

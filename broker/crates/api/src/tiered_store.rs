@@ -4,8 +4,8 @@
 
 use bytes::Bytes;
 use bytestring::ByteString;
-use goatq_cluster::replica::tiering::TierError;
-use goatq_controller::format::ANNOTATIONS_LEVEL;
+use goatq_cluster::tiering::TierError;
+use goatq_controller::format::Gate;
 use goatq_controller::image::AclOperation;
 use goatq_net::{CloseReason, Outcome};
 use goatq_protocol::ErrorCode;
@@ -38,8 +38,11 @@ fn sizes(cx: &RequestContext, topic: &ByteString) -> Result<TieredStoreResponse,
 
 async fn claim(cx: &RequestContext, force: bool) -> Result<TieredStoreResponse, WireError> {
     cx.check_cluster(AclOperation::Alter).map_err(refusal)?;
-    if cx.node.image().features.format_level() < ANNOTATIONS_LEVEL {
-        let message = format!("A claim needs format level {ANNOTATIONS_LEVEL}. Run `goatq cluster upgrade`.");
+    if !cx.node.image().features.allows(Gate::Annotations) {
+        let message = format!(
+            "A claim needs format level {level}. Run `goatq cluster upgrade`.",
+            level = Gate::Annotations.level()
+        );
         return Err((ErrorCode::InvalidRequest, message.into()));
     }
     let missing = cx.node.tiering.take_over(force).await.map_err(|error| {

@@ -7,9 +7,9 @@
 use bytes::Bytes;
 use goatq_controller::decide::topics::CreateTopicError;
 use goatq_controller::decide::undelete::{
-    FORMAT_LEVEL, PurgeTopics, UndeleteError, UndeleteTopic, UndeleteWithGrace, offline_partitions,
+    PurgeTopics, UndeleteError, UndeleteTopic, UndeleteWithGrace, offline_partitions,
 };
-use goatq_controller::format::ANNOTATIONS_LEVEL;
+use goatq_controller::format::Gate;
 use goatq_controller::image::AclOperation;
 use goatq_controller::record::TopicDeletionRecord;
 use goatq_net::{CloseReason, Outcome};
@@ -33,7 +33,7 @@ pub(super) async fn handle(cx: RequestContext, body: Bytes) -> Outcome {
 }
 
 async fn respond(cx: &RequestContext, request: UndeleteRequest) -> Result<Vec<DeletedTopic>, WireError> {
-    if cx.node.image().features.format_level() >= FORMAT_LEVEL {
+    if cx.node.image().features.allows(Gate::Undelete) {
         // The deletion may have gone through another broker a moment ago.
         catch_up(cx).await?;
     }
@@ -92,7 +92,7 @@ async fn undelete(cx: &RequestContext, request: UndeleteRequest) -> Result<(), W
         cx.require_on_topic(AclOperation::Read, deletion.name(), "An undelete under another name")?;
     }
     let command = UndeleteTopic { deletion: (&deletion).into(), name: name.clone(), force };
-    let result = if cx.node.image().features.format_level() >= ANNOTATIONS_LEVEL {
+    let result = if cx.node.image().features.allows(Gate::Annotations) {
         let (now_ms, grace_ms) = (cx.node.clock.wall_ms(), cx.node.config.undelete_grace_ms());
         submit(cx, UndeleteWithGrace { undelete: command, now_ms, grace_ms }, 0).await?
     } else {

@@ -8,7 +8,7 @@
 
 use goatq_controller::image::AclOperation;
 use goatq_coordinator::txn::wire::WriteTxnMarkersRequest;
-use goatq_node::coordinators::txn::markers::MarkerError;
+use goatq_coordinator_host::txn::markers::MarkerError;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::write_txn_markers::{
     WritableTxnMarker, WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,

@@ -9,7 +9,7 @@ use aws_lc_rs::aead::{AES_256_GCM, Aad, NONCE_LEN, Nonce, RandomizedNonceKey};
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use goatq_controller::format::ENCRYPTION_LEVEL;
+use goatq_controller::format::Gate;
 use goatq_controller::image::MetadataImage;
 
 /// The setting with the keys.
@@ -24,7 +24,7 @@ pub enum KeyringError {
     ShortKey,
     #[error("{KEYS} lacks the key that encrypted the secret; add it on every node")]
     MissingKey,
-    #[error("this needs {KEYS} on every node, and format level {ENCRYPTION_LEVEL}")]
+    #[error("this needs {KEYS} on every node, and format level {level}", level = Gate::EncryptedSecrets.level())]
     Off,
     #[error("the cryptographic library cannot encrypt")]
     Library,
@@ -55,7 +55,7 @@ impl Keyring {
 
     /// Fails unless new secrets get encrypted.
     pub fn require(&self, image: &MetadataImage) -> Result<(), KeyringError> {
-        if self.0.is_empty() || image.features.format_level() < ENCRYPTION_LEVEL {
+        if self.0.is_empty() || !image.features.allows(Gate::EncryptedSecrets) {
             Err(KeyringError::Off)
         } else {
             Ok(())

@@ -1,7 +1,7 @@
 //! Metadata, connections to other nodes, and the work of replicas.
 //!
-//! [`replica`] fetches, changes the ISR, repairs, compacts and uploads. It builds on the other modules, which apply
-//! metadata, register the broker and connect to other nodes.
+//! [`replica`] fetches, changes the ISR, repairs and compacts, and [`tiering`] uploads. Both build on the other
+//! modules, which apply metadata, register the broker and connect to other nodes.
 //!
 //! This crate is internal to `goatq-broker`. Its items change between releases.
 
@@ -9,5 +9,6 @@
 
 mod cluster;
 pub mod replica;
+pub mod tiering;
 
 pub use cluster::*;

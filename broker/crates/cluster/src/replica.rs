@@ -8,4 +8,3 @@ pub mod resign;
 pub mod scrub;
 pub mod stall;
 pub mod tasks;
-pub mod tiering;

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 
 pub use goatq_controller::decide::owners::DEAD_LETTER_TOPIC;
-use goatq_controller::format::BASE_FORMAT_LEVEL;
+use goatq_controller::format::Gate;
 use goatq_controller::image::{ConfigKind, ConfigResource, MetadataImage};
 use goatq_controller::topic_name;
 
@@ -25,8 +25,6 @@ pub(crate) const MAX_DELAY_MS: i64 = 366 * 86_400_000;
 /// The topic config that allows share groups to write dead letters to a topic.
 pub const DEAD_LETTERS_ENABLE: &str = "errors.deadletterqueue.group.enable";
 pub const COPY_RECORD: &str = "errors.deadletterqueue.copy.record.enable";
-/// The format level from which a queue keeps its jobs: its locks are durable, and retention spares its backlog.
-pub const KEEPING_LEVEL: i16 = 3;
 /// The keys that need that level.
 const KEEPING_KEYS: [&str; 6] =
     ["queue.delay.ms", "queue.max.depth", "queue.overflow", "queue.strict.headers", registry::TOPICS, "queue.ttl.ms"];
@@ -253,12 +251,15 @@ pub(super) fn validate(
     let Some((name, _)) = values.iter().find(|(name, value)| is_queue_key(name) && is_set(name, value)) else {
         return Ok(());
     };
-    if format_level <= BASE_FORMAT_LEVEL {
+    if format_level < Gate::Queues.level() {
         Err(format!("{name} needs format level 2; raise it with `goatq cluster upgrade`."))
-    } else if format_level < KEEPING_LEVEL
+    } else if format_level < Gate::KeptJobs.level()
         && let Some((name, _)) = values.iter().find(|(name, value)| needs_keeping_level(name) && is_set(name, value))
     {
-        Err(format!("{name} needs format level {KEEPING_LEVEL}; raise it with `goatq cluster upgrade`."))
+        Err(format!(
+            "{name} needs format level {level}; raise it with `goatq cluster upgrade`.",
+            level = Gate::KeptJobs.level()
+        ))
     } else if kind == ConfigKind::Group {
         validate_group(&Values(values, lookup))
     } else if TopicQueue::build(values).is_none() {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use goatq_controller::format::Gate;
 use goatq_controller::image::{ConfigResource, MetadataImage};
 
 use super::LiveConfig;
@@ -12,9 +13,6 @@ pub const TOPIC: &str = "_schemas";
 pub const LISTENER: &str = "schema.registry.listener";
 /// A subject's ACLs are those of the topic with this prefix and the subject's name. No topic can have such a name.
 pub const SUBJECT_ACL_PREFIX: &str = "/subjects/";
-
-/// From this format level on, every broker validates.
-const VALIDATION_LEVEL: i16 = 3;
 
 /// What a key or a value must pass.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,8 +65,9 @@ impl SchemaValidation {
 pub(super) fn validate(topic: &str, values: &BTreeMap<String, String>, format_level: i16) -> Result<(), String> {
     match SchemaValidation::build(values) {
         Some(_) if topic == TOPIC => Err(format!("The records of {TOPIC} have no schema to validate them with.")),
-        Some(_) if format_level < VALIDATION_LEVEL => Err(format!(
-            "Schema validation needs format level {VALIDATION_LEVEL}; raise it with `goatq cluster upgrade`."
+        Some(_) if format_level < Gate::SchemaValidation.level() => Err(format!(
+            "Schema validation needs format level {level}; raise it with `goatq cluster upgrade`.",
+            level = Gate::SchemaValidation.level()
         )),
         _ => Ok(()),
     }

@@ -11,7 +11,7 @@ use goatq_cluster::inter_broker::InterBrokerClient;
 use goatq_cluster::lost::LostBrokers;
 use goatq_cluster::metadata::applied::AppliedMetadata;
 use goatq_cluster::replica::scrub::Scrubber;
-use goatq_cluster::replica::tiering::Tiering;
+use goatq_cluster::tiering::Tiering;
 use goatq_config::LiveConfig;
 use goatq_controller::Controller;
 use goatq_controller::image::MetadataImage;
@@ -31,14 +31,14 @@ use goatq_runtime::telemetry::metrics::Metrics;
 use goatq_runtime::threads::offload::{DecompressionSlots, Offload};
 use goatq_runtime::throttle::Throttles;
 
-use crate::coordinators::group::GroupCoordinator;
-use crate::coordinators::producer_ids::ProducerIds;
-use crate::coordinators::share::ShareCoordinator;
-use crate::coordinators::txn::TxnCoordinator;
-use crate::coordinators::txn::markers::Markers;
-use crate::mirror::Mirrors;
 use crate::schemas::Schemas;
-use crate::share::Shares;
+use goatq_coordinator_host::group::GroupCoordinator;
+use goatq_coordinator_host::producer_ids::ProducerIds;
+use goatq_coordinator_host::share::ShareCoordinator;
+use goatq_coordinator_host::txn::TxnCoordinator;
+use goatq_coordinator_host::txn::markers::Markers;
+use goatq_mirror::Mirrors;
+use goatq_queues::Shares;
 
 /// The state available to request handlers. Shared by `Arc`.
 pub struct Node {

@@ -13,7 +13,7 @@
 //! 5. No fetch waits for the store while it has other records to return.
 //! 6. A node uploads, deletes objects and deletes its copies only after it has checked the store's identity.
 //!
-//! `goatq_cluster::replica::tiering` uploads and deletes.
+//! `goatq_cluster::tiering` uploads and deletes.
 
 mod cache;
 mod manifest;

@@ -11,8 +11,6 @@ use goatq_protocol::{ApiKey, Uuid};
 pub const VERSION: i16 = 10_009;
 /// The version of the enclosed Fetch request and of the response.
 pub const FETCH_VERSION: i16 = 18;
-/// From this format level on, every broker serves the request.
-pub const FORMAT_LEVEL: i16 = 2;
 
 #[derive(Debug, Clone, Message)]
 #[message(versions = "10009", flexible = "10009+")]

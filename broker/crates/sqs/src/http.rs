@@ -11,7 +11,7 @@ use goatq_auth::access_keys::AccessKey;
 use goatq_auth::audit::Actor;
 use goatq_auth::login::Login;
 use goatq_config::http::HTTP_LISTENER;
-use goatq_config::queue::KEEPING_LEVEL;
+use goatq_controller::format::Gate;
 use goatq_runtime::resources::Resource;
 use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
@@ -169,9 +169,10 @@ async fn admit(client: &Client, protocol: Protocol, request: Request<Incoming>) 
     let (action, input) = to_input(protocol, &request, body)?;
     client.slot.set_busy(true);
     let (sqs, channel) = (client.sqs.clone(), Channel { principal, kind: action.quota_channel() });
-    if sqs.node.image().features.format_level() < KEEPING_LEVEL {
+    if !sqs.node.image().features.allows(Gate::KeptJobs) {
         let remedy = "raise it with `goatq cluster upgrade`";
-        return Err(UNSUPPORTED.because(format!("The SQS API needs format level {KEEPING_LEVEL}; {remedy}.")));
+        return Err(UNSUPPORTED
+            .because(format!("The SQS API needs format level {level}; {remedy}.", level = Gate::KeptJobs.level())));
     }
     let user = User { node: sqs.node.clone(), relay: sqs.relay.clone(), channel, peer: client.peer };
     match user.throttle_time() {

@@ -2,13 +2,11 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use goatq_controller::format::Gate;
 use serde::{Deserialize, Serialize};
 
 use crate::call::{Call, name_in_arn};
 use crate::move_task::MoveTask;
-
-/// From this format level on, every broker reads SQS's form. Until then, clients get the stored one.
-const FORMAT_LEVEL: i16 = 4;
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -19,7 +17,7 @@ struct Handle {
 
 pub(crate) fn for_client(call: &Call, task: &MoveTask) -> String {
     match task.handle.split_once('/') {
-        Some((source, id)) if call.sqs.node.image().features.format_level() >= FORMAT_LEVEL => {
+        Some((source, id)) if call.sqs.node.image().features.allows(Gate::SqsTaskHandles) => {
             let handle = Handle { task_id: id.to_owned(), source_arn: call.arn(source) };
             STANDARD.encode(serde_json::json!(handle).to_string())
         }

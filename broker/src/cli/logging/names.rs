@@ -45,7 +45,7 @@ mod tests {
             || {
                 tracing::debug!(target: "goatq_net::server", "line");
                 tracing::debug!(target: "goatq_coordinator::txn", "line");
-                tracing::debug!(target: "goatq_node::coordinators::txn", "line");
+                tracing::debug!(target: "goatq_coordinator_host::txn", "line");
                 tracing::debug!(target: "goatq_storage::log", "line");
             },
         );

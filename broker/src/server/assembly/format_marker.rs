@@ -5,6 +5,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use goatq_controller::format::Gate;
 use goatq_controller::format::{BASE_FORMAT_LEVEL, check_supported};
 use goatq_controller::image::SharedImage;
 use goatq_runtime::threads::offload::Offload;
@@ -14,10 +15,6 @@ use tokio::sync::watch;
 
 const FILE_NAME: &str = ".goatq-format";
 const MAX_BYTES: usize = 64;
-/// From this level, active segments may end in more than a block of zeros.
-const EXTENSION_LEVEL: i16 = 3;
-/// From this level, the journal may be on another disk.
-const EXTERNAL_JOURNAL_LEVEL: i16 = 4;
 
 fn read(disk: &dyn Disk, dir: &Path) -> Option<i16> {
     let content = read_small_file(disk, &dir.join(FILE_NAME), MAX_BYTES).ok()?;
@@ -62,10 +59,10 @@ pub(super) fn apply(dir: &LogDir) {
 }
 
 fn allow_formats(dir: &LogDir, level: i16) {
-    if level >= EXTENSION_LEVEL {
+    if level >= Gate::ExtendedSegments.level() {
         dir.resources().allow_extension();
     }
-    if let Some(journal) = dir.commit().journal().filter(|_| level >= EXTERNAL_JOURNAL_LEVEL) {
+    if let Some(journal) = dir.commit().journal().filter(|_| level >= Gate::ExternalJournal.level()) {
         journal.allow_external();
     }
 }

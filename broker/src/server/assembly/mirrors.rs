@@ -8,11 +8,11 @@ use goatq_cluster::inter_broker::InterBrokerClient;
 use goatq_cluster::lost::LostBrokers;
 use goatq_cluster::metadata::applied::AppliedMetadata;
 use goatq_controller::Controller;
-use goatq_node::coordinators::group::GroupCoordinator;
-use goatq_node::mirror::{Links, Mirrors, PEER_WAIT};
-use goatq_node::share::Shares;
+use goatq_coordinator_host::group::GroupCoordinator;
+use goatq_mirror::{Links, Mirrors, PEER_WAIT};
 use goatq_partition::PartitionRegistry;
 use goatq_partition::directories::Directories;
+use goatq_queues::Shares;
 
 use super::replication;
 use super::start::StartupContext;

@@ -8,8 +8,8 @@ use goatq_cluster::inter_broker::InterBrokerClient;
 use goatq_cluster::lost::LostBrokers;
 use goatq_cluster::metadata::applied::AppliedMetadata;
 use goatq_controller::Controller;
-use goatq_node::share::dead_letters::{COMMIT_TIMEOUT, DeadLetterParts, DeadLetters};
 use goatq_partition::PartitionRegistry;
+use goatq_queues::dead_letters::{COMMIT_TIMEOUT, DeadLetterParts, DeadLetters};
 
 use super::replication;
 use super::start::StartupContext;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use goatq_cluster::metadata::applied::AppliedMetadata;
-use goatq_cluster::replica::tiering::{DiskIdentity, Tiering, TieringState};
+use goatq_cluster::tiering::{DiskIdentity, Tiering, TieringState};
 use goatq_config::LiveConfig;
 use goatq_controller::Controller;
 use goatq_controller::entropy::Entropy;

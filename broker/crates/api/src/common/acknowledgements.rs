@@ -7,10 +7,10 @@ use goatq_config::queue::{GroupQueue, TopicQueue};
 use goatq_controller::image::AclOperation;
 use goatq_coordinator::share::runs::Run;
 use goatq_coordinator::share::state::{DeliveryState, ShareKey};
-use goatq_node::share::loaded::AcknowledgeError;
-use goatq_node::share::partition::{AcknowledgeType, InvalidAcknowledgement};
 use goatq_protocol::message::share_acknowledge::AcknowledgementBatch;
 use goatq_protocol::{ErrorCode, Uuid};
+use goatq_queues::loaded::AcknowledgeError;
+use goatq_queues::partition::{AcknowledgeType, InvalidAcknowledgement};
 use goatq_runtime::telemetry::metrics::shares::ShareMetrics;
 
 use super::partition_error::not_hosted_code;

@@ -7,7 +7,7 @@ use goatq_config::check::list_items;
 use goatq_config::queue::{COPY_RECORD, DEAD_LETTER_TOPIC, GroupQueue};
 use goatq_controller::decide::configs::{AlterConfigsResponse, ConfigChange, ConfigOperation};
 use goatq_controller::decide::owners::{ConfigUpdate, ConfigureWithOwner};
-use goatq_controller::format::ANNOTATIONS_LEVEL;
+use goatq_controller::format::Gate;
 use goatq_controller::image::{AclOperation, ConfigKind, ConfigResource};
 
 use super::submit::{WireError, submit};
@@ -22,7 +22,7 @@ impl RequestContext {
 
     /// Returns whether the metadata can store owners.
     pub(crate) fn stores_owners(&self) -> bool {
-        self.node.image().features.format_level() >= ANNOTATIONS_LEVEL
+        self.node.image().features.allows(Gate::Annotations)
     }
 }
 

@@ -1,9 +1,9 @@
 //! Response fields that ShareFetch and ShareAcknowledge have in common.
 
 use goatq_config::group::ShareRules;
-use goatq_node::share::session::SessionError;
 use goatq_protocol::message::fetch::{LeaderIdAndEpoch, NodeEndpoint};
 use goatq_protocol::{ErrorCode, Uuid};
+use goatq_queues::session::SessionError;
 use goatq_runtime::resources::Resource;
 
 use super::partition_error::leader_hint;

@@ -2,8 +2,8 @@
 //! see.
 
 use goatq_coordinator::share::error::ShareStateError;
-use goatq_node::share::LoadError;
 use goatq_protocol::ErrorCode;
+use goatq_queues::LoadError;
 
 use super::submit::WireError;
 

@@ -4,7 +4,7 @@ use goatq_controller::image::AclOperation;
 use goatq_coordinator::share::error::ShareStateError;
 use goatq_coordinator::share::shard::ShareRequest;
 use goatq_coordinator::share::state::{ShareKey, ShareProgress};
-use goatq_node::coordinators::share::remote::code;
+use goatq_coordinator_host::share::remote::code;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::write_share_group_state::PartitionStateResult;
 

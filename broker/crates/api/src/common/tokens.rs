@@ -3,7 +3,8 @@
 use bytestring::ByteString;
 use goatq_auth::login::Login;
 use goatq_auth::tokens::{TokenConfig, fingerprint};
-use goatq_controller::decide::tokens::{AlterToken, TOKEN_FORMAT_LEVEL, TokenError};
+use goatq_controller::decide::tokens::{AlterToken, TokenError};
+use goatq_controller::format::Gate;
 use goatq_controller::service::calls::LeaderRequest;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::create_delegation_token::TokenPrincipal;
@@ -40,7 +41,7 @@ pub(crate) async fn submit_token<T>(
     cx: &RequestContext,
     command: impl LeaderRequest<Answer = Result<T, TokenError>>,
 ) -> Result<T, ErrorCode> {
-    if cx.node.image().features.format_level() < TOKEN_FORMAT_LEVEL {
+    if !cx.node.image().features.allows(Gate::DelegationTokens) {
         return Err(ErrorCode::UnsupportedVersion);
     }
     submit(cx, command, 0).await.map_err(|(code, _)| code)?.map_err(|error| match error {

@@ -4,7 +4,7 @@ use goatq_controller::decide::mirrors::CreateMirror;
 use goatq_controller::decide::owners::SetMirrorOwner;
 use goatq_controller::image::AclOperation::{self, AlterConfigs, Create, Delete, Read, Write};
 use goatq_controller::image::ConfigKind;
-use goatq_node::mirror::{pattern, standby};
+use goatq_mirror::{pattern, standby};
 use goatq_rpc::mirror::{MirrorCall, MirrorError, Remove, Reversal};
 
 use crate::RequestContext;

@@ -27,6 +27,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use goatq_config::LiveConfig;
+use goatq_controller::format::Gate;
 use goatq_partition::replication::follower::FetchPosition;
 use goatq_partition::{Partition, PartitionRegistry};
 use goatq_protocol::ErrorCode;
@@ -34,7 +35,7 @@ use goatq_protocol::message::fetch::{
     FetchPartition, FetchRequest, FetchResponse, FetchTopic, ForgottenTopic, ReplicaState,
 };
 use goatq_protocol::wire::Records;
-use goatq_rpc::fetch_ahead::{self, SyncingPartition};
+use goatq_rpc::fetch_ahead::SyncingPartition;
 use goatq_runtime::backoff::ExponentialBackoff;
 use goatq_runtime::clock::Clock;
 use goatq_runtime::telemetry::log_limiter::{SharedLogLimiter, log_limited};
@@ -401,8 +402,7 @@ impl LeaderFetcher {
             }
         }
         self.flow.on_response(total_bytes, usize::try_from(self.parts.config.partition_bytes).unwrap_or(0), clocks.0);
-        self.may_fetch_ahead =
-            self.flow.has_backlog() && self.parts.applied.image().features.format_level() >= fetch_ahead::FORMAT_LEVEL;
+        self.may_fetch_ahead = self.flow.has_backlog() && self.parts.applied.image().features.allows(Gate::FetchAhead);
     }
 
     /// Waits until the records that hold up the next fetch are durable, including those fetched from earlier leaders.

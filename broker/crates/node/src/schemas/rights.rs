@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use goatq_auth::audit::Actor;
 use goatq_auth::authorizer::{CLUSTER, PrincipalContext};
 use goatq_config::schemas::SUBJECT_ACL_PREFIX;
+use goatq_controller::format::Gate;
 use goatq_controller::image::{AclOperation, ResourceType};
 use goatq_registry::{Access, Change, Context, Operation, Outcome, Record, Request, Response};
 use goatq_runtime::resources::Holder;
@@ -12,9 +13,6 @@ use goatq_runtime::resources::Holder;
 use super::Schemas;
 use super::replay::Snapshot;
 use super::serve::{STORE_ERROR, TOO_LARGE};
-
-/// From this format level on, every broker parses a stored Protobuf schema of more than 1 MiB.
-const LARGE_SCHEMAS_LEVEL: i16 = 4;
 
 /// The authenticated sender of a request.
 #[derive(Debug, Clone)]
@@ -82,11 +80,11 @@ impl Schemas {
             let (kind, name) = resource(subject.as_deref());
             self.parts.audit.denied(caller.actor(), format_args!("{operation:?}"), format_args!("{kind:?}:{name}"));
         }
-        if image.features.format_level() < LARGE_SCHEMAS_LEVEL && outcome.records.iter().any(Record::adds_large_schema)
-        {
+        if !image.features.allows(Gate::LargeSchemas) && outcome.records.iter().any(Record::adds_large_schema) {
             let message = format!(
-                "A schema of more than 1 MiB without its comments needs format level {LARGE_SCHEMAS_LEVEL}; raise it \
-                 with `goatq cluster upgrade`"
+                "A schema of more than 1 MiB without its comments needs format level {level}; raise it \
+                 with `goatq cluster upgrade`",
+                level = Gate::LargeSchemas.level()
             );
             return Response::error(TOO_LARGE, message).into();
         }

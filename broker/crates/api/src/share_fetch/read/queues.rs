@@ -5,11 +5,11 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use goatq_node::share::Loaded;
-use goatq_node::share::queue::Idle;
-use goatq_node::share::scheduler::{Allowance, Grant, Holder};
 use goatq_partition::PartitionReadError;
 use goatq_protocol::message::share_fetch::AcquiredRecords;
+use goatq_queues::Loaded;
+use goatq_queues::queue::Idle;
+use goatq_queues::scheduler::{Allowance, Grant, Holder};
 
 use super::{Opened, PartitionResult, Reader, load_error};
 use crate::common::share_response::response_room;

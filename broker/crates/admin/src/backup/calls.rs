@@ -1,0 +1,115 @@
+//! Sends backup requests, and finds the leaders of partitions.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use goatq_controller::format::Gate;
+use goatq_protocol::{ErrorCode, Uuid};
+use goatq_rpc::backup::{BackupCall, BackupRequest, VERSION};
+use serde::de::DeserializeOwned;
+
+use super::{failed, transient};
+use crate::topics::Topic;
+use crate::{Admin, AdminError, ErrorKind, Result, Target};
+
+impl Admin {
+    /// Kafka and older releases would close the connection on a backup request.
+    pub(super) async fn require_backups(&self) -> Result<()> {
+        if self.format_levels().await?.0 >= Gate::PrivateRequests.level() {
+            return Ok(());
+        }
+        let message = "backups need a goatQ cluster at format level 2; run `goatq cluster upgrade`";
+        Err(AdminError::new(ErrorKind::Conflict, message))
+    }
+
+    /// Makes a call once. `T` is the result type that its variant names.
+    pub(super) async fn backup_call<T: DeserializeOwned>(
+        &self,
+        target: Target,
+        call: &BackupCall,
+        records: Bytes,
+    ) -> Result<T> {
+        Ok(self.backup_exchange(target, call, records).await?.0)
+    }
+
+    /// Like [`Self::backup_call`], and also returns the response's batches.
+    pub(super) async fn backup_exchange<T: DeserializeOwned>(
+        &self,
+        target: Target,
+        call: &BackupCall,
+        records: Bytes,
+    ) -> Result<(T, Bytes)> {
+        let request = BackupRequest { json: serde_json::to_vec(call).map_err(failed)?.into(), records };
+        let response = self.send(target, &request, VERSION).await?;
+        match response.outcome.result() {
+            Ok(result) => Ok((result, response.records)),
+            Err(error) if error.code == ErrorCode::BrokerNotAvailable.code() => Err(transient(error.message)),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Returns the time that the cluster has recorded for each series of backups, or `None` below format level 3.
+    pub(super) async fn backup_series(&self, applied_index: i64) -> Result<Option<BTreeMap<Uuid, i64>>> {
+        match self.backup_call_any(&BackupCall::Series { applied_index }).await {
+            Err(error) if is_unknown_call(&error) => Ok(None),
+            series => series,
+        }
+    }
+
+    /// Makes a call that any broker can serve, with retries.
+    pub(super) async fn backup_call_any<T: DeserializeOwned>(&self, call: &BackupCall) -> Result<T> {
+        self.retrying(|| self.backup_call(Target::Any, call, Bytes::new())).await
+    }
+}
+
+/// Returns whether the broker runs release 0.2, which lacks the call.
+pub(super) fn is_unknown_call(error: &AdminError) -> bool {
+    error.code == Some(ErrorCode::InvalidRequest)
+}
+
+/// Caches each topic's metadata until a request fails.
+pub(super) struct Leaders<'a> {
+    admin: &'a Admin,
+    topics: RefCell<BTreeMap<String, Topic>>,
+}
+
+impl<'a> Leaders<'a> {
+    pub(super) fn new(admin: &'a Admin) -> Self {
+        Self { admin, topics: RefCell::default() }
+    }
+
+    /// Runs `request` for the partition's leader, with retries.
+    pub(super) async fn call<T>(
+        &self,
+        topic: &str,
+        partition: i32,
+        request: impl AsyncFn(Target) -> Result<T>,
+    ) -> Result<T> {
+        let attempt = || async {
+            let result = async { request(Target::Broker(self.leader(topic, partition).await?)).await }.await;
+            result.inspect_err(|_| drop(self.topics.borrow_mut().remove(topic)))
+        };
+        self.admin.retrying(attempt).await
+    }
+
+    async fn leader(&self, name: &str, partition: i32) -> Result<i32> {
+        if let Some(topic) = self.topics.borrow().get(name) {
+            return topic.leader(partition);
+        }
+        let topic = self.admin.topic(name).await.map_err(maybe_stale)?;
+        self.topics.borrow_mut().entry(name.to_owned()).or_insert(topic).leader(partition)
+    }
+
+    pub(super) async fn is_deleted(&self, name: &str, id: Uuid) -> bool {
+        match self.admin.topic(name).await {
+            Ok(topic) => topic.id != id.to_string(),
+            Err(error) => error.kind == ErrorKind::NotFound,
+        }
+    }
+}
+
+/// Makes "not found" transient: a broker may not know a new topic yet.
+pub(super) fn maybe_stale(error: AdminError) -> AdminError {
+    if error.kind == ErrorKind::NotFound { transient(error.message) } else { error }
+}

@@ -1,0 +1,199 @@
+//! Reads one side of a comparison.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use goatq_auth::access_keys::AccessKey;
+use goatq_config::schemas;
+use goatq_controller::image::ConfigKind;
+use goatq_protocol::Uuid;
+use goatq_protocol::message::fetch::{FetchPartition, FetchRequest, FetchTopic};
+use goatq_protocol::record::{Batch, split};
+use goatq_rpc::backup::{BackupCall, ClusterDescription};
+use goatq_rpc::queue_backlog::QueueSnapshot;
+
+use super::content::Content;
+use super::{CompareOptions, Items};
+use crate::backup::calls::Leaders;
+use crate::backup::cut::RestorePoint;
+use crate::backup::group_offsets::committed_by;
+use crate::backup::manifest::{GroupOffsets, Manifest, TopicCopy, holds_offsets};
+use crate::backup::replay::StoredLog;
+use crate::backup::repository::Repository;
+use crate::backup::{Meter, copy, failed, not_found, queue_states, transient};
+use crate::error::check_fetched;
+use crate::groups::GroupType;
+use crate::offsets::Position;
+use crate::{Admin, Result, check, single};
+
+pub struct Side<'a> {
+    source: Source<'a>,
+    /// With the selected topics. A cluster's has no segments.
+    pub(super) manifest: Manifest,
+}
+
+enum Source<'a> {
+    Cluster(&'a Admin, Leaders<'a>),
+    Backup(&'a Repository),
+}
+
+impl<'a> Side<'a> {
+    pub async fn of_cluster(admin: &'a Admin, options: &CompareOptions) -> Result<Self> {
+        admin.require_backups().await?;
+        let cluster: ClusterDescription = admin.backup_call_any(&BackupCall::Describe { applied_index: 0 }).await?;
+        let share_offsets = admin.share_offsets().await?;
+        let topics = cluster.topics.into_iter().map(|description| TopicCopy { description, partitions: Vec::new() });
+        let manifest = Manifest {
+            topics: topics.collect(),
+            topic_defaults: cluster.topic_defaults,
+            queue_states: admin.queue_states(&share_offsets, &options.selection).await?,
+            share_offsets,
+            settings: cluster.settings,
+            ..Manifest::default()
+        };
+        Self::new(Source::Cluster(admin, Leaders::new(admin)), manifest, options)
+    }
+
+    pub async fn of_backup(repository: &'a Repository, id: Option<&str>, options: &CompareOptions) -> Result<Self> {
+        let manifest = repository.manifest(id.unwrap_or(repository.newest()?), options.parallel).await?;
+        Self::new(Source::Backup(repository), manifest, options)
+    }
+
+    fn new(
+        source: Source<'a>,
+        mut manifest: Manifest,
+        CompareOptions { selection, excluded_users, .. }: &CompareOptions,
+    ) -> Result<Self> {
+        if let Some(pattern) = selection.unmatched(manifest.user_topics().map(|topic| &*topic.description.name)) {
+            return Err(not_found(format!("no topic matches {pattern}")));
+        }
+        manifest
+            .topics
+            .retain(|topic| holds_offsets(&topic.description) || selection.has_topic(&topic.description.name));
+        manifest
+            .settings
+            .configs
+            .retain(|(it, _)| it.kind != ConfigKind::ScramUser || !excluded_users.contains(&it.name));
+        Ok(Self { source, manifest })
+    }
+
+    /// Lists the committed offsets of consumer and streams groups in the selected topics.
+    pub(super) async fn offsets(&self) -> Result<Items> {
+        let ids: BTreeMap<_, _> =
+            self.manifest.user_topics().map(|it| (&it.description.name, it.description.id)).collect();
+        let repository = match &self.source {
+            Source::Cluster(admin, _) => {
+                let groups = admin.offsets_of(|group_type| group_type != GroupType::Share).await?;
+                return Ok(list_offsets(&groups, |topic, offset| ids.contains_key(topic).then_some(*offset)));
+            }
+            Source::Backup(repository) => *repository,
+        };
+        let mut items = Items::new();
+        for topic in self.manifest.topics.iter().filter(|topic| holds_offsets(&topic.description)) {
+            for partition in (0..).take(topic.partitions.len()) {
+                let groups = committed_by(StoredLog { repository, topic, partition }, self.manifest.time_ms).await?;
+                items.extend(list_offsets(&groups, |topic, commit| {
+                    [Uuid::ZERO, *ids.get(topic)?].contains(&commit.topic_id).then_some(commit.offset)
+                }));
+            }
+        }
+        Ok(items)
+    }
+
+    pub(super) async fn access_keys(&self) -> Result<Items> {
+        let Source::Cluster(admin, _) = &self.source else {
+            let keys = self.manifest.settings.access_keys.iter();
+            return Ok(keys
+                .map(|(id, stored)| (id.clone(), AccessKey::parse(stored).map(|key| key.principal).unwrap_or_default()))
+                .collect());
+        };
+        Ok(admin.access_keys(None).await?.into_iter().map(|key| (key.access_key_id, key.principal)).collect())
+    }
+
+    /// Returns the state of each share group that has started in a partition.
+    fn share_groups(&self, topic: &str, partition: i32) -> Result<Vec<(String, QueueSnapshot)>> {
+        let mut groups = Vec::new();
+        for (group, topics) in &self.manifest.share_offsets {
+            let Some(&end_offset) = topics.get(topic).and_then(|starts| starts.get(&partition)) else { continue };
+            let state = self.manifest.queue_states.get(group).and_then(|topics| topics.get(topic)?.get(&partition));
+            let state = state.map(|state| queue_states::decode(state)).transpose()?;
+            groups.push((group.clone(), state.unwrap_or(QueueSnapshot { end_offset, ..QueueSnapshot::default() })));
+        }
+        Ok(groups)
+    }
+
+    pub(super) async fn read(&self, topic: &TopicCopy, partition: i32, meter: &Meter) -> Result<Content> {
+        let name = &topic.description.name;
+        let groups = self.share_groups(name, partition)?;
+        let is_compacted = self.manifest.is_compacted(&topic.description);
+        let new_content = |start| Content::new(start, is_compacted, groups).of_registry(name == schemas::TOPIC);
+        let add = |content: &mut Content, batch: &Batch| {
+            meter.advance(0, batch.size() as u64);
+            content.add(batch)
+        };
+        match &self.source {
+            Source::Backup(repository) => {
+                let start = topic.partitions[partition as usize].start_offset;
+                let mut content = new_content(start);
+                let point = RestorePoint { time_ms: self.manifest.time_ms, filters_records: false };
+                let visit = async |batches: Vec<Batch>, _| batches.iter().try_for_each(|it| add(&mut content, it));
+                StoredLog { repository, topic, partition }.replay(point, start, visit).await?;
+                Ok(content)
+            }
+            Source::Cluster(admin, leaders) => {
+                let log = single(admin.locate(&[(name.clone(), vec![partition])].into(), Position::End, false).await?)?;
+                let mut content = new_content(log.start);
+                let mut offset = log.start;
+                while offset < log.end {
+                    for batch in split(&fetch(admin, leaders, topic, partition, offset).await?) {
+                        let batch = batch.map_err(failed)?;
+                        offset = batch.header().next_offset();
+                        add(&mut content, &batch)?;
+                    }
+                }
+                Ok(content)
+            }
+        }
+    }
+}
+
+fn list_offsets<T>(groups: &GroupOffsets<T>, offset_of: impl Fn(&String, &T) -> Option<i64>) -> Items {
+    let mut items = Items::new();
+    for (group, topics) in groups {
+        for (topic, commits) in topics {
+            let offsets = commits.iter().filter_map(|(index, commit)| Some((index, offset_of(topic, commit)?)));
+            items.extend(
+                offsets.map(|(index, offset)| (format!("group {group} in {topic}-{index}"), offset.to_string())),
+            );
+        }
+    }
+    items
+}
+
+/// Returns the batches from an offset on, or none if the fetch was throttled.
+async fn fetch(
+    admin: &Admin,
+    leaders: &Leaders<'_>,
+    topic: &TopicCopy,
+    partition: i32,
+    fetch_offset: i64,
+) -> Result<Bytes> {
+    let (name, max_bytes) = (&topic.description.name, copy::FETCH_BYTES);
+    let partitions =
+        vec![FetchPartition { partition, fetch_offset, partition_max_bytes: max_bytes, ..Default::default() }];
+    let topics = vec![FetchTopic { topic_id: topic.description.id, partitions, ..Default::default() }];
+    let request =
+        FetchRequest { max_wait_ms: copy::FETCH_WAIT_MS, min_bytes: 1, max_bytes, topics, ..Default::default() };
+    let attempt = async |leader| {
+        let response = admin.send(leader, &request, copy::FETCH_VERSION).await?;
+        check(response.error_code, None)?;
+        let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next().unwrap_or_default();
+        check_fetched(name, partition, fetch_offset, data.error_code)?;
+        let records = data.records.unwrap_or_default().into_bytes();
+        if records.is_empty() && response.throttle_time_ms == 0 {
+            return Err(transient(format!("it returns nothing at offset {fetch_offset}")));
+        }
+        Ok(records)
+    };
+    leaders.call(name, partition, attempt).await
+}

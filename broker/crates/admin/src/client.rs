@@ -1,0 +1,274 @@
+//! Routes requests to brokers, reuses connections and retries transient failures.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use bytestring::ByteString;
+use futures_util::future::{BoxFuture, join_all};
+use goatq_net::client::{Client, ClientError};
+use goatq_protocol::client::ClientCodec;
+use goatq_protocol::wire::Request;
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::cluster::Broker;
+use super::{AdminError, ErrorKind, Result};
+
+/// The timeout that requests carry, in milliseconds.
+pub(crate) const TIMEOUT_MS: i32 = 30_000;
+/// Longer than [`TIMEOUT_MS`], so that the broker's own error arrives first.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(35);
+/// How long one broker may delay a query that goes to all of them.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(15);
+/// The same for a query that a healthy broker answers from memory.
+pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+const MIN_BACKOFF: Duration = Duration::from_millis(25);
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_IDLE_PER_BROKER: usize = 4;
+pub(crate) const CONNECTION_CLOSED: &str = "the broker closed the connection";
+
+/// Opens authenticated connections. It reports a rejected login as [`io::ErrorKind::PermissionDenied`].
+pub trait Connector: Send + Sync {
+    /// Connects to `broker`, or to a bootstrap broker.
+    fn connect<'a>(&'a self, broker: Option<&'a Broker>) -> BoxFuture<'a, io::Result<Box<dyn Connection>>>;
+}
+
+/// A connection with one request in flight. It is dropped after an error or a cancellation.
+pub trait Connection: Send {
+    /// Sends a request frame, which includes its length prefix. Returns the response frame without the prefix.
+    fn exchange(&mut self, request: Vec<Bytes>) -> BoxFuture<'_, io::Result<Bytes>>;
+}
+
+impl Connection for Client {
+    fn exchange(&mut self, request: Vec<Bytes>) -> BoxFuture<'_, io::Result<Bytes>> {
+        Box::pin(async move {
+            self.call_encoded(request).await.map_err(|error| match error {
+                ClientError::Io(error) => error,
+                error => io::Error::other(error),
+            })
+        })
+    }
+}
+
+/// The recipient of a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Target {
+    Any,
+    Broker(i32),
+}
+
+/// A client of one cluster. Its operations may run concurrently.
+pub struct Admin {
+    connector: Arc<dyn Connector>,
+    client_id: ByteString,
+    retry_for: Duration,
+    /// The addresses from the latest responses.
+    brokers: Mutex<BTreeMap<i32, Broker>>,
+    /// The broker that gets the requests for [`Target::Any`], until one of them fails.
+    preferred: Mutex<Option<i32>>,
+    idle: Mutex<BTreeMap<Target, Vec<Box<dyn Connection>>>>,
+}
+
+impl Admin {
+    /// Creates a client that connects on first use, and retries an operation's transient failures for `retry_for`.
+    pub fn new(connector: Arc<dyn Connector>, client_id: &str, retry_for: Duration) -> Self {
+        let (brokers, preferred, idle) = Default::default();
+        Self { connector, client_id: client_id.into(), retry_for, brokers, preferred, idle }
+    }
+
+    /// Sends a request once. The caller checks the error codes in the response.
+    pub async fn send<R: Request>(&self, target: Target, request: &R, version: i16) -> Result<R::Response> {
+        let mut codec = ClientCodec::new(self.client_id.clone());
+        let invalid = |error| AdminError::new(ErrorKind::Invalid, format!("invalid {} request: {error}", R::KEY));
+        let frame = self.exchange(target, codec.encode(request, version).map_err(invalid)?).await?;
+        let malformed = |error| AdminError::new(ErrorKind::Failed, format!("invalid {} response: {error}", R::KEY));
+        codec.decode(frame, version).map_err(malformed)
+    }
+
+    /// Sends a request and converts its response with `read`, retrying transient failures of both.
+    pub(crate) async fn call<R: Request, T>(
+        &self,
+        target: Target,
+        request: &R,
+        version: i16,
+        read: impl Fn(R::Response) -> Result<T>,
+    ) -> Result<T> {
+        self.retrying(|| async { self.send(target, request, version).await.and_then(&read) }).await
+    }
+
+    /// Sends each broker its read-only request, concurrently and once.
+    pub(crate) async fn query_each<R: Request>(
+        &self,
+        requests: Vec<(i32, R)>,
+        version: i16,
+    ) -> Vec<(i32, Result<R::Response>)> {
+        self.query_each_within(requests, version, QUERY_TIMEOUT).await
+    }
+
+    /// Like [`Admin::query_each`], with another time limit.
+    pub(crate) async fn query_each_within<R: Request>(
+        &self,
+        requests: Vec<(i32, R)>,
+        version: i16,
+        limit: Duration,
+    ) -> Vec<(i32, Result<R::Response>)> {
+        let queries = requests
+            .into_iter()
+            .map(|(id, request)| async move { (id, self.query(id, &request, version, limit).await) });
+        join_all(queries).await
+    }
+
+    /// Sends a broker a read-only request once, and waits at most `limit` for the response.
+    pub(crate) async fn query<R: Request>(
+        &self,
+        id: i32,
+        request: &R,
+        version: i16,
+        limit: Duration,
+    ) -> Result<R::Response> {
+        let response = timeout(limit, self.send(Target::Broker(id), request, version)).await;
+        response.map_err(|_| AdminError::new(ErrorKind::Unreachable, format!("broker {id} does not respond"))).flatten()
+    }
+
+    /// Repeats `attempt` while it fails with a transient error and the retry period lasts.
+    pub async fn retrying<T, F: Future<Output = Result<T>>>(&self, attempt: impl Fn() -> F) -> Result<T> {
+        let mut backoff = self.backoff();
+        loop {
+            let error = match attempt().await {
+                Ok(value) => return Ok(value),
+                Err(error) => error,
+            };
+            backoff.after(error).await?;
+        }
+    }
+
+    pub(crate) fn backoff(&self) -> Backoff {
+        Backoff { retry_for: self.retry_for, first_failure: None, delay: MIN_BACKOFF }
+    }
+
+    pub(crate) fn remember_brokers(&self, brokers: impl Iterator<Item = Broker>) {
+        self.brokers.lock().extend(brokers.map(|broker| (broker.id, broker)));
+    }
+
+    /// Returns the ids of the brokers that earlier responses listed.
+    pub(crate) fn known_brokers(&self) -> Vec<i32> {
+        self.brokers.lock().keys().copied().collect()
+    }
+
+    /// Sends the requests for [`Target::Any`] to this broker instead of a bootstrap broker.
+    pub(crate) fn prefer(&self, broker: i32) {
+        *self.preferred.lock() = Some(broker);
+    }
+
+    /// The future is boxed because looking up a broker's address sends a request in turn.
+    fn exchange(&self, target: Target, request: Vec<Bytes>) -> BoxFuture<'_, Result<Bytes>> {
+        Box::pin(async move {
+            let preferred = self.preferred.lock().map(Target::Broker);
+            let target = preferred.filter(|_| target == Target::Any).unwrap_or(target);
+            let broker = match target {
+                Target::Any => None,
+                Target::Broker(id) => Some(self.broker(id).await?),
+            };
+            let exchange = async {
+                let idle = self.idle.lock().get_mut(&target).and_then(Vec::pop);
+                let mut connection = match idle {
+                    Some(connection) => connection,
+                    None => self.connect(broker.as_ref()).await?,
+                };
+                let response = connection.exchange(request).await?;
+                let mut idle = self.idle.lock();
+                let idle = idle.entry(target).or_default();
+                idle.push(connection);
+                idle.truncate(MAX_IDLE_PER_BROKER);
+                Ok(response)
+            };
+            let result = timeout(REQUEST_TIMEOUT, exchange).await;
+            result.unwrap_or_else(|_| Err(io::Error::other("the request timed out"))).map_err(|error| {
+                self.idle.lock().remove(&target);
+                self.preferred.lock().take_if(|id| target == Target::Broker(*id));
+                connection_error(target, &error)
+            })
+        })
+    }
+
+    /// Connects, and falls back to the other known brokers when the bootstrap brokers are gone.
+    async fn connect(&self, broker: Option<&Broker>) -> io::Result<Box<dyn Connection>> {
+        let error = match self.connector.connect(broker).await {
+            Err(error) if broker.is_none() && error.kind() != io::ErrorKind::PermissionDenied => error,
+            result => return result,
+        };
+        let others: Vec<_> = self.brokers.lock().values().filter(|broker| !broker.fenced).cloned().collect();
+        for other in &others {
+            if let Ok(connection) = self.connector.connect(Some(other)).await {
+                return Ok(connection);
+            }
+        }
+        Err(error)
+    }
+
+    async fn broker(&self, id: i32) -> Result<Broker> {
+        if !self.brokers.lock().contains_key(&id) {
+            self.cluster().await?;
+        }
+        let broker = self.brokers.lock().get(&id).cloned();
+        broker.ok_or_else(|| AdminError::new(ErrorKind::NotFound, format!("broker {id} is not registered")))
+    }
+}
+
+fn connection_error(target: Target, error: &io::Error) -> AdminError {
+    let error = match error.kind() {
+        io::ErrorKind::PermissionDenied => AdminError::new(ErrorKind::Unauthenticated, error.to_string()),
+        io::ErrorKind::UnexpectedEof if error.get_ref().is_none() => {
+            AdminError::new(ErrorKind::Unreachable, CONNECTION_CLOSED)
+        }
+        _ => AdminError::new(ErrorKind::Unreachable, error.to_string()),
+    };
+    match target {
+        Target::Any => error,
+        Target::Broker(id) => error.about(format_args!("broker {id}")),
+    }
+}
+
+/// The pauses between the attempts of one operation.
+pub(crate) struct Backoff {
+    retry_for: Duration,
+    /// The period starts here, so that a request that timed out is retried too.
+    first_failure: Option<Instant>,
+    delay: Duration,
+}
+
+impl Backoff {
+    /// Pauses before the next attempt, or returns the error if it is permanent or the time is up.
+    pub(crate) async fn after(&mut self, error: AdminError) -> Result<()> {
+        if !error.is_transient() || self.first_failure.get_or_insert_with(Instant::now).elapsed() >= self.retry_for {
+            return Err(error);
+        }
+        sleep(self.delay).await;
+        self.delay = (self.delay * 2).min(MAX_BACKOFF);
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Never completes a connection.
+    struct Silent;
+
+    impl Connector for Silent {
+        fn connect<'a>(&'a self, _: Option<&'a Broker>) -> BoxFuture<'a, io::Result<Box<dyn Connection>>> {
+            Box::pin(std::future::pending())
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_timeout_longer_than_the_retry_period_is_retried_once() {
+        let (admin, started) = (Admin::new(Arc::new(Silent), "test", REQUEST_TIMEOUT / 2), Instant::now());
+        assert_eq!(admin.cluster().await.unwrap_err().kind, ErrorKind::Unreachable);
+        assert_eq!(started.elapsed().as_secs(), 2 * REQUEST_TIMEOUT.as_secs());
+    }
+}

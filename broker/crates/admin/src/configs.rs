@@ -1,0 +1,150 @@
+//! Configs of topics, brokers and groups.
+
+use std::collections::BTreeMap;
+
+use bytestring::ByteString;
+use goatq_protocol::message::describe_configs::{DescribeConfigsResource, DescribeConfigsResult};
+use goatq_protocol::message::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
+use goatq_protocol::message::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
+use serde::Serialize;
+
+use super::{Admin, Result, Target, check, single};
+
+#[derive(Debug, Clone)]
+pub enum Resource {
+    Topic(String),
+    Broker(i32),
+    /// The dynamic defaults of all brokers.
+    Cluster,
+    Group(String),
+}
+
+#[derive(Debug, Clone, Serialize)]
+pub struct ConfigEntry {
+    pub name: String,
+    pub value: Option<String>,
+    /// Where the value is set: `topic`, `group`, `broker`, `cluster`, `static` or `default`.
+    pub source: &'static str,
+    pub(crate) read_only: bool,
+    pub sensitive: bool,
+}
+
+/// The operations of IncrementalAlterConfigs.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum ConfigOperation {
+    Set = 0,
+    Delete = 1,
+    Append = 2,
+    Subtract = 3,
+}
+
+impl ConfigOperation {
+    pub(crate) fn on(self, name: &str, value: Option<&str>) -> AlterableConfig {
+        AlterableConfig { name: name.into(), config_operation: self as i8, value: value.map(Into::into) }
+    }
+}
+
+impl Resource {
+    /// Returns Kafka's resource type and name.
+    fn to_wire(&self) -> (i8, ByteString) {
+        match self {
+            Self::Topic(name) => (2, name.as_str().into()),
+            Self::Broker(id) => (4, id.to_string().into()),
+            Self::Cluster => (4, ByteString::new()),
+            Self::Group(name) => (32, name.as_str().into()),
+        }
+    }
+
+    fn target(&self) -> Target {
+        match self {
+            Self::Broker(id) => Target::Broker(*id),
+            _ => Target::Any,
+        }
+    }
+}
+
+/// Builds a request for `keys`, or for all keys if that is empty.
+pub(crate) fn describe_request(resources: &[Resource], keys: &[&str]) -> DescribeConfigsRequest {
+    let resources = resources.iter().map(Resource::to_wire).map(|(resource_type, resource_name)| {
+        let configuration_keys = (!keys.is_empty()).then(|| keys.iter().map(|key| (*key).into()).collect());
+        DescribeConfigsResource { resource_type, resource_name, configuration_keys }
+    });
+    DescribeConfigsRequest { resources: resources.collect(), ..Default::default() }
+}
+
+pub(crate) fn entries(result: &DescribeConfigsResult) -> Result<Vec<ConfigEntry>> {
+    check(result.error_code, result.error_message.as_deref())?;
+    let entries = result.configs.iter().map(|config| ConfigEntry {
+        name: config.name.to_string(),
+        value: config.value.as_deref().map(str::to_owned),
+        source: match config.config_source {
+            1 => "topic",
+            2 => "broker",
+            3 => "cluster",
+            4 => "static",
+            8 => "group",
+            _ => "default",
+        },
+        read_only: config.read_only,
+        sensitive: config.is_sensitive,
+    });
+    let mut entries: Vec<_> = entries.collect();
+    entries.sort_by(|a, b| a.name.cmp(&b.name));
+    Ok(entries)
+}
+
+/// Returns the parsed value of a key.
+pub fn value_of<T: std::str::FromStr>(entries: &[ConfigEntry], key: &str) -> Option<T> {
+    entries.iter().find(|entry| entry.name == key)?.value.as_ref()?.parse().ok()
+}
+
+fn operations(changes: &BTreeMap<String, Option<String>>) -> Vec<AlterableConfig> {
+    let operation =
+        |value: &Option<String>| if value.is_some() { ConfigOperation::Set } else { ConfigOperation::Delete };
+    changes.iter().map(|(name, value)| operation(value).on(name, value.as_deref())).collect()
+}
+
+impl Admin {
+    pub async fn configs(&self, resource: &Resource) -> Result<Vec<ConfigEntry>> {
+        let request = describe_request(std::slice::from_ref(resource), &[]);
+        self.call(resource.target(), &request, 4, |response| entries(&single(response.results)?)).await
+    }
+
+    /// Sets the keys that have a value and deletes the others, in one step.
+    pub async fn alter_configs(&self, resource: &Resource, changes: &BTreeMap<String, Option<String>>) -> Result<()> {
+        self.send_config_operations(resource, operations(changes), false).await
+    }
+
+    /// Checks the changes of [`Self::alter_configs`] without applying them.
+    pub async fn validate_configs(
+        &self,
+        resource: &Resource,
+        changes: &BTreeMap<String, Option<String>>,
+    ) -> Result<()> {
+        self.send_config_operations(resource, operations(changes), true).await
+    }
+
+    pub(crate) async fn apply_config_operations(
+        &self,
+        resource: &Resource,
+        configs: Vec<AlterableConfig>,
+    ) -> Result<()> {
+        self.send_config_operations(resource, configs, false).await
+    }
+
+    async fn send_config_operations(
+        &self,
+        resource: &Resource,
+        configs: Vec<AlterableConfig>,
+        validate_only: bool,
+    ) -> Result<()> {
+        let (resource_type, resource_name) = resource.to_wire();
+        let resources = vec![AlterConfigsResource { resource_type, resource_name, configs }];
+        let request = IncrementalAlterConfigsRequest { resources, validate_only };
+        self.call(resource.target(), &request, 1, |response| {
+            let result = single(response.responses)?;
+            check(result.error_code, result.error_message.as_deref())
+        })
+        .await
+    }
+}

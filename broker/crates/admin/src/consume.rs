@@ -1,0 +1,276 @@
+//! Reads records without a group. A [`Cursor`] holds all of a reader's state.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use bytes::Bytes;
+use goatq_protocol::ErrorCode;
+use goatq_protocol::message::FetchRequest;
+use goatq_protocol::message::fetch::{FetchPartition, FetchTopic, PartitionData};
+use goatq_protocol::record::{BatchError, Limits, Record, RecordHeader, split};
+use serde::{Deserialize, Serialize, Serializer};
+
+use super::error::check_fetched;
+use super::offsets::Position;
+use super::{Admin, AdminError, ErrorKind, Result, check};
+
+/// The most that one fetch requests from one broker. A larger first batch is still returned.
+const MAX_FETCH_BYTES: usize = 4 << 20;
+const MIN_PARTITION_BYTES: usize = 16 << 10;
+/// Bounds both a decompressed batch and the records that one fetch decodes.
+const MAX_DECODED_BYTES: usize = 64 << 20;
+const MAX_WAIT: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Cursor {
+    pub topic: String,
+    pub read_committed: bool,
+    /// The partitions to read, each with its next offset.
+    pub next: BTreeMap<i32, i64>,
+    /// The end offsets as of the last seek or fetch.
+    pub end: BTreeMap<i32, i64>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub struct FetchLimits {
+    pub max_records: usize,
+    /// The last record may exceed this.
+    pub max_bytes: usize,
+    /// How long to wait for new records when the cursor is at the end.
+    pub wait: Duration,
+}
+
+#[derive(Debug, Clone, Serialize)]
+pub struct ConsumedRecord {
+    pub partition: i32,
+    pub offset: i64,
+    pub timestamp: i64,
+    #[serde(serialize_with = "payload")]
+    pub key: Option<Bytes>,
+    #[serde(serialize_with = "payload")]
+    pub value: Option<Bytes>,
+    #[serde(serialize_with = "headers")]
+    pub headers: Vec<(String, Option<Bytes>)>,
+}
+
+/// Writes UTF-8 as a string, and other bytes as `{"base64": ...}`.
+fn payload<S: Serializer>(bytes: &Option<Bytes>, serializer: S) -> Result<S::Ok, S::Error> {
+    let Some(bytes) = bytes else { return serializer.serialize_none() };
+    match str::from_utf8(bytes) {
+        Ok(text) => serializer.serialize_str(text),
+        Err(_) => serializer.collect_map([("base64", BASE64.encode(bytes))]),
+    }
+}
+
+fn headers<S: Serializer>(headers: &[(String, Option<Bytes>)], serializer: S) -> Result<S::Ok, S::Error> {
+    #[derive(Serialize)]
+    struct Header<'a> {
+        key: &'a str,
+        #[serde(serialize_with = "payload")]
+        value: &'a Option<Bytes>,
+    }
+    serializer.collect_seq(headers.iter().map(|(key, value)| Header { key, value }))
+}
+
+impl ConsumedRecord {
+    fn new(partition: i32, Record { offset, timestamp, key, value, headers, .. }: Record) -> Self {
+        let headers = headers.into_iter().map(|header| (String::from_utf8_lossy(&header.key).into(), header.value));
+        Self { partition, offset, timestamp, key, value, headers: headers.collect() }
+    }
+
+    /// Returns the memory that the record occupies.
+    pub(crate) fn size(&self) -> usize {
+        let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
+        let headers = self.headers.iter().map(|header| size_of_val(header) + header.0.len() + length(&header.1));
+        size_of::<Self>() + length(&self.key) + length(&self.value) + headers.sum::<usize>()
+    }
+}
+
+/// The records fetched from one partition.
+struct Decoded {
+    partition: i32,
+    records: VecDeque<ConsumedRecord>,
+    /// Where to continue after these records. It skips markers, aborted records and gaps from compaction.
+    resume: i64,
+}
+
+impl Decoded {
+    /// Appends the visible records from `resume` on, until there are `max_records` or `budget` bytes are used.
+    fn read(&mut self, data: PartitionData, max_records: usize, budget: &mut usize) -> Result<(), BatchError> {
+        let mut aborted = data.aborted_transactions.unwrap_or_default();
+        aborted.sort_by_key(|transaction| Reverse(transaction.first_offset));
+        let mut aborting = BTreeSet::new();
+        for batch in split(&data.records.unwrap_or_default().into_bytes()) {
+            let batch = match batch {
+                // A response may end in the middle of a batch.
+                Err(BatchError::Truncated { .. }) => break,
+                batch => batch?,
+            };
+            batch.verify_crc()?;
+            let header = batch.header();
+            while let Some(begun) = aborted.pop_if(|transaction| transaction.first_offset <= header.last_offset()) {
+                aborting.insert(begun.producer_id);
+            }
+            if header.is_control() {
+                aborting.remove(&header.producer_id);
+            } else if !(header.is_transactional() && aborting.contains(&header.producer_id)) {
+                for record in
+                    batch.views(Limits { max_decompressed_bytes: MAX_DECODED_BYTES as u64 }, MAX_DECODED_BYTES)
+                {
+                    if self.records.len() >= max_records || *budget == 0 {
+                        return Ok(());
+                    }
+                    let record = record?;
+                    if record.offset >= self.resume {
+                        if record.header_count() > MAX_DECODED_BYTES / size_of::<RecordHeader>() {
+                            return Err(BatchError::TooLarge { limit: MAX_DECODED_BYTES as u64 });
+                        }
+                        let record = ConsumedRecord::new(self.partition, record.into_record());
+                        *budget = budget.saturating_sub(record.size());
+                        self.resume = record.offset.saturating_add(1);
+                        self.records.push_back(record);
+                    }
+                }
+            }
+            self.resume = self.resume.max(header.next_offset());
+        }
+        Ok(())
+    }
+}
+
+impl Cursor {
+    pub fn at_end(&self) -> bool {
+        self.next.iter().all(|(partition, next)| self.end.get(partition).is_none_or(|end| next >= end))
+    }
+
+    fn request(&self, mut offsets: Vec<(i32, i64)>, limits: FetchLimits) -> FetchRequest {
+        // The broker fills the response in request order, so vary which partition comes first.
+        let first = offsets.iter().fold(0, |hash, (_, offset)| crc32c::crc32c_append(hash, &offset.to_be_bytes()));
+        let count = offsets.len().max(1);
+        offsets.rotate_left(first as usize % count);
+        let max_bytes = limits.max_bytes.min(MAX_FETCH_BYTES);
+        let partitions = offsets.into_iter().map(|(partition, fetch_offset)| FetchPartition {
+            partition,
+            fetch_offset,
+            partition_max_bytes: (max_bytes / count).max(MIN_PARTITION_BYTES) as i32,
+            ..Default::default()
+        });
+        let topic = self.topic.as_str().into();
+        FetchRequest {
+            max_wait_ms: if self.at_end() { limits.wait.min(MAX_WAIT).as_millis() as i32 } else { 0 },
+            min_bytes: 1,
+            max_bytes: max_bytes as i32,
+            isolation_level: self.read_committed.into(),
+            topics: vec![FetchTopic { topic, partitions: partitions.collect(), ..Default::default() }],
+            ..Default::default()
+        }
+    }
+
+    /// Takes the oldest records across partitions, keeping each partition's order, and advances past them.
+    fn advance(&mut self, mut fetched: Vec<Decoded>, limits: FetchLimits) -> Vec<ConsumedRecord> {
+        let head =
+            |index: usize, from: &Decoded| Some(Reverse((from.records.front()?.timestamp, from.partition, index)));
+        let mut heads: BinaryHeap<_> =
+            fetched.iter().enumerate().filter_map(|(index, from)| head(index, from)).collect();
+        let (mut records, mut bytes) = (Vec::new(), 0);
+        while records.len() < limits.max_records
+            && bytes < limits.max_bytes
+            && let Some(Reverse((_, _, index))) = heads.pop()
+            && let Some(record) = fetched[index].records.pop_front()
+        {
+            bytes += record.size();
+            records.push(record);
+            heads.extend(head(index, &fetched[index]));
+        }
+        for from in fetched {
+            self.next.insert(from.partition, from.records.front().map_or(from.resume, |record| record.offset));
+        }
+        records
+    }
+}
+
+impl Admin {
+    /// Returns a cursor at `position` in the given partitions, or in all if none is given.
+    pub async fn seek(
+        &self,
+        topic: &str,
+        partitions: &[i32],
+        position: Position,
+        read_committed: bool,
+    ) -> Result<Cursor> {
+        let selection = BTreeMap::from([(topic.to_owned(), partitions.to_vec())]);
+        let located = self.locate(&selection, position, read_committed).await?;
+        Ok(Cursor {
+            topic: topic.to_owned(),
+            read_committed,
+            next: located.iter().map(|at| (at.partition, at.offset)).collect(),
+            end: located.iter().map(|at| (at.partition, at.end)).collect(),
+        })
+    }
+
+    /// Returns the next records, which may be none even before the end. A partition's failure is reported once the
+    /// other partitions have no records to return.
+    pub async fn fetch(&self, cursor: &mut Cursor, limits: FetchLimits) -> Result<Vec<ConsumedRecord>> {
+        let mut backoff = self.backoff();
+        loop {
+            let mut failure = None;
+            let responses = self.fetch_from_leaders(cursor, limits, &mut failure).await?;
+            let (mut fetched, mut budget) = (Vec::new(), MAX_DECODED_BYTES);
+            for data in responses {
+                let partition = data.partition_index;
+                let Some(&resume) = cursor.next.get(&partition) else { continue };
+                if data.error_code == ErrorCode::OffsetOutOfRange.code() {
+                    let position = Position::Offset(resume);
+                    let nearest = self.seek(&cursor.topic, &[partition], position, cursor.read_committed).await?;
+                    cursor.next.extend(nearest.next);
+                    cursor.end.extend(nearest.end);
+                } else if let Err(error) = check_fetched(&cursor.topic, partition, resume, data.error_code) {
+                    failure = Some(error);
+                } else {
+                    let end = if cursor.read_committed { data.last_stable_offset } else { data.high_watermark };
+                    cursor.end.insert(partition, end);
+                    let mut decoded = Decoded { partition, records: VecDeque::new(), resume };
+                    if let Err(error) = decoded.read(data, limits.max_records, &mut budget) {
+                        let message =
+                            format!("cannot read {}-{partition} at {}: {error}", cursor.topic, decoded.resume);
+                        failure = Some(AdminError::new(ErrorKind::Failed, message));
+                    }
+                    fetched.push(decoded);
+                }
+            }
+            let records = cursor.advance(fetched, limits);
+            match failure {
+                Some(error) if records.is_empty() => backoff.after(error).await?,
+                _ => return Ok(records),
+            }
+        }
+    }
+
+    async fn fetch_from_leaders(
+        &self,
+        cursor: &Cursor,
+        limits: FetchLimits,
+        failure: &mut Option<AdminError>,
+    ) -> Result<Vec<PartitionData>> {
+        let topic = self.topic(&cursor.topic).await?;
+        let mut leaders: BTreeMap<i32, Vec<_>> = BTreeMap::new();
+        for (&partition, &offset) in &cursor.next {
+            match topic.leader(partition) {
+                Ok(leader) => leaders.entry(leader).or_default().push((partition, offset)),
+                Err(error) => *failure = Some(error),
+            }
+        }
+        let requests = leaders.into_iter().map(|(id, offsets)| (id, cursor.request(offsets, limits))).collect();
+        let mut partitions = Vec::new();
+        for (_, response) in self.query_each(requests, 12).await {
+            match response.and_then(|response| check(response.error_code, None).map(|()| response.responses)) {
+                Ok(topics) => partitions.extend(topics.into_iter().flat_map(|topic| topic.partitions)),
+                Err(error) => *failure = Some(error),
+            }
+        }
+        Ok(partitions)
+    }
+}

@@ -1,0 +1,131 @@
+//! Leader elections, and what an unclean one may lose.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use goatq_protocol::ErrorCode;
+use goatq_protocol::message::describe_topic_partitions::{DescribeTopicPartitionsRequest, TopicRequest};
+use goatq_protocol::message::elect_leaders::TopicPartitions;
+use goatq_protocol::message::list_offsets::{LATEST_TIMESTAMP, ListOffsetsPartition, ListOffsetsTopic};
+use goatq_protocol::message::{ElectLeadersRequest, ListOffsetsRequest};
+use serde::Serialize;
+
+use super::{Admin, ErrorKind, Result, TIMEOUT_MS, Target, check, single};
+
+/// Replica id that lets ListOffsets query any replica, not just the leader.
+const DEBUGGING: i32 = -2;
+
+#[derive(Debug, Clone, Copy)]
+pub enum ElectionType {
+    Preferred = 0,
+    Unclean = 1,
+}
+
+#[derive(Debug, Clone, Serialize)]
+pub struct Election {
+    pub topic: String,
+    pub partition: i32,
+    /// Also true if no election was needed.
+    pub elected: bool,
+    pub message: String,
+}
+
+#[derive(Debug, Clone, Serialize)]
+pub struct LeaderlessPartition {
+    pub topic: String,
+    pub partition: i32,
+    pub isr: Vec<i32>,
+    /// In election order: the first reachable one would be elected.
+    pub replicas: Vec<Candidate>,
+}
+
+#[derive(Debug, Clone, Serialize)]
+pub struct Candidate {
+    pub id: i32,
+    /// Unknown if the replica is unreachable.
+    pub end_offset: Option<i64>,
+}
+
+impl Admin {
+    pub async fn elect_leaders(&self, kind: ElectionType, partitions: &[(&str, i32)]) -> Result<Vec<Election>> {
+        if partitions.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
+        partitions.iter().for_each(|(topic, partition)| topics.entry(topic).or_default().push(*partition));
+        let topics = topics.into_iter().map(|(topic, partitions)| TopicPartitions { topic: topic.into(), partitions });
+        let topic_partitions = Some(topics.collect());
+        let request = ElectLeadersRequest { election_type: kind as i8, topic_partitions, timeout_ms: TIMEOUT_MS };
+        self.call(Target::Any, &request, 2, |response| {
+            check(response.error_code, None)?;
+            let elections = response.replica_election_results.iter().flat_map(|topic| {
+                topic.partition_result.iter().map(|result| Election {
+                    topic: topic.topic.to_string(),
+                    partition: result.partition_id,
+                    elected: [0, ErrorCode::ElectionNotNeeded.code()].contains(&result.error_code),
+                    message: result.error_message.as_deref().unwrap_or_default().to_owned(),
+                })
+            });
+            Ok(elections.collect())
+        })
+        .await
+    }
+
+    /// Returns the partitions without a leader, in one topic or in all.
+    pub async fn leaderless(&self, only: Option<&str>) -> Result<Vec<LeaderlessPartition>> {
+        let mut entries = Vec::new();
+        for topic in self.topics(None).await?.into_iter().filter(|topic| only.is_none_or(|name| name == topic.name)) {
+            let leaderless = topic.partitions.into_iter().filter(|partition| partition.leader.is_none());
+            entries.extend(leaderless.map(|partition| LeaderlessPartition {
+                topic: topic.name.clone(),
+                partition: partition.partition,
+                isr: partition.isr,
+                replicas: partition.replicas.into_iter().map(|id| Candidate { id, end_offset: None }).collect(),
+            }));
+        }
+        sort_by_election_order(self, &mut entries).await?;
+        for broker in self.cluster().await?.live_brokers() {
+            for entry in &mut entries {
+                let Some(replica) = entry.replicas.iter_mut().find(|replica| replica.id == broker) else { continue };
+                match log_end_offset(self, broker, &entry.topic, entry.partition).await {
+                    Err(error) if error.kind == ErrorKind::Unreachable => break,
+                    end_offset => replica.end_offset = end_offset.ok(),
+                }
+            }
+        }
+        Ok(entries)
+    }
+}
+
+/// Sorts replicas that restarted with data loss last, as the controller does in an election.
+async fn sort_by_election_order(admin: &Admin, entries: &mut [LeaderlessPartition]) -> Result<()> {
+    let topics: BTreeSet<&str> = entries.iter().map(|entry| entry.topic.as_str()).collect();
+    let topics = topics.into_iter().map(|name| TopicRequest { name: name.into() }).collect();
+    let mut request = DescribeTopicPartitionsRequest { topics, ..DescribeTopicPartitionsRequest::default() };
+    loop {
+        let response = admin.send(Target::Any, &request, 0).await?;
+        for topic in response.topics {
+            let name = topic.name.unwrap_or_default();
+            for partition in topic.partitions {
+                let is_match = |entry: &&mut LeaderlessPartition| {
+                    (&*entry.topic, entry.partition) == (&*name, partition.partition_index)
+                };
+                let Some(entry) = entries.iter_mut().find(is_match) else { continue };
+                let last_known_elr = partition.last_known_elr.unwrap_or_default();
+                entry.replicas.sort_by_key(|replica| last_known_elr.contains(&replica.id));
+            }
+        }
+        let Some(next) = response.next_cursor else { return Ok(()) };
+        request.cursor = Some(next);
+    }
+}
+
+async fn log_end_offset(admin: &Admin, broker: i32, topic: &str, partition_index: i32) -> Result<i64> {
+    let timestamp = LATEST_TIMESTAMP;
+    let partitions = vec![ListOffsetsPartition { partition_index, timestamp, ..ListOffsetsPartition::default() }];
+    let topics = vec![ListOffsetsTopic { name: topic.into(), partitions }];
+    let request = ListOffsetsRequest { replica_id: DEBUGGING, topics, ..ListOffsetsRequest::default() };
+    let response = admin.send(Target::Broker(broker), &request, 9).await?;
+    let partition = single(single(response.topics)?.partitions)?;
+    check(partition.error_code, None)?;
+    Ok(partition.offset)
+}

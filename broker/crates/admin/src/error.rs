@@ -1,0 +1,156 @@
+//! Failures of administrative operations, classified for exit codes and HTTP statuses.
+
+use std::fmt::{self, Display};
+
+use goatq_protocol::ErrorCode;
+use serde::{Serialize, Serializer};
+
+pub type Result<T, E = AdminError> = std::result::Result<T, E>;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ErrorKind {
+    /// The broker sent no response.
+    Unreachable,
+    Unauthenticated,
+    Denied,
+    NotFound,
+    AlreadyExists,
+    Invalid,
+    /// The resource's state forbids the operation, as with a group that has members.
+    Conflict,
+    Failed,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, thiserror::Error)]
+pub struct AdminError {
+    pub kind: ErrorKind,
+    /// The error code, if a broker returned one.
+    #[serde(serialize_with = "code_name")]
+    pub code: Option<ErrorCode>,
+    pub message: String,
+}
+
+fn code_name<S: Serializer>(code: &Option<ErrorCode>, serializer: S) -> Result<S::Ok, S::Error> {
+    code.map(ErrorCode::name).serialize(serializer)
+}
+
+impl AdminError {
+    pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
+        Self { kind, code: None, message: message.into() }
+    }
+
+    /// Prefixes the message with the resource that it concerns.
+    pub fn about(self, resource: impl Display) -> Self {
+        Self { message: format!("{resource}: {}", self.message), ..self }
+    }
+
+    /// Whether the same request may succeed later.
+    pub fn is_transient(&self) -> bool {
+        match self.kind {
+            ErrorKind::Unreachable => true,
+            ErrorKind::Failed => self.code.is_some_and(ErrorCode::is_retriable),
+            _ => false,
+        }
+    }
+}
+
+impl Display for AdminError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.code {
+            Some(code) => write!(f, "{} ({code})", self.message),
+            None => f.write_str(&self.message),
+        }
+    }
+}
+
+impl From<ErrorCode> for AdminError {
+    fn from(code: ErrorCode) -> Self {
+        use ErrorCode as Code;
+        use ErrorKind::{AlreadyExists, Conflict, Denied, Failed, Invalid, NotFound};
+        let (kind, message) = match code {
+            Code::TopicAuthorizationFailed => (Denied, "permission denied; this user needs an ACL on the topic"),
+            Code::GroupAuthorizationFailed => (Denied, "permission denied; this user needs an ACL on the group"),
+            Code::ClusterAuthorizationFailed => (Denied, "permission denied; this user needs an ACL on the cluster"),
+            Code::TransactionalIdAuthorizationFailed => (Denied, "permission denied on the transactional id"),
+            Code::UnknownTopicOrPartition
+            | Code::GroupIdNotFound
+            | Code::ResourceNotFound
+            | Code::VoterNotFound
+            | Code::BrokerIdNotRegistered => (NotFound, "not found"),
+            Code::LogDirNotFound => (NotFound, "the directory is not in the broker's log.dirs"),
+            Code::TopicAlreadyExists | Code::DuplicateVoter => (AlreadyExists, "already exists"),
+            Code::NonEmptyGroup | Code::UnknownMemberId | Code::GroupSubscribedToTopic => {
+                (Conflict, "the group has active members; stop them first")
+            }
+            Code::SecurityDisabled => (Conflict, "the cluster has no authorizer; set authorizer.class.name"),
+            Code::InvalidTopicException => (Invalid, "the name is invalid or belongs to an internal topic"),
+            Code::MessageTooLarge | Code::RecordListTooLarge => {
+                (Invalid, "a record exceeds the topic's max.message.bytes or segment.bytes")
+            }
+            Code::InvalidConfig
+            | Code::InvalidRequest
+            | Code::InvalidRecord
+            | Code::InvalidGroupId
+            | Code::InvalidPartitions
+            | Code::InvalidReplicationFactor
+            | Code::InvalidReplicaAssignment
+            | Code::UnacceptableCredential => (Invalid, "the request is invalid"),
+            Code::PolicyViolation => (Invalid, "a policy, such as the topic's cleanup.policy, forbids this"),
+            Code::LeaderNotAvailable | Code::NotLeaderOrFollower => (Failed, "no leader is available"),
+            Code::NotEnoughReplicas => (Failed, "fewer replicas are in sync than min.insync.replicas"),
+            Code::KafkaStorageError => {
+                (Failed, "the broker's disk is full or has failed, or its object store is unavailable")
+            }
+            _ => (Failed, "the request failed"),
+        };
+        Self { kind, code: Some(code), message: message.to_owned() }
+    }
+}
+
+/// Converts a response's error code into an error, with the broker's message if that adds to the code.
+pub fn check(code: i16, message: Option<&str>) -> Result<()> {
+    let code = ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
+    if code.is_none() {
+        return Ok(());
+    }
+    let mut error = AdminError::from(code);
+    let lacks_memory = message.is_some_and(|message| message.contains("memory.limits"));
+    let has_remedy = matches!(error.kind, ErrorKind::Denied | ErrorKind::Conflict)
+        || (code == ErrorCode::MessageTooLarge && !lacks_memory);
+    if let Some(message) = message.filter(|message| !has_remedy && !message.is_empty() && *message != code.name()) {
+        message.trim_end_matches('.').clone_into(&mut error.message);
+    }
+    // Kafka's denials name no right. goatQ's do where the request alone does not show it.
+    if let Some(message) = message.filter(|message| error.kind == ErrorKind::Denied && message.contains(" needs ")) {
+        error.message = format!("permission denied. {}", message.trim_end_matches('.'));
+    }
+    Err(error)
+}
+
+/// Checks a result for a partition that is in the metadata. A broker that does not know the partition is only behind.
+pub(crate) fn check_partition(topic: &str, partition: i32, code: i16, message: Option<&str>) -> Result<()> {
+    check(code, message).map_err(|mut error| {
+        if error.code == Some(ErrorCode::UnknownTopicOrPartition) {
+            error.kind = ErrorKind::Failed;
+        }
+        error.about(format_args!("partition {topic}-{partition}"))
+    })
+}
+
+/// Like [`check_partition`], for a fetch at `offset`.
+pub(crate) fn check_fetched(topic: &str, partition: i32, offset: i64, code: i16) -> Result<()> {
+    check_partition(topic, partition, code, None).map_err(|mut error| {
+        if matches!(error.code, Some(ErrorCode::KafkaStorageError | ErrorCode::CorruptMessage)) {
+            error.message = format!(
+                "partition {topic}-{partition}: its leader cannot read offset {offset}; `goatq cluster doctor` shows the \
+                 cause and the remedy"
+            );
+        }
+        error
+    })
+}
+
+pub(crate) fn no_leader(topic: &str, partition: i32) -> AdminError {
+    AdminError::from(ErrorCode::LeaderNotAvailable).about(format_args!("partition {topic}-{partition}"))
+}

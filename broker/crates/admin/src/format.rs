@@ -1,0 +1,37 @@
+//! The cluster's format level (docs/operate/upgrades.md).
+
+use goatq_controller::format::{BASE_FORMAT_LEVEL, FORMAT_FEATURE};
+use goatq_protocol::message::update_features::FeatureUpdateKey;
+use goatq_protocol::message::{ApiVersionsRequest, UpdateFeaturesRequest};
+
+use super::{Admin, Result, TIMEOUT_MS, Target, check};
+
+/// Kafka's number for the upgrade type "upgrade".
+const UPGRADE: i8 = 1;
+
+impl Admin {
+    /// Returns the cluster's level, and the newest level of the contacted broker if that knows about levels.
+    pub async fn format_levels(&self) -> Result<(i16, Option<i16>)> {
+        let request = ApiVersionsRequest {
+            client_software_name: "goatq".into(),
+            client_software_version: env!("CARGO_PKG_VERSION").into(),
+            ..Default::default()
+        };
+        self.call(Target::Any, &request, 3, |response| {
+            check(response.error_code, None)?;
+            let supported = response.supported_features.iter().find(|feature| feature.name == FORMAT_FEATURE);
+            let finalized = response.finalized_features.iter().find(|feature| feature.name == FORMAT_FEATURE);
+            let current = finalized.map_or(BASE_FORMAT_LEVEL, |feature| feature.max_version_level);
+            Ok((current, supported.map(|feature| feature.max_version)))
+        })
+        .await
+    }
+
+    pub async fn raise_format_level(&self, level: i16, validate_only: bool) -> Result<()> {
+        let feature = FORMAT_FEATURE.into();
+        let update =
+            FeatureUpdateKey { feature, max_version_level: level, upgrade_type: UPGRADE, ..Default::default() };
+        let request = UpdateFeaturesRequest { timeout_ms: TIMEOUT_MS, feature_updates: vec![update], validate_only };
+        self.call(Target::Any, &request, 2, |result| check(result.error_code, result.error_message.as_deref())).await
+    }
+}

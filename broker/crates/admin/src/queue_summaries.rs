@@ -1,0 +1,136 @@
+//! Share groups as queues: their consumers, and the figures of their partitions with the totals.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Serialize;
+
+use super::configs::{ConfigEntry, Resource};
+use super::groups::{Group, GroupType};
+use super::queues::{self, QueuePartition};
+use super::{Admin, AdminError, ErrorKind, Result};
+
+#[derive(Debug, Clone, Serialize)]
+pub struct QueueSummary {
+    pub name: String,
+    pub topics: BTreeSet<String>,
+    pub consumers: usize,
+    pub depth: i64,
+    pub in_flight: i64,
+    pub delayed: i64,
+    pub dead_lettered: i64,
+    pub oldest_age_ms: Option<i64>,
+    pub(crate) dead_letter_topic: Option<String>,
+    /// Why dead letters are not written, records do not move, or the totals are incomplete.
+    pub problems: BTreeSet<String>,
+}
+
+#[derive(Debug, Serialize)]
+pub struct QueueDetail {
+    #[serde(flatten)]
+    pub summary: QueueSummary,
+    pub partitions: Vec<QueuePartition>,
+    /// What is set on the group and its topics, as far as the user may see it.
+    pub configs: Vec<QueueConfig>,
+}
+
+#[derive(Debug, Serialize)]
+pub struct QueueConfig {
+    /// `None` for a config of the group.
+    pub topic: Option<String>,
+    pub name: String,
+    pub value: Option<String>,
+}
+
+impl Group {
+    pub fn topics(&self) -> BTreeSet<String> {
+        self.offsets.iter().map(|offset| offset.topic.clone()).collect()
+    }
+}
+
+impl QueueSummary {
+    fn new(group: &Group, partitions: &[QueuePartition]) -> Self {
+        let total = |figure: fn(&QueuePartition) -> i64| partitions.iter().map(figure).fold(0, i64::saturating_add);
+        let mut problems: BTreeSet<_> = partitions.iter().filter_map(|row| row.dead_letter_error.clone()).collect();
+        problems.extend(partitions.iter().filter_map(QueuePartition::obstacle));
+        problems.extend(group.error.as_ref().map(ToString::to_string));
+        let (reported, expected) = (partitions.len(), group.offsets.iter().filter_map(|row| row.committed).count());
+        if reported < expected {
+            problems.insert(format!("the figures cover {reported} of {expected} partitions"));
+        }
+        Self {
+            name: group.listing.name.clone(),
+            topics: group.topics(),
+            consumers: group.members.len(),
+            depth: total(|row| row.depth),
+            in_flight: total(|row| row.in_flight),
+            delayed: total(|row| row.delayed),
+            dead_lettered: total(|row| row.dead_lettered),
+            oldest_age_ms: partitions.iter().filter_map(|row| row.oldest_age_ms).max(),
+            dead_letter_topic: partitions.iter().find_map(|row| row.dead_letter_topic.clone()),
+            problems,
+        }
+    }
+}
+
+impl Admin {
+    pub async fn share_group(&self, name: &str) -> Result<Group> {
+        let group = self.group(name).await?;
+        match group.listing.group_type {
+            GroupType::Share => Ok(group),
+            other => {
+                let message = format!("{name} is a {other} group, and only a share group can be a queue");
+                Err(AdminError::new(ErrorKind::Conflict, message))
+            }
+        }
+    }
+
+    /// Waits until a queue has started in every partition of a topic.
+    pub async fn wait_for_queue(&self, name: &str, topic: &str) -> Result<()> {
+        let expected = self.topic(topic).await?.partitions.len();
+        self.retrying(|| async {
+            let group = self.share_group(name).await.map_err(|error| match error.kind {
+                ErrorKind::NotFound => AdminError::new(ErrorKind::Unreachable, "its group does not exist"),
+                _ => error,
+            })?;
+            let started = group.offsets.iter().filter(|row| row.topic == topic && row.committed.is_some()).count();
+            let message = format!("it runs in {started} of {expected} partitions");
+            (started >= expected).then_some(()).ok_or_else(|| AdminError::new(ErrorKind::Unreachable, message))
+        })
+        .await
+        .map_err(|error| {
+            error.about(format_args!("queue {name} is set up, but has not started; see `goatq cluster doctor`"))
+        })
+    }
+
+    /// Lists the share groups that the user may describe, sorted by name.
+    pub async fn list_queues(&self) -> Result<Vec<QueueSummary>> {
+        let listings = self.list_groups().await?.into_iter().filter(|listing| listing.group_type == GroupType::Share);
+        let groups = self.describe_groups(listings.collect()).await?;
+        let mut by_group: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for partition in queues::describe(self, None).await? {
+            by_group.entry(partition.group.clone()).or_default().push(partition);
+        }
+        let partitions = |group: &Group| by_group.get(&group.listing.name).map_or(&[][..], Vec::as_slice);
+        Ok(groups.iter().map(|group| QueueSummary::new(group, partitions(group))).collect())
+    }
+
+    pub async fn describe_queue(&self, name: &str) -> Result<QueueDetail> {
+        let group = self.share_group(name).await?;
+        let partitions = queues::describe(self, Some(name)).await?;
+        let mut configs = Vec::new();
+        for topic in [None].into_iter().chain(group.topics().into_iter().map(Some)) {
+            let resource = topic.clone().map_or_else(|| Resource::Group(name.to_owned()), Resource::Topic);
+            let entries = match self.configs(&resource).await {
+                Err(error) if matches!(error.kind, ErrorKind::Denied | ErrorKind::NotFound) => continue,
+                entries => entries?,
+            };
+            let set = entries.into_iter().filter(|entry| matches!(entry.source, "group" | "topic"));
+            configs.extend(set.map(|ConfigEntry { name, value, .. }| QueueConfig {
+                topic: topic.clone(),
+                name,
+                value,
+            }));
+        }
+        Ok(QueueDetail { summary: QueueSummary::new(&group, &partitions), partitions, configs })
+    }
+}

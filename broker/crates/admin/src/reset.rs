@@ -1,0 +1,147 @@
+//! Resets a group's offsets in two steps, so that the user can review the plan.
+
+use std::collections::BTreeMap;
+
+use goatq_protocol::message::alter_share_group_offsets::{AlterSharePartition, AlterShareTopic};
+use goatq_protocol::message::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use goatq_protocol::message::{AlterShareGroupOffsetsRequest, OffsetCommitRequest};
+use serde::{Deserialize, Serialize};
+
+use super::error::check_partition;
+use super::groups::GroupType;
+use super::offsets::{Located, Position};
+use super::{Admin, AdminError, ErrorKind, Result, check};
+
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct TopicSelection {
+    pub topic: String,
+    /// Empty selects all.
+    #[serde(default)]
+    pub partitions: Vec<i32>,
+}
+
+#[derive(Debug, Clone, Serialize)]
+pub struct ResetPlan {
+    pub group: String,
+    #[serde(rename = "type")]
+    pub group_type: GroupType,
+    /// If false, applying the plan creates the group.
+    pub exists: bool,
+    /// The coordinator refuses the plan while the group has members.
+    pub members: usize,
+    /// Sorted by topic and partition.
+    pub changes: Vec<OffsetChange>,
+}
+
+#[derive(Debug, Clone, Serialize)]
+pub struct OffsetChange {
+    pub topic: String,
+    pub partition: i32,
+    pub from: Option<i64>,
+    pub to: i64,
+    #[serde(skip)]
+    pub(crate) metadata: Option<String>,
+}
+
+impl ResetPlan {
+    fn by_topic(&self) -> impl Iterator<Item = &[OffsetChange]> {
+        self.changes.chunk_by(|a, b| a.topic == b.topic)
+    }
+
+    fn commit_request(&self) -> OffsetCommitRequest {
+        let partition = |change: &OffsetChange| OffsetCommitRequestPartition {
+            partition_index: change.partition,
+            committed_offset: change.to,
+            committed_metadata: change.metadata.as_deref().map(Into::into),
+            ..Default::default()
+        };
+        let topics = self.by_topic().map(|changes| OffsetCommitRequestTopic {
+            name: changes[0].topic.as_str().into(),
+            partitions: changes.iter().map(partition).collect(),
+            ..Default::default()
+        });
+        OffsetCommitRequest { group_id: self.group.as_str().into(), topics: topics.collect(), ..Default::default() }
+    }
+
+    fn share_request(&self) -> AlterShareGroupOffsetsRequest {
+        let partition =
+            |change: &OffsetChange| AlterSharePartition { partition_index: change.partition, start_offset: change.to };
+        let topics = self.by_topic().map(|changes| AlterShareTopic {
+            topic_name: changes[0].topic.as_str().into(),
+            partitions: changes.iter().map(partition).collect(),
+        });
+        AlterShareGroupOffsetsRequest { group_id: self.group.as_str().into(), topics: topics.collect() }
+    }
+}
+
+impl Admin {
+    /// Computes new offsets for `topics`, or for the group's own partitions if that is empty.
+    pub async fn plan_reset(&self, group: &str, topics: &[TopicSelection], to: Position) -> Result<ResetPlan> {
+        let current = match self.group(group).await {
+            Err(error) if error.kind == ErrorKind::NotFound && !topics.is_empty() => None,
+            current => Some(current?),
+        };
+        let mut committed = BTreeMap::new();
+        let mut selection: BTreeMap<String, Vec<i32>> = BTreeMap::new();
+        for offset in current.iter().flat_map(|group| &group.offsets) {
+            committed.insert((offset.topic.as_str(), offset.partition), offset.committed);
+            if topics.is_empty() {
+                selection.entry(offset.topic.clone()).or_default().push(offset.partition);
+            }
+        }
+        for TopicSelection { topic, partitions } in topics {
+            selection.entry(topic.clone()).or_default().extend(partitions);
+        }
+        for whole in topics.iter().filter(|topic| topic.partitions.is_empty()) {
+            selection.insert(whole.topic.clone(), Vec::new());
+        }
+        if selection.is_empty() {
+            return Err(AdminError::new(ErrorKind::Invalid, format!("group {group} has no offsets; name a topic")));
+        }
+        let mut changes = Vec::new();
+        for Located { topic, partition, start, end, offset } in self.locate(&selection, to, false).await? {
+            let from = committed.get(&(topic.as_str(), partition)).copied().flatten();
+            let to = match (to, from) {
+                (Position::Shift(by), Some(from)) => from.saturating_add(by).clamp(start, end),
+                (Position::Shift(_), None) => {
+                    let message = format!("group {group} has no offset to shift in partition {topic}-{partition}");
+                    return Err(AdminError::new(ErrorKind::Invalid, message));
+                }
+                _ => offset,
+            };
+            changes.push(OffsetChange { topic, partition, from, to, metadata: None });
+        }
+        Ok(ResetPlan {
+            group: group.to_owned(),
+            group_type: current.as_ref().map_or(GroupType::Classic, |group| group.listing.group_type),
+            exists: current.is_some(),
+            members: current.map_or(0, |group| group.members.len()),
+            changes,
+        })
+    }
+
+    pub async fn apply_reset(&self, plan: &ResetPlan) -> Result<()> {
+        self.retrying(|| async {
+            let coordinator = self.coordinator(&plan.group).await?;
+            if plan.group_type == GroupType::Share {
+                let response = self.send(coordinator, &plan.share_request(), 0).await?;
+                check(response.error_code, response.error_message.as_deref())?;
+                for topic in response.responses {
+                    for result in topic.partitions {
+                        let message = result.error_message.as_deref();
+                        check_partition(&topic.topic_name, result.partition_index, result.error_code, message)?;
+                    }
+                }
+            } else {
+                for topic in self.send(coordinator, &plan.commit_request(), 9).await?.topics {
+                    for result in topic.partitions {
+                        check_partition(&topic.name, result.partition_index, result.error_code, None)?;
+                    }
+                }
+            }
+            Ok(())
+        })
+        .await
+    }
+}

@@ -1,0 +1,75 @@
+//! Recoverable topics (docs/operate/undelete.md).
+
+use std::slice;
+
+use goatq_controller::balance::PartitionLoad;
+use goatq_controller::format::Gate;
+use goatq_controller::topic_name::hidden;
+use goatq_protocol::{ErrorCode, Uuid};
+use goatq_rpc::undelete::{DeletedTopic, LIST, PURGE, UNDELETE, UndeleteRequest, VERSION};
+
+use super::{Admin, AdminError, ErrorKind, Result, Target, check};
+
+impl Admin {
+    /// Lists the recoverable topics, latest deletion first.
+    pub async fn deleted_topics(&self) -> Result<Vec<DeletedTopic>> {
+        // Kafka and older releases would close the connection.
+        if self.format_levels().await?.0 < Gate::Undelete.level() {
+            return Ok(Vec::new());
+        }
+        self.call_undelete(UndeleteRequest { operation: LIST, ..Default::default() }).await
+    }
+
+    /// Returns the partitions of recoverable topics that have a replica on one of these brokers, under their hidden names.
+    pub(crate) async fn deleted_partitions_on(&self, brokers: &[i32]) -> Result<Vec<PartitionLoad>> {
+        let topics = if brokers.is_empty() { Vec::new() } else { self.deleted_topics().await? };
+        let partitions = topics.into_iter().flat_map(|topic| {
+            let all = (0..).zip(topic.assignments);
+            let hosted = all.filter(|(_, it)| it.target.iter().chain(&it.removing).any(|id| brokers.contains(id)));
+            hosted.map(move |(partition, it)| PartitionLoad {
+                topic: hidden(topic.id),
+                partition,
+                moving: !it.adding.is_empty() || !it.removing.is_empty(),
+                replicas: it.target,
+                in_sync: it.isr,
+                leader: it.leader,
+                adding: it.adding,
+                bytes: 0,
+            })
+        });
+        Ok(partitions.collect())
+    }
+
+    /// Undeletes a topic as `name`. Unless forced, waits until a leader has opened each of its logs.
+    pub async fn undelete_topic(&self, topic_id: Uuid, name: &str, force: bool) -> Result<()> {
+        self.call_undelete(UndeleteRequest { operation: UNDELETE, topic_id, name: name.into(), force }).await?;
+        if force { Ok(()) } else { self.retrying(|| self.check_readable(name)).await }
+    }
+
+    pub async fn purge_topic(&self, topic_id: Uuid) -> Result<()> {
+        self.call_undelete(UndeleteRequest { operation: PURGE, topic_id, ..Default::default() }).await.map(drop)
+    }
+
+    async fn call_undelete(&self, request: UndeleteRequest) -> Result<Vec<DeletedTopic>> {
+        self.call(Target::Any, &request, VERSION, |response| {
+            check(response.error_code, response.error_message.as_deref()).map(|()| response.topics)
+        })
+        .await
+    }
+
+    async fn check_readable(&self, name: &str) -> Result<()> {
+        let unreadable = |reason: String| AdminError {
+            message: format!("topic {name} is undeleted, but cannot be read yet: {reason}. See the brokers' logs"),
+            ..ErrorCode::LeaderNotAvailable.into()
+        };
+        let topic = match self.topic(name).await {
+            // Creating a topic does not imply the permission to describe it.
+            Err(error) if error.kind == ErrorKind::Denied => return Ok(()),
+            topic => topic.map_err(|error| unreadable(error.message))?,
+        };
+        let (_, ends) = self.log_bounds(slice::from_ref(&topic), false).await;
+        let mut missing = topic.indexes();
+        missing.retain(|index| ends.get(name, *index).is_none());
+        if missing.is_empty() { Ok(()) } else { Err(unreadable(format!("partitions {missing:?} are offline"))) }
+    }
+}

@@ -1,0 +1,168 @@
+//! `goatq cluster move`, `elect-leaders` and `abort-transactions`.
+
+use std::path::Path;
+use std::process::ExitCode;
+
+use anyhow::ensure;
+use clap::{ArgGroup, Args};
+use serde_json::json;
+use tokio::time::sleep;
+
+use crate::connect::ClientArgs;
+use crate::progress::{POLL_INTERVAL, Progress, poll};
+use crate::table::{Table, count, size};
+use crate::{exit, parse};
+use goatq_admin::elections::ElectionType;
+use goatq_admin::reset::TopicSelection;
+use goatq_admin::topics::Topic;
+use goatq_admin::{self as admin, Admin};
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("target").required(true)))]
+pub struct Move {
+    /// A topic, or some of its partitions.
+    #[arg(value_name = "TOPIC[:0,1,2]", value_parser = parse::topic_selection)]
+    selection: TopicSelection,
+    /// The comma-separated new replicas, the preferred leader first.
+    #[arg(long, group = "target", value_name = "BROKERS", value_delimiter = ',')]
+    to: Vec<i32>,
+    /// Move the replicas on --broker to this directory from its log.dirs.
+    #[arg(long, group = "target", value_name = "PATH", requires = "broker")]
+    log_dir: Option<String>,
+    /// The broker for --log-dir.
+    #[arg(long, value_name = "ID", conflicts_with_all = ["to", "cancel"])]
+    broker: Option<i32>,
+    /// Cancel the moves between brokers that are in progress.
+    #[arg(long, group = "target")]
+    cancel: bool,
+    /// Do not wait until the move is complete.
+    #[arg(long)]
+    no_wait: bool,
+    #[command(flatten)]
+    pub(super) args: ClientArgs,
+}
+
+impl Move {
+    pub(super) async fn run(&self, admin: &Admin) -> anyhow::Result<ExitCode> {
+        let mut topic = admin.topic(&self.selection.topic).await?;
+        topic.select(&self.selection.partitions)?;
+        if let Some((broker, path)) = self.broker.zip(self.log_dir.as_ref()) {
+            topic.partitions.retain(|partition| partition.replicas.contains(&broker));
+            ensure!(!topic.partitions.is_empty(), "broker {broker} has no replica of these partitions");
+            self.move_to_dir(admin, &topic, broker, path).await?;
+        } else if self.cancel {
+            let moves = admin.reassignments().await?;
+            topic
+                .partitions
+                .retain(|it| moves.iter().any(|moved| moved.partition == it.partition && moved.topic == topic.name));
+            admin
+                .reassign(&topic.name, &Vec::from_iter(topic.indexes().into_iter().map(|index| (index, None))))
+                .await?;
+        } else {
+            self.move_to_brokers(admin, &topic).await?;
+        }
+        let verb = match (self.cancel, self.no_wait) {
+            (true, _) => "Cancelled the move of",
+            (false, true) => "Started to move",
+            (false, false) => "Moved",
+        };
+        let text = || format!("{verb} {} of topic {}.", count(topic.partitions.len(), "partition"), topic.name);
+        self.args.finish(&json!({ "topic": topic.name, "partitions": topic.indexes() }), text)
+    }
+
+    async fn move_to_brokers(&self, admin: &Admin, topic: &Topic) -> anyhow::Result<()> {
+        for broker in
+            admin.cluster().await?.brokers.iter().filter(|broker| broker.fenced && self.to.contains(&broker.id))
+        {
+            self.args.note(format!("broker {} is down; a move to it cannot finish until it returns", broker.id));
+        }
+        if topic.partitions.iter().any(|partition| partition.replicas.len() > self.to.len()) {
+            self.args.confirm(format!("Lower the replication factor of these partitions to {}?", self.to.len()))?;
+        }
+        let indexes = topic.indexes();
+        let targets: Vec<_> = indexes.iter().map(|index| (*index, Some(self.to.clone()))).collect();
+        admin.reassign(&topic.name, &targets).await?;
+        if !self.no_wait {
+            wait_for_moves(admin, &topic.name, &indexes).await?;
+            let moved = admin.topic(&topic.name).await?;
+            for index in indexes {
+                ensure!(
+                    moved.partition(index)?.replicas == self.to,
+                    "the move of partition {index} was cancelled or replaced"
+                );
+            }
+        }
+        Ok(())
+    }
+
+    async fn move_to_dir(&self, admin: &Admin, topic: &Topic, broker: i32, path: &str) -> anyhow::Result<()> {
+        for index in topic.indexes() {
+            admin.move_to_dir(broker, &topic.name, index, path).await?;
+        }
+        if self.no_wait {
+            return Ok(());
+        }
+        poll(None, async || {
+            let dirs = admin.log_dirs(true).await?;
+            let target = dirs.iter().find(|dir| dir.broker == broker && Path::new(path) == Path::new(&dir.path));
+            ensure!(target.is_some_and(|dir| !dir.offline), "broker {broker} or its directory {path} is offline");
+            let replicas = target.into_iter().flat_map(|dir| &dir.replicas);
+            let replicas = replicas.filter(|it| it.topic == topic.name && topic.partition(it.partition).is_ok());
+            let left = topic.partitions.len().saturating_sub(replicas.clone().filter(|it| !it.future).count());
+            let copied = size(replicas.map(|replica| replica.bytes).sum());
+            Ok((left > 0).then(|| format!("moving {}: {copied} copied", count(left, "replica"))))
+        })
+        .await
+    }
+}
+
+/// Shows the progress of a topic's reassignments until they end. An empty list selects all partitions.
+pub(crate) async fn wait_for_moves(admin: &Admin, topic: &str, partitions: &[i32]) -> admin::Result<()> {
+    let mut progress = Progress::new();
+    loop {
+        let mut moves = admin.reassignments().await?;
+        moves.retain(|moved| moved.topic == topic && (partitions.is_empty() || partitions.contains(&moved.partition)));
+        if moves.is_empty() {
+            return Ok(());
+        }
+        let left = size(admin.bytes_to_copy(&moves).await?);
+        progress.update(format!("{topic}: moving {}, {left} left to copy", count(moves.len(), "partition")));
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+pub(super) async fn elect_leaders(admin: &Admin, args: &ClientArgs) -> anyhow::Result<ExitCode> {
+    let (topics, mut partitions) = (admin.topics(None).await?, Vec::new());
+    for topic in &topics {
+        let misplaced = topic.partitions.iter().filter(|it| it.leader.as_ref() != it.replicas.first());
+        partitions.extend(misplaced.map(|partition| (topic.name.as_str(), partition.partition)));
+    }
+    let elections = admin.elect_leaders(ElectionType::Preferred, &partitions).await?;
+    let (elected, failed): (Vec<_>, Vec<_>) = elections.iter().partition(|election| election.elected);
+    for election in &failed {
+        args.note(format!("{}-{}: {}", election.topic, election.partition, election.message));
+    }
+    args.print(&elections, || format!("Elected {}.", count(elected.len(), "preferred leader")))?;
+    Ok(exit::success_if(failed.is_empty()))
+}
+
+pub(super) async fn abort_transactions(admin: &Admin, args: &ClientArgs, topic: &str) -> anyhow::Result<ExitCode> {
+    let names = [topic.to_owned()];
+    let mut hanging = admin.hanging_transactions(Some(&names)).await?;
+    if !hanging.is_empty() {
+        let mut table = Table::new(&["TOPIC", "PARTITION", "START", "PRODUCER"]);
+        hanging
+            .iter()
+            .for_each(|open| table.row(&[&open.topic, &open.partition, &open.start_offset, &open.producer_id]));
+        args.note(table);
+        let transactions = count(hanging.len(), "transaction");
+        args.confirm(format!("Abort {transactions}, whose records read_committed consumers will then skip?"))?;
+        // The producer may have begun a new transaction while the question was open.
+        let unchanged = admin.hanging_transactions(Some(&names)).await?;
+        hanging.retain(|open| unchanged.contains(open));
+        for open in &hanging {
+            admin.abort_transaction(open).await?;
+        }
+    }
+    args.finish(&hanging, || format!("Aborted {}.", count(hanging.len(), "hanging transaction")))
+}

@@ -1,0 +1,164 @@
+//! `goatq cluster balance` and `goatq cluster drain`, using the same planner as the controller's balancer.
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::Args;
+use goatq_controller::balance::{Goals, Limits, Plan, ReplicaChange, plan};
+use goatq_protocol::ErrorCode;
+use serde_json::json;
+
+use super::members::{Brokers, confirm_unregister, unregister};
+use crate::connect::ClientArgs;
+use crate::exit;
+use crate::progress::Progress;
+use crate::table::{count, size};
+use goatq_admin::Admin;
+
+/// Interval between rounds of planning.
+const PLAN_INTERVAL: Duration = Duration::from_millis(500);
+/// How many plans in a row may be outdated by the controller's own moves or by deleted topics.
+const MAX_STALE_PLANS: usize = 5;
+
+#[derive(Debug, Args)]
+pub struct Drain {
+    #[command(flatten)]
+    brokers: Brokers,
+    /// Print the planned moves without applying them.
+    #[arg(long, group = "mode")]
+    dry_run: bool,
+    /// Return immediately and let the active controller move the replicas (see balancer.mode).
+    #[arg(long, group = "mode")]
+    no_wait: bool,
+    /// Cancel the drain, so the brokers can be assigned replicas again.
+    #[arg(long, group = "mode")]
+    undo: bool,
+    /// Afterwards, wait until the brokers are stopped and remove them from the cluster.
+    #[arg(long, group = "mode")]
+    unregister: bool,
+    #[command(flatten)]
+    pub(super) args: ClientArgs,
+}
+
+pub(super) async fn balance(admin: &Admin, args: &ClientArgs, dry_run: bool) -> anyhow::Result<ExitCode> {
+    if dry_run {
+        return print_plan(args, &plan(&admin.load(&[]).await?, Goals::Even, &Limits::UNBOUNDED));
+    }
+    let done = rebalance_until_done(admin, args, Goals::Even, &[]).await?;
+    print_json(args, &done)?;
+    Ok(exit::success_if(done.stuck.is_empty()))
+}
+
+impl Drain {
+    pub(super) async fn run(&self, admin: &Admin) -> anyhow::Result<ExitCode> {
+        let (args, ids) = (&self.args, self.brokers.resolve(admin).await?);
+        if ids.is_empty() {
+            args.note("no broker matches");
+            return print_json(args, &Plan::default());
+        }
+        let registered = admin.cluster().await?.brokers;
+        for id in ids.iter().filter(|id| registered.iter().all(|broker| broker.id != **id)) {
+            args.note(format!("broker {id} is not registered; check the id with goatq cluster status"));
+        }
+        if self.dry_run {
+            return print_plan(args, &plan(&admin.load(&ids).await?, Goals::Repair, &Limits::UNBOUNDED));
+        }
+        if self.unregister {
+            confirm_unregister(admin, args, &ids).await?;
+        }
+        admin.set_drained(&ids, !self.undo).await?;
+        if self.undo || self.no_wait {
+            let state = match self.undo {
+                true => "can be assigned replicas again; run goatq cluster balance to move some to it now",
+                false => "is marked for draining and gets no new replicas; run goatq cluster status to follow progress",
+            };
+            ids.iter().for_each(|id| args.note(format!("broker {id} {state}")));
+            return print_json(args, &Plan::default());
+        }
+        let done = rebalance_until_done(admin, args, Goals::Repair, &ids).await?;
+        let counts = admin.replica_counts(&ids).await?;
+        counts.iter().for_each(|(id, replicas)| args.note(format!("broker {id} has {replicas} replicas")));
+        let empty = counts.values().all(|replicas| *replicas == 0);
+        if empty && self.unregister {
+            unregister(admin, args, &ids).await?;
+        }
+        print_json(args, &done)?;
+        Ok(exit::success_if(empty))
+    }
+}
+
+/// Plans and applies changes until none remain, allowing for concurrent reassignments from other sources. Returns the
+/// applied changes and the partitions that cannot be moved.
+async fn rebalance_until_done(
+    admin: &Admin,
+    args: &ClientArgs,
+    goals: Goals,
+    draining: &[i32],
+) -> anyhow::Result<Plan> {
+    let (mut changes, mut stale_plans, mut progress) = (Vec::new(), 0, Progress::new());
+    loop {
+        let load = admin.load(draining).await?;
+        let plan = plan(&load, goals, &Limits::default());
+        if !plan.changes.is_empty() {
+            match admin.apply_changes(&plan.changes).await {
+                Ok(()) => stale_plans = 0,
+                Err(error) if stale_plans < MAX_STALE_PLANS && error.code.is_some_and(is_stale_plan) => {
+                    stale_plans += 1;
+                    continue;
+                }
+                Err(error) => return Err(error.into()),
+            }
+            progress.clear();
+            plan.changes.iter().for_each(|change| print_change(args, change));
+            changes.extend(plan.changes);
+        } else if !load.is_moving() {
+            progress.clear();
+            print_stuck(args, &plan);
+            args.note(format!("{} partitions reassigned, {} cannot be moved", changes.len(), plan.stuck.len()));
+            return Ok(Plan { changes, ..plan });
+        }
+        let moves = admin.reassignments().await?;
+        let left = size(admin.bytes_to_copy(&moves).await?);
+        let mut text = format!("moving {}, {left} left to copy", count(moves.len(), "partition"));
+        for (id, replicas) in admin.replica_counts(draining).await? {
+            text += &format!("; broker {id} has {}", count(replicas, "replica"));
+        }
+        progress.update(text);
+        tokio::time::sleep(PLAN_INTERVAL).await;
+    }
+}
+
+fn is_stale_plan(code: ErrorCode) -> bool {
+    matches!(code, ErrorCode::UnknownTopicOrPartition | ErrorCode::InvalidReplicationFactor)
+}
+
+fn print_plan(args: &ClientArgs, plan: &Plan) -> anyhow::Result<ExitCode> {
+    plan.changes.iter().for_each(|change| print_change(args, change));
+    print_stuck(args, plan);
+    let moved = plan.changes.iter().filter(|change| !change.is_order());
+    let mib = moved.clone().map(|change| change.bytes).sum::<u64>() >> 20;
+    let (changes, moves, stuck) = (plan.changes.len(), moved.count(), plan.stuck.len());
+    args.note(format!("{changes} partitions would change, {moves} of them would move ({mib} MiB), {stuck} would stay"));
+    print_json(args, plan)
+}
+
+fn print_json(args: &ClientArgs, plan: &Plan) -> anyhow::Result<ExitCode> {
+    let changes = plan.changes.iter().map(|ReplicaChange { topic, partition, from, to, reason, .. }| {
+        json!({ "topic": topic, "partition": partition, "from": from, "to": to, "reason": reason.to_string() })
+    });
+    let stuck = plan.stuck.iter().map(|(topic, partition, _)| json!({ "topic": topic, "partition": partition }));
+    args.finish(&json!({ "changes": Vec::from_iter(changes), "stuck": Vec::from_iter(stuck) }), String::new)
+}
+
+fn print_change(args: &ClientArgs, ReplicaChange { topic, partition, from, to, reason, .. }: &ReplicaChange) {
+    args.note(format!("{topic}-{partition}: {from:?} -> {to:?}, {reason}"));
+}
+
+fn print_stuck(args: &ClientArgs, plan: &Plan) {
+    for (topic, partition, reason) in &plan.stuck {
+        args.note(format!(
+            "{topic}-{partition}: stays in place although {reason}: no eligible broker is available, or the \
+             partition has no leader"
+        ));
+    }
+}

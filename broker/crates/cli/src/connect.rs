@@ -1,0 +1,305 @@
+//! The flags of every command that connects to a cluster, and its connections.
+
+use std::ffi::OsString;
+use std::fmt::Display;
+use std::io;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context;
+use clap::{Args, Subcommand};
+use futures_util::future::{BoxFuture, LocalBoxFuture};
+use goatq_net::client::{Client, ClientError};
+use goatq_net::dialer;
+use goatq_net::transport::Transport;
+use goatq_protocol::client::{ClientCodec, ResponseError};
+use goatq_protocol::message::DescribeClusterRequest;
+use goatq_security::client::ClientSecurity;
+use goatq_security::{Properties, properties, providers};
+use serde::Serialize;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::progress::{POLL_INTERVAL, Progress};
+use super::table::escape;
+use super::{exit, parse, prompt};
+use goatq_admin::cluster::Broker;
+use goatq_admin::{self as admin, Admin, AdminError, Connection, Connector, ErrorKind};
+
+const DEFAULT_SERVER: &str = "127.0.0.1:9092";
+const CLIENT_ID: &str = "goatq-cluster";
+/// Limits a TCP connect, and also the first response of a bootstrap broker.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(8);
+/// How long an operation retries without `--wait`. It covers a failover after `broker.session.timeout.ms`.
+const DEFAULT_RETRY: Duration = Duration::from_secs(20);
+const READ_TIMEOUT: Duration = Duration::from_secs(60);
+const MAX_RESPONSE_BYTES: usize = 256 << 20;
+const HEADING: &str = "Common options";
+
+#[derive(Debug, Clone, Default, Args)]
+pub struct ClientArgs {
+    /// Comma-separated brokers [env: GOATQ_BOOTSTRAP_SERVER] [default: 127.0.0.1:9092]
+    #[arg(long, short, alias = "bootstrap-servers", value_name = "HOST:PORT", global = true, help_heading = HEADING)]
+    bootstrap_server: Option<String>,
+    /// Kafka client properties for TLS and SASL [env: GOATQ_COMMAND_CONFIG]
+    #[arg(long, value_name = "FILE", global = true, help_heading = HEADING)]
+    command_config: Option<PathBuf>,
+    /// Set one client property, overriding the file.
+    #[arg(long, short = 'X', value_name = "KEY=VALUE", global = true, help_heading = HEADING)]
+    command_property: Vec<String>,
+    /// Keep trying for this long, such as 90s or 5m, while the cluster is not ready.
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration, global = true, help_heading = HEADING)]
+    pub wait: Option<Duration>,
+    /// Print JSON.
+    #[arg(long, global = true, help_heading = HEADING)]
+    pub(crate) json: bool,
+    /// Do not ask for confirmation.
+    #[arg(long, short, global = true, help_heading = HEADING)]
+    pub(crate) yes: bool,
+}
+
+/// Moves the flags of [`ClientArgs`] behind the subcommand, so that `goatq -b HOST topic list` works, as in an alias.
+pub fn with_flags_last(mut arguments: Vec<OsString>) -> Vec<OsString> {
+    let common = ClientArgs::augment_args(clap::Command::new("goatq"));
+    let mut end = 1;
+    while let Some(text) = arguments.get(end).and_then(|argument| argument.to_str()) {
+        let name = text.split('=').next().unwrap_or(text);
+        let Some(flag) = common.get_arguments().find(|flag| {
+            flag.get_long().is_some_and(|long| name == format!("--{long}"))
+                || flag.get_short().is_some_and(|short| name == format!("-{short}"))
+        }) else {
+            break;
+        };
+        end += 1 + usize::from(name == text && flag.get_action().takes_values());
+    }
+    let last = arguments.iter().position(|argument| argument == "--").unwrap_or(arguments.len());
+    if end < last {
+        arguments[1..last].rotate_left(end - 1);
+    }
+    arguments
+}
+
+/// Runs a command. Prints its error, and returns the exit code for the kind of error.
+pub(crate) fn block_on(command: impl Future<Output = anyhow::Result<ExitCode>>) -> anyhow::Result<ExitCode> {
+    block_on_boxed(Box::pin(command))
+}
+
+/// Not generic, so that the runtime's loop compiles once for all commands.
+fn block_on_boxed(command: LocalBoxFuture<'_, anyhow::Result<ExitCode>>) -> anyhow::Result<ExitCode> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let result = runtime.block_on(command);
+    // A name lookup that timed out may still be running.
+    runtime.shutdown_background();
+    Ok(result.unwrap_or_else(|error| exit::report(&error)))
+}
+
+// A family of subcommands that all connect.
+#[derive(Debug, Args)]
+pub struct Remote<C: Subcommand> {
+    #[command(subcommand)]
+    command: C,
+    #[command(flatten)]
+    args: ClientArgs,
+}
+
+impl<C: Subcommand> Remote<C> {
+    pub fn run(
+        &self,
+        run: impl AsyncFnOnce(&Admin, &ClientArgs, &C) -> anyhow::Result<ExitCode>,
+    ) -> anyhow::Result<ExitCode> {
+        self.args.run(async |admin| run(admin, &self.args, &self.command).await)
+    }
+}
+
+/// What a command did to one of its arguments.
+#[derive(Serialize)]
+struct Outcome<'a> {
+    name: &'a str,
+    status: &'static str,
+    error: Option<AdminError>,
+}
+
+impl ClientArgs {
+    /// Returns the arguments for a plaintext listener on this machine, whatever the environment says.
+    pub fn local(port: u16) -> Self {
+        Self { bootstrap_server: Some(format!("127.0.0.1:{port}")), ..Self::default() }
+    }
+
+    /// Returns the arguments for a second cluster, which gets none of this one's credentials.
+    pub(crate) fn for_other_cluster(&self, bootstrap_server: Option<String>, command_config: Option<PathBuf>) -> Self {
+        Self { bootstrap_server, command_config, wait: self.wait, ..Self::default() }
+    }
+
+    /// Connects and runs a command. Prints its error, and returns the exit code for the kind of error.
+    pub(crate) fn run(
+        &self,
+        command: impl AsyncFnOnce(&Admin) -> anyhow::Result<ExitCode>,
+    ) -> anyhow::Result<ExitCode> {
+        let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
+        let args = Self {
+            bootstrap_server: self.bootstrap_server.clone().or_else(|| variable("GOATQ_BOOTSTRAP_SERVER")),
+            command_config: self.command_config.clone().or_else(|| variable("GOATQ_COMMAND_CONFIG").map(Into::into)),
+            ..self.clone()
+        };
+        block_on(async { command(&args.connect().await?).await })
+    }
+
+    /// Returns how long an operation retries.
+    pub(crate) fn retry(&self) -> Duration {
+        self.wait.unwrap_or(DEFAULT_RETRY)
+    }
+
+    fn properties(&self) -> anyhow::Result<Properties> {
+        let mut all = Properties::new();
+        if let Some(path) = &self.command_config {
+            let read = || anyhow::Ok(properties::parse(&providers::read_file(path)?)?);
+            all = read().with_context(|| format!("cannot read the client properties in {}", path.display()))?;
+        }
+        // Parsed here because clap's error would repeat the value, which may be a password.
+        for pair in &self.command_property {
+            all.extend([parse::key_value(pair).map_err(|_| exit::usage("--command-property takes KEY=VALUE"))?]);
+        }
+        providers::resolve(&mut all).context("invalid client properties")?;
+        Ok(all)
+    }
+
+    /// Returns a client once a broker has responded.
+    pub async fn connect(&self) -> anyhow::Result<Admin> {
+        let properties = self.properties()?;
+        let security = Arc::new(ClientSecurity::new(&properties).context("invalid client properties")?);
+        let client_id = properties.get("client.id").map_or(CLIENT_ID, String::as_str);
+        let servers = self.bootstrap_server.as_ref().or(properties.get("bootstrap.servers"));
+        let servers = parse::addresses(servers.map_or(DEFAULT_SERVER, String::as_str)).map_err(exit::Usage)?;
+        let admin = Admin::new(Arc::new(TcpConnector { servers, security }), client_id, self.retry());
+        let (deadline, mut progress) = (Instant::now() + self.wait.unwrap_or_default(), Progress::new());
+        loop {
+            let Err(error) = admin.try_cluster().await else { return Ok(admin) };
+            if Instant::now() >= deadline {
+                let hint =
+                    "Name a running broker with -b HOST:PORT. A listener with TLS or SASL needs --command-config";
+                return Err(match error.kind {
+                    ErrorKind::Unreachable => AdminError { message: format!("{error}\n{hint}."), ..error },
+                    _ => error,
+                })
+                .context("cannot connect to any broker");
+            }
+            progress.update(format!("waiting for the cluster: {error}"));
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Asks before a destructive step, unless `--yes` was given.
+    pub(crate) fn confirm(&self, question: impl AsRef<str>) -> anyhow::Result<()> {
+        if self.yes { Ok(()) } else { prompt::confirm(&escape(question.as_ref())) }
+    }
+
+    /// Prints a command's result: `value` with `--json`, and `text` otherwise.
+    pub(crate) fn print<T: Display>(&self, value: &impl Serialize, text: impl FnOnce() -> T) -> anyhow::Result<()> {
+        let text = if self.json { serde_json::to_string_pretty(value)? } else { text().to_string() };
+        if !text.is_empty() {
+            println!("{}", text.trim_end());
+        }
+        Ok(())
+    }
+
+    /// Like [`ClientArgs::print`], as the last step of a successful command.
+    pub(crate) fn finish<T: Display>(
+        &self,
+        value: &impl Serialize,
+        text: impl FnOnce() -> T,
+    ) -> anyhow::Result<ExitCode> {
+        self.print(value, text).map(|()| ExitCode::SUCCESS)
+    }
+
+    /// Prints a line for people. With `--json` it goes to standard error.
+    pub(crate) fn note(&self, text: impl Display) {
+        if self.json { eprintln!("{text}") } else { println!("{text}") }
+    }
+
+    /// Applies `action`, which returns a status word and a sentence, to every name.
+    /// The first failure sets the exit code.
+    pub(crate) async fn for_each(
+        &self,
+        names: &[String],
+        action: impl AsyncFn(&str) -> admin::Result<(&'static str, String)>,
+    ) -> anyhow::Result<ExitCode> {
+        let (mut outcomes, mut failure) = (Vec::new(), None);
+        for name in names {
+            outcomes.push(match action(name).await {
+                Ok((status, sentence)) => {
+                    if !self.json {
+                        println!("{}", escape(&sentence));
+                    }
+                    Outcome { name, status, error: None }
+                }
+                Err(error) => {
+                    let named = if names.len() == 1 { error.clone() } else { error.clone().about(name) };
+                    failure = failure.or(Some(exit::report(&named.into())));
+                    Outcome { name, status: "failed", error: Some(error) }
+                }
+            });
+        }
+        self.print(&outcomes, String::new)?;
+        Ok(failure.unwrap_or(ExitCode::SUCCESS))
+    }
+}
+
+struct TcpConnector {
+    /// The bootstrap brokers.
+    servers: Vec<(String, u16)>,
+    security: Arc<ClientSecurity>,
+}
+
+impl TcpConnector {
+    /// With `probe`, also checks that the broker responds, so that the caller can try the next one.
+    async fn open(&self, host: &str, port: u16, probe: bool) -> io::Result<Box<dyn Connection>> {
+        match self.client(host, port, probe).await {
+            Ok(client) => Ok(Box::new(client)),
+            Err(error) => Err(io::Error::new(error.kind(), format!("{host}:{port}: {error}"))),
+        }
+    }
+
+    async fn client(&self, host: &str, port: u16, probe: bool) -> io::Result<Client> {
+        let stream = timeout(CONNECT_TIMEOUT, Transport::System.connect(host, port)).await;
+        let stream = dialer::secure(stream.map_err(|_| io::ErrorKind::TimedOut)??, host, &self.security).await?;
+        let codec = ClientCodec::new(CLIENT_ID);
+        let mut client =
+            Client { stream, codec, read_timeout: CONNECT_TIMEOUT, max_response_bytes: MAX_RESPONSE_BYTES };
+        if probe {
+            client.call(&DescribeClusterRequest::default(), 0).await.map_err(explain_probe)?;
+        }
+        client.read_timeout = READ_TIMEOUT;
+        Ok(client)
+    }
+}
+
+fn explain_probe(error: ClientError) -> io::Error {
+    io::Error::other(match error {
+        ClientError::Timeout => {
+            "the node accepts connections but does not respond: it has no metadata quorum or is still starting. Its \
+             /readyz endpoint gives the reason"
+        }
+        ClientError::Io(error) if error.kind() == io::ErrorKind::UnexpectedEof => "the broker closed the connection",
+        ClientError::Response(ResponseError::Length { .. }) => "this is not a Kafka listener",
+        error => return io::Error::other(error),
+    })
+}
+
+impl Connector for TcpConnector {
+    fn connect<'a>(&'a self, broker: Option<&'a Broker>) -> BoxFuture<'a, io::Result<Box<dyn Connection>>> {
+        Box::pin(async move {
+            if let Some(broker) = broker {
+                return self.open(&broker.host, broker.port, false).await;
+            }
+            let mut failures = Vec::new();
+            for (host, port) in &self.servers {
+                match self.open(host, *port, true).await {
+                    Err(error) if error.kind() != io::ErrorKind::PermissionDenied => failures.push(error.to_string()),
+                    result => return result,
+                }
+            }
+            Err(io::Error::other(failures.join("\n")))
+        })
+    }
+}

@@ -1,0 +1,26 @@
+//! The subcommands of `goatq` that connect to a cluster, and what they share: arguments, output and exit codes.
+//!
+//! This crate is internal to `goatq-broker`. Its items change between releases.
+
+#![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
+
+#[macro_use]
+pub mod output;
+
+pub mod acl;
+pub mod backup;
+pub mod cluster;
+pub mod connect;
+pub mod exit;
+pub mod group;
+pub mod mirror;
+pub mod parse;
+pub mod progress;
+mod prompt;
+pub mod queue;
+pub mod quota;
+pub mod schema;
+pub mod signals;
+pub mod table;
+pub mod topic;
+pub mod user;

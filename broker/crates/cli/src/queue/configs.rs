@@ -1,0 +1,141 @@
+//! Reads, checks and changes the group and topic configs that make up a queue.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::Context;
+use goatq_config::queue::{DEAD_LETTER_TOPIC, DEAD_LETTERS_ENABLE};
+use goatq_config::table::group_key;
+
+use super::settings::OWN_TIMES;
+use crate::connect::ClientArgs;
+use crate::exit;
+use crate::table::count;
+use goatq_admin::backlog::Losses;
+use goatq_admin::configs::{Resource, value_of};
+use goatq_admin::topics::NewTopic;
+use goatq_admin::{self as admin, Admin, ErrorKind, queues};
+
+pub(super) const QUEUE_ENABLE: &str = "queue.enable";
+/// Fits a record from the largest decompressed batch of a queue, with a dead letter's headers.
+const MAX_DEAD_LETTER_BYTES: usize = 17 << 20;
+/// The configs that can remove waiting records.
+const REMOVING_KEYS: [&str; 5] =
+    ["queue.filter", "queue.ttl.ms", "queue.message.ttl.ms", "queue.max.depth", "queue.overflow"];
+
+/// New values by key. `None` returns a key to its default.
+pub(super) type Changes = BTreeMap<String, Option<String>>;
+
+pub(super) fn set(key: &str, value: &str) -> (String, Option<String>) {
+    (key.to_owned(), Some(value.to_owned()))
+}
+
+/// Returns the changes to the group, and those to its topics.
+pub(super) fn split(changes: Changes) -> (Changes, Changes) {
+    changes.into_iter().partition(|(key, _)| group_key(key).is_some())
+}
+
+pub(super) fn dead_letter_topic(changes: &Changes) -> Option<&str> {
+    changes.get(DEAD_LETTER_TOPIC)?.as_deref().filter(|name| !name.is_empty())
+}
+
+fn unless<T>(kind: ErrorKind, result: admin::Result<T>) -> admin::Result<Option<T>> {
+    result.map(Some).or_else(|error| if error.kind == kind { Ok(None) } else { Err(error) })
+}
+
+pub(super) fn if_found<T>(result: admin::Result<T>) -> admin::Result<Option<T>> {
+    unless(ErrorKind::NotFound, result)
+}
+
+pub(super) fn if_allowed<T>(result: admin::Result<T>) -> admin::Result<Option<T>> {
+    unless(ErrorKind::Denied, result)
+}
+
+/// Returns the configs that are set on a group or topic.
+pub(super) async fn overrides(admin: &Admin, resource: Resource) -> admin::Result<BTreeMap<String, String>> {
+    let own = admin.configs(&resource).await?.into_iter().filter(|entry| matches!(entry.source, "group" | "topic"));
+    Ok(own.filter_map(|entry| Some((entry.name, entry.value?))).collect())
+}
+
+/// Returns the prefix that the brokers require of dead-letter topics, if the user may see it.
+pub(super) async fn dead_letter_prefix(admin: &Admin) -> admin::Result<Option<String>> {
+    let Some(broker) = admin.cluster().await?.live_brokers().pop() else { return Ok(None) };
+    let entries = if_allowed(admin.configs(&Resource::Broker(broker)).await)?;
+    Ok(entries.and_then(|entries| value_of(&entries, "errors.deadletterqueue.topic.name.prefix")))
+}
+
+/// Checks changes to group configs without applying them.
+pub(super) async fn validate(admin: &Admin, queue: &str, own: &Changes) -> anyhow::Result<()> {
+    if let Some(name) = dead_letter_topic(own)
+        && let Some(prefix) = dead_letter_prefix(admin).await?.filter(|prefix| !name.starts_with(prefix))
+        // The SQS API names a dead-letter topic after its queue.
+        && overrides(admin, Resource::Group(queue.to_owned())).await?.get(DEAD_LETTER_TOPIC).is_none_or(|it| it != name)
+    {
+        return Err(exit::usage(format!("the name of a dead-letter topic must start with {prefix:?}")));
+    }
+    if own.is_empty() { Ok(()) } else { Ok(admin.validate_configs(&Resource::Group(queue.to_owned()), own).await?) }
+}
+
+pub(super) async fn alter_group(admin: &Admin, queue: &str, own: &Changes) -> admin::Result<()> {
+    if own.is_empty() { Ok(()) } else { admin.alter_configs(&Resource::Group(queue.to_owned()), own).await }
+}
+
+/// Creates or enables the dead-letter topic that the changes name.
+pub(super) async fn prepare_dead_letters(admin: &Admin, own: &Changes, replicas: Option<i16>) -> anyhow::Result<()> {
+    let Some(name) = dead_letter_topic(own) else { return Ok(()) };
+    let configs = BTreeMap::from([("max.message.bytes".to_owned(), MAX_DEAD_LETTER_BYTES.to_string())]);
+    let topic = NewTopic { name: name.to_owned(), partitions: Some(1), replication_factor: replicas, configs };
+    create_or_alter(admin, topic, &[set(DEAD_LETTERS_ENABLE, "true")].into()).await.map(drop)
+}
+
+/// Creates `topic` with the changes and returns true, or applies only the changes to an existing topic.
+pub(super) async fn create_or_alter(admin: &Admin, mut topic: NewTopic, changes: &Changes) -> anyhow::Result<bool> {
+    topic.configs.extend(changes.clone().into_iter().filter_map(|(key, value)| Some((key, value?))));
+    let set_up = async {
+        // A producer or another run of the command may create it in between.
+        let created = if_found(admin.topic(&topic.name).await)?.is_none()
+            && unless(ErrorKind::AlreadyExists, admin.create_topic(&topic).await)?.is_some();
+        admin.wait_for_topic(&topic.name).await?;
+        if !created {
+            admin.alter_configs(&Resource::Topic(topic.name.clone()), changes).await?;
+        }
+        admin::Result::<_>::Ok(created)
+    };
+    set_up.await.with_context(|| format!("cannot set up topic {}", topic.name))
+}
+
+/// Asks before changes that would remove waiting records from this queue, or from another one on its topics.
+pub(super) async fn confirm_losses(
+    admin: &Admin,
+    args: &ClientArgs,
+    (queue, topics): (&str, &BTreeSet<String>),
+    (own, shared): (&Changes, &Changes),
+) -> anyhow::Result<()> {
+    let is_removing = |(key, value): (&String, &Option<String>)| {
+        REMOVING_KEYS.contains(&key.as_str()) && value.as_ref().is_some_and(|it| !it.is_empty())
+    };
+    // A TTL counts from the due time, and the topic's applies if the queue has none.
+    let moves_expiry = |key: &String| OWN_TIMES.iter().any(|(own, shared)| key == own || key == shared);
+    let matters = |changes: &Changes| changes.iter().any(|change| is_removing(change) || moves_expiry(change.0));
+    if !matters(own) && !matters(shared) {
+        return Ok(());
+    }
+    let is_direct = own.iter().chain(shared).any(is_removing);
+    let mut partitions = queues::describe(admin, (!matters(shared)).then_some(queue)).await?;
+    partitions.retain(|row| row.group == queue || topics.contains(&row.topic));
+    let mut effects = Vec::new();
+    for rows in partitions.chunk_by(|a, b| a.group == b.group) {
+        let (name, depth) = (&rows[0].group, count(rows.iter().map(|row| row.depth).sum::<i64>(), "job"));
+        let changes = shared.iter().chain(own.iter().filter(|_| name == queue)).map(|(k, v)| (k.clone(), v.clone()));
+        match admin.preview_losses(rows, &changes.collect()).await? {
+            Losses { certain: 0, possible } if possible == 0 || !is_direct => {}
+            Losses { certain, possible: 0 } => effects.push(format!("{certain} of the {depth} in queue {name}")),
+            Losses { certain, possible } => {
+                effects.push(format!("between {certain} and {} of the {depth} in queue {name}", certain + possible));
+            }
+        }
+    }
+    if effects.is_empty() {
+        return Ok(());
+    }
+    args.confirm(format!("This change filters out or expires {}. Apply it?", effects.join(", and ")))
+}

@@ -1,0 +1,124 @@
+//! Tables and values for people.
+
+use std::fmt::{self, Display};
+
+use goatq_admin::configs::ConfigEntry;
+
+/// A longer cell does not widen its column.
+const MAX_COLUMN_WIDTH: usize = 80;
+
+/// Left-aligned columns. An empty cell shows as `-`.
+pub struct Table {
+    rows: Vec<Vec<String>>,
+}
+
+impl Table {
+    pub fn new(headers: &[&str]) -> Self {
+        Self { rows: vec![headers.iter().map(|header| escape(header)).collect()] }
+    }
+
+    pub fn row(&mut self, cells: &[&dyn Display]) {
+        let cells = cells.iter().map(|cell| escape(&cell.to_string()));
+        self.rows.push(cells.map(|cell| if cell.is_empty() { "-".to_owned() } else { cell }).collect());
+    }
+
+    /// Returns the table, or `message` if it has only headers.
+    pub(crate) fn or(&self, message: &str) -> String {
+        if self.rows.len() > 1 { self.to_string() } else { format!("{message}\n") }
+    }
+}
+
+impl Display for Table {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let width = |column: usize| {
+            let widths = self.rows.iter().filter_map(|row| Some(row.get(column)?.chars().count()));
+            widths.filter(|width| *width <= MAX_COLUMN_WIDTH).max().unwrap_or(0)
+        };
+        let widths: Vec<_> = (0..self.rows[0].len()).map(width).collect();
+        for row in &self.rows {
+            let cells: Vec<_> = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}")).collect();
+            writeln!(f, "{}", cells.join("  ").trim_end())?;
+        }
+        Ok(())
+    }
+}
+
+/// Escapes the characters with which a name or record could control the terminal or reorder a line.
+pub(crate) fn escape(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for character in text.chars() {
+        if character.is_control() || matches!(character, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}') {
+            escaped.extend(character.escape_default());
+        } else {
+            escaped.push(character);
+        }
+    }
+    escaped
+}
+
+/// Escapes text that starts in column `indent`, and wraps it on a terminal. A `command` stays on one line.
+pub(crate) fn wrap(text: &str, indent: usize) -> String {
+    let columns = rustix::termios::tcgetwinsize(std::io::stdout()).map_or(0, |size| usize::from(size.ws_col));
+    let (mut wrapped, mut column, mut quoted) = (String::new(), indent, false);
+    let is_break = |character: char| {
+        quoted ^= character == '`';
+        character == ' ' && !quoted
+    };
+    for word in escape(text).split_inclusive(is_break) {
+        let width = word.chars().count();
+        if columns > 0 && column > indent && column + width > columns {
+            wrapped += &format!("\n{:indent$}", "");
+            column = indent;
+        }
+        wrapped += word;
+        column += width;
+    }
+    wrapped
+}
+
+/// Formats ids as `1,2,3`.
+pub(crate) fn list(ids: &[i32]) -> String {
+    ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+}
+
+pub(crate) fn optional(value: Option<impl Display>) -> String {
+    value.map(|value| value.to_string()).unwrap_or_default()
+}
+
+/// Formats `1 topic` or `2 topics`.
+pub fn count(number: impl Display, noun: &str) -> String {
+    format!("{number} {noun}{}", if number.to_string() == "1" { "" } else { "s" })
+}
+
+pub(crate) fn size(bytes: u64) -> String {
+    match bytes.max(1).ilog(1024) {
+        0 => format!("{bytes} B"),
+        power => {
+            let unit = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"][power as usize - 1];
+            format!("{:.1} {unit}", bytes as f64 / 1024_u64.pow(power) as f64)
+        }
+    }
+}
+
+/// Lists the configs that are set, or all of them.
+pub(crate) fn configs(entries: &[ConfigEntry], all: bool) -> String {
+    let mut table = Table::new(&["CONFIG", "SOURCE", "VALUE"]);
+    for entry in entries.iter().filter(|entry| all || entry.source != "default") {
+        let value = if entry.sensitive { Some("(hidden)") } else { entry.value.as_deref() };
+        table.row(&[&entry.name, &entry.source, &optional(value)]);
+    }
+    table.or("No config is set.")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cells_are_aligned_and_escaped() {
+        let mut table = Table::new(&["NAME", "SIZE"]);
+        table.row(&[&"größe", &size(1536)]);
+        table.row(&[&"a\n\x1b", &""]);
+        assert_eq!(table.to_string(), "NAME       SIZE\ngröße      1.5 KiB\na\\n\\u{1b}  -\n");
+    }
+}

@@ -1,0 +1,234 @@
+//! `goatq topic create`, `alter`, `delete` and `trim`.
+
+use std::collections::BTreeMap;
+use std::process::ExitCode;
+
+use clap::{ArgGroup, Args, value_parser};
+use goatq_protocol::ErrorCode;
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use crate::cluster::wait_for_moves;
+use crate::connect::ClientArgs;
+use crate::parse;
+use crate::progress::{POLL_INTERVAL, Progress};
+use crate::table::{Table, count};
+use goatq_admin::configs::Resource;
+use goatq_admin::offsets::Position;
+use goatq_admin::placement::plan_replication_factor;
+use goatq_admin::topics::NewTopic;
+use goatq_admin::{self as admin, Admin, AdminError, ErrorKind};
+
+#[derive(Debug, Args)]
+pub struct Create {
+    /// Names of the topics.
+    #[arg(required = true, value_name = "TOPIC")]
+    topics: Vec<String>,
+    /// Number of partitions [default: the broker's num.partitions]
+    #[arg(long, short, value_name = "N", allow_negative_numbers = true)]
+    partitions: Option<i32>,
+    /// Replicas per partition [default: the broker's default.replication.factor]
+    #[arg(long, short, alias = "replicas", value_name = "N", allow_negative_numbers = true)]
+    replication_factor: Option<i16>,
+    /// A topic config, such as retention.ms=86400000. Repeatable.
+    #[arg(long, short, alias = "topic-config", value_name = "KEY=VALUE", value_parser = parse::config)]
+    config: Vec<(String, String)>,
+    /// Leave an existing topic as it is.
+    #[arg(long)]
+    if_not_exists: bool,
+    /// Set the configs of an existing topic and add the partitions that it lacks.
+    #[arg(long, conflicts_with = "if_not_exists")]
+    update: bool,
+}
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("change").required(true).multiple(true)))]
+pub struct Alter {
+    /// Names of the topics.
+    #[arg(required = true, value_name = "TOPIC")]
+    topics: Vec<String>,
+    /// Raise the number of partitions to N. Keys then map to other partitions.
+    #[arg(long, short, group = "change", value_name = "N", value_parser = value_parser!(i32).range(1..))]
+    partitions: Option<i32>,
+    /// Add or remove replicas until every partition has N.
+    #[arg(long, short, alias = "replicas", group = "change", value_name = "N")]
+    #[arg(value_parser = value_parser!(u16).range(1..))]
+    replication_factor: Option<u16>,
+    /// Set a topic config. Repeatable.
+    #[arg(long, short, alias = "set", group = "change", value_name = "KEY=VALUE", value_parser = parse::config)]
+    config: Vec<(String, String)>,
+    /// Return a topic config to its default. Repeatable.
+    #[arg(long, group = "change", value_name = "KEY", value_delimiter = ',')]
+    delete_config: Vec<String>,
+    /// Do not wait until new replicas are in sync.
+    #[arg(long)]
+    no_wait: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct Delete {
+    /// Names of the topics.
+    #[arg(required = true, value_name = "TOPIC")]
+    topics: Vec<String>,
+    /// Skip topics that do not exist.
+    #[arg(long)]
+    if_exists: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct Trim {
+    /// Name of the topic.
+    topic: String,
+    /// The first record to keep: an offset, -N from the end, an age such as 7d, a time, or end.
+    #[arg(long, value_name = "POSITION", allow_hyphen_values = true, value_parser = parse::log_position)]
+    before: Position,
+    /// Comma-separated partitions [default: all]
+    #[arg(long, short, alias = "partition", value_name = "N", value_delimiter = ',')]
+    partitions: Vec<i32>,
+}
+
+async fn alter_configs(admin: &Admin, topic: &str, set: &[(String, String)], delete: &[String]) -> admin::Result<()> {
+    let mut changes: BTreeMap<_, _> = delete.iter().map(|key| (key.clone(), None)).collect();
+    changes.extend(set.iter().map(|(key, value)| (key.clone(), Some(value.clone()))));
+    if changes.is_empty() { Ok(()) } else { admin.alter_configs(&Resource::Topic(topic.to_owned()), &changes).await }
+}
+
+impl Create {
+    pub(super) async fn run(&self, admin: &Admin, args: &ClientArgs) -> anyhow::Result<ExitCode> {
+        let deadline = Instant::now() + args.wait.unwrap_or_default();
+        args.for_each(&self.topics, async |name| self.create(admin, name, deadline).await).await
+    }
+
+    async fn create(&self, admin: &Admin, name: &str, deadline: Instant) -> admin::Result<(&'static str, String)> {
+        let Self { partitions, replication_factor, .. } = *self;
+        let configs = self.config.iter().cloned().collect();
+        let topic = NewTopic { name: name.to_owned(), partitions, replication_factor, configs };
+        let mut progress = Progress::new();
+        loop {
+            let error = match admin.create_topic(&topic).await {
+                Ok(created) => {
+                    let (partitions, factor) = (count(created.partitions, "partition"), created.replication_factor);
+                    return Ok((
+                        "created",
+                        format!("Created topic {name} with {partitions} and replication factor {factor}."),
+                    ));
+                }
+                Err(error) => error,
+            };
+            match error.code {
+                Some(ErrorCode::TopicAlreadyExists) if self.update => break,
+                Some(ErrorCode::TopicAlreadyExists) if self.if_not_exists => {
+                    return Ok(("exists", format!("Topic {name} already exists.")));
+                }
+                Some(ErrorCode::InvalidReplicationFactor) if Instant::now() < deadline => {
+                    progress.update(format!("waiting for brokers: {error}"));
+                    sleep(POLL_INTERVAL).await;
+                }
+                _ => return Err(error),
+            }
+        }
+        alter_configs(admin, name, &self.config, &[]).await?;
+        let current = admin.topic(name).await?;
+        let existing = current.partitions.len() as i32;
+        let total = partitions.unwrap_or(0).max(existing);
+        if total > existing {
+            admin.add_partitions(name, total).await?;
+        }
+        let (partitions, factor) = (count(total, "partition"), current.replication_factor());
+        Ok(("updated", format!("Updated topic {name}, which has {partitions} and replication factor {factor}.")))
+    }
+}
+
+impl Alter {
+    pub(super) async fn run(&self, admin: &Admin, args: &ClientArgs) -> anyhow::Result<ExitCode> {
+        let factor = self.replication_factor.map(usize::from);
+        for topic in admin.topics(Some(&self.topics)).await? {
+            if let Some(factor) = factor.filter(|factor| topic.partitions.iter().any(|it| it.replicas.len() > *factor))
+            {
+                args.confirm(format!(
+                    "Delete all but {} of each partition of {}?",
+                    count(factor, "replica"),
+                    topic.name
+                ))?;
+            }
+        }
+        args.for_each(&self.topics, async |name| {
+            // The broker ignores an unknown key in a deletion.
+            if !self.delete_config.is_empty()
+                && let Ok(known) = admin.configs(&Resource::Topic(name.to_owned())).await
+                && let Some(key) = self.delete_config.iter().find(|key| !known.iter().any(|entry| entry.name == **key))
+            {
+                return Err(AdminError::new(ErrorKind::Invalid, format!("the topic has no config {key}")));
+            }
+            if let Some(total) = self.partitions
+                && admin.topic(name).await?.partitions.len() as i32 != total
+            {
+                admin.add_partitions(name, total).await?;
+            }
+            // Add replicas before a higher min.insync.replicas requires them.
+            if let Some(factor) = factor {
+                self.replicate(admin, name, factor).await?;
+            }
+            alter_configs(admin, name, &self.config, &self.delete_config).await?;
+            Ok(("updated", format!("Updated topic {name}.")))
+        })
+        .await
+    }
+
+    async fn replicate(&self, admin: &Admin, name: &str, factor: usize) -> admin::Result<()> {
+        admin.reassign(name, &plan_replication_factor(&admin.load(&[]).await?, name, factor)?).await?;
+        if self.no_wait {
+            return Ok(());
+        }
+        wait_for_moves(admin, name, &[]).await?;
+        if admin.topic(name).await?.replication_factor() < factor {
+            return Err(AdminError::new(ErrorKind::Failed, "another client cancelled the reassignment"));
+        }
+        Ok(())
+    }
+}
+
+impl Delete {
+    pub(super) async fn run(&self, admin: &Admin, args: &ClientArgs) -> anyhow::Result<ExitCode> {
+        let mut existing = Vec::new();
+        for name in &self.topics {
+            match admin.topic(name).await {
+                Ok(topic) if topic.internal => anyhow::bail!("{name} is an internal topic, which the cluster needs"),
+                Err(error) if error.kind == ErrorKind::NotFound && self.if_exists => {}
+                topic => existing.push(topic?.name),
+            }
+        }
+        match existing.as_slice() {
+            [] => {}
+            [name] => args.confirm(format!("Delete topic {name} and all its records?"))?,
+            names => args.confirm(format!("Delete topics {} and all their records?", names.join(", ")))?,
+        }
+        args.for_each(&self.topics, async |name| {
+            if !existing.iter().any(|topic| topic == name) {
+                return Ok(("absent", format!("Topic {name} does not exist.")));
+            }
+            admin.delete_topic(name).await.map(|()| ("deleted", format!("Deleted topic {name}.")))
+        })
+        .await
+    }
+}
+
+impl Trim {
+    pub(super) async fn run(&self, admin: &Admin, args: &ClientArgs) -> anyhow::Result<ExitCode> {
+        let selection = BTreeMap::from([(self.topic.clone(), self.partitions.clone())]);
+        let mut cuts = admin.locate(&selection, self.before, false).await?;
+        cuts.retain(|cut| cut.offset > cut.start);
+        let result: Vec<_> =
+            cuts.iter().map(|cut| json!({ "partition": cut.partition, "from": cut.start, "to": cut.offset })).collect();
+        if cuts.is_empty() {
+            return args.finish(&result, || "There are no records before that position.");
+        }
+        let mut table = Table::new(&["PARTITION", "START", "NEW-START", "END"]);
+        cuts.iter().for_each(|cut| table.row(&[&cut.partition, &cut.start, &cut.offset, &cut.end]));
+        args.note(table);
+        let records = count(cuts.iter().map(|cut| cut.offset - cut.start).sum::<i64>(), "record");
+        args.confirm(format!("Delete up to {records} from topic {}?", self.topic))?;
+        admin.delete_records(&self.topic, &cuts.iter().map(|cut| (cut.partition, cut.offset)).collect()).await?;
+        args.finish(&result, || format!("Trimmed topic {}.", self.topic))
+    }
+}

@@ -1,0 +1,132 @@
+//! `goatq topic undelete` and `purge`.
+
+use std::process::ExitCode;
+
+use clap::{ArgGroup, Args};
+use goatq_protocol::Uuid;
+use goatq_rpc::inventory::StateKind;
+use goatq_rpc::undelete::DeletedTopic;
+use jiff::Timestamp;
+use serde_json::json;
+
+use crate::connect::ClientArgs;
+use crate::exit::usage;
+use crate::table::{Table, count, list, optional};
+use goatq_admin::{Admin, AdminError, ErrorKind};
+
+const RETENTION_HINT: &str = "Topics stay recoverable for deleted.topic.retention.ms, which is 0 by default";
+
+#[derive(Debug, Args)]
+#[group(id = "selection")]
+struct Selection {
+    /// Name under which the topic was deleted.
+    topic: Option<String>,
+    /// Id of the topic, to choose among several of one name.
+    #[arg(long, allow_hyphen_values = true)]
+    id: Option<Uuid>,
+}
+
+#[derive(Debug, Args)]
+pub struct Undelete {
+    #[command(flatten)]
+    selection: Selection,
+    /// Only list the recoverable topics.
+    #[arg(long, conflicts_with_all = ["new_name", "force"])]
+    list: bool,
+    /// Give the topic this name, for example because its own is taken.
+    #[arg(long = "as", value_name = "NAME", requires = "selection")]
+    new_name: Option<String>,
+    /// Undelete the topic even if partitions are offline or may have lost records.
+    #[arg(long, requires = "selection")]
+    force: bool,
+}
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("scope").args(["topic", "id", "all"]).required(true).multiple(true)))]
+pub struct Purge {
+    #[command(flatten)]
+    selection: Selection,
+    /// Purge all recoverable topics of that name, or of any name if none is given.
+    #[arg(long)]
+    all: bool,
+}
+
+impl Selection {
+    async fn all(&self, admin: &Admin) -> anyhow::Result<Vec<DeletedTopic>> {
+        let mut topics = admin.deleted_topics().await?;
+        topics.retain(|it| {
+            self.topic.as_deref().is_none_or(|name| it.name == name) && self.id.is_none_or(|id| it.id == id)
+        });
+        Ok(topics)
+    }
+
+    async fn one(&self, admin: &Admin, args: &ClientArgs) -> anyhow::Result<DeletedTopic> {
+        let mut topics = self.all(admin).await?;
+        if topics.len() > 1 {
+            args.note(table(&topics));
+            return Err(usage("several deleted topics have this name; choose one with --id"));
+        }
+        let message = format!("no such topic is recoverable. {RETENTION_HINT}");
+        Ok(topics.pop().ok_or_else(|| AdminError::new(ErrorKind::NotFound, message))?)
+    }
+}
+
+impl Undelete {
+    pub(super) async fn run(&self, admin: &Admin, args: &ClientArgs) -> anyhow::Result<ExitCode> {
+        if self.list || (self.selection.topic.is_none() && self.selection.id.is_none()) {
+            let topics = self.selection.all(admin).await?;
+            return args.finish(&topics, || table(&topics));
+        }
+        let topic = self.selection.one(admin, args).await?;
+        let name = self.new_name.as_deref().unwrap_or(&topic.name);
+        admin.undelete_topic(topic.id, name, self.force).await.map_err(|mut error| {
+            if error.kind == ErrorKind::AlreadyExists {
+                error.message += " with --as NAME";
+            }
+            error
+        })?;
+        if self.force {
+            args.note(format!("State of the records: {}.", state(&topic)));
+        }
+        args.note(
+            "Retention by time resumes after undeleted.topic.grace.ms. Raise retention.ms to keep older records.",
+        );
+        let not_carried = if topic.name == name { Vec::new() } else { StateKind::left_behind(StateKind::in_rename) };
+        not_carried.iter().for_each(|line| args.note(format!("Not carried to the new name: {line}.")));
+        let result = json!({ "name": name, "id": topic.id, "status": "undeleted", "not_carried": not_carried });
+        args.finish(&result, || format!("Undeleted topic {name}."))
+    }
+}
+
+impl Purge {
+    pub(super) async fn run(&self, admin: &Admin, args: &ClientArgs) -> anyhow::Result<ExitCode> {
+        let topics =
+            if self.all { self.selection.all(admin).await? } else { vec![self.selection.one(admin, args).await?] };
+        let counted = count(topics.len(), "deleted topic");
+        if !topics.is_empty() {
+            args.note(table(&topics));
+            args.confirm(format!("Purge {counted}? This cannot be undone."))?;
+        }
+        for topic in &topics {
+            admin.purge_topic(topic.id).await.map_err(|error| error.about(&topic.name))?;
+        }
+        args.finish(&topics, || format!("Purged {counted}."))
+    }
+}
+
+fn state(topic: &DeletedTopic) -> String {
+    match (&topic.incomplete_partitions[..], &topic.offline_partitions[..]) {
+        ([], []) => "complete".to_owned(),
+        ([], offline) => format!("offline (partitions {})", list(offline)),
+        (incomplete, _) => format!("incomplete (partitions {})", list(incomplete)),
+    }
+}
+
+fn table(topics: &[DeletedTopic]) -> String {
+    let time = |ms: i64| optional(Timestamp::from_second(ms / 1000).ok());
+    let mut table = Table::new(&["TOPIC", "ID", "PARTITIONS", "DELETED", "EXPIRES", "STATE"]);
+    for it in topics {
+        table.row(&[&it.name, &it.id, &it.partitions, &time(it.deleted_ms), &time(it.expires_ms), &state(it)]);
+    }
+    table.or(&format!("No recoverable topics. {RETENTION_HINT}."))
+}

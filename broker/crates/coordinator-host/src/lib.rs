@@ -1,0 +1,17 @@
+//! Runs the coordinators' state machines on this node's partitions, and routes requests to them.
+//!
+//! - [`group`], [`txn`] and [`share`]: what the API handlers call.
+//! - [`placement`]: tracks which internal topic partitions this node coordinates.
+//! - `partition_log`: a partition as the log of a shard.
+//! - [`producer_ids`]: takes blocks of producer ids from the controller.
+//!
+//! This crate is internal to `goatq-broker`. Its items change between releases.
+
+#![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
+
+pub mod group;
+mod partition_log;
+pub mod placement;
+pub mod producer_ids;
+pub mod share;
+pub mod txn;

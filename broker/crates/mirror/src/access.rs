@@ -1,0 +1,165 @@
+//! Plans, applies and audits all that a mirror changes about access: ACLs, users, quotas and group configs.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use bytestring::ByteString;
+use goatq_controller::decide::mirrors::{MirrorChange, MirrorChangeError, copied_acls, promoted_topics};
+use goatq_controller::format::Gate;
+use goatq_controller::image::{Acl, MetadataImage};
+use goatq_rpc::mirror::{MirrorError, Removal, Remove};
+
+use super::boundary::{Boundary, Sides};
+use super::link::{Link, shortened};
+use super::offsets::{is_share_group, list_groups};
+use super::source::SourceMetadata;
+use super::{Mirrors, access_keys, acls, reverse, schemas, standby};
+
+/// Ends the note on a user or a grant that the source lacks, as a former primary may have.
+pub(crate) const ONLY_HERE: &str = "exists only in this cluster; delete it if it was revoked on the source";
+
+/// One change, in the words of the audit log.
+pub struct AccessChange {
+    pub action: &'static str,
+    pub resource: String,
+    pub details: String,
+}
+
+impl AccessChange {
+    pub(crate) fn acl(acl: &Acl, add: bool) -> Self {
+        let Acl { resource_type, resource_name, pattern_type, principal, host, operation, allows } = acl;
+        Self {
+            action: if add { "created ACL" } else { "deleted ACL" },
+            resource: format!("{resource_type:?}:{pattern_type:?}:{resource_name}"),
+            details: format!("{} {operation:?} for {principal} from {host}", if *allows { "Allow" } else { "Deny" }),
+        }
+    }
+}
+
+impl fmt::Display for AccessChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}: {}", self.action, self.resource, self.details)
+    }
+}
+
+/// The result of one round of copying.
+#[derive(Default)]
+pub(crate) struct Copied {
+    pub(crate) problems: Vec<String>,
+    /// Where this cluster differs from the source on purpose.
+    pub(crate) notes: Vec<String>,
+}
+
+impl Mirrors {
+    pub(crate) fn audit(&self, link: &Link, change: &AccessChange) {
+        self.audit.mirror_change(&link.mirror.name, change.action, &change.resource, &change.details);
+    }
+
+    /// Returns the groups that have offsets for any of the topics.
+    async fn groups_of(&self, topics: &BTreeSet<ByteString>) -> Result<BTreeSet<ByteString>, MirrorError> {
+        let readers = self.readers(topics.clone()).await.map_err(|error| MirrorError {
+            message: format!("cannot find the groups of the promoted topics: {error}"),
+            ..error
+        });
+        Ok(readers?.groups.into_keys().collect())
+    }
+
+    /// Divides topics and groups into promoted and following ones.
+    pub(crate) async fn boundary(
+        &self,
+        link: &Link,
+        source: &SourceMetadata,
+        image: &MetadataImage,
+    ) -> Result<Boundary, MirrorError> {
+        let promoted = promoted_topics(image, link.mirror.id);
+        if promoted.is_empty() {
+            return Ok(Boundary::default());
+        }
+        let copies = image.topics.mirrors().read_only_topics_of(link.mirror.id).map(|topic| &topic.name);
+        let coming = source.topics.keys().filter(|name| link.selects(name) && image.topics.by_name(name).is_none());
+        let following = copies.chain(coming).filter(|name| !promoted.contains(*name)).cloned().collect();
+        let mut groups = Sides { promoted: self.groups_of(&promoted).await?, following: BTreeSet::new() };
+        let mut problems = Vec::new();
+        let listed = list_groups(link, source, &mut problems).await.into_iter().map(|(_, group)| group);
+        problems.pop().map_or(Ok(()), |problem| Err(MirrorError::unavailable(problem)))?;
+        let listed = listed.filter(|group| !is_share_group(group)).map(|group| group.group_id);
+        groups.following.extend(listed.filter(|group| !groups.promoted.contains(group)));
+        Ok(Boundary::new(Sides { promoted, following }, groups, image.acls.iter()))
+    }
+
+    /// Copies the ACLs, and whichever of users, quotas and group configs the mirror selects.
+    pub(crate) async fn copy_access(&self, link: &Link, source: &SourceMetadata) -> Copied {
+        let mut all = Copied::default();
+        let acls = Box::pin(self.copy_acls(link, source)).await;
+        for (what, copied) in [("ACLs", acls), ("settings", Box::pin(self.copy_settings(link, source)).await)] {
+            match copied {
+                Ok(copied) => {
+                    all.problems.extend(copied.problems);
+                    all.notes.extend(copied.notes);
+                }
+                Err(error) => all.problems.push(format!("cannot copy {what}: {error}")),
+            }
+        }
+        all
+    }
+
+    /// Deletes a mirror, and what it copied for anything but its promoted topics. Also returns the changes to audit.
+    pub async fn remove(&self, options: &Remove) -> Result<(Removal, Vec<AccessChange>), MirrorError> {
+        let (mirror, image) = (self.find(&options.name)?, self.applied.image());
+        let read_only = image.topics.mirrors().read_only_topics_of(mirror.id).map(|topic| topic.name.clone());
+        let mut removal = Removal { topics: read_only.collect(), ..Removal::default() };
+        let is_reversed = reverse::is_reversed(&mirror);
+        if is_reversed && !removal.topics.is_empty() {
+            return Err(MirrorError::invalid(
+                "A reversed mirror holds this cluster's original topics. Promote it first, with --force if necessary.",
+            ));
+        }
+        if !options.topics && !removal.topics.is_empty() {
+            return Err(MirrorChangeError::HasTopics(removal.topics.len()).into());
+        }
+        let registry = schemas::needed_copy(&image, &mirror);
+        removal.topics.retain(|name| registry.is_none_or(|topic| topic.name != *name));
+        let (mut kept, mut removed, mut settings) = (Vec::from_iter(copied_acls(&image, mirror.id)), vec![], vec![]);
+        let mut keys = Vec::new();
+        if !options.keep_access && !mirror.promoted && !is_reversed {
+            let promoted = image.topics.mirrors().topics_of(mirror.id).filter(|topic| topic.promoted);
+            let promoted = promoted.map(|topic| &topic.name).chain(registry.map(|topic| &topic.name));
+            let topics = Sides { promoted: promoted.cloned().collect(), ..Sides::default() };
+            let groups = Sides { promoted: self.groups_of(&topics.promoted).await?, ..Sides::default() };
+            let boundary = Boundary::new(topics, groups, image.acls.iter());
+            let plan = boundary.plan(&BTreeSet::new(), &kept.into_iter().collect(), |acl| image.acls.contains(acl));
+            (kept, removed) = (plan.not_removed, plan.removed);
+            let plan = self.plan_settings(&image, mirror.id, &boundary, &standby::Wanted::nothing());
+            (settings, keys) = (plan.changes, plan.keys);
+        }
+        let mut changes: Vec<_> = acls::deletions(&image, mirror.id, &removed).collect();
+        changes.extend(settings.iter().filter_map(standby::describe));
+        changes.extend(keys.iter().filter_map(access_keys::describe));
+        removal.changes = changes.iter().map(ToString::to_string).collect();
+        let settings_kept = standby::kept(&image, mirror.id, &settings);
+        removal.kept = shortened(kept.iter().map(|acl| format!("ACL {acl}")).chain(settings_kept).collect());
+        removal.kept.extend(registry.map(|it| format!("topic {}, because other topics may need its schemas", it.name)));
+        if options.dry_run {
+            return Ok((removal, Vec::new()));
+        }
+        for key in keys {
+            self.change_key(key).await?;
+        }
+        if let Some(topic) = registry {
+            let topics = vec![(topic.id, vec![0; topic.partitions.len()])];
+            self.change(mirror.id, MirrorChange::Promote { topics, whole: false }).await?;
+        }
+        let topics = options.topics;
+        if image.features.allows(Gate::Annotations) {
+            let refusals = self.change(mirror.id, MirrorChange::Discard { topics, kept, settings }).await?;
+            if let Some(refusal) = refusals.first() {
+                return Err(MirrorError::invalid(format!("Cannot delete {refusal} Use --keep-access.")));
+            }
+        } else {
+            // The active controller may be too old to do both in one step.
+            self.change_acls(mirror.id, removed.into_iter().map(|acl| (acl, false)).collect()).await?;
+            self.change(mirror.id, MirrorChange::Delete { topics }).await?;
+        }
+        Ok((removal, changes))
+    }
+}

@@ -1,0 +1,221 @@
+//! Creates a mirror, after a survey of what it can and cannot copy.
+
+use std::fmt::Display;
+use std::sync::Arc;
+
+use goatq_config::internal_topic::InternalTopic;
+use goatq_config::{LiveConfig, schemas};
+use goatq_controller::decide::mirrors::{CreateMirror, MirrorChangeError, literal_acls};
+use goatq_controller::format::Gate;
+use goatq_controller::image::{Acl, ConfigKind, ConfigResource, PatternType, ResourceType};
+use goatq_controller::record::MirrorRecord;
+use goatq_controller::topic_name;
+use goatq_protocol::ErrorCode;
+use goatq_protocol::message::list_groups::ListedGroup;
+use goatq_protocol::message::{DescribeClientQuotasRequest, DescribeUserScramCredentialsRequest};
+use goatq_rpc::inventory::StateKind;
+use goatq_rpc::mirror::{COPY_PROPERTY, MirrorError, Survey};
+use goatq_security::providers::PROVIDERS_KEY;
+
+use super::access::AccessChange;
+use super::link::{Link, pattern, shortened};
+use super::offsets::{is_share_group, list_groups};
+use super::source::{SourceMetadata, check};
+use super::{Mirrors, reverse, safety, security, standby};
+
+const MAX_PROPERTIES: usize = 100;
+const MAX_VALUE_BYTES: usize = i16::MAX as usize;
+/// Most names in one message.
+const MAX_NAMES: usize = 50;
+
+/// Checks the settings, and drops the client properties that do not concern security.
+pub(crate) fn validate(mirror: &mut MirrorRecord, config: &LiveConfig) -> Result<(), MirrorError> {
+    if topic_name::check(&mirror.name).is_err() {
+        return Err(MirrorError::invalid(
+            "A mirror's name has 1 to 249 letters, digits, dots, underscores and hyphens.",
+        ));
+    }
+    mirror.properties.retain(|entry| {
+        ["security.", "ssl.", "sasl.", "enable.ssl."].iter().any(|prefix| entry.key.starts_with(prefix))
+            || [COPY_PROPERTY, PROVIDERS_KEY].contains(&&*entry.key)
+    });
+    let texts = [&mirror.source, &mirror.topics, &mirror.excluded_topics, &mirror.groups];
+    let texts = texts.into_iter().chain(mirror.properties.iter().flat_map(|entry| [&entry.key, &entry.value]));
+    if mirror.properties.len() > MAX_PROPERTIES || texts.map(|text| text.len()).max() > Some(MAX_VALUE_BYTES) {
+        return Err(MirrorError::invalid(format!(
+            "A mirror can have {MAX_PROPERTIES} security settings, each of {MAX_VALUE_BYTES} bytes."
+        )));
+    }
+    security::check_references(mirror, config)?;
+    mirror.properties.retain(|entry| entry.key != PROVIDERS_KEY);
+    Ok(())
+}
+
+/// Formats `what: names; remedy`, unless there are no names.
+pub(crate) fn note(what: &str, names: &[impl Display], remedy: &str) -> Option<String> {
+    let shown: Vec<_> = names.iter().take(MAX_NAMES).map(ToString::to_string).collect();
+    let more = if names.len() > MAX_NAMES { format!(" and {} more", names.len() - MAX_NAMES) } else { String::new() };
+    (!names.is_empty()).then(|| format!("{what}: {}{more}; {remedy}", shown.join(", ")))
+}
+
+/// Warns of each name or simple pattern in a list that matches no topic of the source.
+fn unmatched(option: &str, list: &str, source: &SourceMetadata) -> Option<String> {
+    // Within brackets, a bar does not separate two entries.
+    let entries = list.split('|').filter(|entry| !entry.is_empty() && !list.contains(['(', '[']));
+    let is_unmatched = |entry: &&str| pattern(entry).is_ok_and(|it| !source.topics.keys().any(|name| it.matches(name)));
+    let names: Vec<_> = entries.filter(is_unmatched).collect();
+    note(&format!("{option} matches no topic of the source"), &names, "check the spelling")
+}
+
+async fn scram_users(link: &Link, source: &SourceMetadata) -> Result<Option<String>, MirrorError> {
+    let response = link.source.send(&source.origin, &DescribeUserScramCredentialsRequest { users: None }, 0).await?;
+    check(response.error_code, "its users")?;
+    let users: Vec<_> = response.results.into_iter().map(|result| result.user).collect();
+    Ok(note("SCRAM passwords", &users, "set them with `goatq user create`, or use --copy users with a goatQ source"))
+}
+
+async fn quotas(link: &Link, source: &SourceMetadata) -> Result<Option<String>, MirrorError> {
+    let response = link.source.send(&source.origin, &DescribeClientQuotasRequest::default(), 1).await?;
+    check(response.error_code, "its quotas")?;
+    let entities = response.entries.iter().flatten().map(|quota| {
+        let parts = quota
+            .entity
+            .iter()
+            .map(|part| format!("{}={}", part.entity_type, part.entity_name.as_deref().unwrap_or("<default>")));
+        parts.collect::<Vec<_>>().join(" ")
+    });
+    Ok(note("client quotas", &entities.collect::<Vec<_>>(), "set them with `goatq quota set`"))
+}
+
+impl Mirrors {
+    /// Surveys the source and, unless the command only validates, creates the mirror.
+    pub async fn create(&self, mut command: CreateMirror) -> Result<Survey, MirrorError> {
+        validate(&mut command.mirror, &self.config)?;
+        if !self.applied.image().features.allows(Gate::Mirrors) {
+            // The active controller may be too old to know the command.
+            return Err(MirrorChangeError::FormatLevel.into());
+        }
+        if !standby::selected(&command.mirror).is_empty() && !self.applied.image().features.allows(Gate::Annotations) {
+            return Err(MirrorChangeError::NeedsAnnotations.into());
+        }
+        let old = self.find(&command.mirror.name).unwrap_or_default();
+        command.mirror.id = old.id;
+        command.mirror.properties.extend(old.properties.iter().filter(|it| reverse::is_own_property(it)).cloned());
+        let link = Link::new(self, Arc::new(command.mirror.clone()))?;
+        let source = link.refresh().await?;
+        command.mirror.source_cluster_id = source.cluster_id.clone();
+        let survey = Box::pin(self.survey(&link, &source)).await?;
+        self.store(command).await.map(|()| survey)
+    }
+
+    /// Stores a mirror's settings, and encrypts its secrets if the cluster can.
+    pub async fn store(&self, mut command: CreateMirror) -> Result<(), MirrorError> {
+        security::encrypt(&mut command.mirror, self.config.keyring(), &self.applied.image())?;
+        self.controller.submit(command).await??;
+        self.applied.wait_for(self.controller.image().applied_index).await;
+        Ok(())
+    }
+
+    async fn survey(&self, link: &Link, source: &SourceMetadata) -> Result<Survey, MirrorError> {
+        let plan = self.plan_topics(link, source, None).await?;
+        let mut notes = shortened(plan.problems);
+        for (config, topics) in &plan.ignored {
+            notes.extend(note(&format!("topic config {config}"), topics, "goatQ does not support it"));
+        }
+        let groups = list_groups(link, source, &mut notes).await;
+        let queues = self.survey_queues(link, source).await.wanted;
+        let is_left =
+            |it: &ListedGroup| is_share_group(it) && !queues.contains_key(&ConfigResource::group(&*it.group_id));
+        let (shares, groups): (Vec<_>, Vec<_>) = groups.into_iter().map(|(_, group)| group).partition(is_left);
+        let shares: Vec<_> = shares.into_iter().map(|group| group.group_id).collect();
+        notes.extend(note(
+            "share groups",
+            &shares,
+            "after the promotion, start each with `goatq queue create NAME --from POSITION`",
+        ));
+        let new_topics = plan.create.iter().map(|(topic, _)| (&*topic.name, topic.replication_factor));
+        let mut survey = Survey {
+            source_cluster_id: source.cluster_id.clone(),
+            differences: safety::replicas(source, new_topics),
+            topics: plan.create.into_iter().map(|(topic, _)| (topic.name, topic.partitions)).collect(),
+            groups: groups.into_iter().map(|group| group.group_id).collect(),
+            not_copied: notes,
+            ..Survey::default()
+        };
+        if plan.adopt.is_some() {
+            survey.topics.insert(schemas::TOPIC.into(), 1);
+            let warning = "the source continues this cluster's schema registry, which is read-only until the promotion";
+            survey.warnings.push(warning.to_owned());
+        }
+        survey.warnings.extend(unmatched("--topics", &link.mirror.topics, source));
+        survey.warnings.extend(unmatched("--exclude-topics", &link.mirror.excluded_topics, source));
+        match safety::read(link, source).await {
+            Ok(values) => survey.source_values = Some(values),
+            Err(error) => survey.warnings.push(format!("the safety settings are not compared: {error}")),
+        }
+        self.add_acls(&mut survey, link, source).await;
+        self.add_settings(&mut survey, link, source).await?;
+        survey.warnings = shortened(survey.warnings);
+        Ok(survey)
+    }
+
+    async fn add_acls(&self, survey: &mut Survey, link: &Link, source: &SourceMetadata) {
+        let (found, steps) = match self.survey_acls(link, source).await {
+            Ok(surveyed) => surveyed,
+            Err(error) => return survey.not_copied.push(format!("ACLs: {error}")),
+        };
+        survey.acls = found.acls.len();
+        if found.unknown > 0 {
+            let count = found.unknown;
+            survey
+                .not_copied
+                .push(format!("{count} ACL(s) whose resource type or operation Apache Kafka does not have"));
+        }
+        if !found.acls.is_empty() && self.config.current().security.access.is_none() {
+            let note = "authorization: the ACLs have no effect until this cluster sets authorizer.class.name";
+            survey.not_copied.push(note.to_owned());
+        }
+        survey.access_changes.extend(steps.effects.iter().map(|(acl, add)| AccessChange::acl(acl, *add).to_string()));
+        survey.warnings.extend(steps.notes);
+        let image = self.applied.image();
+        let others = image.topics.iter().filter(|topic| {
+            InternalTopic::from_name(&topic.name).is_none()
+                && image.topics.mirrors().topic(topic.id).is_none_or(|copy| copy.mirror_id != link.mirror.id)
+        });
+        let others = others.map(|topic| topic.name.clone()).collect();
+        let is_wide = |acl: &Acl| acl.pattern_type != PatternType::Literal || acl.resource_name == "*" || !acl.allows;
+        for (acl, _) in steps.effects.iter().filter(|(acl, _)| acl.resource_type == ResourceType::Topic && is_wide(acl))
+        {
+            let names: Vec<_> = literal_acls(acl, &others).map(|literal| literal.resource_name).collect();
+            let what = format!("the ACL \"{acl}\" also applies to topics outside the mirror");
+            survey.warnings.extend(note(&what, &names, "use --no-acls to set the ACLs yourself"));
+        }
+    }
+
+    async fn add_settings(&self, survey: &mut Survey, link: &Link, source: &SourceMetadata) -> Result<(), MirrorError> {
+        let plan = self.survey_settings(link, source).await?;
+        survey.access_changes.extend(plan.described());
+        survey.warnings.extend(plan.notes);
+        let selected = standby::selected(&link.mirror);
+        survey.copies = selected.iter().map(|(word, _)| (*word).to_owned()).collect();
+        let lacks = |kind| selected.iter().all(|(_, copied)| *copied != kind);
+        let mut found = Vec::new();
+        if lacks(ConfigKind::ScramUser) {
+            found.push(("SCRAM passwords", scram_users(link, source).await));
+        }
+        if lacks(ConfigKind::ClientQuota) {
+            found.push(("client quotas", quotas(link, source).await));
+        }
+        for (what, found) in found {
+            survey.not_copied.extend(found.unwrap_or_else(|error| {
+                let is_unsupported = error.code == ErrorCode::UnsupportedVersion.code();
+                Some(if is_unsupported { format!("{what}, if any") } else { format!("{what}, if any: {error}") })
+            }));
+        }
+        if lacks(ConfigKind::Group) {
+            survey.not_copied.push("group configs, if any; use --copy group-configs with a goatQ source".to_owned());
+        }
+        survey.not_copied.extend(StateKind::left_behind(StateKind::in_mirror));
+        Ok(())
+    }
+}

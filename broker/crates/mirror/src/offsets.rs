@@ -1,0 +1,253 @@
+//! Copies the committed offsets of the groups that this broker coordinates.
+
+use std::collections::BTreeMap;
+
+use bytestring::ByteString;
+use goatq_config::internal_topic::InternalTopic;
+use goatq_config::queue::GroupQueue;
+use goatq_coordinator::group::error::GroupError;
+use goatq_coordinator::group::request::{
+    CommitRequest, FetchRequest, FetchedOffset, OffsetToCommit, TopicOutcomes, TopicToCommit,
+};
+use goatq_protocol::message::list_groups::ListedGroup;
+use goatq_protocol::message::offset_fetch::{OffsetFetchResponsePartition, OffsetFetchResponseTopic};
+use goatq_protocol::message::{ListGroupsRequest, OffsetFetchRequest};
+use goatq_protocol::record::NO_LEADER_EPOCH;
+use goatq_protocol::{ErrorCode, Uuid};
+use goatq_rpc::mirror::{CopiedOffsets, EndOffsets, MirrorError};
+use goatq_runtime::resources::Holder;
+
+use super::link::Link;
+use super::source::{Address, SourceMetadata, check};
+use super::status::end_offsets;
+use super::{Mirrors, queues};
+
+/// Offsets per commit. With 4 KiB of metadata each, they fit into one batch.
+pub(crate) const OFFSETS_PER_COMMIT: usize = 200;
+
+/// Lists the mirror's groups with their coordinators in the source. Adds to `problems` if the list may be incomplete.
+pub(crate) async fn list_groups(
+    link: &Link,
+    source: &SourceMetadata,
+    problems: &mut Vec<String>,
+) -> Vec<(Address, ListedGroup)> {
+    let shards = source.topics.get(InternalTopic::ConsumerOffsets.name());
+    if shards.is_some_and(|topic| topic.partitions.iter().any(|shard| !source.brokers.contains_key(&shard.leader_id))) {
+        problems.push("a group coordinator of the source is offline".to_owned());
+    }
+    let mut groups = Vec::new();
+    for address in source.brokers.values() {
+        let response = link.source.send(address, &ListGroupsRequest::default(), 5).await;
+        match response.and_then(|response| check(response.error_code, "its groups").map(|()| response.groups)) {
+            Ok(listed) => groups.extend(listed.into_iter().map(|group| (address.clone(), group))),
+            Err(error) => problems.push(format!("cannot list groups: {error}")),
+        }
+    }
+    groups.retain(|(_, group)| link.groups.matches(&group.group_id));
+    groups
+}
+
+pub(crate) fn is_share_group(group: &ListedGroup) -> bool {
+    group.protocol_type == "share"
+}
+
+/// Returns what to commit for a partition whose high watermark is `end`, if anything.
+pub(crate) fn offset_to_commit(
+    source: &OffsetFetchResponsePartition,
+    local: Option<&FetchedOffset>,
+    end: i64,
+) -> Option<OffsetToCommit> {
+    // A new leader may report a lower high watermark than the one that an earlier copy saw.
+    let offset = source.committed_offset.min(end.max(local.map_or(-1, |local| local.offset)));
+    let metadata = source.metadata.clone().unwrap_or_default();
+    let is_kept = local.is_some_and(|local| match local.leader_epoch {
+        NO_LEADER_EPOCH => local.offset == offset && local.metadata == metadata,
+        // A consumer of this cluster has read this far.
+        _ => local.offset >= offset,
+    });
+    // The source's leader epochs mean nothing in this log.
+    let (partition, leader_epoch) = (source.partition_index, NO_LEADER_EPOCH);
+    (offset >= 0 && !is_kept).then_some(OffsetToCommit { partition, offset, leader_epoch, metadata: Some(metadata) })
+}
+
+impl Mirrors {
+    /// Copies the offsets of the topics in `ends` for a promotion.
+    pub async fn copy_final_offsets(
+        &self,
+        mirror_id: Uuid,
+        applied_index: i64,
+        ends: EndOffsets,
+    ) -> Result<CopiedOffsets, MirrorError> {
+        self.wait_applied(applied_index).await?;
+        let link = self.link(mirror_id)?;
+        let source = link.refresh().await?;
+        self.copy_offsets(&link, &source, Some(ends)).await
+    }
+
+    /// Copies offsets. With `final_ends`, covers only those topics and fails on offsets in open transactions.
+    pub(crate) async fn copy_offsets(
+        &self,
+        link: &Link,
+        source: &SourceMetadata,
+        final_ends: Option<EndOffsets>,
+    ) -> Result<CopiedOffsets, MirrorError> {
+        let mut copied = CopiedOffsets::default();
+        let mut groups = list_groups(link, source, &mut copied.problems).await;
+        let topic = InternalTopic::ConsumerOffsets;
+        if !groups.is_empty() {
+            self.auto_create.internal(topic).await.map_err(MirrorError::unavailable)?;
+        }
+        copied.shards = self.group_shards();
+        let queues = queues::copied(&self.applied.image(), link.mirror.id);
+        groups.retain(|(_, group)| {
+            (!is_share_group(group) || queues.contains(&*group.group_id))
+                && copied.shards.contains(&self.groups.partition_of(&group.group_id))
+        });
+        if groups.is_empty() {
+            return Ok(copied);
+        }
+        let require_stable = final_ends.is_some();
+        let mut ends = match final_ends {
+            Some(ends) => ends,
+            None => end_offsets(&self.gather(link.mirror.id).await.partitions),
+        };
+        // The offsets of a recreated topic refer to other records.
+        for topic in self.applied.image().topics.mirrors().topics_of(link.mirror.id) {
+            if source
+                .topics
+                .get(&topic.name)
+                .is_none_or(|found| ![Uuid::ZERO, found.topic_id].contains(&topic.source_topic_id))
+            {
+                ends.remove(&topic.name);
+            }
+        }
+        for (address, group) in groups {
+            let _copying = link.copying_offsets.lock().await;
+            let (is_read, written) = if is_share_group(&group) {
+                let topics = GroupQueue::of(&self.applied.image(), &group.group_id).topics;
+                let written = Box::pin(self.copy_queue(link, (&address, &group.group_id), &ends)).await;
+                (topics.iter().any(|topic| ends.contains_key(topic.as_str())), written)
+            } else {
+                let group_id = group.group_id.clone();
+                let request = OffsetFetchRequest { group_id, topics: None, require_stable, groups: Vec::new() };
+                let mut response = link.source.send(&address, &request, 7).await?;
+                response.topics.retain(|topic| ends.contains_key(&topic.name));
+                let written = match check(response.error_code, "its offsets") {
+                    Ok(()) => self.write_offsets(&group.group_id, &response.topics, &ends).await,
+                    Err(error) => Err(error),
+                };
+                (!response.topics.is_empty(), written)
+            };
+            let ListedGroup { group_id, group_state, .. } = group;
+            if is_read && !["", "Empty", "Dead"].contains(&&*group_state) {
+                copied.active.push(group_id.clone());
+            }
+            match written {
+                Ok(changed) => copied.changed.extend(changed.then_some(group_id)),
+                Err(error) => copied.problems.push(format!("group {:.200}: {error}", &*group_id)),
+            }
+        }
+        Ok(copied)
+    }
+
+    /// Commits the offsets that differ. Returns whether there were any.
+    async fn write_offsets(
+        &self,
+        group: &ByteString,
+        topics: &[OffsetFetchResponseTopic],
+        ends: &EndOffsets,
+    ) -> Result<bool, MirrorError> {
+        let mut changed = false;
+        for topic in topics {
+            let (Some(topic_id), Some(ends)) = (self.applied.image().topics.id_of(&topic.name), ends.get(&topic.name))
+            else {
+                continue;
+            };
+            let topics = Some(vec![(topic.name.clone(), topic_id, ends.keys().copied().collect())]);
+            let request = FetchRequest { group: group.clone(), topics, require_stable: false, member: None };
+            let local = self.groups.fetch(request).await.map_err(MirrorError::unavailable)?;
+            let local: BTreeMap<_, _> =
+                local.into_iter().flat_map(|topic| topic.offsets).map(|offset| (offset.partition, offset)).collect();
+            let mut offsets = Vec::new();
+            for source in &topic.partitions {
+                if source.error_code == ErrorCode::UnstableOffsetCommit.code() {
+                    return Err(MirrorError::unavailable(
+                        "it has offsets in an open transaction on the source; wait until that ends",
+                    ));
+                }
+                check(source.error_code, &topic.name)?;
+                let index = source.partition_index;
+                offsets.extend(ends.get(&index).and_then(|end| offset_to_commit(source, local.get(&index), *end)));
+            }
+            let is_behind =
+                offsets.iter().any(|new| local.get(&new.partition).is_none_or(|old| old.offset < new.offset));
+            for offsets in offsets.chunks(OFFSETS_PER_COMMIT) {
+                match self
+                    .commit(group, TopicToCommit { topic: topic.name.clone(), topic_id, offsets: offsets.to_vec() })
+                    .await
+                {
+                    Ok(()) => changed = true,
+                    Err(GroupError::UnknownMember) if is_behind => {
+                        return Err(MirrorError::unavailable(
+                            "it has members in this cluster and is further on the source; stop them",
+                        ));
+                    }
+                    Err(GroupError::UnknownMember) => {}
+                    Err(error) => return Err(MirrorError::unavailable(error)),
+                }
+            }
+        }
+        Ok(changed)
+    }
+
+    pub(crate) async fn commit(&self, group: &ByteString, topic: TopicToCommit) -> Result<(), GroupError> {
+        if !self.applied.image().topics.mirrors().is_read_only(topic.topic_id) {
+            return Ok(());
+        }
+        let request = CommitRequest {
+            group: group.clone(),
+            member: ByteString::new(),
+            instance: None,
+            generation: -1,
+            retention_ms: None,
+            supports_group_not_found: true,
+            transaction: None,
+            topics: vec![topic],
+        };
+        first_error(self.groups.commit(Holder::default(), request).await?)
+    }
+}
+
+pub(crate) fn first_error(outcomes: TopicOutcomes) -> Result<(), GroupError> {
+    outcomes.into_iter().flat_map(|(_, partitions)| partitions).find_map(|(_, error)| error).map_or(Ok(()), Err)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn copied(committed_offset: i64, local: Option<(i64, i32)>, end: i64) -> Option<i64> {
+        let source = OffsetFetchResponsePartition { committed_offset, committed_leader_epoch: 9, ..Default::default() };
+        let local = local.map(|(offset, leader_epoch)| FetchedOffset {
+            partition: 0,
+            offset,
+            leader_epoch,
+            metadata: ByteString::new(),
+            error: None,
+        });
+        let commit = offset_to_commit(&source, local.as_ref(), end)?;
+        assert_eq!(commit.leader_epoch, NO_LEADER_EPOCH);
+        Some(commit.offset)
+    }
+
+    #[test]
+    fn offsets_follow_the_source_within_the_copy() {
+        assert_eq!(copied(50, None, 80), Some(50));
+        assert_eq!(copied(90, None, 80), Some(80), "ahead of the copy");
+        assert_eq!(copied(90, Some((80, -1)), 70), None, "a new leader's high watermark");
+        assert_eq!(copied(10, Some((80, -1)), 80), Some(10), "reset on the source");
+        assert_eq!(copied(10, Some((80, 0)), 80), None, "consumed in this cluster");
+        assert_eq!(copied(70, Some((60, 0)), 80), Some(70));
+        assert_eq!(copied(-1, None, 80), None);
+    }
+}

@@ -1,0 +1,210 @@
+//! Copies queues: their group configs, and which of their records are finished. Needs format level 3.
+//!
+//! A copy is a registered queue, also if the source's is not. From a source that cannot export a queue's state, the
+//! mirror copies the start offsets, so the records after them run again.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytestring::ByteString;
+use goatq_config::queue::{GroupQueue, TopicQueue, registry};
+use goatq_controller::decide::mirrors::copied_settings;
+use goatq_controller::format::Gate;
+use goatq_controller::image::{ConfigKind, ConfigResource, MetadataImage, TopicImage};
+use goatq_coordinator::share::state::ShareKey;
+use goatq_protocol::message::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
+use goatq_protocol::message::describe_share_group_offsets::{DescribeShareGroupOffsetsRequest, ShareOffsetsGroup};
+use goatq_protocol::{ErrorCode, Uuid};
+use goatq_rpc::mirror::{EndOffsets, MirrorError};
+use goatq_rpc::queue_backlog::{EXPORT, QueueBacklogRequest, QueueSnapshot, VERSION};
+
+use super::Mirrors;
+use super::link::Link;
+use super::offsets::{is_share_group, list_groups};
+use super::source::{Address, SourceMetadata, check};
+
+/// The `config_source` of a value that is set on the group.
+const GROUP_OVERRIDE: i8 = 8;
+
+type Values = BTreeMap<String, String>;
+
+/// A share group of the source.
+struct SourceGroup {
+    configs: Values,
+    /// Whether the source is a goatQ release that knows QueueBacklog.
+    exports: bool,
+    /// By topic and partition. A partition that has not started has none.
+    starts: BTreeMap<ByteString, BTreeMap<i32, i64>>,
+}
+
+/// The source's queues.
+#[derive(Default)]
+pub(crate) struct SourceQueues {
+    /// The configs that their copies should have.
+    pub(crate) wanted: BTreeMap<ConfigResource, Values>,
+    /// Whether the source has no other queues to copy.
+    pub(crate) is_complete: bool,
+    /// The share groups that are no queues.
+    pub(crate) plain: Vec<ByteString>,
+    /// Why others are not copied.
+    pub(crate) notes: Vec<String>,
+}
+
+/// Returns the queues that follow a mirror's source.
+pub(crate) fn copied(image: &MetadataImage, mirror_id: Uuid) -> BTreeSet<String> {
+    let groups = copied_settings(image, mirror_id).into_keys().filter(|it| it.kind == ConfigKind::Group);
+    groups.map(|it| it.name).filter(|name| !GroupQueue::of(image, name).topics.is_empty()).collect()
+}
+
+/// Warns of the queues on the `promoted` topics whose dead-letter topics would stay read-only.
+pub(crate) fn stranded(image: &MetadataImage, mirror_id: Uuid, promoted: &BTreeSet<&str>) -> Vec<String> {
+    let warn = |name: String| {
+        let GroupQueue { topics, dead_letters, .. } = GroupQueue::of(image, &name);
+        let target = image.topics.by_name(&dead_letters?.topic)?;
+        let stays = image.topics.mirrors().is_read_only(target.id) && !promoted.contains(&*target.name);
+        (stays && topics.iter().any(|topic| promoted.contains(topic.as_str())))
+            .then(|| format!("queue {name:.200} keeps its failed jobs until you also promote topic {}", target.name))
+    };
+    copied(image, mirror_id).into_iter().filter_map(warn).collect()
+}
+
+async fn read_group(link: &Link, coordinator: &Address, name: &ByteString) -> Result<SourceGroup, MirrorError> {
+    let (resource_type, resource_name) = (ConfigKind::Group.id(), name.clone());
+    let resources = vec![DescribeConfigsResource { resource_type, resource_name, configuration_keys: None }];
+    let described =
+        link.source.send(coordinator, &DescribeConfigsRequest { resources, ..Default::default() }, 4).await?;
+    let mut group = SourceGroup { configs: Values::new(), exports: false, starts: BTreeMap::new() };
+    for result in described.results {
+        check(result.error_code, "its configs")?;
+        group.exports |= result.configs.iter().any(|config| config.name == registry::TOPICS);
+        let own = result.configs.into_iter().filter(|config| config.config_source == GROUP_OVERRIDE);
+        group.configs.extend(own.filter_map(|config| Some((config.name.to_string(), config.value?.to_string()))));
+    }
+    let groups = vec![ShareOffsetsGroup { group_id: name.clone(), topics: None }];
+    for offsets in link.source.send(coordinator, &DescribeShareGroupOffsetsRequest { groups }, 0).await?.groups {
+        check(offsets.error_code, "its offsets")?;
+        for topic in offsets.topics {
+            topic.partitions.iter().try_for_each(|partition| check(partition.error_code, &topic.topic_name))?;
+            let started = topic.partitions.iter().filter(|partition| partition.start_offset >= 0);
+            group.starts.insert(topic.topic_name, started.map(|it| (it.partition_index, it.start_offset)).collect());
+        }
+    }
+    Ok(group)
+}
+
+impl SourceGroup {
+    /// Returns the configs of a copy, or `None` for a plain share group.
+    fn into_queue(mut self, image: &MetadataImage) -> Option<Values> {
+        let settings = GroupQueue::build(&self.configs);
+        if settings.topics.is_empty() {
+            let started = self.starts.iter().filter(|(_, starts)| !starts.is_empty());
+            let topics: Vec<_> = started.map(|(topic, _)| &**topic).collect();
+            let is_queue = !settings.is_plain() || topics.iter().any(|topic| TopicQueue::of(image, topic).is_some());
+            if topics.is_empty() || !is_queue {
+                return None;
+            }
+            self.configs.insert(registry::TOPICS.to_owned(), topics.join(","));
+        }
+        Some(self.configs)
+    }
+
+    async fn snapshot(
+        &self,
+        (link, coordinator): (&Link, &Address),
+        request: QueueBacklogRequest,
+    ) -> Result<Option<QueueSnapshot>, MirrorError> {
+        let start = self.starts.get(&request.topic).and_then(|starts| starts.get(&request.partition));
+        let Some(&end_offset) = start else { return Ok(None) };
+        if self.exports {
+            let response = link.source.send_private(coordinator, &request, VERSION).await?;
+            // The source is below format level 3.
+            if response.error_code != ErrorCode::InvalidRequest.code() {
+                return check(response.error_code, &request.topic).map(|()| response.snapshot);
+            }
+        }
+        Ok(Some(QueueSnapshot { end_offset, ..QueueSnapshot::default() }))
+    }
+}
+
+impl Mirrors {
+    pub(crate) async fn survey_queues(&self, link: &Link, source: &SourceMetadata) -> SourceQueues {
+        let (image, mut found, mut problems) = (self.applied.image(), SourceQueues::default(), Vec::new());
+        if !image.features.allows(Gate::KeptJobs) {
+            return found;
+        }
+        // The copying of offsets reports these problems.
+        let groups = list_groups(link, source, &mut problems).await;
+        found.is_complete = problems.is_empty();
+        for (coordinator, group) in groups.into_iter().filter(|(_, group)| is_share_group(group)) {
+            let name = &*group.group_id;
+            let configs = match read_group(link, &coordinator, &group.group_id).await {
+                Ok(group) => group.into_queue(&image),
+                Err(error) => {
+                    found.is_complete = false;
+                    found.notes.push(format!("share group {name:.200} does not follow the source: {error}"));
+                    continue;
+                }
+            };
+            let Some(configs) = configs else {
+                found.plain.push(group.group_id.clone());
+                continue;
+            };
+            let settings = GroupQueue::build(&configs);
+            if !settings.topics.iter().any(|topic| link.selects(topic)) {
+                continue;
+            }
+            match self.check_queue(link, &image, name, &settings) {
+                Ok(()) => found.wanted.extend([(ConfigResource::group(name), configs)]),
+                Err(reason) => {
+                    found.is_complete = false;
+                    found.notes.push(format!("queue {name:.200} does not follow the source: {reason}"));
+                }
+            }
+        }
+        found
+    }
+
+    /// The source must not direct a queue to this cluster's own topics.
+    fn check_queue(&self, link: &Link, image: &MetadataImage, name: &str, queue: &GroupQueue) -> Result<(), String> {
+        let is_ours = |topic: &TopicImage| {
+            image.topics.mirrors().topic(topic.id).is_some_and(|copy| copy.mirror_id == link.mirror.id)
+        };
+        for topic in queue.topics.iter().chain(queue.dead_letters.iter().map(|letters| &letters.topic)) {
+            if !link.selects(topic) || image.topics.by_name(topic).is_some_and(|local| !is_ours(local)) {
+                return Err(format!("the mirror does not copy its topic {topic}; add that to --topics"));
+            }
+        }
+        self.owners.check_mirrored_queue(image, &link.mirror, name).map_err(|denial| denial.to_string())
+    }
+
+    /// Copies the state of a queue that this broker coordinates, in the topics of `ends`. Returns whether it differed.
+    pub(crate) async fn copy_queue(
+        &self,
+        link: &Link,
+        (coordinator, group): (&Address, &ByteString),
+        ends: &EndOffsets,
+    ) -> Result<bool, MirrorError> {
+        let (image, mut changed) = (self.applied.image(), false);
+        let source = read_group(link, coordinator, group).await?;
+        let follows = |id| self.applied.image().topics.mirrors().is_read_only(id);
+        for name in GroupQueue::of(&image, group).topics {
+            let (Some(topic), Some(ends)) = (image.topics.by_name(&name), ends.get(name.as_str())) else { continue };
+            if !follows(topic.id) {
+                continue;
+            } else if self.shares.start_queue(group, topic).await.map_err(MirrorError::unavailable)? {
+                return Err(MirrorError::unavailable("it has workers in this cluster; stop them until the promotion"));
+            }
+            for (&partition, &end) in ends {
+                let (group, name) = (group.clone(), topic.name.clone());
+                let key = ShareKey { group: group.clone(), topic: topic.id, partition };
+                let request =
+                    QueueBacklogRequest { operation: EXPORT, group, topic: name, partition, ..Default::default() };
+                if let Some(snapshot) = source.snapshot((link, coordinator), request).await?
+                    && follows(topic.id)
+                {
+                    changed |= self.shares.import(key, snapshot, end).await.map_err(MirrorError::unavailable)?;
+                }
+            }
+        }
+        Ok(changed)
+    }
+}

@@ -1,0 +1,219 @@
+//! Marks this cluster's ACLs, users, access keys, quotas and group configs as a reversed mirror's copies, so that they
+//! follow its source.
+//!
+//! Those who run the cluster are left out, because the source may have other passwords and grants for them: super
+//! users, brokers, and the user who reverses the mirror.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use goatq_auth::access_keys::AccessKey;
+use goatq_auth::keyring::is_encrypted;
+use goatq_config::queue::GroupQueue;
+use goatq_controller::decide::mirrors::{MirrorChange, SettingChange};
+use goatq_controller::image::{Acl, AclOperation, ConfigKind, MetadataImage, ResourceType};
+use goatq_protocol::Uuid;
+use goatq_rpc::inventory::{Carried, StateKind};
+use goatq_rpc::mirror::{MirrorError, PromotedMirror, Reversal};
+
+use crate::access::AccessChange;
+use crate::create::note;
+use crate::link::Link;
+use crate::offsets::{is_share_group, list_groups};
+use crate::source::SourceMetadata;
+use crate::{Mirrors, access_keys, acls, standby};
+
+#[derive(Default)]
+pub(super) struct Handover {
+    acls: Vec<Acl>,
+    marks: Vec<SettingChange>,
+    access_keys: BTreeSet<String>,
+}
+
+struct Planner<'a> {
+    mirrors: &'a Mirrors,
+    link: &'a Link,
+    image: &'a MetadataImage,
+    /// The brokers and the user who reverses the mirror.
+    operators: BTreeSet<&'a str>,
+    handover: Handover,
+    report: &'a mut Reversal,
+}
+
+impl Planner<'_> {
+    /// Returns whether something of a principal's follows the source, and reports the change that this takes.
+    fn follows(&mut self, principal: Option<&str>, change: Option<AccessChange>) -> bool {
+        let operator = principal.filter(|it| self.operators.contains(it) || self.mirrors.is_super_user(it));
+        match (change, operator) {
+            (Some(change), Some(operator)) => {
+                self.report.warnings.push(format!("left out, because {operator} runs this cluster: {change}"))
+            }
+            (change, _) => self.report.access_changes.extend(change.map(|change| change.to_string())),
+        }
+        operator.is_none()
+    }
+
+    fn add_acls(&mut self, source: &BTreeSet<Acl>) {
+        let (image, link) = (self.image, self.link);
+        let mirrors = image.topics.mirrors();
+        let others: Vec<_> =
+            mirrors.iter().filter(|it| !it.promoted && it.id != link.mirror.id).map(|it| Some(it.id)).collect();
+        for acl in
+            image.acls.iter().filter(|acl| acls::is_selected(link, acl) && !others.contains(&mirrors.owner_of(acl)))
+        {
+            if self.follows(Some(&acl.principal), (!source.contains(acl)).then(|| AccessChange::acl(acl, false))) {
+                self.handover.acls.push(acl.clone());
+            }
+        }
+        let added = source.iter().filter(|acl| !image.acls.contains(acl));
+        self.report.access_changes.extend(added.map(|acl| AccessChange::acl(acl, true).to_string()));
+    }
+
+    fn add_settings(&mut self, source: &standby::Wanted, source_queues: &BTreeSet<&str>) {
+        let kinds = standby::kinds(&self.link.mirror);
+        for (resource, local) in self.image.configs.iter() {
+            let is_group = resource.kind == ConfigKind::Group;
+            let queue = is_group.then(|| GroupQueue::build(local)).filter(|queue| !queue.topics.is_empty());
+            let was_copied = queue.as_ref().map_or(kinds.contains(&resource.kind), |queue| self.was_copied(queue));
+            if !was_copied || (is_group && !self.link.groups.matches(&resource.name)) {
+                continue;
+            }
+            let remains = queue.is_some() && source_queues.contains(resource.name.as_str());
+            let wanted = source.values.get(resource).or(remains.then_some(local)).cloned().unwrap_or_default();
+            let change = standby::describe(&SettingChange::new(resource.clone(), local.clone(), wanted, None));
+            let principal = (resource.kind == ConfigKind::ScramUser).then(|| format!("User:{}", resource.name));
+            if self.follows(principal.as_deref(), change) {
+                let mark = Some(standby::digest_of(local));
+                self.handover.marks.push(SettingChange::new(resource.clone(), local.clone(), local.clone(), mark));
+            }
+        }
+    }
+
+    fn was_copied(&self, queue: &GroupQueue) -> bool {
+        let has_origin = |topic: &str| self.report.kept.contains(topic) || self.report.set_aside.contains_key(topic);
+        queue.topics.iter().all(|topic| has_origin(topic))
+            && queue.dead_letters.iter().all(|it| self.link.selects(&it.topic))
+    }
+
+    fn add_keys(&mut self, copied: &[String], source: &standby::Wanted) {
+        let mut ids = BTreeSet::from_iter(copied.iter().cloned());
+        let mut kept = Vec::new();
+        for (id, key) in AccessKey::all(self.image).filter(|(id, _)| !source.access_keys.contains_key(*id)) {
+            let change = AccessKey::revocation(self.image, id).as_ref().and_then(access_keys::describe);
+            // A source that has copied any key can decrypt them.
+            if copied.is_empty() || !is_encrypted(&key.secret) {
+                kept.push(format!("{id} of {}", key.principal));
+            } else if self.follows((!ids.contains(id)).then_some(&key.principal), change) {
+                ids.insert(id.to_owned());
+            }
+        }
+        self.report.warnings.extend(note(
+            "access keys that do not follow the source",
+            &kept,
+            "revoke those of revoked users",
+        ));
+        self.handover.access_keys = ids;
+    }
+
+    /// Keeps the users and keys revoked that this cluster has deleted since the source copied them, and reports the
+    /// other `additions`.
+    fn add_revocations(&mut self, promoted: &PromotedMirror, mut additions: standby::SettingsPlan) {
+        let users: Vec<_> = promoted.users.iter().filter(|user| self.image.config(user).is_none()).collect();
+        for &user in &users {
+            // A mark that does not match says that an operator has changed the user.
+            self.handover.marks.push(SettingChange::new(
+                user.clone(),
+                BTreeMap::new(),
+                BTreeMap::new(),
+                Some("deleted".into()),
+            ));
+        }
+        additions.changes.retain(|change| !users.contains(&&change.resource));
+        additions.keys.retain(|change| !self.handover.access_keys.contains(&change.key));
+        self.report.access_changes.extend(additions.described());
+        let keys = promoted.access_keys.iter().filter(|id| AccessKey::find(self.image, id).is_none()).cloned();
+        let revoked: Vec<_> = users.iter().map(ToString::to_string).chain(keys).collect();
+        self.report.warnings.extend(note(
+            "these stay revoked here, but the source had them",
+            &revoked,
+            "revoke them there too",
+        ));
+        let grants: Vec<_> = promoted.acls.iter().filter(|acl| acl.allows && !self.image.acls.contains(acl)).collect();
+        self.report.warnings.extend(note(
+            "grants that were deleted here return from the source",
+            &grants,
+            "delete them there",
+        ));
+    }
+}
+
+impl Mirrors {
+    pub(super) async fn plan_handover(
+        &self,
+        link: &Link,
+        source: &SourceMetadata,
+        promoted: &PromotedMirror,
+        principal: &str,
+        report: &mut Reversal,
+    ) -> Result<Handover, MirrorError> {
+        let image = self.applied.image();
+        let mut problems = Vec::new();
+        let groups = list_groups(link, source, &mut problems).await;
+        problems.pop().map_or(Ok(()), |problem| Err(MirrorError::unavailable(problem)))?;
+        let shares: BTreeSet<_> =
+            groups.iter().filter(|(_, it)| is_share_group(it)).map(|(_, it)| &*it.group_id).collect();
+        let readers = self.readers(report.kept.clone()).await?.groups.into_keys().filter(|it| link.groups.matches(it));
+        report.groups = groups.iter().map(|(_, group)| group.group_id.clone()).chain(readers).collect();
+        let plain: Vec<_> = self.survey_queues(link, source).await.plain;
+        report.not_copied.extend(note(
+            "share groups",
+            &plain,
+            "after the promotion, set each with `goatq group reset-offsets`",
+        ));
+        // A missing permission must show before anything has changed.
+        for (address, group) in groups.iter().filter(|(_, group)| !is_share_group(group)) {
+            super::offsets::read_source(link, address, &group.group_id).await?;
+        }
+
+        let is_broker = |acl: &&Acl| {
+            acl.allows
+                && acl.resource_type == ResourceType::Cluster
+                && matches!(acl.operation, AclOperation::ClusterAction | AclOperation::All)
+        };
+        let operators = image.acls.iter().filter(is_broker).map(|acl| &*acl.principal).chain([principal]).collect();
+        let mut planner =
+            Planner { mirrors: self, link, image: &image, operators, handover: Handover::default(), report };
+        let source_acls = acls::read(link, source).await?;
+        source_acls.iter().for_each(|found| planner.add_acls(&found.acls));
+        let settings = standby::read(link, source).await?;
+        planner.add_settings(&settings, &shares);
+        planner.add_keys(&promoted.access_keys, &settings);
+        planner.add_revocations(promoted, self.survey_settings(link, source).await?);
+
+        let Planner { handover, report, .. } = planner;
+        let is_left = |kind: &StateKind| match kind.in_mirror() {
+            Carried::OnRequest => !report.copies.iter().any(|word| word == kind.name()),
+            _ => *kind == StateKind::Acls && source_acls.is_none(),
+        };
+        let left: Vec<_> = StateKind::ALL.into_iter().filter(is_left).map(StateKind::name).collect();
+        report.not_copied.extend(note(
+            "what the promoted mirror did not copy",
+            &left,
+            "repeat any revocations and changes here",
+        ));
+        Ok(handover)
+    }
+
+    pub(super) async fn hand_over(&self, mirror_id: Uuid, handover: Handover) -> Result<(), MirrorError> {
+        for acls in handover.acls.chunks(acls::ACLS_PER_REQUEST) {
+            self.change(mirror_id, MirrorChange::TakeOverAcls(acls.to_vec())).await?;
+        }
+        for marks in handover.marks.chunks(standby::RESOURCES_PER_REQUEST) {
+            self.change(mirror_id, MirrorChange::Settings(marks.to_vec())).await?;
+        }
+        let image = self.applied.image();
+        for id in handover.access_keys {
+            self.change_key(access_keys::mark(&image, &id, Some(mirror_id))).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,131 @@
+//! Loads the TLS and SASL settings for a source.
+//!
+//! They come from a client, which also chooses the source. So that it cannot have the broker's files or identity sent
+//! there, a setting may name a secret on the broker, or a URL, only if the broker's static config lists it. That
+//! includes references to the broker's config providers, which the metadata keeps and each connection resolves.
+
+use goatq_auth::keyring::Keyring;
+use goatq_config::LiveConfig;
+use goatq_controller::image::MetadataImage;
+use goatq_controller::record::MirrorRecord;
+use goatq_protocol::ErrorCode;
+use goatq_rpc::mirror::{MirrorError, is_secret};
+use goatq_security::Properties;
+use goatq_security::client::ClientSecurity;
+use goatq_security::providers::PROVIDERS_KEY;
+use goatq_security::sasl::jaas;
+
+const ALLOWED: &str = "mirror.allowed.credentials";
+/// Needs listing by itself, because Kerberos falls back to the broker's own keytab and ticket cache.
+const KERBEROS: &str = "GSSAPI";
+const MAX_RESOLVED_BYTES: usize = 4 << 20;
+
+fn invalid(message: impl std::fmt::Display) -> MirrorError {
+    MirrorError::new(ErrorCode::InvalidConfig, message)
+}
+
+/// Splits a value after each `}`, as the providers do. With each piece come its reference and that one's provider.
+fn pieces(value: &str) -> impl Iterator<Item = (&str, Option<(&str, &str)>)> {
+    value.split_inclusive('}').map(|piece| {
+        let reference =
+            piece.strip_suffix('}').and_then(|piece| piece.split_once("${")).map(|(_, reference)| reference);
+        (piece, reference.and_then(|reference| Some((reference, reference.split_once(':')?.0))))
+    })
+}
+
+/// Refuses a reference that this broker would leave as text, and so send as a password.
+pub(crate) fn check_references(mirror: &MirrorRecord, config: &LiveConfig) -> Result<(), MirrorError> {
+    let own = mirror.properties.iter().find(|entry| entry.key == PROVIDERS_KEY).map_or("", |entry| &entry.value);
+    for entry in &mirror.properties {
+        for (_, provider) in pieces(&entry.value).filter_map(|(_, reference)| reference) {
+            let (key, is_declared) = (&entry.key, config.settings().references.declares(provider));
+            if is_declared && !is_secret(key) {
+                return Err(invalid(format!("{key:.100}: the brokers resolve references only in passwords and keys")));
+            } else if !is_declared && own.split(',').any(|name| name.trim() == provider) {
+                return Err(invalid(format!(
+                    "{key:.100}: the brokers resolve this reference, so declare the provider {provider:.100} on every \
+                     broker; or write the secret itself, which the metadata log then holds"
+                )));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Binds a secret to the servers that may receive it.
+fn context(source: &str, key: &str) -> String {
+    format!("mirror/{key}/{source}")
+}
+
+pub(crate) fn encrypt(mirror: &mut MirrorRecord, keyring: &Keyring, image: &MetadataImage) -> Result<(), MirrorError> {
+    for entry in mirror.properties.iter_mut().filter(|entry| is_secret(&entry.key)) {
+        entry.value =
+            keyring.protect(image, &context(&mirror.source, &entry.key), &entry.value).map_err(invalid)?.into();
+    }
+    Ok(())
+}
+
+/// Reads the stores and credentials for a connection to `host`. Blocks.
+pub(crate) fn load(mirror: &MirrorRecord, config: &LiveConfig, host: &str) -> Result<ClientSecurity, MirrorError> {
+    let is_listed = |value: &str| {
+        let allows = |entry: &str| entry == value || entry.rsplit_once('@') == Some((value, host));
+        config.with_layers(|layers| layers.list(ALLOWED).any(allows))
+    };
+    let unlisted = |what: &str| invalid(format!("{what} must be listed in {ALLOWED} on every broker, for {host}"));
+    let (mut properties, mut has_references) = (Properties::new(), false);
+    for entry in &mirror.properties {
+        let (key, mut value) = (&*entry.key, String::new());
+        let revealed = config.keyring().reveal(&context(&mirror.source, key), &entry.value).map_err(invalid)?;
+        for (piece, reference) in pieces(&revealed) {
+            let references = &config.settings().references;
+            let Some((reference, _)) =
+                reference.filter(|(_, provider)| is_secret(key) && references.declares(provider))
+            else {
+                value += piece;
+                continue;
+            };
+            let path = reference.split_once(':').and_then(|(_, target)| target.split_once(':'));
+            if !is_listed(reference) && !path.is_some_and(|(path, _)| !path.is_empty() && is_listed(path)) {
+                return Err(unlisted(&format!("{key:.100}: the reference {reference:.300}")));
+            }
+            value += &references.substitute(key, piece).map_err(invalid)?;
+            has_references = true;
+            if value.len() > MAX_RESOLVED_BYTES {
+                return Err(invalid(format!("{key:.100}: the resolved value exceeds {MAX_RESOLVED_BYTES} bytes")));
+            }
+        }
+        properties.insert(key.to_owned(), value);
+    }
+    // Without this key, missing credentials would be taken from the broker's own JAAS file.
+    properties.entry("sasl.username".to_owned()).or_default();
+    if let Some((what, _)) = restricted(&properties).iter().find(|(_, value)| !is_listed(value.trim())) {
+        return Err(unlisted(what));
+    }
+    ClientSecurity::new(&properties).map_err(|error| {
+        let hidden = "the reason could quote a provider's secret; try the settings with `goatq topic list`";
+        let reason = if has_references { hidden.to_owned() } else { error.to_string() };
+        invalid(format!("the broker cannot use the source's settings: {reason}"))
+    })
+}
+
+/// Returns the values that need listing, each after a description that does not reveal it.
+fn restricted(properties: &Properties) -> Vec<(String, String)> {
+    let mut found = Vec::new();
+    let kerberos = || (KERBEROS.to_owned(), KERBEROS.to_owned());
+    for (key, value) in properties.iter().filter(|(_, value)| !value.trim().is_empty()) {
+        if [".url", ".file", ".keytab", ".keystore.location", ".key.location"].iter().any(|end| key.ends_with(end)) {
+            found.push((format!("the value of {key}"), value.clone()));
+        } else if key.starts_with("sasl.mechanism") && value.trim().eq_ignore_ascii_case(KERBEROS) {
+            found.push(kerberos());
+        }
+    }
+    // Text that does not parse is rejected when the credentials are loaded.
+    for module in properties.get("sasl.jaas.config").and_then(|text| jaas::parse(text.trim()).ok()).unwrap_or_default()
+    {
+        for option in ["keyTab", "ticketCache"] {
+            found.extend(module.option(option).map(|path| (format!("the value of {option}"), path.to_owned())));
+        }
+        found.extend(module.mechanisms().contains(&KERBEROS).then(kerberos));
+    }
+    found
+}

@@ -1,0 +1,330 @@
+//! A client of the source cluster. It sends only requests that read.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytestring::ByteString;
+use goatq_config::LiveConfig;
+use goatq_controller::record::MirrorRecord;
+use goatq_net::client::{Client, ClientError};
+use goatq_net::{Transport, dialer};
+use goatq_protocol::client::ClientCodec;
+use goatq_protocol::message::api_versions::ApiVersion;
+use goatq_protocol::message::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
+use goatq_protocol::message::metadata::{MetadataRequestTopic, MetadataResponsePartition, MetadataResponseTopic};
+use goatq_protocol::message::{
+    ApiVersionsRequest, ListOffsetsRequest, ListOffsetsResponse, MetadataRequest, MetadataResponse,
+};
+use goatq_protocol::wire::Request;
+use goatq_protocol::{ApiKey, ErrorCode};
+use goatq_rpc::mirror::{EndOffsets, MirrorCall, MirrorError, VERSION};
+use goatq_runtime::threads::offload::Offload;
+use parking_lot::Mutex;
+use serde::de::DeserializeOwned;
+use tokio::time::timeout;
+
+use super::{Mirrors, security};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a source broker may send nothing while a response is due.
+pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(15);
+const MAX_RESPONSE_BYTES: usize = 256 << 20;
+/// Idle connections kept per source broker.
+const MAX_IDLE_CONNECTIONS: usize = 3;
+/// The first Metadata version with leader epochs, from Kafka 2.1.
+const MIN_METADATA_VERSION: i16 = 7;
+const LIST_OFFSETS_VERSION: i16 = 7;
+const GOATQ_HINT: &str = "--copy needs a goatQ source of release 0.3 or later, and a reversal a later one";
+const SECURITY_HINT: &str = "check the address, and security.protocol in --source-config";
+
+/// The address of a source broker.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Address {
+    host: String,
+    port: u16,
+}
+
+impl Address {
+    /// Parses `host:port`, with an optional `PROTOCOL://` as Kafka's clients allow.
+    fn parse(text: &str) -> Option<Self> {
+        let (host, port) = text.rsplit("://").next()?.rsplit_once(':')?;
+        let host = host.trim_start_matches('[').trim_end_matches(']');
+        let is_valid = !host.is_empty() && host.chars().all(|c| c.is_ascii_alphanumeric() || ".-_:%".contains(c));
+        is_valid.then_some(Self { host: host.to_owned(), port: port.parse().ok()? })
+    }
+
+    fn failure(&self, error: impl fmt::Display) -> MirrorError {
+        MirrorError::unavailable(format!("source broker {}:{}: {error}", self.host, self.port))
+    }
+}
+
+/// Turns an error code of the source into an error that names what was requested.
+pub(crate) fn check(code: i16, subject: impl fmt::Display) -> Result<(), MirrorError> {
+    let name = match ErrorCode::from_code(code) {
+        Some(ErrorCode::None) => return Ok(()),
+        Some(error) => error.name().to_owned(),
+        None => format!("error {code}"),
+    };
+    Err(MirrorError { code, message: format!("the source returned {name} for {subject}") })
+}
+
+/// The source's brokers and topics.
+#[derive(Debug)]
+pub(crate) struct SourceMetadata {
+    pub(crate) cluster_id: ByteString,
+    /// The broker that sent this metadata.
+    pub(crate) origin: Address,
+    pub(crate) brokers: BTreeMap<i32, Address>,
+    /// The partitions of each topic are in order.
+    pub(crate) topics: BTreeMap<ByteString, MetadataResponseTopic>,
+}
+
+impl SourceMetadata {
+    fn new(origin: Address, response: MetadataResponse) -> Self {
+        let brokers = response.brokers.iter().filter_map(|broker| {
+            Some((broker.node_id, Address { host: broker.host.to_string(), port: broker.port.try_into().ok()? }))
+        });
+        let topics = response.topics.into_iter().filter_map(|mut topic| {
+            topic.partitions.sort_by_key(|partition| partition.partition_index);
+            Some((topic.name.clone()?, topic))
+        });
+        let cluster_id = response.cluster_id.unwrap_or_default();
+        Self { cluster_id, origin, brokers: brokers.collect(), topics: topics.collect() }
+    }
+
+    pub(crate) fn partition(&self, topic: &str, index: i32) -> Option<&MetadataResponsePartition> {
+        let partition = self.topics.get(topic)?.partitions.get(usize::try_from(index).ok()?)?;
+        (partition.partition_index == index).then_some(partition)
+    }
+
+    /// Returns the address and epoch of a partition's leader.
+    pub(crate) fn leader(&self, topic: &str, index: i32) -> Option<(&Address, i32)> {
+        let partition = self.partition(topic, index)?;
+        Some((self.brokers.get(&partition.leader_id)?, partition.leader_epoch))
+    }
+}
+
+/// A connection to one source broker. It is unusable after an error.
+pub(crate) struct Connection {
+    client: Client,
+    address: Address,
+    versions: Vec<ApiVersion>,
+}
+
+impl Connection {
+    /// Sends a request in the newest version that the broker supports, up to `max_version`.
+    pub(crate) async fn send<R: Request>(&mut self, request: &R, max_version: i16) -> Result<R::Response, MirrorError> {
+        let min_version = if R::KEY == ApiKey::Metadata { MIN_METADATA_VERSION } else { R::VERSIONS.min };
+        let api = self.versions.iter().find(|api| api.api_key == R::KEY.code());
+        let Some(api) = api.filter(|api| api.max_version >= min_version && api.min_version <= max_version) else {
+            let message = format!("the source does not support {} versions {min_version} to {max_version}", R::KEY);
+            return Err(MirrorError::new(ErrorCode::UnsupportedVersion, message));
+        };
+        self.client.call(request, api.max_version.min(max_version)).await.map_err(|error| match error {
+            ClientError::Io(_) if R::KEY == ApiKey::Metadata => {
+                self.address.failure(format!("{error}; {SECURITY_HINT}"))
+            }
+            error => self.address.failure(error),
+        })
+    }
+
+    /// As [`Source::list_offsets`], on this connection.
+    pub(crate) async fn list_offsets(
+        &mut self,
+        partitions: &[(ByteString, i32, i32)],
+        timestamp: i64,
+    ) -> Result<EndOffsets, MirrorError> {
+        Ok(found_offsets(self.send(&offsets_request(partitions, timestamp), LIST_OFFSETS_VERSION).await?))
+    }
+}
+
+fn offsets_request(partitions: &[(ByteString, i32, i32)], timestamp: i64) -> ListOffsetsRequest {
+    let mut topics: BTreeMap<ByteString, Vec<_>> = BTreeMap::new();
+    for (topic, partition_index, current_leader_epoch) in partitions.iter().cloned() {
+        topics.entry(topic).or_default().push(ListOffsetsPartition {
+            partition_index,
+            current_leader_epoch,
+            timestamp,
+        });
+    }
+    let topics = topics.into_iter().map(|(name, partitions)| ListOffsetsTopic { name, partitions }).collect();
+    ListOffsetsRequest { replica_id: -1, topics, ..Default::default() }
+}
+
+fn found_offsets(response: ListOffsetsResponse) -> EndOffsets {
+    let mut offsets = EndOffsets::new();
+    for topic in response.topics {
+        let found = topic.partitions.iter().filter(|partition| partition.error_code == 0 && partition.offset >= 0);
+        offsets.entry(topic.name).or_default().extend(found.map(|found| (found.partition_index, found.offset)));
+    }
+    offsets
+}
+
+/// Connects to the brokers of one source.
+pub(crate) struct Source {
+    mirror: Arc<MirrorRecord>,
+    config: Arc<LiveConfig>,
+    transport: Transport,
+    offload: Offload,
+    bootstrap: Vec<Address>,
+    /// The brokers in the last metadata, in the order in which to try them next.
+    known: Mutex<Vec<Address>>,
+    idle: Mutex<BTreeMap<Address, Vec<Connection>>>,
+}
+
+impl Source {
+    pub(crate) fn new(mirror: Arc<MirrorRecord>, mirrors: &Mirrors) -> Result<Self, MirrorError> {
+        let servers = mirror.source.split(',').map(str::trim).filter(|server| !server.is_empty());
+        let bootstrap = servers.map(Address::parse).collect::<Option<Vec<_>>>().filter(|servers| !servers.is_empty());
+        let bootstrap =
+            bootstrap.ok_or_else(|| MirrorError::invalid("The source must be a comma-separated list of host:port."))?;
+        let (config, transport, offload) = (mirrors.config.clone(), mirrors.transport.clone(), mirrors.offload);
+        Ok(Self { mirror, config, transport, offload, bootstrap, known: Mutex::default(), idle: Mutex::default() })
+    }
+
+    /// Opens a connection. It reads the key and trust stores anew, so renewed certificates take effect.
+    pub(crate) async fn connect(&self, address: &Address) -> Result<Connection, MirrorError> {
+        let (mirror, config, host) = (self.mirror.clone(), self.config.clone(), address.host.clone());
+        let security = self.offload.run(move || security::load(&mirror, &config, &host)).await?;
+        let stream = timeout(CONNECT_TIMEOUT, self.transport.connect(&address.host, address.port)).await;
+        let stream =
+            stream.map_err(|_| address.failure("timed out connecting"))?.map_err(|error| address.failure(error))?;
+        let stream =
+            dialer::secure(stream, &address.host, &Arc::new(security)).await.map_err(|error| address.failure(error))?;
+        let codec = ClientCodec::new(format!("goatq-mirror-{}", self.mirror.name));
+        let mut client = Client { stream, codec, read_timeout: READ_TIMEOUT, max_response_bytes: MAX_RESPONSE_BYTES };
+        let response = client.call(&ApiVersionsRequest::default(), 0).await;
+        let response = response.map_err(|error| address.failure(format!("{error}; {SECURITY_HINT}")))?;
+        check(response.error_code, ApiKey::ApiVersions)?;
+        Ok(Connection { client, address: address.clone(), versions: response.api_keys })
+    }
+
+    /// Sends a request on an idle connection or, failing that, on a new one.
+    pub(crate) async fn send<R: Request>(
+        &self,
+        address: &Address,
+        request: &R,
+        max_version: i16,
+    ) -> Result<R::Response, MirrorError> {
+        let idle = self.idle.lock().get_mut(address).and_then(Vec::pop);
+        if let Some(mut connection) = idle
+            && let Ok(response) = connection.send(request, max_version).await
+        {
+            self.keep(connection);
+            return Ok(response);
+        }
+        let mut connection = Box::pin(self.connect(address)).await?;
+        let response = connection.send(request, max_version).await?;
+        self.keep(connection);
+        Ok(response)
+    }
+
+    /// Lists the earliest or latest offsets of partitions, given by topic, index and leader epoch.
+    pub(crate) async fn list_offsets(
+        &self,
+        address: &Address,
+        partitions: &[(ByteString, i32, i32)],
+        timestamp: i64,
+    ) -> Result<EndOffsets, MirrorError> {
+        Ok(found_offsets(self.send(address, &offsets_request(partitions, timestamp), LIST_OFFSETS_VERSION).await?))
+    }
+
+    /// Sends one of goatQ's own requests. Kafka closes the connection on it.
+    pub(crate) async fn send_private<R: Request>(
+        &self,
+        address: &Address,
+        request: &R,
+        version: i16,
+    ) -> Result<R::Response, MirrorError> {
+        let idle = self.idle.lock().get_mut(address).and_then(Vec::pop);
+        let mut connection = match idle {
+            Some(connection) => connection,
+            None => Box::pin(self.connect(address)).await?,
+        };
+        let response = connection.client.call(request, version).await.map_err(|error| address.failure(error))?;
+        self.keep(connection);
+        Ok(response)
+    }
+
+    pub(crate) async fn call<T: DeserializeOwned>(
+        &self,
+        address: &Address,
+        call: &MirrorCall,
+    ) -> Result<T, MirrorError> {
+        let response = self.send_private(address, &call.request(), VERSION).await;
+        let response = response.map_err(|error| MirrorError::unavailable(format!("{error}; {GOATQ_HINT}")))?;
+        response.result().map_err(|error: MirrorError| {
+            let reason = if error.is_unknown_call() { GOATQ_HINT } else { &error.message };
+            MirrorError { code: error.code, message: format!("the source refused: {reason}") }
+        })
+    }
+
+    fn keep(&self, connection: Connection) {
+        let mut idle = self.idle.lock();
+        let connections = idle.entry(connection.address.clone()).or_default();
+        connections.push(connection);
+        connections.truncate(MAX_IDLE_CONNECTIONS);
+    }
+
+    /// Reads the metadata of all topics. Brokers take turns, so that one with stale metadata cannot mislead for long.
+    pub(crate) async fn metadata(&self) -> Result<SourceMetadata, MirrorError> {
+        let known = self.known.lock().clone();
+        let others: Vec<_> = self.bootstrap.iter().filter(|address| !known.contains(address)).cloned().collect();
+        let mut failures = Vec::new();
+        for address in [known, others].concat() {
+            match self.metadata_from(address).await {
+                Ok(metadata) => {
+                    let mut brokers: Vec<_> = metadata.brokers.values().cloned().collect();
+                    let next = brokers.iter().position(|address| *address == metadata.origin).map_or(0, |at| at + 1);
+                    brokers.rotate_left(next);
+                    self.idle.lock().retain(|address, _| *address == metadata.origin || brokers.contains(address));
+                    *self.known.lock() = brokers;
+                    return Ok(metadata);
+                }
+                Err(error) => failures.push(error),
+            }
+        }
+        Err(failures.pop().unwrap_or_else(|| MirrorError::unavailable("the source has no brokers")))
+    }
+
+    /// Returns those topics that no broker of the source has, as opposed to those that the mirror may not describe.
+    pub(crate) async fn deleted_topics(
+        &self,
+        source: &SourceMetadata,
+        mut names: Vec<ByteString>,
+    ) -> Result<Vec<ByteString>, MirrorError> {
+        for address in source.brokers.values() {
+            if names.is_empty() {
+                break;
+            }
+            let topics = names.into_iter().map(|name| MetadataRequestTopic { name: Some(name), ..Default::default() });
+            let request = MetadataRequest {
+                topics: Some(topics.collect()),
+                allow_auto_topic_creation: false,
+                ..Default::default()
+            };
+            let topics = self.send(address, &request, 12).await?.topics.into_iter();
+            let unknown = topics.filter(|topic| topic.error_code == ErrorCode::UnknownTopicOrPartition.code());
+            names = unknown.filter_map(|topic| topic.name).collect();
+        }
+        Ok(names)
+    }
+
+    async fn metadata_from(&self, address: Address) -> Result<SourceMetadata, MirrorError> {
+        let request = MetadataRequest { topics: None, allow_auto_topic_creation: false, ..Default::default() };
+        let response = self.send(&address, &request, 12).await?;
+        let metadata = SourceMetadata::new(address, response);
+        let (found, expected) = (&metadata.cluster_id, &self.mirror.source_cluster_id);
+        if !expected.is_empty() && found != expected {
+            return Err(metadata
+                .origin
+                .failure(format!("belongs to cluster {found}, but the mirror follows {expected}")));
+        }
+        if metadata.brokers.is_empty() {
+            return Err(metadata.origin.failure("lists no brokers yet"));
+        }
+        Ok(metadata)
+    }
+}

@@ -1,0 +1,225 @@
+//! Copies topics, partition counts and topic configs.
+
+use std::collections::BTreeMap;
+
+use bytestring::ByteString;
+use goatq_cluster::auto_create::default_replication_factor;
+use goatq_config::schemas::TOPIC as SCHEMAS;
+use goatq_config::tiering::is_tiering_key;
+use goatq_config::validator::TableValidator;
+use goatq_controller::decide::configs::{ConfigChange, ConfigOperation};
+use goatq_controller::decide::mirrors::MirrorChange;
+use goatq_controller::decide::partitions::MorePartitions;
+use goatq_controller::decide::topics::NewTopic;
+use goatq_controller::decide::{ConfigValidator, MAX_PARTITIONS_PER_REQUEST};
+use goatq_controller::image::{ConfigKind, ConfigResource, MetadataImage};
+use goatq_protocol::Uuid;
+use goatq_protocol::message::describe_configs::{
+    DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResult,
+};
+use goatq_protocol::message::metadata::MetadataResponseTopic;
+use goatq_rpc::mirror::MirrorError;
+use goatq_runtime::re2::Pattern;
+
+use super::link::Link;
+use super::source::{SourceMetadata, check};
+use super::{Mirrors, reverse};
+
+/// Topics per request to the source or the controller.
+pub(crate) const TOPICS_PER_REQUEST: usize = 100;
+/// The `config_source` of a value that is set on the topic.
+const TOPIC_OVERRIDE: i8 = 1;
+/// Configs that name brokers, and so belong to one cluster.
+pub(crate) const LOCAL_KEYS: [&str; 2] =
+    ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
+/// Configs that decide which records a topic accepts and keeps. If the source's default differs from this cluster's,
+/// the mirror sets it on the topic.
+pub(crate) const INHERITED_KEYS: [&str; 11] = [
+    "cleanup.policy",
+    "compression.type",
+    "delete.retention.ms",
+    "max.compaction.lag.ms",
+    "max.message.bytes",
+    "message.timestamp.after.max.ms",
+    "message.timestamp.before.max.ms",
+    "message.timestamp.type",
+    "min.compaction.lag.ms",
+    "retention.bytes",
+    "retention.ms",
+];
+
+/// What makes the local topics match the source's.
+#[derive(Default)]
+pub(crate) struct TopicPlan {
+    pub(crate) create: Vec<(NewTopic, Uuid)>,
+    /// This cluster's `_schemas` and the source's, if that continues it.
+    pub(crate) adopt: Option<(Uuid, Uuid)>,
+    grow: Vec<MorePartitions>,
+    configure: Vec<(ConfigResource, Vec<ConfigChange>)>,
+    /// Topics that cannot be copied.
+    pub(crate) problems: Vec<String>,
+    /// Configs that goatQ does not accept, each with its topics.
+    pub(crate) ignored: BTreeMap<String, Vec<ByteString>>,
+    /// Caches whether a key and value differ from this cluster's default.
+    differs: BTreeMap<(ByteString, ByteString), bool>,
+}
+
+/// Splits new topics into groups that the controller accepts in one request.
+pub(crate) fn creation_chunks(topics: &[(NewTopic, Uuid)]) -> std::slice::Chunks<'_, (NewTopic, Uuid)> {
+    let largest = topics.iter().map(|(topic, _)| topic.partitions.unsigned_abs() as usize).max().unwrap_or(1);
+    topics.chunks((MAX_PARTITIONS_PER_REQUEST / largest.max(1)).clamp(1, TOPICS_PER_REQUEST))
+}
+
+impl Mirrors {
+    /// Copies the mirror's topics, or those that match `only`. Returns the problems.
+    pub(crate) async fn copy_topics(
+        &self,
+        link: &Link,
+        source: &SourceMetadata,
+        only: Option<&Pattern>,
+    ) -> Result<Vec<String>, MirrorError> {
+        let TopicPlan { mut create, adopt, grow, configure, mut problems, .. } =
+            self.plan_topics(link, source, only).await?;
+        let image = self.applied.image();
+        create.retain(|(topic, _)| {
+            let allowed = self.owners.check_mirror(&image, &link.mirror, &topic.name);
+            allowed.map_err(|denial| problems.push(format!("topic {}: {denial}", topic.name))).is_ok()
+        });
+        let mut changes: Vec<_> =
+            creation_chunks(&create).map(|topics| MirrorChange::AddTopics(topics.to_vec())).collect();
+        if let Some((topic_id, source_topic_id)) = adopt {
+            match self.owners.check_mirror(&image, &link.mirror, SCHEMAS) {
+                Ok(()) => changes.insert(0, MirrorChange::Adopt { topic_id, source_topic_id }),
+                Err(denial) => problems.push(format!("topic {SCHEMAS}: {denial}")),
+            }
+        }
+        changes.extend(grow.chunks(TOPICS_PER_REQUEST).map(|topics| MirrorChange::AddPartitions(topics.to_vec())));
+        changes.extend(configure.chunks(TOPICS_PER_REQUEST).map(|topics| MirrorChange::Configure(topics.to_vec())));
+        for change in changes {
+            problems.extend(self.change(link.mirror.id, change).await?);
+        }
+        Ok(problems)
+    }
+
+    pub(crate) async fn plan_topics(
+        &self,
+        link: &Link,
+        source: &SourceMetadata,
+        only: Option<&Pattern>,
+    ) -> Result<TopicPlan, MirrorError> {
+        let image = self.applied.image();
+        let known: BTreeMap<_, _> =
+            image.topics.mirrors().topics_of(link.mirror.id).map(|topic| (&topic.name, topic)).collect();
+        let (mut plan, mut resources) = (TopicPlan::default(), Vec::new());
+        for (name, topic) in source.topics.iter().filter(|(name, _)| only.is_none_or(|only| only.matches(name))) {
+            let is_own_registry = name == SCHEMAS && !known.contains_key(name) && link.selects(name);
+            if let Some(local) = image.topics.by_name(name).filter(|_| is_own_registry) {
+                match Box::pin(self.check_same_registry(link, source, local)).await {
+                    Ok(()) => plan.adopt = Some((local.id, topic.topic_id)),
+                    Err(error) => plan.problems.push(format!("topic {name}: {error}")),
+                }
+                continue;
+            }
+            match known.get(name) {
+                Some(known) if known.promoted || ![Uuid::ZERO, topic.topic_id].contains(&known.source_topic_id) => {}
+                None if topic.is_internal || !link.selects(name) => {}
+                None if image.topics.by_name(name).is_some() => plan.problems.push(format!(
+                    "topic {name}: this cluster has a topic of that name; use --exclude-topics, or delete it if nobody needs its \
+                     records"
+                )),
+                _ => resources.push(DescribeConfigsResource {
+                    resource_type: ConfigKind::Topic.id(),
+                    resource_name: name.clone(),
+                    configuration_keys: None,
+                }),
+            }
+        }
+        for resources in resources.chunks(TOPICS_PER_REQUEST) {
+            let request = DescribeConfigsRequest { resources: resources.to_vec(), ..Default::default() };
+            for configs in link.source.send(&source.origin, &request, 4).await?.results {
+                let name = &configs.resource_name;
+                let Some(topic) = source.topics.get(name) else { continue };
+                match check(topic.error_code, "its metadata").and_then(|()| check(configs.error_code, "its configs")) {
+                    Ok(()) => self.plan_topic(&mut plan, &image, topic, &configs),
+                    Err(error) => plan.problems.push(format!("topic {name}: {error}")),
+                }
+            }
+        }
+        for (topic, _) in &mut plan.create {
+            let Some(earlier) = reverse::predecessor(&image, &link.mirror, &topic.name) else { continue };
+            // What does not follow the source stays as this cluster had it.
+            let configs = image.config(&ConfigResource::topic(&*earlier.name)).into_iter().flatten();
+            let is_compacted = topic
+                .configs
+                .iter()
+                .any(|(key, value)| key == "cleanup.policy" && value.iter().any(|it| it.contains("compact")));
+            let tiering = configs.filter(|(key, _)| is_tiering_key(key) && !is_compacted);
+            topic.configs.extend(tiering.map(|(key, value)| (key.as_str().into(), Some(value.as_str().into()))));
+            let replicas = earlier.partition(0).map_or(0, |it| it.replicas.len()).min(image.brokers.len());
+            topic.replication_factor = topic.replication_factor.max(i16::try_from(replicas).unwrap_or(1));
+        }
+        Ok(plan)
+    }
+
+    fn plan_topic(
+        &self,
+        plan: &mut TopicPlan,
+        image: &MetadataImage,
+        topic: &MetadataResponseTopic,
+        described: &DescribeConfigsResult,
+    ) {
+        let name = described.resource_name.clone();
+        let partitions = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
+        let mut configs = self.wanted_configs(plan, described);
+        let Some(local) = image.topics.by_name(&name) else {
+            let replicas = topic.partitions.iter().map(|partition| partition.replica_nodes.len()).min().unwrap_or(1);
+            let replicas = i16::try_from(replicas.min(image.brokers.len())).unwrap_or(1);
+            let replication_factor = replicas.max(default_replication_factor(&self.config.current(), image));
+            configs.retain(|(_, value)| value.is_some());
+            let new = NewTopic { name, partitions, replication_factor, assignments: Vec::new(), configs };
+            return plan.create.push((new, topic.topic_id));
+        };
+        let resource = ConfigResource::topic(&*name);
+        let current = image.config(&resource);
+        configs.retain(|(key, value)| current.and_then(|set| set.get(&**key)).map(String::as_str) != value.as_deref());
+        if !configs.is_empty() {
+            let changes = configs.into_iter().map(|(key, value)| {
+                let operation = if value.is_some() { ConfigOperation::Set } else { ConfigOperation::Delete };
+                ConfigChange { key, operation, value }
+            });
+            plan.configure.push((resource, changes.collect()));
+        }
+        if partitions > local.partition_count() {
+            plan.grow.push(MorePartitions { name, count: partitions, assignments: None });
+        }
+    }
+
+    /// Returns each config that follows the source, with the value to set on the topic or `None` for the default.
+    fn wanted_configs(
+        &self,
+        plan: &mut TopicPlan,
+        described: &DescribeConfigsResult,
+    ) -> Vec<(ByteString, Option<ByteString>)> {
+        let (validator, resource) =
+            (TableValidator::new(self.config.clone()), ConfigResource::topic(&*described.resource_name));
+        let mut wanted = Vec::new();
+        for config in described
+            .configs
+            .iter()
+            .filter(|config| !LOCAL_KEYS.contains(&&*config.name) && !is_tiering_key(&config.name))
+        {
+            let (key, Some(value)) = (&config.name, &config.value) else { continue };
+            let alone = || BTreeMap::from([(key.to_string(), value.to_string())]);
+            let differs = || self.config.topic(Some(&alone())) != self.config.topic(None);
+            let is_set = config.config_source == TOPIC_OVERRIDE
+                || INHERITED_KEYS.contains(&&**key)
+                    && *plan.differs.entry((key.clone(), value.clone())).or_insert_with(differs);
+            if is_set && validator.validate(&resource, &alone(), &[key]).is_err() {
+                plan.ignored.entry(format!("{key}={value}")).or_default().push(described.resource_name.clone());
+            } else {
+                wanted.push((key.clone(), is_set.then(|| value.clone())));
+            }
+        }
+        wanted
+    }
+}
