@@ -27,11 +27,14 @@ pub(crate) struct NothingGivenUp {
     has_retention: bool,
     /// The highest high watermark of each partition. The damaged replica may have had the only copy of later records.
     committed: BTreeMap<(Uuid, i32), i64>,
+    /// Where each replica's uncommitted loss starts. Another leader may commit new records at those offsets before the
+    /// replica truncates them.
+    uncommitted_losses: BTreeMap<(i32, Uuid, i32), i64>,
 }
 
 impl NothingGivenUp {
     pub(crate) fn new(shared: Rc<Shared>) -> Self {
-        Self { shared, has_retention: false, committed: BTreeMap::new() }
+        Self { shared, has_retention: false, committed: BTreeMap::new(), uncommitted_losses: BTreeMap::new() }
     }
 
     pub(crate) fn with_retention(self) -> Self {
@@ -46,7 +49,11 @@ impl Invariant for NothingGivenUp {
                 let status = replica.repair_status();
                 let committed = self.committed.entry((replica.topic_id(), replica.index())).or_default();
                 *committed = replica.high_watermark().max(*committed);
-                if status.lost.iter().any(|lost| lost.start < *committed) || !status.skipped.is_empty() {
+                let key = (*id, replica.topic_id(), replica.index());
+                let known = self.uncommitted_losses.remove(&key).unwrap_or(i64::MAX);
+                let first_lost = status.lost.iter().map(|lost| lost.start).min();
+                self.uncommitted_losses.extend(first_lost.map(|offset| (key, offset)));
+                if first_lost.is_some_and(|offset| offset < known.min(*committed)) || !status.skipped.is_empty() {
                     return Err(format!("{replica:?} on node {id} gives up records that have a good copy: {status:?}"));
                 }
                 let start = replica.log_start_offset();
