@@ -2,13 +2,13 @@
 //!
 //! Goals are pursued in this order, and a later goal never undoes an earlier one:
 //! 1. Move replicas off lost and drained brokers.
-//! 2. Spread each partition over as many racks as possible.
+//! 2. Spread each partition over as many racks as possible, with its first replica in the topic's leader rack.
 //! 3. Balance replica counts across brokers, per topic and overall.
 //! 4. Balance bytes across brokers by swapping a large partition with a small one.
 //! 5. Balance preferred leaders by reordering replicas, which moves no data.
 //!
 //! **Termination.** Each step lowers one of these measures without raising an earlier one: misplaced replicas; racks
-//! missing from partitions; the sum of squared replica counts per broker; the same for bytes, moving at least a
+//! missing from partitions; first replicas outside their leader rack; the sum of squared replica counts per broker; the same for bytes, moving at least a
 //! twentieth of the difference; the same for preferred leaders. Reassignments in progress count as complete. A stable
 //! cluster therefore sees a finite number of changes, and a changing one only as many as its changes require. Small
 //! imbalances are tolerated.
@@ -25,6 +25,7 @@ use bytestring::ByteString;
 
 use crate::image::MetadataImage;
 
+mod leader_racks;
 mod rebalance;
 mod repair;
 pub(crate) mod schedule;
@@ -33,8 +34,10 @@ mod state;
 #[cfg(test)]
 mod tests;
 
+pub use leader_racks::{LEADER_RACK, LeaderRacks};
 pub use schedule::{BalanceSchedule, DueWork};
-pub use settings::{BalanceMode, BalanceSettings, DRAIN, drained};
+pub(crate) use settings::in_maintenance;
+pub use settings::{BalanceMode, BalanceSettings, DRAIN, MAINTENANCE, drained};
 
 use state::State;
 
@@ -104,11 +107,12 @@ impl Load {
         reported: impl Fn(&goatq_protocol::Uuid, i32) -> u64,
         free: impl Fn(i32) -> Option<u64>,
     ) -> Self {
+        let maintained = in_maintenance(&image.configs);
         let brokers = image.brokers.iter().map(|broker| {
             let standing = match () {
                 () if settings.drain.contains(&broker.id) => PlacementStatus::Drained,
                 () if lost.contains(&broker.id) => PlacementStatus::Lost,
-                () if !broker.may_lead() => PlacementStatus::Away,
+                () if !broker.may_lead() || maintained.contains(&broker.id) => PlacementStatus::Away,
                 () if broker.is_cordoned() => PlacementStatus::Cordoned,
                 () => PlacementStatus::Serving,
             };
@@ -277,10 +281,17 @@ pub struct Plan {
 
 /// Plans the next steps toward the goals. Deterministic.
 pub fn plan(load: &Load, goals: Goals, limits: &Limits) -> Plan {
-    let mut state = State::new(load, limits);
+    plan_with_racks(load, &LeaderRacks::default(), goals, limits)
+}
+
+/// Like [`plan`], for a cluster whose topics may prefer a rack for their leaders.
+#[doc(hidden)]
+pub fn plan_with_racks(load: &Load, leader_racks: &LeaderRacks, goals: Goals, limits: &Limits) -> Plan {
+    let mut state = State::new(load, leader_racks, limits);
     repair::evacuate_brokers(&mut state);
     if goals == Goals::Even {
         repair::spread_over_racks(&mut state);
+        leader_racks::move_leaders(&mut state);
         rebalance::replicas(&mut state);
         rebalance::bytes(&mut state);
         rebalance::leaders(&mut state);

@@ -11,6 +11,9 @@ use std::{collections::BTreeMap, fmt};
 
 use serde::{Deserialize, Serialize};
 
+use crate::balance::in_maintenance;
+use crate::election::Change;
+use crate::image::PartitionImage;
 use crate::{
     capacity::Capacity,
     entropy::Entropy,
@@ -31,6 +34,7 @@ pub mod features;
 #[doc(hidden)]
 pub mod log_starts;
 pub mod losses;
+pub(crate) mod maintenance;
 pub mod mirrors;
 pub mod owners;
 pub mod partitions;
@@ -105,6 +109,11 @@ impl Context<'_> {
     /// static config.
     pub(crate) fn min_insync(&self, topic: &str) -> usize {
         self.defaults.min_insync(self.image, topic)
+    }
+
+    /// Starts a change of a partition of this topic.
+    pub(crate) fn change<'p>(&self, topic: &str, partition: &'p PartitionImage) -> Change<'p> {
+        Change::of(partition, self.min_insync(topic)).avoiding(in_maintenance(&self.image.configs))
     }
 
     /// Whether replicas of a topic acknowledge only what they have synced.

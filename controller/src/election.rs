@@ -16,6 +16,8 @@
 //! removing ones. It completes when the new replicas are in sync. A replica that stays need not be, since it may be
 //! waiting for the disk space that moves free. But a move never leaves fewer in-sync replicas than the old ones had.
 
+use std::collections::BTreeSet;
+
 use crate::{
     image::{LOST_DIRECTORY, NO_LEADER, PartitionImage, TopicImage},
     record::{IncompletePartitionRecord, MetadataRecord, NO_LEADER_CHANGE, PartitionChangeRecord},
@@ -130,6 +132,8 @@ pub struct Change<'a> {
     force_epoch_bump: bool,
     /// A replica that may have lost records.
     lossy: Option<i32>,
+    /// The brokers that lead only if no other ISR member can.
+    avoided: BTreeSet<i32>,
     unclean: bool,
 }
 
@@ -137,7 +141,21 @@ impl<'a> Change<'a> {
     /// Starts an empty change. `min_insync` is the topic's `min.insync.replicas`.
     pub fn of(partition: &'a PartitionImage, min_insync: usize) -> Self {
         let after = partition.clone();
-        Change { before: partition, after, min_insync, force_epoch_bump: false, lossy: None, unclean: false }
+        Change {
+            before: partition,
+            after,
+            min_insync,
+            force_epoch_bump: false,
+            lossy: None,
+            avoided: BTreeSet::new(),
+            unclean: false,
+        }
+    }
+
+    /// Lets these brokers lead only if no other ISR member can.
+    #[must_use]
+    pub(crate) fn avoiding(self, avoided: BTreeSet<i32>) -> Self {
+        Self { avoided, ..self }
     }
 
     /// Takes a replica offline (fenced, shutting down or unregistered). It leaves the ISR unless it is the last member.
@@ -262,7 +280,9 @@ impl<'a> Change<'a> {
 
     /// Holds an election.
     pub fn elect(&mut self, alive: impl Fn(i32) -> bool, election_type: ElectionType) {
-        let elected = elect(&self.after, alive, election_type);
+        let other = elect(&self.after, |replica| alive(replica) && !self.avoided.contains(&replica), election_type);
+        let is_in_sync = self.after.isr.contains(&other.leader);
+        let elected = if is_in_sync { other } else { elect(&self.after, alive, election_type) };
         self.after.leader = elected.leader;
         if elected.leader == NO_LEADER {
             return;

@@ -129,6 +129,23 @@ pub fn place(
     Ok((0..partitions).map(|_| placer.next_assignment(replication_factor)).collect())
 }
 
+/// Puts a broker of `rack` first in each partition. If a partition has none, one replaces its first replica. Does
+/// nothing if no usable broker of that rack may lead.
+pub(crate) fn lead_from_rack(brokers: &BrokersImage, drained: &BTreeSet<i32>, rack: &str, partitions: &mut [Vec<i32>]) {
+    let in_rack = brokers.iter().filter(|broker| broker.rack.as_deref() == Some(rack.trim()));
+    let usable = in_rack.filter(|broker| broker.may_lead() && !broker.is_cordoned() && !drained.contains(&broker.id));
+    let mut leader_counts: BTreeMap<i32, usize> = usable.map(|broker| (broker.id, 0)).collect();
+    for replicas in partitions {
+        let best = leader_counts.iter_mut().min_by_key(|(id, count)| (!replicas.contains(id), **count));
+        let Some((&leader, count)) = best else { return };
+        *count += 1;
+        match replicas.iter().position(|replica| *replica == leader) {
+            Some(position) => replicas.swap(0, position),
+            None => replicas[0] = leader,
+        }
+    }
+}
+
 /// The state of a placement in progress.
 struct Placer {
     /// In random order, which breaks ties.

@@ -27,9 +27,10 @@ pub(super) fn evacuate_brokers(state: &mut State<'_>) {
             // Wait for a busy broker rather than accept a worse rack.
             let most_racks = racks.iter().map(|(racks, _)| *racks).max();
             let ready = racks.iter().filter(|(racks, to)| Some(*racks) == most_racks && state.may_receive(*to));
-            let best = ready
-                .map(|(_, to)| *to)
-                .min_by_key(|to| (state.held[to].len(), state.held_of(*to, index), state.bytes_of(*to), *to));
+            let best = ready.map(|(_, to)| *to).min_by_key(|to| {
+                let leaves_rack = state.leaves_leader_rack(index, replica, *to);
+                (leaves_rack, state.held[to].len(), state.held_of(*to, index), state.bytes_of(*to), *to)
+            });
             match best {
                 Some(target) => state.replace_replica(index, replica, target, reason),
                 None if racks.is_empty() => state.stuck(index, reason),

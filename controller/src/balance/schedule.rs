@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use super::{BalanceMode, BalanceSettings, Goals};
+use super::{BalanceMode, BalanceSettings, Goals, LeaderRacks, in_maintenance};
 use crate::image::MetadataImage;
 
 /// Interval between plans while a repair or rebalance is in progress.
@@ -42,6 +42,7 @@ pub struct BalanceSchedule {
     /// The metadata index and lost brokers of the last plan, if it found nothing to do.
     idle_at: Option<(i64, BTreeSet<i32>)>,
     lost: BTreeSet<i32>,
+    leader_racks: LeaderRacks,
     /// Work is pending, now or at the next poll.
     working: bool,
 }
@@ -49,7 +50,10 @@ pub struct BalanceSchedule {
 impl BalanceSchedule {
     /// Returns the work that is due now.
     pub fn poll(&mut self, image: &MetadataImage, settings: &BalanceSettings, now: Duration) -> DueWork {
+        // The repair delay of a broker that is still down begins when its maintenance ends.
+        let maintained = in_maintenance(&image.configs);
         let fenced = image.brokers.iter().filter(|broker| broker.fenced).map(|broker| broker.id);
+        let fenced = fenced.filter(|id| !maintained.contains(id));
         let before = std::mem::take(&mut self.fenced_since);
         self.fenced_since = fenced.map(|id| (id, before.get(&id).copied().unwrap_or(now))).collect();
         let known: BTreeSet<i32> = image.brokers.iter().map(|broker| broker.id).collect();
@@ -59,7 +63,8 @@ impl BalanceSchedule {
         // A shortened interval takes effect immediately.
         let next_rebalance = next_rebalance.min(now.saturating_add(settings.interval));
         self.next_rebalance = Some(next_rebalance);
-        self.rebalancing |= next_rebalance <= now;
+        let earlier_racks = std::mem::replace(&mut self.leader_racks, LeaderRacks::of(&image.configs));
+        self.rebalancing |= next_rebalance <= now || earlier_racks != self.leader_racks;
         let next_leader_check = *self.next_leader_check.get_or_insert(now.saturating_add(settings.leader_interval));
         let leaders = settings.restore_leaders && next_leader_check <= now;
         if next_leader_check <= now {

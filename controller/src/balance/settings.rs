@@ -7,6 +7,10 @@ use crate::image::{ConfigResource, ConfigsImage};
 /// The dynamic cluster-wide config key that lists the ids of brokers to drain.
 pub const DRAIN: &str = "balancer.drain";
 
+/// The dynamic cluster-wide config key that lists the ids of brokers in maintenance.
+#[doc(hidden)]
+pub const MAINTENANCE: &str = "balancer.maintenance";
+
 /// What the balancer does automatically.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum BalanceMode {
@@ -89,6 +93,16 @@ impl BalanceSettings {
 
 /// Returns the brokers that the dynamic config marks for draining.
 pub fn drained(configs: &ConfigsImage) -> BTreeSet<i32> {
-    let value = configs.value(&ConfigResource::all_brokers(), DRAIN).unwrap_or_default();
+    broker_ids(configs, DRAIN)
+}
+
+/// Returns the brokers that lead only where no other replica can, and that keep their replicas however long they are
+/// down.
+pub(crate) fn in_maintenance(configs: &ConfigsImage) -> BTreeSet<i32> {
+    broker_ids(configs, MAINTENANCE)
+}
+
+fn broker_ids(configs: &ConfigsImage, key: &str) -> BTreeSet<i32> {
+    let value = configs.value(&ConfigResource::all_brokers(), key).unwrap_or_default();
     value.split(',').filter_map(|id| id.trim().parse().ok()).collect()
 }

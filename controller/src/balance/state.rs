@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytestring::ByteString;
 
-use super::{Limits, Load, PartitionLoad, PlacementStatus, Plan, Reason, ReplicaChange};
+use super::{LeaderRacks, Limits, Load, PartitionLoad, PlacementStatus, Plan, Reason, ReplicaChange};
 
 /// The cluster as it will be after the plan is executed.
 pub(super) struct State<'a> {
     pub(super) load: &'a Load,
     pub(super) limits: &'a Limits,
+    leader_racks: &'a LeaderRacks,
     /// Replicas of each partition.
     pub(super) replicas: Vec<Vec<i32>>,
     /// The partitions hosted by each broker.
@@ -29,7 +30,7 @@ pub(super) struct State<'a> {
 }
 
 impl<'a> State<'a> {
-    pub(super) fn new(load: &'a Load, limits: &'a Limits) -> Self {
+    pub(super) fn new(load: &'a Load, leader_racks: &'a LeaderRacks, limits: &'a Limits) -> Self {
         let mut numbers: BTreeMap<&ByteString, usize> = BTreeMap::new();
         let topics = load.partitions.iter().map(|partition| {
             let next = numbers.len();
@@ -38,6 +39,7 @@ impl<'a> State<'a> {
         let mut state = State {
             load,
             limits,
+            leader_racks,
             topics: topics.collect(),
             replicas: load.partitions.iter().map(|partition| partition.replicas.clone()).collect(),
             held: load.brokers.keys().map(|id| (*id, BTreeSet::new())).collect(),
@@ -113,6 +115,19 @@ impl<'a> State<'a> {
         self.load.brokers.get(&broker).and_then(|broker| broker.rack.as_ref())
     }
 
+    /// Returns whether the partition's topic prefers a rack for its leaders, and the broker is in it.
+    pub(super) fn is_in_leader_rack(&self, index: usize, broker: i32) -> bool {
+        let preferred = self.leader_racks.get(&self.partition(index).topic);
+        preferred.is_some_and(|preferred| self.rack(broker).is_some_and(|rack| rack == preferred))
+    }
+
+    /// Returns whether the partition's first replica would leave the leader rack if `to` took the place of `from`.
+    pub(super) fn leaves_leader_rack(&self, index: usize, from: i32, to: i32) -> bool {
+        self.replicas[index].first() == Some(&from)
+            && self.is_in_leader_rack(index, from)
+            && !self.is_in_leader_rack(index, to)
+    }
+
     pub(super) fn bytes_of(&self, broker: i32) -> u64 {
         self.bytes.get(&broker).copied().unwrap_or(0)
     }
@@ -169,6 +184,7 @@ impl<'a> State<'a> {
             && self.can_host(to, index)
             && self.may_receive(to)
             && self.racks_after(index, from, to) >= self.racks_now(index)
+            && !self.leaves_leader_rack(index, from, to)
     }
 
     /// Replaces replica `from` with `to`.

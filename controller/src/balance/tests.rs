@@ -397,3 +397,31 @@ fn the_replicas_of_a_lost_broker_share_the_free_space_of_the_others() {
     first.changes.iter().for_each(|change| begin(&mut load, change));
     assert_eq!(plan(&load, Goals::Repair, &Limits::default()).changes, []);
 }
+
+proptest! {
+    #[test]
+    fn leaders_end_in_their_rack_and_balancing_converges(mut load in clusters()) {
+        load.brokers.values_mut().for_each(|broker| broker.standing = PlacementStatus::Serving);
+        let first_broker = load.brokers.values().find(|broker| broker.rack.is_some());
+        let (Some(rack), Some(first)) = (first_broker.and_then(|broker| broker.rack.clone()), load.partitions.first())
+        else {
+            return Ok(());
+        };
+        let topic = first.topic.clone();
+        let racks = LeaderRacks::from_iter([(topic.to_string(), rack.to_string())]);
+        for round in 0.. {
+            prop_assert!(round < 10_000, "balancing did not converge");
+            let plan = plan_with_racks(&load, &racks, Goals::Even, &Limits::default());
+            if plan.changes.is_empty() {
+                break;
+            }
+            for change in &plan.changes {
+                begin(&mut load, change);
+                end(at(&mut load, change));
+            }
+        }
+        for partition in load.partitions.iter().filter(|partition| partition.topic == topic) {
+            prop_assert_eq!(load.brokers[&partition.replicas[0]].rack.as_ref(), Some(&rack));
+        }
+    }
+}

@@ -12,7 +12,6 @@ use super::{
     brokers::{UnknownBroker, registered},
 };
 use crate::{
-    election::Change,
     image::{MetadataImage, PartitionImage, TopicImage},
     record::{MetadataRecord, PartitionChangeRecord},
 };
@@ -108,7 +107,7 @@ impl Command for AlterPartition {
             let result = checked.and_then(|(topic, partition)| {
                 let isr: Vec<i32> = new.isr.iter().map(|(replica, _)| *replica).collect();
                 let may_lead = |replica| cx.image.brokers.may_lead(replica);
-                let change = Change::of(partition, cx.min_insync(&topic.name)).in_sync(isr, may_lead);
+                let change = cx.change(&topic.name, partition).in_sync(isr, may_lead);
                 let change = change.ready(may_lead).completed(may_lead);
                 let (isr, bumps_leader_epoch) = (change.isr().to_vec(), change.bumps_leader_epoch());
                 // Always bump the partition epoch, which invalidates earlier proposals.

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Command, Context, Decision, losses::ShortReplica};
 use crate::{
+    balance::in_maintenance,
     election::{Change, RestartState},
     feature::KRAFT_VERSION,
     image::{BrokerImage, Endpoint, LOST_DIRECTORY, MetadataImage},
@@ -350,13 +351,14 @@ pub(super) fn partition_changes(
     broker: i32,
     change: impl for<'a> Fn(Change<'a>, &str, (Uuid, i32)) -> Change<'a>,
 ) -> Vec<MetadataRecord> {
-    let mut records = Vec::new();
+    let (maintained, mut records) = (in_maintenance(&cx.image.configs), Vec::new());
     for topic in cx.image.topics.all() {
         let affected = (0..).zip(&topic.partitions).filter(|(_, partition)| partition.replicas.contains(&broker));
         let mut min_insync = None;
         for (index, partition) in affected {
             let min_insync = *min_insync.get_or_insert_with(|| cx.min_insync(&topic.name));
-            let change = change(Change::of(partition, min_insync), &topic.name, (topic.id, index));
+            let change =
+                change(Change::of(partition, min_insync).avoiding(maintained.clone()), &topic.name, (topic.id, index));
             records.extend(change.records(topic, index));
         }
     }

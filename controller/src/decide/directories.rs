@@ -14,7 +14,7 @@ use super::{
     brokers::{UnknownBroker, partition_changes, registered},
 };
 use crate::{
-    election::{Change, RestartState},
+    election::RestartState,
     image::{BrokerImage, LOST_DIRECTORY},
     record::{BrokerChangeRecord, MetadataRecord},
 };
@@ -119,7 +119,7 @@ impl Command for AssignDirectories {
             if !seen.insert((topic_id, index)) || !partition.replicas.contains(&self.id) {
                 continue;
             }
-            let change = Change::of(partition, cx.min_insync(&topic.name));
+            let change = cx.change(&topic.name, partition);
             let change = if !broker.log_dirs.contains(&directory) {
                 change.in_directory(self.id, LOST_DIRECTORY).offline(self.id, alive)
             } else if anew && partition.is_lost(self.id) {

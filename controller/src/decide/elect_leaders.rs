@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Command, Context, Decision, MAX_PARTITIONS_PER_REQUEST};
 use crate::{
-    election::{Change, ElectionType},
+    election::ElectionType,
     image::{PartitionImage, TopicImage},
     record::MetadataRecord,
 };
@@ -134,7 +134,7 @@ impl ElectionBatch<'_, '_> {
             return Err(ElectLeadersError::TooMany);
         }
         let brokers = &self.cx.image.brokers;
-        let mut change = Change::of(partition, self.cx.min_insync(&topic.name));
+        let mut change = self.cx.change(&topic.name, partition);
         change.elect(|replica| brokers.may_lead(replica), election_type);
         let leader = change.leader();
         let is_unclean = change.is_unclean();

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Command, Context, Decision, MAX_PARTITIONS_PER_REQUEST};
 use crate::{
-    balance::drained,
-    image::MetadataImage,
+    balance::{LEADER_RACK, drained},
+    image::{ConfigResource, MetadataImage},
     placement::{self, AssignmentError, PlacementError},
     record::{MetadataRecord, PartitionRecord},
 };
@@ -135,7 +135,14 @@ fn add(
             }
             assignments.clone()
         }
-        None => placement::place(&cx.image.brokers, &drained(&cx.image.configs), added, factor, cx.entropy)?,
+        None => {
+            let (brokers, drained) = (&cx.image.brokers, drained(&cx.image.configs));
+            let mut replicas = placement::place(brokers, &drained, added, factor, cx.entropy)?;
+            if let Some(rack) = cx.image.configs.value(&ConfigResource::topic(&*topic.name), LEADER_RACK) {
+                placement::lead_from_rack(brokers, &drained, rack, &mut replicas);
+            }
+            replicas
+        }
     };
     let min_insync = cx.min_insync(&topic.name);
     (current..)

@@ -122,6 +122,6 @@ fn reassign<'a>(
         return Err(ReassignError::NobodyInSync);
     }
     let directory_of = |replica| placement::directory_of(brokers.get(replica).map(|broker| &**broker));
-    let change = Change::of(partition, cx.min_insync(&topic.name)).reassigned(to, directory_of);
+    let change = cx.change(&topic.name, partition).reassigned(to, directory_of);
     Ok(change.completed(|replica| brokers.may_lead(replica)))
 }

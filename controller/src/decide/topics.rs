@@ -16,7 +16,7 @@ use super::{
     partitions::new_partition,
 };
 use crate::{
-    balance::drained,
+    balance::{LEADER_RACK, drained},
     image::{ConfigResource, TopicImage},
     placement::{self, AssignmentError, PlacementError},
     record::{MetadataRecord, RemoveTopicRecord, TopicRecord},
@@ -182,7 +182,10 @@ fn create(
 ) -> Result<Created, CreateTopicError> {
     check_name(topic, cx, folded)?;
     let configs = checked_configs(topic, cx)?;
-    let replicas = replicas(topic, cx)?;
+    let mut replicas = replicas(topic, cx)?;
+    if let Some(rack) = configs.get(LEADER_RACK).filter(|_| topic.assignments.is_empty()) {
+        placement::lead_from_rack(&cx.image.brokers, &drained(&cx.image.configs), rack, &mut replicas);
+    }
     let id = unused_id(cx);
     let factor = replicas.first().map_or(0, Vec::len);
     let created = CreatedTopic {

@@ -11,9 +11,13 @@ use tokio::time::Instant;
 
 use super::{Controller, SubmitError, calls::LeaderRequest};
 use crate::{
-    balance::{BalanceSchedule, BalanceSettings, DueWork, Goals, Limits, Load, Plan, ReplicaChange, plan},
+    balance::{
+        BalanceSchedule, BalanceSettings, DueWork, Goals, LeaderRacks, Limits, Load, Plan, ReplicaChange,
+        plan_with_racks,
+    },
     decide::{
         elect_leaders::{ElectLeaders, Election},
+        maintenance::VacateBrokers,
         reassign::{AlterPartitionReassignments, Target},
     },
     image::SharedImage,
@@ -137,6 +141,12 @@ impl Controller {
 
     async fn balance_once(&self, schedule: &mut BalanceSchedule, image: &SharedImage, settings: &BalanceSettings) {
         let due = schedule.poll(image, settings, self.running.started.elapsed());
+        if VacateBrokers::is_needed(image) {
+            match self.submit_here(VacateBrokers).await {
+                Ok(partitions) => tracing::info!(partitions, "moved leaderships off brokers in maintenance"),
+                Err(error) => tracing::debug!(%error, "failed to move leaderships off brokers in maintenance"),
+            }
+        }
         if due.leaders {
             self.elect_preferred_leaders(None).await;
         }
@@ -166,7 +176,14 @@ impl Controller {
                 Load::of(&image, &settings, &due.lost, size, |id| reports.free_bytes.get(&id).copied())
             };
             let limits = Limits { per_broker: settings.moves_per_broker, ..Limits::default() };
-            (plan(&load, goals, &limits), load.is_moving())
+            let leader_racks = LeaderRacks::of(&image.configs);
+            let plan = plan_with_racks(&load, &leader_racks, goals, &limits);
+            for change in plan.changes.iter().take(MAX_LOGGED_CHANGES) {
+                let (ReplicaChange { topic, partition, from, to, .. }, reason) =
+                    (change, leader_racks.explain(&load, change));
+                tracing::info!(%topic, partition, ?from, ?to, %reason, "balancer is reassigning partition");
+            }
+            (plan, load.is_moving())
         };
         match self.running.offload {
             true => tokio::task::spawn_blocking(work).await.unwrap_or_default(),
@@ -178,10 +195,6 @@ impl Controller {
     async fn execute_plan(&self, plan: &Plan) -> usize {
         if plan.changes.is_empty() {
             return 0;
-        }
-        for change in plan.changes.iter().take(MAX_LOGGED_CHANGES) {
-            let ReplicaChange { topic, partition, from, to, reason, .. } = change;
-            tracing::info!(%topic, partition, ?from, ?to, %reason, "balancer is reassigning partition");
         }
         if plan.changes.len() > MAX_LOGGED_CHANGES {
             tracing::info!(

@@ -8,6 +8,7 @@ pub(super) mod false_alarm;
 pub(super) mod good_copy;
 pub mod high_watermark;
 pub mod in_sync;
+pub(super) mod maintenance;
 pub(super) mod memory;
 pub mod metadata;
 pub(super) mod mirror;

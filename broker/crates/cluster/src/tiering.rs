@@ -19,6 +19,7 @@ mod upload;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use goatq_config::LiveConfig;
@@ -160,6 +161,8 @@ struct ReplicaTask {
     /// The oldest segment that retention has kept.
     oldest: Mutex<Option<RemoteEntry>>,
     covered: Mutex<owner::Covered>,
+    /// The topic's copy lag holds back the segments that end after this offset.
+    due_end: AtomicI64,
     /// Held while damage is confirmed and repaired, so that two checks do not both repair it.
     repairing: tokio::sync::Mutex<()>,
 }
@@ -226,6 +229,7 @@ impl Tiering {
                 failures: Mutex::default(),
                 oldest: Mutex::default(),
                 covered: Mutex::default(),
+                due_end: AtomicI64::new(0),
                 repairing: tokio::sync::Mutex::default(),
             });
             tasks.insert(key, task.clone());
@@ -322,8 +326,14 @@ impl Tiering {
         Ok(())
     }
 
-    /// Lets a follower that is behind the leader's local log continue where that begins.
+    /// Lets a follower continue after records in the object store. After a failure, it copies what the leader has.
     async fn restart_follower(&self, task: &ReplicaTask) -> Result<()> {
+        let result = self.skip_remote_records(task).await;
+        task.partition.tier.has_skip_failed.fetch_or(result.is_err(), Ordering::Relaxed);
+        result
+    }
+
+    async fn skip_remote_records(&self, task: &ReplicaTask) -> Result<()> {
         let moved = *task.partition.tier.moved.lock();
         let moved = moved.filter(|(requested, _)| requested.offset == task.partition.log_end_offset());
         let Some(((requested, local_start), remote)) = moved.zip(task.partition.remote()) else { return Ok(()) };

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use goatq_controller::balance::DRAIN;
+use goatq_controller::balance::{DRAIN, MAINTENANCE};
+use goatq_controller::format::Gate;
 use goatq_controller::image::{ConfigKind, ConfigResource, MetadataImage};
 
 /// Names of the brokers' internal topics.
@@ -31,6 +32,9 @@ pub(super) fn validate(
             ))
         }
         ConfigKind::Broker => {
+            if let Some(ids) = values.get(MAINTENANCE).filter(|ids| differs(MAINTENANCE) && !ids.trim().is_empty()) {
+                check_maintenance(image, resource, ids)?;
+            }
             let brokers: Vec<i32> = image.brokers.iter().map(|broker| broker.id).collect();
             let prefix = format!("listener.name.{}.", inter_broker.to_lowercase());
             let mut changed = values.iter().filter(|(key, _)| differs(key));
@@ -53,6 +57,19 @@ fn check_broker(key: &str, value: &str, brokers: &[i32]) -> Result<(), String> {
             "{key}={limit} would lock out the other brokers and the command that undoes it; set at least {needed}"
         )),
         _ => Ok(()),
+    }
+}
+
+fn check_maintenance(image: &MetadataImage, resource: &ConfigResource, ids: &str) -> Result<(), String> {
+    if !image.features.allows(Gate::Maintenance) {
+        let level = Gate::Maintenance.level();
+        Err(format!("{MAINTENANCE} needs format level {level}; raise it with `goatq cluster upgrade`"))
+    } else if !resource.name.is_empty() {
+        Err(format!("{MAINTENANCE} applies to the whole cluster; set it with `goatq cluster maintenance`"))
+    } else if !ids.split(',').all(|id| id.trim().parse::<i32>().is_ok()) {
+        Err(format!("{MAINTENANCE} takes broker ids, separated by commas"))
+    } else {
+        Ok(())
     }
 }
 

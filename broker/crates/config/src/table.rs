@@ -41,7 +41,6 @@ const NO_REPORTERS: &str = "Metrics reporters are Java classes, which this broke
  instead.";
 const NO_WARMUP: &str = "The task assignor uses no warm-up tasks. Set streams.num.standby.replicas for fast failover.";
 const STICKY_ONLY: &str = "Streams groups always use the sticky assignor.";
-const NO_UPLOAD_DELAY: &str = "A sealed segment is uploaded at the next remote.log.manager.task.interval.ms.";
 const NO_UNSTABLE: &str = "Unstable API and feature versions cannot be enabled.";
 const OWN_BUFFERS: &str = "The log cleaner uses small fixed-size buffers.";
 const OWN_CHECKPOINTS: &str = "A checkpoint is written within a second once 16 MiB or one minute of data has accumulated since the last one, \

@@ -29,6 +29,8 @@ pub struct TieringConfig {
     pub retry_backoff: Duration,
     pub max_retry_backoff: Duration,
     pub max_uploads: usize,
+    /// Whether an empty follower starts after the uploaded records (KIP-1023).
+    pub skips_uploaded: bool,
     /// Bytes per second for checks of stored objects, or 0 for none.
     pub check_rate: u64,
     pub copy_throttle: ThrottleConfig,
@@ -44,6 +46,23 @@ pub struct TopicTiering {
     pub local_retention_ms: i64,
     /// -1 for no limit.
     pub local_retention_bytes: i64,
+    /// `None` if a sealed segment is uploaded at once.
+    pub copy_lag: Option<CopyLag>,
+}
+
+/// A sealed segment is uploaded once it exceeds either limit (KIP-1241). One of them may be -1, for no limit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct CopyLag {
+    pub ms: i64,
+    pub bytes: i64,
+}
+
+impl CopyLag {
+    /// Takes each configured lag with its local retention. No lag is longer than that, so the disk still gets free.
+    fn new(ms: [i64; 2], bytes: [i64; 2]) -> Option<Self> {
+        let [ms, bytes] = [ms, bytes].map(|limits| limits.into_iter().filter(|limit| *limit >= 0).min().unwrap_or(-1));
+        (ms != 0 && bytes != 0 && ms.max(bytes) > 0).then_some(Self { ms, bytes })
+    }
 }
 
 /// Returns whether a topic with these overrides is tiered. No broker config sets a default.
@@ -63,11 +82,17 @@ impl TopicTiering {
             SAME_AS_RETENTION => values.number(total),
             own => own,
         };
+        let local_retention_ms = limit("local.retention.ms", "retention.ms");
+        let local_retention_bytes = limit("local.retention.bytes", "retention.bytes");
         Self {
             enabled: is_enabled(overrides),
             copy_disabled: values.flag("remote.log.copy.disable"),
-            local_retention_ms: limit("local.retention.ms", "retention.ms"),
-            local_retention_bytes: limit("local.retention.bytes", "retention.bytes"),
+            local_retention_ms,
+            local_retention_bytes,
+            copy_lag: CopyLag::new(
+                [values.number("remote.copy.lag.ms"), local_retention_ms],
+                [values.number("remote.copy.lag.bytes"), local_retention_bytes],
+            ),
         }
     }
 }
@@ -88,6 +113,7 @@ impl LiveConfig {
                 retry_backoff: Duration::from_millis(number("remote.log.manager.task.retry.backoff.ms")),
                 max_retry_backoff: Duration::from_millis(number("remote.log.manager.task.retry.backoff.max.ms")),
                 max_uploads: number("remote.log.manager.copier.thread.pool.size") as usize,
+                skips_uploaded: layers.flag("follower.fetch.last.tiered.offset.enable").unwrap_or(false),
                 check_rate: number("remote.log.check.bytes.per.second"),
                 copy_throttle: throttle(
                     "remote.log.manager.copy.max.bytes.per.second",
@@ -178,4 +204,18 @@ pub(super) fn validate(name: &str, values: &BTreeMap<String, String>, layers: &L
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_lag_ends_with_the_local_retention() {
+        assert_eq!(CopyLag::new([0, 500], [-1, 900]), None);
+        assert_eq!(CopyLag::new([100, 500], [0, 900]), None);
+        assert_eq!(CopyLag::new([-1, -1], [-1, -1]), None);
+        assert_eq!(CopyLag::new([100, 500], [-1, -1]), Some(CopyLag { ms: 100, bytes: -1 }));
+        assert_eq!(CopyLag::new([-1, 500], [2000, 900]), Some(CopyLag { ms: 500, bytes: 900 }));
+    }
 }

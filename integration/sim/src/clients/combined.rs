@@ -1,6 +1,7 @@
 //! The clients that only combined runs have, and the ledger of what users have asked to remove.
 
 pub(crate) mod configs;
+pub(crate) mod maintenance;
 pub(crate) mod purger;
 pub(crate) mod schemas;
 pub(crate) mod table;

@@ -19,6 +19,7 @@ pub(super) use self::mistakes::Mistakes;
 use super::damage::Schedule;
 use super::scarce::Scarcity;
 use super::{MACHINES, MAX_PAUSE_MS, Options, Report, Simulation, add_host, new_network, tiered};
+use crate::clients::combined::maintenance;
 use crate::clients::combined::table::TABLE;
 use crate::clients::combined::{Ledger, configs, purger, schemas, table, topics};
 use crate::clients::queue::{DEAD_LETTERS, LOCK_MS, QueueLoad, Shape, sqs};
@@ -27,6 +28,7 @@ use crate::clock::wall_ms_at;
 use crate::invariants::NodeView;
 use crate::invariants::accounted::{Expected, Originals, RemovedByRule};
 use crate::invariants::good_copy::NothingGivenUp;
+use crate::invariants::maintenance::is_vacated;
 use crate::invariants::tiering::RecordedBeforeDeleted;
 use crate::machine::{ClusterSpec, DiskMode, Machine};
 use crate::net::SimClientEnv;
@@ -56,6 +58,9 @@ enum Feature {
     Sqs,
     Scarcity,
     Damage,
+    Maintenance,
+    /// New replicas skip uploaded records, and uploads are delayed.
+    LeanTiering,
 }
 
 impl Feature {
@@ -85,6 +90,8 @@ pub fn run_combined(seed: u64, options: Options) -> (Report, String) {
     features.extend((seed % 2 == 1 && features.contains(&Feature::Queue)).then_some(Feature::Sqs));
     features.extend(seed.is_multiple_of(7).then_some(Feature::Scarcity));
     features.extend((seed % 5 == 4).then_some(Feature::Damage));
+    features.extend((seed % 11 == 10).then_some(Feature::Maintenance));
+    features.extend((seed % 11 >= 9 && features.contains(&Feature::Tiering)).then_some(Feature::LeanTiering));
     let line = format!("{features:?}");
     let mut run = CombinedRun::new(rng, features, options);
     run.simulation.note(&line);
@@ -132,6 +139,10 @@ impl CombinedRun {
             if has(Feature::Tiering) {
                 state.operator.settings.extend(tiered::SETTINGS.map(|(name, value)| (name, value.to_owned())));
                 state.store = Some(store.mount());
+            }
+            if has(Feature::LeanTiering) {
+                state.operator.settings.push(("follower.fetch.last.tiered.offset.enable", "true".to_owned()));
+                state.operator.settings.push(("log.remote.copy.lag.ms", "500".to_owned()));
             }
             if has(Feature::Schemas) {
                 state.operator.settings.push(("schema.registry.listener", "127.0.0.1:8081".to_owned()));
@@ -201,6 +212,7 @@ impl CombinedRun {
                     Feature::DeleteRecords => drop(tokio::join!(purge(LOAD), purge(TXN_TOPIC))),
                     Feature::ConfigChanges => configs::run(&ledger, is_tiered).await,
                     Feature::Schemas => schemas::run(&ledger).await,
+                    Feature::Maintenance => maintenance::run(&ledger).await,
                     _ => {}
                 }
                 ledger.shared.working.update(|working| working - 1);
@@ -241,6 +253,10 @@ impl CombinedRun {
         let mut partitions = self.ledger.partitions();
         self.simulation
             .run_until("all topics exist and are stable", |simulation| is_stable(simulation, &partitions))?;
+        if self.has(Feature::Maintenance) {
+            let is_done = |simulation: &Simulation| is_vacated(&simulation.nodes(), maintenance::LAST);
+            self.simulation.run_until("the broker in maintenance has handed over", is_done)?;
+        }
         let standby = self.has(Feature::Mirror).then(|| self.simulation.promote()).transpose()?;
         let promoted_ms = wall_ms_at(self.simulation.sim.elapsed());
         partitions.retain(|key| key.0 != TABLE);

@@ -1,5 +1,7 @@
 //! The state of a broker's tiered storage, for metrics and `cluster doctor`.
 
+use std::sync::atomic::Ordering;
+
 use goatq_partition::remote::RemoteLog;
 use goatq_protocol::Uuid;
 use goatq_rpc::describe_tiering::TieringStatus;
@@ -113,7 +115,8 @@ impl Tiering {
             status.remote_bytes += task.remote_bytes(&remote);
             let (mut waiting, copies) = (partition.log().segment_spans(), !self.topic_config(partition).copy_disabled);
             waiting.pop();
-            waiting.retain(|(offsets, _)| copies && offsets.end > remote.manifest.end_offset());
+            let due = remote.manifest.end_offset() + 1..=task.due_end.load(Ordering::Relaxed);
+            waiting.retain(|(offsets, _)| copies && due.contains(&offsets.end));
             status.copy_lag_bytes += waiting.iter().map(|(_, bytes)| bytes.cast_signed()).sum::<i64>();
             if waiting.len() > MAX_WAITING_SEGMENTS && status.lagging.len() < MAX_EXAMPLES {
                 status.lagging.push(format!("{partition:?} ({} segments)", waiting.len()));

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -23,6 +24,7 @@ const RECORD_BACKOFF: Duration = Duration::from_millis(500);
 impl Tiering {
     /// Uploads segments until none is ready.
     pub(super) async fn upload_sealed(&self, task: &ReplicaTask) -> Result<()> {
+        task.due_end.store(self.due_end(task).await?, Ordering::Relaxed);
         while self.next_upload(task).is_some() {
             let _permit = task.stop.run_until_cancelled(self.state.uploads.acquire()).await;
             let Some((remote, offsets)) = self.next_upload(task) else { break };
@@ -41,6 +43,15 @@ impl Tiering {
         Ok(())
     }
 
+    /// Returns the end of the segments that have outlasted the topic's copy lag.
+    async fn due_end(&self, task: &ReplicaTask) -> Result<i64> {
+        let Some(lag) = self.topic_config(&task.partition).copy_lag else { return Ok(i64::MAX) };
+        self.on_disk(task, move |partition, now_ms| {
+            partition.log().expired_end(lag.ms, lag.bytes, now_ms, partition.high_watermark())
+        })
+        .await
+    }
+
     /// Returns the offsets from the end of the remote log to the end of a sealed segment with only stable records.
     /// Replicas roll on their own, so after an election they may start inside a segment.
     fn next_upload(&self, task: &ReplicaTask) -> Option<(Arc<RemoteLog>, Range<i64>)> {
@@ -49,7 +60,7 @@ impl Tiering {
             task.remote().filter(|_| task.check_leader().is_ok() && !self.topic_config(partition).copy_disabled)?;
         let from = remote.manifest.end_offset().max(local_start);
         let end = partition.log().segment_spans().iter().map(|(offsets, _)| offsets.start).find(|base| *base > from)?;
-        (end <= partition.last_stable_offset()).then_some((remote, from..end))
+        (end <= partition.last_stable_offset().min(task.due_end.load(Ordering::Relaxed))).then_some((remote, from..end))
     }
 
     /// Returns the log, and the state that is stored with its records at `offsets`.

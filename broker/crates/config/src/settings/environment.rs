@@ -9,8 +9,14 @@ use super::{Entry, Origin, Problem, unknown};
 use crate::{overrides, table};
 
 /// Variables that goatQ reads, but not as config keys.
-const RESERVED_VARIABLES: &[&str] =
-    &["GOATQ_BOOTSTRAP_SERVER", "GOATQ_COMMAND_CONFIG", "GOATQ_CONFIG", "GOATQ_LOG", "KAFKA_LOG4J_ROOT_LOGLEVEL"];
+const RESERVED_VARIABLES: &[&str] = &[
+    "GOATQ_BOOTSTRAP_SERVER",
+    "GOATQ_COMMAND_CONFIG",
+    "GOATQ_CONFIG",
+    "GOATQ_LOG",
+    "GOATQ_PROFILE",
+    "KAFKA_LOG4J_ROOT_LOGLEVEL",
+];
 
 /// Variables whose `-Dname=value` options Kafka's start script passes to the JVM.
 const JVM_VARIABLES: [&str; 2] = ["KAFKA_OPTS", "EXTRA_ARGS"];

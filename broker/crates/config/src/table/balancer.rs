@@ -10,6 +10,9 @@ keys! { pub(super) KEYS:
     "balancer.interval.ms" Long Some("300000"), Low Cluster AtLeast(1), Honoured
         "How often the active controller checks whether replicas, disk usage and leaders are balanced across \
          brokers.";
+    "balancer.maintenance" List Some(""), Medium Cluster Any, Honoured
+        "Ids of brokers in maintenance: they lead only partitions that have no other in-sync replica, and keep their \
+         replicas however long they are down. Set by goatq cluster maintenance.";
     "balancer.mode" Text Some("even"), Medium Cluster OneOf(&["off", "repair", "even"]), Honoured
         "Automatic reassignment by the active controller. repair: replace the replicas of lost brokers and drain \
          the brokers in balancer.drain. even: also keep brokers balanced. off: disabled.";

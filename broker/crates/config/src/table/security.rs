@@ -35,7 +35,7 @@ keys! { pub(super) KEYS:
         "Whether the authorizer allows all operations on resources that have no ACLs.";
     "authorizer.class.name" Text Some(""), Low ReadOnly OneOf(&["", STANDARD_AUTHORIZER]), Honoured
         "Set to org.apache.kafka.metadata.authorizer.StandardAuthorizer to enforce ACLs (managed with \
-         kafka-acls.sh) for all but super users. Empty disables authorization.";
+         goatq acl) for all but super users. Empty disables authorization.";
     "connection.failed.authentication.delay.ms" Int Some("100"), Low ReadOnly AtLeast(0), Honoured
         "How long the broker delays its response after authentication fails.";
     "connections.max.reauth.ms" Long Some("0"), Medium ReadOnly Any, Honoured
@@ -61,7 +61,7 @@ keys! { pub(super) KEYS:
     "sasl.jaas.config" Password None, Medium ReadOnly Any, Honoured
         "Users in Kafka's JAAS format. Define PLAIN users with `PlainLoginModule required \
          user_ada=\"password\";` and an initial SCRAM user with `ScramLoginModule required username=\"admin\" \
-         password=\"password\";`. Create further SCRAM users with kafka-configs.sh.";
+         password=\"password\";`. Create further SCRAM users with goatq user.";
     "sasl.kerberos.kinit.cmd" Text Some("/usr/bin/kinit"), Medium Cluster Any, Inert ON_DEMAND;
     "sasl.kerberos.min.time.before.relogin" Long Some("60000"), Medium Cluster Any, Inert ON_DEMAND;
     "sasl.kerberos.principal.to.local.rules" List Some("DEFAULT"), Medium ReadOnly Any, Honoured

@@ -1,23 +1,25 @@
 //! Tiered storage (KIP-405).
 
-use super::NO_UPLOAD_DELAY;
 use crate::key::Valid::{Any, AtLeast, Ratio};
 use crate::key::keys;
 
-const LOCAL_TAIL: &str = "A new replica copies the leader's local log.";
 const NO_PLUGIN: &str = "Tiered storage needs no plugin. Name the bucket in remote.log.storage.url.";
 const OWN_CACHE: &str = "Remote indexes are cached in memory, within remote.log.cache.bytes.";
 const OWN_MANIFEST: &str = "The metadata quorum keeps the list of remote segments.";
 const OWN_TASKS: &str = "Tiered storage runs as asynchronous tasks with fixed limits.";
 
 keys! { pub(super) KEYS:
-    "follower.fetch.last.tiered.offset.enable" Boolean Some("false"), Medium Cluster Any, Inert LOCAL_TAIL;
+    "follower.fetch.last.tiered.offset.enable" Boolean Some("false"), Medium Cluster Any, Honoured
+        "Whether a new replica of a tiered partition starts after the uploaded records, instead of copying the \
+         leader's local log. Replicas of queues always copy it.";
     "log.local.retention.bytes" Long Some("-2"), Medium Cluster AtLeast(-2), Honoured
         "Size above which a tiered partition deletes uploaded segments locally; -2 for retention.bytes.";
     "log.local.retention.ms" Long Some("-2"), Medium Cluster AtLeast(-2), Honoured
         "Age at which a tiered partition deletes an uploaded segment locally; -2 for retention.ms.";
-    "log.remote.copy.lag.bytes" Long Some("-1"), Medium ReadOnly AtLeast(-1), Inert NO_UPLOAD_DELAY;
-    "log.remote.copy.lag.ms" Long Some("0"), Medium ReadOnly AtLeast(-1), Inert NO_UPLOAD_DELAY;
+    "log.remote.copy.lag.bytes" Long Some("-1"), Medium Cluster AtLeast(-1), Honoured
+        "The default of remote.copy.lag.bytes, which delays uploads.";
+    "log.remote.copy.lag.ms" Long Some("0"), Medium Cluster AtLeast(-1), Honoured
+        "The default of remote.copy.lag.ms, which delays uploads.";
     "remote.fetch.max.wait.ms" Int Some("500"), Medium Cluster AtLeast(1), Honoured
         "How long a fetch with no other records waits for the object store, if its own wait is shorter.";
     "remote.list.offsets.request.timeout.ms" Long Some("30000"), Medium Cluster AtLeast(1), Honoured

@@ -1,6 +1,6 @@
 //! Topic config keys.
 
-use super::{NO_UPLOAD_DELAY, UNCLEAN_ELECTION};
+use super::UNCLEAN_ELECTION;
 use crate::key::Valid::{Any, AnyOf, AtLeast, Between, GzipLevel, OneOf, Ratio, ThrottledReplicas};
 use crate::key::keys;
 use crate::queue::MAX_DELAY_MS;
@@ -72,6 +72,8 @@ keys! { pub(super) KEYS:
          rejected.";
     "preallocate" Boolean Some("false"), Medium Cluster Any, Honoured
         "Whether to preallocate the full size of new segment files.";
+    "preferred.leader.rack" Text Some(""), Medium Cluster Any, Honoured
+        "The broker.rack that holds the preferred leader of each partition. Other racks lead while it cannot.";
     "queue.deduplication.max.records" Int Some("250000"), Low Cluster Between(1, 100_000_000), Honoured
         "Number of a partition's latest offsets that the deduplication window covers at most. It bounds the leader's \
          memory, and what a new leader reads.";
@@ -87,8 +89,12 @@ keys! { pub(super) KEYS:
         "Time from when a record is due until it expires for share groups; -1 for no limit.";
     "queue.strict.headers" Boolean Some("false"), Medium Cluster Any, Honoured
         "Whether the broker refuses a record with an unknown header whose name starts with goatq- or goatq_.";
-    "remote.copy.lag.bytes" Long Some("-1"), Medium Cluster AtLeast(-1), Inert NO_UPLOAD_DELAY;
-    "remote.copy.lag.ms" Long Some("0"), Medium Cluster AtLeast(-1), Inert NO_UPLOAD_DELAY;
+    "remote.copy.lag.bytes" Long Some("-1"), Medium Cluster AtLeast(-1), Honoured
+        "Uploads a sealed segment once this many bytes follow it, or earlier for remote.copy.lag.ms. 0 uploads at once, \
+         and -1 stands for local.retention.bytes.";
+    "remote.copy.lag.ms" Long Some("0"), Medium Cluster AtLeast(-1), Honoured
+        "Uploads a sealed segment once its newest record is this old, or earlier for remote.copy.lag.bytes. 0 uploads at \
+         once, and -1 stands for local.retention.ms.";
     "remote.log.copy.disable" Boolean Some("false"), Medium Cluster Any, Honoured
         "Whether a tiered topic stops uploading. Its remote records stay readable until retention deletes them.";
     "remote.log.delete.on.disable" Boolean Some("false"), Medium Cluster Any, Honoured

@@ -18,8 +18,12 @@ use crate::tiering::TopicTiering;
 use crate::{GroupSettings, TopicConfig, check, table};
 
 /// Topic keys that are read from the metadata image, without a view.
-const WITHOUT_VIEW: [&str; 3] =
-    ["errors.deadletterqueue.group.enable", "remote.log.delete.on.disable", "unclean.leader.election.enable"];
+const WITHOUT_VIEW: [&str; 4] = [
+    "errors.deadletterqueue.group.enable",
+    "preferred.leader.rack",
+    "remote.log.delete.on.disable",
+    "unclean.leader.election.enable",
+];
 
 /// Each key accepts one of these values, or one of its own choices, besides its default.
 const VALUES: [&str; 10] = ["true", "false", "2", "3", "0.25", "50000", "2000000", "compact", "0:1", "earliest"];
@@ -53,6 +57,7 @@ fn changes_a_view(key: &Key, layers: &Layers<'_>) -> bool {
             ("value.schema.validation", "id"),
             ("queue.enable", "true"),
             ("queue.retry.backoff.ms", "1"),
+            ("remote.copy.lag.ms", "1"),
         ]);
         let before = views(&overrides, layers);
         VALUES.iter().chain(choices).filter(|value| check::check(key, value).is_ok()).any(|value| {
@@ -75,7 +80,8 @@ fn topic_and_group_keys_change_a_view() {
 fn other_supported_keys_are_read() {
     // The table, the commands and the mirror's comparison with its source name keys without applying them.
     let broker = sources("broker", &["table", "table.rs", "admin", "cli", "safety.rs"]);
-    let code = [broker, sources("controller/src/decide", &[]), sources("protocol/security/src", &[])].concat();
+    let others = ["controller/src/decide", "controller/src/balance", "protocol/security/src"];
+    let code = broker + &others.map(|folder| sources(folder, &[])).concat();
     let topic_defaults = table::topic_keys().flat_map(|key| table::topic_synonyms(key.name)).map(|(name, _)| *name);
     let group_bounds = table::group_keys().filter_map(|key| table::group_bounds(key.name));
     let group_bounds = group_bounds.flat_map(|bounds| [bounds.default, bounds.min, bounds.max]);

@@ -58,6 +58,12 @@ impl Partition {
         }
         let log = self.log();
         let position = self.follower.lock().as_ref()?.next_fetch(&Replica(&log), now)?;
+        if let Some(end) = self.skippable_end(&position) {
+            self.on_offset_moved(position, end);
+            // The backoff makes the fetcher ask again.
+            self.follower.lock().as_mut()?.on_failure(now);
+            return None;
+        }
         // The leader responds to DeleteRecords when all replicas report the new offset.
         Some(FetchPosition { log_start: log.saved_start_offset(), ..position })
     }

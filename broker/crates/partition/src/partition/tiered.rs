@@ -1,7 +1,7 @@
 //! A partition whose oldest records are in the object store. [`crate::remote`] has the offsets and the invariants.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
 use goatq_objects::ObjectError;
@@ -26,8 +26,10 @@ pub struct Tier {
     remote: RwLock<Option<Arc<RemoteLog>>>,
     /// Signalled when the remote log or `moved` changes.
     pub changed: Notify,
-    /// A fetch of this follower that was below the leader's local start offset, and that offset.
+    /// The position of this follower, and the offset up to which it is to skip the records in the object store.
     pub moved: Mutex<Option<(FetchPosition, i64)>>,
+    /// Whether the object store has failed to supply the state for such a skip.
+    pub has_skip_failed: AtomicBool,
     /// The log start offset of a mirror's source.
     pub source_start: AtomicI64,
 }
@@ -170,6 +172,16 @@ impl Partition {
         let (older, newer) = epochs.split_at(epochs.partition_point(|known| known.epoch <= epoch));
         let end = newer.first().map_or(local.1, |next| next.start_offset.max(remote.manifest.start_offset));
         (older.last().map_or(epoch, |known| known.epoch), end)
+    }
+
+    /// Returns the offset at which an empty follower starts if it need not copy the uploaded records (KIP-1023). A
+    /// queue needs its unfinished records on every replica.
+    pub(super) fn skippable_end(&self, position: &FetchPosition) -> Option<i64> {
+        if position.offset > 0 || self.tier.has_skip_failed.load(Ordering::Relaxed) {
+            return None;
+        }
+        let skips = self.remote().is_some_and(|remote| remote.enabled && remote.store.skips_uploaded());
+        self.remote_end_offset().filter(|_| skips && self.queue_config().is_none())
     }
 
     /// Handles `OFFSET_MOVED_TO_TIERED_STORAGE` from the leader.

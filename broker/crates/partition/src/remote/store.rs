@@ -1,6 +1,7 @@
 //! A node's connection to the object store, with its caches, throttles and counters.
 
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use goatq_config::tiering::TieringConfig;
@@ -55,6 +56,7 @@ pub struct RemoteStore {
     pub deleted_objects: Count,
     pub checked_bytes: Count,
     pub repaired_objects: Count,
+    skips_uploaded: AtomicBool,
     pub(super) pages: Cache<Vec<RemoteEntry>>,
     pub(super) footers: Cache<SegmentReader>,
     pub(super) chunks: Cache<Chunk>,
@@ -66,6 +68,7 @@ impl RemoteStore {
     pub fn new(config: TieringConfig, bucket: Option<Bucket>, background: Background) -> Self {
         let share = config.cache_bytes / 16;
         Self {
+            skips_uploaded: AtomicBool::new(config.skips_uploaded),
             settings: config.store,
             bucket: bucket.map_or_else(OnceLock::new, OnceLock::from),
             copies: Transfers::new(config.copy_throttle),
@@ -103,12 +106,18 @@ impl RemoteStore {
 
     /// Applies dynamic configs and frees what no reader has used lately.
     pub fn maintain(&self, config: &TieringConfig) {
+        self.skips_uploaded.store(config.skips_uploaded, Ordering::Relaxed);
         self.copies.throttle.lock().set_rate(config.copy_throttle.rate);
         self.fetches.throttle.lock().set_rate(config.fetch_throttle.rate);
         self.pages.drop_idle();
         self.footers.drop_idle();
         self.chunks.drop_idle();
         self.pending.lock().expire();
+    }
+
+    /// Returns whether an empty follower starts after the uploaded records.
+    pub(crate) fn skips_uploaded(&self) -> bool {
+        self.is_configured() && self.skips_uploaded.load(Ordering::Relaxed)
     }
 
     pub fn cache_bytes(&self) -> u64 {

@@ -2,7 +2,7 @@
 //!
 //! **High watermark.** The minimum durable end offset over the *maximal* ISR: the committed ISR plus any replica that
 //! this leader has proposed to add, which the controller may already have accepted (KIP-497). It never decreases
-//! (invariant 3). It does not advance while the ISR is smaller than `min.insync.replicas`, so the last in-sync replicas
+//! (invariant 4). It does not advance while the ISR is smaller than `min.insync.replicas`, so the last in-sync replicas
 //! still have all committed records (KIP-966). It also waits for replicas that keep up and are about to join, which
 //! otherwise never could. With `durability=page-cache` the log reports appends as durable immediately; nothing differs
 //! here.
