@@ -17,7 +17,10 @@ use std::process::ExitCode;
 
 use clap::{Args, CommandFactory, Parser, Subcommand};
 use goatq_cli::exit::format_error_chain;
-use goatq_cli::{acl, backup, cluster, connect, group, mirror, output, queue, quota, schema, signals, topic, user};
+use goatq_cli::{
+    acl, backup, cluster, connect, group, mirror, output, profile, queue, quota, running_config, schema, signals,
+    topic, transaction, user,
+};
 
 /// A log broker that speaks the Kafka protocol.
 #[derive(Debug, Parser)]
@@ -78,7 +81,13 @@ enum Command {
     /// Manage client quotas.
     #[command(alias = "quotas")]
     Quota(connect::Remote<quota::QuotaCommand>),
-    /// Check or explain configuration.
+    /// List, describe and abort transactions.
+    #[command(aliases = ["transactions", "txn"])]
+    Transaction(connect::Remote<transaction::TransactionCommand>),
+    /// Save the addresses and credentials of clusters under names.
+    #[command(alias = "profiles")]
+    Profile(connect::Remote<profile::ProfileCommand>),
+    /// Check or explain configuration, or show that of running brokers.
     Config {
         #[command(subcommand)]
         command: ConfigCommand,
@@ -122,6 +131,8 @@ enum ConfigCommand {
         #[command(flatten)]
         settings: SettingsArgs,
     },
+    /// Show the configuration of running brokers, and where each value comes from.
+    Show(running_config::Show),
     /// List every supported key with its default.
     List {
         /// Print the full reference as Markdown, including ignored and unsupported keys.
@@ -183,6 +194,9 @@ pub fn main() -> ExitCode {
         Some(Command::Backup(arguments)) => backup::run(&arguments),
         Some(Command::Mirror(remote)) => remote.run(mirror::run),
         Some(Command::Quota(remote)) => remote.run(quota::run),
+        Some(Command::Transaction(remote)) => remote.run(transaction::run),
+        Some(Command::Profile(remote)) => remote.run_locally(profile::run),
+        Some(Command::Config { command: ConfigCommand::Show(command) }) => command.run(),
         Some(Command::Cluster { command: ClusterCommand::Remote(command) }) => cluster::run(&command),
         Some(Command::Cluster { command: ClusterCommand::Recover(arguments) }) => recover::run(&arguments),
         Some(Command::Config { command: ConfigCommand::List { markdown: false } }) => config::explain(None),

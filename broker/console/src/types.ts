@@ -322,3 +322,44 @@ export interface DiffLine {
   change: "unchanged" | "removed" | "added";
   text: string;
 }
+
+/** The result of creating, changing or purging a queue. */
+export interface QueueOutcome {
+  /** If set, nothing has changed. Repeat the call with `confirmed` to go on. */
+  question: string | null;
+  notes: string[];
+  purged?: number;
+}
+
+export interface DeadLetter {
+  partition: number;
+  offset: number;
+  timestamp: number;
+  /** These two hold at most 300 bytes. */
+  key: Payload;
+  value: Payload;
+  reason: string | null;
+  deliveries: number | null;
+  /** Null if the user may not read the topic that records redrives. */
+  redriven: boolean | null;
+}
+
+export interface DeadLetterPage {
+  letters: DeadLetter[];
+  /** The value of `before` for the next page. */
+  older: number | null;
+}
+
+export interface RedriveTotals {
+  sent: number;
+  /** Dead letters whose record is gone. */
+  unavailable: number;
+}
+
+export interface SchemaCheck {
+  is_compatible: boolean;
+  reasons: string[];
+  compatibility: string | null;
+  /** Null for a new subject. */
+  latest_version: number | null;
+}

@@ -127,6 +127,30 @@ test("the API decodes only on request, and names the record that it cannot encod
   assert.match(refused.body, /record 2 of 2: cannot encode the value: schema 1: field cents/);
 });
 
+test("a version is registered only after its compatibility was shown", async () => {
+  const money = (field: object) => JSON.stringify({ ...MONEY, fields: [...MONEY.fields, field] });
+  await tab.follow("Schemas");
+  await tab.press("Register schema");
+  await tab.fill({ Subject: "prices-value", Schema: JSON.stringify(MONEY) });
+  await tab.press("Check compatibility");
+  await tab.see("the first version of a new subject");
+  await tab.press("Register");
+  await tab.press("Register version");
+  await tab.fill({ Schema: money({ name: "currency", type: "string" }) });
+  await tab.press("Check compatibility");
+  await tab.see("not compatible at the level backward");
+  await tab.page.locator("dialog li", { hasText: "currency" }).first().waitFor();
+  await tab.screenshot("register");
+  await tab.fill({ Schema: money({ name: "currency", type: "string", default: "EUR" }) });
+  await tab.press("Check compatibility");
+  await tab.see("The schema is compatible");
+  assert.deepEqual((await node.call("GET", "subject?name=prices-value")).versions, [1]);
+  await tab.press("Register");
+  await tab.see("Changes from version 1 to 2");
+  const body = { schema_type: "AVRO", schema: `"string"` };
+  assert.equal((await node.callAs("guest", "POST", "subject?name=other", body)).status, 403);
+});
+
 test("without a registry, records that seem to name a schema are ordinary bytes", async () => {
   const plain = await startNode();
   await createTopic(plain, "bytes");

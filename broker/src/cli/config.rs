@@ -133,7 +133,10 @@ fn list() {
 
 /// Prints the tables of `docs/reference/config.md`.
 pub(super) fn print_markdown() {
-    print_markdown_section("Broker", table::broker_keys(), "Update mode", |key| update_mode(key).to_owned());
+    print_markdown_section("Broker", table::broker_keys(), "Changes by", |key| match key.scope {
+        Scope::ReadOnly => "restart".to_owned(),
+        Scope::Cluster => update_mode(key).to_owned(),
+    });
     print_markdown_section("Topic", table::topic_keys(), "Inherits from", |key| {
         code_list(table::topic_synonyms(key.name).iter().map(|(synonym, _)| *synonym))
     });
@@ -166,7 +169,8 @@ fn print_markdown_section(
             (_, Some("")) => "empty".to_owned(),
             (_, Some(value)) => format!("`{value}`"),
         };
-        let (kind, values) = (key.kind.name().to_ascii_lowercase(), escape_markdown(&valid_values(key)));
+        let kind = key.kind.name().to_ascii_lowercase();
+        let values = if matches!(key.valid, Valid::Any) { String::new() } else { escape_markdown(&valid_values(key)) };
         println!("| `{}` | {kind} | {default} | {values} | {} | {description} |", key.name, extra_cell(key));
     }
     if !unused.is_empty() {

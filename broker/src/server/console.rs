@@ -5,6 +5,7 @@
 mod call;
 mod connector;
 mod produce;
+mod queues;
 mod records;
 mod routes;
 mod schemas;

@@ -5,19 +5,25 @@ mod cluster;
 mod dev;
 mod diagnosis;
 mod groups;
+mod leadership;
 mod locations;
+mod profiles;
 mod queues;
+mod records;
 mod recovery;
 mod registry;
 mod released;
 mod safeguards;
 mod schemas;
 mod security;
+mod support;
 mod terminal;
 mod tiering;
 mod topics;
+mod transactions;
 mod undelete;
 mod verify;
+mod workers;
 
 use std::io::{Seek, Write};
 use std::process::{Command, Output};
@@ -50,6 +56,14 @@ impl Cli {
         let mut command = Command::new(binary().unwrap());
         command.env_clear().args(line.split(' ')).args(self.flags.split_whitespace());
         command
+    }
+
+    /// Starts a command whose last arguments, after `--`, may contain spaces.
+    fn spawn(&self, line: &str, last: &[&str]) -> Running {
+        let (mut command, file) = (self.command(line), tempfile::NamedTempFile::new().unwrap());
+        command.env("PATH", std::env::var_os("PATH").unwrap()).args((!last.is_empty()).then_some("--")).args(last);
+        let output = || std::fs::File::options().append(true).open(&file).unwrap();
+        Running { process: command.stdout(output()).stderr(output()).spawn().unwrap(), file }
     }
 
     fn output(&self, line: &str, input: &[u8]) -> Output {
@@ -92,6 +106,42 @@ impl Cli {
             Ok(Some(output.status.code()))
         });
         shown.unwrap()
+    }
+}
+
+/// A command in the background. Its standard output and standard error go to one file.
+struct Running {
+    process: std::process::Child,
+    file: tempfile::NamedTempFile,
+}
+
+impl Running {
+    fn text(&self) -> String {
+        std::fs::read_to_string(&self.file).unwrap()
+    }
+
+    #[track_caller]
+    fn prints(&self, text: &str) {
+        wait_until(text, || Ok(self.text().contains(text).then_some(()))).unwrap_or_else(|_| panic!("{}", self.text()));
+    }
+
+    fn interrupt(&self) {
+        rustix::process::kill_process(rustix::process::Pid::from_child(&self.process), rustix::process::Signal::INT)
+            .unwrap();
+    }
+
+    /// Waits for the exit code, and returns the output.
+    #[track_caller]
+    fn ends_with(mut self, code: i32) -> String {
+        let status = wait_until("the command ends", || Ok(self.process.try_wait()?));
+        assert_eq!(status.ok().and_then(|status| status.code()), Some(code), "{}", self.text());
+        self.text()
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ = (self.process.kill(), self.process.wait());
     }
 }
 

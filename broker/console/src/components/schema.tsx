@@ -7,7 +7,7 @@ import { Badge, Card, Empty, Loaded } from "./layout";
 import { SubjectLink } from "./links";
 import { Table, text } from "./table";
 
-const TYPE_NAMES = { AVRO: "Avro", PROTOBUF: "Protobuf", JSON: "JSON Schema" };
+export const TYPE_NAMES = { AVRO: "Avro", PROTOBUF: "Protobuf", JSON: "JSON Schema" };
 const SIGNS = { unchanged: " ", removed: "-", added: "+" };
 /** A longer schema is shown without colors, which take an element for each token. */
 const MAX_COLORED_CHARACTERS = 100_000;

@@ -5,6 +5,8 @@ import { PARTITION_COLUMNS, partitionId } from "../components/partitions";
 import { type Column, number, Table, text } from "../components/table";
 import { age, plural, sentence } from "../format";
 import type { Queue, QueueConfig, QueueFigures, QueuePartition, QueueSummary } from "../types";
+import { DeadLetters } from "./dead-letters";
+import { CreateQueue, QueueActions } from "./queue-actions";
 
 const FIGURES: Column<QueueFigures>[] = [
   number("Depth", (row) => row.depth),
@@ -20,7 +22,7 @@ const warnings = ({ name, problems }: QueueSummary) =>
 export function Queues() {
   const query = useQuery<QueueSummary[]>("queues", 3000);
   return (
-    <Page title="Queues" note="Share groups and their unfinished records">
+    <Page title="Queues" note="Share groups and their unfinished records" actions={<CreateQueue />}>
       {query.data?.flatMap(warnings).slice(0, 5)}
       <Card>
         <Loaded query={query}>
@@ -31,7 +33,7 @@ export function Queues() {
               search="Search queues"
               empty={
                 <Empty title="No queues">
-                  Create one with <code>goatq queue create</code>.
+                  Create one to get started. The list shows only queues that you may describe.
                 </Empty>
               }
               columns={[
@@ -69,7 +71,12 @@ const links = ({ name, consumers, dead_letter_topic: topic }: Queue) => (
 export function QueuePage({ name }: { name: string }) {
   const query = useQuery<Queue>(url("queue", { name }), 2000);
   return (
-    <Page title={name} parent="Queues" note={query.data && links(query.data)}>
+    <Page
+      title={name}
+      parent="Queues"
+      note={query.data && links(query.data)}
+      actions={query.data && <QueueActions queue={query.data} />}
+    >
       <Loaded query={query}>
         {(queue) => (
           <>
@@ -83,14 +90,8 @@ export function QueuePage({ name }: { name: string }) {
                 columns={[...PARTITION_COLUMNS, ...FIGURES]}
               />
             </Card>
-            <Card
-              title="Settings"
-              aside={
-                <>
-                  Change them with <code>goatq queue alter</code>
-                </>
-              }
-            >
+            {queue.dead_letter_topic && <DeadLetters queue={name} />}
+            <Card title="Settings">
               <Table<QueueConfig>
                 rows={queue.configs}
                 id={(config) => `${config.topic ?? ""} ${config.name}`}

@@ -54,7 +54,7 @@ export function Reassignments() {
               search="Search reassignments"
               empty={
                 <Empty title="No reassignments in progress">
-                  Move a partition from its topic's Partitions tab, or run <code>goatq cluster rebalance</code>.
+                  Move a partition from its topic's Partitions tab, or run <code>goatq cluster balance</code>.
                 </Empty>
               }
               columns={[

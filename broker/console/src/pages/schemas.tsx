@@ -6,6 +6,7 @@ import { Differences, References, SchemaText, VersionPicker } from "../component
 import { Table, text } from "../components/table";
 import { words } from "../format";
 import type { Schema, Subject, SubjectVersion } from "../types";
+import { Register } from "./register";
 
 export function Schemas() {
   const query = useQuery<string[]>("subjects");
@@ -19,7 +20,7 @@ export function Schemas() {
     );
   }
   return (
-    <Page title="Schemas" note="The subjects of the schema registry">
+    <Page title="Schemas" note="The subjects of the schema registry" actions={<Register />}>
       <Card>
         <Loaded query={query}>
           {(subjects) => (
@@ -29,8 +30,7 @@ export function Schemas() {
               search="Search subjects"
               empty={
                 <Empty title="No subjects">
-                  A serializer registers its schema when it first writes. You can also run{" "}
-                  <code>goatq schema register</code>.
+                  A serializer registers its schema when it first writes. You can also register one here.
                 </Empty>
               }
               columns={[
@@ -61,7 +61,15 @@ function Version({ subject: { name, versions, compatibility, mode }, version }: 
           Mode: words(mode ?? "–"),
         }}
       />
-      <Card title="Schema" aside={<VersionPicker label="Version" versions={versions} version={version} set={open} />}>
+      <Card
+        title="Schema"
+        aside={
+          <div class="row">
+            <VersionPicker label="Version" versions={versions} version={version} set={open} />
+            {query.data && <Register subject={name} from={query.data} />}
+          </div>
+        }
+      >
         <Loaded query={query}>{(schema) => <SchemaText schema={schema} />}</Loaded>
       </Card>
       {query.data && <References schema={query.data} />}

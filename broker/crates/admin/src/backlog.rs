@@ -16,9 +16,9 @@ pub(crate) const PARALLEL: usize = 16;
 /// What a change of configs would remove from a backlog.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Losses {
-    pub certain: i64,
+    pub(crate) certain: i64,
     /// The records that the leaders could not examine.
-    pub possible: i64,
+    pub(crate) possible: i64,
 }
 
 pub(crate) fn request(operation: i8, group: &str, topic: &str, partition: i32) -> QueueBacklogRequest {

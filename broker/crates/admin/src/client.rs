@@ -79,6 +79,11 @@ impl Admin {
         Self { connector, client_id: client_id.into(), retry_for, brokers, preferred, idle }
     }
 
+    /// Returns a client of the same cluster with connections of its own.
+    pub(crate) fn with_own_connections(&self) -> Self {
+        Self::new(self.connector.clone(), &self.client_id, self.retry_for)
+    }
+
     /// Sends a request once. The caller checks the error codes in the response.
     pub async fn send<R: Request>(&self, target: Target, request: &R, version: i16) -> Result<R::Response> {
         let mut codec = ClientCodec::new(self.client_id.clone());

@@ -10,6 +10,8 @@ use serde::Serialize;
 
 use super::{Admin, Result, Target, check, single};
 
+const MAX_TOPICS_PER_REQUEST: usize = 500;
+
 #[derive(Debug, Clone)]
 pub enum Resource {
     Topic(String),
@@ -108,6 +110,18 @@ impl Admin {
     pub async fn configs(&self, resource: &Resource) -> Result<Vec<ConfigEntry>> {
         let request = describe_request(std::slice::from_ref(resource), &[]);
         self.call(resource.target(), &request, 4, |response| entries(&single(response.results)?)).await
+    }
+
+    /// Returns the configs of each topic that the user may describe.
+    pub async fn all_topic_configs(&self) -> Result<Vec<(String, Result<Vec<ConfigEntry>>)>> {
+        let topics = Vec::from_iter(self.topics(None).await?.into_iter().map(|topic| Resource::Topic(topic.name)));
+        let mut all = Vec::new();
+        for chunk in topics.chunks(MAX_TOPICS_PER_REQUEST) {
+            let results =
+                self.call(Target::Any, &describe_request(chunk, &[]), 4, |response| Ok(response.results)).await?;
+            all.extend(results.iter().map(|result| (result.resource_name.to_string(), entries(result))));
+        }
+        Ok(all)
     }
 
     /// Sets the keys that have a value and deletes the others, in one step.

@@ -2,15 +2,19 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
+use std::ops::RangeInclusive;
+use std::str::FromStr;
 use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
+use goatq_config::queue::headers::{Header, last};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::FetchRequest;
 use goatq_protocol::message::fetch::{FetchPartition, FetchTopic, PartitionData};
 use goatq_protocol::record::{BatchError, Limits, Record, RecordHeader, split};
+use goatq_protocol::wire::Records;
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::error::check_fetched;
@@ -81,6 +85,15 @@ impl ConsumedRecord {
         Self { partition, offset, timestamp, key, value, headers: headers.collect() }
     }
 
+    pub(crate) fn raw_headers(&self) -> impl Iterator<Item = Header<'_>> + Clone {
+        self.headers.iter().map(|(name, value)| (name.as_bytes(), value.as_deref()))
+    }
+
+    /// Returns the parsed value of the last header of this name.
+    pub(crate) fn header<T: FromStr>(&self, name: &str) -> Option<T> {
+        str::from_utf8(last(self.raw_headers(), name)?).ok()?.parse().ok()
+    }
+
     /// Returns the memory that the record occupies.
     pub(crate) fn size(&self) -> usize {
         let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
@@ -139,6 +152,19 @@ impl Decoded {
         }
         Ok(())
     }
+}
+
+/// Returns the records of `batches` whose offsets are in a range. Control records are left out.
+pub(crate) fn decode_range(
+    partition: i32,
+    batches: Option<Records>,
+    offsets: RangeInclusive<i64>,
+) -> Result<Vec<ConsumedRecord>, BatchError> {
+    let mut decoded = Decoded { partition, records: VecDeque::new(), resume: *offsets.start() };
+    let count = usize::try_from(offsets.end().abs_diff(*offsets.start())).unwrap_or(usize::MAX).saturating_add(1);
+    // The fetch's own limits bound the records.
+    decoded.read(PartitionData { records: batches, ..Default::default() }, count, &mut { usize::MAX })?;
+    Ok(decoded.records.into_iter().filter(|record| offsets.contains(&record.offset)).collect())
 }
 
 impl Cursor {

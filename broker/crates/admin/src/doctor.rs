@@ -10,6 +10,7 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use goatq_config::schemas;
+use goatq_controller::balance::LEADER_RACK;
 use goatq_controller::format::Gate;
 use goatq_net::certificates::CERTIFICATE_EXPIRY;
 use goatq_protocol::message::DescribeLogDirsRequest;
@@ -20,6 +21,7 @@ use goatq_runtime::clock::{Clock, SystemClock};
 use serde::Serialize;
 
 use super::client::PROBE_TIMEOUT;
+use super::cluster::Cluster;
 use super::configs::{ConfigEntry, Resource, describe_request, entries, value_of};
 use super::survey::Survey;
 use super::topics::Topic;
@@ -124,7 +126,7 @@ impl Admin {
         let scrub_status = ScrubRequest::new(Operation::Status);
         let (faults, configs, transactions, certificates, mirrors, tiering, mut scrubbers, moves) = tokio::join!(
             self.faults(&survey),
-            attempt("topic-configs", self.check_topic_configs(&topics)),
+            attempt("topic-configs", self.check_topic_configs(cluster, &topics)),
             attempt("transactions", self.check_transactions(&survey)),
             self.check_certificates(&serving),
             attempt("mirrors", self.check_mirrors()),
@@ -158,6 +160,8 @@ impl Admin {
         let mut now = or_skipped("quorum", survey.quorum.clone().map(|quorum| Vec::from_iter(nodes::quorum(&quorum))));
         now.extend(reports::problems(survey, &urgent));
         now.extend(reports::brokers(survey));
+        // The check of the disks reports a user who may not read configs.
+        now.extend(nodes::maintenance(&self.in_maintenance().await.unwrap_or_default()));
         now.append(&mut urgent);
         Faults { now, low_space }
     }
@@ -167,7 +171,7 @@ impl Admin {
             let is_stopped = mirror.partitions.iter().any(|partition| partition.state == MirrorState::Stopped);
             let severity = if is_stopped { Severity::Critical } else { Severity::Warning };
             let summary = format!("mirror {} does not copy everything", mirror.name);
-            let remedy = "Run `goatq mirror status`, and see docs/start/migration.md.";
+            let remedy = "Run `goatq mirror status`, and see docs/reference/mirrors.md.";
             Finding::new(severity, "mirrors", summary, remedy).affecting(mirror.all_problems().iter())
         });
         Ok(findings.collect())
@@ -196,9 +200,9 @@ impl Admin {
         Ok(findings.collect())
     }
 
-    async fn check_topic_configs(&self, topics: &[Topic]) -> Result<Vec<Finding>> {
+    async fn check_topic_configs(&self, cluster: &Cluster, topics: &[Topic]) -> Result<Vec<Finding>> {
         let resources: Vec<_> = topics.iter().map(|topic| Resource::Topic(topic.name.clone())).collect();
-        let keys = [&replication::CONFIG_KEYS[..], &VALIDATION_KEYS].concat();
+        let keys = [&replication::CONFIG_KEYS[..], &VALIDATION_KEYS, &[LEADER_RACK]].concat();
         let response = self.send(Target::Any, &describe_request(&resources, &keys), 4).await?;
         let mut configured = Vec::new();
         for result in &response.results {
@@ -209,6 +213,7 @@ impl Admin {
             }
         }
         let mut findings = replication::configs(&configured);
+        findings.extend(replication::leader_racks(cluster, &configured));
         // Validation also works with the schemas that another registry keeps in that topic.
         if !topics.iter().any(|topic| topic.name == schemas::TOPIC) {
             findings.extend(or_skipped("schemas", self.check_validation(&configured).await));

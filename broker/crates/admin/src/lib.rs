@@ -15,15 +15,19 @@ mod client;
 pub mod cluster;
 pub mod configs;
 pub mod consume;
+pub mod dead_letters;
 pub mod doctor;
 pub mod elections;
 mod error;
 mod format;
 pub mod groups;
+pub mod membership;
 mod mirrors;
 pub mod offsets;
+pub mod peek;
 pub mod placement;
 pub mod produce;
+pub mod queue_setup;
 pub mod queue_summaries;
 pub mod queues;
 pub mod quotas;
@@ -34,9 +38,11 @@ pub mod scrub;
 pub mod survey;
 mod tiering;
 pub mod topics;
+pub mod transactional_ids;
 pub(crate) mod transactions;
 mod undelete;
 pub mod users;
+pub mod worker;
 
 pub use client::Admin;
 pub use client::Connection;
@@ -56,4 +62,9 @@ fn known(number: i64) -> Option<i64> {
 /// Returns the result for the only item of a request.
 fn single<T>(results: Vec<T>) -> Result<T> {
     results.into_iter().next().ok_or_else(|| AdminError::new(ErrorKind::Failed, "the broker's response has no result"))
+}
+
+/// Formats `1 topic` or `2 topics`.
+pub fn count(number: impl std::fmt::Display, noun: &str) -> String {
+    format!("{number} {noun}{}", if number.to_string() == "1" { "" } else { "s" })
 }

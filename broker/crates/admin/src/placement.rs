@@ -2,13 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use goatq_controller::balance::{BrokerLoad, DRAIN, Load, PartitionLoad, PlacementStatus, ReplicaChange};
+use goatq_controller::balance::{
+    BrokerLoad, DRAIN, LEADER_RACK, LeaderRacks, Load, MAINTENANCE, PartitionLoad, PlacementStatus, ReplicaChange,
+};
 use goatq_protocol::message::AlterReplicaLogDirsRequest;
 use goatq_protocol::message::alter_partition_reassignments::{ReassignablePartition, ReassignableTopic};
 use goatq_protocol::message::alter_replica_log_dirs::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 
 use super::cluster::{Broker, LogDir, Reassignment};
-use super::configs::{ConfigOperation, Resource, value_of};
+use super::configs::{ConfigOperation, Resource, describe_request, entries, value_of};
 use super::elections::ElectionType;
 use super::topics::{Topic, partition_sizes};
 use super::{Admin, AdminError, ErrorKind, Result, Target, check, single};
@@ -21,7 +23,20 @@ impl Admin {
         let (moves, topics) = (self.reassignments().await?, self.topics(None).await?);
         let mut partitions = partitions(&topics, &dirs, &moves);
         partitions.extend(self.deleted_partitions_on(draining).await?);
-        Ok(Load { brokers: brokers(&cluster.brokers, &dirs, &drained), partitions })
+        let mut brokers = brokers(&cluster.brokers, &dirs, &drained);
+        for id in self.in_maintenance().await?.difference(&drained) {
+            brokers.entry(*id).and_modify(|broker| broker.standing = PlacementStatus::Away);
+        }
+        Ok(Load { brokers, partitions })
+    }
+
+    /// Returns the racks that topics prefer for their leaders, as far as the user may see them.
+    pub async fn leader_racks(&self) -> Result<LeaderRacks> {
+        let topics = Vec::from_iter(self.topics(None).await?.into_iter().map(|topic| Resource::Topic(topic.name)));
+        let results =
+            self.call(Target::Any, &describe_request(&topics, &[LEADER_RACK]), 4, |it| Ok(it.results)).await?;
+        let rack_of = |result| value_of(&entries(result).ok()?, LEADER_RACK);
+        Ok(results.iter().filter_map(|result| Some((result.resource_name.to_string(), rack_of(result)?))).collect())
     }
 
     /// Returns the number of replicas assigned to each of the brokers.
@@ -49,14 +64,31 @@ impl Admin {
 
     /// Returns the brokers that get no replicas.
     pub async fn drained(&self) -> Result<BTreeSet<i32>> {
-        let list: String = value_of(&self.configs(&Resource::Cluster).await?, DRAIN).unwrap_or_default();
+        self.listed_brokers(DRAIN).await
+    }
+
+    pub async fn in_maintenance(&self) -> Result<BTreeSet<i32>> {
+        self.listed_brokers(MAINTENANCE).await
+    }
+
+    async fn listed_brokers(&self, key: &str) -> Result<BTreeSet<i32>> {
+        let list: String = value_of(&self.configs(&Resource::Cluster).await?, key).unwrap_or_default();
         Ok(list.split(',').filter_map(|id| id.trim().parse().ok()).collect())
     }
 
     pub async fn set_drained(&self, brokers: &[i32], drained: bool) -> Result<()> {
-        let operation = if drained { ConfigOperation::Append } else { ConfigOperation::Subtract };
+        self.list_brokers(DRAIN, brokers, drained).await
+    }
+
+    pub async fn set_maintenance(&self, brokers: &[i32], is_on: bool) -> Result<()> {
+        self.list_brokers(MAINTENANCE, brokers, is_on).await
+    }
+
+    /// Adds brokers to a cluster-wide list, or removes them.
+    async fn list_brokers(&self, key: &str, brokers: &[i32], adds: bool) -> Result<()> {
+        let operation = if adds { ConfigOperation::Append } else { ConfigOperation::Subtract };
         let list = brokers.iter().map(i32::to_string).collect::<Vec<_>>().join(",");
-        self.apply_config_operations(&Resource::Cluster, vec![operation.on(DRAIN, Some(&list))]).await
+        self.apply_config_operations(&Resource::Cluster, vec![operation.on(key, Some(&list))]).await
     }
 
     /// Starts the reassignments of a plan, and elects the preferred leader where replicas were only reordered.

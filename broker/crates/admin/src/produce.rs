@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use goatq_config::partitioner::partition_of_key;
+use goatq_config::queue::headers::MESSAGE_ID;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::produce::{PartitionProduceData, PartitionProduceResponse, TopicProduceData};
 use goatq_protocol::message::{InitProducerIdRequest, ProduceRequest};
@@ -40,6 +41,7 @@ pub struct Producer<'a> {
     epoch: i16,
     sequences: BTreeMap<i32, i32>,
     keyless_bytes: usize,
+    pub compression: Compression,
     /// Whether a record that is too large for the topic is sent again compressed.
     pub(crate) compresses: bool,
     /// Whether the records that the broker names as invalid are left out, so that the others are written.
@@ -56,6 +58,10 @@ struct Queue {
     /// The number of records in the next batch. A retry must repeat a batch exactly for the leader to recognize it.
     batch_length: usize,
     compression: Compression,
+}
+
+fn message_id(record: &NewRecord) -> Option<&Bytes> {
+    record.headers.iter().rfind(|(name, _)| name == MESSAGE_ID)?.1.as_ref()
 }
 
 impl Admin {
@@ -79,6 +85,7 @@ impl Admin {
             epoch,
             sequences: BTreeMap::new(),
             keyless_bytes: 0,
+            compression: Compression::None,
             compresses: false,
             skips_invalid: false,
             skipped: BTreeMap::new(),
@@ -95,6 +102,7 @@ impl Producer<'_> {
         let mut queues: BTreeMap<i32, Queue> = BTreeMap::new();
         for (index, record) in records.iter().enumerate() {
             let queue = queues.entry(self.partition_for(record)?).or_default();
+            queue.compression = self.compression;
             queue.indexes.push(index);
             queue.batch_length += 1;
         }
@@ -128,6 +136,8 @@ impl Producer<'_> {
         match (record.partition, &record.key) {
             (Some(index), _) => self.topic.partition(index).map(|_| index),
             (None, Some(key)) => Ok(partition_of_key(key, count)),
+            // A queue drops a repeated message id only within a partition.
+            (None, None) if let Some(id) = message_id(record) => Ok(partition_of_key(id, count)),
             (None, None) => {
                 let first = (self.id as usize).wrapping_add(self.keyless_bytes / STICKY_BYTES) % count;
                 self.keyless_bytes += record.value.as_ref().map_or(0, Bytes::len);

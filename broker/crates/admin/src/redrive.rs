@@ -8,7 +8,6 @@ mod history;
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::str::FromStr;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -80,22 +79,14 @@ pub(crate) struct Origin {
 
 impl Origin {
     /// Returns `None` unless the record is a dead letter of `group`.
-    fn of(letter: &ConsumedRecord, group: &str) -> Option<Self> {
-        header::<String>(letter, headers::DLQ_GROUP).filter(|named| named == group)?;
+    pub(crate) fn of(letter: &ConsumedRecord, group: &str) -> Option<Self> {
+        letter.header::<String>(headers::DLQ_GROUP).filter(|named| named == group)?;
         Some(Self {
-            topic: header(letter, headers::DLQ_TOPIC)?,
-            partition: header(letter, headers::DLQ_PARTITION)?,
-            offset: header(letter, headers::DLQ_OFFSET)?,
+            topic: letter.header(headers::DLQ_TOPIC)?,
+            partition: letter.header(headers::DLQ_PARTITION)?,
+            offset: letter.header(headers::DLQ_OFFSET)?,
         })
     }
-}
-
-fn raw_headers(record: &ConsumedRecord) -> impl Iterator<Item = Header<'_>> + Clone {
-    record.headers.iter().map(|(name, value)| (name.as_bytes(), value.as_deref()))
-}
-
-fn header<T: FromStr>(record: &ConsumedRecord, name: &str) -> Option<T> {
-    str::from_utf8(headers::last(raw_headers(record), name)?).ok()?.parse().ok()
 }
 
 /// A record from before its topic became a queue can have such headers.
@@ -181,6 +172,12 @@ impl Redrive<'_> {
     /// Makes the redrive pass over the records that their topic refuses. No later redrive sends them.
     pub fn skip_invalid(&mut self) {
         self.totals.invalid = Some(0);
+    }
+
+    /// Makes the redrive look at one dead letter only. Its selection must match no other.
+    pub(crate) fn restrict_to(&mut self, partition: i32, offset: i64) {
+        self.cursor.next = BTreeMap::from([(partition, offset)]);
+        self.end = BTreeMap::from([(partition, offset.saturating_add(1))]);
     }
 
     /// Sends up to `max_records` records with the timestamp `now_ms`. Returns false when no dead letters are left.

@@ -44,30 +44,30 @@ pub struct OffsetChange {
     pub(crate) metadata: Option<String>,
 }
 
+fn by_topic(changes: &[OffsetChange]) -> impl Iterator<Item = &[OffsetChange]> {
+    changes.chunk_by(|a, b| a.topic == b.topic)
+}
+
+pub(crate) fn commit_request(group: &str, changes: &[OffsetChange]) -> OffsetCommitRequest {
+    let partition = |change: &OffsetChange| OffsetCommitRequestPartition {
+        partition_index: change.partition,
+        committed_offset: change.to,
+        committed_metadata: change.metadata.as_deref().map(Into::into),
+        ..Default::default()
+    };
+    let topics = by_topic(changes).map(|changes| OffsetCommitRequestTopic {
+        name: changes[0].topic.as_str().into(),
+        partitions: changes.iter().map(partition).collect(),
+        ..Default::default()
+    });
+    OffsetCommitRequest { group_id: group.into(), topics: topics.collect(), ..Default::default() }
+}
+
 impl ResetPlan {
-    fn by_topic(&self) -> impl Iterator<Item = &[OffsetChange]> {
-        self.changes.chunk_by(|a, b| a.topic == b.topic)
-    }
-
-    fn commit_request(&self) -> OffsetCommitRequest {
-        let partition = |change: &OffsetChange| OffsetCommitRequestPartition {
-            partition_index: change.partition,
-            committed_offset: change.to,
-            committed_metadata: change.metadata.as_deref().map(Into::into),
-            ..Default::default()
-        };
-        let topics = self.by_topic().map(|changes| OffsetCommitRequestTopic {
-            name: changes[0].topic.as_str().into(),
-            partitions: changes.iter().map(partition).collect(),
-            ..Default::default()
-        });
-        OffsetCommitRequest { group_id: self.group.as_str().into(), topics: topics.collect(), ..Default::default() }
-    }
-
     fn share_request(&self) -> AlterShareGroupOffsetsRequest {
         let partition =
             |change: &OffsetChange| AlterSharePartition { partition_index: change.partition, start_offset: change.to };
-        let topics = self.by_topic().map(|changes| AlterShareTopic {
+        let topics = by_topic(&self.changes).map(|changes| AlterShareTopic {
             topic_name: changes[0].topic.as_str().into(),
             partitions: changes.iter().map(partition).collect(),
         });
@@ -134,7 +134,7 @@ impl Admin {
                     }
                 }
             } else {
-                for topic in self.send(coordinator, &plan.commit_request(), 9).await?.topics {
+                for topic in self.send(coordinator, &commit_request(&plan.group, &plan.changes), 9).await?.topics {
                     for result in topic.partitions {
                         check_partition(&topic.name, result.partition_index, result.error_code, None)?;
                     }

@@ -1,16 +1,21 @@
 //! Asks every broker about itself, so that a diagnosis does not rest on the view of a node that may be the sick one.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use goatq_protocol::message::DescribeClusterRequest;
 use goatq_rpc::describe_activity::{self, DescribeActivityRequest, NodeHealth};
 use goatq_runtime::telemetry::health::Problem;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 
 use super::client::PROBE_TIMEOUT;
 use super::cluster::{Cluster, Quorum};
 use super::{Admin, AdminError, ErrorKind, Result, check};
+
+/// How long one broker may delay the console's charts.
+const ACTIVITY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// What a client finds at a broker's advertised address.
 #[derive(Debug, Clone)]
@@ -61,6 +66,16 @@ impl Admin {
             quorum = self.quorum().await;
         }
         Ok(Survey { cluster, quorum, contacts })
+    }
+
+    /// Returns a broker's report of its health and its recent traffic.
+    pub async fn activity<T: DeserializeOwned>(&self, id: i32) -> Result<T> {
+        let response =
+            self.query(id, &DescribeActivityRequest {}, describe_activity::VERSION, ACTIVITY_TIMEOUT).await?;
+        check(response.error_code, None)?;
+        let malformed =
+            |error| AdminError::new(ErrorKind::Failed, format!("broker {id} sent an invalid report: {error}"));
+        serde_json::from_slice(&response.activity).map_err(malformed)
     }
 
     async fn contact_new_brokers(&self, cluster: &Cluster, contacts: &mut BTreeMap<i32, Contact>) {

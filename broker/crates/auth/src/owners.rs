@@ -1,7 +1,7 @@
 //! Authorizes the records that a broker copies after a request has ended: dead letters and mirrored records.
 //!
 //! The user who set up the copying is its owner, and needs the rights that copying by hand would need. The current ACLs
-//! decide, so a revocation stops the copying. docs/operate/authorization.md has the rules.
+//! decide, so a revocation stops the copying. docs/reference/permissions.md has the rules.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

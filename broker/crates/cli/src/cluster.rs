@@ -1,7 +1,9 @@
 //! `goatq cluster`: health, configs, replica placement and membership. The commands use the Kafka protocol like any
 //! other client.
 
+mod bundle;
 mod configs;
+mod maintenance;
 mod members;
 mod partitions;
 mod rebalance;
@@ -76,6 +78,11 @@ pub enum ClusterCommand {
     ElectLeaders(ClientArgs),
     /// Move all replicas off live or dead brokers and stop assigning them new ones.
     Drain(rebalance::Drain),
+    /// Move leaderships off brokers, and keep their replicas in place however long they are down.
+    Maintenance(maintenance::Maintenance),
+    /// Write the cluster's state and configs to a file for a support request, without secrets or records.
+    #[command(alias = "bundle")]
+    SupportBundle(bundle::Bundle),
     /// Remove drained brokers from the cluster once they have stopped.
     Unregister {
         #[command(flatten)]
@@ -149,6 +156,8 @@ pub fn run(command: &ClusterCommand) -> anyhow::Result<ExitCode> {
         Command::Move(command) => command.args.run(async |admin| command.run(admin).await),
         Command::ElectLeaders(args) => args.run(async |admin| partitions::elect_leaders(admin, args).await),
         Command::Drain(command) => pass_or_fail(&command.args, async |admin| command.run(admin).await),
+        Command::Maintenance(command) => command.args.run(async |admin| command.run(admin).await),
+        Command::SupportBundle(command) => command.args.run(async |admin| command.run(admin).await),
         Command::Unregister { brokers, args } => {
             args.run(async |admin| members::run_unregister(admin, args, brokers).await)
         }

@@ -23,11 +23,14 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::progress::{POLL_INTERVAL, Progress};
 use super::table::escape;
-use super::{exit, parse, prompt};
+use super::{exit, parse, profile, prompt};
 use goatq_admin::cluster::Broker;
+use goatq_admin::queue_setup::Operator;
 use goatq_admin::{self as admin, Admin, AdminError, Connection, Connector, ErrorKind};
 
 const DEFAULT_SERVER: &str = "127.0.0.1:9092";
+const SERVER_VARIABLE: &str = "GOATQ_BOOTSTRAP_SERVER";
+const CONFIG_VARIABLE: &str = "GOATQ_COMMAND_CONFIG";
 const CLIENT_ID: &str = "goatq-cluster";
 /// Limits a TCP connect, and also the first response of a bootstrap broker.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(8);
@@ -45,6 +48,9 @@ pub struct ClientArgs {
     /// Kafka client properties for TLS and SASL [env: GOATQ_COMMAND_CONFIG]
     #[arg(long, value_name = "FILE", global = true, help_heading = HEADING)]
     command_config: Option<PathBuf>,
+    /// A cluster that `goatq profile create` has saved [env: GOATQ_PROFILE]
+    #[arg(long, value_name = "NAME", conflicts_with = "command_config", global = true, help_heading = HEADING)]
+    profile: Option<String>,
     /// Set one client property, overriding the file.
     #[arg(long, short = 'X', value_name = "KEY=VALUE", global = true, help_heading = HEADING)]
     command_property: Vec<String>,
@@ -104,6 +110,14 @@ pub struct Remote<C: Subcommand> {
 }
 
 impl<C: Subcommand> Remote<C> {
+    /// Runs a command that needs no connection.
+    pub fn run_locally(
+        &self,
+        run: impl FnOnce(&ClientArgs, &C) -> anyhow::Result<ExitCode>,
+    ) -> anyhow::Result<ExitCode> {
+        Ok(run(&self.args, &self.command).unwrap_or_else(|error| exit::report(&error)))
+    }
+
     pub fn run(
         &self,
         run: impl AsyncFnOnce(&Admin, &ClientArgs, &C) -> anyhow::Result<ExitCode>,
@@ -136,18 +150,48 @@ impl ClientArgs {
         &self,
         command: impl AsyncFnOnce(&Admin) -> anyhow::Result<ExitCode>,
     ) -> anyhow::Result<ExitCode> {
-        let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
-        let args = Self {
-            bootstrap_server: self.bootstrap_server.clone().or_else(|| variable("GOATQ_BOOTSTRAP_SERVER")),
-            command_config: self.command_config.clone().or_else(|| variable("GOATQ_COMMAND_CONFIG").map(Into::into)),
-            ..self.clone()
-        };
-        block_on(async { command(&args.connect().await?).await })
+        block_on(async { command(&self.with_environment()?.connect().await?).await })
+    }
+
+    /// Returns the profile in use. The default one applies only if nothing else names a cluster, so that its
+    /// credentials go nowhere else.
+    fn active_profile(&self) -> anyhow::Result<Option<String>> {
+        if self.profile.is_some() || self.command_config.is_some() {
+            return Ok(self.profile.clone());
+        }
+        let other = [SERVER_VARIABLE, CONFIG_VARIABLE].into_iter().find(|name| variable(name).is_some());
+        let names_server = self.bootstrap_server.is_some()
+            || self.command_property.iter().any(|pair| pair.trim_start().starts_with("bootstrap.servers"));
+        match (variable("GOATQ_PROFILE"), other) {
+            (Some(_), Some(other)) => Err(exit::usage(format!("GOATQ_PROFILE and {other} are both set; unset one"))),
+            (Some(name), None) => Ok(Some(name)),
+            (None, None) if !names_server => profile::default_name(),
+            (None, _) => Ok(None),
+        }
+    }
+
+    fn with_environment(&self) -> anyhow::Result<Self> {
+        Ok(match self.active_profile()? {
+            Some(name) => Self { command_config: Some(profile::existing_path(&name)?), ..self.clone() },
+            None => Self {
+                bootstrap_server: self.bootstrap_server.clone().or_else(|| variable(SERVER_VARIABLE)),
+                command_config: self.command_config.clone().or_else(|| variable(CONFIG_VARIABLE).map(Into::into)),
+                ..self.clone()
+            },
+        })
     }
 
     /// Returns how long an operation retries.
     pub(crate) fn retry(&self) -> Duration {
         self.wait.unwrap_or(DEFAULT_RETRY)
+    }
+
+    /// Returns what the flags alone say, for a new profile. Placeholders of config providers stay as they are.
+    pub(crate) fn profile_properties(&self) -> anyhow::Result<Properties> {
+        let copied = self.profile.as_deref().map(profile::existing_path).transpose()?;
+        let mut all = Self { command_config: copied.or(self.command_config.clone()), ..self.clone() }.properties()?;
+        all.extend(self.bootstrap_server.clone().map(|servers| ("bootstrap.servers".to_owned(), servers)));
+        Ok(all)
     }
 
     fn properties(&self) -> anyhow::Result<Properties> {
@@ -160,13 +204,13 @@ impl ClientArgs {
         for pair in &self.command_property {
             all.extend([parse::key_value(pair).map_err(|_| exit::usage("--command-property takes KEY=VALUE"))?]);
         }
-        providers::resolve(&mut all).context("invalid client properties")?;
         Ok(all)
     }
 
     /// Returns a client once a broker has responded.
     pub async fn connect(&self) -> anyhow::Result<Admin> {
-        let properties = self.properties()?;
+        let mut properties = self.properties()?;
+        providers::resolve(&mut properties).context("invalid client properties")?;
         let security = Arc::new(ClientSecurity::new(&properties).context("invalid client properties")?);
         let client_id = properties.get("client.id").map_or(CLIENT_ID, String::as_str);
         let servers = self.bootstrap_server.as_ref().or(properties.get("bootstrap.servers"));
@@ -191,7 +235,11 @@ impl ClientArgs {
 
     /// Asks before a destructive step, unless `--yes` was given.
     pub(crate) fn confirm(&self, question: impl AsRef<str>) -> anyhow::Result<()> {
-        if self.yes { Ok(()) } else { prompt::confirm(&escape(question.as_ref())) }
+        if self.yes {
+            return Ok(());
+        }
+        let profile = self.active_profile()?.map(|name| format!("Profile {name}: ")).unwrap_or_default();
+        prompt::confirm(&escape(&(profile + question.as_ref())))
     }
 
     /// Prints a command's result: `value` with `--json`, and `text` otherwise.
@@ -243,6 +291,20 @@ impl ClientArgs {
         self.print(&outcomes, String::new)?;
         Ok(failure.unwrap_or(ExitCode::SUCCESS))
     }
+}
+
+impl Operator for ClientArgs {
+    fn note(&self, text: &str) {
+        ClientArgs::note(self, escape(text));
+    }
+
+    fn confirm(&self, question: &str) -> anyhow::Result<()> {
+        ClientArgs::confirm(self, question)
+    }
+}
+
+pub(crate) fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
 struct TcpConnector {

@@ -1,8 +1,9 @@
-//! Exit codes of the commands that connect to a cluster (docs/use/cli.md).
+//! Exit codes of the commands that connect to a cluster (docs/reference/cli.md).
 
 use std::process::ExitCode;
 
 use super::table::escape;
+pub(crate) use goatq_admin::queue_setup::Usage;
 use goatq_admin::{AdminError, ErrorKind};
 
 const FAILED: u8 = 1;
@@ -12,11 +13,6 @@ const DENIED: u8 = 4;
 const NOT_FOUND: u8 = 5;
 const ALREADY_EXISTS: u8 = 6;
 pub(crate) const RISKS_FOUND: u8 = 7;
-
-/// Invalid arguments, or a missing confirmation.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub(crate) struct Usage(pub(crate) String);
 
 pub(crate) fn usage(message: impl Into<String>) -> anyhow::Error {
     Usage(message.into()).into()

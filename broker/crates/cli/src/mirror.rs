@@ -299,7 +299,7 @@ fn status_text(mirror: &MirrorStatus, by_partition: bool) -> String {
         table.row(&[&rows[0].topic, &partitions, &state.name(), &end, &sum(|row| row.lag)]);
     }
     let problems =
-        section("Problems (see docs/start/migration.md)", &mirror.all_problems()) + &section("Notes", &mirror.notes);
+        section("Problems (see docs/reference/mirrors.md)", &mirror.all_problems()) + &section("Notes", &mirror.notes);
     format!(
         "Mirror {} of {}: {}\n{}\n{problems}",
         mirror.name,

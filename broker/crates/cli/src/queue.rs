@@ -1,22 +1,24 @@
 //! `goatq queue`: work queues. A queue is a share group with the topics that it reads.
 
 mod alter;
-mod configs;
 mod create;
+mod receive;
 mod redrive;
 mod remove;
+mod send;
 mod settings;
+mod work;
 
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use clap::Subcommand;
-use jiff::SignedDuration;
 use serde_json::json;
 
 use super::connect::ClientArgs;
-use super::table::{Table, escape, optional};
-use goatq_admin::Admin;
+use super::table::{Table, age, escape, optional};
 use goatq_admin::queue_summaries::{QueueDetail, QueueSummary};
+use goatq_admin::{Admin, AdminError, ErrorKind};
 
 #[derive(Debug, Subcommand)]
 pub enum QueueCommand {
@@ -33,6 +35,14 @@ pub enum QueueCommand {
         /// Name of the share group.
         queue: String,
     },
+    /// Add jobs: the arguments, a file, or one per line of standard input.
+    Send(Box<send::Send>),
+    /// Print unfinished jobs without taking them.
+    Peek(receive::Peek),
+    /// Take jobs, print them and accept them.
+    Receive(receive::Receive),
+    /// Run a command for each job, which it reads from standard input. Its exit status settles the job.
+    Work(work::Work),
     /// Send dead letters back to their queue, except those that an earlier redrive sent.
     Redrive(redrive::Redrive),
     /// Discard a queue's waiting records. Its workers can keep running.
@@ -54,18 +64,33 @@ pub async fn run(admin: &Admin, args: &ClientArgs, command: &QueueCommand) -> an
             let queue = admin.describe_queue(queue).await?;
             args.finish(&queue, || description(&queue))
         }
+        QueueCommand::Send(command) => command.run(admin, args).await,
+        QueueCommand::Peek(command) => command.run(admin, args).await,
+        QueueCommand::Receive(command) => command.run(admin, args).await,
+        QueueCommand::Work(command) => command.run(admin, args).await,
         QueueCommand::Redrive(command) => command.run(admin, args).await,
         QueueCommand::Purge(command) => command.run(admin, args).await,
         QueueCommand::Delete(command) => command.run(admin, args).await,
     }
 }
 
-fn finish(args: &ClientArgs, queue: &str, status: &str, text: &str) -> anyhow::Result<ExitCode> {
-    args.finish(&json!({ "name": queue, "status": status }), || escape(text))
+/// Returns the topics that a queue reads.
+async fn topics_of(admin: &Admin, queue: &str) -> Result<BTreeSet<String>, AdminError> {
+    let missing = |what: &str| {
+        AdminError::new(ErrorKind::NotFound, format!("{what}; set it up with `goatq queue create {queue}`"))
+    };
+    let topics = match admin.share_group(queue).await {
+        Err(error) if error.kind == ErrorKind::NotFound => return Err(missing(&format!("there is no queue {queue}"))),
+        group => group?.topics(),
+    };
+    if topics.is_empty() {
+        return Err(missing(&format!("queue {queue} reads no topic that this user may describe")));
+    }
+    Ok(topics)
 }
 
-fn age(ms: Option<i64>) -> String {
-    optional(ms.map(|ms| format!("{:#}", SignedDuration::from_secs(ms / 1000)).replace(' ', "")))
+fn finish(args: &ClientArgs, queue: &str, status: &str, text: &str) -> anyhow::Result<ExitCode> {
+    args.finish(&json!({ "name": queue, "status": status }), || escape(text))
 }
 
 fn summaries(queues: &[QueueSummary]) -> String {

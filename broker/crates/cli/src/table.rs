@@ -3,6 +3,8 @@
 use std::fmt::{self, Display};
 
 use goatq_admin::configs::ConfigEntry;
+pub use goatq_admin::count;
+use jiff::SignedDuration;
 
 /// A longer cell does not widen its column.
 const MAX_COLUMN_WIDTH: usize = 80;
@@ -85,9 +87,9 @@ pub(crate) fn optional(value: Option<impl Display>) -> String {
     value.map(|value| value.to_string()).unwrap_or_default()
 }
 
-/// Formats `1 topic` or `2 topics`.
-pub fn count(number: impl Display, noun: &str) -> String {
-    format!("{number} {noun}{}", if number.to_string() == "1" { "" } else { "s" })
+/// Formats a duration in whole seconds, such as `1m30s`.
+pub(crate) fn age(ms: Option<i64>) -> String {
+    optional(ms.map(|ms| format!("{:#}", SignedDuration::from_secs(ms / 1000)).replace(' ', "")))
 }
 
 pub(crate) fn size(bytes: u64) -> String {

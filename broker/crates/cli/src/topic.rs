@@ -4,8 +4,11 @@ mod change;
 mod consume;
 mod decode;
 mod encode;
-mod lines;
-mod produce;
+pub(crate) mod format;
+mod json_input;
+pub(crate) mod lines;
+pub(crate) mod produce;
+mod sources;
 mod undelete;
 
 use std::fmt::Display;
@@ -50,8 +53,8 @@ pub enum TopicCommand {
     Trim(change::Trim),
     /// Write one record per line of standard input.
     Produce(Box<produce::Produce>),
-    /// Print a topic's records.
-    Consume(consume::Consume),
+    /// Print the records of topics.
+    Consume(Box<consume::Consume>),
 }
 
 pub async fn run(admin: &Admin, args: &ClientArgs, command: &TopicCommand) -> anyhow::Result<ExitCode> {

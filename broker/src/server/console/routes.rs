@@ -11,7 +11,7 @@ use goatq_protocol::Uuid;
 use serde::Deserialize;
 
 use super::call::{Call, invalid, json};
-use super::{API_PREFIX, produce, records, schemas, summaries};
+use super::{API_PREFIX, produce, queues, records, schemas, summaries};
 use crate::server::http::error::{HttpError, Result};
 
 /// The iteration counts that brokers accept. They are checked here because this node does the hashing.
@@ -82,6 +82,8 @@ pub(super) async fn dispatch(method: &str, route: &str, call: &Call) -> Result<R
         ("POST", "records/read") => records::read(call).await,
         ("GET", "subjects") => json(admin.subjects(false).await),
         ("GET", "subject") => schemas::subject(call).await,
+        ("POST", "subject") => schemas::register(call).await,
+        ("POST", "subject/check") => schemas::check(call).await,
         ("GET", "subject/diff") => schemas::differences(call).await,
         ("GET", "schema") => schemas::schema(call).await,
         ("GET", "groups") => json(summaries::groups(admin).await),
@@ -90,6 +92,11 @@ pub(super) async fn dispatch(method: &str, route: &str, call: &Call) -> Result<R
         ("POST", "group/reset") => reset_offsets(call).await,
         ("GET", "queues") => json(admin.list_queues().await),
         ("GET", "queue") => json(admin.describe_queue(name()?).await),
+        ("POST", "queues") => queues::create(call).await,
+        ("PATCH", "queue") => queues::alter(call).await,
+        ("POST", "queue/purge") => queues::purge(call).await,
+        ("GET", "queue/dead-letters") => queues::dead_letters(call).await,
+        ("POST", "queue/redrive") => queues::redrive(call).await,
         ("GET", "mirrors") => json(admin.mirrors().await),
         ("GET", "reassignments") => json(admin.reassignments().await),
         ("POST" | "DELETE", "reassignments") => {

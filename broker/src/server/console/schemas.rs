@@ -2,8 +2,11 @@
 
 use axum::response::Response;
 use goatq_admin::ErrorKind;
-use goatq_admin::schemas::{SchemaId, Selector, Setting, StoredSchema, SubjectVersion, diff, parse_id};
-use serde::Serialize;
+use goatq_admin::schemas::{
+    Definition, Reference, SchemaId, SchemaType, Selector, Setting, StoredSchema, SubjectVersion, Verdict, diff,
+    parse_id,
+};
+use serde::{Deserialize, Serialize};
 
 use super::call::{Call, invalid, json};
 use crate::server::http::error::Result;
@@ -24,6 +27,45 @@ struct ShownSchema {
     text: String,
     /// The versions that have this schema, if the call gave a numeric id.
     used_by: Vec<SubjectVersion>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NewSchema {
+    schema_type: SchemaType,
+    schema: String,
+    #[serde(default)]
+    references: Vec<Reference>,
+}
+
+#[derive(Serialize)]
+struct Check {
+    #[serde(flatten)]
+    verdict: Verdict,
+    /// The level that was applied.
+    compatibility: Option<String>,
+    /// `None` for a new subject, which accepts every schema.
+    latest_version: Option<i32>,
+}
+
+fn definition(call: &Call) -> Result<Definition> {
+    let NewSchema { schema_type, schema, references } = call.body()?;
+    Ok(Definition { schema_type, schema, references, ..Definition::default() })
+}
+
+pub(super) async fn check(call: &Call) -> Result<Response> {
+    let (admin, name) = (&call.admin, call.parameter("name")?);
+    let verdict = admin.check_schema(name, None, &definition(call)?, false).await?;
+    let latest_version = match admin.subject_versions(name, false).await {
+        Err(error) if error.kind == ErrorKind::NotFound => None,
+        versions => versions?.pop(),
+    };
+    let compatibility = unless_denied(admin.schema_setting(Setting::Compatibility, Some(name)).await)?;
+    json(Ok(Check { verdict, compatibility, latest_version }))
+}
+
+pub(super) async fn register(call: &Call) -> Result<Response> {
+    json(call.admin.register_schema(call.parameter("name")?, &definition(call)?, false).await)
 }
 
 /// Leaves out a detail that needs more rights than the rest of its page.

@@ -1,18 +1,13 @@
 //! Condenses admin results, so that pages need not download every partition and offset.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use futures_util::future::join_all;
 use goatq_admin::cluster::Broker;
 use goatq_admin::groups::{Group, GroupListing};
-use goatq_admin::{Admin, AdminError, ErrorKind, Result, Target, check};
-use goatq_rpc::describe_activity::{DescribeActivityRequest, VERSION};
+use goatq_admin::{Admin, AdminError, ErrorKind, Result};
 use goatq_runtime::telemetry::metrics::activity::Activity;
 use serde::Serialize;
-
-/// How long one broker may delay the charts.
-const ACTIVITY_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Default, Serialize)]
 pub(super) struct ClusterSummary {
@@ -70,22 +65,13 @@ pub(super) async fn cluster(admin: &Admin) -> Result<ClusterSummary> {
 
 pub(super) async fn activity(admin: &Admin) -> Result<Vec<BrokerActivity>> {
     let describe = |broker| async move {
-        match activity_of(admin, broker).await {
+        match admin.activity(broker).await {
             Ok(activity) => Ok(BrokerActivity { broker, activity, error: None }),
             Err(error) if error.kind == ErrorKind::Denied => Err(error),
             Err(error) => Ok(BrokerActivity { broker, activity: Activity::default(), error: Some(error) }),
         }
     };
     join_all(admin.cluster().await?.live_brokers().into_iter().map(describe)).await.into_iter().collect()
-}
-
-async fn activity_of(admin: &Admin, id: i32) -> Result<Activity> {
-    let sent = admin.send(Target::Broker(id), &DescribeActivityRequest {}, VERSION);
-    let silent = |_| AdminError::new(ErrorKind::Unreachable, format!("broker {id} does not respond"));
-    let response = tokio::time::timeout(ACTIVITY_TIMEOUT, sent).await.map_err(silent)??;
-    check(response.error_code, None)?;
-    let malformed = |error| AdminError::new(ErrorKind::Failed, format!("broker {id} sent an invalid report: {error}"));
-    serde_json::from_slice(&response.activity).map_err(malformed)
 }
 
 pub(super) async fn groups(admin: &Admin) -> Result<Vec<GroupSummary>> {

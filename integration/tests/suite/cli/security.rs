@@ -45,6 +45,12 @@ impl Secured {
         self.node.log()
     }
 
+    /// Creates a user without rights.
+    pub(super) fn add_user(&self, user: &str) -> Cli {
+        self.login("root", "secret").pipe(&format!("user create {user} --password-file -"), "meadow");
+        self.login(user, "meadow")
+    }
+
     pub(super) fn login(&self, user: &str, password: &str) -> Cli {
         let (dir, address, jaas) = (self.files.path().display(), &self.address, jaas(user, password));
         let text = format!(

@@ -311,3 +311,19 @@ fn an_undeleted_topic_outlives_its_retention_until_the_grace_ends() {
     cli.ok("topic undelete t");
     wait_for(4, || list_offset(&node, EARLIEST_TIMESTAMP).0);
 }
+
+#[test]
+fn a_copy_lag_delays_uploads_by_size_or_by_age() {
+    let (node, cli, _) = start();
+    let uploaded = || list_offset(&node, LATEST_TIERED_TIMESTAMP).0;
+    // Each batch has 77 bytes, and a timestamp in 1970.
+    cli.ok("topic alter t -c local.retention.bytes=-2 -c remote.copy.lag.ms=-1 -c remote.copy.lag.bytes=200");
+    write(&node, 0..12);
+    wait_for(5, uploaded);
+    write(&node, 12..14);
+    wait_for(7, uploaded);
+    assert_eq!(metric(&node, "goatq_remote_copy_lag_bytes"), 0, "delayed segments are not behind");
+    cli.ok("topic alter t -c remote.copy.lag.ms=86400000");
+    wait_for(11, uploaded);
+    assert_eq!(cli.ok(CONSUME), numbers(0..14));
+}

@@ -1,5 +1,5 @@
 //! Every path on which a broker copies, moves, reveals or revives records for a user, with the rights that it needs.
-//! docs/operate/authorization.md has the same list.
+//! docs/reference/permissions.md has the same list.
 //!
 //! A new private request, topic config or group config fails this test until it is in [`PATHS`] or [`NO_RECORDS`].
 

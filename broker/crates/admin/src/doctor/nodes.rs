@@ -1,5 +1,7 @@
 //! Rules about the quorum, disks and certificates.
 
+use std::collections::BTreeSet;
+
 use goatq_protocol::message::describe_log_dirs::DescribeLogDirsResult;
 use goatq_storage::health::Reserve;
 use goatq_storage::io::Space;
@@ -28,6 +30,12 @@ pub(super) fn quorum(quorum: &Quorum) -> Option<Finding> {
                   if most of them have lost their disks.";
     let named = Finding::new(Critical, "quorum", format!("{summary}; these voters do not respond"), remedy);
     named.affecting(silent).or_else(|| Some(Finding::new(Critical, "quorum", summary, remedy)))
+}
+
+pub(super) fn maintenance(brokers: &BTreeSet<i32>) -> Option<Finding> {
+    let summary = "brokers are in maintenance, so the balancer does not replace their replicas";
+    let remedy = "Run `goatq cluster maintenance ID --end` when the work is done.";
+    Finding::new(Warning, "brokers", summary, remedy).affecting(brokers.iter())
 }
 
 pub(super) fn few_voters(quorum: &Quorum, cluster: &Cluster) -> Option<Finding> {

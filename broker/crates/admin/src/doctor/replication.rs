@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use goatq_controller::balance::LEADER_RACK;
+
 use super::Finding;
 use super::Severity::{Critical, Warning};
 use crate::cluster::{Cluster, Reassignment};
@@ -16,6 +18,16 @@ pub(super) const CONFIG_KEYS: [&str; 2] = [MIN_ISR, UNCLEAN];
 fn matching(topic: &Topic, matches: impl Fn(&Partition) -> bool) -> Vec<String> {
     let partitions = topic.partitions.iter().filter(|partition| matches(partition));
     partitions.map(|partition| format!("{}-{}", topic.name, partition.partition)).collect()
+}
+
+pub(super) fn leader_racks(cluster: &Cluster, topics: &[(&Topic, Vec<ConfigEntry>)]) -> Option<Finding> {
+    let exists = |rack: &str| cluster.brokers.iter().any(|broker| broker.rack.as_deref() == Some(rack));
+    let unknown = topics.iter().filter_map(|(topic, entries)| {
+        let rack = value_of::<String>(entries, LEADER_RACK)?.trim().to_owned();
+        (!rack.is_empty() && !exists(&rack)).then(|| format!("{} ({rack})", topic.name))
+    });
+    let remedy = format!("Set {LEADER_RACK} to a rack that `goatq cluster status` shows, or delete the config.");
+    Finding::new(Warning, "racks", "topics prefer a leader rack that has no broker", remedy).affecting(unknown)
 }
 
 pub(super) fn partitions(topics: &[Topic], moves: &[Reassignment]) -> Vec<Finding> {

@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::{LIMITS, header, raw_headers};
+use super::LIMITS;
 use crate::consume::ConsumedRecord;
 use crate::offsets::Position;
 use crate::produce::{NewRecord, Producer};
@@ -75,9 +75,9 @@ impl Run {
     fn matches(&self, letter: &ConsumedRecord) -> bool {
         let Selection { key, topic, since_ms, .. } = &self.selection;
         key.as_ref().is_none_or(|key| letter.key.as_deref() == Some(key.as_bytes()))
-            && (topic.is_none() || *topic == header(letter, DLQ_TOPIC))
+            && (topic.is_none() || *topic == letter.header(DLQ_TOPIC))
             && since_ms.is_none_or(|since_ms| letter.timestamp >= since_ms)
-            && self.filter.matches(raw_headers(letter))
+            && self.filter.matches(letter.raw_headers())
     }
 }
 

@@ -98,14 +98,14 @@ impl Decoded {
 /// Decodes the records of one topic.
 pub struct Decoder<'a> {
     admin: &'a Admin,
-    topic: &'a str,
+    topic: String,
     /// The part matters because its subject selects the context of an id.
     cache: BTreeMap<(Part, SchemaId), Result<Resolved>>,
 }
 
 impl<'a> Decoder<'a> {
-    pub fn new(admin: &'a Admin, topic: &'a str) -> Self {
-        Self { admin, topic, cache: BTreeMap::new() }
+    pub fn new(admin: &'a Admin, topic: &str) -> Self {
+        Self { admin, topic: topic.to_owned(), cache: BTreeMap::new() }
     }
 
     /// Returns `None` if the part is null or names no schema.
@@ -133,7 +133,7 @@ impl<'a> Decoder<'a> {
     }
 
     async fn fetch(&self, part: Part, id: SchemaId) -> Result<Resolved> {
-        let stored = self.admin.schema(&Selector::Id { id, subject: Some(part.subject(self.topic)) }).await?;
+        let stored = self.admin.schema(&Selector::Id { id, subject: Some(part.subject(&self.topic)) }).await?;
         self.admin.resolve_schema(&stored.definition, stored.registration.subject.as_deref()).await
     }
 }

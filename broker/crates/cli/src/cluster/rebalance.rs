@@ -4,7 +4,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use goatq_controller::balance::{Goals, Limits, Plan, ReplicaChange, plan};
+use goatq_controller::balance::{Goals, LeaderRacks, Limits, Load, Plan, ReplicaChange, plan_with_racks};
 use goatq_protocol::ErrorCode;
 use serde_json::json;
 
@@ -12,7 +12,7 @@ use super::members::{Brokers, confirm_unregister, unregister};
 use crate::connect::ClientArgs;
 use crate::exit;
 use crate::progress::Progress;
-use crate::table::{count, size};
+use crate::table::{count, escape, size};
 use goatq_admin::Admin;
 
 /// Interval between rounds of planning.
@@ -40,13 +40,32 @@ pub struct Drain {
     pub(super) args: ClientArgs,
 }
 
+/// A plan, with the reason for each of its changes.
+#[derive(Default)]
+struct Explained {
+    plan: Plan,
+    reasons: Vec<String>,
+}
+
+impl Explained {
+    fn new(load: &Load, racks: &LeaderRacks, goals: Goals, limits: &Limits) -> Self {
+        let plan = plan_with_racks(load, racks, goals, limits);
+        Self { reasons: plan.changes.iter().map(|change| racks.explain(load, change)).collect(), plan }
+    }
+
+    /// Plans all changes at once.
+    async fn plan(admin: &Admin, draining: &[i32], goals: Goals) -> anyhow::Result<Self> {
+        Ok(Self::new(&admin.load(draining).await?, &admin.leader_racks().await?, goals, &Limits::UNBOUNDED))
+    }
+}
+
 pub(super) async fn balance(admin: &Admin, args: &ClientArgs, dry_run: bool) -> anyhow::Result<ExitCode> {
     if dry_run {
-        return print_plan(args, &plan(&admin.load(&[]).await?, Goals::Even, &Limits::UNBOUNDED));
+        return print_plan(args, &Explained::plan(admin, &[], Goals::Even).await?);
     }
     let done = rebalance_until_done(admin, args, Goals::Even, &[]).await?;
     print_json(args, &done)?;
-    Ok(exit::success_if(done.stuck.is_empty()))
+    Ok(exit::success_if(done.plan.stuck.is_empty()))
 }
 
 impl Drain {
@@ -54,14 +73,14 @@ impl Drain {
         let (args, ids) = (&self.args, self.brokers.resolve(admin).await?);
         if ids.is_empty() {
             args.note("no broker matches");
-            return print_json(args, &Plan::default());
+            return print_json(args, &Explained::default());
         }
         let registered = admin.cluster().await?.brokers;
         for id in ids.iter().filter(|id| registered.iter().all(|broker| broker.id != **id)) {
             args.note(format!("broker {id} is not registered; check the id with goatq cluster status"));
         }
         if self.dry_run {
-            return print_plan(args, &plan(&admin.load(&ids).await?, Goals::Repair, &Limits::UNBOUNDED));
+            return print_plan(args, &Explained::plan(admin, &ids, Goals::Repair).await?);
         }
         if self.unregister {
             confirm_unregister(admin, args, &ids).await?;
@@ -73,7 +92,7 @@ impl Drain {
                 false => "is marked for draining and gets no new replicas; run goatq cluster status to follow progress",
             };
             ids.iter().for_each(|id| args.note(format!("broker {id} {state}")));
-            return print_json(args, &Plan::default());
+            return print_json(args, &Explained::default());
         }
         let done = rebalance_until_done(admin, args, Goals::Repair, &ids).await?;
         let counts = admin.replica_counts(&ids).await?;
@@ -94,11 +113,12 @@ async fn rebalance_until_done(
     args: &ClientArgs,
     goals: Goals,
     draining: &[i32],
-) -> anyhow::Result<Plan> {
+) -> anyhow::Result<Explained> {
     let (mut changes, mut stale_plans, mut progress) = (Vec::new(), 0, Progress::new());
+    let (racks, mut all_reasons) = (admin.leader_racks().await?, Vec::new());
     loop {
         let load = admin.load(draining).await?;
-        let plan = plan(&load, goals, &Limits::default());
+        let Explained { plan, reasons } = Explained::new(&load, &racks, goals, &Limits::default());
         if !plan.changes.is_empty() {
             match admin.apply_changes(&plan.changes).await {
                 Ok(()) => stale_plans = 0,
@@ -109,13 +129,14 @@ async fn rebalance_until_done(
                 Err(error) => return Err(error.into()),
             }
             progress.clear();
-            plan.changes.iter().for_each(|change| print_change(args, change));
+            print_changes(args, &plan.changes, &reasons);
             changes.extend(plan.changes);
+            all_reasons.extend(reasons);
         } else if !load.is_moving() {
             progress.clear();
             print_stuck(args, &plan);
             args.note(format!("{} partitions reassigned, {} cannot be moved", changes.len(), plan.stuck.len()));
-            return Ok(Plan { changes, ..plan });
+            return Ok(Explained { plan: Plan { changes, ..plan }, reasons: all_reasons });
         }
         let moves = admin.reassignments().await?;
         let left = size(admin.bytes_to_copy(&moves).await?);
@@ -132,26 +153,29 @@ fn is_stale_plan(code: ErrorCode) -> bool {
     matches!(code, ErrorCode::UnknownTopicOrPartition | ErrorCode::InvalidReplicationFactor)
 }
 
-fn print_plan(args: &ClientArgs, plan: &Plan) -> anyhow::Result<ExitCode> {
-    plan.changes.iter().for_each(|change| print_change(args, change));
+fn print_plan(args: &ClientArgs, explained: &Explained) -> anyhow::Result<ExitCode> {
+    let plan = &explained.plan;
+    print_changes(args, &plan.changes, &explained.reasons);
     print_stuck(args, plan);
     let moved = plan.changes.iter().filter(|change| !change.is_order());
     let mib = moved.clone().map(|change| change.bytes).sum::<u64>() >> 20;
     let (changes, moves, stuck) = (plan.changes.len(), moved.count(), plan.stuck.len());
     args.note(format!("{changes} partitions would change, {moves} of them would move ({mib} MiB), {stuck} would stay"));
-    print_json(args, plan)
+    print_json(args, explained)
 }
 
-fn print_json(args: &ClientArgs, plan: &Plan) -> anyhow::Result<ExitCode> {
-    let changes = plan.changes.iter().map(|ReplicaChange { topic, partition, from, to, reason, .. }| {
-        json!({ "topic": topic, "partition": partition, "from": from, "to": to, "reason": reason.to_string() })
+fn print_json(args: &ClientArgs, Explained { plan, reasons }: &Explained) -> anyhow::Result<ExitCode> {
+    let changes = plan.changes.iter().zip(reasons).map(|(ReplicaChange { topic, partition, from, to, .. }, reason)| {
+        json!({ "topic": topic, "partition": partition, "from": from, "to": to, "reason": reason })
     });
     let stuck = plan.stuck.iter().map(|(topic, partition, _)| json!({ "topic": topic, "partition": partition }));
     args.finish(&json!({ "changes": Vec::from_iter(changes), "stuck": Vec::from_iter(stuck) }), String::new)
 }
 
-fn print_change(args: &ClientArgs, ReplicaChange { topic, partition, from, to, reason, .. }: &ReplicaChange) {
-    args.note(format!("{topic}-{partition}: {from:?} -> {to:?}, {reason}"));
+fn print_changes(args: &ClientArgs, changes: &[ReplicaChange], reasons: &[String]) {
+    for (ReplicaChange { topic, partition, from, to, .. }, reason) in changes.iter().zip(reasons) {
+        args.note(escape(&format!("{topic}-{partition}: {from:?} -> {to:?}, {reason}")));
+    }
 }
 
 fn print_stuck(args: &ClientArgs, plan: &Plan) {

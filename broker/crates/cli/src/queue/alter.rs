@@ -1,19 +1,14 @@
 //! `goatq queue alter`.
 
-use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use clap::Args;
-use goatq_config::queue::GroupQueue;
-use goatq_config::queue::registry::{self, TOPICS};
-
-use super::configs::{self, Changes, QUEUE_ENABLE, set};
-use super::finish;
-use super::settings::{OWN_TIMES, Settings};
-use crate::connect::ClientArgs;
-use crate::exit;
 use goatq_admin::Admin;
-use goatq_admin::configs::Resource;
+use goatq_admin::queue_setup::QueueChange;
+
+use super::finish;
+use super::settings::Settings;
+use crate::connect::ClientArgs;
 
 #[derive(Debug, Args)]
 pub struct Alter {
@@ -30,55 +25,10 @@ pub struct Alter {
 }
 
 impl Alter {
-    fn changes(&self, registers: bool) -> Changes {
-        let mut changes = self.settings.changes(registers);
-        changes.extend(self.delete_config.iter().map(|key| (key.clone(), None)));
-        // Deleting the topic's key undoes `--delay` or `--ttl` at every format level.
-        for (own, _) in
-            OWN_TIMES.iter().filter(|(_, shared)| registers && self.delete_config.iter().any(|it| it == shared))
-        {
-            changes.entry((*own).to_owned()).or_default();
-        }
-        changes
-    }
-
     pub(super) async fn run(&self, admin: &Admin, args: &ClientArgs) -> anyhow::Result<ExitCode> {
-        let (queue, registers) = (&self.queue, admin.keeps_jobs().await?);
-        let (mut own, mut shared) = configs::split(self.changes(registers));
-        if own.is_empty() && shared.is_empty() {
-            return Err(exit::usage("name a setting to change; `goatq queue alter --help` lists them"));
-        }
-        let read = admin.share_group(queue).await?.topics();
-        let mut topics = self.topic.clone().map_or_else(|| read.clone(), |topic| BTreeSet::from([topic]));
-        let needs_range = own.iter().any(|(key, value)| registry::has_wider_range(key) && value.is_some());
-        if let Err(error) = configs::validate(admin, queue, &own).await {
-            let stored = configs::if_allowed(configs::overrides(admin, Resource::Group(queue.clone())).await)?;
-            let settings = GroupQueue::build(&stored.unwrap_or_default());
-            if !registers || !needs_range || settings.is_plain() || !settings.topics.is_empty() || read.is_empty() {
-                return Err(error);
-            }
-            // A queue from before format level 3 gets the wider ranges when it is registered.
-            own.extend([set(TOPICS, &Vec::from_iter(read).join(","))]);
-            configs::validate(admin, queue, &own).await?;
-        }
-        let added = own.get(TOPICS).cloned().flatten().map(|names| [(TOPICS.to_owned(), names)].into());
-        let added = GroupQueue::build(&added.unwrap_or_default()).topics;
-        topics.extend(added.iter().cloned());
-        let found = admin.topics(Some(&Vec::from_iter(topics.clone()))).await?;
-        let Some(first) = found.first() else {
-            return Err(exit::usage("the queue reads no topic yet; name one with --topic"));
-        };
-        let replicas = first.replication_factor().try_into().ok();
-        configs::confirm_losses(admin, args, (queue, &topics), (&own, &shared)).await?;
-        configs::prepare_dead_letters(admin, &own, replicas).await?;
-        if !added.is_empty() || shared.iter().any(|(key, value)| key.starts_with("queue.") && value.is_some()) {
-            shared.entry(QUEUE_ENABLE.to_owned()).or_insert_with(|| Some("true".to_owned()));
-        }
-        // A new dead-letter topic must be in place before a TTL applies.
-        configs::alter_group(admin, queue, &own).await?;
-        for topic in topics.iter().filter(|_| !shared.is_empty()) {
-            admin.alter_configs(&Resource::Topic(topic.clone()), &shared).await?;
-        }
+        let (queue, mut settings) = (&self.queue, self.settings.changes(admin.keeps_jobs().await?));
+        settings.extend(self.delete_config.iter().map(|key| (key.clone(), None)));
+        QueueChange { queue: queue.clone(), topic: self.topic.clone(), settings }.apply(admin, args).await?;
         finish(args, queue, "updated", &format!("Updated queue {queue}."))
     }
 }

@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use clap::Args;
+use goatq_admin::queue_setup;
+use goatq_admin::queue_setup::configs::{self, if_found};
 use goatq_config::queue::registry::NEW_TOPIC_CONFIGS;
 use goatq_config::queue::{DEAD_LETTERS_ENABLE, GroupQueue};
 use goatq_config::sqs;
 use serde_json::json;
 
-use super::configs::{self, if_found};
 use super::finish;
 use crate::connect::ClientArgs;
 use crate::table::{count, escape};
@@ -38,17 +39,7 @@ pub struct Delete {
 impl Purge {
     pub(super) async fn run(&self, admin: &Admin, args: &ClientArgs) -> anyhow::Result<ExitCode> {
         let queue = &self.queue;
-        if !admin.keeps_jobs().await? {
-            let message = "a purge needs format level 3; run `goatq cluster upgrade`, or `goatq group reset-offsets`";
-            return Err(AdminError::new(ErrorKind::Conflict, message).into());
-        }
-        let summary = admin.describe_queue(queue).await?.summary;
-        let waiting = count(summary.depth - summary.in_flight, "waiting job");
-        args.confirm(format!("Discard the {waiting} of queue {queue}, without dead letters?"))?;
-        let mut purged = 0;
-        for topic in &summary.topics {
-            purged += admin.purge_queue(queue, topic).await?;
-        }
+        let purged = queue_setup::purge(admin, args, queue).await?;
         let text = format!("Purged {} from queue {queue}.", count(purged, "job"));
         args.finish(&json!({ "name": queue, "status": "purged", "purged": purged }), || escape(&text))
     }

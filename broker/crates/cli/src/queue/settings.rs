@@ -3,15 +3,12 @@
 use std::time::Duration;
 
 use clap::Args;
+use goatq_admin::queue_setup::OWN_TIMES;
+use goatq_admin::queue_setup::configs::Changes;
 use goatq_config::queue::registry::NO_DELIVERY_LIMIT;
 use goatq_config::queue::{COPY_RECORD, DEAD_LETTER_TOPIC};
 
-use super::configs::Changes;
 use crate::parse;
-
-/// The group configs for the delay and the TTL, each with the topic config that serves below format level 3.
-pub(super) const OWN_TIMES: [(&str, &str); 2] =
-    [("queue.delay.ms", "queue.delivery.delay.ms"), ("queue.ttl.ms", "queue.message.ttl.ms")];
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Settings")]

@@ -20,10 +20,18 @@ impl DecodedParts {
     }
 
     /// Appends the record as a JSON object, with further fields for each decoded part.
-    pub(super) fn write_json(&self, record: &ConsumedRecord, out: &mut Vec<u8>) -> anyhow::Result<()> {
+    pub(super) fn write_json(
+        &self,
+        record: &ConsumedRecord,
+        topic: Option<&str>,
+        out: &mut Vec<u8>,
+    ) -> anyhow::Result<()> {
         serde_json::to_writer(&mut *out, record)?;
         // The fields go in as text, because parsing would reorder the decoded fields and round their numbers.
         let closing_brace = out.pop();
+        if let Some(topic) = topic {
+            write!(out, r#","topic":{}"#, serde_json::to_string(topic)?)?;
+        }
         for (part, Decoded { schema_id, json, error }) in &self.0 {
             match schema_id {
                 Some(SchemaId::Number(id)) => write!(out, r#","{part}_schema_id":{id}"#)?,
@@ -53,7 +61,7 @@ pub(super) struct Decoding<'a> {
 
 impl<'a> Decoding<'a> {
     /// `parts` is the flag's value. Many topics have schemas for their values only, so the default tolerates other keys.
-    pub(super) fn new(admin: &'a Admin, topic: &'a str, parts: Option<&[Part]>, prints_keys: bool) -> Self {
+    pub(super) fn new(admin: &'a Admin, topic: &str, parts: Option<&[Part]>, prints_keys: bool) -> Self {
         let (required, optional) = match parts {
             None => (Vec::new(), None),
             Some([]) => (vec![Part::Value], prints_keys.then_some(Part::Key)),

@@ -8,7 +8,7 @@ use crate::schema::{subject_name, version_number};
 use goatq_admin::Admin;
 use goatq_admin::schemas::codec::{Encoder, Part};
 
-#[derive(Debug, Args)]
+#[derive(Debug, Clone, Args)]
 pub(super) struct EncodeArgs {
     /// Read JSON and encode it with a schema: value, key or key,value [default: value]
     #[arg(long, value_name = "PARTS", num_args = 0..=1, require_equals = true, value_delimiter = ',')]

@@ -12,7 +12,7 @@ use goatq_protocol::text::Encoding;
 /// The lines of one read of this size go out together.
 const INPUT_BUFFER_BYTES: usize = 512 << 10;
 const MAX_LINES_PER_READ: usize = 10_000;
-const MAX_LINE_BYTES: usize = 64 << 20;
+pub(crate) const MAX_LINE_BYTES: usize = 64 << 20;
 
 pub(super) struct Lines<R> {
     /// The bytes that were read to detect the encoding. They precede `input`.

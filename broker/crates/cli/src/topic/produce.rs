@@ -7,14 +7,16 @@ use anyhow::Context;
 use bytes::Bytes;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
+use goatq_protocol::record::Compression;
 use goatq_runtime::clock::{Clock, SystemClock};
 
 use super::encode::{EncodeArgs, Encoding};
+use super::json_input;
 use super::lines::Lines;
 use crate::connect::ClientArgs;
 use crate::parse;
 use crate::progress::Progress;
-use crate::table::count;
+use crate::table::{count, escape};
 use goatq_admin::produce::{NewRecord, Producer};
 use goatq_admin::schemas::codec::Part;
 use goatq_admin::{Admin, AdminError};
@@ -23,9 +25,16 @@ use goatq_admin::{Admin, AdminError};
 pub struct Produce {
     /// Name of the topic.
     topic: String,
+    #[command(flatten)]
+    input: Input,
+}
+
+// The flags that turn the input into records.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct Input {
     /// Write this value instead of reading standard input. Repeatable.
     #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
-    value: Vec<String>,
+    pub(crate) value: Vec<String>,
     /// The key of every record.
     #[arg(long, short)]
     key: Option<String>,
@@ -35,7 +44,7 @@ pub struct Produce {
     key_separator: Option<String>,
     /// A header for every record. Repeatable.
     #[arg(long, short = 'H', value_name = "KEY=VALUE", value_parser = header)]
-    header: Vec<(String, String)>,
+    pub(crate) header: Vec<(String, String)>,
     /// Write to this partition [default: by key, as the Java client does]
     #[arg(long, short, value_name = "N")]
     partition: Option<i32>,
@@ -45,6 +54,15 @@ pub struct Produce {
     /// Keep a byte order mark at the start of the input, and do not convert UTF-16.
     #[arg(long, conflicts_with = "value")]
     raw: bool,
+    /// Read records as `consume --json` prints them: with key, value, headers and timestamp.
+    #[arg(long, conflicts_with_all = ["key", "key_separator", "tombstone"])]
+    from_json: bool,
+    /// With --from-json, write each record to the partition that it names.
+    #[arg(long, requires = "from_json", conflicts_with = "partition")]
+    keep_partitions: bool,
+    /// none, gzip, snappy, lz4 or zstd.
+    #[arg(long, short = 'z', value_name = "CODEC", default_value = "none", value_parser = compression)]
+    compression: Compression,
     #[command(flatten)]
     schemas: EncodeArgs,
 }
@@ -76,6 +94,11 @@ impl Chunk {
     }
 }
 
+fn compression(text: &str) -> Result<Compression, &'static str> {
+    let codec = Compression::ALL.into_iter().find(|codec| codec.name().eq_ignore_ascii_case(text));
+    codec.ok_or("expected none, gzip, snappy, lz4 or zstd")
+}
+
 /// Also accepts `KEY:VALUE`, as other tools do.
 fn header(text: &str) -> Result<(String, String), String> {
     parse::key_value(text).or_else(|_| parse::key_value(&text.replacen(':', "=", 1)))
@@ -83,32 +106,58 @@ fn header(text: &str) -> Result<(String, String), String> {
 
 impl Produce {
     pub(super) async fn run(&self, admin: &Admin, args: &ClientArgs) -> anyhow::Result<ExitCode> {
+        let target = Destination { topic: &self.topic, auto_create: true, whole: None };
+        let report = |total| format!("Produced {} to {}.", count(total, "record"), self.topic);
+        self.input.write(admin, args, target, report).await
+    }
+}
+
+pub(crate) struct Destination<'a> {
+    pub(crate) topic: &'a str,
+    pub(crate) auto_create: bool,
+    /// The only value, which takes the place of the input.
+    pub(crate) whole: Option<Bytes>,
+}
+
+impl Input {
+    /// Writes the records. `report` makes the closing line from their number.
+    pub(crate) async fn write(
+        &self,
+        admin: &Admin,
+        args: &ClientArgs,
+        Destination { topic, auto_create, whole }: Destination<'_>,
+        report: impl FnOnce(usize) -> String,
+    ) -> anyhow::Result<ExitCode> {
         let encodings = Encodings {
-            key: self.schemas.encoding(admin, &self.topic, Part::Key).await?,
-            value: self.schemas.encoding(admin, &self.topic, Part::Value).await?,
+            key: self.schemas.encoding(admin, topic, Part::Key).await?,
+            value: self.schemas.encoding(admin, topic, Part::Value).await?,
         };
-        let (mut producer, mut total) = (admin.producer(&self.topic, true).await?, 0);
-        let sent = self.send_input(&mut producer, &encodings, args, &mut total).await;
+        let (mut producer, mut total) = (admin.producer(topic, auto_create).await?, 0);
+        producer.compression = self.compression;
+        let values = self.value.iter().cloned().map(Bytes::from).chain(whole).collect();
+        let sent = self.send_input(&mut producer, values, &encodings, args, &mut total).await;
         if !args.json && (sent.is_ok() || total > 0) {
-            println!("Produced {} to {}.", count(total, "record"), self.topic);
+            println!("{}", escape(&report(total)));
         }
         sent.map(|()| ExitCode::SUCCESS)
     }
 
+    /// Sends `values`, or standard input if there are none.
     async fn send_input(
         &self,
         producer: &mut Producer<'_>,
+        mut values: Vec<Bytes>,
         encodings: &Encodings,
         args: &ClientArgs,
         total: &mut usize,
     ) -> anyhow::Result<()> {
-        let typed = self.value.is_empty() && io::stdin().is_terminal();
+        let reads_input = values.is_empty();
+        let typed = reads_input && io::stdin().is_terminal();
         if typed {
             eprintln!("Type one record per line, and Ctrl-D to finish.");
         }
-        let mut values: Vec<_> = self.value.iter().cloned().map(Bytes::from).collect();
         let (mut input, mut progress) = (Lines::new(io::stdin()), Progress::new());
-        if self.value.is_empty()
+        if reads_input
             && !self.raw
             && !typed
             && let Some(warning) = input.detect_encoding().context("cannot read standard input")?
@@ -117,7 +166,7 @@ impl Produce {
         }
         let mut lines_read = 0;
         loop {
-            let lines = if self.value.is_empty() { input.read()? } else { std::mem::take(&mut values) };
+            let lines = if reads_input { input.read()? } else { std::mem::take(&mut values) };
             if lines.is_empty() {
                 return Ok(());
             }
@@ -145,7 +194,7 @@ impl Produce {
     fn chunk(&self, lines: &[Bytes], first_number: usize, encodings: &Encodings) -> Chunk {
         let (mut chunk, now) = (Chunk::default(), SystemClock::new().wall_ms());
         // A blank line is no JSON value.
-        let skips_blank_lines = encodings.value.is_on() && !self.tombstone;
+        let skips_blank_lines = self.from_json || encodings.value.is_on() && !self.tombstone;
         for (line, number) in lines.iter().zip(first_number..) {
             if skips_blank_lines && line.trim_ascii().is_empty() {
                 continue;
@@ -160,6 +209,18 @@ impl Produce {
     }
 
     fn record(&self, line: Bytes, number: usize, timestamp: i64, encodings: &Encodings) -> anyhow::Result<NewRecord> {
+        let mut record = match self.from_json {
+            true => json_input::parse(&line, timestamp).with_context(|| format!("line {number}"))?,
+            false => self.split(line, number, timestamp)?,
+        };
+        record.partition = self.partition.or(record.partition.filter(|_| self.keep_partitions));
+        record.key = encodings.key.apply(record.key).with_context(|| format!("line {number}"))?;
+        record.value = encodings.value.apply(record.value).with_context(|| format!("line {number}"))?;
+        record.headers.extend(self.header.iter().cloned().map(|(key, value)| (key, Some(value.into()))));
+        Ok(record)
+    }
+
+    fn split(&self, line: Bytes, number: usize, timestamp: i64) -> anyhow::Result<NewRecord> {
         let (key, value) = match self.key_separator.as_deref() {
             None => (self.key.clone().map(Bytes::from), line),
             Some(separator) => {
@@ -170,9 +231,6 @@ impl Produce {
             }
         };
         let value = Some(value).filter(|value| !(self.tombstone && value.is_empty()));
-        let key = encodings.key.apply(key).with_context(|| format!("line {number}"))?;
-        let value = encodings.value.apply(value).with_context(|| format!("line {number}"))?;
-        let headers = self.header.iter().cloned().map(|(key, value)| (key, Some(value.into()))).collect();
-        Ok(NewRecord { partition: self.partition, timestamp, key, value, headers })
+        Ok(NewRecord { partition: None, timestamp, key, value, headers: Vec::new() })
     }
 }

@@ -111,3 +111,39 @@ fn a_follower_uploads_a_lost_object_that_only_it_has() {
     wait_for(0, || metric(&cluster.nodes[replicas[0] as usize - 1], "goatq_remote_damaged_objects"));
     assert_eq!(cli.ok(CONSUME), numbers(0..6));
 }
+
+#[test]
+fn an_added_broker_copies_only_what_the_store_lacks_and_then_serves_all() {
+    let store = tempfile::tempdir().unwrap();
+    let (mut cluster, cli, replicas) = start(store.path(), "shared", 1);
+    cli.ok("topic alter t -c local.retention.bytes=-2");
+    cli.ok("cluster config set follower.fetch.last.tiered.offset.enable=true");
+    write(cluster.node(replicas[0]), 0..12);
+    wait_for(9, || list_offset(&cluster.nodes[replicas[0] as usize - 1], LATEST_TIERED_TIMESTAMP).0);
+    assert_eq!(list_offset(cluster.node(replicas[0]), EARLIEST_LOCAL_TIMESTAMP).0, 0);
+    let last_segment = files(&cluster.node(replicas[0]).data().join("t-0"), "log").pop().unwrap();
+
+    let url = format!("remote.log.storage.url={}/shared", store.path().display());
+    let added = cluster.start_controller(4, &[&QUICK[1..], &[url.as_str()]].concat()).unwrap();
+    cli.ok("cluster wait --brokers 4");
+    cli.ok("cluster move t --to 4");
+    assert_eq!(list_offset(&added, EARLIEST_LOCAL_TIMESTAMP).0, 10);
+    assert!(last_segment.ends_with("00000000000000000010.log"));
+    let copied = metric(&added, "kafka_server_brokertopicmetrics_replicationbytesin_total");
+    assert!((1..150).contains(&copied), "one batch, not {copied} bytes");
+    write(&added, 12..14);
+    assert_eq!(cli.ok(CONSUME), numbers(0..14));
+}
+
+#[test]
+fn a_new_replica_copies_from_its_leader_if_the_store_fails() {
+    let store = tempfile::tempdir().unwrap();
+    let (mut cluster, cli, replicas) = start(store.path(), "shared", 1);
+    cli.ok("topic alter t -c local.retention.bytes=-2");
+    cli.ok("cluster config set follower.fetch.last.tiered.offset.enable=true");
+    write(cluster.node(replicas[0]), 0..6);
+    wait_for(3, || list_offset(&cluster.nodes[replicas[0] as usize - 1], LATEST_TIERED_TIMESTAMP).0);
+    std::fs::rename(store.path().join("shared"), store.path().join("unmounted")).unwrap();
+    cli.ok("topic alter t -r 3 -y");
+    cluster.nodes.iter().for_each(|node| assert_eq!(list_offset(node, EARLIEST_LOCAL_TIMESTAMP).0, 0));
+}

@@ -6,14 +6,12 @@ use anyhow::Context;
 use goatq_config::queue::{DEAD_LETTER_TOPIC, DEAD_LETTERS_ENABLE};
 use goatq_config::table::group_key;
 
-use super::settings::OWN_TIMES;
-use crate::connect::ClientArgs;
-use crate::exit;
-use crate::table::count;
-use goatq_admin::backlog::Losses;
-use goatq_admin::configs::{Resource, value_of};
-use goatq_admin::topics::NewTopic;
-use goatq_admin::{self as admin, Admin, ErrorKind, queues};
+use super::{OWN_TIMES, Operator, usage};
+use crate::backlog::Losses;
+use crate::configs::{Resource, value_of};
+use crate::count;
+use crate::topics::NewTopic;
+use crate::{Admin, ErrorKind, queues};
 
 pub(super) const QUEUE_ENABLE: &str = "queue.enable";
 /// Fits a record from the largest decompressed batch of a queue, with a dead letter's headers.
@@ -23,7 +21,7 @@ const REMOVING_KEYS: [&str; 5] =
     ["queue.filter", "queue.ttl.ms", "queue.message.ttl.ms", "queue.max.depth", "queue.overflow"];
 
 /// New values by key. `None` returns a key to its default.
-pub(super) type Changes = BTreeMap<String, Option<String>>;
+pub type Changes = BTreeMap<String, Option<String>>;
 
 pub(super) fn set(key: &str, value: &str) -> (String, Option<String>) {
     (key.to_owned(), Some(value.to_owned()))
@@ -38,26 +36,26 @@ pub(super) fn dead_letter_topic(changes: &Changes) -> Option<&str> {
     changes.get(DEAD_LETTER_TOPIC)?.as_deref().filter(|name| !name.is_empty())
 }
 
-fn unless<T>(kind: ErrorKind, result: admin::Result<T>) -> admin::Result<Option<T>> {
+fn unless<T>(kind: ErrorKind, result: crate::Result<T>) -> crate::Result<Option<T>> {
     result.map(Some).or_else(|error| if error.kind == kind { Ok(None) } else { Err(error) })
 }
 
-pub(super) fn if_found<T>(result: admin::Result<T>) -> admin::Result<Option<T>> {
+pub fn if_found<T>(result: crate::Result<T>) -> crate::Result<Option<T>> {
     unless(ErrorKind::NotFound, result)
 }
 
-pub(super) fn if_allowed<T>(result: admin::Result<T>) -> admin::Result<Option<T>> {
+pub(crate) fn if_allowed<T>(result: crate::Result<T>) -> crate::Result<Option<T>> {
     unless(ErrorKind::Denied, result)
 }
 
 /// Returns the configs that are set on a group or topic.
-pub(super) async fn overrides(admin: &Admin, resource: Resource) -> admin::Result<BTreeMap<String, String>> {
+pub async fn overrides(admin: &Admin, resource: Resource) -> crate::Result<BTreeMap<String, String>> {
     let own = admin.configs(&resource).await?.into_iter().filter(|entry| matches!(entry.source, "group" | "topic"));
     Ok(own.filter_map(|entry| Some((entry.name, entry.value?))).collect())
 }
 
 /// Returns the prefix that the brokers require of dead-letter topics, if the user may see it.
-pub(super) async fn dead_letter_prefix(admin: &Admin) -> admin::Result<Option<String>> {
+pub(super) async fn dead_letter_prefix(admin: &Admin) -> crate::Result<Option<String>> {
     let Some(broker) = admin.cluster().await?.live_brokers().pop() else { return Ok(None) };
     let entries = if_allowed(admin.configs(&Resource::Broker(broker)).await)?;
     Ok(entries.and_then(|entries| value_of(&entries, "errors.deadletterqueue.topic.name.prefix")))
@@ -70,12 +68,12 @@ pub(super) async fn validate(admin: &Admin, queue: &str, own: &Changes) -> anyho
         // The SQS API names a dead-letter topic after its queue.
         && overrides(admin, Resource::Group(queue.to_owned())).await?.get(DEAD_LETTER_TOPIC).is_none_or(|it| it != name)
     {
-        return Err(exit::usage(format!("the name of a dead-letter topic must start with {prefix:?}")));
+        return Err(usage(format!("the name of a dead-letter topic must start with {prefix:?}")));
     }
     if own.is_empty() { Ok(()) } else { Ok(admin.validate_configs(&Resource::Group(queue.to_owned()), own).await?) }
 }
 
-pub(super) async fn alter_group(admin: &Admin, queue: &str, own: &Changes) -> admin::Result<()> {
+pub async fn alter_group(admin: &Admin, queue: &str, own: &Changes) -> crate::Result<()> {
     if own.is_empty() { Ok(()) } else { admin.alter_configs(&Resource::Group(queue.to_owned()), own).await }
 }
 
@@ -98,7 +96,7 @@ pub(super) async fn create_or_alter(admin: &Admin, mut topic: NewTopic, changes:
         if !created {
             admin.alter_configs(&Resource::Topic(topic.name.clone()), changes).await?;
         }
-        admin::Result::<_>::Ok(created)
+        crate::Result::<_>::Ok(created)
     };
     set_up.await.with_context(|| format!("cannot set up topic {}", topic.name))
 }
@@ -106,7 +104,7 @@ pub(super) async fn create_or_alter(admin: &Admin, mut topic: NewTopic, changes:
 /// Asks before changes that would remove waiting records from this queue, or from another one on its topics.
 pub(super) async fn confirm_losses(
     admin: &Admin,
-    args: &ClientArgs,
+    operator: &dyn Operator,
     (queue, topics): (&str, &BTreeSet<String>),
     (own, shared): (&Changes, &Changes),
 ) -> anyhow::Result<()> {
@@ -137,5 +135,5 @@ pub(super) async fn confirm_losses(
     if effects.is_empty() {
         return Ok(());
     }
-    args.confirm(format!("This change filters out or expires {}. Apply it?", effects.join(", and ")))
+    operator.confirm(&format!("This change filters out or expires {}. Apply it?", effects.join(", and ")))
 }

@@ -1,0 +1,153 @@
+// Creates, changes and purges queues.
+import type { ComponentChildren as Children } from "preact";
+import { useState } from "preact/hooks";
+import { call, url } from "../api";
+import { Action, Field, type Fields, Form, optionalNumber, pairs } from "../components/forms";
+import { plural } from "../format";
+import type { Queue, QueueOutcome } from "../types";
+
+const SETTINGS = [
+  { label: "Most deliveries", key: "share.delivery.count.limit", hint: "5" },
+  { label: "Lock duration (ms)", key: "share.record.lock.duration.ms", hint: "30000" },
+  { label: "Backoff (ms)", key: "queue.retry.backoff.ms", hint: "1000" },
+  { label: "Time to live (ms)", key: "queue.ttl.ms", hint: "None" },
+];
+
+type Configs = Record<string, string | null>;
+
+function SettingsFields({ current }: { current: Configs }) {
+  const others = Object.entries(current).filter(([name]) => SETTINGS.every(({ key }) => key !== name));
+  return (
+    <>
+      {[SETTINGS.slice(0, 2), SETTINGS.slice(2)].map((row) => (
+        <div class="columns">
+          {row.map(({ label, key, hint }) => (
+            <Field label={label}>
+              <input name={key} type="number" placeholder={hint} defaultValue={current[key] ?? ""} />
+            </Field>
+          ))}
+        </div>
+      ))}
+      <Field label="Other configs, one per line">
+        <textarea
+          name="configs"
+          rows={others.length + 2}
+          placeholder="queue.ordering=key"
+          defaultValue={others.map(([name, value]) => `${name}=${value ?? ""}`).join("\n")}
+        />
+      </Field>
+    </>
+  );
+}
+
+/** Returns the configs that differ from `current`. A config that was removed becomes null. */
+function changes(field: Fields, current: Configs): Configs {
+  const filled = SETTINGS.filter(({ key }) => field(key) !== "").map(({ key }) => [key, field(key)] as const);
+  const wanted = new Map<string, string>([...pairs(field("configs")), ...filled]);
+  const names = [...new Set([...Object.keys(current), ...wanted.keys()])];
+  const changed = names.filter((name) => (wanted.get(name) ?? null) !== (current[name] ?? null));
+  return Object.fromEntries(changed.map((name) => [name, wanted.get(name) ?? null]));
+}
+
+/** Sends a change. If the node asks first, the form shows the question, and only the same change confirms it. */
+function ConfirmingForm(props: {
+  button: string;
+  method: string;
+  path: string;
+  body: (field: Fields) => object;
+  done: (field: Fields) => string;
+  children: Children;
+}) {
+  const [asked, setAsked] = useState<{ question: string; body: string }>();
+  const submit = async (field: Fields) => {
+    const body = props.body(field);
+    const confirmed = asked?.body === JSON.stringify(body);
+    const { question, notes } = await call<QueueOutcome>(props.method, props.path, { ...body, confirmed });
+    if (question === null) return [props.done(field), ...notes].join(" ");
+    setAsked({ question, body: JSON.stringify(body) });
+    return null;
+  };
+  return (
+    <Form button={asked ? "Confirm" : props.button} destructive={asked !== undefined} submit={submit}>
+      {props.children}
+      {asked && (
+        <p role="alert" class="notice warn">
+          {asked.question}
+        </p>
+      )}
+    </Form>
+  );
+}
+
+export function CreateQueue() {
+  const body = (field: Fields) => ({
+    name: field("name").trim(),
+    topic: field("topic").trim() || null,
+    partitions: optionalNumber(field("partitions")),
+    configs: changes(field, {}),
+  });
+  const done = (field: Fields) => `Created queue ${field("name").trim()}.`;
+  return (
+    <Action label="Create queue" kind="primary">
+      <ConfirmingForm button="Create" method="POST" path="queues" body={body} done={done}>
+        <Field label="Name">
+          <input name="name" required autocomplete="off" />
+        </Field>
+        <div class="columns">
+          <Field label="Topic">
+            <input name="topic" autocomplete="off" placeholder="The same as the queue" />
+          </Field>
+          <Field label="Partitions">
+            <input name="partitions" type="number" min={1} placeholder="Cluster default" />
+          </Field>
+        </div>
+        <SettingsFields current={{}} />
+      </ConfirmingForm>
+    </Action>
+  );
+}
+
+function SettingsForm({ queue: { name, configs } }: { queue: Queue }) {
+  // The page keeps refreshing. Only what the user edits may be sent, whatever others change meanwhile.
+  const [current] = useState<Configs>(() =>
+    Object.fromEntries(configs.filter(({ topic }) => topic === null).map((config) => [config.name, config.value])),
+  );
+  const body = (field: Fields) => {
+    const configs = changes(field, current);
+    if (Object.keys(configs).length === 0) throw new Error("No setting was changed.");
+    return { configs };
+  };
+  return (
+    <ConfirmingForm
+      button="Save"
+      method="PATCH"
+      path={url("queue", { name })}
+      body={body}
+      done={() => `Updated queue ${name}.`}
+    >
+      <SettingsFields current={current} />
+    </ConfirmingForm>
+  );
+}
+
+export function QueueActions({ queue }: { queue: Queue }) {
+  const purge = async () => {
+    const { purged } = await call<QueueOutcome>("POST", url("queue/purge", { name: queue.name }), { confirmed: true });
+    return `Purged ${plural(purged ?? 0, "job")}.`;
+  };
+  return (
+    <>
+      <Action label="Change settings">
+        <SettingsForm queue={queue} />
+      </Action>
+      <Action label="Purge" title={`Purge ${queue.name}`} kind="danger">
+        <Form button="Purge" destructive submit={purge}>
+          <p>
+            This discards {plural(queue.depth - queue.in_flight, "waiting job")}, without dead letters. Workers keep the
+            jobs that they hold.
+          </p>
+        </Form>
+      </Action>
+    </>
+  );
+}

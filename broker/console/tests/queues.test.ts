@@ -1,0 +1,127 @@
+// The actions of the Queues pages, against a node with ACLs.
+import assert from "node:assert/strict";
+import { after, afterEach, before, test } from "node:test";
+import type { Browser } from "playwright-core";
+import { launch, Tab, violations } from "./browser";
+import { allow, command, eventually, type Node, PASSWORD, startCluster, stopAll } from "./nodes";
+
+const MARKUP = "<img src=x onerror=alert(1)>";
+
+let browser: Browser, node: Node, tab: Tab;
+
+const hasDepth = (depth: number) =>
+  eventually(async () => assert.equal((await node.call("GET", "queue?name=mail")).depth, depth));
+
+before(async () => {
+  browser = await launch();
+  [node] = await startCluster(["broker,controller"], { "share.coordinator.state.topic.num.partitions": 1 });
+  await command(node, "group", "list", "--wait", "1m");
+  tab = await Tab.open(browser, node);
+  await tab.logIn("admin");
+  await tab.see("Brokers online");
+});
+afterEach(() => assert.deepEqual(violations.splice(0), []));
+after(async () => {
+  stopAll();
+  await browser.close();
+});
+
+test("a queue is created with its settings", async () => {
+  await tab.follow("Queues");
+  await tab.press("Create queue");
+  await tab.fill({ Name: "mail", "Most deliveries": "1", "Other configs": "queue.ordering=sideways" });
+  await tab.press("Create");
+  await tab.see(/queue\.ordering/);
+  await tab.fill({ "Other configs": "queue.ordering=key" });
+  await tab.press("Create");
+  await tab.follow("mail");
+  await tab.row("share.delivery.count.limit1").waitFor();
+  await tab.row("queue.orderingkey").waitFor();
+  await tab.see("No dead letters");
+});
+
+test("dead letters show their causes, and the chosen ones return once", async () => {
+  await command(node, "queue", "send", "mail", MARKUP, "flaky");
+  await command(node, "queue", "receive", "mail", "--outcome", "reject");
+  await command(node, "queue", "receive", "mail", "--outcome", "release");
+  await command(node, "queue", "send", "mail", "late", "--ttl", "0");
+  await hasDepth(0);
+  await tab.page.reload();
+  await tab
+    .row(MARKUP)
+    .filter({ hasText: /rejected/i })
+    .waitFor();
+  await tab.row(/delivery count.*flaky/i).waitFor();
+  await tab
+    .row(/expired.*late/)
+    .getByRole("checkbox")
+    .check();
+  await tab.row(MARKUP).getByRole("checkbox").check();
+  await tab.screenshot("dead-letters");
+  await tab.press("Redrive");
+  await tab.press("Redrive");
+  await tab.see("Sent 2 jobs back to the queue.");
+  await tab.row(/Redriven.*late/).waitFor();
+  const { records } = await node.call("POST", "records/read?topic=mail", { position: { offset: 3 } });
+  assert.deepEqual(
+    records.map(({ value }: { value: string }) => value),
+    [MARKUP, "late"],
+  );
+  assert.equal((await node.call("POST", "queue/redrive?name=mail", [{ partition: 0, offset: 0 }])).sent, 0);
+  await command(node, "queue", "redrive", "mail");
+  await hasDepth(3);
+});
+
+test("a user who may only look is refused every action", async () => {
+  await node.call("PUT", "user?name=guest", { password: PASSWORD });
+  const onGroup = ["describe", "describe_configs"].map((it) => ({
+    ...allow("guest", it, "mail"),
+    resource_type: "group",
+  }));
+  await node.call("POST", "acls", [allow("guest", "describe", "*"), ...onGroup]);
+  const calls: [string, string, unknown][] = [
+    ["POST", "queues", { name: "other" }],
+    ["PATCH", "queue?name=mail", { configs: { "queue.retry.backoff.ms": "5" } }],
+    ["GET", "queue/dead-letters?name=mail", undefined],
+    ["POST", "queue/redrive?name=mail", [{ partition: 0, offset: 1 }]],
+  ];
+  for (const [method, path, body] of calls)
+    assert.equal((await node.callAs("guest", method, path, body)).status, 403, path);
+  const guest = await Tab.open(browser, node);
+  await guest.logIn("guest");
+  await guest.follow("Queues");
+  await guest.follow("mail");
+  await guest.press("Purge");
+  await guest.press("Purge");
+  await guest.page
+    .locator("dialog")
+    .getByText(/permission denied/i)
+    .waitFor();
+  await guest.page.close();
+  await hasDepth(3);
+});
+
+test("a change that would remove jobs asks first", async () => {
+  await tab.press("Change settings");
+  await tab.fill({ "Time to live": "0" });
+  await tab.press("Save");
+  await tab.see("This change filters out or expires 3 of the 3 jobs");
+  await tab.fill({ "Time to live": "", "Most deliveries": "", Backoff: "250" });
+  await tab.press("Confirm");
+  await tab.row("queue.retry.backoff.ms250").waitFor();
+  assert.equal(await tab.row("share.delivery.count.limit").count(), 0);
+  await hasDepth(3);
+  await command(node, "queue", "send", "mail", "kept", "--delay", "1d");
+  await tab.press("Change settings");
+  await tab.fill({ "Time to live": "0" });
+  await tab.press("Save");
+  await tab.press("Confirm");
+  await hasDepth(1);
+});
+
+test("a purge discards the waiting jobs", async () => {
+  await tab.press("Purge");
+  await tab.press("Purge");
+  await tab.see("Purged 1 job.");
+  await hasDepth(0);
+});

@@ -1,0 +1,114 @@
+//! `goatq cluster maintenance`.
+
+use std::collections::BTreeSet;
+use std::process::ExitCode;
+
+use anyhow::ensure;
+use clap::Args;
+use goatq_admin::elections::ElectionType;
+use goatq_admin::topics::Partition;
+use goatq_admin::{Admin, AdminError, ErrorKind};
+use goatq_controller::decide::MAX_PARTITIONS_PER_REQUEST;
+use serde_json::json;
+
+use super::DEFAULT_WAIT;
+use crate::connect::ClientArgs;
+use crate::progress::poll;
+use crate::table::{count, list};
+
+/// The most partitions that a message names.
+const MAX_EXAMPLES: usize = 5;
+
+#[derive(Debug, Args)]
+pub struct Maintenance {
+    /// Ids of the brokers [default: list those in maintenance]
+    #[arg(value_name = "BROKER", value_delimiter = ',')]
+    ids: Vec<i32>,
+    /// End the maintenance, wait until the brokers are in sync, and give them their leaderships back.
+    #[arg(long, alias = "undo", requires = "ids")]
+    end: bool,
+    /// Return as soon as the setting is changed.
+    #[arg(long, requires = "ids")]
+    no_wait: bool,
+    #[command(flatten)]
+    pub(super) args: ClientArgs,
+}
+
+/// Returns the topics and indexes of the partitions that match.
+async fn partitions(admin: &Admin, matches: impl Fn(&Partition) -> bool) -> anyhow::Result<Vec<(String, i32)>> {
+    let mut found = Vec::new();
+    for topic in admin.topics(None).await? {
+        found.extend(topic.partitions.iter().filter(|it| matches(it)).map(|it| (topic.name.clone(), it.partition)));
+    }
+    Ok(found)
+}
+
+impl Maintenance {
+    pub(super) async fn run(&self, admin: &Admin) -> anyhow::Result<ExitCode> {
+        let mut maintained = admin.in_maintenance().await?;
+        if !self.ids.is_empty() {
+            let brokers = admin.cluster().await?.brokers;
+            let is_known = |id: &i32| maintained.contains(id) || brokers.iter().any(|broker| broker.id == *id);
+            if let Some(id) = self.ids.iter().find(|id| !is_known(id)) {
+                let message = format!("broker {id} is not registered; `goatq cluster status` shows the ids");
+                return Err(AdminError::new(ErrorKind::NotFound, message).into());
+            }
+            admin.set_maintenance(&self.ids, !self.end).await?;
+            maintained.extend(&self.ids);
+            maintained.retain(|id| !(self.end && self.ids.contains(id)));
+        }
+        let ids = Vec::from_iter(maintained.iter().copied());
+        self.args.print(&json!({ "maintenance": ids }), || match ids.is_empty() {
+            true => "No broker is in maintenance.".to_owned(),
+            false => format!("In maintenance: {}.", list(&ids)),
+        })?;
+        match (self.ids.is_empty() || self.no_wait, self.end) {
+            (true, _) => {}
+            (false, true) => self.restore_leaders(admin).await?,
+            (false, false) => self.await_handover(admin, &maintained).await?,
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+
+    /// Fails if stopping the brokers would take partitions offline.
+    async fn await_handover(&self, admin: &Admin, maintained: &BTreeSet<i32>) -> anyhow::Result<()> {
+        let is_led = |partition: &Partition| partition.leader.is_some_and(|leader| self.ids.contains(&leader));
+        poll(self.args.wait.or(Some(DEFAULT_WAIT)), async || {
+            let live = admin.cluster().await?.live_brokers();
+            let can_take_over = |id: &i32| !maintained.contains(id) && live.contains(id);
+            let left = partitions(admin, |it| is_led(it) && it.replicas.iter().any(can_take_over)).await?;
+            Ok((!left.is_empty()).then(|| format!("waiting for {} to move", count(left.len(), "leadership"))))
+        })
+        .await?;
+        let left = partitions(admin, is_led).await?;
+        let examples = left.iter().take(MAX_EXAMPLES).map(|(topic, index)| format!("{topic}-{index}"));
+        ensure!(
+            left.is_empty(),
+            "the brokers still lead {}, such as {}, because no other broker can. Stopping them takes those offline; \
+             start the other replicas, or add some with `goatq topic alter TOPIC --replication-factor N`",
+            count(left.len(), "partition"),
+            Vec::from_iter(examples).join(", ")
+        );
+        self.args.note("No leaderships are left to move.");
+        Ok(())
+    }
+
+    async fn restore_leaders(&self, admin: &Admin) -> anyhow::Result<()> {
+        let is_behind = |it: &Partition| self.ids.iter().any(|id| it.replicas.contains(id) && !it.isr.contains(id));
+        poll(self.args.wait.or(Some(DEFAULT_WAIT)), async || {
+            let behind = partitions(admin, is_behind).await?.len();
+            Ok((behind > 0).then(|| format!("waiting for {} to catch up", count(behind, "partition"))))
+        })
+        .await?;
+        let is_away =
+            |it: &Partition| it.replicas.first().is_some_and(|id| self.ids.contains(id) && it.leader != Some(*id));
+        let mut elected = 0;
+        for chunk in partitions(admin, is_away).await?.chunks(MAX_PARTITIONS_PER_REQUEST) {
+            let chunk = Vec::from_iter(chunk.iter().map(|(topic, index)| (topic.as_str(), *index)));
+            let elections = admin.elect_leaders(ElectionType::Preferred, &chunk).await?;
+            elected += elections.iter().filter(|election| election.elected).count();
+        }
+        self.args.note(format!("Returned {}.", count(elected, "leadership")));
+        Ok(())
+    }
+}

@@ -1,0 +1,214 @@
+//! `goatq queue work`.
+//!
+//! The command starts without a shell. A job reaches it only on standard input and in environment variables.
+
+use std::cell::Cell;
+use std::ffi::{OsStr, OsString};
+use std::io::Write;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, ExitCode, ExitStatus, Stdio};
+use std::time::Duration;
+
+use anyhow::Context;
+use clap::{Args, value_parser};
+use futures_util::future::join_all;
+use goatq_admin::worker::{Acknowledgement, Job, Worker};
+use goatq_admin::{Admin, ErrorKind};
+use rustix::process::Signal;
+use serde_json::json;
+use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::receive::{JsonJob, next_jobs};
+use super::topics_of;
+use crate::connect::ClientArgs;
+use crate::parse;
+use crate::signals::{self, ChildGroup};
+use crate::table::escape;
+
+/// `EX_DATAERR` of sysexits.h.
+const DEFAULT_REJECT_STATUS: u8 = 65;
+/// Linux refuses to start a program with a much longer variable.
+const MAX_VARIABLE_BYTES: usize = 32 << 10;
+const MIN_RENEWAL_INTERVAL: Duration = Duration::from_millis(100);
+/// The time from SIGTERM to SIGKILL.
+const KILL_DELAY: Duration = Duration::from_secs(5);
+/// The pause of a worker whose cluster is unreachable, after the client's own retries.
+const RECONNECT_DELAY: Duration = Duration::from_secs(2);
+
+#[derive(Debug, Args)]
+pub struct Work {
+    /// Name of the queue.
+    queue: String,
+    /// The program and its arguments. Exit status 0 accepts the job, 65 rejects it, and any other retries it.
+    #[arg(last = true, required = true, value_name = "COMMAND")]
+    command: Vec<OsString>,
+    /// Jobs to run at a time.
+    #[arg(long, short = 'j', value_name = "N", default_value_t = 1, value_parser = value_parser!(u16).range(1..=100))]
+    concurrency: u16,
+    /// Stop after this many jobs.
+    #[arg(long, short = 'n', value_name = "N")]
+    count: Option<u64>,
+    /// Stop when no job arrives for this long.
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
+    idle_timeout: Option<Duration>,
+    /// End a command that runs longer, and retry its job.
+    #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
+    timeout: Option<Duration>,
+    /// The exit status that makes a job a dead letter at once.
+    #[arg(long, value_name = "N", default_value_t = DEFAULT_REJECT_STATUS, value_parser = value_parser!(u8).range(1..))]
+    reject_status: u8,
+    /// Pass each job as JSON with its key and headers, instead of its value alone.
+    #[arg(long)]
+    json_input: bool,
+}
+
+type Exit = oneshot::Receiver<std::io::Result<ExitStatus>>;
+
+/// What the workers of one command share.
+struct Run<'a> {
+    flags: &'a Work,
+    args: &'a ClientArgs,
+    stop: CancellationToken,
+    /// The jobs that may still be asked for.
+    remaining: Cell<u64>,
+}
+
+fn name_of(job: &Job) -> String {
+    format!("job {}-{}@{}", job.topic, job.record.partition, job.record.offset)
+}
+
+impl Work {
+    pub(super) async fn run(&self, admin: &Admin, args: &ClientArgs) -> anyhow::Result<ExitCode> {
+        let topics = topics_of(admin, &self.queue).await?;
+        // A failed worker stops the others, which must not count as the first signal.
+        let stop = signals::graceful()?.child_token();
+        let run = Run { flags: self, args, stop, remaining: Cell::new(self.count.unwrap_or(u64::MAX)) };
+        let workers = (0..self.concurrency).map(async |_| {
+            let result = admin.with_worker(&self.queue, &topics, async |worker| run.work(worker).await).await;
+            result.inspect_err(|_| run.stop.cancel())
+        });
+        join_all(workers).await.into_iter().collect::<anyhow::Result<()>>()?;
+        Ok(ExitCode::SUCCESS)
+    }
+
+    /// Starts the command in a process group of its own, so that Ctrl-C lets it finish.
+    fn start(&self, job: &Job) -> anyhow::Result<(ChildGroup, Exit)> {
+        let (program, record) = (&self.command[0], &job.record);
+        let mut command = Command::new(program);
+        command.args(&self.command[1..]).stdin(Stdio::piped()).process_group(0);
+        command.env("GOATQ_JOB_QUEUE", &self.queue).env("GOATQ_JOB_TOPIC", &job.topic);
+        command
+            .env("GOATQ_JOB_PARTITION", record.partition.to_string())
+            .env("GOATQ_JOB_OFFSET", record.offset.to_string());
+        command.env("GOATQ_JOB_DELIVERY_COUNT", job.deliveries.to_string()).env_remove("GOATQ_JOB_KEY");
+        if let Some(key) = record.key.as_ref().filter(|key| key.len() <= MAX_VARIABLE_BYTES && !key.contains(&0)) {
+            command.env("GOATQ_JOB_KEY", OsStr::from_bytes(key));
+        }
+        let input = match self.json_input {
+            true => (serde_json::to_string(&JsonJob::from(job))? + "\n").into(),
+            false => record.value.clone().unwrap_or_default(),
+        };
+        let mut child = command.spawn().with_context(|| format!("cannot run {}", program.display()))?;
+        let (group, mut stdin, (exited, exit)) = (ChildGroup::of(&child), child.stdin.take(), oneshot::channel());
+        let thread = || std::thread::Builder::new().name("job".into());
+        // The command need not read its input.
+        thread().spawn(move || stdin.as_mut().map(|stdin| stdin.write_all(&input)))?;
+        thread().spawn(move || exited.send(child.wait()))?;
+        Ok((group, exit))
+    }
+}
+
+impl Run<'_> {
+    async fn work(&self, worker: &mut Worker<'_>) -> anyhow::Result<()> {
+        while let Some(remaining) = self.remaining.get().checked_sub(1) {
+            self.remaining.set(remaining);
+            let jobs = match next_jobs(worker, 1, self.flags.idle_timeout, &self.stop).await {
+                Err(error) if error.is_transient() && self.flags.idle_timeout.is_none() => {
+                    eprintln!("warning: {}; retrying", escape(&error.to_string()));
+                    self.remaining.set(self.remaining.get() + 1);
+                    self.stop.run_until_cancelled(sleep(RECONNECT_DELAY)).await;
+                    continue;
+                }
+                jobs => jobs?,
+            };
+            if jobs.is_empty() {
+                self.remaining.set(self.remaining.get() + 1);
+                break;
+            }
+            for job in jobs {
+                self.run_job(worker, job).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn run_job(&self, worker: &mut Worker<'_>, job: Job) -> anyhow::Result<()> {
+        let (group, exit) = self.flags.start(&job)?;
+        let finished = CancellationToken::new();
+        let wait = async {
+            let _finish = finished.drop_guard_ref();
+            wait_for_exit(&group, exit, self.flags.timeout).await
+        };
+        let (status, ()) = tokio::join!(wait, renew(worker, &job, &finished));
+        let status = status?;
+        drop(group);
+        let (acknowledgement, outcome) = match status.and_then(|status| status.code()) {
+            Some(0) => (Acknowledgement::Accept, "accepted"),
+            Some(code) if code == i32::from(self.flags.reject_status) => (Acknowledgement::Reject, "rejected"),
+            _ => (Acknowledgement::Release, "released"),
+        };
+        let cause = status.map_or("timed out".to_owned(), |status| status.to_string());
+        let error = match worker.acknowledge(std::slice::from_ref(&job), acknowledgement).await {
+            Err(error) if !error.is_transient() && error.kind != ErrorKind::Conflict => return Err(error.into()),
+            result => result.err(),
+        };
+        // Standard output belongs to the command.
+        if self.args.json {
+            let (partition, offset) = (job.record.partition, job.record.offset);
+            eprintln!(
+                "{}",
+                json!({
+                    "topic": job.topic, "partition": partition, "offset": offset, "delivery_count": job.deliveries,
+                    "exit_code": status.and_then(|status| status.code()), "outcome": outcome, "error": error,
+                })
+            );
+        } else if let Some(error) = error {
+            let error = escape(&error.to_string());
+            eprintln!("warning: {} ({cause}) could not be {outcome}, and may run again: {error}", name_of(&job));
+        } else {
+            eprintln!("{} {outcome} ({cause}, delivery {})", name_of(&job), job.deliveries);
+        }
+        Ok(())
+    }
+}
+
+/// Returns `None` if the command had to be ended.
+async fn wait_for_exit(
+    group: &ChildGroup,
+    mut exit: Exit,
+    limit: Option<Duration>,
+) -> anyhow::Result<Option<ExitStatus>> {
+    if let Ok(status) = timeout(limit.unwrap_or(Duration::MAX), &mut exit).await {
+        return Ok(Some(status??));
+    }
+    group.signal(Signal::TERM);
+    let _ = timeout(KILL_DELAY, &mut exit).await;
+    // The command's own children may have ignored SIGTERM too.
+    group.signal(Signal::KILL);
+    Ok(None)
+}
+
+/// Renews a job's lock three times per duration. A request in flight is completed, so that the session stays intact.
+async fn renew(worker: &mut Worker<'_>, job: &Job, finished: &CancellationToken) {
+    while finished.run_until_cancelled(sleep((job.lock_duration / 3).max(MIN_RENEWAL_INTERVAL))).await.is_some() {
+        let Err(error) = worker.acknowledge(std::slice::from_ref(job), Acknowledgement::Renew).await else { continue };
+        let reason = escape(&error.to_string());
+        eprintln!("warning: cannot renew the lock of {}, so another worker may get it: {reason}", name_of(job));
+        if !error.is_transient() {
+            return;
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! `goatq topic produce --from-json`: records as `consume --json` prints them.
+
+use anyhow::{Context, bail, ensure};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use bytes::Bytes;
+use goatq_admin::produce::NewRecord;
+use serde::Deserialize;
+use serde_json::{Map, Value};
+
+/// What `consume` and `queue receive` print besides the record itself.
+const IGNORED_FIELDS: [&str; 9] = [
+    "topic",
+    "offset",
+    "delivery_count",
+    "key_schema_id",
+    "key_json",
+    "key_error",
+    "value_schema_id",
+    "value_json",
+    "value_error",
+];
+
+#[derive(Deserialize)]
+#[serde(untagged, deny_unknown_fields, expecting = r#"a key or value must be null, a string or {"base64": "..."}"#)]
+enum Payload {
+    Text(String),
+    Binary { base64: String },
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Header {
+    key: String,
+    value: Option<Payload>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Record {
+    partition: Option<i32>,
+    timestamp: Option<i64>,
+    key: Option<Payload>,
+    value: Option<Payload>,
+    #[serde(default)]
+    headers: Vec<Header>,
+}
+
+fn bytes(payload: Option<Payload>) -> anyhow::Result<Option<Bytes>> {
+    Ok(match payload {
+        None => None,
+        Some(Payload::Text(text)) => Some(text.into()),
+        Some(Payload::Binary { base64 }) => Some(BASE64.decode(base64).context("invalid base64")?.into()),
+    })
+}
+
+/// Parses one line. A record without a timestamp gets `now_ms`.
+pub(super) fn parse(line: &[u8], now_ms: i64) -> anyhow::Result<NewRecord> {
+    let mut fields: Map<String, Value> =
+        serde_json::from_slice(line).context("expected one JSON object per line, as `consume --json` prints")?;
+    fields.retain(|name, _| !IGNORED_FIELDS.contains(&name.as_str()));
+    // Other JSON would become a record without a value, which deletes its key from a compacted topic.
+    ensure!(
+        fields.contains_key("value"),
+        "the object has no field \"value\"; leave out --from-json to write it as it is"
+    );
+    let Record { partition, timestamp, key, value, headers } = serde_json::from_value(fields.into())?;
+    let timestamp = match timestamp {
+        None | Some(-1) => now_ms,
+        Some(negative @ ..0) => bail!("timestamp {negative} is negative"),
+        Some(timestamp) => timestamp,
+    };
+    let headers = headers.into_iter().map(|header| Ok((header.key, bytes(header.value)?)));
+    Ok(NewRecord {
+        partition,
+        timestamp,
+        key: bytes(key)?,
+        value: bytes(value)?,
+        headers: headers.collect::<anyhow::Result<_>>()?,
+    })
+}

@@ -1,0 +1,240 @@
+//! What `goatq topic consume` reads: its topics and partitions, where it is in each, and the group that keeps that.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use anyhow::ensure;
+use goatq_admin::consume::{ConsumedRecord, Cursor, FetchLimits};
+use goatq_admin::groups::GroupType;
+use goatq_admin::membership::{Assignment, Membership};
+use goatq_admin::offsets::Position;
+use goatq_admin::reset::{ResetPlan, TopicSelection};
+use goatq_admin::topics::Topic;
+use goatq_admin::{Admin, AdminError, ErrorKind};
+use regex::RegexSet;
+use tokio::time::Instant;
+
+use crate::exit::usage;
+
+/// How often a command that waits for records looks for new topics and partitions.
+const DISCOVERY_INTERVAL: Duration = Duration::from_secs(1);
+
+pub(super) struct Selection<'a> {
+    pub(super) topics: &'a [String],
+    pub(super) is_regex: bool,
+    /// Empty selects all.
+    pub(super) partitions: &'a [i32],
+    pub(super) from: Position,
+    pub(super) until: Option<Position>,
+    pub(super) stops_at_end: bool,
+    pub(super) read_committed: bool,
+    pub(super) group: Option<&'a str>,
+    pub(super) joins: bool,
+}
+
+/// One topic.
+struct Source {
+    cursor: Cursor,
+    /// Where each partition ends, for a command that stops at the end.
+    ends: BTreeMap<i32, i64>,
+    /// The commit of a group that the command has not joined.
+    plan: Option<ResetPlan>,
+    /// What the command has committed as a member.
+    committed: BTreeMap<i32, i64>,
+}
+
+pub(super) struct Sources<'a> {
+    admin: &'a Admin,
+    selection: Selection<'a>,
+    patterns: Option<RegexSet>,
+    /// The topics that match, as of the last look.
+    topics: Vec<Topic>,
+    next_discovery: Instant,
+    open: BTreeMap<String, Source>,
+    membership: Option<Membership>,
+    /// The assignment that `open` reflects.
+    assignment: Assignment,
+}
+
+impl<'a> Sources<'a> {
+    pub(super) async fn open(admin: &'a Admin, selection: Selection<'a>) -> anyhow::Result<Self> {
+        let anchored = selection.topics.iter().map(|pattern| format!("^(?:{pattern})$"));
+        let patterns = selection.is_regex.then(|| RegexSet::new(anchored)).transpose();
+        let patterns = patterns.map_err(|error| usage(format!("invalid regular expression: {error}")))?;
+        let group = selection.group.filter(|_| selection.joins);
+        let membership = group.map(|group| Membership::new(group, GroupType::Consumer, BTreeSet::new())).transpose()?;
+        let (topics, open, assignment) = Default::default();
+        let mut sources =
+            Self { admin, selection, patterns, topics, next_discovery: Instant::now(), open, membership, assignment };
+        sources.discover(sources.selection.from).await?;
+        if sources.topics.is_empty() {
+            let message = "no topic matches; a pattern must match the whole name, as 'orders.*' does";
+            if sources.stops_at_end() {
+                return Err(AdminError::new(ErrorKind::NotFound, message).into());
+            }
+            eprintln!("warning: {message}");
+        }
+        Ok(sources)
+    }
+
+    pub(super) fn stops_at_end(&self) -> bool {
+        self.selection.stops_at_end
+    }
+
+    pub(super) fn is_finished(&self) -> bool {
+        self.stops_at_end() && self.open.values().all(|source| source.cursor.next.is_empty())
+    }
+
+    /// Returns the topics that have partitions to read.
+    pub(super) async fn next_round(&mut self) -> anyhow::Result<Vec<String>> {
+        if !self.stops_at_end() && Instant::now() >= self.next_discovery {
+            self.discover(Position::Start).await?;
+        }
+        self.keep_membership().await?;
+        Ok(self
+            .open
+            .iter()
+            .filter(|(_, source)| !source.cursor.next.is_empty())
+            .map(|(name, _)| name.clone())
+            .collect())
+    }
+
+    /// Finds the topics, and opens the new ones at `from`.
+    async fn discover(&mut self, from: Position) -> anyhow::Result<()> {
+        let names = Vec::from_iter(BTreeSet::from_iter(self.selection.topics.iter().cloned()));
+        self.topics = self.admin.topics(self.patterns.is_none().then_some(&names)).await?;
+        if let Some(patterns) = &self.patterns {
+            self.topics.retain(|topic| !topic.internal && patterns.is_match(&topic.name));
+        }
+        self.next_discovery = Instant::now() + DISCOVERY_INTERVAL;
+        if let Some(membership) = &mut self.membership {
+            let names = self.topics.iter().map(|topic| topic.name.clone()).collect();
+            if std::mem::replace(&mut membership.topics, names) != membership.topics {
+                membership.next_heartbeat = Instant::now();
+            }
+            return Ok(());
+        }
+        for topic in &self.topics {
+            match self.open.get_mut(&topic.name) {
+                Some(source) if self.selection.partitions.is_empty() && source.plan.is_none() => {
+                    topic
+                        .indexes()
+                        .into_iter()
+                        .for_each(|partition| _ = source.cursor.next.entry(partition).or_insert(0));
+                }
+                Some(_) => {}
+                None => _ = self.open.insert(topic.name.clone(), self.open_topic(&topic.name, from).await?),
+            }
+        }
+        Ok(())
+    }
+
+    async fn open_topic(&self, topic: &str, from: Position) -> anyhow::Result<Source> {
+        let Selection { partitions, read_committed, until, group, .. } = self.selection;
+        let mut cursor = self.admin.seek(topic, partitions, from, read_committed).await?;
+        let mut plan = None;
+        if let Some(group) = group {
+            let selection =
+                TopicSelection { topic: topic.to_owned(), partitions: cursor.next.keys().copied().collect() };
+            let plan = plan.insert(self.admin.plan_reset(group, &[selection], Position::Start).await?);
+            ensure!(plan.group_type != GroupType::Share, "{group} is a share group; consume without --group");
+            ensure!(
+                plan.members == 0,
+                "group {group} has active members; stop them, pass --join, or consume without --group"
+            );
+            cursor.next.extend(plan.changes.iter().filter_map(|change| Some((change.partition, change.from?))));
+        }
+        let ends = match until {
+            Some(until) => self.admin.seek(topic, partitions, until, read_committed).await?.next,
+            None => cursor.end.clone(),
+        };
+        Ok(Source { cursor, ends, plan, committed: BTreeMap::new() })
+    }
+
+    /// Sends a heartbeat if one is due, and follows the assignment. All that was printed must be committed.
+    async fn keep_membership(&mut self) -> anyhow::Result<()> {
+        let Some(membership) = &mut self.membership else { return Ok(()) };
+        if Instant::now() >= membership.next_heartbeat && !membership.topics.is_empty() {
+            membership.heartbeat(self.admin).await?;
+        }
+        if membership.take_fenced() {
+            eprintln!("warning: the group had removed this member, so records may be printed twice");
+            (self.open, self.assignment) = Default::default();
+        }
+        if self.assignment == membership.assignment {
+            return Ok(());
+        }
+        let (committed, mut earlier) = (membership.committed(self.admin).await?, std::mem::take(&mut self.open));
+        self.assignment.clear();
+        for topic in &self.topics {
+            let Some((id, assigned)) = topic.id.parse().ok().and_then(|id| membership.assignment.get_key_value(&id))
+            else {
+                continue;
+            };
+            let (partitions, Selection { from, read_committed, .. }) =
+                (Vec::from_iter(assigned.clone()), &self.selection);
+            let mut cursor = self.admin.seek(&topic.name, &partitions, *from, *read_committed).await?;
+            let own = earlier.remove(&topic.name).map(|source| source.cursor.next).unwrap_or_default();
+            for (partition, next) in &mut cursor.next {
+                *next = *own.get(partition).or(committed.get(&(topic.name.clone(), *partition))).unwrap_or(next);
+            }
+            self.open.insert(
+                topic.name.clone(),
+                Source { cursor, ends: BTreeMap::new(), plan: None, committed: BTreeMap::new() },
+            );
+            self.assignment.insert(*id, assigned.clone());
+        }
+        Ok(())
+    }
+
+    pub(super) async fn fetch(&mut self, topic: &str, limits: FetchLimits) -> anyhow::Result<Vec<ConsumedRecord>> {
+        self.keep_membership().await?;
+        let Some(Source { cursor, ends, .. }) = self.open.get_mut(topic) else { return Ok(Vec::new()) };
+        let before = cursor.next.clone();
+        let mut records = match self.admin.fetch(cursor, limits).await {
+            Err(error) if error.kind == ErrorKind::NotFound && self.patterns.is_some() => {
+                eprintln!("warning: topic {topic} was deleted");
+                self.open.remove(topic);
+                return Ok(Vec::new());
+            }
+            records => records?,
+        };
+        if self.selection.until.is_some() {
+            records.retain(|record| Some(&record.offset) < ends.get(&record.partition));
+            for (partition, next) in &mut cursor.next {
+                *next = *ends.get(partition).max(before.get(partition)).min(Some(next)).unwrap_or(next);
+            }
+        }
+        Ok(records)
+    }
+
+    /// Commits what was fetched from a topic, and drops its finished partitions.
+    pub(super) async fn commit(&mut self, topic: &str) -> anyhow::Result<()> {
+        let Some(Source { cursor, ends, plan, committed }) = self.open.get_mut(topic) else { return Ok(()) };
+        if let Some(plan) = plan {
+            let mut has_advanced = false;
+            for change in &mut plan.changes {
+                change.to = cursor.next.get(&change.partition).copied().unwrap_or(change.to);
+                has_advanced |= change.from.replace(change.to) != Some(change.to);
+            }
+            if has_advanced {
+                self.admin.apply_reset(plan).await?;
+            }
+        }
+        if let Some(membership) = self.membership.as_mut().filter(|_| *committed != cursor.next)
+            && membership.commit(self.admin, topic, &cursor.next).await?
+        {
+            committed.clone_from(&cursor.next);
+        }
+        if self.selection.stops_at_end {
+            cursor.next.retain(|partition, next| Some(&*next) < ends.get(partition).min(cursor.end.get(partition)));
+        }
+        Ok(())
+    }
+
+    pub(super) async fn close(&self) {
+        if let Some(membership) = &self.membership {
+            membership.leave(self.admin).await;
+        }
+    }
+}

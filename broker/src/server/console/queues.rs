@@ -1,0 +1,127 @@
+//! Creates, changes and purges queues, and lists and redrives their dead letters.
+
+use std::cell::RefCell;
+
+use axum::response::Response;
+use goatq_admin::offsets::Position;
+use goatq_admin::queue_setup::configs::Changes;
+use goatq_admin::queue_setup::{self, NewQueue, Operator, QueueChange, Usage};
+use goatq_admin::{AdminError, ErrorKind};
+use serde::{Deserialize, Serialize};
+
+use super::call::{Call, invalid, json};
+use crate::server::http::error::Result;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Create {
+    name: String,
+    topic: Option<String>,
+    partitions: Option<i32>,
+    replication_factor: Option<i16>,
+    #[serde(default)]
+    configs: Changes,
+    #[serde(default)]
+    confirmed: bool,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Alter {
+    configs: Changes,
+    #[serde(default)]
+    confirmed: bool,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Purge {
+    #[serde(default)]
+    confirmed: bool,
+}
+
+#[derive(Default, Serialize)]
+struct Outcome {
+    /// If set, nothing has changed, and the call must be repeated with `confirmed`.
+    question: Option<String>,
+    notes: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    purged: Option<i64>,
+}
+
+struct Browser {
+    is_confirmed: bool,
+    outcome: RefCell<Outcome>,
+}
+
+impl Operator for Browser {
+    fn note(&self, text: &str) {
+        self.outcome.borrow_mut().notes.push(text.to_owned());
+    }
+
+    fn confirm(&self, question: &str) -> anyhow::Result<()> {
+        if !self.is_confirmed {
+            self.outcome.borrow_mut().question = Some(question.to_owned());
+            anyhow::bail!("not confirmed");
+        }
+        Ok(())
+    }
+}
+
+impl Browser {
+    fn new(is_confirmed: bool) -> Self {
+        Self { is_confirmed, outcome: RefCell::default() }
+    }
+
+    fn respond(&self, result: anyhow::Result<Option<i64>>) -> Result<Response> {
+        let outcome = self.outcome.take();
+        json(match result {
+            Ok(purged) => Ok(Outcome { purged, ..outcome }),
+            Err(_) if outcome.question.is_some() => Ok(outcome),
+            Err(error) => Err(match error.downcast_ref::<AdminError>() {
+                Some(cause) if error.chain().count() > 1 => cause.clone().about(&error),
+                Some(cause) => cause.clone(),
+                None if error.is::<Usage>() => AdminError::new(ErrorKind::Invalid, error.to_string()),
+                None => AdminError::new(ErrorKind::Failed, format!("{error:#}")),
+            }),
+        })
+    }
+}
+
+pub(super) async fn create(call: &Call) -> Result<Response> {
+    let Create { name: queue, topic, partitions, replication_factor, configs: settings, confirmed } = call.body()?;
+    let new = NewQueue {
+        queue,
+        topic,
+        partitions,
+        replication_factor,
+        from: Position::Start,
+        if_not_exists: false,
+        settings,
+    };
+    let browser = Browser::new(confirmed);
+    browser.respond(new.create(&call.admin, &browser).await.map(|_| None))
+}
+
+pub(super) async fn alter(call: &Call) -> Result<Response> {
+    let Alter { configs: settings, confirmed } = call.body()?;
+    let change = QueueChange { queue: call.parameter("name")?.to_owned(), topic: None, settings };
+    let browser = Browser::new(confirmed);
+    browser.respond(change.apply(&call.admin, &browser).await.map(|()| None))
+}
+
+pub(super) async fn purge(call: &Call) -> Result<Response> {
+    let browser = Browser::new(call.body::<Purge>()?.confirmed);
+    browser.respond(queue_setup::purge(&call.admin, &browser, call.parameter("name")?).await.map(Some))
+}
+
+pub(super) async fn dead_letters(call: &Call) -> Result<Response> {
+    let before = call.query.get("before").map(|offset| offset.parse()).transpose();
+    let before = before.map_err(|_| invalid("query parameter before is not an offset"))?;
+    json(call.admin.dead_letters(call.parameter("name")?, before).await)
+}
+
+pub(super) async fn redrive(call: &Call) -> Result<Response> {
+    let (chosen, now_ms): (Vec<_>, _) = (call.body()?, call.user.node.clock.wall_ms());
+    json(call.admin.redrive_chosen(call.parameter("name")?, &chosen, now_ms).await)
+}

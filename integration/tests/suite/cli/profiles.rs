@@ -1,0 +1,45 @@
+//! `goatq profile`.
+
+use std::os::unix::fs::PermissionsExt;
+
+use super::security::Secured;
+use super::*;
+
+#[test]
+fn a_profile_holds_a_login_that_goes_to_no_other_cluster() {
+    let (secured, (plain, _), home) = (Secured::start(), start(), tempfile::tempdir().unwrap());
+    let run = |line: &str, variables: &[(&str, &str)]| {
+        let mut command = Cli { flags: String::new() }.command(line);
+        let output = command.env("HOME", home.path()).envs(variables.iter().copied()).output().unwrap();
+        (output.status.code().unwrap(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+    };
+    let expect = |line: &str, code, text: &str| {
+        let result = run(line, &[]);
+        assert!(result.0 == code && result.1.contains(text), "{line}: {result:?}");
+        result.1
+    };
+    expect("profile create prod", 2, "-b HOST:PORT");
+    expect("profile create ../prod -b localhost", 2, "name");
+    expect(&format!("profile create prod {}", secured.add_user("app").flags), 0, "Saved");
+    expect("profile create prod -b localhost", 6, "--update");
+    expect(&format!("profile create dev -b {}", plain.bootstrap()), 0, "Saved");
+    let file = home.path().join(".config/goatq/profiles/prod.properties");
+    assert_eq!(std::fs::metadata(file).unwrap().permissions().mode() & 0o777, 0o600);
+    assert!(!expect("profile show prod", 0, "(hidden)").contains("meadow"));
+
+    expect("--profile prod user list", 4, "ACL on the cluster");
+    expect("user list --profile missing", 5, "no profile missing");
+    expect("profile use prod", 0, "now use");
+    expect("user list", 4, "ACL on the cluster");
+    expect("topic delete t --profile dev", 5, "");
+    // The plaintext listener would not understand the default profile's TLS.
+    expect(&format!("topic create t -b {}", plain.bootstrap()), 0, "Created");
+    expect("topic delete t --profile dev", 2, "Profile dev: ");
+    assert_eq!(run("user list", &[("GOATQ_BOOTSTRAP_SERVER", &plain.bootstrap())]).0, 0);
+    assert_eq!(run("user list", &[("GOATQ_PROFILE", "dev")]).0, 0);
+    assert_eq!(run("user list", &[("GOATQ_PROFILE", "prod"), ("GOATQ_BOOTSTRAP_SERVER", &plain.bootstrap())]).0, 2);
+
+    expect("profile list", 0, "yes");
+    expect("profile delete prod -y", 0, "Deleted");
+    assert!(!expect("profile list", 0, "dev").contains("yes"));
+}

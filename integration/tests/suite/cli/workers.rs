@@ -1,0 +1,124 @@
+//! `goatq queue send`, `peek`, `receive` and `work`.
+
+use serde_json::json;
+
+use super::cluster::start_cluster;
+use super::security::Secured;
+use super::*;
+
+#[test]
+fn jobs_are_sent_peeked_and_received() {
+    let (_node, cli) = start();
+    cli.fails("queue send jobs a", 5, "goatq queue create jobs");
+    cli.ok("queue create jobs --backoff 0 --filter !draft");
+    assert_eq!(cli.ok("queue send jobs a b"), "Sent 2 jobs to queue jobs.\n");
+    cli.ok("queue send jobs later --delay 1d");
+    cli.ok("queue send jobs hidden -H draft=yes");
+    cli.pipe("queue send jobs --file - --priority 9 -k key", "two\nlines");
+    assert_eq!(cli.ok("queue peek jobs -f %v;"), "a;b;later;two\nlines;");
+    assert_eq!(cli.ok("queue peek jobs -n 1"), "a\n");
+
+    let urgent = cli.json("queue receive jobs --outcome release");
+    assert_eq!(
+        [&urgent["key"], &urgent["value"], &urgent["delivery_count"]],
+        [&json!("key"), &json!("two\nlines"), &json!(1)]
+    );
+    assert_eq!(cli.json("queue receive jobs --outcome reject")["delivery_count"], 2);
+    assert_eq!(cli.ok("topic consume dlq.jobs -n 1"), "two\nlines\n");
+    assert_eq!(cli.ok("queue receive jobs -n 5 --idle-timeout 500ms"), "a\nb\n");
+    cli.fails("queue receive jobs --idle-timeout 0", 5, "delivered no job");
+    assert_eq!(cli.ok("queue peek jobs"), "later\n");
+}
+
+#[test]
+fn a_message_id_is_dropped_in_any_partition_and_a_job_can_be_for_one_queue() {
+    let (_node, cli) = start();
+    cli.ok("queue create jobs -p 8");
+    cli.ok("queue create audit --topic jobs");
+    cli.fails("queue send jobs a b --message-id m", 2, "one job");
+    (0..3).for_each(|_| drop(cli.ok("queue send jobs once --message-id m")));
+    cli.ok("queue send audit own --only-this-queue");
+    assert_eq!(cli.ok("queue peek jobs"), "once\n");
+    assert_eq!(cli.ok("queue peek audit"), "once\nown\n");
+}
+
+#[test]
+fn the_exit_status_settles_a_job_and_its_content_stays_data() {
+    let (_node, cli) = start();
+    let folder = tempfile::tempdir().unwrap();
+    let code = format!("$(touch {}/ran)", folder.path().display());
+    cli.ok("queue create jobs --backoff 0 --max-deliveries 2");
+    cli.pipe("queue send jobs -K |", format!("{code}|{code}\nk|invalid\nk|flaky\nk|slow\n"));
+    let script = r#"job=$(cat); echo "$GOATQ_JOB_KEY=$job"
+        case $job/$GOATQ_JOB_DELIVERY_COUNT in invalid/*) exit 65 ;; flaky/1) exit 1 ;; slow/*) sleep 600 ;; esac"#;
+    let text = cli.spawn("queue work jobs -n 6 --timeout 2s", &["sh", "-c", script]).ends_with(0);
+    for line in [
+        &format!("{code}={code}\njob jobs-0@0 accepted"),
+        "job jobs-0@1 rejected (exit status: 65, delivery 1)",
+        "job jobs-0@2 released (exit status: 1, delivery 1)",
+        "job jobs-0@2 accepted (exit status: 0, delivery 2)",
+        "job jobs-0@3 released (timed out, delivery 2)",
+    ] {
+        assert!(text.contains(line), "{line}: {text}");
+    }
+    assert!(!folder.path().join("ran").exists());
+    assert_eq!(cli.ok("topic consume dlq.jobs -n 2"), "invalid\nslow\n");
+
+    cli.ok("queue send jobs kept");
+    assert!(cli.spawn("queue work jobs", &["/missing"]).ends_with(1).contains("cannot run /missing"));
+    let text = cli.spawn("queue work jobs -n 1 --json-input", &["cat"]).ends_with(0);
+    assert!(text.contains(r#""value":"kept","headers":[],"delivery_count":1}"#), "{text}");
+}
+
+#[test]
+fn a_long_job_keeps_its_lock_across_a_failover_and_a_signal() {
+    let (mut cluster, cli) = start_cluster(&[]);
+    let folder = tempfile::tempdir().unwrap();
+    cli.ok("queue create jobs -r 3 --lock-duration 6s");
+    cli.ok("cluster move jobs --to 2,3,1");
+    cli.ok("cluster elect-leaders");
+    cli.ok("queue send jobs long");
+    let script =
+        format!("echo began; sleep 15; while [ ! -e {}/go ]; do sleep 0.1; done; echo ended", folder.path().display());
+    let worker = cli.spawn("queue work jobs", &["sh", "-c", &script]);
+    worker.prints("began");
+    cluster.node(2).kill().unwrap();
+    worker.interrupt();
+    cli.fails("queue receive jobs --idle-timeout 14s", 5, "delivered no job");
+    std::fs::write(folder.path().join("go"), "").unwrap();
+    assert_eq!(worker.ends_with(0), "began\nended\njob jobs-0@0 accepted (exit status: 0, delivery 1)\n");
+    assert_eq!(cli.ok("queue peek jobs"), "");
+}
+
+#[test]
+fn concurrent_workers_run_each_job_of_every_leader_once() {
+    let (_cluster, cli) = start_cluster(&[]);
+    cli.ok("queue create jobs -p 6 -r 3");
+    cli.pipe("queue send jobs -K :", (0..60).map(|number| format!("{number}:\n")).collect::<String>());
+    let text = cli.spawn("queue work jobs -j 4 -n 60", &["printenv", "GOATQ_JOB_KEY"]).ends_with(0);
+    let mut done: Vec<i32> = text.lines().filter_map(|line| line.parse().ok()).collect();
+    done.sort_unstable();
+    assert_eq!(done, Vec::from_iter(0..60));
+}
+
+#[test]
+fn each_command_needs_its_own_rights() {
+    let secured = Secured::start();
+    let (root, sender, worker) =
+        (secured.login("root", "secret"), secured.add_user("sender"), secured.add_user("worker"));
+    root.ok("queue create jobs");
+    sender.fails("queue send jobs a", 4, "ACL on the topic");
+    root.ok("acl create --allow-principal sender --producer --topic jobs");
+    sender.ok("queue send jobs a b");
+    sender.fails("queue peek jobs", 4, "ACL on the group");
+    sender.fails("queue receive jobs", 4, "ACL on the group");
+    sender.spawn("queue work jobs", &["true"]).ends_with(4);
+    root.ok("acl create --allow-principal worker --operation read --group jobs");
+    root.ok("acl create --allow-principal worker --operation describe --topic jobs");
+    worker.fails("queue peek jobs", 4, "ACL on the topic");
+    worker.fails("queue receive jobs", 4, "ACL on the topic");
+    root.ok("acl create --allow-principal worker --operation read --topic jobs");
+    assert_eq!(worker.ok("queue peek jobs"), "a\nb\n");
+    assert_eq!(worker.ok("queue receive jobs"), "a\n");
+    assert!(worker.spawn("queue work jobs -n 1", &["cat"]).ends_with(0).starts_with("bjob jobs-0@1 accepted"));
+}
