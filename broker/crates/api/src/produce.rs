@@ -79,26 +79,45 @@ impl Acks {
     }
 }
 
-/// An append awaiting acknowledgement: its position in the response and its last offset.
-struct PendingAck {
+/// A partition's position in the response.
+#[derive(Debug, Clone, Copy)]
+struct ResponseIndex {
     topic: usize,
     partition: usize,
-    log: Arc<Partition>,
+}
+
+impl ResponseIndex {
+    fn find(self, responses: &mut [TopicProduceResponse]) -> Option<&mut PartitionProduceResponse> {
+        responses.get_mut(self.topic)?.partition_responses.get_mut(self.partition)
+    }
+}
+
+/// What the first stage has done with records that it did not refuse.
+enum FirstStage {
+    Appended(Arc<Partition>, Appended),
+    /// The second stage appends them. Until it has, the response holds this failure.
+    Deferred(Failure),
+}
+
+/// An append awaiting acknowledgement: its position in the response and its last offset.
+struct PendingAck {
+    response_index: ResponseIndex,
+    partition: Arc<Partition>,
     last_offset: i64,
     leader_epoch: i32,
 }
 
 impl PendingAck {
-    fn new((topic, partition): (usize, usize), log: Arc<Partition>, appended: &Appended) -> Self {
+    fn new(response_index: ResponseIndex, partition: Arc<Partition>, appended: &Appended) -> Self {
         let Appended { last_offset, leader_epoch, .. } = *appended;
-        Self { topic, partition, log, last_offset, leader_epoch }
+        Self { response_index, partition, last_offset, leader_epoch }
     }
 
     /// Returns whether the append already satisfies `acks`.
     fn is_satisfied(&self, acks: Acks) -> bool {
         match acks {
-            Acks::AllInSync => self.log.is_committed(self.last_offset, self.leader_epoch),
-            Acks::Leader | Acks::None => self.log.is_durable(self.last_offset, self.leader_epoch),
+            Acks::AllInSync => self.partition.is_committed(self.last_offset, self.leader_epoch),
+            Acks::Leader | Acks::None => self.partition.is_durable(self.last_offset, self.leader_epoch),
         }
     }
 }
@@ -106,15 +125,14 @@ impl PendingAck {
 /// A partition that rejects appends while it hands over leadership. The response is delayed until clients can find the
 /// new leader.
 struct PendingHandover {
-    log: Arc<Partition>,
+    partition: Arc<Partition>,
     leader_epoch: i32,
 }
 
 /// A transaction's first batch in a partition, which the coordinator must confirm before it is appended.
 struct UnverifiedAppend {
-    /// Topic and partition position in the response.
-    response_index: (usize, usize),
-    log: Arc<Partition>,
+    response_index: ResponseIndex,
+    partition: Arc<Partition>,
     records: Option<Records>,
     producer: ProducerEpoch,
     sequence: i32,
@@ -123,9 +141,8 @@ struct UnverifiedAppend {
 
 /// Records too expensive to validate on the network thread.
 struct OffloadedAppend {
-    /// Topic and partition position in the response.
-    response_index: (usize, usize),
-    log: Arc<Partition>,
+    response_index: ResponseIndex,
+    partition: Arc<Partition>,
     records: Option<Records>,
     /// [`ValidationMode::Thorough`] if the batch is known to be too large for this thread.
     pace: ValidationMode,
@@ -228,8 +245,8 @@ pub(crate) fn start(cx: RequestContext, request: ProduceRequest) -> Stage<impl F
         }
         wait_for_acks(&cx, acks, pending, deadline, &mut responses).await;
         let handover_deadline = deadline.min(Instant::now() + HANDOVER_TIMEOUT);
-        for PendingHandover { log, leader_epoch } in handovers {
-            let _ = cx.connection.timer.limit(handover_deadline, log.until_handed_over(leader_epoch)).await;
+        for PendingHandover { partition, leader_epoch } in handovers {
+            let _ = cx.connection.timer.limit(handover_deadline, partition.until_handed_over(leader_epoch)).await;
         }
         build_reply(&cx, throttle_time_ms, responses)
     };
@@ -248,18 +265,18 @@ async fn append_remaining(
     responses: &mut [TopicProduceResponse],
 ) -> Vec<PendingAck> {
     let mut pending = Vec::new();
-    for OffloadedAppend { response_index, log, records, pace } in offloaded {
-        if let Err(failure) = schemas::validate(cx, &log, records.as_ref()).await {
-            record_append_result(responses, response_index, log, Err(failure));
+    for OffloadedAppend { response_index, partition, records, pace } in offloaded {
+        if let Err(failure) = schemas::validate(cx, &partition, records.as_ref()).await {
+            record_append_result(responses, response_index, partition, Err(failure));
             continue;
         }
         let options = ClientAppend { pace, ..acks.append_options(cx) };
-        match offload::append_later(cx, &log, records.clone(), options, time).await {
+        match offload::append_later(cx, &partition, records.clone(), options, time).await {
             Err(AppendError::NotInTransaction { producer, sequence }) => {
-                unverified.push(UnverifiedAppend { response_index, log, records, producer, sequence, time });
+                unverified.push(UnverifiedAppend { response_index, partition, records, producer, sequence, time });
             }
             appended => {
-                pending.extend(record_append_result(responses, response_index, log, appended.map_err(Into::into)))
+                pending.extend(record_append_result(responses, response_index, partition, appended.map_err(Into::into)))
             }
         }
     }
@@ -307,18 +324,18 @@ impl AppendStage<'_> {
         let mut responses = Vec::with_capacity(topic.partition_data.len());
         for data in topic.partition_data {
             let (index, batch) = (data.index, SequencedBatch::of(key, &data));
-            let response_index = (position, responses.len());
+            let response_index = ResponseIndex { topic: position, partition: responses.len() };
             let bytes = data.records.as_ref().map_or(0, Records::len);
             let appended = allowed.map_err(Failure::from);
             let appended = appended.and_then(|()| self.partition(name, found.as_deref(), response_index, data, batch));
             let response = match appended {
-                Ok((log, appended)) => {
+                Ok(FirstStage::Appended(partition, appended)) => {
                     self.unused_bytes = self.unused_bytes.saturating_sub(bytes);
                     let response = success(index, &appended);
-                    self.pending.push(PendingAck::new(response_index, log, &appended));
+                    self.pending.push(PendingAck::new(response_index, partition, &appended));
                     response
                 }
-                Err(failure) => {
+                Ok(FirstStage::Deferred(failure)) | Err(failure) => {
                     self.not_appended.extend(batch.map(|batch| NotAppended { response_index, batch }));
                     failed(index, failure.limit_records(|| self.partitions))
                 }
@@ -331,7 +348,7 @@ impl AppendStage<'_> {
     /// A cached batch keeps its whole request in memory, so the tail cache must count the rest too.
     fn charge_unused_bytes(&self) {
         if let Some(first) = self.pending.first().filter(|_| self.unused_bytes > UNCOUNTED_BYTES) {
-            first.log.log().resources().charge_shared_buffer(self.unused_bytes);
+            first.partition.log().resources().charge_shared_buffer(self.unused_bytes);
         }
     }
 
@@ -346,10 +363,10 @@ impl AppendStage<'_> {
         &mut self,
         name: &str,
         found: Option<&TopicPartitions>,
-        response_index: (usize, usize),
+        response_index: ResponseIndex,
         data: PartitionProduceData,
         batch: Option<SequencedBatch>,
-    ) -> Result<(Arc<Partition>, Appended), Failure> {
+    ) -> Result<FirstStage, Failure> {
         let Some(partition) = found.and_then(|found| found.get(data.index)) else {
             return Err(not_hosted_code(&self.cx.node.image(), name, data.index).into());
         };
@@ -363,7 +380,7 @@ impl AppendStage<'_> {
         if let Some(error) = batch.and_then(|batch| self.refusals.as_ref()?.take(batch)) {
             let leader_epoch = partition.leader_epoch();
             if partition.is_handing_over(leader_epoch) {
-                self.handovers.push(PendingHandover { log: Arc::clone(partition), leader_epoch });
+                self.handovers.push(PendingHandover { partition: Arc::clone(partition), leader_epoch });
             }
             return Err(Failure { message: Some(FOLLOWS_REFUSED.into()), ..error.into() });
         }
@@ -374,37 +391,40 @@ impl AppendStage<'_> {
         let options = self.acks.append_options(self.cx);
         let inline = || schemas::append_inline(self.cx, partition, data.records.clone(), options, self.time);
         let Some(appended) = (!must_wait).then(inline).flatten() else {
-            let (log, pace) = (Arc::clone(partition), ValidationMode::InPassing);
-            self.offloaded.push(OffloadedAppend { response_index, log, records: data.records, pace });
-            // The second stage replaces this result.
-            return Err(ErrorCode::RequestTimedOut.into());
+            self.offloaded.push(OffloadedAppend {
+                response_index,
+                partition: Arc::clone(partition),
+                records: data.records,
+                pace: ValidationMode::InPassing,
+            });
+            return Ok(FirstStage::Deferred(ErrorCode::RequestTimedOut.into()));
         };
         self.cost += cost;
         match appended {
-            Ok(appended) => Ok((Arc::clone(partition), appended)),
+            Ok(appended) => Ok(FirstStage::Appended(Arc::clone(partition), appended)),
             Err(error @ AppendError::HandsOver { leader_epoch }) => {
-                self.handovers.push(PendingHandover { log: Arc::clone(partition), leader_epoch });
+                self.handovers.push(PendingHandover { partition: Arc::clone(partition), leader_epoch });
                 Err(error.into())
             }
             Err(error) if needs_offload(&error) => {
                 self.offloaded.push(OffloadedAppend {
                     response_index,
-                    log: Arc::clone(partition),
+                    partition: Arc::clone(partition),
                     records: data.records,
                     pace: ValidationMode::Thorough,
                 });
-                Err(error.into())
+                Ok(FirstStage::Deferred(error.into()))
             }
             Err(error @ AppendError::NotInTransaction { producer, sequence }) => {
                 self.unverified.push(UnverifiedAppend {
                     response_index,
-                    log: Arc::clone(partition),
+                    partition: Arc::clone(partition),
                     records: data.records,
                     producer,
                     sequence,
                     time: self.time,
                 });
-                Err(error.into())
+                Ok(FirstStage::Deferred(error.into()))
             }
             Err(error) => Err(error.into()),
         }
@@ -446,17 +466,17 @@ fn needs_offload(error: &AppendError) -> bool {
 /// Stores a deferred append's result in the response. Returns the acknowledgement to wait for, if any.
 fn record_append_result(
     responses: &mut [TopicProduceResponse],
-    response_index: (usize, usize),
-    log: Arc<Partition>,
+    response_index: ResponseIndex,
+    partition: Arc<Partition>,
     appended: Result<Appended, Failure>,
 ) -> Option<PendingAck> {
     let partitions = || responses.iter().map(|topic| topic.partition_responses.len()).sum();
     let appended = appended.map_err(|failure| failure.limit_records(partitions));
-    let response = responses.get_mut(response_index.0)?.partition_responses.get_mut(response_index.1)?;
+    let response = response_index.find(responses)?;
     match appended {
         Ok(appended) => {
             *response = success(response.index, &appended);
-            Some(PendingAck::new(response_index, log, &appended))
+            Some(PendingAck::new(response_index, partition, &appended))
         }
         Err(failure) => {
             *response = failed(response.index, failure);
@@ -492,23 +512,22 @@ async fn wait_for_acks(
     deadline: Instant,
     responses: &mut [TopicProduceResponse],
 ) {
-    for PendingAck { topic, partition, log, last_offset, leader_epoch } in pending {
+    for PendingAck { response_index, partition, last_offset, leader_epoch } in pending {
         let committed = async {
             match acks {
-                Acks::AllInSync => log.wait_acknowledged(true, last_offset, leader_epoch).await,
-                Acks::Leader | Acks::None => log.wait_acknowledged(false, last_offset, leader_epoch).await,
+                Acks::AllInSync => partition.wait_acknowledged(true, last_offset, leader_epoch).await,
+                Acks::Leader | Acks::None => partition.wait_acknowledged(false, last_offset, leader_epoch).await,
             }
         };
         let error = match cx.connection.timer.limit(deadline, committed).await {
-            Some(Ok(())) if acks == Acks::AllInSync && log.has_too_few_in_sync() => {
+            Some(Ok(())) if acks == Acks::AllInSync && partition.has_too_few_in_sync() => {
                 ErrorCode::NotEnoughReplicasAfterAppend
             }
             Some(Ok(())) => continue,
             Some(Err(error)) => commit_code(error),
             None => ErrorCode::RequestTimedOut,
         };
-        let response = responses.get_mut(topic).and_then(|topic| topic.partition_responses.get_mut(partition));
-        if let Some(response) = response {
+        if let Some(response) = response_index.find(responses) {
             *response = failed(response.index, error.into());
         }
     }

@@ -19,8 +19,8 @@ use goatq_queues::queue::Queue;
 use goatq_queues::scheduler::receipts::{Change, ChangeError, Receive};
 use goatq_queues::scheduler::{Allowance, Holder};
 use goatq_rpc::queue_messages::{
-    APPLIED, CHANGE, COUNT, DELETE, DeliveredRecord, HELD_BY_OTHER, LockChange, MAX_RECORDS, NOT_LOCKED, PURGE,
-    QueueMessagesRequest, QueueMessagesResponse as Response, RECEIVE, REVOKE, ReceiveTerms, VERSION, WAIT,
+    APPLIED, CHANGE, COUNT, DeliveredRecord, HELD_BY_OTHER, LockAction, LockChange, MAX_RECORDS, NOT_LOCKED, PURGE,
+    QueueMessagesRequest, QueueMessagesResponse as Response, RECEIVE, ReceiveTerms, VERSION, WAIT,
 };
 use goatq_runtime::purgatory::Signal;
 use tokio::time::timeout;
@@ -188,10 +188,10 @@ impl Target<'_> {
 
     async fn change(&self, index: i32, changes: &[LockChange]) -> Result<Response, WireError> {
         let parse = |change: &LockChange| {
-            let kind = match change.lock_ms {
-                DELETE => Change::Delete,
-                REVOKE => Change::Revoke,
-                lock_ms => Change::Relock(lock_duration(lock_ms)),
+            let kind = match LockAction::from_lock_ms(change.lock_ms) {
+                LockAction::Delete => Change::Delete,
+                LockAction::Revoke => Change::Revoke,
+                LockAction::Extend(duration) => Change::Relock(duration.min(MAX_LOCK)),
             };
             (change.offset, Holder::from(change.holder), kind)
         };

@@ -49,7 +49,7 @@ use delivery::Lock;
 pub use delivery::{Allowance, Grant};
 use entry::Entry;
 use fair_scan::FairScan;
-use index::{Index, Wait};
+use index::{Index, WAITS, Wait};
 use ledger::Ledger;
 use window::Window;
 
@@ -296,7 +296,7 @@ impl Scheduler {
     /// Ends the locks, delays and lifetimes that have run out.
     pub(crate) fn tick(&mut self, now: Now) {
         self.expire_locks(now);
-        for wait in [Wait::Turn, Wait::Time] {
+        for wait in WAITS {
             while self.has_room_after(wait)
                 && let Some(entry) = self.index.pop(wait, now.wall_ms)
             {
@@ -333,7 +333,7 @@ impl Scheduler {
 
     /// Returns the time until [`Self::tick`] has work.
     pub(crate) fn next_tick(&self, now: Now) -> Option<Duration> {
-        let waits = [Wait::Turn, Wait::Time].into_iter().filter(|wait| self.has_room_after(*wait));
+        let waits = WAITS.into_iter().filter(|wait| self.has_room_after(*wait));
         let indexed = waits.filter_map(|wait| self.index.next_ms(wait));
         let wall = indexed.chain(self.window.next_alarm_ms()).chain(self.paused_until_ms);
         let wall = wall.map(|at_ms| Duration::from_millis(at_ms.saturating_sub(now.wall_ms).try_into().unwrap_or(0)));
@@ -448,6 +448,7 @@ impl Scheduler {
 
     /// Puts a record where it waits for delivery, or for the end of its lock.
     fn place(&mut self, mut entry: Entry, now: Now) {
+        debug_assert!(!self.archiving.contains(&entry.offset), "invariant 1: a dead letter is in no other set");
         if self.locks.contains_key(&entry.offset) {
             self.events.available |= !self.returns.is_empty();
             return self.window.insert(entry);

@@ -2,6 +2,8 @@
 //!
 //! The broker that serves an SQS request sends it for that request's user.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use bytestring::ByteString;
 use goatq_protocol::Uuid;
@@ -21,10 +23,34 @@ pub const COUNT: i8 = 3;
 /// Finishes all records, also those that workers hold.
 pub const PURGE: i8 = 4;
 
-/// The `lock_ms` of a change that finishes its record.
-pub const DELETE: i64 = -1;
-/// The `lock_ms` of a change that takes back a delivery which never reached its worker.
-pub const REVOKE: i64 = -2;
+/// What a [`LockChange`] does.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LockAction {
+    /// Ends the lock this long from now.
+    Extend(Duration),
+    /// Finishes the record.
+    Delete,
+    /// Takes back a delivery that never reached its worker.
+    Revoke,
+}
+
+impl LockAction {
+    pub fn from_lock_ms(lock_ms: i64) -> Self {
+        match lock_ms {
+            -1 => Self::Delete,
+            -2 => Self::Revoke,
+            _ => Self::Extend(Duration::from_millis(lock_ms.try_into().unwrap_or(0))),
+        }
+    }
+
+    pub fn lock_ms(self) -> i64 {
+        match self {
+            Self::Delete => -1,
+            Self::Revoke => -2,
+            Self::Extend(duration) => duration.as_millis().try_into().unwrap_or(i64::MAX),
+        }
+    }
+}
 
 /// The outcomes of a change.
 pub const APPLIED: i8 = 0;
@@ -54,7 +80,7 @@ pub struct ReceiveTerms {
 pub struct LockChange {
     pub offset: i64,
     pub holder: i64,
-    /// The time from now until the lock ends, or [`DELETE`] or [`REVOKE`].
+    /// A [`LockAction`].
     pub lock_ms: i64,
 }
 

@@ -12,7 +12,7 @@ use goatq_protocol::record::{
     BatchBuilder, BatchOptions, Compression, Limits, NewRecord, RecordView, memory_limit, split,
 };
 use goatq_rpc::queue_messages::{
-    CHANGE, COUNT, LockChange, QueueMessagesRequest, QueueMessagesResponse, RECEIVE, REVOKE, ReceiveTerms, VERSION,
+    CHANGE, COUNT, LockAction, LockChange, QueueMessagesRequest, QueueMessagesResponse, RECEIVE, ReceiveTerms, VERSION,
 };
 use tokio::sync::oneshot;
 
@@ -157,8 +157,11 @@ impl Call {
             // A client that has named its attempt comes back for these records.
             if !unsent.delivered.is_empty() && !request.terms.is_repeatable {
                 let holder = request.terms.holder;
-                let changes =
-                    unsent.delivered.iter().map(|it| LockChange { offset: it.offset, holder, lock_ms: REVOKE });
+                let changes = unsent.delivered.iter().map(|it| LockChange {
+                    offset: it.offset,
+                    holder,
+                    lock_ms: LockAction::Revoke.lock_ms(),
+                });
                 let (partitions, changes) = (vec![unsent.partition], changes.collect());
                 // After a failure, the locks end at their deadline.
                 let _ = ask(&user, leader, &QueueMessagesRequest { operation: CHANGE, partitions, changes, ..request })
@@ -169,10 +172,12 @@ impl Call {
     }
 
     /// Changes the lock of each receipt, and returns the outcomes.
-    pub(crate) async fn change(&self, queue: &Queue, changes: Vec<(Receipt, i64)>) -> Vec<Result<i8>> {
+    pub(crate) async fn change(&self, queue: &Queue, changes: Vec<(Receipt, LockAction)>) -> Vec<Result<i8>> {
         let changes: Vec<_> = changes
             .into_iter()
-            .map(|(Receipt { partition, offset, holder }, lock_ms)| (partition, LockChange { offset, holder, lock_ms }))
+            .map(|(Receipt { partition, offset, holder }, action)| {
+                (partition, LockChange { offset, holder, lock_ms: action.lock_ms() })
+            })
             .collect();
         per_partition(changes.into_iter(), |partition, changes| async move {
             let request = QueueMessagesRequest { changes, ..request(CHANGE, queue, vec![partition]) };

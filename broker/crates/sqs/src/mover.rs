@@ -15,7 +15,7 @@ use goatq_config::queue::headers::{self, DLQ_GROUP};
 use goatq_controller::image::{AclOperation, MetadataImage, ResourceType};
 use goatq_protocol::Uuid;
 use goatq_protocol::record::{RecordHeader, RecordView};
-use goatq_rpc::queue_messages::{DELETE, MAX_RECORDS, REVOKE, ReceiveTerms};
+use goatq_rpc::queue_messages::{LockAction, MAX_RECORDS, ReceiveTerms};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::call::Call;
@@ -152,7 +152,7 @@ impl Mover {
         let Ok(source) = self.source() else { return };
         let receipts = stranded.into_iter().map(|((partition, offset), holder)| Receipt { partition, offset, holder });
         // A lock that cannot be revoked ends by itself.
-        for chunk in Vec::from_iter(receipts.map(|receipt| (receipt, REVOKE))).chunks(MAX_RECORDS) {
+        for chunk in Vec::from_iter(receipts.map(|receipt| (receipt, LockAction::Revoke))).chunks(MAX_RECORDS) {
             self.call.change(&source, chunk.to_vec()).await;
         }
     }
@@ -222,7 +222,10 @@ impl Mover {
         let offsets = records.iter().map(|record| record.offset);
         let offsets = Vec::from_iter(offsets.filter(|offset| !self.stranded.contains_key(&(partition, *offset))));
         let changes = offsets.iter().map(|&offset| {
-            (Receipt { partition, offset, holder }, if sent.contains(&offset) { DELETE } else { REVOKE })
+            (
+                Receipt { partition, offset, holder },
+                if sent.contains(&offset) { LockAction::Delete } else { LockAction::Revoke },
+            )
         });
         let settled = self.call.change(&source, changes.collect()).await;
         // A message that could not be deleted comes again, and counts then.

@@ -43,30 +43,30 @@ pub(super) async fn charge(cost: usize) {
 /// Appends a batch after the first stage: on this thread if `how.pace` and the batch allow, else on a blocking one.
 pub(super) async fn append_later(
     cx: &RequestContext,
-    log: &Arc<Partition>,
+    partition: &Arc<Partition>,
     records: Option<Records>,
     options: ClientAppend,
     time: AppendTime,
 ) -> Result<Appended, AppendError> {
     if options.pace == ValidationMode::InPassing {
-        charge(cost(log, records.as_ref())).await;
-        match append(log, records.clone(), options, time, None) {
+        charge(cost(partition, records.as_ref())).await;
+        match append(partition, records.clone(), options, time, None) {
             Err(error) if needs_offload(&error) => {}
             appended => return appended,
         }
     }
-    append_offloaded(cx, log, records, options, time).await
+    append_offloaded(cx, partition, records, options, time).await
 }
 
 /// Appends a batch on a blocking thread.
 async fn append_offloaded(
     cx: &RequestContext,
-    log: &Arc<Partition>,
+    partition: &Arc<Partition>,
     records: Option<Records>,
     options: ClientAppend,
     time: AppendTime,
 ) -> Result<Appended, AppendError> {
-    let (log, options) = (Arc::clone(log), ClientAppend { pace: ValidationMode::Thorough, ..options });
+    let (partition, options) = (Arc::clone(partition), ClientAppend { pace: ValidationMode::Thorough, ..options });
     let offload = cx.node.offload;
     let pool = cx.node.metrics.resources.pool(Resource::Validation).clone();
     let memory = WorkingMemory { pool, holder: cx.holder(), slots: cx.node.decompression_lock.clone(), offload };
@@ -74,13 +74,13 @@ async fn append_offloaded(
     // close. Other connections wait for the message ids.
     let (mut cancel, _cancel_on_drop) = oneshot::channel::<()>();
     let work = tokio::spawn(async move {
-        if let Err(error) = log.load_message_ids(offload, time.now_ms).await {
+        if let Err(error) = partition.load_message_ids(offload, time.now_ms).await {
             return Some(Err(AppendError::Log(std::io::Error::other(error).into())));
         }
         tokio::select! {
             biased;
             () = cancel.closed() => None,
-            appended = append_metered(memory, log, records, options, time) => Some(appended),
+            appended = append_metered(memory, partition, records, options, time) => Some(appended),
         }
     });
     match work.await.map_err(JoinError::try_into_panic) {

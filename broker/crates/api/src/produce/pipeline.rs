@@ -81,7 +81,7 @@ impl SequencedBatch {
 /// An idempotent batch that the first stage refused or deferred.
 pub(super) struct NotAppended {
     /// Topic and partition position in the response.
-    pub(super) response_index: (usize, usize),
+    pub(super) response_index: super::ResponseIndex,
     pub(super) batch: SequencedBatch,
 }
 
@@ -94,7 +94,7 @@ pub(super) fn record_refusals(cx: &RequestContext, batches: &[NotAppended], resp
     let holder = cx.holder();
     cx.connection.keepsake.keep(|| Refusals::new(pool.force(&holder, 0)));
     let Some(refusals) = Refusals::of(&cx.connection) else { return };
-    for &NotAppended { response_index: (topic, partition), batch } in batches {
+    for &NotAppended { response_index: super::ResponseIndex { topic, partition }, batch } in batches {
         if let Some(response) = responses.get(topic).and_then(|topic| topic.partition_responses.get(partition)) {
             refusals.record(batch, response.error_code);
         }

@@ -45,13 +45,14 @@ pub(super) async fn verify_and_append(
     responses: &mut [TopicProduceResponse],
 ) -> Vec<PendingAck> {
     let Some(producer) = unverified.first().map(|first| first.producer) else { return Vec::new() };
-    let partitions = unverified.iter().map(|entry| (ByteString::from(entry.log.topic()), entry.log.index())).collect();
+    let partitions =
+        unverified.iter().map(|entry| (ByteString::from(entry.partition.topic()), entry.partition.index())).collect();
     let bumps = cx.api_version >= IMPLICIT_ADD_VERSION;
     // A transaction with an epoch of its own starts at sequence 0.
     let first_sequence = |sequence| if bumps { 0 } else { sequence };
     // Taken before the coordinator request, so that a marker that overtakes its response revokes them.
     let admissions: Vec<VerificationGuard> =
-        unverified.iter().map(|entry| entry.log.admit(producer, first_sequence(entry.sequence))).collect();
+        unverified.iter().map(|entry| entry.partition.admit(producer, first_sequence(entry.sequence))).collect();
     let outcomes =
         add_or_verify_partitions(cx, AddRequest { id: id.clone(), producer, partitions, bumps_epoch: bumps }).await;
     let mut pending = Vec::new();
@@ -60,24 +61,24 @@ pub(super) async fn verify_and_append(
             Ok(outcomes) => outcomes.get(index).copied().flatten(),
             Err(error) => Some(*error),
         };
-        let UnverifiedAppend { response_index, log, records, time, .. } = entry;
+        let UnverifiedAppend { response_index, partition, records, time, .. } = entry;
         let appended = match rejection {
             Some(error) => Err(to_failure(error, cx.api_version)),
             None => {
                 let options = ClientAppend { admission: Some(admission), ..acks.append_options(cx) };
-                let appended = append_later(cx, &log, records, options, time).await;
+                let appended = append_later(cx, &partition, records, options, time).await;
                 appended.map_err(|error| match error {
                     // A new leader epoch or a repeated marker revoked the admission. The transaction may well be
                     // open, so the producer retries; its later batches must not overtake this one meanwhile.
                     AppendError::NotInTransaction { sequence, .. } => {
-                        log.admit(producer, first_sequence(sequence));
+                        partition.admit(producer, first_sequence(sequence));
                         to_failure(TxnError::NotAvailable, cx.api_version)
                     }
                     error => error.into(),
                 })
             }
         };
-        pending.extend(record_append_result(responses, response_index, log, appended));
+        pending.extend(record_append_result(responses, response_index, partition, appended));
     }
     pending
 }

@@ -19,6 +19,9 @@ const CLOCK_ALLOWANCE_MS: i64 = 5_000;
 /// While workers acknowledge this quickly, one of them may take all ready records: the others are not idle for long.
 const QUICK_WORK: Duration = Duration::from_millis(100);
 
+/// The retry time of a record without a backoff.
+const AT_ONCE: i64 = i64::MIN;
+
 /// An acquisition lock.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Lock {
@@ -30,6 +33,25 @@ pub(super) struct Lock {
     pub(super) deliveries: i16,
     /// Whether the holder has been sent the record again.
     was_returned: bool,
+}
+
+/// The delivery that a lock is for.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Delivery {
+    /// Includes this one.
+    deliveries: i16,
+    was_returned: bool,
+}
+
+impl Delivery {
+    pub(super) fn new(deliveries: i16) -> Self {
+        Self { deliveries, was_returned: false }
+    }
+
+    /// The holder has been sent the record again.
+    pub(super) fn returned(deliveries: i16) -> Self {
+        Self { deliveries, was_returned: true }
+    }
 }
 
 /// What a response still has room for. Its first record may be of any size.
@@ -89,7 +111,7 @@ impl Scheduler {
             let left = lock.until.saturating_sub(now.monotonic);
             for offset in *first..=*last {
                 if self.ledger.is_unfinished(offset) {
-                    self.lock_for(offset, holder, (lock.deliveries, false), left, now);
+                    self.lock_for(offset, holder, Delivery::new(lock.deliveries), left, now);
                 }
             }
         }
@@ -104,10 +126,14 @@ impl Scheduler {
         }
         let mut grants = self.return_held(holder, allowance, now);
         let is_shared = !self.is_work_quick && !self.rules.group.single_active_consumer;
-        let share = self.window.ready_count().div_ceil(if is_shared { idle.max(1) } else { 1 });
-        for _ in 0..if self.paused_until_ms.is_some() { 0 } else { share } {
+        let workers = if is_shared { idle.max(1) } else { 1 };
+        let available = if self.paused_until_ms.is_some() { 0 } else { self.window.ready_count() };
+        for _ in 0..available.div_ceil(workers) {
             let Some(entry) = self.window.peek().filter(|_| !self.is_at_lock_limit()) else { break };
-            let (before, size) = (self.ledger.attempts().get(&entry.offset), entry.size as usize);
+            debug_assert!(!self.locks.contains_key(&entry.offset), "a ready record has no lock");
+            debug_assert!(self.ledger.is_unfinished(entry.offset), "a finished record is never delivered");
+            let before = self.ledger.attempts().get(&entry.offset);
+            let size = entry.size as usize;
             // A record that crashes its consumer must not take others with it.
             if !allowance.take(size, before.is_some_and(|before| before.is_suspect)) {
                 break;
@@ -115,7 +141,7 @@ impl Scheduler {
             let deliveries = before.map_or(0, |before| before.deliveries).saturating_add(1);
             self.window.take(&entry);
             self.lapsed.remove(&entry.offset);
-            self.lock(entry.offset, holder, (deliveries, false), now);
+            self.lock(entry.offset, holder, Delivery::new(deliveries), now);
             grants.push(Grant { offset: entry.offset, deliveries, size, is_return: false });
         }
         grants.sort_unstable_by_key(|grant| grant.offset);
@@ -135,7 +161,7 @@ impl Scheduler {
             self.returns.remove(&(holder, grant.offset));
             // Only the first return renews the lock, so that it ends even if the record breaks every connection.
             if !was_returned {
-                self.lock(grant.offset, holder, (grant.deliveries, true), now);
+                self.lock(grant.offset, holder, Delivery::returned(grant.deliveries), now);
             }
         }
         grants.into_iter().map(|(grant, _)| grant).collect()
@@ -160,7 +186,7 @@ impl Scheduler {
                 self.returns.insert((holder, grant.offset));
             } else if self.holds(holder, grant) {
                 self.unlock(grant.offset);
-                self.retry(grant.offset, (grant.deliveries - 1, i64::MIN), self.is_suspect(grant.offset), now);
+                self.retry(grant.offset, grant.deliveries - 1, AT_ONCE, self.is_suspect(grant.offset), now);
             }
         }
     }
@@ -194,17 +220,17 @@ impl Scheduler {
             let late: Vec<_> =
                 late.map(|(offset, _)| *offset).filter(|_| run.value != AcknowledgeType::Renew).collect();
             is_whole &= (held.len() + late.len()) as u64 > offsets.end().abs_diff(*offsets.start());
-            held.into_iter().for_each(|(offset, lock)| self.resolve(offset, (holder, lock), run.value, now));
+            held.into_iter().for_each(|(offset, lock)| self.resolve(offset, holder, lock, run.value, now));
             late.into_iter().for_each(|offset| self.resolve_late(offset, run.value, now));
         }
         if is_whole { Ok(()) } else { Err(InvalidAcknowledgement::NotHeld) }
     }
 
-    fn resolve(&mut self, offset: i64, (holder, lock): (Holder, Lock), ack: AcknowledgeType, now: Now) {
+    fn resolve(&mut self, offset: i64, holder: Holder, lock: Lock, ack: AcknowledgeType, now: Now) {
         self.is_work_quick = now.monotonic.saturating_sub(lock.since) < QUICK_WORK && ack != AcknowledgeType::Renew;
         self.unlock(offset);
         match ack {
-            AcknowledgeType::Renew => self.lock(offset, holder, (lock.deliveries, false), now),
+            AcknowledgeType::Renew => self.lock(offset, holder, Delivery::new(lock.deliveries), now),
             AcknowledgeType::Resolve(DeliveryState::Acknowledged) => self.finish(offset, now),
             AcknowledgeType::Resolve(DeliveryState::Available) => self.fail(offset, lock.deliveries, false, now),
             AcknowledgeType::Resolve(DeliveryState::Archived) => {
@@ -233,7 +259,7 @@ impl Scheduler {
         for (offset, lock) in self.take_locks(|lock| lock.holder == Some(holder)) {
             match self.is_suspect(offset) {
                 true => self.fail(offset, lock.deliveries, true, now),
-                false => self.retry(offset, (lock.deliveries - 1, i64::MIN), true, now),
+                false => self.retry(offset, lock.deliveries - 1, AT_ONCE, true, now),
             }
         }
     }
@@ -287,19 +313,14 @@ impl Scheduler {
         self.ledger.attempts().get(&offset).is_some_and(|attempt| attempt.is_suspect)
     }
 
-    fn lock(&mut self, offset: i64, holder: Holder, delivery: (i16, bool), now: Now) {
+    fn lock(&mut self, offset: i64, holder: Holder, delivery: Delivery, now: Now) {
         self.lock_for(offset, holder, delivery, self.rules.share.lock, now);
     }
 
-    pub(super) fn lock_for(
-        &mut self,
-        offset: i64,
-        holder: Holder,
-        (deliveries, was_returned): (i16, bool),
-        duration: Duration,
-        now: Now,
-    ) {
-        let (since, until) = (now.monotonic, now.monotonic.saturating_add(duration));
+    pub(super) fn lock_for(&mut self, offset: i64, holder: Holder, delivery: Delivery, duration: Duration, now: Now) {
+        let Delivery { deliveries, was_returned } = delivery;
+        let since = now.monotonic;
+        let until = since.saturating_add(duration);
         self.add_lock(offset, Lock { holder: Some(holder), since, until, deliveries, was_returned });
         if self.rules.has_durable_locks() {
             let duration_ms = u32::try_from(duration.as_millis()).unwrap_or(u32::MAX);
@@ -347,10 +368,10 @@ impl Scheduler {
             return self.archive(offset, Cause::DeliveryLimit, deliveries, now);
         }
         let retry_ms = self.retry_ms(deliveries, now);
-        self.retry(offset, (deliveries, retry_ms), is_suspect, now);
+        self.retry(offset, deliveries, retry_ms, is_suspect, now);
     }
 
-    fn retry(&mut self, offset: i64, (deliveries, retry_ms): (i16, i64), is_suspect: bool, now: Now) {
+    fn retry(&mut self, offset: i64, deliveries: i16, retry_ms: i64, is_suspect: bool, now: Now) {
         self.ledger.set(offset, Attempt { deliveries, is_suspect, phase: Phase::Retry(retry_ms) });
         self.events.must_write = true;
         // During a rebuild, the scan may not have reached the record yet.

@@ -23,7 +23,8 @@ pub(super) enum Wait {
     Turn,
 }
 
-const WAITS: [Wait; 2] = [Wait::Time, Wait::Turn];
+/// Records that are already due come first.
+pub(super) const WAITS: [Wait; 2] = [Wait::Turn, Wait::Time];
 
 /// A block's place in the index file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

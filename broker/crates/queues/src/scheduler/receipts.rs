@@ -7,6 +7,7 @@ use goatq_config::queue::registry::NO_DELIVERY_LIMIT;
 use goatq_coordinator::runtime::machine::Now;
 
 use super::attempt::{Holder, Phase};
+use super::delivery::Delivery;
 use super::entry::Entry;
 use super::{Allowance, Grant, MAX_ATTEMPTS, Scheduler};
 
@@ -53,7 +54,7 @@ impl Scheduler {
             let deliveries = self.ledger.deliveries(entry.offset).saturating_add(1);
             self.window.take(&entry);
             self.lapsed.remove(&entry.offset);
-            self.lock_for(entry.offset, request.holder, (deliveries, false), request.lock, now);
+            self.lock_for(entry.offset, request.holder, Delivery::new(deliveries), request.lock, now);
             if self.first_received.len() < MAX_ATTEMPTS {
                 self.first_received.entry(entry.offset).or_insert(now.wall_ms);
             }
@@ -87,7 +88,7 @@ impl Scheduler {
         });
         let grants: Vec<_> = grants.take_while(|grant| allowance.take(grant.size, false)).collect();
         for grant in &grants {
-            self.lock_for(grant.offset, request.holder, (grant.deliveries, true), request.lock, now);
+            self.lock_for(grant.offset, request.holder, Delivery::returned(grant.deliveries), request.lock, now);
         }
         grants
     }
@@ -142,7 +143,7 @@ impl Scheduler {
             Change::Relock(duration) => {
                 let applies = is_own || now.monotonic.saturating_add(duration) > lock.until;
                 if let Some(current) = lock.holder.filter(|_| applies) {
-                    self.lock_for(offset, current, (lock.deliveries, false), duration, now);
+                    self.lock_for(offset, current, Delivery::new(lock.deliveries), duration, now);
                 }
             }
         }
@@ -174,7 +175,7 @@ impl Scheduler {
                 self.window.unschedule(&entry);
             }
             self.lapsed.remove(&offset);
-            self.lock_for(offset, holder, (self.ledger.deliveries(offset), false), duration, now);
+            self.lock_for(offset, holder, Delivery::new(self.ledger.deliveries(offset)), duration, now);
         }
         Ok(())
     }

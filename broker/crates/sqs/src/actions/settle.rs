@@ -1,7 +1,9 @@
 //! DeleteMessage, ChangeMessageVisibility and their batches.
 
+use std::time::Duration;
+
 use goatq_controller::image::AclOperation;
-use goatq_rpc::queue_messages::{APPLIED, DELETE, NOT_LOCKED};
+use goatq_rpc::queue_messages::{APPLIED, LockAction, NOT_LOCKED};
 use serde::Deserialize;
 
 use super::done;
@@ -29,16 +31,16 @@ pub(super) struct Batch {
     entries: Vec<Entry>,
 }
 
-/// Returns an entry's `lock_ms`.
-type Intent = fn(&Entry) -> Result<i64>;
+type Intent = fn(&Entry) -> Result<LockAction>;
 
-fn deletion(_: &Entry) -> Result<i64> {
-    Ok(DELETE)
+fn deletion(_: &Entry) -> Result<LockAction> {
+    Ok(LockAction::Delete)
 }
 
-fn visibility(entry: &Entry) -> Result<i64> {
+fn visibility(entry: &Entry) -> Result<LockAction> {
     let seconds = in_range("VisibilityTimeout", entry.visibility_timeout, 0..=MAX_VISIBILITY_SECONDS)?;
-    Ok(seconds.ok_or_else(|| missing("VisibilityTimeout"))? * 1_000)
+    let seconds = seconds.ok_or_else(|| missing("VisibilityTimeout"))?;
+    Ok(LockAction::Extend(Duration::from_secs(seconds.unsigned_abs())))
 }
 
 pub(super) async fn delete(call: &Call, entry: Entry) -> Result<Vec<u8>> {
