@@ -6,6 +6,12 @@ fail() {
   exit 1
 }
 
+# Ends a check that this machine cannot run, with a status that is neither success nor an ordinary failure.
+cannot_run() {
+  echo "$0: $*" >&2
+  exit 77
+}
+
 has() { command -v "$1" >/dev/null; }
 
 # version_at_least FOUND MINIMUM
@@ -125,4 +131,12 @@ find_nextest() {
   local prefix=$HOME/.cache/goatq-ci/cargo-nextest-$version
   [ -x "$prefix/bin/cargo-nextest" ] || has cargo-nextest || install_prebuilt "$prefix" "cargo-nextest=$version" || return
   PATH=$PATH:$prefix/bin
+}
+
+require_cargo_deny() {
+  local version=0.19.0
+  local prefix=$HOME/.cache/goatq-ci/cargo-deny-$version
+  PATH=$PATH:$prefix/bin
+  has cargo-deny || install_prebuilt "$prefix" "cargo-deny=$version" ||
+    cargo install --locked --quiet --debug --root "$prefix" "cargo-deny@$version"
 }

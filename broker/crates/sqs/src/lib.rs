@@ -35,6 +35,8 @@ mod retention;
 mod service;
 mod signature;
 mod task_handle;
+#[cfg(test)]
+mod tests;
 mod text;
 mod waiting;
 mod xml;

@@ -1,4 +1,4 @@
-//! A message as a record, and any record as a message. docs/use/sqs.md has the table of headers.
+//! A message as a record, and any record as a message. docs/reference/sqs.md has the table of headers.
 
 use std::collections::BTreeMap;
 
