@@ -2,13 +2,15 @@
 #
 #   docker build -f helm/image/Dockerfile -t goatq .
 #   docker run -p 9092:9092 goatq                       for clients on this machine
-FROM rust:1.95-bookworm AS build
-RUN apt-get update && apt-get install -y --no-install-recommends cmake clang && rm -rf /var/lib/apt/lists/*
+#
+# `docker buildx build --platform linux/amd64,linux/arm64 ...` builds both architectures, with a cross compiler.
+FROM --platform=$BUILDPLATFORM rust:1.95-bookworm AS build
+ARG TARGETARCH
 WORKDIR /src
 COPY . .
 # The build context has no .git. For `goatq version`, pass --build-arg SOURCE_COMMIT=$(git rev-parse HEAD).
 ARG SOURCE_COMMIT
-RUN cargo build --release --locked --bin goatq && mkdir -p /out/data && cp target/release/goatq /out/ && strip /out/goatq
+RUN ARCH=$TARGETARCH packaging/binary /out/goatq && mkdir /out/data
 # Where compose files for Kafka mount their volumes. A new volume takes the owner and mode of its mount point.
 RUN cd /out && mkdir -p kafka/data bitnami/kafka/data tmp/kafka-logs tmp/kraft-combined-logs \
     && chmod -R 1777 kafka bitnami tmp
