@@ -2,9 +2,11 @@
 """Runs the shell examples of Markdown pages: GOATQ=BINARY check_examples.py PAGE...
 
 All `sh` blocks of a page run in order in one shell, in an empty directory, and every command must succeed. `goatq` and
-`./scripts/run` both run BINARY. A comment before a block changes how it runs:
+`./scripts/run` both run BINARY, and `python3` is this interpreter. KAFKA_LIBS lists the folders whose jars the examples
+find in `$KAFKA_HOME/libs`, separated by colons. A comment before a block changes how it runs:
 
     <!-- example: server -->        in the background, until the next server block or the end of the page
+    <!-- example: background -->    in the background, until the end of the page
     <!-- example: skip: REASON -->  not at all
 """
 
@@ -58,9 +60,14 @@ def examples(page: Path) -> Iterator[str]:
     for token in MarkdownIt().parse(page.read_text(encoding="utf-8")):
         if token.type == "fence" and token.info.strip() == "sh" and not re.fullmatch(r"skip: \S.*", marker):
             location = f"{page}:{(token.map or [0])[0] + 1}"
-            if marker not in ("", "server"):
-                sys.exit(f"{location}: unknown marker '{marker}'; use 'server' or 'skip: REASON'")
-            code = f"start_server {shlex.quote(token.content)}" if marker else token.content
+            forms = {
+                "": token.content,
+                "server": f"start_server {shlex.quote(token.content)}",
+                "background": f"(\n{token.content}) &",
+            }
+            if marker not in forms:
+                sys.exit(f"{location}: unknown marker '{marker}'; use 'server', 'background' or 'skip: REASON'")
+            code = forms[marker]
             yield f"echo == {shlex.quote(location)}\n{code}\n"
         match = re.fullmatch(r"\s*<!-- example: (.*) -->\s*", token.content)
         marker = match[1] if match else ""
@@ -87,7 +94,13 @@ def run_page(page: Path, goatq: Path, scratch: Path) -> bool:
     script.write_text(PRELUDE + "".join(blocks), encoding="utf-8")
     # The broker would read GOATQ_* and KAFKA_* variables as configuration.
     environment = {name: value for name, value in os.environ.items() if not name.startswith(("GOATQ_", "KAFKA_"))}
-    environment |= {"PATH": f"{scratch / 'bin'}:{os.environ['PATH']}", "HOME": str(scratch), "TMPDIR": str(scratch)}
+    path = f"{scratch / 'bin'}:{Path(sys.executable).parent}:{os.environ['PATH']}"
+    environment |= {"PATH": path, "HOME": str(scratch), "XDG_CONFIG_HOME": str(scratch), "TMPDIR": str(scratch)}
+    if libraries := os.environ.get("KAFKA_LIBS"):
+        (scratch / "libs").mkdir()
+        for jar in (jar for folder in libraries.split(":") for jar in Path(folder).glob("*.jar")):
+            (scratch / "libs" / jar.name).symlink_to(jar)
+        environment["KAFKA_HOME"] = str(scratch)
     with log.open("wb") as output:
         shell = subprocess.Popen(
             ["bash", script],

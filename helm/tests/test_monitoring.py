@@ -165,7 +165,7 @@ def test_names_and_labels_of_strimzis_dashboards(cluster):
 
 
 def test_promtool_objects_only_to_the_documented_names(cluster):
-    section = (CHART / "../docs/operate/metrics.md").read_text().split("## promtool")[1].split("\n## ")[0]
+    section = (CHART / "../docs/reference/monitoring.md").read_text().split("## promtool")[1].split("\n## ")[0]
     allowed = re.findall(r"(?m)^\| `(\S+)`", section)
     for address in cluster.http:
         metrics = get(address, "/metrics")

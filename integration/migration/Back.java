@@ -12,7 +12,7 @@ import org.apache.kafka.clients.consumer.OffsetAndMetadata;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.TopicPartition;
 
-/** The way back to Kafka of docs/start/migration.md, with MirrorMaker 2 and the properties on that page. */
+/** The way back to Kafka of docs/reference/mirrors.md, with MirrorMaker 2 and the properties on that page. */
 final class Back {
     private static final String SETTINGS = """
         offsets.topic.num.partitions=3
@@ -94,7 +94,7 @@ final class Back {
 
     /** Starts MirrorMaker with the page's properties, adjusted to one Kafka node. */
     private Process startMirrorMaker() throws Exception {
-        var page = Files.readString(Path.of(System.getProperty("docs"), "start/migration.md"));
+        var page = Files.readString(Path.of(System.getProperty("docs"), "reference/mirrors.md"));
         var properties = page.substring(page.indexOf("clusters=goatq,kafka")).split("```")[0]
             .replace("goatq-1:9092", bed.goatq).replace("kafka-1:9092", bed.kafka);
         for (var prefix : List.of("", "checkpoints.topic.", "heartbeats.topic.", "offset-syncs.topic.",

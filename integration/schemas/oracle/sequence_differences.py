@@ -1,4 +1,4 @@
-"""Recognizes the requests on which goatQ differs from Confluent's registry on purpose; see docs/use/schemas.md."""
+"""Recognizes requests on which goatQ differs from Confluent's registry on purpose; see docs/reference/schemas.md."""
 
 import re
 from typing import Any
