@@ -327,3 +327,14 @@ fn a_copy_lag_delays_uploads_by_size_or_by_age() {
     wait_for(11, uploaded);
     assert_eq!(cli.ok(CONSUME), numbers(0..14));
 }
+
+#[test]
+fn a_record_from_the_future_does_not_hold_up_delayed_uploads() {
+    let (node, cli, _) = start();
+    cli.ok("topic alter t -c local.retention.bytes=-2 -c remote.copy.lag.ms=1000");
+    let ahead = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() + 3_000_000;
+    for timestamp in [ahead, ahead + 100_000, ahead + 200_000] {
+        cli.pipe("topic produce t --from-json", format!("{{\"value\": \"v\", \"timestamp\": {timestamp}}}\n"));
+    }
+    wait_for(1, || list_offset(&node, LATEST_TIERED_TIMESTAMP).0);
+}

@@ -240,7 +240,7 @@ mod tests {
 
     #[test]
     fn an_entry_that_does_not_fit_leaves_the_frame_as_it_was() {
-        let mut builder = FrameBuilder::new(AlignedBuffer::new(4096));
+        let mut builder = FrameBuilder::new(AlignedBuffer::several(1, 4096).remove(0));
         assert!(push(&mut builder, &entry("a-0", &[1; 3000])));
         assert!(!push(&mut builder, &entry("b-0", &[1; 3000])));
         assert!(!push(&mut builder, &entry(&"x".repeat(300), b"")));

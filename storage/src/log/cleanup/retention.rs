@@ -12,6 +12,9 @@ use crate::segment::Segment;
 use crate::segment::reader::View;
 use crate::segment::writer::AppendSummary;
 
+/// A timestamp that is no further ahead than this is not from the future.
+const CLOCK_SKEW_MS: i64 = 30_000;
+
 /// A snapshot of the log state that retention needs.
 struct RetentionView {
     config: Arc<LogConfig>,
@@ -61,16 +64,18 @@ impl RetentionView {
     }
 
     fn too_old(&self, log: &Log, index: usize, now_ms: i64) -> Result<bool, LogError> {
-        if self.config.retention_ms < 0 {
-            return Ok(false);
-        }
+        let retention_ms = self.config.retention_ms;
+        Ok(retention_ms >= 0 && self.is_older(log, index, now_ms.saturating_sub(retention_ms), now_ms)?)
+    }
+
+    fn is_older(&self, log: &Log, index: usize, cutoff_ms: i64, now_ms: i64) -> Result<bool, LogError> {
         // The age of missing records is unknown, so a damaged segment expires with the next sound one.
         let mut later = self.segments[index..].iter().map(|(segment, _)| segment);
         let Some(segment) = later.find(|segment| segment.condition.lock().is_sound()) else { return Ok(false) };
         let is_active = Arc::ptr_eq(segment, &self.active.segment);
         let reader = log.resources.reader(&self.config);
         let view = if is_active { self.active.clone() } else { block_on(reader.view(segment))? };
-        Ok(block_on(reader.is_older(&view, now_ms.saturating_sub(self.config.retention_ms), now_ms))?)
+        Ok(block_on(reader.is_older(&view, cutoff_ms, now_ms))?)
     }
 }
 
@@ -123,6 +128,26 @@ impl Log {
             (retention_ms, retention_bytes, true);
         let expired = &view.segments[..view.checked_expired(self, now_ms, limit)?];
         Ok(expired.last().map_or(view.start, |(_, end)| view.start.max(*end)))
+    }
+
+    /// Returns the end of the sealed segments that are older than `lag_ms`, or that `lag_bytes` follow. A negative limit
+    /// does not apply. A segment from the future counts too, so that it holds up no later one. Blocks.
+    #[doc(hidden)]
+    pub fn lagged_end(&self, lag_ms: i64, lag_bytes: i64, now_ms: i64) -> Result<i64, LogError> {
+        let view = self.retention_view()?;
+        let (mut following, mut lagged_end) = (view.size, view.start);
+        for (index, (segment, end)) in view.segments.iter().enumerate().take(view.segments.len().saturating_sub(1)) {
+            following = following.saturating_sub(segment.size());
+            let is_before = |time_ms| view.is_older(self, index, time_ms, now_ms);
+            let is_due = *end <= view.start
+                || u64::try_from(lag_bytes).is_ok_and(|lag| following >= lag)
+                || (lag_ms >= 0 && (is_before(now_ms.saturating_sub(lag_ms))? || !is_before(now_ms + CLOCK_SKEW_MS)?));
+            if !is_due {
+                break;
+            }
+            lagged_end = lagged_end.max(*end);
+        }
+        Ok(lagged_end)
     }
 
     /// Deletes expired segments, or returns `None` if a checkpoint is needed first. Producer state must outlive the

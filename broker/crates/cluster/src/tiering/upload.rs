@@ -46,10 +46,7 @@ impl Tiering {
     /// Returns the end of the segments that have outlasted the topic's copy lag.
     async fn due_end(&self, task: &ReplicaTask) -> Result<i64> {
         let Some(lag) = self.topic_config(&task.partition).copy_lag else { return Ok(i64::MAX) };
-        self.on_disk(task, move |partition, now_ms| {
-            partition.log().expired_end(lag.ms, lag.bytes, now_ms, partition.high_watermark())
-        })
-        .await
+        self.on_disk(task, move |partition, now_ms| partition.log().lagged_end(lag.ms, lag.bytes, now_ms)).await
     }
 
     /// Returns the offsets from the end of the remote log to the end of a sealed segment with only stable records.
