@@ -7,18 +7,21 @@
 //! Each file covers one subject, with its requests, responses and errors. Errors are typed, and the broker maps them to
 //! Kafka error codes. Their messages are meant for humans.
 
-use std::{collections::BTreeMap, fmt};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
 
 use serde::{Deserialize, Serialize};
 
-use crate::balance::in_maintenance;
-use crate::election::Change;
-use crate::image::PartitionImage;
 use crate::{
+    balance::{LEADER_RACK, drained, in_maintenance},
     capacity::Capacity,
+    election::Change,
     entropy::Entropy,
     feature::SupportedFeatures,
-    image::{ConfigKind, ConfigResource, MetadataImage},
+    image::{ConfigKind, ConfigResource, MetadataImage, PartitionImage},
+    placement::{self, PlacementError},
     record::MetadataRecord,
 };
 
@@ -113,7 +116,31 @@ impl Context<'_> {
 
     /// Starts a change of a partition of this topic.
     pub(crate) fn change<'p>(&self, topic: &str, partition: &'p PartitionImage) -> Change<'p> {
-        Change::of(partition, self.min_insync(topic)).avoiding(in_maintenance(&self.image.configs))
+        let change = Change::of(partition, self.min_insync(topic));
+        change.avoiding(in_maintenance(&self.image.configs)).favoring(self.leader_rack_brokers(topic))
+    }
+
+    fn leader_rack(&self, topic: &str) -> Option<&str> {
+        self.image.configs.value(&ConfigResource::topic(topic), LEADER_RACK).map(str::trim)
+    }
+
+    fn leader_rack_brokers(&self, topic: &str) -> BTreeSet<i32> {
+        let Some(rack) = self.leader_rack(topic) else { return BTreeSet::new() };
+        self.image.brokers.iter().filter(|it| it.rack.as_deref() == Some(rack)).map(|it| it.id).collect()
+    }
+
+    /// Chooses the replicas of new partitions. Brokers in maintenance get some only if the others are too few.
+    fn place(&mut self, count: usize, factor: usize, rack: Option<&str>) -> Result<Vec<Vec<i32>>, PlacementError> {
+        let (brokers, drained) = (&self.image.brokers, drained(&self.image.configs));
+        let avoided = &drained | &in_maintenance(&self.image.configs);
+        let mut replicas = match placement::place(brokers, &avoided, count, factor, self.entropy) {
+            Err(_) if avoided != drained => placement::place(brokers, &drained, count, factor, self.entropy)?,
+            placed => placed?,
+        };
+        if let Some(rack) = rack {
+            placement::lead_from_rack(brokers, &avoided, rack, &mut replicas);
+        }
+        Ok(replicas)
     }
 
     /// Whether replicas of a topic acknowledge only what they have synced.

@@ -134,6 +134,8 @@ pub struct Change<'a> {
     lossy: Option<i32>,
     /// The brokers that lead only if no other ISR member can.
     avoided: BTreeSet<i32>,
+    /// The brokers that take over a leadership before other ISR members.
+    favored: BTreeSet<i32>,
     unclean: bool,
 }
 
@@ -148,6 +150,7 @@ impl<'a> Change<'a> {
             force_epoch_bump: false,
             lossy: None,
             avoided: BTreeSet::new(),
+            favored: BTreeSet::new(),
             unclean: false,
         }
     }
@@ -156,6 +159,12 @@ impl<'a> Change<'a> {
     #[must_use]
     pub(crate) fn avoiding(self, avoided: BTreeSet<i32>) -> Self {
         Self { avoided, ..self }
+    }
+
+    /// Lets these brokers take over a leadership before other ISR members.
+    #[must_use]
+    pub(crate) fn favoring(self, favored: BTreeSet<i32>) -> Self {
+        Self { favored, ..self }
     }
 
     /// Takes a replica offline (fenced, shutting down or unregistered). It leaves the ISR unless it is the last member.
@@ -280,9 +289,14 @@ impl<'a> Change<'a> {
 
     /// Holds an election.
     pub fn elect(&mut self, alive: impl Fn(i32) -> bool, election_type: ElectionType) {
-        let other = elect(&self.after, |replica| alive(replica) && !self.avoided.contains(&replica), election_type);
-        let is_in_sync = self.after.isr.contains(&other.leader);
-        let elected = if is_in_sync { other } else { elect(&self.after, alive, election_type) };
+        let in_sync_among = |is_candidate: &dyn Fn(i32) -> bool| {
+            let may_lead = |replica| alive(replica) && !self.avoided.contains(&replica) && is_candidate(replica);
+            Some(elect(&self.after, may_lead, election_type)).filter(|it| self.after.isr.contains(&it.leader))
+        };
+        let mut elected = in_sync_among(&|_| true).unwrap_or_else(|| elect(&self.after, &alive, election_type));
+        if elected.leader != self.after.leader && election_type != ElectionType::Preferred {
+            elected = in_sync_among(&|replica| self.favored.contains(&replica)).unwrap_or(elected);
+        }
         self.after.leader = elected.leader;
         if elected.leader == NO_LEADER {
             return;

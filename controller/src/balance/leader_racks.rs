@@ -1,7 +1,6 @@
 //! Topics that prefer a rack for their leaders.
 //!
-//! The preference only decides which replica comes first. Elections are unchanged: another rack leads while that replica
-//! is down, and a preferred election brings the leadership back.
+//! The balancer puts a replica of that rack first. While that replica is down, an election favors the rack's others.
 
 use std::collections::BTreeMap;
 

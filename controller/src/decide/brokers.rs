@@ -354,11 +354,12 @@ pub(super) fn partition_changes(
     let (maintained, mut records) = (in_maintenance(&cx.image.configs), Vec::new());
     for topic in cx.image.topics.all() {
         let affected = (0..).zip(&topic.partitions).filter(|(_, partition)| partition.replicas.contains(&broker));
-        let mut min_insync = None;
+        let (mut min_insync, mut favored) = (None, None);
         for (index, partition) in affected {
             let min_insync = *min_insync.get_or_insert_with(|| cx.min_insync(&topic.name));
-            let change =
-                change(Change::of(partition, min_insync).avoiding(maintained.clone()), &topic.name, (topic.id, index));
+            let favored = favored.get_or_insert_with(|| cx.leader_rack_brokers(&topic.name));
+            let unchanged = Change::of(partition, min_insync).avoiding(maintained.clone()).favoring(favored.clone());
+            let change = change(unchanged, &topic.name, (topic.id, index));
             records.extend(change.records(topic, index));
         }
     }

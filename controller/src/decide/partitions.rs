@@ -8,8 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Command, Context, Decision, MAX_PARTITIONS_PER_REQUEST};
 use crate::{
-    balance::{LEADER_RACK, drained},
-    image::{ConfigResource, MetadataImage},
+    image::MetadataImage,
     placement::{self, AssignmentError, PlacementError},
     record::{MetadataRecord, PartitionRecord},
 };
@@ -136,12 +135,8 @@ fn add(
             assignments.clone()
         }
         None => {
-            let (brokers, drained) = (&cx.image.brokers, drained(&cx.image.configs));
-            let mut replicas = placement::place(brokers, &drained, added, factor, cx.entropy)?;
-            if let Some(rack) = cx.image.configs.value(&ConfigResource::topic(&*topic.name), LEADER_RACK) {
-                placement::lead_from_rack(brokers, &drained, rack, &mut replicas);
-            }
-            replicas
+            let rack = cx.leader_rack(&topic.name).map(str::to_owned);
+            cx.place(added, factor, rack.as_deref())?
         }
     };
     let min_insync = cx.min_insync(&topic.name);

@@ -16,7 +16,7 @@ use super::{
     partitions::new_partition,
 };
 use crate::{
-    balance::{LEADER_RACK, drained},
+    balance::LEADER_RACK,
     image::{ConfigResource, TopicImage},
     placement::{self, AssignmentError, PlacementError},
     record::{MetadataRecord, RemoveTopicRecord, TopicRecord},
@@ -182,10 +182,7 @@ fn create(
 ) -> Result<Created, CreateTopicError> {
     check_name(topic, cx, folded)?;
     let configs = checked_configs(topic, cx)?;
-    let mut replicas = replicas(topic, cx)?;
-    if let Some(rack) = configs.get(LEADER_RACK).filter(|_| topic.assignments.is_empty()) {
-        placement::lead_from_rack(&cx.image.brokers, &drained(&cx.image.configs), rack, &mut replicas);
-    }
+    let replicas = replicas(topic, configs.get(LEADER_RACK).map(|rack| &**rack), cx)?;
     let id = unused_id(cx);
     let factor = replicas.first().map_or(0, Vec::len);
     let created = CreatedTopic {
@@ -258,7 +255,7 @@ fn checked_configs(topic: &NewTopic, cx: &Context<'_>) -> Result<BTreeMap<String
 }
 
 /// Returns the replicas of every partition of a new topic.
-fn replicas(topic: &NewTopic, cx: &mut Context<'_>) -> Result<Vec<Vec<i32>>, CreateTopicError> {
+fn replicas(topic: &NewTopic, rack: Option<&str>, cx: &mut Context<'_>) -> Result<Vec<Vec<i32>>, CreateTopicError> {
     if !topic.assignments.is_empty() {
         return manual_assignment(topic, cx);
     }
@@ -272,7 +269,7 @@ fn replicas(topic: &NewTopic, cx: &mut Context<'_>) -> Result<Vec<Vec<i32>>, Cre
         partitions => partitions,
     };
     let partitions = usize::try_from(partitions).ok().filter(|count| *count > 0).ok_or(CreateTopicError::Partitions)?;
-    Ok(placement::place(&cx.image.brokers, &drained(&cx.image.configs), partitions, factor, cx.entropy)?)
+    Ok(cx.place(partitions, factor, rack)?)
 }
 
 fn manual_assignment(topic: &NewTopic, cx: &Context<'_>) -> Result<Vec<Vec<i32>>, CreateTopicError> {
