@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use bytestring::ByteString;
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::{BoxFuture, join_all, select_ok};
 use goatq_net::client::{Client, ClientError};
 use goatq_protocol::client::ClientCodec;
 use goatq_protocol::wire::Request;
@@ -25,6 +25,9 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(35);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(15);
 /// The same for a query that a healthy broker answers from memory.
 pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a worker waits for one broker before it asks others about the cluster.
+pub(crate) const HEDGE_DELAY: Duration = Duration::from_secs(1);
+const MAX_HEDGES: usize = 3;
 const MIN_BACKOFF: Duration = Duration::from_millis(25);
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_IDLE_PER_BROKER: usize = 4;
@@ -70,18 +73,44 @@ pub struct Admin {
     /// The broker that gets the requests for [`Target::Any`], until one of them fails.
     preferred: Mutex<Option<i32>>,
     idle: Mutex<BTreeMap<Target, Vec<Box<dyn Connection>>>>,
+    /// See [`Self::look_up`].
+    hedges: bool,
 }
 
 impl Admin {
     /// Creates a client that connects on first use, and retries an operation's transient failures for `retry_for`.
     pub fn new(connector: Arc<dyn Connector>, client_id: &str, retry_for: Duration) -> Self {
         let (brokers, preferred, idle) = Default::default();
-        Self { connector, client_id: client_id.into(), retry_for, brokers, preferred, idle }
+        Self { connector, client_id: client_id.into(), retry_for, brokers, preferred, idle, hedges: false }
     }
 
-    /// Returns a client of the same cluster with connections of its own.
-    pub(crate) fn with_own_connections(&self) -> Self {
-        Self::new(self.connector.clone(), &self.client_id, self.retry_for)
+    /// Returns a client of the same cluster with connections of its own, whose look-ups a frozen broker delays only once.
+    pub(crate) fn for_worker(&self) -> Self {
+        Self { hedges: true, ..Self::new(self.connector.clone(), &self.client_id, self.retry_for) }
+    }
+
+    /// Sends a request that any broker answers from its metadata. If a worker's broker is slow, the worker also asks
+    /// others, and stays with the first that responds.
+    pub(crate) async fn look_up<R: Request>(&self, request: &R, version: i16) -> Result<R::Response> {
+        let others = async {
+            let brokers = if self.hedges { self.known_brokers() } else { Vec::new() };
+            if !brokers.is_empty() {
+                sleep(HEDGE_DELAY).await;
+                let ask = |id| async move { self.send(Target::Broker(id), request, version).await.map(|it| (id, it)) };
+                if let Ok((first, _)) = select_ok(brokers.into_iter().take(MAX_HEDGES).map(ask).map(Box::pin)).await {
+                    return first;
+                }
+            }
+            std::future::pending().await
+        };
+        tokio::select! {
+            biased;
+            response = self.send(Target::Any, request, version) => response,
+            (id, response) = others => {
+                self.prefer(id);
+                Ok(response)
+            }
+        }
     }
 
     /// Sends a request once. The caller checks the error codes in the response.

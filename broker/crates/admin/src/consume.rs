@@ -31,6 +31,9 @@ const MAX_WAIT: Duration = Duration::from_secs(10);
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Cursor {
     pub topic: String,
+    /// If set, a fetch fails once another topic has taken the name.
+    #[serde(skip)]
+    pub topic_id: Option<String>,
     pub read_committed: bool,
     /// The partitions to read, each with its next offset.
     pub next: BTreeMap<i32, i64>,
@@ -231,6 +234,7 @@ impl Admin {
         let located = self.locate(&selection, position, read_committed).await?;
         Ok(Cursor {
             topic: topic.to_owned(),
+            topic_id: None,
             read_committed,
             next: located.iter().map(|at| (at.partition, at.offset)).collect(),
             end: located.iter().map(|at| (at.partition, at.end)).collect(),
@@ -282,6 +286,9 @@ impl Admin {
         failure: &mut Option<AdminError>,
     ) -> Result<Vec<PartitionData>> {
         let topic = self.topic(&cursor.topic).await?;
+        if cursor.topic_id.as_ref().is_some_and(|id| *id != topic.id) {
+            return Err(AdminError::new(ErrorKind::NotFound, format!("topic {} was deleted", topic.name)));
+        }
         let mut leaders: BTreeMap<i32, Vec<_>> = BTreeMap::new();
         for (&partition, &offset) in &cursor.next {
             match topic.leader(partition) {

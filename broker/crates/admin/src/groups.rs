@@ -180,7 +180,7 @@ impl Admin {
         let coordinator_keys = groups.iter().map(|group| group.as_str().into()).collect();
         let request = FindCoordinatorRequest { coordinator_keys, ..Default::default() };
         let mut brokers = BTreeSet::new();
-        for found in self.send(Target::Any, &request, 4).await?.coordinators {
+        for found in self.look_up(&request, 4).await?.coordinators {
             check(found.error_code, None).map_err(|error| error.about(format_args!("group {}", found.key)))?;
             brokers.insert(found.node_id);
         }

@@ -12,7 +12,6 @@ use crate::backlog::{PARALLEL, request};
 use crate::configs::{Resource, value_of};
 use crate::consume::{ConsumedRecord, Cursor, FetchLimits};
 use crate::offsets::Position;
-use crate::queue_setup::configs::if_allowed;
 use crate::{Admin, AdminError, ErrorKind, Result, Target, queues};
 
 /// The unfinished jobs of a queue in one topic, as of the moment at which the peek began.
@@ -46,9 +45,9 @@ impl Admin {
         }
         let mut starts = self.share_group(queue).await?.offsets;
         starts.retain(|start| start.topic == topic);
-        let configs = if_allowed(self.configs(&Resource::Group(queue.to_owned())).await)?.unwrap_or_default();
+        let configs = self.configs(&Resource::Group(queue.to_owned())).await?;
         let read_committed =
-            value_of::<String>(&configs, "share.isolation.level").is_none_or(|it| it == "read_committed");
+            value_of::<String>(&configs, "share.isolation.level").is_some_and(|it| it == "read_committed");
         let mut cursor = self.seek(topic, &[], Position::Start, read_committed).await?;
         for start in starts {
             cursor.next.entry(start.partition).and_modify(|next| *next = start.committed.unwrap_or(0).max(*next));

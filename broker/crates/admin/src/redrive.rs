@@ -156,7 +156,8 @@ impl Admin {
     async fn record_at(&self, &Origin { ref topic, partition, offset }: &Origin) -> Result<Option<ConsumedRecord>> {
         self.retrying(|| async {
             let next = BTreeMap::from([(partition, offset)]);
-            let mut cursor = Cursor { topic: topic.clone(), read_committed: false, next, end: BTreeMap::new() };
+            let mut cursor =
+                Cursor { topic: topic.clone(), topic_id: None, read_committed: false, next, end: BTreeMap::new() };
             let mut records = self.fetch(&mut cursor, FetchLimits { max_records: 1, max_bytes: 1, ..LIMITS }).await?;
             if cursor.next.get(&partition) == Some(&offset) {
                 let about = format!("offset {offset} of partition {topic}-{partition}");

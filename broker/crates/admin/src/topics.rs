@@ -168,7 +168,7 @@ impl Admin {
         let named = |name: &String| MetadataRequestTopic { name: Some(name.as_str().into()), ..Default::default() };
         let topics = names.map(|names| names.iter().map(named).collect());
         let request = MetadataRequest { topics, allow_auto_topic_creation: auto_create, ..Default::default() };
-        let mut response = self.send(Target::Any, &request, 12).await?;
+        let mut response = self.look_up(&request, 12).await?;
         self.remember_brokers(response.brokers.iter().map(|broker| Broker {
             id: broker.node_id,
             host: broker.host.to_string(),

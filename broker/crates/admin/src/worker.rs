@@ -11,11 +11,12 @@ use bytestring::ByteString;
 use goatq_protocol::message::share_acknowledge::{AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch};
 use goatq_protocol::message::share_fetch::{ShareFetchPartition, ShareFetchTopic, ShareFetchedPartition};
 use goatq_protocol::message::{ShareAcknowledgeRequest, ShareFetchRequest, ShareFetchResponse};
+use goatq_protocol::wire::Request;
 use goatq_protocol::{ErrorCode, Uuid};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use crate::client::PROBE_TIMEOUT;
+use crate::client::{HEDGE_DELAY, PROBE_TIMEOUT};
 use crate::consume::{ConsumedRecord, decode_range};
 use crate::error::check_partition;
 use crate::groups::GroupType;
@@ -51,8 +52,14 @@ pub struct Job {
     pub record: ConsumedRecord,
     /// Includes this delivery.
     pub deliveries: i16,
-    /// How long the lock lasts from the delivery, and from each renewal.
-    pub lock_duration: Duration,
+}
+
+impl Job {
+    /// Keeps only what an acknowledgement needs.
+    #[must_use]
+    pub fn without_content(self) -> Self {
+        Self { record: ConsumedRecord { key: None, value: None, headers: Vec::new(), ..self.record }, ..self }
+    }
 }
 
 /// What a worker shares with its heartbeats.
@@ -79,6 +86,7 @@ pub struct Worker<'a> {
     failures: BTreeMap<i32, AdminError>,
     /// Rotates the leader that is asked first.
     turn: usize,
+    lock_ms: i32,
 }
 
 impl Admin {
@@ -91,7 +99,7 @@ impl Admin {
     ) -> anyhow::Result<T> {
         let mut membership = Membership::new(queue, GroupType::Share, topics.clone())?;
         let shared = Shared {
-            admin: self.with_own_connections(),
+            admin: self.for_worker(),
             group: membership.group.clone(),
             member_id: membership.member_id.clone(),
             assignment: Mutex::default(),
@@ -104,9 +112,10 @@ impl Admin {
             sessions: BTreeMap::new(),
             failures: BTreeMap::new(),
             turn: 0,
+            lock_ms: 0,
         };
         // Heartbeats do not share the sessions' connections, which a failed request would close.
-        let heartbeat_client = self.with_own_connections();
+        let heartbeat_client = self.for_worker();
         membership.heartbeat(&heartbeat_client).await?;
         let result = tokio::select! {
             result = work(&mut worker) => result,
@@ -124,7 +133,7 @@ impl Shared {
         loop {
             self.assignment.lock().clone_from(&membership.assignment);
             sleep_until(membership.next_heartbeat).await;
-            if membership.heartbeat(admin).await.is_err() {
+            if !matches!(timeout(2 * PROBE_TIMEOUT, membership.heartbeat(admin)).await, Ok(Ok(()))) {
                 sleep(METADATA_AGE).await;
             }
         }
@@ -143,6 +152,11 @@ impl Worker<'_> {
     /// Returns whether the group has given the worker any partition.
     pub fn has_partitions(&self) -> bool {
         !self.shared.assignment.lock().is_empty()
+    }
+
+    /// Returns how long the locks of the latest delivery or renewal last.
+    pub fn lock_duration(&self) -> Duration {
+        Duration::from_millis(self.lock_ms.try_into().unwrap_or(0))
     }
 
     /// Returns why a leader has not been asked lately, if that is so.
@@ -218,6 +232,29 @@ impl Worker<'_> {
         }
     }
 
+    /// Sends a request to a leader. A frozen one never responds, so the wait also ends when it has been replaced.
+    async fn ask<R: Request>(&mut self, leader: i32, request: &R) -> Result<R::Response> {
+        let admin = &self.shared.admin;
+        let leads = |topic: &Topic| topic.partitions.iter().any(|partition| partition.leader == Some(leader));
+        let replaced = async {
+            loop {
+                sleep(HEDGE_DELAY).await;
+                match admin.topics(Some(&self.names)).await {
+                    Ok(topics) if !topics.iter().any(leads) => return topics,
+                    _ => {}
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            response = admin.query(leader, request, 2, 2 * PROBE_TIMEOUT) => response,
+            topics = replaced => {
+                self.topics = topics;
+                Err(AdminError::new(ErrorKind::Unreachable, format!("broker {leader} does not respond")))
+            }
+        }
+    }
+
     /// Sends a fetch. The session is kept only if that succeeds.
     async fn send_fetch(
         &mut self,
@@ -225,7 +262,7 @@ impl Worker<'_> {
         request: &ShareFetchRequest,
         partitions: Assignment,
     ) -> Result<ShareFetchResponse> {
-        let response = self.shared.admin.query(leader, request, 2, 2 * PROBE_TIMEOUT).await?;
+        let response = self.ask(leader, request).await?;
         check(response.error_code, response.error_message.as_deref())?;
         let next_epoch = request.share_session_epoch.checked_add(1).unwrap_or(1);
         self.sessions.insert(leader, Session { next_epoch, partitions });
@@ -254,11 +291,11 @@ impl Worker<'_> {
             ..request
         };
         let response = self.send_fetch(leader, &request, partitions.clone()).await?;
-        let lock_duration = Duration::from_millis(response.acquisition_lock_timeout_ms.try_into().unwrap_or(0));
+        self.lock_ms = response.acquisition_lock_timeout_ms;
         let (mut jobs, mut failure) = (Vec::new(), None);
         for topic in response.responses {
             for data in topic.partitions {
-                match self.jobs_of(topic.topic_id, data, lock_duration).await {
+                match self.jobs_of(topic.topic_id, data).await {
                     Ok(found) => jobs.extend(found),
                     Err(error) => failure = Some(error),
                 }
@@ -267,12 +304,7 @@ impl Worker<'_> {
         failure.filter(|_| jobs.is_empty()).map_or(Ok(jobs), Err)
     }
 
-    async fn jobs_of(
-        &mut self,
-        topic_id: Uuid,
-        data: ShareFetchedPartition,
-        lock_duration: Duration,
-    ) -> Result<Vec<Job>> {
+    async fn jobs_of(&mut self, topic_id: Uuid, data: ShareFetchedPartition) -> Result<Vec<Job>> {
         let (topic, partition) = (self.topic(topic_id)?.name.clone(), data.partition_index);
         check_partition(&topic, partition, data.error_code, data.error_message.as_deref())?;
         let (mut jobs, mut gaps) = (Vec::new(), Vec::new());
@@ -284,13 +316,7 @@ impl Worker<'_> {
             for record in records.map_err(unreadable)? {
                 gaps.push(batch(next, record.offset - 1, GAP));
                 next = record.offset + 1;
-                jobs.push(Job {
-                    topic: topic.clone(),
-                    topic_id,
-                    record,
-                    deliveries: acquired.delivery_count,
-                    lock_duration,
-                });
+                jobs.push(Job { topic: topic.clone(), topic_id, record, deliveries: acquired.delivery_count });
             }
             gaps.push(batch(next, acquired.last_offset, GAP));
         }
@@ -354,9 +380,10 @@ impl Worker<'_> {
             topics: vec![AcknowledgeTopic { topic_id, partitions }],
             ..self.acknowledge_request(session.next_epoch)
         };
-        let response = self.shared.admin.query(leader, &request, 2, PROBE_TIMEOUT).await?;
+        let response = self.ask(leader, &request).await?;
         check(response.error_code, response.error_message.as_deref())?;
         self.sessions.insert(leader, Session { next_epoch: session.next_epoch.checked_add(1).unwrap_or(1), ..session });
+        self.lock_ms = response.acquisition_lock_timeout_ms;
         let result = single(single(response.responses)?.partitions)?;
         check_partition(&name, partition_index, result.error_code, result.error_message.as_deref())
     }

@@ -186,10 +186,12 @@ impl ClientArgs {
         self.wait.unwrap_or(DEFAULT_RETRY)
     }
 
-    /// Returns what the flags alone say, for a new profile. Placeholders of config providers stay as they are.
+    /// Returns the properties of a new profile. Placeholders of config providers stay as they are.
     pub(crate) fn profile_properties(&self) -> anyhow::Result<Properties> {
         let copied = self.profile.as_deref().map(profile::existing_path).transpose()?;
-        let mut all = Self { command_config: copied.or(self.command_config.clone()), ..self.clone() }.properties()?;
+        let command_config =
+            copied.or(self.command_config.clone()).or_else(|| variable(CONFIG_VARIABLE).map(Into::into));
+        let mut all = Self { command_config, ..self.clone() }.properties()?;
         all.extend(self.bootstrap_server.clone().map(|servers| ("bootstrap.servers".to_owned(), servers)));
         Ok(all)
     }

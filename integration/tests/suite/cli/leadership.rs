@@ -19,13 +19,21 @@ fn wait_for_leaders(cli: &Cli, topic: &str, is_right: impl Fn(&Value) -> bool) {
 #[test]
 fn a_broker_in_maintenance_leads_nothing_and_keeps_its_replicas() {
     let (mut cluster, cli) = start_cluster(&[]);
-    cli.ok("topic create t -p 6 -r 2");
+    cli.fails("cluster maintenance 2,3", 1, "only 1 of 3 voters");
+    cli.ok("cluster maintenance 2,3 --end");
+    cli.ok("topic create t -p 6 -r 2 -c min.insync.replicas=2");
+    cli.fails("cluster maintenance 3", 1, "would refuse acks=all writes");
+    cli.ok("topic alter t -c min.insync.replicas=1");
+    cli.ok("cluster maintenance 3 --end");
     let (leaders, replicas) = (field(&cli, "t", "leader"), field(&cli, "t", "replicas"));
     cli.fails("cluster maintenance 9", 5, "not registered");
     cli.ok("cluster maintenance 3");
     assert!(leaders.contains(&json!(3)) && !field(&cli, "t", "leader").contains(&json!(3)));
     cli.shows("cluster status", "brokers are in maintenance, so the balancer does not replace their replicas: 3");
     cli.fails("cluster elect-leaders", 1, "");
+    cli.ok("topic create lone -p 3 -r 1");
+    assert!(!field(&cli, "lone", "leader").contains(&json!(3)));
+    cli.ok("topic delete lone -y");
     cli.ok("topic create new -p 3 -r 3");
     wait_for_leaders(&cli, "new", |leader| leader != 3);
 
@@ -86,4 +94,16 @@ fn leaders_stay_in_the_preferred_rack() {
     wait_for_leaders(&cli, "t", |leader| leader == 3);
     cli.ok("topic alter t -c preferred.leader.rack=rack-9");
     cli.shows("cluster doctor", "topics prefer a leader rack that has no broker: t (rack-9)");
+}
+
+#[test]
+fn another_replica_in_the_preferred_rack_takes_over() {
+    let (cluster, cli) = start_cluster(&["broker.rack=rack-{id}"]);
+    let _added = cluster.start_controller(4, &["broker.rack=rack-1"]).unwrap();
+    cli.ok("cluster wait --brokers 4");
+    cli.ok("topic create t -r 3 -c preferred.leader.rack=rack-1");
+    cli.ok("cluster move t --to 1,2,4");
+    cli.ok("cluster elect-leaders");
+    cli.ok("cluster maintenance 1");
+    assert_eq!(field(&cli, "t", "leader"), [4]);
 }

@@ -26,6 +26,24 @@ fn several_topics_a_pattern_and_a_range_are_consumed() {
 }
 
 #[test]
+fn later_topics_and_partitions_are_read_from_their_start() {
+    let (_node, cli) = start();
+    cli.pipe("topic produce t1", "old");
+    let readers = ["", "-g alone", "-g joined --join"]
+        .map(|flags| cli.spawn(&format!("topic consume -r t.* -o -1 {flags}"), &[]));
+    let all_print = |text| readers.iter().for_each(|reader| reader.prints(text));
+    all_print("old\n");
+    cli.pipe("topic produce t2", "a\nb");
+    all_print("a\nb\n");
+    cli.ok("topic alter t1 -p 2 -y");
+    cli.pipe("topic produce t1 -p 1", "c\nd");
+    all_print("c\nd\n");
+    cli.ok("topic delete t2 -y");
+    cli.pipe("topic produce t2", "e\nf\ng");
+    all_print("e\nf\ng\n");
+}
+
+#[test]
 fn members_share_partitions_and_print_each_record_once() {
     let (_node, cli) = start();
     cli.ok("cluster config set --group g consumer.heartbeat.interval.ms=5000");

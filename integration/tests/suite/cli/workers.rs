@@ -91,6 +91,46 @@ fn a_long_job_keeps_its_lock_across_a_failover_and_a_signal() {
 }
 
 #[test]
+fn a_job_keeps_its_lock_when_its_leader_freezes() {
+    let (mut cluster, cli) = start_cluster(&[]);
+    let other = Cli::of(cluster.node(2));
+    cli.ok("queue create jobs -r 3 --lock-duration 9s");
+    cli.ok("cluster move jobs --to 1,2,3");
+    cli.ok("cluster elect-leaders");
+    cli.ok("queue send jobs long");
+    let worker = cli.spawn("queue work jobs -n 1", &["sh", "-c", "echo began; sleep 20"]);
+    worker.prints("began");
+    cluster.node(1).signal(rustix::process::Signal::STOP).unwrap();
+    wait_until("a new leader", || {
+        let leader = goatq_integration::cluster::partition(&cluster.nodes[1], "jobs", 0)?.map(|found| found.leader_id);
+        Ok(leader.filter(|id| *id > 1))
+    })
+    .unwrap();
+    assert_eq!(worker.ends_with(0), "began\njob jobs-0@0 accepted (exit status: 0, delivery 1)\n");
+    assert_eq!(other.ok("queue peek jobs"), "");
+}
+
+#[test]
+fn a_command_that_outlives_its_worker_reads_the_whole_job() {
+    let (_node, cli) = start();
+    cli.ok("queue create jobs");
+    cli.pipe("queue send jobs --file -", "x".repeat(900_000));
+    cli.spawn("queue work jobs", &["sh", "-c", "kill -9 $PPID; wc -c"]).prints("900000");
+}
+
+#[test]
+fn a_release_takes_each_job_once_and_a_shorter_lock_is_renewed_sooner() {
+    let (_node, cli) = start();
+    cli.ok("queue create jobs --backoff 0 --lock-duration 15s");
+    cli.ok("queue send jobs a");
+    assert_eq!(cli.ok("queue receive jobs -n 9 --outcome release --idle-timeout 1s"), "a\n");
+    let worker = cli.spawn("queue work jobs -j 2 --idle-timeout 1s", &["sh", "-c", "cat; echo; sleep 11"]);
+    worker.prints("a\n");
+    cli.ok("queue alter jobs --lock-duration 4s");
+    assert_eq!(worker.ends_with(0), "a\njob jobs-0@0 accepted (exit status: 0, delivery 2)\n");
+}
+
+#[test]
 fn concurrent_workers_run_each_job_of_every_leader_once() {
     let (_cluster, cli) = start_cluster(&[]);
     cli.ok("queue create jobs -p 6 -r 3");
@@ -107,14 +147,17 @@ fn each_command_needs_its_own_rights() {
     let (root, sender, worker) =
         (secured.login("root", "secret"), secured.add_user("sender"), secured.add_user("worker"));
     root.ok("queue create jobs");
-    sender.fails("queue send jobs a", 4, "ACL on the topic");
+    sender.fails("queue send jobs a -t jobs", 4, "ACL on the topic");
     root.ok("acl create --allow-principal sender --producer --topic jobs");
-    sender.ok("queue send jobs a b");
+    sender.fails("queue send jobs a", 4, "name it with --topic");
+    sender.ok("queue send jobs a b -t jobs");
     sender.fails("queue peek jobs", 4, "ACL on the group");
     sender.fails("queue receive jobs", 4, "ACL on the group");
     sender.spawn("queue work jobs", &["true"]).ends_with(4);
     root.ok("acl create --allow-principal worker --operation read --group jobs");
     root.ok("acl create --allow-principal worker --operation describe --topic jobs");
+    worker.fails("queue peek jobs", 4, "ACL on the group");
+    root.ok("acl create --allow-principal worker --operation describe-configs --group jobs");
     worker.fails("queue peek jobs", 4, "ACL on the topic");
     worker.fails("queue receive jobs", 4, "ACL on the topic");
     root.ok("acl create --allow-principal worker --operation read --topic jobs");

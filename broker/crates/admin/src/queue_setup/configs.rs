@@ -44,7 +44,7 @@ pub fn if_found<T>(result: crate::Result<T>) -> crate::Result<Option<T>> {
     unless(ErrorKind::NotFound, result)
 }
 
-pub(crate) fn if_allowed<T>(result: crate::Result<T>) -> crate::Result<Option<T>> {
+pub(super) fn if_allowed<T>(result: crate::Result<T>) -> crate::Result<Option<T>> {
     unless(ErrorKind::Denied, result)
 }
 

@@ -54,10 +54,22 @@ fn overrides(mut entries: Vec<ConfigEntry>) -> Vec<ConfigEntry> {
     entries
 }
 
+/// Returns the host and path of a URL without its scheme.
+fn place(url: &str) -> &str {
+    match url.rsplit_once('@').unwrap_or(("", url)) {
+        // Either the password has a `?`, or the query has an `@`.
+        (before, _) if before.contains('?') => "(hidden)",
+        (_, rest) => rest.split('?').next().unwrap_or_default(),
+    }
+}
+
 /// Removes the user information and the query from the URLs in all texts, because they may hold credentials.
 fn redact(value: &mut Value, url: &regex::Regex) {
     match value {
-        Value::String(text) if text.contains("://") => *text = url.replace_all(text, "://$place").into_owned(),
+        Value::String(text) if text.contains("://") => {
+            *text =
+                url.replace_all(text, |found: &regex::Captures<'_>| format!("://{}", place(&found[1]))).into_owned();
+        }
         Value::Array(items) => items.iter_mut().for_each(|item| redact(item, url)),
         Value::Object(fields) => fields.values_mut().for_each(|field| redact(field, url)),
         _ => {}
@@ -104,7 +116,7 @@ async fn collect(admin: &Admin, now: Timestamp) -> anyhow::Result<(Value, BTreeM
         }
     }
     bundle["missing"] = json!(missing);
-    redact(&mut bundle, &regex::Regex::new(r"://(?:[^\s,]*@)?(?<place>[^\s?,]*)(?:\?\S*)?")?);
+    redact(&mut bundle, &regex::Regex::new(r"://(\S*)")?);
     Ok((bundle, missing))
 }
 
@@ -128,5 +140,17 @@ impl Bundle {
             })?;
         }
         Ok(crate::exit::success_if(missing.is_empty()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_host_and_path_of_a_url_remain() {
+        assert_eq!(place("host:1,SSL://other:2"), "host:1,SSL://other:2");
+        assert_eq!(place("user:a,b@c@host/keys?key=d"), "host/keys");
+        assert_eq!(place("host/keys?key=a@b"), "(hidden)");
     }
 }

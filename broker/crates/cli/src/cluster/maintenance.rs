@@ -1,10 +1,11 @@
 //! `goatq cluster maintenance`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 
 use anyhow::ensure;
 use clap::Args;
+use goatq_admin::configs::value_of;
 use goatq_admin::elections::ElectionType;
 use goatq_admin::topics::Partition;
 use goatq_admin::{Admin, AdminError, ErrorKind};
@@ -89,7 +90,35 @@ impl Maintenance {
             count(left.len(), "partition"),
             Vec::from_iter(examples).join(", ")
         );
+        self.check_others(admin, maintained).await?;
         self.args.note("No leaderships are left to move.");
+        Ok(())
+    }
+
+    /// Fails if the quorum or `acks=all` writes need the brokers.
+    async fn check_others(&self, admin: &Admin, maintained: &BTreeSet<i32>) -> anyhow::Result<()> {
+        const REMEDY: &str = "Do not stop them until the other nodes are back, and out of maintenance";
+        let voters = admin.quorum().await?.voters;
+        let others = voters.iter().filter(|voter| voter.responsive && !maintained.contains(&voter.id)).count();
+        ensure!(
+            others * 2 > voters.len() || !voters.iter().any(|voter| self.ids.contains(&voter.id)),
+            "without the brokers, only {others} of {} voters would run. {REMEDY}",
+            voters.len()
+        );
+        let configs = BTreeMap::from_iter(admin.all_topic_configs().await?);
+        for topic in admin.topics(None).await? {
+            let Some(entries) = configs.get(&topic.name) else { continue };
+            let minimum = value_of(entries.as_ref().map_err(Clone::clone)?, "min.insync.replicas").unwrap_or(1);
+            for Partition { partition, replicas, isr, .. } in &topic.partitions {
+                let others = isr.iter().filter(|id| !maintained.contains(id)).count();
+                ensure!(
+                    others >= replicas.len().min(minimum) || !isr.iter().any(|id| self.ids.contains(id)),
+                    "without the brokers, {}-{partition} would refuse acks=all writes, because its \
+                     min.insync.replicas is {minimum}. {REMEDY}, or add replicas",
+                    topic.name
+                );
+            }
+        }
         Ok(())
     }
 

@@ -18,7 +18,7 @@ use crate::table::count;
 use crate::topic::format::Format;
 use crate::{output, parse, signals};
 
-/// The most jobs that `receive` holds at a time.
+/// The most jobs that `receive` takes in one request.
 const MAX_JOBS: u64 = 100;
 /// The least time for which a worker waits for the group to give it partitions.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
@@ -166,21 +166,40 @@ impl Receive {
             Outcome::Release => Acknowledgement::Release,
             Outcome::Reject => Acknowledgement::Reject,
         };
-        let mut received = 0;
+        let (mut received, mut held) = (0, Vec::new());
+        let mut release_at = None;
         while received < self.count {
             let max_jobs = (self.count - received).min(MAX_JOBS) as usize;
-            let jobs = next_jobs(worker, max_jobs, Some(self.idle_timeout), stop).await?;
+            let left = release_at.map_or(Duration::MAX, |at: Instant| at.saturating_duration_since(Instant::now()));
+            if left.is_zero() {
+                eprintln!("warning: stopping after {}, before their locks end", count(held.len(), "job"));
+                break;
+            }
+            let mut jobs = next_jobs(worker, max_jobs, Some(self.idle_timeout.min(left)), stop).await?;
             let mut printed = 0;
             while printed < jobs.len().min(max_jobs) && self.output.print(args, &(&jobs[printed]).into())? {
                 printed += 1;
             }
-            let settled = worker.acknowledge(&jobs[..printed], acknowledgement).await;
-            settled.with_context(|| format!("the last {} may be delivered again", count(printed, "job")))?;
+            let is_last = jobs.is_empty() || printed < jobs.len();
+            jobs.truncate(printed);
             received += printed as u64;
-            if jobs.is_empty() || printed < jobs.len() {
+            if self.outcome == Outcome::Release {
+                // A released job would come back at once, so all are released at the end.
+                release_at.get_or_insert(Instant::now() + worker.lock_duration() / 2);
+                held.extend(jobs.into_iter().map(Job::without_content));
+            } else {
+                settle(worker, &jobs, acknowledgement).await?;
+            }
+            if is_last {
                 break;
             }
         }
+        settle(worker, &held, acknowledgement).await?;
         Ok(received)
     }
+}
+
+async fn settle(worker: &mut Worker<'_>, jobs: &[Job], acknowledgement: Acknowledgement) -> anyhow::Result<()> {
+    let settled = worker.acknowledge(jobs, acknowledgement).await;
+    settled.with_context(|| format!("the last {} may be delivered again", count(jobs.len(), "job")))
 }

@@ -86,9 +86,9 @@ impl Send {
 
     async fn topic(&self, admin: &Admin) -> anyhow::Result<String> {
         let read = match topics_of(admin, &self.queue).await {
-            // A producer needs no right on the group.
+            // A producer that names the topic needs no right on the group.
             Err(error) if error.kind == ErrorKind::Denied => {
-                return Ok(self.topic.as_ref().unwrap_or(&self.queue).clone());
+                return self.topic.clone().ok_or(error).context("cannot find the queue's topic; name it with --topic");
             }
             read => Vec::from_iter(read?),
         };

@@ -4,21 +4,24 @@
 
 use std::cell::Cell;
 use std::ffi::{OsStr, OsString};
-use std::io::Write;
+use std::fs::File;
+use std::io::{self, Seek, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::CommandExt;
-use std::process::{Command, ExitCode, ExitStatus, Stdio};
+use std::path::Path;
+use std::process::{Command, ExitCode, ExitStatus};
 use std::time::Duration;
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use clap::{Args, value_parser};
 use futures_util::future::join_all;
 use goatq_admin::worker::{Acknowledgement, Job, Worker};
 use goatq_admin::{Admin, ErrorKind};
+use rustix::fs::{Access, access};
 use rustix::process::Signal;
 use serde_json::json;
 use tokio::sync::oneshot;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::receive::{JsonJob, next_jobs};
@@ -65,7 +68,7 @@ pub struct Work {
     json_input: bool,
 }
 
-type Exit = oneshot::Receiver<std::io::Result<ExitStatus>>;
+type Exit = oneshot::Receiver<io::Result<ExitStatus>>;
 
 /// What the workers of one command share.
 struct Run<'a> {
@@ -74,18 +77,44 @@ struct Run<'a> {
     stop: CancellationToken,
     /// The jobs that may still be asked for.
     remaining: Cell<u64>,
+    running: Cell<u16>,
+    last_finished: Cell<Option<Instant>>,
 }
 
 fn name_of(job: &Job) -> String {
     format!("job {}-{}@{}", job.topic, job.record.partition, job.record.offset)
 }
 
+/// Returns a nameless file. From a pipe, a command that outlives the worker would read a part of its job.
+fn input_file(content: &[u8]) -> io::Result<File> {
+    #[cfg(target_os = "linux")]
+    let mut file = File::from(rustix::fs::memfd_create("job", rustix::fs::MemfdFlags::CLOEXEC)?);
+    #[cfg(not(target_os = "linux"))]
+    let mut file = tempfile::tempfile()?;
+    file.write_all(content)?;
+    file.rewind()?;
+    Ok(file)
+}
+
+fn is_runnable(program: &OsStr) -> bool {
+    let is_executable = |path: &Path| path.is_file() && access(path, Access::EXEC_OK).is_ok();
+    if program.as_bytes().contains(&b'/') {
+        return is_executable(program.as_ref());
+    }
+    let folders = std::env::var_os("PATH");
+    folders.is_none_or(|folders| std::env::split_paths(&folders).any(|folder| is_executable(&folder.join(program))))
+}
+
 impl Work {
     pub(super) async fn run(&self, admin: &Admin, args: &ClientArgs) -> anyhow::Result<ExitCode> {
+        // A worker that is restarted with a mistyped program must not use up the deliveries of jobs.
+        let program = &self.command[0];
+        ensure!(is_runnable(program), "cannot run {}: it is not found, or not executable", program.display());
         let topics = topics_of(admin, &self.queue).await?;
         // A failed worker stops the others, which must not count as the first signal.
         let stop = signals::graceful()?.child_token();
-        let run = Run { flags: self, args, stop, remaining: Cell::new(self.count.unwrap_or(u64::MAX)) };
+        let remaining = Cell::new(self.count.unwrap_or(u64::MAX));
+        let run = Run { flags: self, args, stop, remaining, running: Cell::new(0), last_finished: Cell::new(None) };
         let workers = (0..self.concurrency).map(async |_| {
             let result = admin.with_worker(&self.queue, &topics, async |worker| run.work(worker).await).await;
             result.inspect_err(|_| run.stop.cancel())
@@ -98,7 +127,7 @@ impl Work {
     fn start(&self, job: &Job) -> anyhow::Result<(ChildGroup, Exit)> {
         let (program, record) = (&self.command[0], &job.record);
         let mut command = Command::new(program);
-        command.args(&self.command[1..]).stdin(Stdio::piped()).process_group(0);
+        command.args(&self.command[1..]).process_group(0);
         command.env("GOATQ_JOB_QUEUE", &self.queue).env("GOATQ_JOB_TOPIC", &job.topic);
         command
             .env("GOATQ_JOB_PARTITION", record.partition.to_string())
@@ -111,23 +140,28 @@ impl Work {
             true => (serde_json::to_string(&JsonJob::from(job))? + "\n").into(),
             false => record.value.clone().unwrap_or_default(),
         };
+        command.stdin(input_file(&input).context("cannot store the job for the command")?);
         let mut child = command.spawn().with_context(|| format!("cannot run {}", program.display()))?;
-        let (group, mut stdin, (exited, exit)) = (ChildGroup::of(&child), child.stdin.take(), oneshot::channel());
-        let thread = || std::thread::Builder::new().name("job".into());
-        // The command need not read its input.
-        thread().spawn(move || stdin.as_mut().map(|stdin| stdin.write_all(&input)))?;
-        thread().spawn(move || exited.send(child.wait()))?;
+        let group = ChildGroup::of(&child);
+        let (exited, exit) = oneshot::channel();
+        std::thread::Builder::new().name("job".into()).spawn(move || exited.send(child.wait()))?;
         Ok((group, exit))
     }
 }
 
 impl Run<'_> {
+    /// The idle timeout counts from the last job of any worker.
+    fn idle_time_left(&self) -> Option<Duration> {
+        let idle = self.last_finished.get().map_or(Duration::ZERO, |finished| finished.elapsed());
+        self.flags.idle_timeout.map(|timeout| timeout.saturating_sub(idle))
+    }
+
     async fn work(&self, worker: &mut Worker<'_>) -> anyhow::Result<()> {
         while let Some(remaining) = self.remaining.get().checked_sub(1) {
             self.remaining.set(remaining);
-            let jobs = match next_jobs(worker, 1, self.flags.idle_timeout, &self.stop).await {
+            let jobs = match next_jobs(worker, 1, self.idle_time_left(), &self.stop).await {
                 Err(error) if error.is_transient() && self.flags.idle_timeout.is_none() => {
-                    eprintln!("warning: {}; retrying", escape(&error.to_string()));
+                    eprintln!("warning: {}; retrying", escape(&error.to_string().replace('\n', "; ")));
                     self.remaining.set(self.remaining.get() + 1);
                     self.stop.run_until_cancelled(sleep(RECONNECT_DELAY)).await;
                     continue;
@@ -136,10 +170,16 @@ impl Run<'_> {
             };
             if jobs.is_empty() {
                 self.remaining.set(self.remaining.get() + 1);
-                break;
+                let was_busy = self.last_finished.get().is_some() && self.idle_time_left() != Some(Duration::ZERO);
+                if self.stop.is_cancelled() || (self.running.get() == 0 && !was_busy) {
+                    break;
+                }
             }
             for job in jobs {
+                self.running.set(self.running.get() + 1);
                 self.run_job(worker, job).await?;
+                self.running.set(self.running.get() - 1);
+                self.last_finished.set(Some(Instant::now()));
             }
         }
         Ok(())
@@ -203,7 +243,8 @@ async fn wait_for_exit(
 
 /// Renews a job's lock three times per duration. A request in flight is completed, so that the session stays intact.
 async fn renew(worker: &mut Worker<'_>, job: &Job, finished: &CancellationToken) {
-    while finished.run_until_cancelled(sleep((job.lock_duration / 3).max(MIN_RENEWAL_INTERVAL))).await.is_some() {
+    let interval = |worker: &Worker<'_>| (worker.lock_duration() / 3).max(MIN_RENEWAL_INTERVAL);
+    while finished.run_until_cancelled(sleep(interval(worker))).await.is_some() {
         let Err(error) = worker.acknowledge(std::slice::from_ref(job), Acknowledgement::Renew).await else { continue };
         let reason = escape(&error.to_string());
         eprintln!("warning: cannot renew the lock of {}, so another worker may get it: {reason}", name_of(job));

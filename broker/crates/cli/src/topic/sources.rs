@@ -49,6 +49,8 @@ pub(super) struct Sources<'a> {
     patterns: Option<RegexSet>,
     /// The topics that match, as of the last look.
     topics: Vec<Topic>,
+    /// The partition counts by topic id when the command began. Later partitions are read from their start.
+    first_partitions: BTreeMap<String, usize>,
     next_discovery: Instant,
     open: BTreeMap<String, Source>,
     membership: Option<Membership>,
@@ -63,10 +65,20 @@ impl<'a> Sources<'a> {
         let patterns = patterns.map_err(|error| usage(format!("invalid regular expression: {error}")))?;
         let group = selection.group.filter(|_| selection.joins);
         let membership = group.map(|group| Membership::new(group, GroupType::Consumer, BTreeSet::new())).transpose()?;
-        let (topics, open, assignment) = Default::default();
-        let mut sources =
-            Self { admin, selection, patterns, topics, next_discovery: Instant::now(), open, membership, assignment };
+        let (topics, first_partitions, open, assignment) = Default::default();
+        let mut sources = Self {
+            admin,
+            selection,
+            patterns,
+            topics,
+            first_partitions,
+            next_discovery: Instant::now(),
+            open,
+            membership,
+            assignment,
+        };
         sources.discover(sources.selection.from).await?;
+        sources.first_partitions = sources.topics.iter().map(|it| (it.id.clone(), it.partitions.len())).collect();
         if sources.topics.is_empty() {
             let message = "no topic matches; a pattern must match the whole name, as 'orders.*' does";
             if sources.stops_at_end() {
@@ -107,6 +119,12 @@ impl<'a> Sources<'a> {
             self.topics.retain(|topic| !topic.internal && patterns.is_match(&topic.name));
         }
         self.next_discovery = Instant::now() + DISCOVERY_INTERVAL;
+        for topic in &self.topics {
+            if self.open.get(&topic.name).is_some_and(|source| source.cursor.topic_id.as_ref() != Some(&topic.id)) {
+                eprintln!("warning: topic {} was deleted and created again", topic.name);
+                self.open.remove(&topic.name);
+            }
+        }
         if let Some(membership) = &mut self.membership {
             let names = self.topics.iter().map(|topic| topic.name.clone()).collect();
             if std::mem::replace(&mut membership.topics, names) != membership.topics {
@@ -115,23 +133,22 @@ impl<'a> Sources<'a> {
             return Ok(());
         }
         for topic in &self.topics {
-            match self.open.get_mut(&topic.name) {
-                Some(source) if self.selection.partitions.is_empty() && source.plan.is_none() => {
-                    topic
-                        .indexes()
-                        .into_iter()
-                        .for_each(|partition| _ = source.cursor.next.entry(partition).or_insert(0));
-                }
-                Some(_) => {}
-                None => _ = self.open.insert(topic.name.clone(), self.open_topic(&topic.name, from).await?),
+            let known = self.open.get(&topic.name).map(|source| source.cursor.next.clone());
+            let has_grown = |next: &BTreeMap<i32, i64>| next.len() < topic.partitions.len();
+            if known.as_ref().is_none_or(|next| self.selection.partitions.is_empty() && has_grown(next)) {
+                let mut source = self.open_topic(topic, from).await?;
+                source.cursor.next.extend(known.unwrap_or_default());
+                self.open.insert(topic.name.clone(), source);
             }
         }
         Ok(())
     }
 
-    async fn open_topic(&self, topic: &str, from: Position) -> anyhow::Result<Source> {
+    async fn open_topic(&self, topic: &Topic, from: Position) -> anyhow::Result<Source> {
+        let Topic { name: topic, id, .. } = topic;
         let Selection { partitions, read_committed, until, group, .. } = self.selection;
         let mut cursor = self.admin.seek(topic, partitions, from, read_committed).await?;
+        cursor.topic_id = Some(id.clone());
         let mut plan = None;
         if let Some(group) = group {
             let selection =
@@ -174,9 +191,12 @@ impl<'a> Sources<'a> {
             let (partitions, Selection { from, read_committed, .. }) =
                 (Vec::from_iter(assigned.clone()), &self.selection);
             let mut cursor = self.admin.seek(&topic.name, &partitions, *from, *read_committed).await?;
+            cursor.topic_id = Some(topic.id.clone());
             let own = earlier.remove(&topic.name).map(|source| source.cursor.next).unwrap_or_default();
+            let first_count = self.first_partitions.get(&topic.id).copied().unwrap_or(0);
             for (partition, next) in &mut cursor.next {
-                *next = *own.get(partition).or(committed.get(&(topic.name.clone(), *partition))).unwrap_or(next);
+                let start = if (*partition as usize) < first_count { *next } else { 0 };
+                *next = *own.get(partition).or(committed.get(&(topic.name.clone(), *partition))).unwrap_or(&start);
             }
             self.open.insert(
                 topic.name.clone(),
