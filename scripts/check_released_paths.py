@@ -2,6 +2,7 @@
 """Checks that every public Rust path of a release still resolves, and that no exhaustive type has grown.
 
     check_released_paths.py check [CARGO_BUILD_ARGUMENT...]   compiles a use of each path in released/*.txt
+    check_released_paths.py surface DOC_FOLDER                checks that rustdoc shows only listed items
     check_released_paths.py record CHECKOUT                   prints the list of the release in that directory
 
 A line of a list has a kind, a path and the members of that item: `.field`, `Variant`, `Variant.field`, `function()` or
@@ -10,6 +11,7 @@ A line of a list has a kind, a path and the members of that item: `.field`, `Var
 
 import json
 import os
+import re
 import subprocess
 import sys
 import tempfile
@@ -155,11 +157,26 @@ def broken(promises: list[tuple[str, str]], libraries: dict[str, Path]) -> list[
     return errors
 
 
+def released_lines() -> list[str]:
+    files = sorted((ROOT / "scripts/released").glob("*.txt"))
+    return sorted({line for file in files for line in file.read_text().splitlines()})
+
+
+def check_surface(folder: Path) -> None:
+    listed = {line.split()[1] for line in released_lines()}
+    # A list does not look into a module of another crate that is re-exported whole.
+    reexported = tuple(f"{line.split()[1]}::" for line in released_lines() if line.startswith("use "))
+    for crate in CRATES:
+        index = (folder / crate / "all.html").read_text().partition('id="main-content"')[2]
+        shown = {f"{crate}::{path}" for path in re.findall(r'<li><a href="[^"]+">([\w:]+)</a>', index)}
+        if not shown:
+            sys.exit(f"The check is broken: it finds no item of {crate}")
+        if added := sorted(path for path in shown - listed if not path.startswith(reexported)):
+            sys.exit("\n".join(["Mark these #[doc(hidden)], or promise them in scripts/released/:", *added]))
+
+
 def check(libraries: dict[str, Path]) -> None:
-    lines = [
-        line for file in sorted((ROOT / "scripts/released").glob("*.txt")) for line in file.read_text().splitlines()
-    ]
-    promises = [promise for line in lines for promise in uses(line)]
+    promises = [promise for line in released_lines() for promise in uses(line)]
     # These must fail. They show that the compiler went through every pass, despite the inference errors.
     planted = [*uses("enum! std::cmp::Ordering Less absent()"), *uses("struct std::string::String .vec")]
     errors = broken(promises + planted, libraries)
@@ -175,6 +192,8 @@ if __name__ == "__main__":
     match sys.argv[1:]:
         case ["check", *cargo_arguments]:
             check(built_libraries(cargo_arguments))
+        case ["surface", directory]:
+            check_surface(Path(directory))
         case ["record", directory]:
             record(Path(directory))
         case _:
