@@ -282,7 +282,7 @@ const NO_RECORDS: &str = "
     max.compaction.lag.ms max.decompressed.message.bytes max.message.bytes message.timestamp.after.max.ms
     message.timestamp.before.max.ms message.timestamp.type min.cleanable.dirty.ratio min.compaction.lag.ms
     min.insync.replicas preallocate queue.deduplication.max.records queue.deduplication.window.ms
-    queue.delivery.delay.ms queue.strict.headers
+    preferred.leader.rack queue.delivery.delay.ms queue.strict.headers remote.copy.lag.bytes remote.copy.lag.ms
     retention.bytes retention.ms segment.bytes segment.index.bytes segment.jitter.ms segment.ms
     unclean.leader.election.enable
     key.schema.validation key.subject.name.strategy value.schema.validation value.subject.name.strategy
