@@ -28,6 +28,25 @@ pub struct NewRecord {
     pub headers: Vec<(String, Option<Bytes>)>,
 }
 
+/// A record in the JSON of the commands and the console. `P` has the forms of a key or value.
+#[derive(serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RecordInput<P> {
+    pub partition: Option<i32>,
+    pub timestamp: Option<i64>,
+    pub key: Option<P>,
+    pub value: Option<P>,
+    #[serde(default = "Vec::new")]
+    pub headers: Vec<Header<P>>,
+}
+
+#[derive(serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Header<P> {
+    pub key: String,
+    pub value: Option<P>,
+}
+
 #[derive(Debug, Clone, Copy, Default, Serialize)]
 pub struct Produced {
     pub partition: i32,

@@ -6,7 +6,7 @@ use axum::response::Response;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
-use goatq_admin::produce::NewRecord;
+use goatq_admin::produce::{NewRecord, RecordInput};
 use goatq_admin::schemas::codec::{Encoder, Part};
 use goatq_admin::{Admin, AdminError, ErrorKind};
 use serde::Deserialize;
@@ -36,24 +36,6 @@ struct JsonPayload {
     message: Option<String>,
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Header {
-    key: String,
-    value: Option<Payload>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct RecordInput {
-    partition: Option<i32>,
-    timestamp: Option<i64>,
-    key: Option<Payload>,
-    value: Option<Payload>,
-    #[serde(default)]
-    headers: Vec<Header>,
-}
-
 /// The subject, version and id that a payload asks for.
 type Choice = (String, Option<i32>, Option<i32>);
 
@@ -67,7 +49,7 @@ struct Conversion<'a> {
 }
 
 impl Conversion<'_> {
-    async fn record(&mut self, input: RecordInput, now_ms: i64) -> goatq_admin::Result<NewRecord> {
+    async fn record(&mut self, input: RecordInput<Payload>, now_ms: i64) -> goatq_admin::Result<NewRecord> {
         let timestamp = input.timestamp.unwrap_or(now_ms);
         if timestamp < 0 {
             return Err(refusal(format!("timestamp {timestamp} is negative")));
@@ -120,7 +102,7 @@ fn refusal(message: impl Into<String>) -> AdminError {
 }
 
 pub(super) async fn produce(call: &Call) -> Result<Response> {
-    let (inputs, topic): (Vec<RecordInput>, _) = (call.body()?, call.parameter("topic")?);
+    let (inputs, topic): (Vec<RecordInput<Payload>>, _) = (call.body()?, call.parameter("topic")?);
     let count = inputs.len();
     if count > MAX_RECORDS {
         return Err(invalid(format!("the request has {count} records; the limit is {MAX_RECORDS}")));

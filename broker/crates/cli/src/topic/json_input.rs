@@ -4,7 +4,7 @@ use anyhow::{Context, bail, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
-use goatq_admin::produce::NewRecord;
+use goatq_admin::produce::{NewRecord, RecordInput};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
@@ -28,24 +28,6 @@ enum Payload {
     Binary { base64: String },
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Header {
-    key: String,
-    value: Option<Payload>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Record {
-    partition: Option<i32>,
-    timestamp: Option<i64>,
-    key: Option<Payload>,
-    value: Option<Payload>,
-    #[serde(default)]
-    headers: Vec<Header>,
-}
-
 fn bytes(payload: Option<Payload>) -> anyhow::Result<Option<Bytes>> {
     Ok(match payload {
         None => None,
@@ -64,7 +46,7 @@ pub(super) fn parse(line: &[u8], now_ms: i64) -> anyhow::Result<NewRecord> {
         fields.contains_key("value"),
         "the object has no field \"value\"; leave out --from-json to write it as it is"
     );
-    let Record { partition, timestamp, key, value, headers } = serde_json::from_value(fields.into())?;
+    let RecordInput { partition, timestamp, key, value, headers } = serde_json::from_value(fields.into())?;
     let timestamp = match timestamp {
         None | Some(-1) => now_ms,
         Some(negative @ ..0) => bail!("timestamp {negative} is negative"),
