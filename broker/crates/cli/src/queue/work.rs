@@ -4,6 +4,7 @@
 
 use std::cell::Cell;
 use std::ffi::{OsStr, OsString};
+use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, Seek, Write};
 use std::os::unix::ffi::OsStrExt;
@@ -85,6 +86,12 @@ fn name_of(job: &Job) -> String {
     format!("job {}-{}@{}", job.topic, job.record.partition, job.record.offset)
 }
 
+/// Prints a line with one write, so that the output of a running command cannot land inside it.
+fn report(line: impl Display) {
+    // Jobs go on when nobody reads the reports.
+    let _ = io::stderr().write_all(format!("{line}\n").as_bytes());
+}
+
 /// Returns a nameless file. From a pipe, a command that outlives the worker would read a part of its job.
 fn input_file(content: &[u8]) -> io::Result<File> {
     #[cfg(target_os = "linux")]
@@ -161,7 +168,7 @@ impl Run<'_> {
             self.remaining.set(remaining);
             let jobs = match next_jobs(worker, 1, self.idle_time_left(), &self.stop).await {
                 Err(error) if error.is_transient() && self.flags.idle_timeout.is_none() => {
-                    eprintln!("warning: {}; retrying", escape(&error.to_string().replace('\n', "; ")));
+                    report(format_args!("warning: {}; retrying", escape(&error.to_string().replace('\n', "; "))));
                     self.remaining.set(self.remaining.get() + 1);
                     self.stop.run_until_cancelled(sleep(RECONNECT_DELAY)).await;
                     continue;
@@ -208,18 +215,18 @@ impl Run<'_> {
         // Standard output belongs to the command.
         if self.args.json {
             let (partition, offset) = (job.record.partition, job.record.offset);
-            eprintln!(
-                "{}",
-                json!({
-                    "topic": job.topic, "partition": partition, "offset": offset, "delivery_count": job.deliveries,
-                    "exit_code": status.and_then(|status| status.code()), "outcome": outcome, "error": error,
-                })
-            );
+            report(json!({
+                "topic": job.topic, "partition": partition, "offset": offset, "delivery_count": job.deliveries,
+                "exit_code": status.and_then(|status| status.code()), "outcome": outcome, "error": error,
+            }));
         } else if let Some(error) = error {
             let error = escape(&error.to_string());
-            eprintln!("warning: {} ({cause}) could not be {outcome}, and may run again: {error}", name_of(&job));
+            report(format_args!(
+                "warning: {} ({cause}) could not be {outcome}, and may run again: {error}",
+                name_of(&job)
+            ));
         } else {
-            eprintln!("{} {outcome} ({cause}, delivery {})", name_of(&job), job.deliveries);
+            report(format_args!("{} {outcome} ({cause}, delivery {})", name_of(&job), job.deliveries));
         }
         Ok(())
     }
@@ -247,7 +254,10 @@ async fn renew(worker: &mut Worker<'_>, job: &Job, finished: &CancellationToken)
     while finished.run_until_cancelled(sleep(interval(worker))).await.is_some() {
         let Err(error) = worker.acknowledge(std::slice::from_ref(job), Acknowledgement::Renew).await else { continue };
         let reason = escape(&error.to_string());
-        eprintln!("warning: cannot renew the lock of {}, so another worker may get it: {reason}", name_of(job));
+        report(format_args!(
+            "warning: cannot renew the lock of {}, so another worker may get it: {reason}",
+            name_of(job)
+        ));
         if !error.is_transient() {
             return;
         }
