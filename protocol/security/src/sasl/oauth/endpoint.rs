@@ -1,9 +1,11 @@
 //! A JWKS or token endpoint: an HTTP URL or a file.
 
+use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ureq::tls::{Certificate, RootCerts, TlsConfig};
+use reqwest::{Client, RequestBuilder, StatusCode};
+use rustls::{ClientConfig, RootCertStore};
 
 use super::excerpt;
 use crate::Properties;
@@ -15,17 +17,18 @@ const TIMEOUT_MS: u32 = 4_000;
 
 pub(super) enum Endpoint {
     File(String),
-    Http { key: &'static str, url: String, agent: ureq::Agent },
+    Http { key: &'static str, url: String, client: Client },
 }
 
 impl Endpoint {
     /// Reads the URL in the setting `key`. As in Kafka, the trust store is in the options of the login module.
     pub(super) fn new(properties: &Properties, key: &'static str, module: &LoginModule) -> Result<Self, SaslError> {
         let url = setting(properties, key).unwrap_or_default();
-        let mut config = ureq::Agent::config_builder().http_status_as_error(false).proxy(None).max_idle_connections(0);
+        // Each request has its own runtime, which its connection cannot outlive.
+        let mut client = Client::builder().no_proxy().pool_max_idle_per_host(0).user_agent("goatq").referer(false);
         match url.split_once(':') {
             Some(("file", path)) => return Ok(Self::File(path.strip_prefix("//").unwrap_or(path).replace("%20", " "))),
-            Some(("https", _)) => config = config.https_only(true),
+            Some(("https", _)) => client = client.https_only(true),
             Some(("http", _)) => {}
             _ => return Err(SaslError::Config(format!("OAUTHBEARER needs an https:, http: or file: URL in {key}"))),
         }
@@ -33,18 +36,21 @@ impl Endpoint {
         if let Some(path) = setting(properties, "https.ca.location") {
             trust.insert("ssl.truststore.location".to_owned(), path.to_owned());
         }
-        let roots = match crate::tls::trusted_certificates(&trust) {
-            Ok(roots) => roots.iter().map(|root| Certificate::from_der(root).to_owned()).collect(),
-            Err(error) if url.starts_with("https") => return Err(SaslError::Config(format!("{key}: {error}"))),
-            Err(_) => Vec::new(),
-        };
-        let tls = TlsConfig::builder()
-            .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
-            .root_certs(RootCerts::new_with_certs(&roots));
+        let invalid = |error: &dyn Error| SaslError::Config(format!("{key}: {error}"));
+        let mut roots = RootCertStore::empty();
+        match crate::tls::trusted_certificates(&trust) {
+            Ok(certificates) => _ = roots.add_parsable_certificates(certificates),
+            Err(error) if url.starts_with("https") => return Err(invalid(&error)),
+            Err(_) => {}
+        }
+        let tls = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
+        let tls = tls.with_safe_default_protocol_versions().map_err(|error| invalid(&error))?;
+        let client = client.tls_backend_preconfigured(tls.with_root_certificates(roots).with_no_client_auth());
         let timeout = |key| parsed(properties, key, TIMEOUT_MS).map(|ms| Duration::from_millis(ms.into()));
         let (connect, read) = (timeout("sasl.login.connect.timeout.ms")?, timeout("sasl.login.read.timeout.ms")?);
-        let config = config.tls_config(tls.build()).timeout_connect(Some(connect)).timeout_global(Some(connect + read));
-        Ok(Self::Http { key, url: url.to_owned(), agent: config.build().into() })
+        let client =
+            client.connect_timeout(connect).timeout(connect + read).build().map_err(|error| invalid(&error))?;
+        Ok(Self::Http { key, url: url.to_owned(), client })
     }
 
     pub(super) fn is_file(&self) -> bool {
@@ -53,21 +59,22 @@ impl Endpoint {
 
     /// Returns the file or the response body. The request is a GET, or a POST of `form`. Blocks.
     pub(super) fn read(&self, form: Option<&Form>) -> Result<String, SaslError> {
-        let (key, url, agent) = match self {
+        let (key, url, client) = match self {
             Self::File(path) => return read_text(path),
-            Self::Http { key, url, agent } => (key, url, agent),
+            Self::Http { key, url, client } => (key, url, client),
         };
-        let response = match form {
+        let request = match form {
             Some(form) => {
-                let request = agent.post(url).header("Accept", "application/json");
-                request.header("Authorization", &form.authorization).send_form(form.fields.iter().cloned())
+                let request = client.post(url).header("Accept", "application/json");
+                request.header("Authorization", &form.authorization).form(&form.fields)
             }
-            None => agent.get(url).call(),
+            None => client.get(url),
         };
-        let unavailable = |error| SaslError::Unavailable(format!("the request to {key} failed: {error}"));
-        let mut response = response.map_err(unavailable)?;
-        let body = response.body_mut().with_config().limit(MAX_DOCUMENT_BYTES).read_to_string().map_err(unavailable)?;
-        let status = response.status();
+        let (status, body) = send_blocking(request).map_err(|error| {
+            let causes = std::iter::successors(Some::<&dyn Error>(&*error), |&error| error.source());
+            let causes = Vec::from_iter(causes.map(ToString::to_string)).join(": ");
+            SaslError::Unavailable(format!("the request to {key} failed: {causes}"))
+        })?;
         if status.is_success() {
             return Ok(body);
         }
@@ -79,6 +86,33 @@ impl Endpoint {
             _ => SaslError::Unavailable(reason),
         })
     }
+}
+
+type Response = Result<(StatusCode, String), Box<dyn Error + Send + Sync>>;
+
+/// Sends a request from a new thread, because the caller's thread may already run a runtime.
+fn send_blocking(request: RequestBuilder) -> Response {
+    let thread = std::thread::Builder::new().name("oauth".into()).spawn(move || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let response = runtime.block_on(send(request));
+        // A DNS lookup that hangs must not extend the timeout.
+        runtime.shutdown_background();
+        response
+    })?;
+    thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}
+
+/// Errors leave out the URL, which may hold a secret.
+async fn send(request: RequestBuilder) -> Response {
+    let mut response = request.send().await.map_err(reqwest::Error::without_url)?;
+    let mut body = Vec::new();
+    while let Some(chunk) = response.chunk().await.map_err(reqwest::Error::without_url)? {
+        if (body.len() + chunk.len()) as u64 > MAX_DOCUMENT_BYTES {
+            return Err(format!("the response exceeds the limit of {MAX_DOCUMENT_BYTES} bytes").into());
+        }
+        body.extend_from_slice(&chunk);
+    }
+    Ok((response.status(), String::from_utf8_lossy(&body).into_owned()))
 }
 
 /// A request to a token endpoint.
