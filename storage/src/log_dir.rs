@@ -338,11 +338,13 @@ impl LogDir {
         futures_util::future::join(self.commit.run(pacing), self.run_cache()).await;
     }
 
-    /// Runs the part of [`LogDir::run`] that gets memory for the tail cache, until the commits end.
+    /// Runs the part of [`LogDir::run`] that maintains the tail cache, until the commits end.
     #[doc(hidden)]
     pub fn run_cache(&self) -> impl Future<Output = ()> + use<> {
-        let arena = self.resources.tails.arena.clone();
-        self.commit.until_stopped(async move { arena.supply_loop().await })
+        let resources = self.resources.clone();
+        self.commit.until_stopped(async move {
+            futures_util::future::join(resources.tails.arena.supply_loop(), resources.hand_over_loop()).await;
+        })
     }
 }
 

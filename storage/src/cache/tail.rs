@@ -11,10 +11,7 @@
 
 use std::{
     collections::VecDeque,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::atomic::{AtomicU64, Ordering},
 };
 
 use bytes::Bytes;
@@ -29,6 +26,9 @@ const COPY_BYTES: usize = 4096;
 
 /// Outside the arena, a log keeps this many bytes, and none once as many have been appended without a read.
 const NEAR_END_BYTES: u64 = 4 << 20;
+
+/// Reading a batch into the page cache costs about as much CPU time as sendfile saves in this many reads.
+const POPULAR_READS: u8 = 4;
 
 /// Approximate bookkeeping overhead of a cached batch, in bytes.
 pub(crate) const OVERHEAD: u64 = 160;
@@ -46,7 +46,7 @@ pub(crate) struct Held {
 /// The memory budget shared by all tail caches of a directory, tracked as a position in the stream of appended bytes.
 #[derive(Debug)]
 pub(crate) struct TailBudget {
-    pub(crate) arena: Arc<Arena>,
+    pub(crate) arena: Arena,
     configured: u64,
     limit: AtomicU64,
     front: AtomicU64,
@@ -58,7 +58,7 @@ pub(crate) struct TailBudget {
 
 impl TailBudget {
     pub(crate) fn new(limit: u64) -> TailBudget {
-        let arena = Arc::new(Arena::default());
+        let arena = Arena::default();
         arena.set_limit(limit);
         let [front, expired] = [0; 2].map(AtomicU64::new);
         TailBudget { arena, configured: limit, limit: limit.into(), front, fronts: Mutex::default(), expired }
@@ -70,6 +70,11 @@ impl TailBudget {
 
     pub(crate) fn limit(&self) -> u64 {
         self.limit.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether a shortage of memory keeps the limit below the configured one.
+    pub(crate) fn is_squeezed(&self) -> bool {
+        self.limit() < self.configured
     }
 
     /// Sets the limit to the memory in use plus `spare`. Returns whether a sweep of all tail caches is due.
@@ -85,7 +90,8 @@ impl TailBudget {
         copy.map_or_else(|| owned(batch.to_chunks()), |chunks| Held { chunks, is_in_arena: true })
     }
 
-    fn front(&self) -> u64 {
+    /// Returns the bytes that have been appended to all logs.
+    pub(crate) fn front(&self) -> u64 {
         self.front.load(Ordering::Relaxed)
     }
 
@@ -134,6 +140,8 @@ struct CachedBatch {
     appended_bytes: u64,
     chunks: [Bytes; 2],
     is_in_arena: bool,
+    /// How often it was read when it was no longer near the log end.
+    late_reads: u8,
 }
 
 impl CachedBatch {
@@ -158,6 +166,28 @@ impl Tail {
         self.unread = 0;
     }
 
+    /// Counts a read of `len` bytes from `offset` on, as far as they are not near the log end. Returns whether one of
+    /// their batches has had enough such reads, and then starts all counts anew.
+    pub(crate) fn count_late_read(&mut self, offset: i64, mut len: usize) -> bool {
+        let near_end = self.appended_bytes.saturating_sub(NEAR_END_BYTES);
+        let start = self.batches.partition_point(|cached| cached.last_offset < offset);
+        let mut is_popular = false;
+        for cached in self.batches.range_mut(start..).take_while(|cached| cached.appended_bytes <= near_end) {
+            let Some(rest) = len.checked_sub(cached.len()) else { break };
+            len = rest;
+            cached.late_reads += 1;
+            is_popular |= cached.late_reads >= POPULAR_READS;
+        }
+        if is_popular {
+            self.batches.iter_mut().for_each(|cached| cached.late_reads = 0);
+        }
+        is_popular
+    }
+
+    pub(crate) fn first_offset(&self) -> Option<i64> {
+        self.batches.front().map(|cached| cached.base_offset)
+    }
+
     /// Caches a newly appended batch, given its first and last offset.
     /// Batches at or after offset `pinned` are always kept. Returns true if a sweep of all tail caches is due.
     pub(crate) fn push(
@@ -179,6 +209,7 @@ impl Tail {
             appended_bytes: self.appended_bytes,
             chunks,
             is_in_arena,
+            late_reads: 0,
         });
         self.trim(budget, pinned);
         sweep
@@ -202,7 +233,7 @@ impl Tail {
         }
     }
 
-    /// Evicts the batches below `offset`, after they have been compacted.
+    /// Evicts the batches below `offset`, after they have been compacted or handed over to the page cache.
     pub(crate) fn drop_before(&mut self, offset: i64) {
         while self.batches.front().is_some_and(|cached| cached.base_offset < offset) {
             self.batches.pop_front();

@@ -1,6 +1,7 @@
 //! Plans reads by offset: selects the segment and the bounds. The data comes from the tail cache or from
 //! [`slice`].
 
+pub(super) mod hand_over;
 pub(super) mod range;
 pub(super) mod slice;
 pub(super) mod times;
@@ -36,6 +37,9 @@ impl Log {
         state.tail.trim(&self.resources.tails, pinned);
         if let Some((chunks, len)) = state.tail.read(offset, max_bytes, upper_bound, min_one_batch, pinned) {
             self.resources.reads.tail.fetch_add(len as u64, Ordering::Relaxed);
+            if state.tail.count_late_read(offset, len) {
+                self.resources.hand_overs.request(self);
+            }
             return Ok(LogSlice::memory(chunks, len).partial(state.tail.exceeds(offset, upper_bound, len)));
         }
         let upper_bound = upper_bound.min(state.written);

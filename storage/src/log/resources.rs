@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::activity::ActiveLogs;
+use super::read::hand_over::HandOvers;
 use crate::cache::ahead::ReadAhead;
 use crate::cache::blocks::BlockCache;
 use crate::cache::files::FileCache;
@@ -35,6 +36,7 @@ pub struct LogResources {
     pub(crate) files: Arc<FileCache>,
     pub(crate) blocks: BlockCache,
     pub(crate) tails: TailBudget,
+    pub(super) hand_overs: HandOvers,
     pub(crate) ahead: ReadAhead,
     pub(crate) cold: Semaphore,
     pub(crate) reads: ReadCounters,
@@ -63,6 +65,7 @@ impl LogResources {
             files: FileCache::new(disk, limits.open_files),
             blocks: BlockCache::new(limits.index_bytes),
             tails: TailBudget::new(limits.tail_bytes),
+            hand_overs: HandOvers::default(),
             ahead: ReadAhead::new(limits.tail_bytes / 8),
             cold: Semaphore::new(COLD_READS),
             reads: ReadCounters::default(),

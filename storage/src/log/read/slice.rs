@@ -251,6 +251,19 @@ impl PendingRead {
         }
     }
 
+    /// Reads batches through the page cache, and verifies them. Returns the offset after them, and their size, if they
+    /// can now be sent with sendfile.
+    pub(super) async fn fill_page_cache(&self) -> Result<Option<(i64, u64)>, ReadError> {
+        let (config, resources) = (self.log.config(), &self.log.resources);
+        let _permit = resources.cold.acquire().await;
+        let (reader, file) = (resources.reader(&config), self.target.segment.log.get()?);
+        file.no_read_ahead();
+        let read = reader.read(&self.view(&reader).await?, &self.span()?, self.range, None).await?;
+        let len = read.chunks.iter().map(|chunk| chunk.len() as u64).sum();
+        let sendable = read.next.filter(|(_, end)| file.as_fd().is_some() && file.is_cached(end - len, len));
+        Ok(sendable.map(|(next_offset, _)| (next_offset, len)))
+    }
+
     fn span(&self) -> Result<Span, ReadError> {
         Span::around(&self.target.segment, self.range.offset, self.target.expected.clone())
     }
@@ -296,11 +309,17 @@ impl PendingRead {
                 *self = self.log.clone().plan_disk_read(self.range)?;
                 Ok(())
             }
-            ReadError::Io(cause) if !is_lost(cause) => Err(error),
             _ => {
-                self.log.suspect_segment(&self.target.segment);
+                self.report(&error);
                 Err(error)
             }
+        }
+    }
+
+    /// Has the segment checked if `error` may mean that it is damaged.
+    pub(super) fn report(&self, error: &ReadError) {
+        if !matches!(error, ReadError::Io(cause) if !is_lost(cause)) {
+            self.log.suspect_segment(&self.target.segment);
         }
     }
 
