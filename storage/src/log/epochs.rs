@@ -26,7 +26,12 @@ impl Epochs {
         }
         self.truncate_end(offset);
         self.entries.push((epoch, offset));
+        debug_assert!(self.ascends(), "{self:?}");
         true
+    }
+
+    fn ascends(&self) -> bool {
+        self.entries.is_sorted_by(|earlier, later| earlier.0 < later.0 && earlier.1 < later.1)
     }
 
     /// Like [`Self::assign`], but replaces higher epochs before `offset`, which must have come from damaged batches.
@@ -110,6 +115,7 @@ impl Epochs {
             self.entries.drain(..before - 1);
             self.entries[0].1 = start;
         }
+        debug_assert!(self.ascends(), "{self:?}");
     }
 
     /// Encodes the checkpoint file.

@@ -253,6 +253,19 @@ impl State {
     pub(super) fn advance_durable(&mut self) {
         let end = if self.requires_sync() { self.synced } else { self.stored_end() };
         self.durable = self.durable.max(end);
+        self.debug_check_offsets();
+    }
+
+    fn debug_check_offsets(&self) {
+        let Self { start, end, written, durable, synced, recovery_point, .. } = self;
+        debug_assert!(
+            start <= end && recovery_point <= written && written <= end && durable <= end && synced <= end,
+            "start {start}, recovery point {recovery_point}, written {written}, synced {synced}, durable {durable}, end {end}"
+        );
+        debug_assert!(
+            self.sealed.last_key_value().is_none_or(|(base, _)| *base < self.writer.segment.base_offset),
+            "the active segment is not the last"
+        );
     }
 
     /// Returns the files to sync and the resulting durable end, or `None` if there is nothing to do. `staged` is the

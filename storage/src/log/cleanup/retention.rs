@@ -32,23 +32,36 @@ struct RetentionView {
 impl RetentionView {
     /// Returns how many of the oldest segments can be deleted.
     fn expired(&self, log: &Log, now_ms: i64, high_watermark: i64) -> Result<usize, LogError> {
-        let mut excess =
-            i64::try_from(self.size).unwrap_or(i64::MAX).saturating_sub(self.config.retention_bytes.max(0));
-        for (index, (segment, end)) in self.segments.iter().enumerate() {
-            let is_active = index + 1 == self.segments.len();
-            let size = i64::try_from(segment.size()).unwrap_or(i64::MAX);
-            if *end > high_watermark || (is_active && size == 0) {
+        let retention_bytes = self.config.retention_bytes;
+        let is_due = |index, following_bytes| {
+            let by_size = u64::try_from(retention_bytes).is_ok_and(|retained| following_bytes >= retained);
+            Ok(self.config.cleanup_policy.delete && (by_size || self.too_old(log, index, now_ms)?))
+        };
+        let committed = self.segments.iter().take_while(|(_, end)| *end <= high_watermark).count();
+        let has_empty_active = self.segments.last().is_some_and(|(segment, _)| segment.size() == 0);
+        self.count_due(committed.min(self.segments.len() - usize::from(has_empty_active)), is_due)
+    }
+
+    /// Counts the oldest segments, at most `limit`, that are below the log start or due. `is_due` gets a segment's index
+    /// and the bytes that follow it.
+    fn count_due(
+        &self,
+        limit: usize,
+        is_due: impl Fn(usize, u64) -> Result<bool, LogError>,
+    ) -> Result<usize, LogError> {
+        let mut following_bytes = self.size;
+        for (index, (segment, end)) in self.segments[..limit].iter().enumerate() {
+            following_bytes = following_bytes.saturating_sub(segment.size());
+            if *end > self.start && !is_due(index, following_bytes)? {
                 return Ok(index);
             }
-            let by_size = self.config.retention_bytes >= 0 && excess >= size;
-            let due = *end <= self.start
-                || (self.config.cleanup_policy.delete && (by_size || self.too_old(log, index, now_ms)?));
-            if !due {
-                return Ok(index);
-            }
-            excess = excess.saturating_sub(size);
         }
-        Ok(self.segments.len())
+        Ok(limit)
+    }
+
+    /// Returns the log start offset without the oldest `count` segments.
+    fn end_of_oldest(&self, count: usize) -> i64 {
+        self.segments[..count].last().map_or(self.start, |(_, end)| self.start.max(*end))
     }
 
     /// Like [`Self::expired`], but checks that no segment is missing after the expired ones. Needs the structure lock
@@ -126,8 +139,7 @@ impl Log {
         let config = Arc::make_mut(&mut view.config);
         (config.retention_ms, config.retention_bytes, config.cleanup_policy.delete) =
             (retention_ms, retention_bytes, true);
-        let expired = &view.segments[..view.checked_expired(self, now_ms, limit)?];
-        Ok(expired.last().map_or(view.start, |(_, end)| view.start.max(*end)))
+        Ok(view.end_of_oldest(view.checked_expired(self, now_ms, limit)?))
     }
 
     /// Returns the end of the sealed segments that are older than `lag_ms`, or that `lag_bytes` follow. A negative limit
@@ -135,19 +147,12 @@ impl Log {
     #[doc(hidden)]
     pub fn lagged_end(&self, lag_ms: i64, lag_bytes: i64, now_ms: i64) -> Result<i64, LogError> {
         let view = self.retention_view()?;
-        let (mut following, mut lagged_end) = (view.size, view.start);
-        for (index, (segment, end)) in view.segments.iter().enumerate().take(view.segments.len().saturating_sub(1)) {
-            following = following.saturating_sub(segment.size());
+        let is_due = |index, following_bytes| {
             let is_before = |time_ms| view.is_older(self, index, time_ms, now_ms);
-            let is_due = *end <= view.start
-                || u64::try_from(lag_bytes).is_ok_and(|lag| following >= lag)
-                || (lag_ms >= 0 && (is_before(now_ms.saturating_sub(lag_ms))? || !is_before(now_ms + CLOCK_SKEW_MS)?));
-            if !is_due {
-                break;
-            }
-            lagged_end = lagged_end.max(*end);
-        }
-        Ok(lagged_end)
+            Ok(u64::try_from(lag_bytes).is_ok_and(|lag| following_bytes >= lag)
+                || (lag_ms >= 0 && (is_before(now_ms.saturating_sub(lag_ms))? || !is_before(now_ms + CLOCK_SKEW_MS)?)))
+        };
+        Ok(view.end_of_oldest(view.count_due(view.segments.len().saturating_sub(1), is_due)?))
     }
 
     /// Deletes expired segments, or returns `None` if a checkpoint is needed first. Producer state must outlive the
