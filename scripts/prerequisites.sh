@@ -12,6 +12,22 @@ cannot_run() {
   exit 77
 }
 
+# run_step NAME: runs the function step_NAME, and sets step_status and step_seconds.
+# shellcheck disable=SC2034
+run_step() {
+  local started=$SECONDS
+  printf '\n== %s\n' "$1"
+  # Bash ignores `set -e` in a command whose status is tested, so the status is read afterwards.
+  set +e
+  (
+    set -e
+    "step_$1"
+  )
+  step_status=$?
+  set -e
+  step_seconds=$((SECONDS - started))
+}
+
 has() { command -v "$1" >/dev/null; }
 
 # version_at_least FOUND MINIMUM
