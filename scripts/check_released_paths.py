@@ -2,7 +2,7 @@
 """Checks that every public Rust path of a release still resolves, and that no exhaustive type has grown.
 
     check_released_paths.py check [CARGO_BUILD_ARGUMENT...]   compiles a use of each path in released/*.txt
-    check_released_paths.py surface DOC_FOLDER                checks that rustdoc shows only listed items
+    check_released_paths.py surface DOC_FOLDER                checks that rustdoc shows only what is listed
     check_released_paths.py record CHECKOUT                   prints the list of the release in that directory
 
 A line of a list has a kind, a path and the members of that item: `.field`, `Variant`, `Variant.field`, `function()` or
@@ -162,16 +162,34 @@ def released_lines() -> list[str]:
     return sorted({line for file in files for line in file.read_text().splitlines()})
 
 
+def shown_members(page: Path) -> set[str]:
+    """Returns the fields, variants and inherent functions on a rustdoc page, named as in a list."""
+    own = re.split(r'<h2 id="(?:deref-methods|[a-z-]+-implementations|foreign-impls|implementors)', page.read_text())[0]
+    forms = {"structfield": ".{}", "variant": "{}", "method": "{}()", "tymethod": "{}()", "associatedconstant": "{}()"}
+    return {forms[kind].format(name) for kind, name in re.findall(rf' id="({"|".join(forms)})\.(\w+)[-"]', own)}
+
+
+def shown_paths(crate_folder: Path, listed: dict[str, set[str]]) -> Iterator[str]:
+    """Yields the items that rustdoc shows, and those members of listed types that are not listed."""
+    index = (crate_folder / "all.html").read_text().partition('id="main-content"')[2]
+    for page, name in re.findall(r'<li><a href="([^"]+)">([\w:]+)</a>', index):
+        path = f"{crate_folder.name}::{name}"
+        yield path
+        if listed.get(path):
+            yield from (f"{path} {member}" for member in shown_members(crate_folder / page) - listed[path])
+
+
 def check_surface(folder: Path) -> None:
-    listed = {line.split()[1] for line in released_lines()}
+    listed: dict[str, set[str]] = {}
+    for _, path, *members in map(str.split, released_lines()):
+        listed.setdefault(path, set()).update(members)
     # A list does not look into a module of another crate that is re-exported whole.
     reexported = tuple(f"{line.split()[1]}::" for line in released_lines() if line.startswith("use "))
     for crate in CRATES:
-        index = (folder / crate / "all.html").read_text().partition('id="main-content"')[2]
-        shown = {f"{crate}::{path}" for path in re.findall(r'<li><a href="[^"]+">([\w:]+)</a>', index)}
+        shown = set(shown_paths(folder / crate, listed))
         if not shown:
             sys.exit(f"The check is broken: it finds no item of {crate}")
-        if added := sorted(path for path in shown - listed if not path.startswith(reexported)):
+        if added := sorted(path for path in shown - listed.keys() if not path.startswith(reexported)):
             sys.exit("\n".join(["Mark these #[doc(hidden)], or promise them in scripts/released/:", *added]))
 
 

@@ -33,6 +33,7 @@ pub enum Comparison {
         nodes: Vec<i32>,
     },
     /// Like [`Self::Split`], for nodes that are newer than release 0.3.
+    #[doc(hidden)]
     SplitAfter {
         /// The first of the nodes that were compared.
         nodes: Vec<i32>,

@@ -116,8 +116,15 @@ impl Context<'_> {
 
     /// Starts a change of a partition of this topic.
     pub(crate) fn change<'p>(&self, topic: &str, partition: &'p PartitionImage) -> Change<'p> {
-        let change = Change::of(partition, self.min_insync(topic));
-        change.avoiding(in_maintenance(&self.image.configs)).favoring(self.leader_rack_brokers(topic))
+        self.changes_of(topic)(partition)
+    }
+
+    /// Like [`Self::change`], but reads the topic's settings once for many partitions.
+    pub(crate) fn changes_of(&self, topic: &str) -> impl for<'p> Fn(&'p PartitionImage) -> Change<'p> + use<> {
+        let min_insync = self.min_insync(topic);
+        let avoided = in_maintenance(&self.image.configs);
+        let favored = self.leader_rack_brokers(topic);
+        move |partition| Change::of(partition, min_insync).avoiding(avoided.clone()).favoring(favored.clone())
     }
 
     fn leader_rack(&self, topic: &str) -> Option<&str> {

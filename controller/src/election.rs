@@ -356,6 +356,9 @@ impl<'a> Change<'a> {
     /// Builds the record, or returns `None` if nothing changed.
     pub fn record(mut self, topic_id: Uuid, partition_id: i32) -> Option<PartitionChangeRecord> {
         self.update_elr();
+        let PartitionImage { leader, isr, elr, .. } = &self.after;
+        debug_assert!(*leader < 0 || isr.contains(leader), "the leader is not in the ISR: {:?}", self.after);
+        debug_assert!(!elr.iter().any(|id| isr.contains(id)), "the ISR and the ELR overlap: {:?}", self.after);
         let bumps_leader_epoch = self.bumps_leader_epoch();
         let changed = |before: &Vec<i32>, after: Vec<i32>| (*before != after).then_some(after);
         let moved = self.before.directories != self.after.directories;

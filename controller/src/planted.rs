@@ -59,6 +59,7 @@ impl Planted {
     }
 
     /// Whether followers have no response memory of their own.
+    #[doc(hidden)]
     pub fn shares_follower_budget(self) -> bool {
         #[cfg(feature = "planted")]
         return self == Self::SharedFollowerBudget;

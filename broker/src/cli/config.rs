@@ -133,14 +133,19 @@ fn list() {
 
 /// Prints the tables of `docs/reference/config.md`.
 pub(super) fn print_markdown() {
-    print_markdown_section("Broker", table::broker_keys(), "Changes by", |key| match key.scope {
-        Scope::ReadOnly => "restart".to_owned(),
-        Scope::Cluster => update_mode(key).to_owned(),
-    });
-    print_markdown_section("Topic", table::topic_keys(), "Inherits from", |key| {
+    print_markdown_section(
+        "Broker",
+        table::broker_subjects().iter().map(|(title, keys)| (Some(*title), keys.iter())),
+        "Changes by",
+        |key| match key.scope {
+            Scope::ReadOnly => "restart".to_owned(),
+            Scope::Cluster => update_mode(key).to_owned(),
+        },
+    );
+    print_markdown_section("Topic", [(None, table::topic_keys())], "Inherits from", |key| {
         code_list(table::topic_synonyms(key.name).iter().map(|(synonym, _)| *synonym))
     });
-    print_markdown_section("Group", table::group_keys(), "Inherits from", |key| {
+    print_markdown_section("Group", [(None, table::group_keys())], "Inherits from", |key| {
         code_list(table::group_bounds(key.name).map(|bounds| bounds.default))
     });
 }
@@ -148,35 +153,42 @@ pub(super) fn print_markdown() {
 /// Prints the keys of one resource type. `extra_cell` fills the column titled `extra_column`.
 fn print_markdown_section(
     resource: &str,
-    keys: impl Iterator<Item = &'static Key>,
+    subjects: impl IntoIterator<Item = (Option<&'static str>, impl Iterator<Item = &'static Key>)>,
     extra_column: &str,
     extra_cell: impl Fn(&Key) -> String,
 ) {
-    let mut keys: Vec<_> = keys.collect();
-    keys.sort_by_key(|key| key.name);
-    println!("\n## {resource} configs\n");
-    println!("| Name | Type | Default | Valid values | {extra_column} | Description |\n|---|---|---|---|---|---|");
+    println!("\n## {resource} configs");
     let mut unused: BTreeMap<String, Vec<&str>> = BTreeMap::new();
-    for key in keys {
-        let description = escape_markdown(&documentation(key));
-        if key.status != Status::Honoured {
-            unused.entry(description).or_default().push(key.name);
-            continue;
+    for (title, keys) in subjects {
+        if let Some(title) = title {
+            println!("\n### {title}");
         }
-        let default = match (table::automatic_default(key.name), key.default) {
-            (Some(rule), _) => rule.to_owned(),
-            (_, None) => "not set".to_owned(),
-            (_, Some("")) => "empty".to_owned(),
-            (_, Some(value)) => format!("`{value}`"),
-        };
-        let kind = key.kind.name().to_ascii_lowercase();
-        let values = if matches!(key.valid, Valid::Any) { String::new() } else { escape_markdown(&valid_values(key)) };
-        println!("| `{}` | {kind} | {default} | {values} | {} | {description} |", key.name, extra_cell(key));
+        println!(
+            "\n| Name | Type | Default | Valid values | {extra_column} | Description |\n|---|---|---|---|---|---|"
+        );
+        for key in keys {
+            let description = escape_markdown(&documentation(key));
+            if key.status != Status::Honoured {
+                unused.entry(description).or_default().push(key.name);
+                continue;
+            }
+            let default = match (table::automatic_default(key.name), key.default) {
+                (Some(rule), _) => rule.to_owned(),
+                (_, None) => "not set".to_owned(),
+                (_, Some("")) => "empty".to_owned(),
+                (_, Some(value)) => format!("`{value}`"),
+            };
+            let kind = key.kind.name().to_ascii_lowercase();
+            let values =
+                if matches!(key.valid, Valid::Any) { String::new() } else { escape_markdown(&valid_values(key)) };
+            println!("| `{}` | {kind} | {default} | {values} | {} | {description} |", key.name, extra_cell(key));
+        }
     }
     if !unused.is_empty() {
         println!("\n### {resource} configs that are ignored or unsupported\n\n| Names | Reason |\n|---|---|");
     }
-    for (reason, names) in unused {
+    for (reason, mut names) in unused {
+        names.sort_unstable();
         println!("| {} | {reason} |", code_list(names));
     }
 }

@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 
 use super::{Command, Context, Decision, losses::ShortReplica};
 use crate::{
-    balance::in_maintenance,
     election::{Change, RestartState},
     feature::KRAFT_VERSION,
     image::{BrokerImage, Endpoint, LOST_DIRECTORY, MetadataImage},
@@ -351,14 +350,12 @@ pub(super) fn partition_changes(
     broker: i32,
     change: impl for<'a> Fn(Change<'a>, &str, (Uuid, i32)) -> Change<'a>,
 ) -> Vec<MetadataRecord> {
-    let (maintained, mut records) = (in_maintenance(&cx.image.configs), Vec::new());
+    let mut records = Vec::new();
     for topic in cx.image.topics.all() {
         let affected = (0..).zip(&topic.partitions).filter(|(_, partition)| partition.replicas.contains(&broker));
-        let (mut min_insync, mut favored) = (None, None);
+        let mut begin = None;
         for (index, partition) in affected {
-            let min_insync = *min_insync.get_or_insert_with(|| cx.min_insync(&topic.name));
-            let favored = favored.get_or_insert_with(|| cx.leader_rack_brokers(&topic.name));
-            let unchanged = Change::of(partition, min_insync).avoiding(maintained.clone()).favoring(favored.clone());
+            let unchanged = begin.get_or_insert_with(|| cx.changes_of(&topic.name))(partition);
             let change = change(unchanged, &topic.name, (topic.id, index));
             records.extend(change.records(topic, index));
         }

@@ -70,6 +70,7 @@ pub enum MirrorChangeError {
     NeedsAnnotations,
     /// The cluster's format level has no reversed mirrors.
     #[error("Reversing a mirror needs format level {level}. Run `goatq cluster upgrade`.", level = Gate::MirrorReversal.level())]
+    #[doc(hidden)]
     NeedsReversal,
 }
 
@@ -173,6 +174,7 @@ pub enum MirrorChange {
         settings: Vec<SettingChange>,
     },
     /// Makes a writable topic read-only in new leader epochs, so that the mirror continues its logs.
+    #[doc(hidden)]
     Adopt {
         /// The local topic.
         topic_id: Uuid,

@@ -21,6 +21,7 @@ pub enum SqsSubject {
     /// The latest move tasks, by the id of their source's topic.
     MoveTasks,
     /// The id of the mirror that has copied each access key. Needs format level 4.
+    #[doc(hidden)]
     CopiedKeys,
 }
 

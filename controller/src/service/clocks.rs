@@ -26,6 +26,7 @@ impl CompareClock {
 
     /// Asks for [`Comparison::SplitAfter`] in place of [`Comparison::Split`].
     #[must_use]
+    #[doc(hidden)]
     pub fn with_earliest(self) -> Self {
         Self { wants_earliest: true, ..self }
     }

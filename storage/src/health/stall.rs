@@ -54,11 +54,13 @@ impl Stall {
     }
 
     /// Returns whether the directory is suspended and cannot work now, because of its own disk or another.
+    #[doc(hidden)]
     pub fn is_unusable(&self) -> bool {
         self.is_suspended() && !self.has_resumed.load(Ordering::Relaxed)
     }
 
     /// Records whether a suspended directory works again.
+    #[doc(hidden)]
     pub fn set_resumed(&self, has_resumed: bool) {
         self.has_resumed.store(has_resumed, Ordering::Relaxed);
     }

@@ -58,7 +58,7 @@ pub(super) async fn serve(cx: &RequestContext, request: FetchRequest, syncing: &
         REPLICA_STATE_VERSION.. => (request.replica_state.replica_id, request.replica_state.replica_epoch),
         _ => (request.replica_id, -1),
     };
-    let allowance = || if replica_id < 0 { cx.fetch_allowance() } else { i32::MAX };
+    let quota_bytes = || if replica_id < 0 { cx.fetch_allowance() } else { i32::MAX };
     let is_follower = replica_id >= 0 && cx.may_on_cluster(AclOperation::ClusterAction);
     let memory = FetchMemory::new(cx, is_follower);
     let mut max_wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)).min(MAX_WAIT);
@@ -69,7 +69,7 @@ pub(super) async fn serve(cx: &RequestContext, request: FetchRequest, syncing: &
     if wait_lease.is_none() {
         tokio::time::sleep(std::mem::take(&mut max_wait).min(POLL_DELAY)).await;
     }
-    let request = FetchRequest { max_bytes: request.max_bytes.min(allowance()).min(memory.max_bytes()), ..request };
+    let request = FetchRequest { max_bytes: request.max_bytes.min(quota_bytes()).min(memory.max_bytes()), ..request };
     let max_bytes = usize::try_from(request.max_bytes).unwrap_or(0).min(cx.node.fetch.max_bytes);
     let params = FetchParams {
         min_bytes: usize::try_from(request.min_bytes).unwrap_or(0).min(max_bytes),
@@ -97,7 +97,7 @@ pub(super) async fn serve(cx: &RequestContext, request: FetchRequest, syncing: &
     operation.wait_for_min_bytes().await;
     operation.refresh_high_watermarks();
     // Other connections may have used up the quota during the wait.
-    if allowance() == 0 {
+    if quota_bytes() == 0 {
         operation.withhold_records();
     }
     let (results, watch, charge) = operation.load().await;

@@ -4,9 +4,10 @@ use super::LiveConfig;
 
 impl LiveConfig {
     /// Returns `node.clock.skew.max.ms`, or `None` if this node does not compare its clock.
+    #[doc(hidden)]
     pub fn max_clock_skew_ms(&self) -> Option<u64> {
         let config = self.current();
-        let max_skew_ms = self.with_layers(|layers| layers.get("node.clock.skew.max.ms")).ok()?;
+        let max_skew_ms = self.setting("node.clock.skew.max.ms").ok()?;
         (max_skew_ms > 0 && !config.quorum.is_standalone(config.identity.node_id)).then_some(max_skew_ms)
     }
 }

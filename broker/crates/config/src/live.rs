@@ -114,6 +114,7 @@ impl LiveConfig {
         &self.settings
     }
 
+    #[doc(hidden)]
     pub fn machine(&self) -> &Machine {
         &self.machine
     }
@@ -124,24 +125,28 @@ impl LiveConfig {
     }
 
     /// Returns `deleted.topic.retention.ms`.
+    #[doc(hidden)]
     pub fn deleted_topic_retention_ms(&self) -> i64 {
-        self.with_layers(|layers| layers.get("deleted.topic.retention.ms")).unwrap_or(0)
+        self.setting("deleted.topic.retention.ms").unwrap_or(0)
     }
 
     /// Returns how long an undeleted topic ignores `retention.ms`.
+    #[doc(hidden)]
     pub fn undelete_grace_ms(&self) -> i64 {
-        self.with_layers(|layers| layers.get("undeleted.topic.grace.ms")).unwrap_or(0)
+        self.setting("undeleted.topic.grace.ms").unwrap_or(0)
     }
 
     /// Returns the number of network threads that the node starts, which limits a dynamic `num.network.threads`.
+    #[doc(hidden)]
     pub fn max_network_threads(&self) -> usize {
         let configured = self.settings.get("num.network.threads").and_then(|count| count.trim().parse().ok());
         self.machine.cores.max(configured.unwrap_or(1))
     }
 
     /// Returns `log.tail.cache.bytes`.
+    #[doc(hidden)]
     pub fn tail_cache_bytes(&self) -> u64 {
-        self.with_layers(|layers| layers.get("log.tail.cache.bytes")).unwrap_or(0)
+        self.setting("log.tail.cache.bytes").unwrap_or(0)
     }
 
     /// Returns `log.journal.dir`.
@@ -153,17 +158,19 @@ impl LiveConfig {
     /// Returns `log.journal.bytes`.
     #[doc(hidden)]
     pub fn journal_bytes(&self) -> Option<u64> {
-        self.with_layers(|layers| layers.get("log.journal.bytes")).ok()
+        self.setting("log.journal.bytes").ok()
     }
 
     /// Returns `num.replica.fetchers`.
+    #[doc(hidden)]
     pub fn replica_fetchers(&self) -> u32 {
-        self.with_layers(|layers| layers.get("num.replica.fetchers")).unwrap_or(1).max(1)
+        self.setting("num.replica.fetchers").unwrap_or(1).max(1)
     }
 
     /// Returns `log.dir.stall.timeout.ms`.
+    #[doc(hidden)]
     pub fn stall_timeout(&self) -> std::time::Duration {
-        std::time::Duration::from_millis(self.with_layers(|layers| layers.get("log.dir.stall.timeout.ms")).unwrap_or(0))
+        std::time::Duration::from_millis(self.setting("log.dir.stall.timeout.ms").unwrap_or(0))
     }
 
     /// Returns `secrets.encryption.keys`.
@@ -209,6 +216,16 @@ impl LiveConfig {
     pub fn with_layers<T>(&self, read: impl FnOnce(&Layers<'_>) -> T) -> T {
         let dynamic = self.dynamic();
         read(&Layers { settings: &self.settings, dynamic: &dynamic })
+    }
+
+    /// Parses the current value of a broker key.
+    ///
+    /// # Errors
+    /// Fails if the key is unset, or was stored without validation.
+    #[doc(hidden)]
+    pub fn setting<T: std::str::FromStr>(&self, key: &'static str) -> Result<T, crate::check::InvalidValue> {
+        debug_assert!(crate::table::broker_key(key).is_some(), "{key} is not a broker key");
+        self.with_layers(|layers| layers.get(key))
     }
 
     /// Returns the effective configuration of a group with these overrides.

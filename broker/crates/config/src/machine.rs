@@ -44,6 +44,7 @@ impl Machine {
 
     /// Returns the file descriptors that connections may use, and that journals borrow while they do not. The rest are
     /// for segments, indexes and peer connections.
+    #[doc(hidden)]
     pub fn shared_descriptors(&self) -> usize {
         usize::try_from(self.open_files).unwrap_or(usize::MAX) / 100 * 75
     }

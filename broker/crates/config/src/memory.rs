@@ -14,6 +14,7 @@ const MIN_CONNECTION_BYTES: usize = 2 << 20;
 
 impl LiveConfig {
     /// Returns the bytes that a resource may use on this node.
+    #[doc(hidden)]
     pub fn memory_limit(&self, resource: Resource) -> usize {
         let memory = self.machine().memory;
         let configured = self.with_layers(|layers| {

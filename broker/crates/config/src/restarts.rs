@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::LiveConfig;
 
+#[doc(hidden)]
 impl LiveConfig {
     /// Returns how long a broker that was told to stop waits for its turn.
     pub fn max_stop_wait(&self) -> Duration {
@@ -21,6 +22,6 @@ impl LiveConfig {
     }
 
     fn duration_of(&self, key: &'static str) -> Duration {
-        Duration::from_millis(self.with_layers(|layers| layers.get(key)).unwrap_or(0))
+        Duration::from_millis(self.setting(key).unwrap_or(0))
     }
 }

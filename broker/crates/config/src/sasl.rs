@@ -240,6 +240,7 @@ fn load(layers: &Layers<'_>, config: &BrokerConfig, is_check: bool) -> Result<Sa
     Ok(sasl)
 }
 
+#[doc(hidden)]
 impl LiveConfig {
     /// Loads the JAAS file, key sets and keytabs. Blocks.
     pub fn load_sasl(&self) -> Result<SaslConfig, InvalidValue> {

@@ -8,12 +8,12 @@ impl LiveConfig {
     /// Returns `log.scrub.bytes.per.second`. 0 means that the scrubber is off.
     #[doc(hidden)]
     pub fn scrub_rate(&self) -> u64 {
-        self.with_layers(|layers| layers.get("log.scrub.bytes.per.second")).unwrap_or(0)
+        self.setting("log.scrub.bytes.per.second").unwrap_or(0)
     }
 
     /// Returns `log.scrub.interval.ms`.
     #[doc(hidden)]
     pub fn scrub_interval(&self) -> Duration {
-        self.with_layers(|layers| layers.get("log.scrub.interval.ms")).map_or(Duration::MAX, Duration::from_millis)
+        self.setting("log.scrub.interval.ms").map_or(Duration::MAX, Duration::from_millis)
     }
 }

@@ -94,6 +94,7 @@ pub struct Settings {
     /// Defaults that depend on the machine or on other settings.
     defaults: BTreeMap<&'static str, String>,
     warnings: Vec<Problem>,
+    #[doc(hidden)]
     pub references: references::References,
 }
 
@@ -110,6 +111,7 @@ impl Settings {
     }
 
     /// Returns the valid settings, and adds the errors of the others to `problems`. Config providers may block.
+    #[doc(hidden)]
     pub fn collect(mut entries: Vec<Entry>, problems: &mut Vec<Problem>) -> Self {
         let mut settings = Self::default();
         let mut seen = BTreeSet::new();
@@ -164,6 +166,7 @@ impl Settings {
     }
 
     /// Returns the settings with a listener prefix, which [`Self::all`] omits.
+    #[doc(hidden)]
     pub fn overrides(&self) -> impl Iterator<Item = (&str, &Setting)> {
         self.overrides.iter().map(|(name, setting)| (name.as_str(), setting))
     }

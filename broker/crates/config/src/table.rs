@@ -67,22 +67,22 @@ const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.Standard
 /// The `replica.selector.class` value that enables rack-aware fetching from followers.
 pub(super) const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
-/// All broker keys, grouped by area.
-const BROKER: &[&[Key]] = &[
-    identity::KEYS,
-    network::KEYS,
-    topics::KEYS,
-    log::KEYS,
-    cleaner::KEYS,
-    groups::KEYS,
-    transactions::KEYS,
-    replication::KEYS,
-    balancer::KEYS,
-    newer_groups::KEYS,
-    security::KEYS,
-    tls::KEYS,
-    tiering::KEYS,
-    process::KEYS,
+/// All broker keys, grouped by subject.
+const BROKER: &[(&str, &[Key])] = &[
+    ("Identity and quorum", identity::KEYS),
+    ("Network", network::KEYS),
+    ("Creating and deleting topics", topics::KEYS),
+    ("Logs and log directories", log::KEYS),
+    ("Compaction", cleaner::KEYS),
+    ("Fetch, classic groups and offsets", groups::KEYS),
+    ("Producer ids and transactions", transactions::KEYS),
+    ("Replication and quotas", replication::KEYS),
+    ("Balancer", balancer::KEYS),
+    ("Consumer, share and streams groups", newer_groups::KEYS),
+    ("Authentication and authorization", security::KEYS),
+    ("TLS", tls::KEYS),
+    ("Tiered storage", tiering::KEYS),
+    ("Metrics and other services", process::KEYS),
 ];
 
 /// Groups of broker keys that express one setting in different units. The first one that is set wins.
@@ -116,12 +116,18 @@ const REMOVED_KEYS: &[(&str, &str)] = &[
 
 /// Returns all broker keys.
 pub fn broker_keys() -> impl Iterator<Item = &'static Key> {
-    BROKER.iter().copied().flatten()
+    BROKER.iter().flat_map(|(_, keys)| *keys)
+}
+
+/// Returns the title of each subject, with its broker keys.
+#[doc(hidden)]
+pub fn broker_subjects() -> &'static [(&'static str, &'static [Key])] {
+    BROKER
 }
 
 /// Looks up a broker key by name.
 pub fn broker_key(name: &str) -> Option<&'static Key> {
-    BROKER.iter().find_map(|keys| keys.binary_search_by(|key| key.name.cmp(name)).ok().map(|index| &keys[index]))
+    BROKER.iter().find_map(|(_, keys)| keys.binary_search_by(|key| key.name.cmp(name)).ok().map(|index| &keys[index]))
 }
 
 /// Returns all topic keys, sorted by name.

@@ -97,6 +97,7 @@ impl TopicTiering {
     }
 }
 
+#[doc(hidden)]
 impl LiveConfig {
     pub fn tiering(&self) -> TieringConfig {
         self.with_layers(|layers| {
@@ -134,13 +135,11 @@ impl LiveConfig {
     }
 
     pub fn remote_fetch_max_wait(&self) -> Duration {
-        Duration::from_millis(self.with_layers(|layers| layers.get("remote.fetch.max.wait.ms")).unwrap_or(0))
+        Duration::from_millis(self.setting("remote.fetch.max.wait.ms").unwrap_or(0))
     }
 
     pub fn remote_list_offsets_timeout(&self) -> Duration {
-        Duration::from_millis(
-            self.with_layers(|layers| layers.get("remote.list.offsets.request.timeout.ms")).unwrap_or(0),
-        )
+        Duration::from_millis(self.setting("remote.list.offsets.request.timeout.ms").unwrap_or(0))
     }
 }
 

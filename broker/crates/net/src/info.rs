@@ -37,6 +37,7 @@ pub struct ConnectionInfo {
     pub rest: ThrottleTime,
 }
 
+#[doc(hidden)]
 impl ConnectionInfo {
     /// Lets a waiting request find out that its peer has gone.
     pub fn departure(&self) -> &Departure {
@@ -138,6 +139,7 @@ impl ThrottleTime {
     }
 
     /// Takes the pending throttle time, if any.
+    #[doc(hidden)]
     pub fn take(&self) -> Option<Duration> {
         let is_pending = self.0.load(Ordering::Relaxed) > 0;
         is_pending.then(|| Duration::from_millis(self.0.swap(0, Ordering::Relaxed)))
@@ -164,6 +166,7 @@ impl DisconnectGuard {
     }
 
     /// Returns a copy of the stored value of this type.
+    #[doc(hidden)]
     pub fn get<T: Any + Clone>(&self) -> Option<T> {
         self.0.lock().iter().find_map(|value| value.downcast_ref().cloned())
     }

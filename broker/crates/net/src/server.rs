@@ -107,6 +107,7 @@ impl BoundListeners {
     }
 
     /// Sets the admission rules of the listener called `name`.
+    #[doc(hidden)]
     pub fn set_policy(&mut self, name: &str, policy: ListenerPolicy) {
         self.policies.insert(name.to_owned(), Arc::new(policy));
     }
@@ -192,6 +193,7 @@ impl Server {
     }
 
     /// Returns the memory for requests in flight, which the node's other protocols share.
+    #[doc(hidden)]
     pub fn request_budget(&self) -> &MemoryBudget {
         &self.state.shared.memory.requests
     }

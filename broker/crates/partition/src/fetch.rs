@@ -43,14 +43,18 @@ pub struct FetchLimits {
 #[derive(Debug)]
 pub struct FetchState {
     /// `fetch.max.bytes`.
+    #[doc(hidden)]
     pub max_bytes: usize,
     /// Charged for records from when they are loaded until they are written to the socket.
+    #[doc(hidden)]
     pub budget: MemoryBudget,
     follower_budget: Option<MemoryBudget>,
     follower_purgatory: Arc<Purgatory>,
     /// The purgatory for delayed fetches.
+    #[doc(hidden)]
     pub purgatory: Arc<Purgatory>,
     /// Cancelled at shutdown, which completes delayed fetches with the data available.
+    #[doc(hidden)]
     pub stopping: CancellationToken,
     /// A session's id selects its shard. The last shard is for followers only.
     shards: Vec<TimedMutex<Sessions>>,
@@ -72,6 +76,7 @@ impl FetchState {
     }
 
     /// Like [`Self::new`], but divides the sessions and their limits among this many locks.
+    #[doc(hidden)]
     pub fn sharded(limits: FetchLimits, shards: usize, seed: [u8; 32]) -> Self {
         let resources = Resources::default();
         resources.pool(Resource::Responses).set_limit(limits.response_memory);
@@ -173,22 +178,27 @@ impl FetchState {
     }
 
     /// Adds to the partition poll count.
+    #[doc(hidden)]
     pub fn record_polls(&self, partitions: u64) {
         self.partition_polls.fetch_add(partitions, Ordering::Relaxed);
     }
 
+    #[doc(hidden)]
     pub fn begin(&self, request: SessionRequest, now: Duration) -> Result<FetchContext<Watch>, SessionError> {
         self.shard(request.id).cache.begin(request, now)
     }
 
+    #[doc(hidden)]
     pub fn wake_all_every(&self, interval: Duration, session_id: i32, now: Duration) {
         self.shard(session_id).cache.wake_all_every(interval, session_id, now);
     }
 
+    #[doc(hidden)]
     pub fn wake(&self, kind: Kind, indexes: Vec<u64>) -> Option<Vec<SessionPartition>> {
         self.shard_of(kind).cache.wake(kind, indexes)
     }
 
+    #[doc(hidden)]
     pub fn finish(
         &self,
         kind: Kind,

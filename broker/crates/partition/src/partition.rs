@@ -35,7 +35,7 @@ pub use disk::can_store;
 pub use disk::is_internal;
 pub use error::{AppendError, CommitError, InternalAppendError, LeaderError, PartitionReadError, ReplicaAppendError};
 pub use handover::LastAppend;
-pub use leading::PartitionProposal;
+pub use leading::{FetchOrigin, PartitionProposal};
 pub use read::PartitionRead;
 pub use registry::{PartitionRegistry, TopicPartitions};
 pub use repair::{LogEnd, OpenedEnd, RepairOrders, RepairStatus};
@@ -158,6 +158,7 @@ pub struct Partition {
     handing_over: AtomicI32,
     /// Whether only a mirror may append.
     mirrored: AtomicBool,
+    #[doc(hidden)]
     pub tier: tiered::Tier,
     holds: Mutex<holds::Holds>,
     failed: AtomicBool,
@@ -182,6 +183,7 @@ pub struct Partition {
     /// Never advanced. Its waiters are woken when a follower's log start offset changes.
     log_starts: Arc<OffsetGate>,
     /// Limits the lines that every retry of a request or task would log for this partition.
+    #[doc(hidden)]
     pub log_limiter: SharedLogLimiter,
 }
 
@@ -252,15 +254,18 @@ impl Partition {
     }
 
     /// Returns whether the topic is deleted but recoverable. The partition is then replicated, but hidden from clients.
+    #[doc(hidden)]
     pub fn is_deleted(&self) -> bool {
         topic_name::is_hidden(self.topic())
     }
 
     /// Returns what the records of producers must pass.
+    #[doc(hidden)]
     pub fn schema_validation(&self) -> Option<SchemaValidation> {
         *self.schema_validation.read()
     }
 
+    #[doc(hidden)]
     pub fn set_schema_validation(&self, validation: Option<SchemaValidation>) {
         *self.schema_validation.write() = validation;
     }
@@ -278,6 +283,7 @@ impl Partition {
 
     /// Swaps in another log with the same records while appends and truncation are locked out. Returns `None` if the
     /// partition is closed. Blocks.
+    #[doc(hidden)]
     pub fn replace_log<E>(
         self: &Arc<Self>,
         replace: impl FnOnce(&Arc<Log>) -> Result<Arc<Log>, E>,
@@ -314,6 +320,7 @@ impl Partition {
     }
 
     /// Raises `min.insync.replicas` to at least this value.
+    #[doc(hidden)]
     pub fn raise_min_insync(&self, min_insync_replicas: usize) {
         let config = self.config();
         if config.min_insync_replicas < min_insync_replicas {
@@ -370,6 +377,7 @@ impl Partition {
 
     /// Returns the other replicas known to have all committed records: the leader or, on the leader, its in-sync
     /// followers.
+    #[doc(hidden)]
     pub fn others_in_sync(&self) -> Vec<i32> {
         match self.leader.lock().as_ref() {
             Some(leader) => leader.isr().iter().copied().filter(|id| *id != self.context.node_id).collect(),

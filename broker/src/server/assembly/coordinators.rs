@@ -51,7 +51,7 @@ pub(super) fn start(
     let config = starting.config.current();
     let node_id = config.identity.node_id;
     let streams = starting.config.with_layers(|layers| StreamsSettings::build(None, layers));
-    let threads = starting.config.with_layers(|layers| layers.get("group.coordinator.background.threads"));
+    let threads = starting.config.setting("group.coordinator.background.threads");
     let groups = Arc::new(GroupCoordinator::new(GroupParts {
         node_id,
         groups: config.groups.clone(),

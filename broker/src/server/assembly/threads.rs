@@ -27,12 +27,12 @@ fn tune(config: &LiveConfig, workers: &Workers) {
     for (key, setting) in
         [("network.thread.linger.us", &tuning.linger_us), ("fetch.catchup.max.bytes.per.second", &tuning.catch_up_rate)]
     {
-        setting.store(config.with_layers(|layers| layers.get(key)).unwrap_or(0), Ordering::Relaxed);
+        setting.store(config.setting(key).unwrap_or(0), Ordering::Relaxed);
     }
     if workers.are_threads() {
-        let slice_us = config.with_layers(|layers| layers.get("network.thread.time.slice.us")).unwrap_or(0);
+        let slice_us = config.setting("network.thread.time.slice.us").unwrap_or(0);
         (0..workers.count()).for_each(|worker| workers.activity(worker).turns.set_slice_us(slice_us));
     }
-    let interval: Option<u64> = config.with_layers(|layers| layers.get("log.group.commit.interval.us")).ok();
+    let interval: Option<u64> = config.setting("log.group.commit.interval.us").ok();
     *tuning.commit_interval.lock() = interval.map(Duration::from_micros);
 }

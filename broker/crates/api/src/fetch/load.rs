@@ -14,6 +14,7 @@ use goatq_partition::fetch::planner::Isolation;
 use goatq_partition::fetch::session::{Kind, SessionPartition};
 use goatq_partition::{Partition, PartitionRead, PartitionReadError};
 use goatq_protocol::ErrorCode;
+use goatq_protocol::message::fetch::EpochEndOffset;
 use goatq_runtime::budget::{Charge, MemoryBudget};
 use goatq_runtime::purgatory::Watch;
 use goatq_runtime::telemetry::log_limiter::log_limited;
@@ -184,7 +185,7 @@ struct LocatedPartition {
     partition: Arc<Partition>,
     fetch_offset: i64,
     watched: bool,
-    diverging: Option<(i32, i64)>,
+    diverging: Option<EpochEndOffset>,
     high_watermark: i64,
     last_stable_offset: i64,
     log_start_offset: i64,
@@ -194,7 +195,7 @@ async fn locate(
     partition: Result<Arc<Partition>, ErrorCode>,
     read: Result<PartitionRead, ErrorCode>,
     (fetch_offset, verified): (i64, bool),
-    diverging: Option<(i32, i64)>,
+    diverging: Option<EpochEndOffset>,
     watched: bool,
 ) -> (Result<LocatedPartition, ErrorCode>, Source) {
     let (partition, read) = match (partition, read) {

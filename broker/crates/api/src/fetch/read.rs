@@ -9,8 +9,9 @@ use goatq_controller::image::AclOperation;
 use goatq_partition::fetch::planner::{Isolation, Planner, ReadBounds};
 use goatq_partition::fetch::session::{FetchContext, Kind, PartitionKey, Position, SessionPartition, TopicKey};
 use goatq_partition::replication::leader::{BrokerStatus, FollowerFetch, FollowerRefusal, has_diverged};
-use goatq_partition::{Partition, PartitionRead, PartitionReadError, TopicPartitions};
+use goatq_partition::{FetchOrigin, Partition, PartitionRead, PartitionReadError, TopicPartitions};
 use goatq_protocol::ErrorCode;
+use goatq_protocol::message::fetch::EpochEndOffset;
 use goatq_runtime::purgatory::{OffsetGate, Watch, Watched, Watcher};
 use goatq_runtime::telemetry::log_limiter::log_limited;
 use goatq_storage::log::LogSlice;
@@ -42,6 +43,23 @@ pub(super) struct Follower {
     pub(super) broker_epoch: i64,
 }
 
+/// A follower's fetch that the leaders of its partitions have yet to record.
+#[derive(Debug, Clone, Copy)]
+struct FollowerArrival {
+    follower: Follower,
+    status: Option<BrokerStatus>,
+    now: Duration,
+}
+
+/// What one pass over the partitions has found.
+#[derive(Debug, Default)]
+struct Polled {
+    /// The bytes that count toward `min_bytes`.
+    bytes: usize,
+    /// An error, a divergence or a redirection must not wait.
+    respond_now: bool,
+}
+
 /// One partition being fetched.
 pub(super) struct Target {
     pub(super) requested: SessionPartition,
@@ -49,7 +67,7 @@ pub(super) struct Target {
     pub(super) partition: Result<Arc<Partition>, ErrorCode>,
     /// The result of the latest read.
     pub(super) read: Result<PartitionRead, ErrorCode>,
-    pub(super) diverging: Option<(i32, i64)>,
+    pub(super) diverging: Option<EpochEndOffset>,
     /// The follower to redirect the consumer to.
     pub(super) preferred_replica: Option<i32>,
     /// The last read found nothing, and the watch has not fired since.
@@ -71,8 +89,8 @@ pub(super) struct FetchOperation<'a> {
     pub(super) kind: Kind,
     /// Number of idle session partitions, which are not in `targets`.
     idle_count: usize,
-    /// The follower and its broker's status. Consumed by the first poll, which records the follower's fetch.
-    pending_follower_fetch: Option<(Follower, Option<BrokerStatus>)>,
+    /// Consumed by the first poll.
+    arrival: Option<FollowerArrival>,
     /// The consumer's rack, if rack-aware replica selection applies.
     rack: Option<ByteString>,
     pub(super) report: FollowerReport,
@@ -89,8 +107,11 @@ impl<'a> FetchOperation<'a> {
     ) -> Self {
         let FetchContext { partitions, quiet: idle_count, watch, kind } = session;
         let targets = targets(cx, params.follower.is_some(), partitions);
-        let pending_follower_fetch =
-            params.follower.map(|follower| (follower, broker_status(&cx.node.image(), follower.node)));
+        let arrival = params.follower.map(|follower| FollowerArrival {
+            follower,
+            status: broker_status(&cx.node.image(), follower.node),
+            now: cx.node.clock.monotonic(),
+        });
         Self {
             cx,
             memory,
@@ -100,7 +121,7 @@ impl<'a> FetchOperation<'a> {
             watch,
             kind,
             idle_count,
-            pending_follower_fetch,
+            arrival,
             rack,
             report,
         }
@@ -108,9 +129,10 @@ impl<'a> FetchOperation<'a> {
 
     /// Polls until enough bytes are available, something else needs an immediate response, or the wait expires.
     pub(super) async fn wait_for_min_bytes(&mut self) {
-        let (mut done, started) = (false, self.deadline - self.params.max_wait);
+        let started = self.deadline - self.params.max_wait;
+        let mut done = false;
         loop {
-            let (bytes, respond_now) = self.poll_partitions();
+            let Polled { bytes, respond_now } = self.poll_partitions();
             if let Some(has_records) = self.remote_progress() {
                 // A remote read returns one chunk at most, so waiting would not add to it.
                 done |= has_records;
@@ -198,29 +220,29 @@ impl<'a> FetchOperation<'a> {
         }
         others.sort_unstable();
         others.dedup();
-        let Some(wait_for_wakeup) = self.cx.node.fetch.wake(self.kind, others) else { return false };
-        let wait_for_wakeup = targets(self.cx, self.params.follower.is_some(), wait_for_wakeup);
-        self.idle_count = self.idle_count.saturating_sub(wait_for_wakeup.len());
-        let all_present = wait_for_wakeup.iter().all(|target| target.partition.is_ok());
-        self.targets.extend(wait_for_wakeup);
+        let Some(woken) = self.cx.node.fetch.wake(self.kind, others) else { return false };
+        let woken = targets(self.cx, self.params.follower.is_some(), woken);
+        self.idle_count = self.idle_count.saturating_sub(woken.len());
+        let all_present = woken.iter().all(|target| target.partition.is_ok());
+        self.targets.extend(woken);
         self.targets.sort_by_key(|target| target.requested.turn);
         all_present
     }
 
-    /// Rereads every partition that may have changed. Returns the bytes available and whether to respond immediately.
-    fn poll_partitions(&mut self) -> (usize, bool) {
+    /// Rereads every partition that may have changed.
+    fn poll_partitions(&mut self) -> Polled {
         let mut planner = Planner::new(self.params.max_bytes, self.cx.node.fetch.max_bytes);
-        let (mut bytes, mut unfilled, mut respond_now, mut reads) = (0, 0, false, 0);
-        let pending_follower_fetch = self.pending_follower_fetch.take();
-        let follower_fetch =
-            pending_follower_fetch.map(|(follower, standing)| (follower, standing, self.cx.node.clock.monotonic()));
+        let mut polled = Polled::default();
+        let mut unfillable_bytes = 0;
+        let mut reads = 0;
+        let arrival = self.arrival.take();
         let is_throttled = self.throttled();
         for target in self.targets.iter_mut().filter(|target| !target.idle) {
             let partition = match &target.partition {
                 Ok(partition) => partition,
                 Err(error) => {
                     // Respond immediately so the client can find the new leader.
-                    respond_now |= *error == ErrorCode::NotLeaderOrFollower;
+                    polled.respond_now |= *error == ErrorCode::NotLeaderOrFollower;
                     continue;
                 }
             };
@@ -228,7 +250,8 @@ impl<'a> FetchOperation<'a> {
             if self.params.any_replica && !partition.is_leader() {
                 partition.record_follower_read();
             }
-            (target.diverging, target.preferred_replica) = (None, None);
+            target.diverging = None;
+            target.preferred_replica = None;
             let position = &target.requested.position;
             if let Some(rack) = &self.rack {
                 target.preferred_replica = preferred_replica(self.cx, partition, position, rack);
@@ -238,15 +261,15 @@ impl<'a> FetchOperation<'a> {
                 || (self.params.follower.is_some() && position.max_bytes == 0 && !partition.refetches_without_pause())
                 || is_throttled.as_ref().is_some_and(|is_throttled| is_throttled(partition));
             let bounds = if skip_records { None } else { Some(planner.next_read(position.max_bytes)) };
-            respond_now |= target.preferred_replica.is_some();
+            polled.respond_now |= target.preferred_replica.is_some();
             if let Some(follower) =
                 self.params.follower.filter(|_| position.max_bytes == 0 && position.fetch_offset < 0)
             {
                 partition.on_stalled_follower(follower.node, position.current_leader_epoch);
             }
             let mut found = read(partition, position, bounds.flatten(), self.params);
-            if let (Ok(ReadOutcome::Records(_)), Some(follower_fetch)) = (&found, follower_fetch) {
-                let acknowledged = record_follower_fetch(partition, position, &self.report, follower_fetch);
+            if let (Ok(ReadOutcome::Records(_)), Some(arrival)) = (&found, arrival) {
+                let acknowledged = record_follower_fetch(partition, position, &self.report, arrival);
                 target.acknowledged = acknowledged.ok();
                 found = acknowledged.and(found);
             }
@@ -254,22 +277,25 @@ impl<'a> FetchOperation<'a> {
                 Ok(ReadOutcome::Records(read)) => Ok(read),
                 Ok(ReadOutcome::Diverging(read, end)) => {
                     target.diverging = Some(end);
-                    respond_now = true;
+                    polled.respond_now = true;
                     Ok(read)
                 }
                 Err(error) => {
-                    respond_now = true;
+                    polled.respond_now = true;
                     Err(error)
                 }
             };
             if let Ok(read) = &target.read {
                 planner.on_read(read.max_len());
-                bytes += read.max_len();
-                unfilled += target.unfillable_bytes(bounds.flatten(), self.params.isolation);
+                polled.bytes += read.max_len();
+                unfillable_bytes += target.unfillable_bytes(bounds.flatten(), self.params.isolation);
             }
         }
         self.cx.node.fetch.record_polls(reads);
-        (if bytes == 0 { 0 } else { bytes + unfilled }, respond_now)
+        if polled.bytes > 0 {
+            polled.bytes += unfillable_bytes;
+        }
+        polled
     }
 
     /// If the leader replication quota is exceeded, returns a predicate that selects the throttled partitions.
@@ -369,8 +395,8 @@ fn gate(partition: &Partition, isolation: Isolation) -> &Arc<OffsetGate> {
 
 enum ReadOutcome {
     Records(PartitionRead),
-    /// The fetcher's log diverges from this one at the given epoch and end offset.
-    Diverging(PartitionRead, (i32, i64)),
+    /// The fetcher's log diverges from this one.
+    Diverging(PartitionRead, EpochEndOffset),
 }
 
 fn read(
@@ -390,7 +416,8 @@ fn read(
             }
             let start = partition.log_start_offset();
             let read = partition.read(start, None, isolation).map_err(|error| read_code(&error))?;
-            return Ok(ReadOutcome::Diverging(read, end));
+            let (epoch, end_offset) = end;
+            return Ok(ReadOutcome::Diverging(read, EpochEndOffset { epoch, end_offset }));
         }
     }
     match partition.read(position.fetch_offset, bounds, isolation) {
@@ -429,24 +456,21 @@ fn record_follower_fetch(
     partition: &Partition,
     position: &Position,
     report: &FollowerReport,
-    (follower, status, now): (Follower, Option<BrokerStatus>, Duration),
+    FollowerArrival { follower, status, now }: FollowerArrival,
 ) -> Result<i64, ErrorCode> {
     let Follower { node, broker_epoch } = follower;
-    let (offset, log_start) = (report.acknowledged(partition, position.fetch_offset), position.log_start_offset);
-    let fetch = FollowerFetch { node, broker_epoch, offset, log_start };
-    partition
-        .on_follower_fetch_from(
-            (position.fetch_offset, position.current_leader_epoch),
-            (fetch, position.max_bytes == 0),
-            status,
-            now,
-        )
-        .map(|()| offset)
-        .map_err(|refusal| match refusal {
-            // The follower may have seen a newer assignment than this broker.
-            FollowerRefusal::NotAReplica if position.current_leader_epoch >= 0 => ErrorCode::UnknownLeaderEpoch,
-            FollowerRefusal::NotAReplica | FollowerRefusal::StaleBroker => ErrorCode::NotLeaderOrFollower,
-        })
+    let offset = report.acknowledged(partition, position.fetch_offset);
+    let fetch = FollowerFetch { node, broker_epoch, offset, log_start: position.log_start_offset };
+    let origin = FetchOrigin {
+        fetch_offset: position.fetch_offset,
+        leader_epoch: position.current_leader_epoch,
+        declines_records: position.max_bytes == 0,
+    };
+    partition.on_follower_fetch_from(origin, fetch, status, now).map(|()| offset).map_err(|refusal| match refusal {
+        // The follower may have seen a newer assignment than this broker.
+        FollowerRefusal::NotAReplica if position.current_leader_epoch >= 0 => ErrorCode::UnknownLeaderEpoch,
+        FollowerRefusal::NotAReplica | FollowerRefusal::StaleBroker => ErrorCode::NotLeaderOrFollower,
+    })
 }
 
 /// A topic lookup: the local topic, if any, or an authorization error.

@@ -26,7 +26,7 @@ pub(super) struct PartitionResult {
     pub(super) high_watermark: i64,
     pub(super) last_stable_offset: i64,
     pub(super) log_start_offset: i64,
-    pub(super) diverging: Option<(i32, i64)>,
+    pub(super) diverging: Option<EpochEndOffset>,
     /// The follower the consumer should fetch from instead.
     pub(super) preferred_replica: Option<i32>,
     /// `Some` for `read_committed` consumers.
@@ -120,7 +120,6 @@ fn partition_data(
             Records::elsewhere(len)
         }
     };
-    let diverging = result.diverging.map(|(epoch, end_offset)| EpochEndOffset { epoch, end_offset });
     PartitionData {
         partition_index: key.partition,
         error_code: result.error.code(),
@@ -134,7 +133,7 @@ fn partition_data(
                 .collect()
         }),
         records: Some(records),
-        diverging_epoch: diverging.unwrap_or_default(),
+        diverging_epoch: result.diverging.unwrap_or_default(),
         preferred_read_replica: result.preferred_replica.unwrap_or(-1),
         current_leader: hint(cx, key, result.error, endpoints),
         ..PartitionData::default()

@@ -296,7 +296,8 @@ impl LeaderFetcher {
         followed: &Followed,
         positions: &Positions,
     ) -> (BTreeMap<PartitionId, i64>, Duration) {
-        let (mut awaited, mut wait_limit) = (BTreeMap::new(), Duration::MAX);
+        let mut awaited = BTreeMap::new();
+        let mut wait_limit = Duration::MAX;
         for (key, position) in positions {
             let Some(partition) = followed.get(key).filter(|it| it.high_watermark() < position.offset) else {
                 continue;
@@ -316,7 +317,8 @@ impl LeaderFetcher {
 
     /// Records bytes received from the leader in the metrics and the throttle.
     fn record_bytes_in(&self, partition: &Partition, bytes: usize, now: Duration) {
-        let (counts, bytes) = (&self.parts.counts, u64::try_from(bytes).unwrap_or(u64::MAX));
+        let counts = &self.parts.counts;
+        let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
         counts.bytes_in.add(bytes);
         if partition.is_arriving() {
             counts.reassignment_bytes_in.add(bytes);
@@ -387,7 +389,8 @@ impl LeaderFetcher {
 
     /// Appends the records in a response.
     async fn process_response(&mut self, followed: &Followed, response: FetchResponse) {
-        let clocks = (self.parts.clock.monotonic(), self.parts.clock.wall_ms());
+        let now = self.parts.clock.monotonic();
+        let now_ms = self.parts.clock.wall_ms();
         let mut total_bytes = 0;
         for topic in response.responses {
             for data in topic.partitions {
@@ -397,11 +400,11 @@ impl LeaderFetcher {
                 };
                 let bytes = data.records.as_ref().map_or(0, Records::len);
                 total_bytes += bytes;
-                self.record_bytes_in(partition, bytes, clocks.0);
-                response::apply(partition, requested, data, clocks, self.parts.offload).await;
+                self.record_bytes_in(partition, bytes, now);
+                response::apply(partition, requested, data, now, now_ms, self.parts.offload).await;
             }
         }
-        self.flow.on_response(total_bytes, usize::try_from(self.parts.config.partition_bytes).unwrap_or(0), clocks.0);
+        self.flow.on_response(total_bytes, usize::try_from(self.parts.config.partition_bytes).unwrap_or(0), now);
         self.may_fetch_ahead = self.flow.has_backlog() && self.parts.applied.image().features.allows(Gate::FetchAhead);
     }
 

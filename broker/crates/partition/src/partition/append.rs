@@ -66,6 +66,7 @@ impl Partition {
     ///
     /// # Errors
     /// See [`AppendError`]. Nothing is appended on error.
+    #[doc(hidden)]
     pub fn append_checked(
         &self,
         records: Option<Records>,
@@ -246,6 +247,7 @@ impl Partition {
     /// Like [`Self::wait_committed`] with `all_in_sync`, else like [`Self::wait_durable`], but also fails when the disk
     /// of a replicated partition stalls. The producer must then look for the new leader, of which this node may not
     /// learn before the disk is back.
+    #[doc(hidden)]
     pub async fn wait_acknowledged(
         &self,
         all_in_sync: bool,
@@ -260,6 +262,7 @@ impl Partition {
     }
 
     /// Wakes the callers of [`Self::wait_acknowledged`], without taking the partition's locks.
+    #[doc(hidden)]
     pub fn nudge_producers(&self) {
         self.high_watermark.nudge();
         self.durable.nudge();

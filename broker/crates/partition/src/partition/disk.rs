@@ -42,6 +42,7 @@ impl IsrSummary {
     }
 }
 
+#[doc(hidden)]
 impl Partition {
     /// See [`can_store`]. For a while after a stall, a replica takes records only if the partition needs it.
     pub fn can_store(&self) -> bool {

@@ -34,6 +34,7 @@ impl Partition {
 
     /// Returns whether a handover is in progress in this epoch. Checked under the leader lock, so no client append
     /// follows the start of a handover.
+    #[doc(hidden)]
     pub fn is_handing_over(&self, leader_epoch: i32) -> bool {
         self.handing_over.load(Ordering::Acquire) == leader_epoch
     }

@@ -46,6 +46,7 @@ impl Hold {
     }
 }
 
+#[doc(hidden)]
 impl Partition {
     /// Begins or renews the hold of a backup.
     pub fn hold(&self, backup: Uuid, now: Duration) {

@@ -20,6 +20,17 @@ use crate::replication::leader::{
 /// How long the periodic check waits for an append to release the leader lock.
 const TICK_LOCK_TIMEOUT: Duration = Duration::from_millis(50);
 
+/// Where a follower fetches from, as opposed to what it acknowledges.
+#[derive(Debug, Clone, Copy)]
+pub struct FetchOrigin {
+    /// Above the acknowledged offset if the follower fetches ahead.
+    pub fetch_offset: i64,
+    /// The epoch in which the offset was validated, or -1 if the follower sent none.
+    pub leader_epoch: i32,
+    /// The follower asks for no records, because it cannot store them.
+    pub declines_records: bool,
+}
+
 /// An ISR change that a leader proposes to the controller.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionProposal {
@@ -200,15 +211,16 @@ impl Partition {
         status: Option<BrokerStatus>,
         now: Duration,
     ) -> Result<(), FollowerRefusal> {
-        self.on_follower_fetch_from((fetch.offset, NONE), (fetch, false), status, now)
+        let origin = FetchOrigin { fetch_offset: fetch.offset, leader_epoch: NONE, declines_records: false };
+        self.on_follower_fetch_from(origin, fetch, status, now)
     }
 
-    /// Like [`Self::on_follower_fetch`], for a fetch offset that may be above the acknowledged one. The position was
-    /// validated in `leader_epoch`, or -1 if the follower sent none.
+    /// Like [`Self::on_follower_fetch`], for a fetch offset that may be above the acknowledged one.
+    #[doc(hidden)]
     pub fn on_follower_fetch_from(
         &self,
-        (fetch_offset, leader_epoch): (i64, i32),
-        (fetch, declines_records): (FollowerFetch, bool),
+        FetchOrigin { fetch_offset, leader_epoch, declines_records }: FetchOrigin,
+        fetch: FollowerFetch,
         status: Option<BrokerStatus>,
         now: Duration,
     ) -> Result<(), FollowerRefusal> {
@@ -230,6 +242,7 @@ impl Partition {
     }
 
     /// Handles a follower's notice that its disk has stalled, unless it is meant for another leader epoch.
+    #[doc(hidden)]
     pub fn on_stalled_follower(&self, node: i32, leader_epoch: i32) {
         if self.is_blocked() {
             return;

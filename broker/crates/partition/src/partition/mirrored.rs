@@ -13,6 +13,7 @@ use super::{AppendError, InternalAppendError, Partition, PartitionReadError};
 use crate::fetch::planner::{Isolation, ReadBounds};
 use crate::replication::leader::Leader;
 
+#[doc(hidden)]
 impl Partition {
     /// Returns whether the topic is mirrored and not promoted.
     pub fn is_mirrored(&self) -> bool {

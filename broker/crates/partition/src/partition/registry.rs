@@ -54,10 +54,12 @@ struct Topics {
 
 impl PartitionRegistry {
     /// Keeps the cleaner from starting on any log while a backup reads compacted ones.
+    #[doc(hidden)]
     pub fn pause_compaction(&self, until: Duration) {
         *self.compaction_paused_until.write() = until;
     }
 
+    #[doc(hidden)]
     pub fn is_compaction_paused(&self, now: Duration) -> bool {
         now < *self.compaction_paused_until.read()
     }
@@ -67,6 +69,7 @@ impl PartitionRegistry {
         self.any_topic(name).filter(|_| !is_hidden(name))
     }
 
+    #[doc(hidden)]
     pub fn any_topic(&self, name: &str) -> Option<Arc<TopicPartitions>> {
         self.topics.read().by_name.get(name).cloned()
     }
@@ -76,6 +79,7 @@ impl PartitionRegistry {
         self.any_topic_by_id(id).filter(|topic| !is_hidden(&topic.name))
     }
 
+    #[doc(hidden)]
     pub fn any_topic_by_id(&self, id: Uuid) -> Option<Arc<TopicPartitions>> {
         self.topics.read().by_id.get(&id).cloned()
     }
@@ -85,6 +89,7 @@ impl PartitionRegistry {
         self.any_by_name(topic, index).filter(|_| !is_hidden(topic))
     }
 
+    #[doc(hidden)]
     pub fn any_by_name(&self, topic: &str, index: i32) -> Option<Arc<Partition>> {
         self.topics.read().by_name.get(topic)?.get(index).cloned()
     }
@@ -94,6 +99,7 @@ impl PartitionRegistry {
         self.any_by_id(topic_id, index).filter(|partition| !partition.is_deleted())
     }
 
+    #[doc(hidden)]
     pub fn any_by_id(&self, topic_id: Uuid, index: i32) -> Option<Arc<Partition>> {
         self.topics.read().by_id.get(&topic_id)?.get(index).cloned()
     }

@@ -87,6 +87,7 @@ impl Partition {
     }
 
     /// Lets the next report start a repair task.
+    #[doc(hidden)]
     pub fn finish_repair(&self) {
         self.repair.is_reported.store(false, Ordering::Release);
     }

@@ -69,6 +69,7 @@ impl Partition {
     }
 
     /// Returns the position and the durable end offset for a fetch during a sync. See [`Follower::fetch_ahead`].
+    #[doc(hidden)]
     pub fn fetch_ahead(&self, previous: &FetchPosition, now: Duration) -> Option<(FetchPosition, i64)> {
         if self.is_failed() || !self.can_store() {
             return None;
@@ -79,11 +80,13 @@ impl Partition {
     }
 
     /// Records that a consumer fetches from this follower.
+    #[doc(hidden)]
     pub fn record_follower_read(&self) {
         self.has_follower_reads.store(true, Ordering::Relaxed);
     }
 
     /// Returns whether a consumer has fetched from this follower in the current leader epoch.
+    #[doc(hidden)]
     pub fn has_follower_reads(&self) -> bool {
         self.has_follower_reads.load(Ordering::Relaxed)
     }
@@ -346,6 +349,7 @@ impl Partition {
     }
 
     /// Like [`Self::wait_all_durable`], for the records below `offset`.
+    #[doc(hidden)]
     pub async fn wait_durable_below(&self, offset: i64) {
         self.durable.pass(offset.min(self.log().log_end_offset()), self.context.commits.reserve()).await;
     }

@@ -43,6 +43,7 @@ impl From<ObjectError> for PartitionReadError {
     }
 }
 
+#[doc(hidden)]
 impl Partition {
     /// Returns the remote log if tiered storage is, or has been, enabled.
     pub fn remote(&self) -> Option<Arc<RemoteLog>> {

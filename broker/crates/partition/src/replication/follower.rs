@@ -179,6 +179,7 @@ impl Follower {
 
     /// Returns the position to fetch while the response to `previous` is still being synced, and the offset to
     /// acknowledge. All earlier responses must be durable, which bounds the unsynced records to two responses.
+    #[doc(hidden)]
     pub fn fetch_ahead(
         &self,
         previous: &FetchPosition,

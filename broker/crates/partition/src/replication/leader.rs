@@ -168,9 +168,11 @@ impl Follower {
         } else if fetch_offset >= self.fetched_log_end {
             self.caught_up = self.caught_up.max(Some(self.fetched));
         }
-        (self.end, self.broker_epoch) = (Some(fetch.offset), fetch.broker_epoch);
+        self.end = Some(fetch.offset);
+        self.broker_epoch = fetch.broker_epoch;
         self.log_start = fetch.log_start;
-        (self.fetched, self.fetched_log_end) = (now, log_end);
+        self.fetched = now;
+        self.fetched_log_end = log_end;
     }
 
     /// Returns whether the follower is at the log end or was caught up within `max_lag`.
@@ -475,6 +477,10 @@ impl Leader {
         let counted = self.followers.iter().filter(|(id, follower)| counts(id, follower));
         let end = counted.map(|(_, follower)| follower.end.unwrap_or(-1)).fold(self.durable_end, i64::min);
         (end > self.high_watermark).then(|| {
+            debug_assert!(
+                self.isr().iter().all(|id| !self.followers.contains_key(id) || self.synced(*id) >= end),
+                "offset {end} would be committed without an in-sync replica: {self:?}"
+            );
             self.high_watermark = end;
             end
         })

@@ -17,22 +17,26 @@ pub trait Clock: Send + Sync + 'static {
 
     /// Returns the wall time if it may decide that data is old enough to delete. On a node in a cluster, that requires
     /// that most other nodes' clocks agree.
+    #[doc(hidden)]
     fn deletion_ms(&self) -> Option<i64> {
         Some(self.wall_ms())
     }
 
     /// Like [`Self::deletion_ms`], but if no majority agrees, returns the time that all nodes' clocks have reached.
+    #[doc(hidden)]
     fn retention_ms(&self) -> Option<i64> {
         self.deletion_ms()
     }
 
     /// Returns the machine's wall time, whatever the other nodes say. A client's time is valid if it fits this one or
     /// [`Self::wall_ms`]: when all clocks jump, as after a resume, the nodes need a moment to agree again.
+    #[doc(hidden)]
     fn unchecked_ms(&self) -> i64 {
         self.wall_ms()
     }
 
     /// Returns false on a node that has started and has yet to compare its clock with the others'.
+    #[doc(hidden)]
     fn is_compared(&self) -> bool {
         true
     }

@@ -72,6 +72,7 @@ impl Throttle {
     }
 
     /// Bytes that a client can transfer now without being throttled. It is 0 only while the client is throttled.
+    #[doc(hidden)]
     pub fn allowance(&self, now: Duration) -> u64 {
         if !self.throttle_time(now).is_zero() {
             return 0;

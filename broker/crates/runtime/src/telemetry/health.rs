@@ -94,6 +94,7 @@ impl Health {
     }
 
     /// Records what the node needs from the quorum, and logs a change.
+    #[doc(hidden)]
     pub fn set_awaited(&self, awaited: Option<String>) {
         let previous = std::mem::replace(&mut *self.awaited.lock(), awaited.clone());
         if let Some(awaited) = awaited.filter(|new| previous.is_some_and(|previous| previous != *new)) {
@@ -126,16 +127,19 @@ impl Health {
     }
 
     /// Returns the current problems by the name of their check.
+    #[doc(hidden)]
     pub fn problems_by_check(&self) -> BTreeMap<String, Vec<Problem>> {
         self.problems.lock().iter().map(|(check, problems)| ((*check).to_owned(), problems.clone())).collect()
     }
 
     /// Whether a problem keeps this node from serving clients.
+    #[doc(hidden)]
     pub fn is_blocked(&self) -> bool {
         self.problems.lock().values().flatten().any(|problem| problem.blocks_readiness)
     }
 
     /// Replaces the problems of one check and logs the changes. Each check has one caller.
+    #[doc(hidden)]
     pub fn set_problems(&self, check: &'static str, problems: Vec<Problem>) {
         let mut all = self.problems.lock();
         let previous = all.remove(check).unwrap_or_default();

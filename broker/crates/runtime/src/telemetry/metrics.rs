@@ -44,6 +44,7 @@ use topics::TopicMetrics;
 pub struct Metrics {
     registry: Mutex<Registry>,
     /// Recent history, for the console.
+    #[doc(hidden)]
     pub activity: Mutex<activity::Activity>,
     /// Requests by API.
     pub requests: Arc<RequestMetrics>,
@@ -58,8 +59,10 @@ pub struct Metrics {
     /// Share groups.
     pub shares: Arc<ShareMetrics>,
     /// The metrics that clients push, served at `/metrics/clients`.
+    #[doc(hidden)]
     pub clients: ClientTelemetry,
     /// High watermarks of partitions that other brokers lead, for consumer lag.
+    #[doc(hidden)]
     pub remote_watermarks: RemoteWatermarks,
     /// The memory that clients share.
     #[doc(hidden)]

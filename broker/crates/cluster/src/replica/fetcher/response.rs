@@ -15,10 +15,10 @@ pub(super) async fn apply(
     partition: &Arc<Partition>,
     requested: FetchPosition,
     data: PartitionData,
-    clocks: (Duration, i64),
+    now: Duration,
+    now_ms: i64,
     offload: Offload,
 ) {
-    let (now, now_ms) = clocks;
     if requested.offset < 0 || partition.is_blocked() {
         return;
     }

@@ -56,6 +56,7 @@ impl Claims {
     }
 }
 
+#[doc(hidden)]
 impl Partition {
     pub fn set_needed(&self, needed: Needed) {
         *self.queue.needed.lock() = needed;

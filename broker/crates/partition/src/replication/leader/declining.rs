@@ -40,6 +40,7 @@ impl Leader {
     }
 
     /// Handles a fetch that declines records and has no position.
+    #[doc(hidden)]
     pub fn on_stalled_follower(&mut self, node: i32) -> Effects {
         self.set_declines(node, true);
         Effects { high_watermark: None, proposal: self.remove_declining(node) }

@@ -70,6 +70,7 @@ impl NetworkMetrics {
     }
 
     /// Returns the open connections of all listeners.
+    #[doc(hidden)]
     pub fn connections(&self) -> usize {
         let open: i64 = self.listeners.read().values().map(|counts| counts.connections.get()).sum();
         usize::try_from(open).unwrap_or(0)

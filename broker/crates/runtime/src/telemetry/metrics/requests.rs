@@ -106,6 +106,7 @@ impl RequestMetrics {
     }
 
     /// Counts the error codes of a response: its own, and that of each topic, partition or group in it.
+    #[doc(hidden)]
     pub fn record_error_codes<R: Response>(&self, response: &R, version: i16) {
         // Envelope carries goatQ's private requests, which have no request metrics.
         if R::KEY == ApiKey::Envelope {
