@@ -4,6 +4,8 @@ use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
+use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue, LOCATION};
+use reqwest::redirect::Policy;
 use reqwest::{Client, RequestBuilder, StatusCode};
 use rustls::{ClientConfig, RootCertStore};
 
@@ -14,10 +16,11 @@ use crate::sasl::{MAX_DOCUMENT_BYTES, SaslError, parsed, read_text, setting};
 
 /// The default for connecting and for reading. Together they fit into a connection's ten seconds to authenticate.
 const TIMEOUT_MS: u32 = 4_000;
+const MAX_REDIRECTS: usize = 10;
 
 pub(super) enum Endpoint {
     File(String),
-    Http { key: &'static str, url: String, client: Client },
+    Http { key: &'static str, url: String, client: Client, timeout: Duration },
 }
 
 impl Endpoint {
@@ -25,7 +28,8 @@ impl Endpoint {
     pub(super) fn new(properties: &Properties, key: &'static str, module: &LoginModule) -> Result<Self, SaslError> {
         let url = setting(properties, key).unwrap_or_default();
         // Each request has its own runtime, which its connection cannot outlive.
-        let mut client = Client::builder().no_proxy().pool_max_idle_per_host(0).user_agent("goatq").referer(false);
+        let mut client =
+            Client::builder().no_proxy().pool_max_idle_per_host(0).user_agent("goatq").redirect(Policy::none());
         match url.split_once(':') {
             Some(("file", path)) => return Ok(Self::File(path.strip_prefix("//").unwrap_or(path).replace("%20", " "))),
             Some(("https", _)) => client = client.https_only(true),
@@ -48,9 +52,8 @@ impl Endpoint {
         let client = client.tls_backend_preconfigured(tls.with_root_certificates(roots).with_no_client_auth());
         let timeout = |key| parsed(properties, key, TIMEOUT_MS).map(|ms| Duration::from_millis(ms.into()));
         let (connect, read) = (timeout("sasl.login.connect.timeout.ms")?, timeout("sasl.login.read.timeout.ms")?);
-        let client =
-            client.connect_timeout(connect).timeout(connect + read).build().map_err(|error| invalid(&error))?;
-        Ok(Self::Http { key, url: url.to_owned(), client })
+        let client = client.connect_timeout(connect).build().map_err(|error| invalid(&error))?;
+        Ok(Self::Http { key, url: url.to_owned(), client, timeout: connect + read })
     }
 
     pub(super) fn is_file(&self) -> bool {
@@ -59,18 +62,21 @@ impl Endpoint {
 
     /// Returns the file or the response body. The request is a GET, or a POST of `form`. Blocks.
     pub(super) fn read(&self, form: Option<&Form>) -> Result<String, SaslError> {
-        let (key, url, client) = match self {
+        let (key, url, client, timeout) = match self {
             Self::File(path) => return read_text(path),
-            Self::Http { key, url, client } => (key, url, client),
+            Self::Http { key, url, client, timeout } => (key, url, client, *timeout),
         };
         let request = match form {
             Some(form) => {
-                let request = client.post(url).header("Accept", "application/json");
-                request.header("Authorization", &form.authorization).form(&form.fields)
+                let credentials = HeaderValue::from_str(&form.authorization);
+                let credentials = credentials.map_err(|error| SaslError::Config(format!("{key}: {error}")))?;
+                // Replaces the credentials of the URL, if it has any.
+                let request = client.post(url).headers(HeaderMap::from_iter([(AUTHORIZATION, credentials)]));
+                request.header("Accept", "application/json").form(&form.fields)
             }
             None => client.get(url),
         };
-        let (status, body) = send_blocking(request).map_err(|error| {
+        let (status, body) = send_blocking(request, timeout).map_err(|error| {
             let causes = std::iter::successors(Some::<&dyn Error>(&*error), |&error| error.source());
             let causes = Vec::from_iter(causes.map(ToString::to_string)).join(": ");
             SaslError::Unavailable(format!("the request to {key} failed: {causes}"))
@@ -91,28 +97,59 @@ impl Endpoint {
 type Response = Result<(StatusCode, String), Box<dyn Error + Send + Sync>>;
 
 /// Sends a request from a new thread, because the caller's thread may already run a runtime.
-fn send_blocking(request: RequestBuilder) -> Response {
+fn send_blocking(request: RequestBuilder, timeout: Duration) -> Response {
     let thread = std::thread::Builder::new().name("oauth".into()).spawn(move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let response = runtime.block_on(send(request));
+        let response = runtime.block_on(async { tokio::time::timeout(timeout, send(request)).await });
         // A DNS lookup that hangs must not extend the timeout.
         runtime.shutdown_background();
-        response
+        response.map_err(|_| format!("timeout after {} ms", timeout.as_millis()))?
     })?;
     thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
-/// Errors leave out the URL, which may hold a secret.
+/// Follows redirects with plain GET requests, so that credentials reach only the configured URL. Errors leave out the
+/// URL, which may hold a secret.
 async fn send(request: RequestBuilder) -> Response {
-    let mut response = request.send().await.map_err(reqwest::Error::without_url)?;
+    let (client, request) = request.build_split();
+    let mut request = request.map_err(reqwest::Error::without_url)?;
+    for _ in 0..=MAX_REDIRECTS {
+        let is_get = request.method() == reqwest::Method::GET;
+        let response = client.execute(request).await.map_err(reqwest::Error::without_url)?;
+        let is_followed = match response.status().as_u16() {
+            301..=303 => true,
+            307 | 308 => is_get,
+            _ => false,
+        };
+        let Some(location) = response.headers().get(LOCATION).filter(|_| is_followed) else {
+            return read_body(response).await;
+        };
+        let next = client.get(response.url().join(location.to_str()?)?);
+        request = next.build().map_err(reqwest::Error::without_url)?;
+    }
+    Err("too many redirects".into())
+}
+
+async fn read_body(mut response: reqwest::Response) -> Response {
     let mut body = Vec::new();
-    while let Some(chunk) = response.chunk().await.map_err(reqwest::Error::without_url)? {
-        if (body.len() + chunk.len()) as u64 > MAX_DOCUMENT_BYTES {
-            return Err(format!("the response exceeds the limit of {MAX_DOCUMENT_BYTES} bytes").into());
+    loop {
+        match response.chunk().await {
+            Ok(Some(chunk)) if (body.len() + chunk.len()) as u64 > MAX_DOCUMENT_BYTES => {
+                return Err(format!("the response exceeds the limit of {MAX_DOCUMENT_BYTES} bytes").into());
+            }
+            Ok(Some(chunk)) => body.extend_from_slice(&chunk),
+            Ok(None) => break,
+            // Some servers end a response by closing the socket without TLS's close_notify. A JSON object shows by
+            // itself that it is complete.
+            Err(_) if !response.status().is_success() || is_json_object(&body) => break,
+            Err(error) => return Err(error.without_url().into()),
         }
-        body.extend_from_slice(&chunk);
     }
     Ok((response.status(), String::from_utf8_lossy(&body).into_owned()))
+}
+
+fn is_json_object(body: &[u8]) -> bool {
+    serde_json::from_slice::<serde_json::Value>(body).is_ok_and(|value| value.is_object())
 }
 
 /// A request to a token endpoint.
@@ -120,3 +157,6 @@ pub(super) struct Form {
     pub(super) authorization: String,
     pub(super) fields: Vec<(&'static str, String)>,
 }
+
+#[cfg(test)]
+mod tests;
