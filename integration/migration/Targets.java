@@ -62,7 +62,8 @@ final class Targets {
     }
 
     private double mirror(String topic) throws Exception {
-        try (var goatq = bed.startGoatq("")) {
+        // The default tail cache grows with any load, which would hide the mirror's own memory.
+        try (var goatq = bed.startGoatq("log.tail.cache.bytes=" + (64 << 20))) {
             bed.mirror("create", "m", "--source", bed.kafka, "--topics", topic);
             return copyRate(goatq, topic);
         }

@@ -34,7 +34,8 @@ class Tiered(Goatq):
     def define(self, settings: Settings) -> Cluster:
         self.store = Store(self.directory)
         self.store.start()
-        return super().define({**settings, **SETTINGS})
+        # The default tail cache grows with any load, which would hide the memory that remote data takes.
+        return super().define({"log.tail.cache.bytes": 64 << 20, **settings, **SETTINGS})
 
     def stop(self) -> None:
         super().stop()
