@@ -167,7 +167,7 @@ impl Tail {
     }
 
     /// Counts a read of `len` bytes from `offset` on, as far as they are not near the log end. Returns whether one of
-    /// their batches has had enough such reads, and then starts all counts anew.
+    /// their batches has just become popular.
     pub(crate) fn count_late_read(&mut self, offset: i64, mut len: usize) -> bool {
         let near_end = self.appended_bytes.saturating_sub(NEAR_END_BYTES);
         let start = self.batches.partition_point(|cached| cached.last_offset < offset);
@@ -175,11 +175,8 @@ impl Tail {
         for cached in self.batches.range_mut(start..).take_while(|cached| cached.appended_bytes <= near_end) {
             let Some(rest) = len.checked_sub(cached.len()) else { break };
             len = rest;
-            cached.late_reads += 1;
-            is_popular |= cached.late_reads >= POPULAR_READS;
-        }
-        if is_popular {
-            self.batches.iter_mut().for_each(|cached| cached.late_reads = 0);
+            cached.late_reads = cached.late_reads.saturating_add(1);
+            is_popular |= cached.late_reads == POPULAR_READS;
         }
         is_popular
     }

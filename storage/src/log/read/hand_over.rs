@@ -29,7 +29,7 @@ pub(in crate::log) struct HandOvers {
 impl HandOvers {
     pub(super) fn request(&self, log: &Arc<Log>) {
         let mut waiting = self.waiting.lock();
-        if waiting.len() < MAX_WAITING_LOGS {
+        if waiting.len() < MAX_WAITING_LOGS && !waiting.iter().any(|other| other.as_ptr() == Arc::as_ptr(log)) {
             waiting.push_back(Arc::downgrade(log));
             self.requested.notify_one();
         }

@@ -46,6 +46,7 @@ fn read_from_memory(log: &Arc<Log>, offset: i64) -> Option<Vec<u8>> {
 }
 
 #[test]
+#[expect(clippy::disallowed_methods, reason = "probes the real page cache")]
 fn the_fifth_lagging_reader_gets_the_same_bytes_from_the_page_cache() {
     let folder = tempfile::tempdir().unwrap();
     let (dir, log, first) = loaded(folder.path(), config());
