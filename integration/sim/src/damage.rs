@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use goatq_protocol::Uuid;
-use goatq_protocol::record::split;
+use goatq_protocol::record::{BatchHeader, split};
 use goatq_storage::io::Disk;
 use goatq_storage::io::sim::{SECTOR, SimDisk};
 use goatq_storage::layout::partition_metadata;
@@ -156,13 +156,15 @@ pub(crate) struct Injector {
     pub(crate) rng: StdRng,
     /// Whether damage may pass for a torn write. Only a replica that runs at the next start can then reveal it.
     pub(crate) may_look_torn: bool,
+    /// Whether damage may move records within a gap. Readers get wrong offsets until the replicas are compared.
+    pub(crate) may_move_records: bool,
     /// The first content of each node's files.
     older: BTreeMap<(i32, PathBuf), Vec<u8>>,
 }
 
 impl Injector {
     pub(crate) fn new(rng: StdRng) -> Self {
-        Self { rng, may_look_torn: true, older: BTreeMap::new() }
+        Self { rng, may_look_torn: true, may_move_records: true, older: BTreeMap::new() }
     }
 
     /// Copies the files that have no older copy yet.
@@ -216,6 +218,9 @@ impl Injector {
             Kind::Deletion => disk.remove_file(&path).and(disk.sync_dir(path.parent()?)).ok()?,
             Kind::ReadError => disk.make_unreadable(&path, block.start as u64..block.end as u64).ok()?,
         }
+        if !self.may_move_records && batch.is_some() && has_moved_within_gap(&path, &before, &content) {
+            return None;
+        }
         if !matches!(damage.kind, Kind::Deletion | Kind::ReadError) {
             (content != before).then(|| disk.overwrite(&path, &content))?.ok()?;
         }
@@ -244,6 +249,21 @@ fn saved_high_watermark(disk: &SimDisk, (topic, index): &PartitionKey) -> Option
     let content = disk.inspect(&Path::new(DATA).join(File::HighWatermarks.suffix())).ok()?;
     let prefix = format!("{topic} {index} ");
     std::str::from_utf8(&content).ok()?.lines().find_map(|line| line.strip_prefix(&prefix)?.parse().ok())
+}
+
+/// Returns whether a batch of records has another offset, and the segment's offsets are still in order.
+fn has_moved_within_gap(path: &Path, before: &Bytes, after: &[u8]) -> bool {
+    let headers = |segment: &Bytes| Vec::from_iter(split(segment).map_while(Result::ok).map(|batch| *batch.header()));
+    let (before, after) = (headers(before), headers(&Bytes::copy_from_slice(after)));
+    let Some(index) = before.iter().zip(&after).position(|(old, new)| old.base_offset != new.base_offset) else {
+        return false;
+    };
+    let segment_start = path.file_stem().and_then(|stem| stem.to_str()?.parse().ok()).unwrap_or(0);
+    let start = before[..index].last().map_or(segment_start, BatchHeader::next_offset);
+    let moved = &after[index];
+    let fits =
+        moved.base_offset >= start && before.get(index + 1).is_some_and(|next| moved.last_offset() < next.base_offset);
+    fits && moved.crc == before[index].crc && moved.record_count > 0 && !moved.is_control()
 }
 
 fn batch_ranges(segment: &Bytes) -> Vec<Range<usize>> {

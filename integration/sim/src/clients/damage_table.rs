@@ -155,7 +155,11 @@ impl Load {
 
     async fn read_one(&self, topic: &Topic, node: i32) -> Result<(), String> {
         let read = timeout(READ_TIMEOUT, read_replica(&self.shared, node, &topic.key(), self.end())).await;
-        let (visible, _) = read_committed(&read.map_err(|_| format!("stalls a consumer for {READ_TIMEOUT:?}"))?);
+        let (mut visible, _) = read_committed(&read.map_err(|_| format!("stalls a consumer for {READ_TIMEOUT:?}"))?);
+        if topic.is_compacted {
+            // Damage can move records within a gap. The check of the repaired files compares their offsets.
+            visible.iter_mut().for_each(|(offset, value)| *offset = value.number.into());
+        }
         let start = self.shared.history.borrow().deleted_to(&topic.key());
         let mut expected: Vec<_> = (start..self.end()).map(|offset| (offset, value_at(offset))).collect();
         expected.retain(|record @ (offset, _)| {

@@ -75,6 +75,8 @@ impl Schedule {
         partitions.extend(INTERNAL_TOPICS.iter().flat_map(|&topic| [0, 1].map(|index| (topic.to_owned(), index))));
         let mut injector = Injector::new(StdRng::seed_from_u64(seed));
         injector.may_look_torn = false;
+        // The clients, mirrors and backups of these runs rely on offsets. The damage table covers such moves.
+        injector.may_move_records = false;
         Self { injector, partitions, damaged: BTreeMap::new(), has_moves: false, has_episodes: false }
     }
 

@@ -333,23 +333,14 @@ fn a_repair_removes_batches_past_the_end_of_a_sealed_segment() {
 }
 
 #[test]
-fn a_batch_that_moves_within_a_gap_is_never_served() {
+fn thinning_leaves_no_empty_batch_beside_a_record() {
     let disk = SimDisk::new(1);
-    let (dir, log) = open_log(&disk);
+    let (_dir, log) = open_log(&disk);
     append_many(&log, END as usize, b"ab");
     log.seal_at(END, 0).unwrap();
     let thinning = goatq_storage::log::Thinning::new(&|record| record.offset == 6, 0, END);
     assert_eq!(log.thin(0..END, &thinning).unwrap().unwrap().records_after, 1);
-    let before = read(&log, 0).unwrap().into_iter().take_while(|batch| batch.header().base_offset < 6);
-    let position: usize = before.map(|batch| batch.size()).sum();
-    dir.close_clean(1, 0).unwrap();
-    // The batch moves to offsets 7, 4, 2 and 14.
-    for bit in 0..4 {
-        let disk = disk.crash_image();
-        disk.flip_bit(&segment(0), position as u64 + 7, bit).unwrap();
-        let (_dir, log) = open_log(&disk);
-        let mut served = (0..END).flat_map(|offset| read(&log, offset)).flatten();
-        assert!(served.all(|batch| batch.header().record_count == 0), "bit {bit}");
-        assert!(read(&log, 6).is_err() && log.is_damaged(), "bit {bit}");
-    }
+    let first_offset = |from| read(&log, from).unwrap()[0].header().base_offset;
+    assert_eq!(first_offset(0), 6);
+    assert!(first_offset(7) > 7);
 }

@@ -191,8 +191,6 @@ impl Cleaner<'_> {
         let file = out.segment.log.get_or_create().map_err(CleanError::Write)?;
         file.truncate(0).map_err(CleanError::Write)?;
         let mut sink = Sink { file, buffer: Vec::new(), at: 0 };
-        let follows_data = out.segment.base_offset > self.log.log_start_offset();
-        let mut guards = Guards { data_end: follows_data.then_some(out.segment.base_offset), last_dropped: None };
         for (segment, aborted) in group {
             txns.add_aborted(aborted.iter().copied());
             self.stats.bytes_before += segment.size();
@@ -210,8 +208,7 @@ impl Cleaner<'_> {
             for_each_batch(self.log, segment, self.throttle, &mut |batch| {
                 let discard = matches!(selection, Selection::Latest(_)) && is_discardable(txns, &batch);
                 stats.records_before += u64::try_from(batch.header().record_count).unwrap_or(0);
-                let filtered = rules.filter(&batch, discard)?;
-                for kept in guards.around(&batch, filtered).into_iter().flatten() {
+                if let Some(kept) = rules.filter(&batch, discard)? {
                     stats.records_after += u64::try_from(kept.header().record_count).unwrap_or(0);
                     sink.write(&mut out, &kept).map_err(CleanError::Write)?;
                 }
@@ -231,34 +228,6 @@ impl Cleaner<'_> {
             out.segment.add_aborted(&aborted).map_err(CleanError::Write)?;
         }
         Ok(out.segment)
-    }
-}
-
-/// Keeps the dropped batches on either side of a batch with data, without their records. No CRC covers a base offset, so
-/// nothing else would reveal damage that moves the data within a gap.
-struct Guards {
-    /// The offset after the last batch that has kept data.
-    data_end: Option<i64>,
-    last_dropped: Option<Batch>,
-}
-
-impl Guards {
-    /// Returns what to write for the next batch, of which the rules have kept `kept`.
-    fn around(&mut self, batch: &Batch, kept: Option<Batch>) -> [Option<Batch>; 2] {
-        let header = batch.header();
-        let before = self.last_dropped.take().filter(|before| before.header().next_offset() == header.base_offset);
-        match kept {
-            Some(kept) if kept.header().record_count > 0 && !header.is_control() => {
-                self.data_end = Some(header.next_offset());
-                [before, Some(kept)]
-            }
-            Some(kept) => [None, Some(kept)],
-            None if self.data_end == Some(header.base_offset) => [None, Some(batch.emptied())],
-            None => {
-                self.last_dropped = Some(batch.emptied());
-                [None, None]
-            }
-        }
     }
 }
 
