@@ -340,6 +340,12 @@ impl Log {
         self.state.lock().producers.describe_one(id)
     }
 
+    /// Returns the base offset of a producer's last batch in its current epoch.
+    #[doc(hidden)]
+    pub fn last_batch_offset(&self, producer_id: i64) -> Option<i64> {
+        self.state.lock().producers.last_batch_offset(producer_id)
+    }
+
     /// Expires producers that have been idle for `producer.id.expiration.ms`, and returns their number.
     pub fn expire_producers(&self, now_ms: i64) -> usize {
         let mut state = self.state.lock();

@@ -193,7 +193,7 @@ pub(crate) struct AppendValidator<'a> {
 }
 
 impl AppendValidator<'_> {
-    /// Returns the earlier batch that this one duplicates, if any.
+    /// Returns the latest batch with this one's sequence numbers, if any.
     pub(crate) fn duplicate(&self, header: &BatchHeader) -> Option<BatchMetadata> {
         let producer = self.state.producers.get(&header.producer_id)?;
         if producer.epoch != header.producer_epoch {
@@ -202,7 +202,7 @@ impl AppendValidator<'_> {
         let same = |batch: &&BatchMetadata| {
             batch.base_sequence() == header.base_sequence && batch.last_sequence == header.last_sequence()
         };
-        producer.batches.iter().find(same).copied()
+        producer.batches.iter().rfind(same).copied()
     }
 
     /// Validates the next batch, whose offsets must be assigned, and records its changes.
@@ -395,6 +395,11 @@ impl ProducerState {
     /// Describes the producers with an open transaction, oldest transaction first.
     pub(crate) fn describe_open(&self) -> Vec<ProducerInfo> {
         self.open.values().filter_map(|id| self.describe_one(*id)).collect()
+    }
+
+    /// Returns the base offset of a producer's last batch in its current epoch.
+    pub(crate) fn last_batch_offset(&self, id: i64) -> Option<i64> {
+        self.producers.get(&id)?.batches.last().map(BatchMetadata::base_offset)
     }
 
     /// Describes one producer, if it is known.

@@ -85,9 +85,8 @@ fn produce_request(
     let timestamp = UNIX_EPOCH.elapsed()?.as_millis().try_into()?;
     let mut batch = BatchBuilder::new(options);
     for _ in 0..count {
-        // Nearly all repeated batches are true retries.
-        let value = u8::from(s.range(0..=u8::MAX) == 0);
-        batch.push(NewRecord { timestamp, value: Some(&[value]), ..Default::default() })?;
+        // A repeated batch must be a true retry. goatQ would store other records, which shifts all later offsets.
+        batch.push(NewRecord { timestamp, value: Some(&[0]), ..Default::default() })?;
     }
     let partition_data = vec![PartitionProduceData { index, records: Some(batch.build()?.into()) }];
     let topic_data = vec![TopicProduceData { name: topic.name.clone(), topic_id: topic.id, partition_data }];

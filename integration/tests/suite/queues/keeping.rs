@@ -19,7 +19,7 @@ fn create_queue(node: &Node, options: &str) {
     succeeds(node, format!("queue create {GROUP} --topic {TOPIC} {options}").trim_end());
 }
 
-fn topic_id(node: &Node) -> Uuid {
+pub(super) fn topic_id(node: &Node) -> Uuid {
     let topic: serde_json::Value = serde_json::from_str(&succeeds(node, "topic describe jobs --json")).unwrap();
     topic["id"].as_str().unwrap().parse().unwrap()
 }
@@ -66,7 +66,9 @@ fn a_full_queue_refuses_producers_or_dead_letters_its_oldest_jobs() {
     let idempotent = BatchOptions { producer_id: 7, producer_epoch: 0, base_sequence: 0, ..Default::default() };
     produce_with(&nodes, idempotent.clone(), &["a", "b"]);
     await_metric(&nodes, "goatq_queue_full", 1);
-    assert_eq!(produce_with(&nodes, idempotent, &["a", "b"]), 0, "a retry adds nothing");
+    assert_eq!(produce_with(&nodes, idempotent.clone(), &["a", "b"]), 0, "a retry adds nothing");
+    let reused = try_produce(&nodes, &request(idempotent, &["c", "d"]));
+    assert_eq!(reused.error_code, ErrorCode::PolicyViolation.code(), "{reused:?}");
     let refused = try_produce(&nodes, &request(BatchOptions::default(), &["c"]));
     assert_eq!(refused.error_code, ErrorCode::PolicyViolation.code(), "{refused:?}");
     assert!(describe(&nodes[0])["problems"][0].as_str().unwrap().contains("is full"));

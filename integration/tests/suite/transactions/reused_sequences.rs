@@ -1,8 +1,8 @@
-//! Batches with the sequence numbers of stored ones: only a true retry is acknowledged.
+//! Batches with the sequence numbers of stored ones: new records are stored or refused, never dropped.
 
 use goatq_integration::cluster::{Cluster, create_topic, partition, wait_for_brokers, wait_until};
 use goatq_integration::node::Node;
-use goatq_protocol::message::FindCoordinatorRequest;
+use goatq_protocol::message::{FindCoordinatorRequest, ProduceRequest};
 use goatq_protocol::record::{BatchBuilder, BatchOptions, Compression, NewRecord, RecordHeader};
 
 use super::producer::{Producer, TOPIC};
@@ -15,6 +15,25 @@ fn record() -> NewRecord<'static> {
 
 /// Returns the error's name. A producer without an id is idempotent.
 fn produce(producer: &Producer, base_sequence: i32, compression: Compression, records: Vec<NewRecord<'_>>) -> String {
+    let request = request(producer, base_sequence, compression, records);
+    let attempt = || Ok(Some(producer.send_produce(&request, 9)).filter(|error| error != "NOT_LEADER_OR_FOLLOWER"));
+    wait_until("the node leads", attempt).unwrap()
+}
+
+/// Sends one record and then its retry, and returns the offset in the retry's response.
+fn offset_of(producer: &Producer, sequence: i32, value: &[u8]) -> i64 {
+    let records = || vec![NewRecord { value: Some(value), ..record() }];
+    assert_eq!(produce(producer, sequence, Compression::None, records()), "NONE");
+    let retry = request(producer, sequence, Compression::Zstd, records());
+    producer.send(&retry, 9).responses[0].partition_responses[0].base_offset
+}
+
+fn request(
+    producer: &Producer,
+    base_sequence: i32,
+    compression: Compression,
+    records: Vec<NewRecord<'_>>,
+) -> ProduceRequest {
     let transactional = !producer.id.is_empty();
     let mut batch = BatchBuilder::new(BatchOptions {
         producer_id: producer.producer_id,
@@ -29,8 +48,7 @@ fn produce(producer: &Producer, base_sequence: i32, compression: Compression, re
     }
     let mut request = producer.produce_request(0, base_sequence, transactional);
     request.topic_data[0].partition_data[0].records = Some(batch.build().unwrap().into());
-    let attempt = || Ok(Some(producer.send_produce(&request, 9)).filter(|error| error != "NOT_LEADER_OR_FOLLOWER"));
-    wait_until("the node leads", attempt).unwrap()
+    request
 }
 
 fn assert_only_retries_pass(producer: &Producer, sequence: i32) {
@@ -70,6 +88,11 @@ fn an_aborted_batch_has_no_retries_even_after_a_restart() {
     check(&node);
     node.terminate().and_then(|_| node.restart()).unwrap();
     check(&node);
+    producer.address = node.address();
+    assert_eq!(producer.end(3, false), "NONE");
+    producer.add(3, &[0]);
+    assert_eq!(offset_of(&producer, 1, b"new"), 4, "other records are stored after two batches and their markers");
+    assert_eq!(produce(&producer, 1, Compression::None, vec![record()]), REFUSED, "a late retry of the aborted batch");
 }
 
 #[test]
@@ -85,10 +108,12 @@ fn a_new_leader_compares_a_duplicate_with_its_log() {
         (id, Producer { producer_id: 7, epoch: 0, ..Producer::new(node.address(), "") })
     };
     let (old, producer) = leader(&cluster, -1);
-    assert_eq!(produce(&producer, 0, Compression::Lz4, vec![record()]), "NONE");
+    assert_eq!([b"a", b"b"].map(|value| offset_of(&producer, 0, value)), [0, 1]);
     cluster.node(old).kill().unwrap();
     let (_, producer) = leader(&cluster, old);
+    assert_eq!([b"b", b"v"].map(|value| offset_of(&producer, 0, value)), [1, 2]);
+    assert_eq!(offset_of(&producer, 1, b"c"), 3);
+    // Sequence 0 is no longer the last one.
     assert_only_retries_pass(&producer, 0);
-    let next = producer.produce_request(0, 1, false);
-    assert_eq!(producer.send(&next, 9).responses[0].partition_responses[0].base_offset, 1, "no retry was appended");
+    assert_eq!(offset_of(&producer, 2, b"d"), 4, "no retry was appended");
 }

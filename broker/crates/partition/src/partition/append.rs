@@ -1,5 +1,6 @@
 //! Appends, and waiting for them to become durable or committed.
 
+use std::cell::Cell;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -10,6 +11,7 @@ use goatq_runtime::resources::{Exhausted, Holder};
 use goatq_storage::log::{AppendOptions, Origin};
 use goatq_storage::transaction::VerificationGuard;
 
+use super::retries::Duplicate;
 use super::validate::{AppendTime, QuickCheck, ValidationMode, single_batch, validate_with};
 use super::{AppendError, CommitError, InternalAppendError, Partition};
 use crate::replication::leader::Leader;
@@ -100,19 +102,22 @@ impl Partition {
         let header = *accepted.batch.header();
         let bytes = accepted.batch.size() as u64;
         let sequenced = header.has_producer_id().then(|| accepted.batch.clone());
-        let mut end_before = 0;
+        let end_before = Cell::new(0);
         let permit = || {
-            end_before = self.log_end_offset();
+            end_before.set(self.log_end_offset());
             // Check again under the lock: a transaction marker may have been written in the meantime.
             self.check_transaction(&header, admission)
         };
-        let appended = match self.queue_config() {
-            Some(queue) => self.append_to_queue(accepted.batch, &queue, now_ms, permit),
-            None => self.append(accepted.batch, Origin::Client, now_ms, permit),
+        let append = |batch, reuses| match self.queue_config() {
+            Some(queue) => self.append_to_queue(batch, &queue, reuses, now_ms, permit),
+            None => self.append_reusing(batch, Origin::Client, reuses, now_ms, permit),
         };
-        let appended = appended.map_err(|error| self.classify_sequence_error(&header, error))?;
-        if let Some(duplicate) = sequenced.filter(|_| appended.base_offset < end_before) {
-            self.check_retry(&duplicate, &appended, pace, reserve)?;
+        let mut appended =
+            append(accepted.batch, None).map_err(|error| self.classify_sequence_error(&header, error))?;
+        if let Some(duplicate) = sequenced.filter(|_| appended.base_offset < end_before.get())
+            && self.classify_duplicate(&duplicate, &appended, pace, reserve)? == Duplicate::NewRecords
+        {
+            appended = append(duplicate, Some(appended))?;
         }
         self.counts.messages_in.add(u64::try_from(header.record_count).unwrap_or(0));
         self.counts.bytes_in.add(bytes);
@@ -157,6 +162,18 @@ impl Partition {
         now_ms: i64,
         permit: impl FnOnce() -> Result<(), AppendError>,
     ) -> Result<Appended, AppendError> {
+        self.append_reusing(batch, origin, None, now_ms, permit)
+    }
+
+    /// Like [`Self::append`]. With `reuses`, the batch is stored although it has the sequence numbers of that append.
+    pub(super) fn append_reusing(
+        &self,
+        batch: Batch,
+        mut origin: Origin,
+        reuses: Option<Appended>,
+        now_ms: i64,
+        permit: impl FnOnce() -> Result<(), AppendError>,
+    ) -> Result<Appended, AppendError> {
         self.check_not_stalled()?;
         let leader = self.leader.lock();
         let Some(state) = leader.as_ref().filter(|_| !self.is_mirrored()) else { return Err(AppendError::NotLeader) };
@@ -170,6 +187,14 @@ impl Partition {
         permit()?;
         if origin == Origin::Client {
             self.check_first_gap(batch.header(), epoch)?;
+        }
+        if let Some(original) = reuses {
+            // The comparison ran without the lock. If it is out of date, the producer's retry repeats it.
+            if original.leader_epoch != epoch || !self.is_last_batch(batch.header(), &original) {
+                return Err(AppendError::NotLeader);
+            }
+            // For this origin, the log checks the producer's epoch and transaction, but not its sequence.
+            origin = Origin::Coordinator;
         }
         let appended = self.log().append(vec![batch], AppendOptions { leader_epoch: epoch, origin, now_ms })?;
         if !alone {

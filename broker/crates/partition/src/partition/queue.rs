@@ -100,15 +100,17 @@ impl Partition {
         &self,
         batch: Batch,
         config: &TopicQueue,
+        reuses: Option<Appended>,
         now_ms: i64,
         permit: impl FnOnce() -> Result<(), AppendError>,
     ) -> Result<Appended, AppendError> {
         // A retry adds nothing, and a refusal would report its stored records as failed.
-        self.check_room().or_else(|full| if self.is_sequence_used(batch.header()) { Ok(()) } else { Err(full) })?;
+        let may_be_retry = || reuses.is_none() && self.is_sequence_used(batch.header());
+        self.check_room().or_else(|full| if may_be_retry() { Ok(()) } else { Err(full) })?;
         let mut ids = Vec::new();
         check_headers(&batch, &self.config(), config, |delta, id| ids.push((delta, MessageId::new(id))))?;
         if ids.is_empty() {
-            return self.append(batch, Origin::Client, now_ms, permit);
+            return self.append_reusing(batch, Origin::Client, reuses, now_ms, permit);
         }
         if !self.is_leader() {
             return Err(AppendError::NotLeader);
@@ -132,7 +134,7 @@ impl Partition {
                 continue;
             }
             let permit = || if *epoch == self.leader_epoch() { permit() } else { Err(AppendError::NotLeader) };
-            let appended = self.append(kept, Origin::Client, now_ms, permit)?;
+            let appended = self.append_reusing(kept, Origin::Client, reuses, now_ms, permit)?;
             // The log answers the retry of an idempotent producer with earlier offsets, and appends nothing.
             if appended.base_offset >= end {
                 for (delta, id) in ids.iter().filter(|(delta, _)| removed.binary_search(delta).is_err()) {

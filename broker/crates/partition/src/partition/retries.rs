@@ -1,13 +1,18 @@
 //! Tells the retry of a stored batch from new records under its sequence numbers.
 //!
-//! When librdkafka aborts a transaction, it drops the batches that wait for a retry and uses their sequence numbers
-//! again, although the log may have them. The log finds a duplicate by those numbers alone, so the next transaction
-//! would commit without its records. A duplicate therefore counts as a retry only if:
+//! KafkaJS uses the sequence numbers of a failed request again, and librdkafka those of the batches that an abort has
+//! dropped, although the log may have them. The log finds a duplicate by those numbers alone, so it would acknowledge
+//! and drop the new records. The partition therefore compares keys, values and headers. Clients may compress and
+//! timestamp each attempt anew.
 //!
-//! 1. The stored batch is in the producer's open transaction, if it uses transactions.
-//! 2. The stored records have the same keys, values and headers. Clients may compress and timestamp each attempt anew.
+//! | The stored batch is | Same records | Other records |
+//! |---|---|---|
+//! | Not transactional | A retry | Stored |
+//! | In the open transaction | A retry | Refused: one of the two must not commit |
+//! | In an ended transaction | Refused: it may be a late retry | Stored |
 //!
-//! Both checks need only the log and its producer state, so they hold after a restart or a leader change.
+//! Only the numbers of a producer's last batch are stored again, so the next expected sequence never moves back. The
+//! checks need only the log and its producer state, so they hold after a restart or a leader change.
 
 use std::io;
 
@@ -27,6 +32,13 @@ use super::{AppendError, Appended, Partition};
 pub struct ReusedSequence {
     producer_id: i64,
     sequence: i32,
+}
+
+/// What a batch with the sequence numbers of a stored one has turned out to be.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Duplicate {
+    Retry,
+    NewRecords,
 }
 
 fn reused(header: &BatchHeader) -> AppendError {
@@ -63,22 +75,32 @@ impl Partition {
         }
     }
 
+    /// Returns whether `original` is the last batch of the header's producer.
+    pub(super) fn is_last_batch(&self, header: &BatchHeader, original: &Appended) -> bool {
+        self.log().last_batch_offset(header.producer_id) == Some(original.base_offset)
+    }
+
     /// Checks a batch that the log has reported as a duplicate of `original`.
-    pub(super) fn check_retry(
+    pub(super) fn classify_duplicate(
         &self,
         batch: &Batch,
         original: &Appended,
         mode: ValidationMode,
         reserve: Reserve,
-    ) -> Result<(), AppendError> {
+    ) -> Result<Duplicate, AppendError> {
         let header = batch.header();
         let txn_start = self.log().producer(header.producer_id).map_or(-1, |known| known.current_txn_start_offset);
-        let has_ended = header.is_transactional() && !(0..=original.base_offset).contains(&txn_start);
-        if !has_ended && self.matches_stored(batch, original, mode, reserve)? {
-            return Ok(());
+        let is_open = (0..=original.base_offset).contains(&txn_start);
+        match self.matches_stored(batch, original, mode, reserve)? {
+            true if is_open || !header.is_transactional() => Ok(Duplicate::Retry),
+            false if !is_open && self.is_last_batch(header, original) => Ok(Duplicate::NewRecords),
+            _ => Err(self.refuse_reuse(header, original)),
         }
+    }
+
+    fn refuse_reuse(&self, header: &BatchHeader, original: &Appended) -> AppendError {
         // In a later leader epoch, the offset may hold another batch.
-        Err(if self.leads_in(original.leader_epoch) { reused(header) } else { AppendError::NotLeader })
+        if self.leads_in(original.leader_epoch) { reused(header) } else { AppendError::NotLeader }
     }
 
     /// Compares the records that the log still has. Retention, compaction and a queue's deduplication remove some.
@@ -107,7 +129,7 @@ impl Partition {
             return Ok(true);
         }
         if stored.header().is_transactional() != batch.header().is_transactional() {
-            return Ok(false);
+            return Err(self.refuse_reuse(batch.header(), original));
         }
         if stored.body() == batch.body() {
             return Ok(true);
