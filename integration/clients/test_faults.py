@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient
 
 from launcher import REPLICATED, TIMEOUT_S, Cluster, until
 
@@ -64,16 +65,13 @@ class Copier:
 
 def test_offsets_are_sent_after_the_coordinator_fails(cluster: Cluster) -> None:
     remedy = {"client.software.name": "unknown", "connections.max.idle.ms": 5000}
-    keeps, drops, renamed = Copier(cluster, "keeps", {}), Copier(cluster, "drops", {}), Copier(cluster, "other", remedy)
-    copiers = [keeps, drops, renamed]
+    copiers = [Copier(cluster, "woken", {}), Copier(cluster, "renamed", remedy)]
     for copier in copiers:
         copier.transact()
     assert cluster.kill_leader(OFFSETS) == 3
-    until("a full listing lacks the broker", lambda: drops.brokers(None) == {1, 2})
-    until("other clients lose the broker", lambda: renamed.brokers("t") == {1, 2})
-    assert keeps.brokers("t") == {1, 2, 3}
+    until("the clients lose the broker", lambda: all(copier.brokers("t") == {1, 2} for copier in copiers))
     commits = [copier.start() for copier in copiers]
-    assert [committed.wait(TIMEOUT_S / 3) for committed in commits] == [True] * 3
+    assert [committed.wait(TIMEOUT_S / 3) for committed in commits] == [True] * 2
 
 
 def test_offsets_are_sent_when_the_only_coordinator_returns(
@@ -90,19 +88,34 @@ def test_offsets_are_sent_when_the_only_coordinator_returns(
     assert committed.wait(TIMEOUT_S)
 
 
-def test_a_producer_recovers_from_a_reused_sequence(cluster: Cluster, capfd: pytest.CaptureFixture[str]) -> None:
+def test_groups_are_listed_while_a_broker_is_down(cluster: Cluster) -> None:
+    cluster.nodes[3].kill()
+    admin = AdminClient({"bootstrap.servers": cluster.nodes[1].address})
+    until("the broker is not listed", lambda: set(admin.list_topics("t", TIMEOUT_S).brokers) == {1, 2})
+    until("all brokers respond", lambda: not admin.list_consumer_groups(request_timeout=TIMEOUT_S).result().errors)
+
+
+@pytest.mark.parametrize("aborted", [b"copy", b"other"])
+def test_a_producer_recovers_from_a_reused_sequence(
+    cluster: Cluster, capfd: pytest.CaptureFixture[str], aborted: bytes
+) -> None:
     settings = {"request.timeout.ms": 500, "retry.backoff.ms": 5000, "retry.backoff.max.ms": 5000, "debug": "msg"}
     copier, follower = Copier(cluster, "reuses", settings), cluster.nodes[3].process
     assert follower
     copier.producer.begin_transaction()
     follower.send_signal(signal.SIGSTOP)
-    copier.producer.produce("t", b"aborted")
+    copier.producer.produce("t", aborted)
     until("the stored batch waits for its retry", lambda: "Request timed out" in capfd.readouterr().err)
     follower.send_signal(signal.SIGCONT)
     copier.producer.abort_transaction(TIMEOUT_S)
-    with pytest.raises(KafkaException) as raised:
-        copier.transact()
-    error = raised.value.args[0]
-    assert (error.code(), error.txn_requires_abort()) == (KafkaError.UNKNOWN_PRODUCER_ID, True)
-    copier.producer.abort_transaction(TIMEOUT_S)
+    if aborted == b"copy":
+        with pytest.raises(KafkaException) as raised:
+            copier.transact()
+        error = raised.value.args[0]
+        assert (error.code(), error.txn_requires_abort()) == (KafkaError.UNKNOWN_PRODUCER_ID, True)
+        copier.producer.abort_transaction(TIMEOUT_S)
     copier.transact()
+    with closing(Consumer({"bootstrap.servers": cluster.nodes[1].address, "group.id": "reader"})) as consumer:
+        consumer.assign([TopicPartition("t", 0, 0)])
+        # The first record is the fixture's.
+        assert [record.value() for record in consumer.consume(2, TIMEOUT_S)] == [b"copy"] * 2

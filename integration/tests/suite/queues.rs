@@ -1,6 +1,7 @@
 //! Work queues at the wire level. `integration/queues` tests them with stock clients.
 
 mod dead_letters;
+mod empty_batches;
 mod keeping;
 mod produce;
 mod retention;

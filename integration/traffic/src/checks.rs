@@ -68,6 +68,11 @@ impl Replica {
         for batch in split(bytes) {
             let batch = batch.map_err(|error| error.to_string())?;
             batch.verify_crc().map_err(|error| error.to_string())?;
+            next = Some(batch.header().next_offset());
+            // Such a marker is not stored. It stands for empty batches.
+            if batch.header().is_control() && !batch.header().has_producer_id() {
+                continue;
+            }
             let txn_role = TxnRole::of(&batch);
             for record in batch.records(Limits::default()) {
                 let record = record.map_err(|error| error.to_string())?;
@@ -75,7 +80,6 @@ impl Replica {
                 let epoch = batch.header().partition_leader_epoch;
                 self.records.insert(record.offset, StoredRecord { epoch, value, txn_role });
             }
-            next = Some(batch.header().next_offset());
         }
         Ok(next)
     }

@@ -101,6 +101,9 @@ impl Reader<'_> {
                 batches.next_len = Some(found.len());
                 break;
             }
+            if found.header.record_count == 0 {
+                view.segment.condition.lock().on_empty_batch(found.position);
+            }
             match cursor.load(&found).await {
                 Ok(bytes) => batches.push(&cursor, &found, bytes),
                 Err(ScanError::Invalid { .. }) if !batches.is_empty() => {

@@ -34,6 +34,8 @@ pub(crate) struct Condition {
     unverified_end: u64,
     /// The part of those that a reader has verified since.
     verified: Range<u64>,
+    /// Covers the positions of the batches without records that were written or verified.
+    empty_batches: Range<u64>,
 }
 
 impl Condition {
@@ -57,6 +59,17 @@ impl Condition {
         self.verified = if is_adjacent { known.start.min(bytes.start)..known.end.max(bytes.end) } else { bytes };
     }
 
+    pub(crate) fn on_empty_batch(&mut self, position: u64) {
+        let known = &self.empty_batches;
+        let start = if known.is_empty() { position } else { known.start.min(position) };
+        self.empty_batches = start..known.end.max(position + 1);
+    }
+
+    /// Returns whether these bytes, which must be trusted, may have a batch without records.
+    pub(crate) fn may_have_empty_batch(&self, bytes: Range<u64>) -> bool {
+        bytes.start < self.empty_batches.end && self.empty_batches.start < bytes.end
+    }
+
     /// Records that a read has brought some of these bytes into the page cache.
     pub(crate) fn on_loaded_unchecked(&mut self, bytes: Range<u64>) {
         self.unverified_end = self.unverified_end.max(bytes.end);
@@ -64,6 +77,10 @@ impl Condition {
     }
 
     pub(crate) fn on_truncated(&mut self, size: u64) {
-        *self = Self { is_suspect: !self.is_sound(), ..Self::unverified(self.unverified_end.min(size)) };
+        *self = Self {
+            is_suspect: !self.is_sound(),
+            empty_batches: self.empty_batches.clone(),
+            ..Self::unverified(self.unverified_end.min(size))
+        };
     }
 }

@@ -18,6 +18,8 @@ pub(crate) struct Extent {
     pub(crate) end: u64,
     /// Size of the first batch.
     pub(crate) first_batch_len: u64,
+    /// The first batch starts below the requested offset and has lost records, so it may have none from there on.
+    pub(crate) may_start_empty: bool,
     /// All records in the extent are below this offset, and the next batch starts at or after it.
     pub(crate) next_offset: i64,
     /// Locating the extent required a disk read, so the page cache no longer shows whether it was cached before.
@@ -55,12 +57,15 @@ impl Reader<'_> {
             return Ok(Located::Nothing);
         }
         let start = first.position;
+        let may_start_empty =
+            first.header.base_offset < range.offset && first.header.record_count <= first.header.last_offset_delta;
         let (limit, cold) = (start.saturating_add(range.max_bytes as u64), cursor.is_cold());
         if view.end <= limit && end_offset <= range.upper_bound {
             return Ok(Located::Extent(Extent {
                 start,
                 end: view.end,
                 first_batch_len: first.len(),
+                may_start_empty,
                 next_offset: end_offset,
                 cold,
             }));
@@ -69,6 +74,7 @@ impl Reader<'_> {
             start,
             end: first.end(),
             first_batch_len: first.len(),
+            may_start_empty,
             next_offset: first.header.next_offset(),
             cold,
         };

@@ -241,6 +241,9 @@ impl SegmentWriter {
     pub(crate) fn record_staged(&mut self, position: u64, header: &BatchHeader) -> io::Result<()> {
         self.first_timestamp.get_or_insert(header_timestamp(header));
         self.segment.unindexed.lock().observe(position, header);
+        if header.record_count == 0 {
+            self.segment.condition.lock().on_empty_batch(position);
+        }
         self.builder.add(position, header);
         self.size = position + header.size() as u64;
         // Each attempt encodes all buffered entries, so a full disk must not cause one per batch.

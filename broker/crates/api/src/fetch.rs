@@ -7,7 +7,10 @@
 //! Followers read up to the log end offset, and their fetch offset acknowledges everything below it. A follower fetch
 //! from a broker that is not a replica is rejected. Consumers may read from a follower, up to the follower's high
 //! watermark. With `replica.selector.class`, the leader redirects them to a replica in their rack (KIP-392).
+//!
+//! Unlike Kafka, the broker hides [`empty_batches`] from some consumers.
 
+mod empty_batches;
 mod follower;
 mod load;
 mod memory;
@@ -24,16 +27,19 @@ use goatq_controller::image::AclOperation;
 use goatq_net::{Outcome, Reply};
 use goatq_partition::fetch::planner::Isolation;
 use goatq_partition::fetch::session::{
-    FINAL_EPOCH, Kind, NO_SESSION, Owner, PartitionKey, Position, SessionError, SessionRequest, TopicKey,
+    FINAL_EPOCH, Kind, NO_SESSION, Owner, PartitionKey, Position, SessionError, SessionPartition, SessionRequest,
+    TopicKey,
 };
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::fetch::{FetchRequest, FetchResponse};
 use goatq_rpc::fetch_ahead::SyncingPartition;
+use goatq_runtime::budget::Charge;
 
 use super::RequestContext;
 use follower::FollowerReport;
 use memory::FetchMemory;
 use read::{FetchOperation, FetchParams, Follower};
+use response::PartitionResult;
 
 /// First version with fetch sessions.
 const SESSIONS_VERSION: i16 = 7;
@@ -94,13 +100,8 @@ pub(super) async fn serve(cx: &RequestContext, request: FetchRequest, syncing: &
         };
     let kind = session.kind;
     let mut operation = FetchOperation::new(cx, &memory, params, rack, report, session);
-    operation.wait_for_min_bytes().await;
-    operation.refresh_high_watermarks();
-    // Other connections may have used up the quota during the wait.
-    if quota_bytes() == 0 {
-        operation.withhold_records();
-    }
-    let (results, watch, charge) = operation.load().await;
+    let (results, charge) = collect(&mut operation, quota_bytes).await;
+    let watch = operation.watch;
     let owner = if matches!(kind, Kind::New { .. }) { memory.session_owner() } else { Owner::default() };
     let finished =
         cx.node.fetch.finish_for(owner, kind, &response::summarize(&results), watch, cx.node.clock.monotonic());
@@ -122,6 +123,26 @@ pub(super) async fn serve(cx: &RequestContext, request: FetchRequest, syncing: &
             }
         }
         Err(error) => session_error_reply(cx, error),
+    }
+}
+
+/// Waits for records and loads them.
+async fn collect(
+    operation: &mut FetchOperation<'_>,
+    quota_bytes: impl Fn() -> i32,
+) -> (Vec<(SessionPartition, PartitionResult)>, Option<Charge>) {
+    loop {
+        operation.wait_for_min_bytes().await;
+        operation.refresh_high_watermarks();
+        // Other connections may have used up the quota during the wait.
+        if quota_bytes() == 0 {
+            operation.withhold_records();
+        }
+        let (results, charge) = operation.load().await;
+        if !operation.continue_after_empty_batches(&results) {
+            return (results, charge);
+        }
+        tokio::task::yield_now().await;
     }
 }
 

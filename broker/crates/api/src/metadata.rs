@@ -3,7 +3,7 @@
 //! KIP-4 (from version 1, an empty list means no topics and null means all), KIP-204 and KIP-361 (clients may disable
 //! auto-creation, 4), KIP-430 (authorized operations, 8), KIP-516 (topic ids, 10; lookup by id, 12). When Kafka
 //! auto-creates a topic it returns LEADER_NOT_AVAILABLE and the client retries; goatQ delays the response until the
-//! topic is ready. Unlike Kafka, it lists some fenced brokers to [`librdkafka`].
+//! topic is ready.
 
 use std::time::Duration;
 
@@ -21,7 +21,6 @@ use tokio::time::Instant;
 use super::RequestContext;
 use super::common::authorized;
 use super::common::cluster_view::{advertised_controller, offline_replicas};
-use super::common::librdkafka;
 use super::common::mutation_quota::MutationQuota;
 use super::common::partition_error::is_internal;
 use super::common::topic_error::auto_create_code;
@@ -35,7 +34,6 @@ pub(crate) async fn handle(cx: &RequestContext, request: MetadataRequest) -> Met
         Some(topics) if topics.is_empty() && cx.api_version == 0 => None,
         requested => requested,
     };
-    let names_topics = requested.as_ref().is_some_and(|topics| !topics.is_empty());
     let topics = match requested {
         Some(requested) if cx.api_version < 12 && requested.iter().any(is_lookup_by_id) => {
             return MetadataResponse { topics: invalid_topics(requested), ..MetadataResponse::default() };
@@ -49,7 +47,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: MetadataRequest) -> Met
     };
     let image = cx.node.image();
     let mut response = MetadataResponse {
-        brokers: brokers(cx, &image, names_topics),
+        brokers: brokers(cx, &image),
         cluster_id: Some(image.cluster_id.clone()),
         controller_id: advertised_controller(cx, &image),
         topics,
@@ -79,14 +77,12 @@ fn invalid_topics(requested: Vec<MetadataRequestTopic>) -> Vec<MetadataResponseT
     invalid_topics.collect()
 }
 
-fn brokers(cx: &RequestContext, image: &MetadataImage, names_topics: bool) -> Vec<MetadataResponseBroker> {
+fn brokers(cx: &RequestContext, image: &MetadataImage) -> Vec<MetadataResponseBroker> {
     // A broker that is fenced but gets no metadata sends its clients to the others.
     let hidden = cx.node.is_fenced_unaware().then_some(cx.node.id).filter(|_| image.brokers.iter().count() > 1);
     let all: Vec<&BrokerImage> =
         image.brokers.iter().map(|broker| &**broker).filter(|broker| Some(broker.id) != hidden).collect();
-    // An admin client that will send a request to every listed broker names no topics.
-    let is_needed =
-        |id| cx.node.lost_brokers.is_in_grace_period(id) || (names_topics && librdkafka::needs_broker(cx, image, id));
+    let is_needed = |id| cx.node.lost_brokers.is_in_grace_period(id);
     let reachable = advertised_brokers(&all, is_needed).into_iter().filter_map(|broker| {
         let endpoint = broker.endpoint(&cx.connection.listener)?;
         Some(MetadataResponseBroker {

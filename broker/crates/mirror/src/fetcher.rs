@@ -34,7 +34,7 @@ const MAX_WAIT_MS: i32 = 200;
 /// The wait while a partition is left out until its followers catch up.
 const SHORT_WAIT_MS: u8 = 10;
 /// The first Fetch version that names topics by id.
-const TOPIC_ID_VERSION: i16 = 13;
+pub(crate) const TOPIC_ID_VERSION: i16 = 13;
 
 /// A partition to copy.
 #[derive(Clone)]

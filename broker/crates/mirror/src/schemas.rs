@@ -15,6 +15,7 @@ use goatq_rpc::read_replica::{ReadReplicaRequest, ReadReplicaResponse, VERSION};
 
 use super::Mirrors;
 use super::cursor::{Cursor, Fetched, LocalLog};
+use super::fetcher::TOPIC_ID_VERSION;
 use super::link::Link;
 use super::restore::is_restore;
 use super::source::{SourceMetadata, check};
@@ -64,9 +65,12 @@ impl Mirrors {
         let (address, _) =
             source.leader(TOPIC, 0).ok_or_else(|| MirrorError::unavailable("it has no leader on the source"))?;
         let partitions = vec![FetchPartition { fetch_offset: end - 1, partition_max_bytes: 1, ..Default::default() }];
-        let topics = vec![FetchTopic { topic: TOPIC.into(), partitions, ..Default::default() }];
+        let topic_id = source.topics.get(TOPIC).map(|topic| topic.topic_id).unwrap_or_default();
+        let topics = vec![FetchTopic { topic: TOPIC.into(), topic_id, partitions }];
+        // In earlier versions, a goatQ source hides a batch that compaction has emptied.
+        let version = if topic_id.is_zero() { TOPIC_ID_VERSION - 1 } else { TOPIC_ID_VERSION };
         let response =
-            link.source.send(address, &FetchRequest { max_bytes: 1, topics, ..Default::default() }, 12).await?;
+            link.source.send(address, &FetchRequest { max_bytes: 1, topics, ..Default::default() }, version).await?;
         let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
         let data = data.ok_or_else(|| MirrorError::unavailable("the source withholds its records"))?;
         if data.error_code != ErrorCode::OffsetOutOfRange.code() {

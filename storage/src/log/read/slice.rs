@@ -165,9 +165,16 @@ impl LogSlice {
     /// # Errors
     /// Returns an error if the log no longer contains the offset, or the data near either end of the range is corrupt.
     pub async fn locate(self) -> Result<Located, ReadError> {
+        self.locate_with(false).await
+    }
+
+    /// Like [`Self::locate`]. With `loads_empty_batches`, a range that may have a batch without records from the
+    /// requested offset on is [`Located::Cold`], so that the caller gets to see its batches.
+    #[doc(hidden)]
+    pub async fn locate_with(self, loads_empty_batches: bool) -> Result<Located, ReadError> {
         match self.content {
             Content::Memory { chunks, .. } => Ok(Located::Memory(chunks)),
-            Content::Disk(pending) => pending.locate().await,
+            Content::Disk(pending) => pending.locate(loads_empty_batches).await,
         }
     }
 
@@ -212,7 +219,7 @@ impl PendingRead {
         }
     }
 
-    async fn locate(mut self: Box<Self>) -> Result<Located, ReadError> {
+    async fn locate(mut self: Box<Self>, loads_empty_batches: bool) -> Result<Located, ReadError> {
         let mut replanned = false;
         // Skip the lookup for read-ahead data, since it would pull blocks into the page cache one by one.
         if let Some(first) = self.first_read_ahead_len() {
@@ -230,6 +237,7 @@ impl PendingRead {
                 Ok(Found::Extent(extent)) => {
                     let range = FileRange::new(self.target.segment.log.get()?, extent.start, extent.end - extent.start);
                     let cold = !self.is_trusted(&extent)?
+                        || (loads_empty_batches && self.may_have_empty_batch(&extent))
                         || self.log.resources.ahead.has(content_id, extent.start)
                         || !range.is_cached();
                     if cold || !self.target.segment.expose(content_id, extent.end) {
@@ -279,6 +287,10 @@ impl PendingRead {
             condition.on_loaded_unchecked(extent.start..segment.size().min(extent.end + HEADER_WINDOW as u64));
         }
         Ok(is_unchanged && condition.is_trusted(extent.start..extent.end))
+    }
+
+    fn may_have_empty_batch(&self, extent: &Extent) -> bool {
+        extent.may_start_empty || self.target.segment.condition.lock().may_have_empty_batch(extent.start..extent.end)
     }
 
     /// Returns the size of the range's first batch, if it has been read ahead and the size limit admits it.

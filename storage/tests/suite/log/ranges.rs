@@ -183,6 +183,25 @@ fn cached(bench: &Bench, offset: i64, max_bytes: usize) -> FileRange {
 }
 
 #[test]
+fn only_ranges_with_empty_batches_must_be_loaded() {
+    let bench = bench(1, &[(100, 1, 0)], LogConfig { segment_bytes: 1 << 20, ..config() }, LIMITS);
+    let thinned = batch(
+        BatchOptions { base_offset: 2, last_offset: Some(3), ..BatchOptions::default() },
+        1_000,
+        &[(None, Some("v"))],
+    );
+    for batch in [sized(1, 100, 1).emptied(), thinned, sized(4, 100, 2)] {
+        bench.append_as(batch, Origin::Replication).unwrap();
+    }
+    bench.sync();
+    for (offset, end, is_loaded) in [(0, 1, false), (0, 6, true), (2, 6, false), (3, 6, true), (5, 6, false)] {
+        let located = wait(bench.log.read(offset, 1 << 20, end, true).unwrap().locate_with(true)).unwrap();
+        assert_eq!(matches!(located, Located::Cold(_)), is_loaded, "{offset}..{end}");
+        assert!(!cached(&bench, offset, 1 << 20).is_empty());
+    }
+}
+
+#[test]
 fn a_range_outlives_its_segment() {
     let config = LogConfig { retention_bytes: 1, file_delete_delay_ms: 0, ..config() };
     let bench = bench(1, &[(1_000, 1, 0); 30], config, LIMITS);

@@ -7,8 +7,8 @@
 //!   Metadata response lacks.
 //! - FindCoordinator has failed three times.
 //!
-//! The broker avoids those responses, and closes a connection to wake a client that blocks anyway. Other clients get
-//! Kafka's behavior.
+//! The broker closes a connection to wake the client in the first case, and avoids the second. It must not list fenced
+//! brokers instead: admin clients send requests to every listed broker. Other clients get Kafka's behavior.
 
 use std::time::Duration;
 
@@ -36,20 +36,16 @@ fn release(cx: &RequestContext) -> Option<(u32, u32)> {
     parse_release(&cx.connection.keepsake.get()?)
 }
 
+pub(crate) fn is_client(cx: &RequestContext) -> bool {
+    release(cx).is_some()
+}
+
 fn drops_brokers(cx: &RequestContext) -> bool {
     release(cx).is_some_and(|release| release >= DROPS_BROKERS)
 }
 
 fn has_transactions(image: &MetadataImage) -> bool {
     image.topics.by_name(InternalTopic::TransactionState.name()).is_some()
-}
-
-/// Returns whether the client may have cached this broker as a group coordinator, and would drop it.
-pub(crate) fn needs_broker(cx: &RequestContext, image: &MetadataImage, broker: i32) -> bool {
-    let offsets = image.topics.by_name(InternalTopic::ConsumerOffsets.name());
-    drops_brokers(cx)
-        && has_transactions(image)
-        && offsets.is_some_and(|topic| topic.partitions.iter().any(|shard| shard.replicas.contains(&broker)))
 }
 
 /// Returns the fenced broker that a group's leaderless shard waits for, to name in place of an error. The client asks
@@ -61,7 +57,7 @@ pub(crate) fn awaited_coordinator<'a>(
 ) -> Option<&'a BrokerImage> {
     let mut candidates = shard.isr.iter().chain(&shard.replicas).filter_map(|id| image.brokers.get(*id));
     let broker: &BrokerImage = candidates.find(|broker| broker.fenced)?;
-    (has_transactions(image) && release(cx).is_some()).then_some(broker)
+    (has_transactions(image) && is_client(cx)).then_some(broker)
 }
 
 /// Closes the connection to the transaction coordinator unless EndTxn follows soon. A client that is only slow

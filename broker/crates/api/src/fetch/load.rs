@@ -16,10 +16,10 @@ use goatq_partition::{Partition, PartitionRead, PartitionReadError};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::fetch::EpochEndOffset;
 use goatq_runtime::budget::{Charge, MemoryBudget};
-use goatq_runtime::purgatory::Watch;
 use goatq_runtime::telemetry::log_limiter::log_limited;
 use goatq_storage::log::{AbortedTxn, FileRange, Located, LogSlice};
 
+use super::empty_batches::{EmptyBatchFilter, ReadStart};
 use super::read::{FetchOperation, Target};
 use super::response::PartitionResult;
 use crate::common::partition_error::report_read_error;
@@ -102,18 +102,19 @@ impl FetchOperation<'_> {
 
     /// Locates the records and loads those that cannot be sent in place. Also returns their charge against the response
     /// memory budget.
-    pub(super) async fn load(self) -> (Vec<(SessionPartition, PartitionResult)>, Watch, Option<Charge>) {
-        let Self { cx, memory, params, targets, mut watch, kind, report, .. } = self;
+    pub(super) async fn load(&mut self) -> (Vec<(SessionPartition, PartitionResult)>, Option<Charge>) {
+        let targets = std::mem::take(&mut self.targets);
+        let Self { cx, memory, params, watch, kind, report, filter, .. } = self;
         let mut sources = Vec::with_capacity(targets.len());
         let mut parts = Vec::with_capacity(targets.len());
         let max_cold = MAX_DISK_READ_BYTES * targets.len().div_ceil(PARTITIONS_PER_GROUP).min(MAX_PARTITION_GROUPS);
         let mut cold = 0;
         for target in targets {
             // In this order, because an ISR change after the check must fire the watch.
-            let watched = kind != Kind::Sessionless
-                && target.is_idle(memory, params.isolation, &mut watch)
+            let watched = *kind != Kind::Sessionless
+                && target.is_idle(memory, params.isolation, watch)
                 && params.follower.is_none_or(|follower| target.is_caught_up(follower));
-            let Target { requested, partition, mut read, diverging, preferred_replica, .. } = target;
+            let Target { requested, partition, start, mut read, diverging, preferred_replica, .. } = target;
             let log_start = match (&partition, &read) {
                 // A follower that has fallen out of range resumes from the local start offset.
                 (Ok(partition), Err(ErrorCode::OffsetOutOfRange)) if params.follower.is_some() => {
@@ -134,7 +135,7 @@ impl FetchOperation<'_> {
             }
             // Records sent to a follower are always verified, even when they come from the page cache.
             let verified = params.follower.is_some();
-            let read_options = (requested.position.fetch_offset, verified);
+            let read_options = ReadOptions { start, verified, is_filtered: filter.is_some() };
             let (part, mut source) = locate(partition, read, read_options, diverging, watched).await;
             if let Source::Cold(slice) = &source {
                 let before = cold;
@@ -157,14 +158,14 @@ impl FetchOperation<'_> {
                     PartitionResult {
                         preferred_replica,
                         awaited,
-                        ..part.into_result(&cx.node, source, params.isolation).await
+                        ..part.into_result(&cx.node, source, params.isolation, filter.as_mut()).await
                     }
                 }
                 Err(error) => PartitionResult { log_start_offset, ..PartitionResult::failed(error) },
             };
             results.push((requested, result));
         }
-        (results, watch, charge)
+        (results, charge)
     }
 }
 
@@ -183,7 +184,7 @@ fn record_replicated_bytes(node: &Node, partition: &Partition, bytes: u64) {
 /// A partition whose read succeeded.
 struct LocatedPartition {
     partition: Arc<Partition>,
-    fetch_offset: i64,
+    start: ReadStart,
     watched: bool,
     diverging: Option<EpochEndOffset>,
     high_watermark: i64,
@@ -191,10 +192,17 @@ struct LocatedPartition {
     log_start_offset: i64,
 }
 
+struct ReadOptions {
+    start: ReadStart,
+    verified: bool,
+    /// Whether an [`EmptyBatchFilter`] must see any empty batches.
+    is_filtered: bool,
+}
+
 async fn locate(
     partition: Result<Arc<Partition>, ErrorCode>,
     read: Result<PartitionRead, ErrorCode>,
-    (fetch_offset, verified): (i64, bool),
+    ReadOptions { start, verified, is_filtered }: ReadOptions,
     diverging: Option<EpochEndOffset>,
     watched: bool,
 ) -> (Result<LocatedPartition, ErrorCode>, Source) {
@@ -203,16 +211,9 @@ async fn locate(
         (Err(error), _) | (_, Err(error)) => return (Err(error), Source::EMPTY),
     };
     let PartitionRead { high_watermark, last_stable_offset, log_start_offset, slice, .. } = read;
-    let part = LocatedPartition {
-        partition,
-        fetch_offset,
-        watched,
-        diverging,
-        high_watermark,
-        last_stable_offset,
-        log_start_offset,
-    };
-    let source = match slice.map(|slice| if verified { Err(slice) } else { Ok(slice.locate()) }) {
+    let part =
+        LocatedPartition { partition, start, watched, diverging, high_watermark, last_stable_offset, log_start_offset };
+    let source = match slice.map(|slice| if verified { Err(slice) } else { Ok(slice.locate_with(is_filtered)) }) {
         None => Source::EMPTY,
         Some(Err(slice)) => match slice.in_memory() {
             Some(chunks) => Source::Memory(chunks.to_vec()),
@@ -303,8 +304,14 @@ fn copy_small_ranges(sources: &mut [Source]) {
 }
 
 impl LocatedPartition {
-    async fn into_result(self, node: &Node, source: Source, isolation: Isolation) -> PartitionResult {
-        match self.load(source, isolation).await {
+    async fn into_result(
+        self,
+        node: &Node,
+        source: Source,
+        isolation: Isolation,
+        filter: Option<&mut EmptyBatchFilter>,
+    ) -> PartitionResult {
+        match self.load(source, isolation, filter).await {
             Ok((records, aborted)) => {
                 let counts = self.partition.counts();
                 counts.fetch_requests.add(1);
@@ -333,13 +340,23 @@ impl LocatedPartition {
         &self,
         source: Source,
         isolation: Isolation,
+        filter: Option<&mut EmptyBatchFilter>,
     ) -> Result<(FetchedRecords, Option<Vec<AbortedTxn>>), PartitionReadError> {
-        let (records, end) = match source {
+        let (mut records, end) = match source {
             Source::File(range, end) | Source::Copy(range, end) => (FetchedRecords::File(range), Some(end)),
             Source::Memory(chunks) => (FetchedRecords::Memory(chunks), None),
             Source::Cold(slice) => (FetchedRecords::Disk(slice.load().await?), None),
         };
-        if isolation != Isolation::LastStableOffset {
+        let is_read_committed = isolation == Isolation::LastStableOffset;
+        match (filter, &mut records) {
+            (Some(filter), FetchedRecords::Memory(chunks) | FetchedRecords::Disk(chunks)) => {
+                let readable_end = if is_read_committed { self.last_stable_offset } else { self.high_watermark };
+                filter.apply(&self.partition, self.start, readable_end, chunks).await;
+            }
+            (Some(filter), FetchedRecords::File(_)) => filter.has_records = true,
+            (None, _) => {}
+        }
+        if !is_read_committed {
             return Ok((records, None));
         }
         let end = match &records {
@@ -348,8 +365,8 @@ impl LocatedPartition {
             FetchedRecords::Memory(chunks) | FetchedRecords::Disk(chunks) => next_offset_after(chunks),
             FetchedRecords::File(_) => end,
         };
-        let aborted = match end {
-            Some(end) => self.partition.aborted_transactions(self.fetch_offset, end).await?,
+        let aborted = match end.filter(|end| *end > self.start.offset) {
+            Some(end) => self.partition.aborted_transactions(self.start.offset, end).await?,
             None => Vec::new(),
         };
         Ok((records, Some(aborted)))
@@ -357,7 +374,7 @@ impl LocatedPartition {
 
     /// Logs and counts a read failure, and returns the error code for the client.
     fn record_failure(&self, error: &PartitionReadError) -> ErrorCode {
-        let (partition, offset) = (&self.partition, self.fetch_offset);
+        let (partition, offset) = (&self.partition, self.start.offset);
         // Retention may have deleted the records since they were located, which is not a fault.
         if !matches!(error, PartitionReadError::OutOfRange { .. }) {
             log_limited!(partition.log_limiter, error, ?partition, offset, %error, "failed to load records for Fetch; returning an error for the partition");

@@ -18,9 +18,11 @@ use goatq_storage::log::LogSlice;
 use tokio::time::Instant;
 
 use super::super::RequestContext;
+use super::empty_batches::{EmptyBatchFilter, ReadStart};
 use super::follower::FollowerReport;
 use super::memory::FetchMemory;
 use super::rack::select_replica;
+use super::response::PartitionResult;
 use crate::common::partition_error::{leader_code, not_hosted_code, read_code, report_read_error};
 
 /// Request-level fetch parameters.
@@ -65,6 +67,8 @@ pub(super) struct Target {
     pub(super) requested: SessionPartition,
     /// The local replica, or the lookup error.
     pub(super) partition: Result<Arc<Partition>, ErrorCode>,
+    /// Where the latest read began.
+    pub(super) start: ReadStart,
     /// The result of the latest read.
     pub(super) read: Result<PartitionRead, ErrorCode>,
     pub(super) diverging: Option<EpochEndOffset>,
@@ -81,6 +85,7 @@ pub(super) struct FetchOperation<'a> {
     pub(super) cx: &'a RequestContext,
     pub(super) memory: &'a FetchMemory<'a>,
     pub(super) params: FetchParams,
+    started: Instant,
     pub(super) deadline: Instant,
     /// Sorted by session index.
     pub(super) targets: Vec<Target>,
@@ -94,6 +99,7 @@ pub(super) struct FetchOperation<'a> {
     /// The consumer's rack, if rack-aware replica selection applies.
     rack: Option<ByteString>,
     pub(super) report: FollowerReport,
+    pub(super) filter: Option<EmptyBatchFilter>,
 }
 
 impl<'a> FetchOperation<'a> {
@@ -112,11 +118,13 @@ impl<'a> FetchOperation<'a> {
             status: broker_status(&cx.node.image(), follower.node),
             now: cx.node.clock.monotonic(),
         });
+        let started = Instant::now();
         Self {
             cx,
             memory,
             params,
-            deadline: Instant::now() + params.max_wait,
+            started,
+            deadline: started + params.max_wait,
             targets,
             watch,
             kind,
@@ -124,12 +132,25 @@ impl<'a> FetchOperation<'a> {
             arrival,
             rack,
             report,
+            filter: if params.follower.is_none() { EmptyBatchFilter::for_consumer(cx) } else { None },
         }
+    }
+
+    /// Prepares another read if the last one has found only empty batches, and time remains. Returns whether it has.
+    pub(super) fn continue_after_empty_batches(&mut self, results: &[(SessionPartition, PartitionResult)]) -> bool {
+        let Some(filter) = &mut self.filter else { return false };
+        let continues = std::mem::take(&mut filter.has_skipped)
+            && !filter.has_records
+            && results.iter().all(|(_, result)| result.error == ErrorCode::None)
+            && Instant::now() < self.deadline;
+        if continues {
+            self.targets = targets(self.cx, false, results.iter().map(|(requested, _)| requested.clone()).collect());
+        }
+        continues
     }
 
     /// Polls until enough bytes are available, something else needs an immediate response, or the wait expires.
     pub(super) async fn wait_for_min_bytes(&mut self) {
-        let started = self.deadline - self.params.max_wait;
         let mut done = false;
         loop {
             let Polled { bytes, respond_now } = self.poll_partitions();
@@ -137,7 +158,7 @@ impl<'a> FetchOperation<'a> {
                 // A remote read returns one chunk at most, so waiting would not add to it.
                 done |= has_records;
                 let remote_wait = if bytes == 0 { self.cx.node.config.remote_fetch_max_wait() } else { Duration::ZERO };
-                self.deadline = started + self.params.max_wait.max(remote_wait);
+                self.deadline = self.started + self.params.max_wait.max(remote_wait);
                 self.params.min_bytes = self.params.min_bytes.max(1);
             }
             done |= bytes >= self.params.min_bytes || respond_now || self.is_unsatisfiable();
@@ -159,7 +180,7 @@ impl<'a> FetchOperation<'a> {
         let remote =
             self.targets.iter().filter(|target| !target.idle && self.params.follower.is_none()).filter_map(|target| {
                 let (partition, read) = (target.partition.as_ref().ok()?, target.read.as_ref().ok()?);
-                (target.requested.position.fetch_offset < partition.local_start_offset()).then(|| read.slice.is_some())
+                (target.start.offset < partition.local_start_offset()).then(|| read.slice.is_some())
             });
         remote.max()
     }
@@ -267,7 +288,10 @@ impl<'a> FetchOperation<'a> {
             {
                 partition.on_stalled_follower(follower.node, position.current_leader_epoch);
             }
-            let mut found = read(partition, position, bounds.flatten(), self.params);
+            if let Some(filter) = &self.filter {
+                target.start = filter.read_start(partition, position.fetch_offset);
+            }
+            let mut found = read(partition, position, target.start.offset, bounds.flatten(), self.params);
             if let (Ok(ReadOutcome::Records(_)), Some(arrival)) = (&found, arrival) {
                 let acknowledged = record_follower_fetch(partition, position, &self.report, arrival);
                 target.acknowledged = acknowledged.ok();
@@ -326,6 +350,7 @@ fn targets(cx: &RequestContext, is_follower: bool, requested: Vec<SessionPartiti
     let mut topics = PartitionResolver { cx, is_follower, last: None };
     let target = |requested: SessionPartition| Target {
         partition: topics.find(&requested.key),
+        start: ReadStart::at(requested.position.fetch_offset),
         requested,
         read: Err(ErrorCode::None),
         diverging: None,
@@ -402,6 +427,7 @@ enum ReadOutcome {
 fn read(
     partition: &Arc<Partition>,
     position: &Position,
+    offset: i64,
     bounds: Option<ReadBounds>,
     FetchParams { isolation, any_replica, .. }: FetchParams,
 ) -> Result<ReadOutcome, ErrorCode> {
@@ -420,14 +446,13 @@ fn read(
             return Ok(ReadOutcome::Diverging(read, EpochEndOffset { epoch, end_offset }));
         }
     }
-    match partition.read(position.fetch_offset, bounds, isolation) {
+    match partition.read(offset, bounds, isolation) {
         Ok(read) => Ok(ReadOutcome::Records(read)),
         Err(error) => {
             // The tiering task reports an object store that is down.
-            let is_remote = matches!(error, PartitionReadError::Storage(_))
-                && position.fetch_offset < partition.local_start_offset();
+            let is_remote = matches!(error, PartitionReadError::Storage(_)) && offset < partition.local_start_offset();
             if !is_remote && !matches!(error, PartitionReadError::OutOfRange { .. }) {
-                log_limited!(partition.log_limiter, error, ?partition, offset = position.fetch_offset, %error, "failed to read the log for Fetch; returning an error for the partition");
+                log_limited!(partition.log_limiter, error, ?partition, offset, %error, "failed to read the log for Fetch; returning an error for the partition");
             }
             Err(report_read_error(partition, &error))
         }

@@ -55,9 +55,12 @@ pub struct Span {
     /// Byte position of the batch within the chunks.
     position: usize,
     len: usize,
+    pub leader_epoch: i32,
     pub producer_id: i64,
     pub is_transactional: bool,
     pub is_control: bool,
+    /// Whether the batch has no records.
+    pub is_empty: bool,
 }
 
 /// Returns the spans of all complete batches.
@@ -73,9 +76,11 @@ pub fn spans(chunks: &[Bytes]) -> Vec<Span> {
             last: header.last_offset(),
             position,
             len,
+            leader_epoch: header.partition_leader_epoch,
             producer_id: header.producer_id,
             is_transactional: header.is_transactional(),
             is_control: header.is_control(),
+            is_empty: header.record_count == 0,
         });
         position += len;
         if !chunks.skip(len - BATCH_HEADER_LEN) {
@@ -102,19 +107,50 @@ pub fn slice(chunks: &[Bytes], spans: &[Span], first: i64, last: i64) -> Vec<Byt
     chunks.iter().filter_map(trim).collect()
 }
 
-/// Returns the offset following the last batch.
-pub fn next_offset_after(chunks: &[Bytes]) -> Option<i64> {
-    let mut chunks = Chunks { remaining: chunks.iter(), current: &[] };
-    let mut end = None;
-    let mut head = [0; BATCH_HEADER_LEN];
-    while chunks.read(&mut head) {
-        let Ok(header) = BatchHeader::parse(&head) else { break };
-        end = Some(header.next_offset());
-        if !chunks.skip(header.size() - BATCH_HEADER_LEN) {
-            break;
+/// Returns the chunks of the batches that have records, without copying.
+pub fn without_empty(chunks: &[Bytes], spans: &[Span]) -> Vec<Bytes> {
+    let mut remaining = chunks.iter().cloned();
+    let mut current = Bytes::new();
+    let mut kept = Vec::new();
+    for run in spans.chunk_by(|one, next| one.is_empty == next.is_empty) {
+        let mut len: usize = run.iter().map(|span| span.len).sum();
+        while len > 0 {
+            while current.is_empty() {
+                let Some(next) = remaining.next() else { return kept };
+                current = next;
+            }
+            let part = current.split_to(len.min(current.len()));
+            len -= part.len();
+            if !run[0].is_empty {
+                kept.push(part);
+            }
         }
     }
-    end
+    kept
+}
+
+fn headers(chunks: &[Bytes]) -> impl Iterator<Item = BatchHeader> {
+    let mut chunks = Chunks { remaining: chunks.iter(), current: &[] };
+    let mut head = [0; BATCH_HEADER_LEN];
+    let mut body_len = 0;
+    std::iter::from_fn(move || {
+        if !chunks.skip(body_len) || !chunks.read(&mut head) {
+            return None;
+        }
+        let header = BatchHeader::parse(&head).ok()?;
+        body_len = header.size() - BATCH_HEADER_LEN;
+        Some(header)
+    })
+}
+
+/// Returns whether any batch has fewer records than offsets.
+pub fn has_offset_gaps(chunks: &[Bytes]) -> bool {
+    headers(chunks).any(|header| header.record_count <= header.last_offset_delta)
+}
+
+/// Returns the offset following the last batch.
+pub fn next_offset_after(chunks: &[Bytes]) -> Option<i64> {
+    headers(chunks).last().map(|header| header.next_offset())
 }
 
 #[cfg(test)]
@@ -166,6 +202,12 @@ mod tests {
             prop_assert_eq!(one.len(), middle.len);
             prop_assert_eq!(BatchHeader::parse(&one).expect("valid").base_offset, middle.first);
             prop_assert_eq!(slice(&chunks, &all, 0, end).concat(), chunks.concat());
+            prop_assert!(!has_offset_gaps(&chunks));
+            let marked: Vec<_> =
+                all.iter().zip(&sizes).map(|(span, size)| Span { is_empty: *size < 80, ..*span }).collect();
+            let kept = marked.iter().filter(|span| !span.is_empty);
+            let expected: Vec<_> = kept.flat_map(|span| slice(&chunks, &all, span.first, span.last)).collect();
+            prop_assert_eq!(without_empty(&chunks, &marked).concat(), expected.concat());
         }
     }
 }
