@@ -11,7 +11,8 @@ import pytest
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--megabytes", type=int, help="backup, migration, tiering: how much to write")
     parser.addoption("--outage-seconds", type=float, default=3, help="tiering: how long the store is down")
-    parser.addoption("--only", default="", help="queues, kafka-upstream: a pattern of tests; tls: the clients to use")
+    parser.addoption("--only", default="", help="queues, kafka-upstream: a pattern of tests; clients, tls: of clients")
+    parser.addoption("--system", choices=["goatq", "kafka"], default="goatq", help="clients: the scenarios' brokers")
     parser.addoption("--jvms", type=int, default=4, help="kafka-upstream: how many tests run at once")
     parser.addoption("--results", type=Path, help="kafka-upstream: a folder that keeps the results, to resume a run")
     parser.addoption("--registry", help="schemas: the URL of an empty Confluent registry to mirror")
@@ -30,3 +31,4 @@ def workspace(request: pytest.FixtureRequest) -> Iterator[Path]:
 
 folder = pytest.fixture(workspace, name="folder")
 module_folder = pytest.fixture(workspace, name="module_folder", scope="module")
+session_folder = pytest.fixture(workspace, name="session_folder", scope="session")

@@ -25,6 +25,7 @@ class Process(subprocess.Popen[bytes]):
         env: Mapping[str, str] | None = None,
         cwd: Path | None = None,
         stdout: int | None = None,
+        stdin: int = subprocess.DEVNULL,
     ) -> None:
         """Appends the program's output to `log`, unless `stdout` names another place for its standard output."""
         null = subprocess.DEVNULL
@@ -36,7 +37,7 @@ class Process(subprocess.Popen[bytes]):
                 [str(word) for word in command],
                 env=env,
                 cwd=cwd,
-                stdin=null,
+                stdin=stdin,
                 stdout=file if stdout is None else stdout,
                 stderr=file,
                 process_group=self.guard.pid,
