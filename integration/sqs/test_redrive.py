@@ -121,6 +121,26 @@ def test_a_message_without_a_source_does_not_hold_back_the_others(node: Node) ->
     assert [receive_count(message) for message in dead_letters.receive()] == [2] * 10
 
 
+@pytest.mark.parametrize(("stranded", "rate", "moved"), [(1, 500, 22), (3, 4, 22), (11, 500, 0)])
+def test_a_fifo_group_passes_messages_without_a_source(node: Node, stranded: int, rate: int, moved: int) -> None:
+    redrive = Redrive.create(node, **FIFO)
+    dead_letters = redrive.dead_letters
+    dead_letters.send("alone", MessageGroupId="other")
+    dead_letters.send_all([f"no dead letter {number}" for number in range(stranded)], MessageGroupId="shared")
+    redrive.source.send_all(numbered(22), MessageGroupId="shared")
+    redrive.source.take(22, VisibilityTimeout=0)
+    total = 1 + stranded + 22
+    dead_letters.expect(visible=total)
+
+    redrive.start(MaxNumberOfMessagesPerSecond=rate)
+    task = redrive.await_end()
+    assert (task["Status"], task["ApproximateNumberOfMessagesMoved"]) == ("FAILED", moved)
+    assert f"Messages that stay: {total - moved}." in task["FailureReason"]
+    dead_letters.expect(visible=total - moved)
+    redrive.source.expect(visible=moved)
+    assert bodies(redrive.source.receive()) == numbered(moved)[:10]
+
+
 def test_the_command_deletes_a_dead_letter_queue_whose_sources_are_gone(cluster: Cluster, node: Node) -> None:
     used, unused = Redrive.create(node), Redrive.create(node)
     used.fail(["poison"])

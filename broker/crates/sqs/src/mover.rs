@@ -85,10 +85,12 @@ struct Mover {
     topic_id: Uuid,
     task: MoveTask,
     /// The holder of each message that cannot return to its source, by partition and offset. These stay in flight, so
-    /// that the task reaches those behind them.
+    /// that the task reaches those behind them. In a FIFO queue, they first lead the rest of their group out.
     stranded: BTreeMap<(i32, i64), i64>,
     /// Why the first of them cannot.
     stranded_reason: Option<String>,
+    /// Whether the last step has put stranded messages in flight, so that the next one gets others.
+    has_set_aside: bool,
 }
 
 impl Mover {
@@ -97,7 +99,7 @@ impl Mover {
         let user = User { node: sqs.node.clone(), relay: sqs.relay.clone(), channel, peer: task.peer };
         let (key_id, (origin, region, waits)) = (task.key_id.clone(), Default::default());
         let call = Call { sqs: sqs.clone(), user, key_id, origin, region, trace: None, waits };
-        Self { call, topic_id, task, stranded: BTreeMap::new(), stranded_reason: None }
+        Self { call, topic_id, task, stranded: BTreeMap::new(), stranded_reason: None, has_set_aside: false }
     }
 
     /// Returns the source's topic when the task has ended, or belongs to another broker.
@@ -124,7 +126,9 @@ impl Mover {
                     break;
                 }
             }
+            let has_set_aside = std::mem::take(&mut self.has_set_aside);
             match (self.handled() - before).max(0).unsigned_abs() {
+                0 if has_set_aside => {}
                 0 => sleep(PAUSE).await,
                 moved => {
                     progressed_at = Instant::now();
@@ -146,7 +150,7 @@ impl Mover {
         if let Some(reason) = self.stranded_reason.take().filter(|_| !stranded.is_empty())
             && self.task.status == Status::Completed
         {
-            let failure = format!("{reason} Messages that stay: {}.", stranded.len());
+            let failure = format!("{reason} Messages that stay: {}.", self.count_left().await);
             (self.task.status, self.task.failure) = (Status::Failed, Some(failure));
         }
         let Ok(source) = self.source() else { return };
@@ -155,6 +159,13 @@ impl Mover {
         for chunk in Vec::from_iter(receipts.map(|receipt| (receipt, LockAction::Revoke))).chunks(MAX_RECORDS) {
             self.call.change(&source, chunk.to_vec()).await;
         }
+    }
+
+    /// Counts the task's messages that are still in the source, also those that stranded ones hold back.
+    async fn count_left(&self) -> i64 {
+        let unmoved = self.task.to_move - self.task.moved;
+        let Ok(source) = self.source() else { return unmoved };
+        self.call.count(&source).await.map_or(unmoved, |[visible, in_flight, _]| unmoved.min(visible + in_flight))
     }
 
     fn source(&self) -> Result<Arc<Queue>> {
@@ -199,11 +210,13 @@ impl Mover {
         if left <= 0 {
             return Ok(Status::Completed);
         }
+        let wanted = left.min(self.task.rate.unwrap_or(left)).min(MAX_RECORDS as i64) as usize;
+        let leading = if source.is_fifo() { self.stranded.len() } else { 0 };
         let terms = ReceiveTerms {
             holder: i64::from_be_bytes(self.call.sqs.random()),
             is_repeatable: false,
             keeps_order: source.is_fifo(),
-            max_records: left.min(self.task.rate.unwrap_or(left)).min(MAX_RECORDS as i64) as i32,
+            max_records: (wanted + leading).min(MAX_RECORDS) as i32,
             max_bytes: MAX_STEP_BYTES,
             lock_ms: LOCK.as_millis() as i64,
         };
@@ -213,25 +226,43 @@ impl Mover {
             let has_others = visible + in_flight > self.stranded.len() as i64;
             return Ok(if has_others && may_wait { Status::Running } else { Status::Completed });
         }
-        let (records, partition, holder) = (self.call.decode(&taken).await?, taken.partition, terms.holder);
-        let mut sent = Vec::new();
-        for record in &records {
+        let records = self.call.decode(&taken).await?;
+        self.move_some(&source, (taken.partition, terms.holder), &records, wanted).await?;
+        Ok(Status::Running)
+    }
+
+    /// Handles up to `wanted` received messages that are not stranded yet, and gives the later ones back.
+    async fn move_some(
+        &mut self,
+        source: &Queue,
+        (partition, holder): (i32, i64),
+        records: &[RecordView],
+        wanted: usize,
+    ) -> Result<()> {
+        let is_new = |index: &usize| !self.stranded.contains_key(&(partition, records[*index].offset));
+        let new = Vec::from_iter((0..records.len()).filter(is_new));
+        let (handled, deferred) = records.split_at(new.get(wanted).copied().unwrap_or(records.len()));
+        for record in handled {
             self.stranded.remove(&(partition, record.offset));
         }
-        let result = self.send_all(&source, (partition, holder), &records, &mut sent).await;
-        let offsets = records.iter().map(|record| record.offset);
-        let offsets = Vec::from_iter(offsets.filter(|offset| !self.stranded.contains_key(&(partition, *offset))));
-        let changes = offsets.iter().map(|&offset| {
-            (
-                Receipt { partition, offset, holder },
-                if sent.contains(&offset) { LockAction::Delete } else { LockAction::Revoke },
-            )
-        });
-        let settled = self.call.change(&source, changes.collect()).await;
+        let mut sent = Vec::new();
+        let result = self.send_all(source, (partition, holder), handled, &mut sent).await;
+
+        // A FIFO queue delivers the rest of a group only together with the group's stranded messages.
+        let unfinished = Vec::from_iter(deferred.iter().chain(interrupted_group(records, !new.is_empty())));
+        let stays_in_flight = |record: &RecordView| {
+            self.stranded.get(&(partition, record.offset)) == Some(&holder)
+                && !(source.is_fifo() && unfinished.iter().any(|other| other.key == record.key))
+        };
+        let returned = records.iter().filter(|record| !sent.contains(&record.offset) && !stays_in_flight(record));
+        let deletions = sent.iter().map(|offset| (*offset, LockAction::Delete));
+        let changes = deletions.chain(returned.map(|record| (record.offset, LockAction::Revoke)));
+        let changes = Vec::from_iter(changes.map(|(offset, action)| (Receipt { partition, offset, holder }, action)));
+        self.has_set_aside = result.is_ok() && changes.len() < records.len();
+        let settled = self.call.change(source, changes).await;
         // A message that could not be deleted comes again, and counts then.
-        let moved = offsets.iter().zip(&settled).filter(|(offset, it)| it.is_ok() && sent.contains(offset));
-        self.task.moved += moved.count() as i64;
-        result.map(|()| Status::Running)
+        self.task.moved += settled.iter().take(sent.len()).filter(|it| it.is_ok()).count() as i64;
+        result
     }
 
     /// Sends the records in order until one fails, and notes the offsets of those that were stored or are stranded.
@@ -272,6 +303,14 @@ impl Mover {
         check_destination(&self.call, source, &destination)?;
         Ok(destination)
     }
+}
+
+/// Returns a message of the group of which another receive may deliver more. A FIFO queue fills a receive group by
+/// group, so that is the last group to begin. One that had the receive to itself and brought nothing new is stuck.
+fn interrupted_group(records: &[RecordView], has_new: bool) -> Option<&RecordView> {
+    let begins_group = |index: &usize| records[..*index].iter().all(|earlier| earlier.key != records[*index].key);
+    let last = (0..records.len()).rfind(begins_group)?;
+    records.get(last).filter(|_| has_new || last > 0)
 }
 
 /// `id` is the same in each attempt, so that a FIFO queue drops a repeated copy, and differs from the original's, which
