@@ -96,12 +96,21 @@ pub(super) fn endpoint(
     }
 }
 
-/// Returns the endpoints at which quorum peers reach this node: a static voter's configured address, any other
-/// controller's controller listeners, or a broker's inter-broker listener.
+/// Returns the endpoints at which quorum peers reach this node: a controller's controller listeners, or a broker's
+/// inter-broker listener. A static voter's first endpoint is its configured address.
 fn own_endpoints(config: &BrokerConfig, addresses: &BTreeMap<String, SocketAddr>) -> Vec<Endpoint> {
     let quorum = &config.quorum;
     if let Some(address) = quorum.voters.get(&config.identity.node_id) {
-        return if quorum.listeners.is_empty() { Vec::new() } else { vec![quorum_endpoint(config, address)] };
+        if quorum.listeners.is_empty() {
+            return Vec::new();
+        }
+        let first = quorum_endpoint(config, address);
+        let others = quorum.listeners.iter().filter(|listener| first.listener != *listener.name).map(|listener| {
+            let other = endpoint(listener, &quorum.advertised, addresses);
+            let has_host = quorum.advertised.contains_key(&listener.name) || !listener.is_wildcard();
+            if has_host { other } else { Endpoint { host: first.host.clone(), ..other } }
+        });
+        return std::iter::once(first.clone()).chain(others).collect();
     }
     if quorum.is_controller {
         return quorum.listeners.iter().map(|listener| endpoint(listener, &quorum.advertised, addresses)).collect();
@@ -182,13 +191,32 @@ pub(super) async fn start_controller(
     if let Some(silence) = starting.config.silence().filter(|_| !is_standalone) {
         peers.runtime().spawn(controller.clone().detect_silence(silence));
     }
-    if starting.config.polls_controllers() {
-        let polling = poller::run(peers.clone(), controller.clone(), configured_controllers(config));
-        starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(polling));
+    if !config.quorum.is_controller {
+        spawn_poller(starting, config, peers.clone(), controller.clone());
     }
     let report = report_problems(controller.clone(), dirs.metadata.clone(), starting.health.clone());
     starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(report));
     Ok((controller, peers))
+}
+
+/// Makes a broker-only node poll the controllers, unless they can connect to it.
+fn spawn_poller(starting: &StartupContext, config: &BrokerConfig, peers: Arc<Peers>, controller: Controller) {
+    let is_secured = starting.config.polls_controllers();
+    let election_timeout = config.quorum.election_timeout;
+    let configured = configured_controllers(config);
+    let polling = async move {
+        if !is_secured {
+            if !poller::is_unreached(&controller, election_timeout).await {
+                return;
+            }
+            tracing::warn!(
+                "the active controller has not reached this broker's inter-broker listener, so the broker polls for \
+                 metadata. Check advertised.listeners if other brokers cannot reach it either"
+            );
+        }
+        poller::run(peers, controller, configured).await;
+    };
+    starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(polling));
 }
 
 /// Returns the runtime for quorum connections and beacons: a new thread's, except on a standalone or simulated node.

@@ -1,6 +1,7 @@
 //! A broker advertises a wrong inter-broker address.
 
-use goatq_integration::cluster::{wait_for_brokers, wait_until};
+use goatq_integration::cluster::{CLUSTER_ID, Cluster, create_topic, partition, wait_for_brokers, wait_until};
+use goatq_integration::node::free_port;
 
 use crate::replication::support::{await_isr_size, cluster};
 
@@ -18,4 +19,28 @@ fn a_broker_that_advertises_the_address_of_another_is_fenced_and_named_until_it_
     cluster.node(3).restart().unwrap();
     wait_for_brokers(cluster.node(1), 3).unwrap();
     await_isr_size(&cluster.nodes, 3);
+}
+
+#[test]
+fn a_broker_starts_although_the_controllers_cannot_reach_its_address() {
+    let settings = ["process.roles=controller", "controller.listener.names=CONTROLLER,PLAINTEXT"];
+    let mut cluster = Cluster::start_with(3, &settings).unwrap();
+    let mut broker = cluster.start_broker(4, CLUSTER_ID).unwrap();
+    wait_for_brokers(&broker, 1).unwrap();
+    broker.terminate().unwrap();
+    let closed = free_port().unwrap();
+    broker.restart_with(&format!("advertised.listeners=PLAINTEXT://127.0.0.1:{closed}")).unwrap();
+    wait_until("a ready broker", || Ok(broker.get("/readyz")?.contains("200 OK").then_some(()))).unwrap();
+    assert!(broker.log().contains("the broker polls for metadata"), "{}", broker.log());
+    // One of these is the active controller.
+    for id in 1..=3 {
+        cluster.node(id).terminate().unwrap();
+        let topic = format!("without-{id}");
+        wait_until("the broker leads a new topic", || {
+            create_topic(&broker, &topic, 1, 1)?;
+            Ok(partition(&broker, &topic, 0)?.filter(|found| found.leader_id == 4))
+        })
+        .unwrap();
+        cluster.node(id).restart().unwrap();
+    }
 }

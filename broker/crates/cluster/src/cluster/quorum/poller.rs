@@ -2,6 +2,7 @@
 //!
 //! Raft's leader sends to its observers, but in a secured Kafka cluster the controllers have no credentials for the
 //! brokers' listeners. Such a broker therefore polls every controller, and serves no quorum API on its own listeners.
+//! A plaintext broker polls only if the leader does not reach it at its start, as behind address translation.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,6 +34,25 @@ struct Poller {
     handler: RequestHandler,
     /// The leader that a controller last named. The configuration and the local log may both lack it.
     leader: Mutex<Option<(u64, QuorumNode)>>,
+}
+
+/// Returns whether the quorum has a leader that does not reach this starting broker. Waits while it has none.
+pub async fn is_unreached(controller: &Controller, election_timeout: Duration) -> bool {
+    let overdue = async {
+        loop {
+            tokio::time::sleep(election_timeout).await;
+            if controller.describe().await.is_ok() {
+                break;
+            }
+        }
+        // The leader may be new, or may still back off from this broker's earlier process.
+        tokio::time::sleep(election_timeout * 2).await;
+    };
+    tokio::select! {
+        biased;
+        _ = controller.joined() => false,
+        () = overdue => true,
+    }
 }
 
 /// Polls the `configured` controllers, the voters and the leader until dropped.
