@@ -10,16 +10,23 @@ use goatq_protocol::message::incremental_alter_configs::{AlterConfigsResource, A
 use goatq_protocol::message::metadata::MetadataRequestTopic;
 use goatq_protocol::message::update_features::FeatureUpdateKey;
 use goatq_protocol::message::{
-    DeleteTopicsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest, MetadataRequest, UpdateFeaturesRequest,
+    ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, DeleteTopicsRequest, DescribeClusterRequest,
+    DescribeConfigsRequest, IncrementalAlterConfigsRequest, MetadataRequest, StreamsGroupHeartbeatRequest,
+    UpdateFeaturesRequest,
 };
 
 const BROKER: i8 = 4;
+const GROUP: i8 = 32;
 
 /// Sets or deletes a config of node 1, and returns the error code.
 fn alter(node: &Node, key: &str, value: Option<&str>) -> i16 {
+    alter_resource(node, (BROKER, "1"), key, value)
+}
+
+fn alter_resource(node: &Node, (resource_type, name): (i8, &str), key: &str, value: Option<&str>) -> i16 {
     let config =
         AlterableConfig { name: key.into(), config_operation: value.is_none().into(), value: value.map(Into::into) };
-    let resource = AlterConfigsResource { resource_type: BROKER, resource_name: "1".into(), configs: vec![config] };
+    let resource = AlterConfigsResource { resource_type, resource_name: name.into(), configs: vec![config] };
     let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
     send_request(node, &request, 1).unwrap().responses[0].error_code
 }
@@ -86,4 +93,55 @@ fn a_dedicated_controller_has_configs_and_manages_topics() {
     let request = MetadataRequest { topics, allow_auto_topic_creation: true, ..Default::default() };
     send_request(&broker, &request, 12).unwrap();
     wait_until("the topic has the controller's partition count", || partition(&broker, "automatic", 2)).unwrap();
+}
+
+#[test]
+fn a_controller_lifts_cordons_but_adds_no_path() {
+    let settings = ["process.roles=controller", "controller.listener.names=CONTROLLER,PLAINTEXT"];
+    let cluster = Cluster::start_with(1, &settings).unwrap();
+    let controller = &cluster.nodes[0];
+    let broker = cluster.start_broker(2, CLUSTER_ID).unwrap();
+    wait_for_brokers(&broker, 1).unwrap();
+    let cordon = |node: &Node, paths: &str| alter_resource(node, (BROKER, "2"), "cordoned.log.dirs", Some(paths));
+    let path = broker.data().display().to_string();
+    assert_eq!(cordon(&broker, &path), 0);
+    assert_eq!(cordon(controller, &format!("{path},/typo")), ErrorCode::InvalidConfig.code());
+    for paths in [&path, "", "*"] {
+        assert_eq!(cordon(controller, paths), 0, "{paths}");
+    }
+}
+
+#[test]
+fn controllers_are_described_on_the_listener_of_the_request() {
+    let settings = ["process.roles=controller", "controller.listener.names=CONTROLLER,PLAINTEXT"];
+    let cluster = Cluster::start_with(3, &settings).unwrap();
+    let request = DescribeClusterRequest { endpoint_type: 2, ..Default::default() };
+    wait_until("the addresses of the second listener", || {
+        let described = send_request(&cluster.nodes[0], &request, 1)?.brokers;
+        let addresses = described.iter().map(|node| format!("{}:{}", node.host, node.port));
+        Ok(addresses.eq(cluster.nodes.iter().map(|node| node.address().to_string())).then_some(()))
+    })
+    .unwrap();
+}
+
+#[test]
+fn a_broker_serves_only_the_listed_group_protocols() {
+    for (listed, refused) in [("consumer", [false, false, true]), ("streams", [true, true, false])] {
+        let node = Node::start(&[&format!("group.coordinator.rebalance.protocols=classic,{listed}")]).unwrap();
+        let describe = ConsumerGroupDescribeRequest { group_ids: vec!["g".into()], ..Default::default() };
+        let codes = [
+            send_request(&node, &ConsumerGroupHeartbeatRequest::default(), 1).unwrap().error_code,
+            send_request(&node, &describe, 0).unwrap().groups[0].error_code,
+            send_request(&node, &StreamsGroupHeartbeatRequest::default(), 0).unwrap().error_code,
+        ];
+        assert_eq!(codes.map(|code| code == ErrorCode::UnsupportedVersion.code()), refused, "{listed}");
+    }
+}
+
+#[test]
+fn a_rack_tag_needs_a_name() {
+    let node = Node::start(&[]).unwrap();
+    let set = |tags| alter_resource(&node, (GROUP, "app"), "streams.rack.aware.assignment.tags", Some(tags));
+    assert_eq!(["zone, row", ""].map(set), [0; 2]);
+    assert_eq!(["zone,,row", "zone, ", ","].map(set), [ErrorCode::InvalidConfig.code(); 3]);
 }

@@ -14,6 +14,7 @@ pub(super) mod distinct;
 pub(super) mod group_description;
 pub(super) mod group_error;
 pub(super) mod group_membership;
+pub(super) mod group_protocols;
 pub(super) mod join;
 pub(super) mod librdkafka;
 pub(crate) mod listings;

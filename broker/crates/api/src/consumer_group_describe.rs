@@ -1,7 +1,6 @@
 //! ConsumerGroupDescribe (69), versions 0-1: state and members of consumer groups (KIP-848, KIP-1099).
 
 use bytestring::ByteString;
-use goatq_controller::feature::GROUP_VERSION;
 use goatq_controller::image::{AclOperation, MetadataImage};
 use goatq_coordinator::group::request;
 use goatq_protocol::ErrorCode;
@@ -14,6 +13,7 @@ use super::common::authorized;
 use super::common::distinct::distinct;
 use super::common::group_description::{authorize_topics, describe_assignment, describe_error_message};
 use super::common::group_error::error_code;
+use super::common::group_protocols::check_consumer;
 
 /// Member types: the group protocol a member uses.
 const CLASSIC: i8 = 0;
@@ -36,9 +36,7 @@ async fn describe_authorized(
     id: &ByteString,
     with_operations: bool,
 ) -> Result<DescribedConsumerGroup, ErrorCode> {
-    if cx.node.image().features.level(GROUP_VERSION) < 1 {
-        return Err(ErrorCode::UnsupportedVersion);
-    }
+    check_consumer(cx).map_err(|(code, _)| code)?;
     cx.check_group(AclOperation::Describe, id)?;
     let found = cx.node.groups.describe_consumers(id).await.map_err(error_code)?;
     let group = describe(&cx.node.image(), id.clone(), found);

@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 
 use bytestring::ByteString;
 use goatq_auth::authorizer::PrincipalContext;
-use goatq_controller::feature::GROUP_VERSION;
 use goatq_controller::image::{AclOperation, ResourceType};
 use goatq_coordinator::group::error::GroupError;
 use goatq_coordinator::group::request::{ConsumerHeartbeat, ConsumerLeave, HeartbeatResult, TopicFilter};
@@ -19,6 +18,7 @@ use goatq_protocol::message::consumer_group_heartbeat::{
 use super::RequestContext;
 use super::common::group_error::error_code;
 use super::common::group_membership::{client_host, consumer_assignment, encode_partitions, group_settings};
+use super::common::group_protocols::check_consumer;
 
 /// Member epoch a static member sends to leave temporarily. Epoch -1 leaves permanently.
 const LEAVE_GROUP_STATIC_MEMBER_EPOCH: i32 = -2;
@@ -29,11 +29,8 @@ pub(crate) async fn handle(
     cx: &RequestContext,
     mut request: ConsumerGroupHeartbeatRequest,
 ) -> ConsumerGroupHeartbeatResponse {
-    if cx.node.image().features.level(GROUP_VERSION) < 1 {
-        return error_response(
-            ErrorCode::UnsupportedVersion,
-            "group.version is 0; raise it with kafka-features.sh to enable the consumer protocol",
-        );
+    if let Err((code, message)) = check_consumer(cx) {
+        return error_response(code, &message);
     }
     let names = request.subscribed_topic_names.iter().flatten();
     let may_read = cx.check_group(AclOperation::Read, &request.group_id);

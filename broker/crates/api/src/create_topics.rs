@@ -2,10 +2,13 @@
 //!
 //! KIP-464 (default partition count and replication factor), KIP-525 (configs in the response), KIP-516 (topic ids). As
 //! in Kafka, each topic succeeds or fails independently, and `validate_only` returns a topic id that is never used.
+//!
+//! Unlike in Kafka, an internal topic is compacted by default.
 
 use bytestring::ByteString;
 use goatq_cluster::auto_create::default_replication_factor;
 use goatq_config::describe;
+use goatq_config::internal_topic::InternalTopic;
 use goatq_controller::decide::topics::{CreateTopicError, CreateTopics, CreatedTopic, ManualAssignment, NewTopic};
 use goatq_controller::image::{AclOperation, ResourceType};
 use goatq_controller::topic_name::METADATA_TOPIC;
@@ -20,12 +23,17 @@ use super::common::mutation_quota::MutationQuota;
 use super::common::submit::{refusal, submit};
 use super::common::topic_error::create_error_code;
 
+const CLEANUP_POLICY: &str = "cleanup.policy";
+
 fn new_topic(topic: CreatableTopic, default_factor: i16) -> NewTopic {
     let manually_assigned = !topic.assignments.is_empty();
     let replication_factor = match topic.replication_factor {
         -1 if !manually_assigned => default_factor,
         factor => factor,
     };
+    let has_policy = topic.configs.iter().any(|config| config.name == CLEANUP_POLICY);
+    let needs_policy = !has_policy && InternalTopic::from_name(&topic.name).is_some();
+    let policy = needs_policy.then(|| (CLEANUP_POLICY.into(), Some("compact".into())));
     let assignments = topic.assignments.into_iter();
     NewTopic {
         name: topic.name,
@@ -37,7 +45,7 @@ fn new_topic(topic: CreatableTopic, default_factor: i16) -> NewTopic {
                 brokers: assignment.broker_ids,
             })
             .collect(),
-        configs: topic.configs.into_iter().map(|config| (config.name, config.value)).collect(),
+        configs: topic.configs.into_iter().map(|config| (config.name, config.value)).chain(policy).collect(),
     }
 }
 

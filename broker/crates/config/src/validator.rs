@@ -76,6 +76,11 @@ fn check_group(values: &BTreeMap<String, String>, changed: &[&str], layers: &Lay
             return reject(format!("{name} is {value:.40}, but must be a number from {min} to {max} in a queue"));
         }
         check_value(key, value)?;
+        // The key's own check would also discard the lists that earlier releases have stored.
+        let has_empty_item = value.contains(',') && value.split(',').any(|item| item.trim().is_empty());
+        if *name == "streams.rack.aware.assignment.tags" && has_empty_item {
+            return reject(format!("{name} is {value:.100}, which has an empty tag; name it or remove its comma"));
+        }
         let Some(bounds) = table::group_bounds(name) else { continue };
         let number = value.trim().parse::<i64>().unwrap_or_default();
         let remedy =

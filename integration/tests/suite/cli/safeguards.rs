@@ -16,7 +16,9 @@ fn internal_topics_keep_their_partitions_and_records() {
     for change in ["-c cleanup.policy=delete", "-c cleanup.policy=compact,delete"] {
         cli.fails(&format!("topic alter __consumer_offsets {change} -y"), 1, "needs cleanup.policy=compact");
     }
-    cli.fails("topic create __transaction_state", 1, "needs cleanup.policy=compact");
+    cli.fails("topic create __transaction_state -c cleanup.policy=delete", 1, "needs cleanup.policy=compact");
+    cli.ok("topic create __transaction_state");
+    assert!(cli.ok("topic describe __transaction_state").contains("compact"));
     cli.ok("topic alter __consumer_offsets -c segment.ms=3600000");
     let delete = DeleteTopicsRequest { topic_names: vec!["__consumer_offsets".into()], ..Default::default() };
     assert_eq!(send_request(&node, &delete, 5).unwrap().responses[0].error_code, ErrorCode::PolicyViolation.code());

@@ -8,6 +8,7 @@ use goatq_coordinator::group::streams::request::{StreamsError, StreamsRequest, S
 use goatq_protocol::ErrorCode;
 
 use super::group_error::error_code;
+use super::group_protocols::check_listed;
 use super::submit::{WireError, refusal};
 use crate::RequestContext;
 
@@ -24,6 +25,7 @@ pub(crate) fn check_access(cx: &RequestContext, operation: AclOperation, group: 
         };
         return Err((ErrorCode::UnsupportedVersion, message.into()));
     }
+    check_listed(cx, "streams")?;
     cx.check_group(operation, group).map_err(refusal)
 }
 

@@ -1,6 +1,6 @@
 //! Fetch, classic groups and committed offsets.
 
-use super::{BY_FEATURE, OWN_PURGATORY, OWN_RUNTIME};
+use super::{OWN_PURGATORY, OWN_RUNTIME};
 use crate::key::Valid::{Any, AtLeast, ListOf};
 use crate::key::keys;
 
@@ -18,7 +18,8 @@ keys! { pub(super) KEYS:
     "group.coordinator.cached.buffer.max.bytes" Int Some("1048588"), Medium Cluster AtLeast(524288), Inert OWN_RUNTIME;
     "group.coordinator.rebalance.protocols" List Some("classic,consumer,streams"),
         Medium ReadOnly ListOf(&["consumer", "classic", "share", "streams"]),
-        Inert BY_FEATURE;
+        Honoured "Group protocols that this broker serves. Leave out consumer or streams to turn that protocol off. \
+         Classic and share groups do not depend on this list.";
     "group.coordinator.threads" Int Some("4"), High ReadOnly AtLeast(1), Inert OWN_RUNTIME;
     "group.initial.rebalance.delay.ms" Int Some("3000"), Medium ReadOnly Any, Honoured
         "How long an empty classic group waits for more members when the first one joins.";

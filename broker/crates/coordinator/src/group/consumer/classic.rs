@@ -13,6 +13,7 @@ use super::{ConsumerGroup, protocol_names};
 use crate::group::context::{EventContext, GroupTimer};
 use crate::group::error::GroupError;
 use crate::group::request::{ConsumerHeartbeat, HeartbeatRequest, JoinRequest, SyncRequest, Synced, TopicFilter};
+use crate::group::rules::ConsumerRules;
 use crate::group::state::classic::{Protocol, deep_copy_protocols};
 use crate::group::state::consumer::{ClassicMetadata, CurrentAssignment, MemberState, Subscriber};
 use crate::group::state::millis;
@@ -20,15 +21,19 @@ use crate::group::state::partitions::iter_partitions;
 use crate::own::own;
 
 impl ConsumerGroup {
+    /// Returns whether the migration policy and the other members allow the protocols of a JoinGroup.
+    pub(in crate::group) fn allows_join(&self, rules: &ConsumerRules, request: &JoinRequest) -> bool {
+        (rules.upgrades || rules.downgrades)
+            && request.protocol_type == *CONSUMER
+            && self.supports(&request.member, &request.protocols)
+    }
+
     /// Translates a JoinGroup into the equivalent ConsumerGroupHeartbeat.
     pub(in crate::group) fn as_heartbeat(
         &self,
         request: &JoinRequest,
         image: &MetadataImage,
     ) -> Result<ConsumerHeartbeat, GroupError> {
-        if request.protocol_type != *CONSUMER || !self.supports(&request.member, &request.protocols) {
-            return Err(GroupError::InconsistentProtocol);
-        }
         let first = request.protocols.first().ok_or(GroupError::InconsistentProtocol)?;
         let decoded = decode_subscription(&first.metadata)?;
         if request.instance.is_some() && !request.member.is_empty() {

@@ -82,16 +82,19 @@ impl GroupShard {
     /// Handles JoinGroup for a consumer group.
     pub(super) fn join_consumers(&mut self, cx: &mut EventContext<'_>, call: CallId, request: &JoinRequest) {
         let Some(group) = self.consumers.get(&request.group) else { return };
+        if !group.allows_join(&self.rules.consumers, request) {
+            return cx.reject_join(call, GroupError::InconsistentProtocol, &ByteString::new());
+        }
+        let is_new = request.member.is_empty();
+        if is_new && request.instance.is_none() && request.requires_known_member_id {
+            return cx.reject_join(call, GroupError::MemberIdRequired, &own(&request.new_member));
+        }
         let heartbeat = match group.as_heartbeat(request, &self.metadata) {
             Ok(heartbeat) => heartbeat,
             // Kafka returns an empty member id when it cannot parse the subscription.
             Err(GroupError::Unexpected) => return cx.reject_join(call, GroupError::Unexpected, &ByteString::new()),
             Err(error) => return cx.reject_join(call, error, &request.member),
         };
-        let is_new = request.member.is_empty();
-        if is_new && request.instance.is_none() && request.requires_known_member_id {
-            return cx.reject_join(call, GroupError::MemberIdRequired, &own(&request.new_member));
-        }
         let result = match self.process_heartbeat(cx, &heartbeat) {
             Ok(result) => result,
             Err(error) => return cx.reject_join(call, error, &request.member),

@@ -156,6 +156,19 @@ fn a_revoked_task_returns_after_its_revocation_is_acknowledged() {
 }
 
 #[test]
+fn added_standbys_follow_a_repeated_assignment() {
+    let mut app = App::new(4, 0);
+    app.converge(&["a", "b"]);
+    app.settings.standby_replicas = 1;
+    app.settings.assignment_interval_ms = 1_000;
+    let repeated = app.send("a", |request| request.active_tasks = Some(Vec::new())).unwrap();
+    assert_eq!(repeated.standby_tasks, Some(Vec::new()));
+    app.shard.advance(Duration::from_secs(1));
+    app.converge(&["a", "b"]);
+    assert_eq!(["a", "b"].map(|member| app.task_counts(member)), [(2, 2); 2]);
+}
+
+#[test]
 fn settings_delay_and_change_the_assignment() {
     let mut app = App::new(4, 0);
     (app.settings.initial_rebalance_delay, app.settings.assignment_interval_ms) = (Duration::from_secs(3), 1_000);
