@@ -29,6 +29,6 @@ def maven(*arguments: str, cwd: Path | None = None) -> None:
 def compile_java(classes: Path, jars: list[Path], *sources: Path) -> str:
     """Compiles into `classes` against the given folders of jars. Returns the class path that runs the result."""
     class_path = ":".join([str(classes), *(f"{folder}/*" for folder in jars)])
-    options = ["-J-XX:TieredStopAtLevel=1", "-Xlint:all,-path", "-Werror", "-proc:none"]
+    options = ["-J-XX:TieredStopAtLevel=1", "-Xlint:all,-path,-classfile", "-Werror", "-proc:none"]
     subprocess.run(["javac", *options, "-cp", class_path, "-d", classes, *sources], check=True)
     return class_path

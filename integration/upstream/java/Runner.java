@@ -4,6 +4,7 @@ import static java.nio.file.StandardOpenOption.CREATE;
 
 import adapter.CheapKeys;
 import adapter.Cluster;
+import adapter.TestHelpers;
 import java.io.IOException;
 import java.io.OutputStream;
 import java.io.PrintStream;
@@ -119,6 +120,7 @@ public final class Runner implements TestExecutionListener {
         System.setOut(output);
         System.setErr(output);
         Security.insertProviderAt(new CheapKeys.Installer(), 1);
+        TestHelpers.install();
         // Binds the log to this stream before a test captures a tool's output.
         LoggerFactory.getLogger(Runner.class);
         for (var test : Files.readAllLines(results.resolve("tests"))) {

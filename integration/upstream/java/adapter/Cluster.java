@@ -41,11 +41,15 @@ public final class Cluster {
     /** Kills all nodes and frees their ports. Returns whether the test has started any. */
     public static boolean reset() {
         isTearingDown = true;
-        var nodes = ALL.values().stream().flatMap(cluster -> cluster.nodes().stream()).toList();
+        var nodes = allNodes();
         nodes.forEach(Node::close);
         ALL.clear();
         isTearingDown = false;
         return nodes.stream().anyMatch(Node::wasStarted);
+    }
+
+    static List<Node> allNodes() {
+        return ALL.values().stream().flatMap(cluster -> cluster.nodes().stream()).toList();
     }
 
     static List<String> launch(String... words) {
