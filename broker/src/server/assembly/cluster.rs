@@ -192,7 +192,7 @@ pub(super) async fn start_controller(
         peers.runtime().spawn(controller.clone().detect_silence(silence));
     }
     if !config.quorum.is_controller {
-        spawn_poller(starting, config, peers.clone(), controller.clone());
+        spawn_poller(starting, config, &own_endpoints(config, addresses), peers.clone(), controller.clone());
     }
     let report = report_problems(controller.clone(), dirs.metadata.clone(), starting.health.clone());
     starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(report));
@@ -200,13 +200,24 @@ pub(super) async fn start_controller(
 }
 
 /// Makes a broker-only node poll the controllers, unless they can connect to it.
-fn spawn_poller(starting: &StartupContext, config: &BrokerConfig, peers: Arc<Peers>, controller: Controller) {
+fn spawn_poller(
+    starting: &StartupContext,
+    config: &BrokerConfig,
+    endpoints: &[Endpoint],
+    peers: Arc<Peers>,
+    controller: Controller,
+) {
     let is_secured = starting.config.polls_controllers();
     let election_timeout = config.quorum.election_timeout;
     let configured = configured_controllers(config);
+    let id = config.identity.node_id;
+    let stored = controller.status().learners.remove(&id).or_else(|| Some(controller.member(id)?.0));
+    let has_moved = stored.is_some_and(|node| node.endpoints != endpoints);
     let polling = async move {
         if !is_secured {
-            if !poller::is_unreached(&controller, election_timeout).await {
+            let is_unreached = poller::is_unreached(&controller, election_timeout).await
+                || (has_moved && loses_leader(&controller, election_timeout).await);
+            if !is_unreached {
                 return;
             }
             tracing::warn!(
@@ -217,6 +228,19 @@ fn spawn_poller(starting: &StartupContext, config: &BrokerConfig, peers: Arc<Pee
         poller::run(peers, controller, configured).await;
     };
     starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(polling));
+}
+
+/// Returns whether the leader soon falls silent. It may have reached a broker only at that broker's former address.
+async fn loses_leader(controller: &Controller, election_timeout: Duration) -> bool {
+    /// Covers the change of the address, and the silence that counts as a problem.
+    const WATCHED_TIMEOUTS: usize = 10;
+    for _ in 0..WATCHED_TIMEOUTS {
+        tokio::time::sleep(election_timeout).await;
+        if controller.quorum_problem().is_some() {
+            return true;
+        }
+    }
+    false
 }
 
 /// Returns the runtime for quorum connections and beacons: a new thread's, except on a standalone or simulated node.
