@@ -169,12 +169,11 @@ def test_leader_change(scenario: Scenario) -> None:
         cluster.goatq("cluster", "elect-leaders")
         return all(partition["leader"] == replicas[0] for topic in topics for partition in cluster.partitions(topic))
 
-    def move() -> None:
-        for topic in topics:
-            cluster.goatq("cluster", "move", topic, "--to", ",".join(map(str, replicas)))
-        until("the leaders have moved", have_moved)
-
-    scenario.send_during(move)
+    for topic in topics:
+        cluster.goatq("cluster", "move", topic, "--to", ",".join(map(str, replicas)))
+    # A new order of the replicas moves no leader before the election.
+    equal(cluster.partitions(OFFSETS)[0]["leader"], scenario.replicas[0])
+    scenario.send_during(lambda: until("the leaders have moved", have_moved))
     scenario.check()
 
 
