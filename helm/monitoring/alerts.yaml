@@ -204,6 +204,16 @@ groups:
           summary: "Waiting jobs of queue {{ $labels.group }} hold up all later ones in {{ $labels.topic }}."
           runbook_url: docs/operate/runbook.md#goatqqueueblocked
 
+      - alert: GoatQMemoryLow
+        expr: >-
+          goatq_memory_used_bytes{job=~".*goatq.*", resource=~"connections|producers|groups|transactions|schemas|queues"}
+          / goatq_memory_limit_bytes{job=~".*goatq.*"} > 0.6
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} uses more than 60% of the memory that is left for {{ $labels.resource }}."
+          runbook_url: docs/operate/runbook.md#goatqmemorylow
+
       - alert: GoatQFileDescriptorsLow
         expr: process_open_fds{job=~".*goatq.*"} / process_max_fds{job=~".*goatq.*"} > 0.8
         for: 5m

@@ -1,7 +1,7 @@
 //! A simulated machine: a disk, clocks, a network host and the node that runs on it across restarts.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use goatq_broker::config::machine::Machine as Size;
@@ -48,6 +48,8 @@ pub struct Machine {
     network: Arc<dyn Network>,
     planted: Option<Planted>,
     skew: Arc<AtomicI64>,
+    /// The memory that the node sees at its next start.
+    pub(super) memory: AtomicU64,
     stop: Notify,
     pub(super) state: Mutex<State>,
 }
@@ -170,6 +172,7 @@ impl Machine {
             network,
             planted: spec.defect.and_then(Defect::planted),
             skew: Arc::default(),
+            memory: Size::default().memory.into(),
             stop: Notify::new(),
             state: Mutex::new(State::new(disk, seeds)),
         })
@@ -276,7 +279,7 @@ impl Machine {
         let at = turmoil::sim_elapsed().unwrap_or_default();
         Ok(NodeOptions {
             settings,
-            machine: Size::default(),
+            machine: Size { memory: self.memory.load(Ordering::Relaxed), ..Size::default() },
             clock: Arc::new(SimClock::boot(at, self.skew.clone())),
             disk: Arc::new(state.disk.clone()),
             transport: Transport::StandIn(self.network.clone()),

@@ -29,7 +29,6 @@ SETTINGS = REPLICATED | {
     "ssl.keystore.type": "PEM",
     "auto.create.topics.enable": "false",
     # All clients have one address.
-    "max.connections.per.ip": "100000",
 }
 # Bounds the disk space of the topics that grow.
 RETAINED_BYTES = {VICTIM: 64 << 20, CHURN: 4 << 20}

@@ -5,7 +5,7 @@ use std::{any::Any, fmt::Debug, time::Duration};
 use parking_lot::{Mutex, MutexGuard};
 
 /// The memory of one producer in one log, with its part of the map.
-pub const ENTRY_BYTES: usize = 200;
+pub const ENTRY_BYTES: usize = 240;
 
 /// How long a producer may retry a batch. This is librdkafka's default `delivery.timeout.ms`; Java's is shorter.
 pub const RETRY_WINDOW: Duration = Duration::from_secs(300);

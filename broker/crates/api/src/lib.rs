@@ -248,7 +248,10 @@ impl Dispatcher {
         const ALWAYS_ALLOWED: usize = 8 << 20;
         let pool = self.node.metrics.resources.pool(Resource::Requests);
         let decoded = size.saturating_mul(DECODED_FACTOR);
-        if size <= ALWAYS_ALLOWED || matches!(api_key, ApiKey::Produce | ApiKey::Envelope) || decoded <= pool.limit() {
+        if size <= ALWAYS_ALLOWED
+            || matches!(api_key, ApiKey::Produce | ApiKey::Envelope)
+            || decoded <= pool.limits().hard
+        {
             return Ok(());
         }
         Err(CloseReason::InvalidRequest(format!("{api_key} of {size} bytes: {}", pool.refuse(decoded))))

@@ -88,7 +88,7 @@ async fn write_offsets(
     cx.node.groups.commit(cx.holder(), commit).await.map_err(|error| match error {
         // A new leader epoch or a repeated marker revoked the admission; the transaction may well be open.
         GroupError::ProducerFenced if !log.is_producer_fenced(producer) => retry_code(cx.api_version),
-        GroupError::Loading | GroupError::MemoryExhausted => retry_code(cx.api_version),
+        GroupError::Loading => retry_code(cx.api_version),
         error => error_code(error),
     })
 }

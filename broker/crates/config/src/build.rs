@@ -258,7 +258,7 @@ impl<'a> ConfigBuilder<'a> {
             request_memory_bytes: u64::try_from(request_memory)
                 .ok()
                 .filter(|bytes| *bytes > 0)
-                .unwrap_or(goatq_runtime::resources::Resource::Requests.default_limit(self.machine.memory) as u64),
+                .unwrap_or(goatq_runtime::resources::budget_bytes(self.machine.memory as usize) as u64 / 2),
             max_in_flight: self.size("max.in.flight.requests.per.connection")?,
             max_connections: self.size("max.connections")?.min(self.machine.shared_descriptors().max(64)),
             max_connections_per_ip: self.size("max.connections.per.ip")?,

@@ -1,4 +1,4 @@
-//! `memory.limits`: the sizes of the pools that clients share.
+//! `memory.limits`: optional caps within the node's memory budget.
 
 use goatq_runtime::resources::Resource;
 
@@ -13,7 +13,7 @@ const REQUEST_BYTES: &str = "queued.max.request.bytes";
 const MIN_CONNECTION_BYTES: usize = 2 << 20;
 
 impl LiveConfig {
-    /// Returns the bytes that a resource may use on this node.
+    /// Returns a resource's cap on this node, or `usize::MAX` if it has none.
     #[doc(hidden)]
     pub fn memory_limit(&self, resource: Resource) -> usize {
         let memory = self.machine().memory;
@@ -24,7 +24,7 @@ impl LiveConfig {
             listed.or(queued.filter(|_| matches!(resource, Resource::Requests | Resource::Responses)))
         });
         let least = if resource == Resource::Connections { MIN_CONNECTION_BYTES } else { 1 };
-        configured.unwrap_or_else(|| resource.default_limit(memory)).max(least)
+        configured.unwrap_or(usize::MAX).max(least)
     }
 }
 

@@ -340,7 +340,7 @@ fn validates_roles_against_voters() {
 fn views_combine_settings_defaults_and_host_properties() {
     let config = live(&[]).unwrap().current();
     assert_eq!(config.network.listeners[0].to_string(), "PLAINTEXT://127.0.0.1:9092");
-    assert_eq!((config.network.threads, config.network.request_memory_bytes), (2, 429_496_720));
+    assert_eq!((config.network.threads, config.network.request_memory_bytes), (2, 1_431_655_765));
     assert_eq!(config.network.max_connections, 1000 / 100 * 75);
     assert_eq!(config.log.dirs, [std::path::PathBuf::from("goatq-data")]);
     assert_eq!((config.topics.default_replication_factor, config.offsets.replication_factor), (None, None));

@@ -174,8 +174,6 @@ impl GroupCoordinator {
         match self.call(&group, GroupRequest::Sync(request).charged_to(holder)).await {
             Ok(GroupResponse::Sync(result)) => result,
             Ok(_) => Err(GroupError::Unexpected),
-            // Consumers do not retry SyncGroup on COORDINATOR_LOAD_IN_PROGRESS.
-            Err(GroupError::MemoryExhausted) => Err(GroupError::NotAvailable),
             Err(error) => Err(error),
         }
     }
@@ -365,16 +363,16 @@ impl GroupCoordinator {
             self.follow_renames(self.partition_of(group)).await?;
         }
         match self.call_shard(group, request).await? {
-            GroupResponse::MemoryExhausted => {
-                self.evict().await;
-                Err(GroupError::MemoryExhausted)
-            }
+            // Consumers retry this error for every request, also for SyncGroup.
+            GroupResponse::MemoryExhausted if self.evict().await => Err(GroupError::NotAvailable),
+            GroupResponse::MemoryExhausted => Err(GroupError::MemoryExhausted),
             response => Ok(response),
         }
     }
 
-    /// Frees the memory of unused groups, so that the retry of a refused request finds room.
-    async fn evict(&self) {
+    /// Frees the memory of unused groups, so that the retry of a refused request finds room. Returns whether there
+    /// were any.
+    async fn evict(&self) -> bool {
         let mut found = false;
         self.runtime.inspect(|shard| {
             found = shard.has_evictable_groups();
@@ -384,6 +382,7 @@ impl GroupCoordinator {
             // If a shard fails, the next refusal tries again.
             self.runtime.call_all(|| GroupRequest::Evict).await;
         }
+        found
     }
 
     /// Brings a shard's offsets up to date with the topics that have been hidden or undeleted.

@@ -11,8 +11,6 @@ use goatq_protocol::Uuid;
 const ALLOCATION: usize = 16;
 /// Entries in a node of a `BTreeMap`.
 const NODE_ENTRIES: usize = 11;
-/// A client's entries in a memory pool, with names of usual length.
-pub(crate) const HOLDER: usize = 240;
 
 pub(crate) trait Footprint {
     /// Returns the bytes that the value holds outside itself. Equal values return the same number.

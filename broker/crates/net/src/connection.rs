@@ -114,8 +114,6 @@ pub(super) struct Connection {
     memory: ConnectionMemory,
     /// The sum over `in_flight`.
     uncharged_bytes: usize,
-    /// The partial frame, also while it waits for memory.
-    partial_frame: Transfer,
     receiving: Transfer,
     sending: Transfer,
     in_flight: VecDeque<InFlight>,
@@ -149,7 +147,6 @@ impl Connection {
             reader: Reader::new(frames),
             memory,
             uncharged_bytes: 0,
-            partial_frame: Transfer::default(),
             receiving: Transfer::default(),
             sending: Transfer::default(),
             in_flight: VecDeque::new(),
@@ -220,7 +217,7 @@ impl Connection {
                         held.charge = Some(charge);
                     }
                 }
-                filled = self.reader.fill(&mut read, &self.memory, &*shared.service), if may_read => {
+                filled = self.reader.fill(&mut read, &self.memory), if may_read => {
                     if let Err(error) = filled {
                         return error.into();
                     }
@@ -248,11 +245,7 @@ impl Connection {
         if !self.may_read() {
             return Ok(false);
         }
-        self.reader
-            .fill(read, &self.memory, &*self.shared.service)
-            .now_or_never()
-            .transpose()
-            .map(|filled| filled.is_some())
+        self.reader.fill(read, &self.memory).now_or_never().transpose().map(|filled| filled.is_some())
     }
 
     /// Returns a close reason if a deadline has passed, or if others need the connection's memory.
@@ -265,10 +258,6 @@ impl Connection {
             self.closing.get_or_insert(CloseReason::Idle);
         }
         let position = |bytes| Position { requests: observed.requests, bytes };
-        let partial = self.partial_frame.on_tick((self.reader.frames.pending() > 0).then(|| position(0)), now);
-        if let Some(reason) = self.memory.evict_waiter(partial, self.reader.waiting, &self.info) {
-            return Some(reason);
-        }
         // A partial frame also waits for the peer while unread responses keep the connection from reading.
         let frame = if observed.unread { self.reader.frames.pending() } else { observed.frame };
         let received = (frame > 0).then(|| position(frame as u64 + observed.written));

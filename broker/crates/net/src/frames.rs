@@ -80,7 +80,7 @@ impl Frames {
     /// Returns the capacity to preallocate for the next frame, if recent frames were large and the buffer is empty.
     pub fn ahead(&self) -> Option<usize> {
         let large = self.recent_frame_size > Self::FIRST_READ;
-        (self.buffer.is_empty() && large).then_some(self.recent_frame_size + PREFIX_LEN + MIN_READ_BYTES)
+        (self.buffer.is_empty() && large).then_some(Self::whole_capacity(self.recent_frame_size))
     }
 
     /// Allocates the capacity that [`Self::ahead`] returned.
@@ -123,10 +123,15 @@ impl Frames {
             Ok(Some(size)) => {
                 let ahead =
                     buffered.saturating_mul(GROWTH).max(FIRST_STEP).max(self.recent_frame_size.saturating_mul(2));
-                (size + PREFIX_LEN + MIN_READ_BYTES).min(ahead).max(buffered).max(self.shared)
+                Self::whole_capacity(size).min(ahead).max(buffered).max(self.shared)
             }
             _ => self.shared,
         }
+    }
+
+    /// Returns the capacity that a frame of `size` bytes needs in the end.
+    pub(super) fn whole_capacity(size: usize) -> usize {
+        size + PREFIX_LEN + MIN_READ_BYTES
     }
 
     /// Returns the buffer to read into, with at least one byte of spare capacity.

@@ -21,10 +21,10 @@ use super::service::{Chunk, Peer, Reply};
 pub const ALLOWANCE: usize = 4 << 10;
 /// A connection's task, state and small buffers, with both allowances. TLS doubles it.
 const CONNECTION_BYTES: usize = 16 << 10;
+/// What connections on probation may hold in a full pool, and so may those of an operator.
+const SPARE_BYTES: usize = 64 * CONNECTION_BYTES;
 /// What a TLS connection buffers of a response: a piece of a file, and its encrypted copy.
 const TLS_BUFFER_BYTES: usize = 512 << 10;
-/// The reserve for non-produce requests is the request budget divided by this, in addition to that budget.
-const RESERVE_DIVISOR: usize = 8;
 /// How long a connection on probation may take to show that it comes from another node.
 const PROBATION: Duration = Duration::from_secs(3);
 /// How long the largest holder may stall while others wait. Other clients get twice as long.
@@ -36,8 +36,6 @@ const SLOW_GRACE: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub(super) struct ServerMemory {
     pub(super) requests: MemoryBudget,
-    /// For large non-pipelined requests, while Produce requests that wait for replication hold the main budget.
-    reserve: MemoryBudget,
     /// Absent on controller listeners, which count only their requests.
     pools: Option<NodePools>,
     pub(super) buffers: SharedBuffers,
@@ -59,14 +57,13 @@ impl ServerMemory {
             replication: MemoryBudget::of(resources.pool(Resource::Replication)),
         });
         let requests = resources.map_or(requests, |resources| MemoryBudget::of(resources.pool(Resource::Requests)));
-        let reserve = MemoryBudget::of(&Pool::new(Resource::Requests, requests.total() / RESERVE_DIVISOR));
-        Self { requests, reserve, pools, buffers: SharedBuffers::default(), log: SharedLogLimiter::default() }
+        Self { requests, pools, buffers: SharedBuffers::default(), log: SharedLogLimiter::default() }
     }
 
     /// Returns whether a further connection fits, if only on probation. Some do even after the limit was lowered.
     pub(super) fn may_accept(&self) -> bool {
         self.pools.as_ref().is_none_or(|NodePools { connections, .. }| {
-            connections.used() < connections.limit() || connections.held_by(&unidentified()) < 64 * CONNECTION_BYTES
+            connections.used() < connections.limit() || connections.held_by(&unidentified()) < SPARE_BYTES
         })
     }
 }
@@ -79,21 +76,16 @@ fn unidentified() -> Holder {
 pub(super) struct ConnectionMemory {
     server: Arc<ServerMemory>,
     pub(super) requests: MemoryBudget,
-    pub(super) reserve: MemoryBudget,
     holder: Holder,
     is_identified: bool,
     lease: Option<Lease>,
     has_tls: bool,
     exceeds_max_connections: bool,
     is_on_probation: bool,
-    /// The evictions from the request pool before the current partial frame.
-    earlier_evictions: u64,
 }
 
 impl ConnectionMemory {
     pub(super) fn new(server: &Arc<ServerMemory>, has_tls: bool, exceeds_max_connections: bool) -> Self {
-        // The request pool's limit can change at run time.
-        server.reserve.pool().set_limit(server.requests.total() / RESERVE_DIVISOR);
         let holder = unidentified();
         let bytes = if has_tls { 2 * CONNECTION_BYTES } else { CONNECTION_BYTES };
         let pool = server.pools.as_ref().map(|pools| &pools.connections);
@@ -101,11 +93,9 @@ impl ConnectionMemory {
             is_on_probation: exceeds_max_connections || pool.is_some_and(|pool| pool.room(&holder) < bytes),
             lease: pool.map(|pool| pool.force(&holder, bytes)),
             requests: server.requests.for_holder(&holder),
-            reserve: server.reserve.for_holder(&holder),
             server: Arc::clone(server),
             holder,
             is_identified: false,
-            earlier_evictions: 0,
             has_tls,
             exceeds_max_connections,
         }
@@ -132,17 +122,15 @@ impl ConnectionMemory {
         self.is_identified = true;
         self.is_on_probation = false;
         self.requests = self.requests.for_holder(&self.holder);
-        self.reserve = self.reserve.for_holder(&self.holder);
         let Some(pools) = &self.server.pools else { return Ok(()) };
         let bytes = self.lease.take().map_or(0, |lease| lease.bytes());
         if peer == Peer::Node {
             info.set_node();
             self.requests = pools.replication.for_holder(&self.holder);
-            self.reserve = self.requests.clone();
             return Ok(());
         }
         let pool = &pools.connections;
-        if peer == Peer::Operator && pool.used() < pool.limit() {
+        if peer == Peer::Operator && (pool.used() < pool.limit() || pool.held_by(&self.holder) < SPARE_BYTES) {
             self.lease = Some(pool.force(&self.holder, bytes));
             return Ok(());
         }
@@ -166,11 +154,9 @@ impl ConnectionMemory {
     }
 
     fn close(&self, pool: &Pool, shortage: Shortage, info: &ConnectionInfo) -> CloseReason {
-        // The reserve has no metrics of its own.
-        let counted = if pool.resource() == Resource::Requests { self.server.requests.pool() } else { pool };
-        counted.record(shortage, 1);
+        pool.record(shortage, 1);
         let name = pool.resource().name();
-        log_limited!(self.server.log, warn, peer = %info.peer, client = %self.holder, "connection closed: the memory for {name} is exhausted; correct the client, or raise {name} in memory.limits");
+        log_limited!(self.server.log, warn, peer = %info.peer, client = %self.holder, "connection closed: the memory for {name} is exhausted; correct the client, add memory, or raise {name} in memory.limits");
         CloseReason::Broken(std::io::ErrorKind::OutOfMemory)
     }
 
@@ -201,26 +187,6 @@ impl ConnectionMemory {
             }
         }
         Ok(())
-    }
-
-    /// Closes a connection whose partial frame has long waited for memory that stalled senders held. The node does not
-    /// read from it, so it cannot see whether this peer has stalled too. Finding that out for one peer after another
-    /// would hold up the others for minutes. Waits behind a slow disk evict nobody.
-    pub(super) fn evict_waiter(
-        &mut self,
-        frame: Option<Delay>,
-        is_waiting: bool,
-        info: &ConnectionInfo,
-    ) -> Option<CloseReason> {
-        let evictions = self.server.requests.pool().shortages(Shortage::Evicted);
-        let Some(delay) = frame else {
-            self.earlier_evictions = evictions;
-            return None;
-        };
-        let is_evicted =
-            is_waiting && delay.total >= 2 * STALL_GRACE && evictions > self.earlier_evictions && !info.is_node();
-        // Not counted as an eviction, which would spread to the next waiters.
-        is_evicted.then(|| self.close(self.server.requests.pool(), Shortage::Refused, info))
     }
 
     /// Closes the connection if others need the memory of its unfinished request or response.

@@ -65,7 +65,7 @@ impl WorkingMemory {
         work: Arc<dyn Fn() -> T + Send + Sync>,
         mut cancel: oneshot::Sender<()>,
     ) -> Option<Result<T, TooLarge>> {
-        let limit = self.pool.limit().max(MIN_LIMIT);
+        let limit = self.pool.limits().hard.max(MIN_LIMIT);
         loop {
             let bytes = wanted.min(limit);
             let turn = async { (self.pool.lease(&self.holder, bytes).await, self.slots.0.acquire().await) };

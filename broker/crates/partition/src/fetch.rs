@@ -151,6 +151,12 @@ impl FetchState {
         })
     }
 
+    /// Evicts consumers' sessions if other state needs their memory.
+    #[doc(hidden)]
+    pub fn shrink_sessions(&self, now: Duration) {
+        self.shards.iter().for_each(|shard| shard.lock().cache.shrink(now));
+    }
+
     fn shard(&self, session_id: i32) -> TimedGuard<'_, Sessions> {
         let number = match session_id {
             NO_SESSION => self.next_shard.load(Ordering::Relaxed) % (self.shards.len() - 1),

@@ -1,10 +1,10 @@
 //! Bounds the producer state of all of a node's logs ([`Resource::Producers`]).
 //!
 //! 1. A producer that a partition knows is never refused, and an open transaction is never evicted.
-//! 2. Above half of the limit, the node evicts entries that have been idle for [`RETRY_WINDOW`] on its own clock. No
-//!    retry needs them, and their producer may return with any sequence.
+//! 2. When the node's state exceeds half of its budget, the node evicts entries that have been idle for
+//!    [`RETRY_WINDOW`] on its own clock. No retry needs them, and their producer may return with any sequence.
 //! 3. If the rest still grows, leaders refuse new entries, first those of new producers of the largest client.
-//! 4. Followers and recovery cannot refuse. Only if they exceed the limit does the node evict more recent entries.
+//! 4. Followers and recovery cannot refuse. Only if they exceed the hard limit does the node evict more recent entries.
 //!
 //! Locks are taken in this order: the eviction's, a log's, the table's, the pool's.
 
@@ -23,8 +23,6 @@ use parking_lot::Mutex;
 
 /// The memory of a [`Producer`] in its map.
 const PRODUCER_BYTES: usize = 160;
-/// The memory of a client in a pool, without its names. Each producer may have another.
-const HOLDER_BYTES: usize = 240;
 /// The memory of a [`Note`]'s entry in its maps.
 const NOTE_BYTES: usize = 160;
 /// The notes that each list may hold, whatever the others use.
@@ -37,7 +35,6 @@ const MIN_BYTES: usize = 256 << 10;
 struct Producer {
     lease: Lease,
     entries: usize,
-    first_secs: u64,
     active_secs: u64,
     /// The highest timestamp of its entries.
     timestamp: i64,
@@ -45,15 +42,8 @@ struct Producer {
 }
 
 impl Producer {
-    /// Returns its memory without the entries.
-    fn own_bytes(&self) -> usize {
-        let holder = self.lease.holder();
-        let names = holder.principal().len() + holder.client_id().len();
-        PRODUCER_BYTES + if holder.is_client() { HOLDER_BYTES + names } else { 0 }
-    }
-
     fn update_lease(&mut self) {
-        self.lease.resize(self.own_bytes() + self.entries * ENTRY_BYTES);
+        self.lease.resize(PRODUCER_BYTES + self.entries * ENTRY_BYTES);
     }
 }
 
@@ -69,8 +59,6 @@ pub struct ProducerMemory {
     producers: Mutex<BTreeMap<i64, Producer>>,
     /// Advanced by [`Self::tick`], so that appends read no clock.
     now_secs: AtomicU64,
-    /// When the next producer of a throttled client may start.
-    next_start_secs: AtomicU64,
     eviction: Mutex<eviction::LastRun>,
     note: Note,
     notes_lease: Mutex<Option<Lease>>,
@@ -97,8 +85,14 @@ impl ProducerMemory {
         self.resources.pool(Resource::Producers)
     }
 
-    fn limit(&self) -> usize {
-        self.pool().limit().max(2 * MIN_BYTES)
+    fn hard_limit(&self) -> usize {
+        self.pool().limits().hard.max(2 * MIN_BYTES)
+    }
+
+    /// Returns the size above which idle entries are evicted.
+    fn idle_limit(&self) -> usize {
+        let limits = self.pool().limits();
+        limits.cache.min(limits.admission / 2).max(MIN_BYTES)
     }
 
     /// Sets the monotonic time, which starts at 0. Returns whether [`Self::evict`] is due.
@@ -111,36 +105,26 @@ impl ProducerMemory {
 
     /// Lets the batch's producer add an entry to a log, and counts its entries in the name of `holder`.
     pub(crate) fn admit(&self, header: &BatchHeader, holder: &Holder) -> Result<(), Exhausted> {
+        let holder = &holder.application();
         let mut producers = self.producers.lock();
-        if !self.has_room(producers.get(&header.producer_id), header, holder) {
+        let is_new = header.base_sequence == 0 && !producers.contains_key(&header.producer_id);
+        if !self.has_room(is_new, holder) {
             return Err(self.pool().refuse(ENTRY_BYTES));
         }
         let producer = producers.entry(header.producer_id).or_insert_with(|| self.new_producer());
         producer.active_secs = self.now_secs();
-        producer.lease.transfer(holder);
         producer.update_lease();
+        producer.lease.transfer(holder);
         Ok(())
     }
 
-    fn has_room(&self, known: Option<&Producer>, header: &BatchHeader, holder: &Holder) -> bool {
-        let (pool, limit) = (self.pool(), self.limit());
-        let room = pool.room(holder);
-        // New producers leave an eighth of the limit, so that the others can reach further partitions.
-        if room >= limit / 8 {
-            return true;
-        }
+    fn has_room(&self, is_new: bool, holder: &Holder) -> bool {
+        let pool = self.pool();
+        // New producers leave some room, so that the others can reach further partitions.
+        let margin = pool.limit() / 16;
         // Replicated and loaded state must not lock out this node's own clients.
-        if pool.used().saturating_sub(pool.held_by(&Holder::default())) < MIN_BYTES.max(limit / 8) {
-            return true;
-        }
-        let now_secs = self.now_secs();
-        match known {
-            Some(producer) if self.is_past_retries(producer.first_secs) => pool.used() < limit - limit / 32,
-            None if header.base_sequence == 0 => {
-                room >= limit / 16 && self.next_start_secs.fetch_max(now_secs + 1, Ordering::Relaxed) <= now_secs
-            }
-            _ => room >= ENTRY_BYTES,
-        }
+        pool.room(holder) >= if is_new { margin } else { ENTRY_BYTES }
+            || pool.used().saturating_sub(pool.held_by(&Holder::default())) < MIN_BYTES.max(margin)
     }
 
     /// Returns whether a batch from this time can no longer be retried.
@@ -152,7 +136,6 @@ impl ProducerMemory {
         Producer {
             lease: self.pool().force(&Holder::default(), 0),
             entries: 0,
-            first_secs: self.now_secs(),
             active_secs: self.now_secs(),
             timestamp: -1,
             has_several_batches: false,
@@ -176,7 +159,7 @@ impl ProducerMemory {
     /// Returns whether a list of `len` notes must evict one for the next, and counts that eviction. All lists share a
     /// sixteenth of the limit.
     pub(crate) fn must_evict_note(&self, len: usize) -> bool {
-        let is_full = len >= RESERVED_NOTES && self.note_bytes() >= self.limit() / 16;
+        let is_full = len >= RESERVED_NOTES && self.note_bytes() >= self.hard_limit() / 16;
         self.count_evictions(usize::from(is_full));
         is_full
     }
@@ -195,7 +178,7 @@ impl ProducerAccount for ProducerMemory {
     }
 
     fn capacity(&self) -> usize {
-        self.limit() / (ENTRY_BYTES + PRODUCER_BYTES)
+        self.hard_limit() / (ENTRY_BYTES + PRODUCER_BYTES)
     }
 
     fn record(&self, entry: ProducerEntry, event: EntryEvent) {

@@ -1,9 +1,10 @@
-//! Sizes the node's memory pools, and watches them and the threads.
+//! Sizes the node's memory budget, and watches its pools and the threads.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use goatq_config::LiveConfig;
+use goatq_node::Node;
 use goatq_partition::fetch::session::{PARTITION_BYTES, SessionConfig};
 use goatq_partition::fetch::{FetchLimits, FetchState};
 use goatq_runtime::resources::{Resource, Resources, ShortageReport};
@@ -16,9 +17,12 @@ use super::start::StartupContext;
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// The samples in one window of the threads' longest turns.
 const WINDOW_SAMPLES: usize = 30;
+/// An idle replica with its log and its metadata.
+const REPLICA_BYTES: usize = 8 << 10;
 
 /// Applies the limits at once. The future keeps them in step with `config`.
 pub(super) fn follow_config(config: Arc<LiveConfig>, resources: Arc<Resources>) -> impl Future<Output = ()> {
+    resources.resize(config.machine().memory, 0);
     let mut changes = config.changes();
     let apply = move || resources.pools().iter().for_each(|pool| pool.set_limit(config.memory_limit(pool.resource())));
     apply();
@@ -27,6 +31,20 @@ pub(super) fn follow_config(config: Arc<LiveConfig>, resources: Arc<Resources>) 
             apply();
         }
     }
+}
+
+/// Keeps the budget in step with the node's replicas, and shrinks the caches that count against it.
+pub(super) fn follow_usage(starting: &StartupContext, node: Arc<Node>) {
+    let follow = async move {
+        loop {
+            let replica_bytes = node.partitions.snapshot().len() * REPLICA_BYTES;
+            node.metrics.resources.resize(node.config.machine().memory, replica_bytes);
+            node.fetch.shrink_sessions(node.clock.monotonic());
+            node.schemas.count_memory();
+            tokio::time::sleep(SAMPLE_INTERVAL).await;
+        }
+    };
+    starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(follow));
 }
 
 /// Reports exhausted pools, and measures the main and network threads.
@@ -56,7 +74,6 @@ pub(super) fn watch(starting: &StartupContext, workers: &Workers) {
 pub(super) fn fetch_state(starting: &mut StartupContext) -> FetchState {
     let seed = starting.seed();
     let (config, machine) = (starting.config.current(), starting.config.machine());
-    // Consumers reach their pool's limit first. Followers have one entry for each of their replicas.
     let max_partitions = usize::try_from(machine.memory / 4).unwrap_or(usize::MAX) / PARTITION_BYTES;
     let limits = FetchLimits {
         max_bytes: config.fetch.max_bytes,

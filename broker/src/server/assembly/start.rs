@@ -253,6 +253,7 @@ async fn start_all(options: NodeOptions, mut starting: StartupContext) -> Result
     starting.certificates.reload(starting.offload).await;
     let node = node(&mut starting, directories, controller, partitions, applied, options.loggers);
     start_background_tasks(&starting, &node, &dirs);
+    super::resources::follow_usage(&starting, node.clone());
     super::disks::start_resigner(&disk_watch, &node);
     let repairer = replication::start(&starting, &node, &workers, (receivers.proposals, receivers.corruptions));
     replication::start_moves(&mut starting, &node, receivers.misplaced_tx);

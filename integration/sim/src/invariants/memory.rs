@@ -6,10 +6,18 @@ use super::{Invariant, NodeView};
 use crate::clients::neighbors::CLIENT_ID;
 
 /// No pool holds more than twice its limit. The margin is for one large lease, and for what a node may not refuse.
+/// All pools together stay within the node's budget and its overdraft.
 pub(crate) struct WithinLimits;
 
 impl Invariant for WithinLimits {
     fn check(&mut self, nodes: &[NodeView]) -> Result<(), String> {
+        for view in nodes {
+            let resources = &view.node.metrics.resources;
+            let used: usize = resources.pools().iter().map(Pool::used).sum();
+            if used > resources.budget() / 4 * 5 {
+                return Err(format!("node {} holds {used} bytes with a budget of {}", view.id, resources.budget()));
+            }
+        }
         let exceeded = find_pool(nodes, |pool| pool.used() / 2 > pool.limit());
         exceeded.map_or(Ok(()), |pool| Err(format!("a pool is far above its limit: {pool}")))
     }

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::iter::repeat_n;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -81,6 +82,8 @@ pub fn run_scarce(seed: u64, Options { loud, defect }: Options) -> (Report, Stri
 /// The budgets and neighbors of a run.
 pub(super) struct Scarcity {
     budget: usize,
+    /// A tiny machine, whose one budget bounds the state in place of caps.
+    memory: Option<u64>,
     settings: Vec<(&'static str, String)>,
     habits: Vec<(Habit, usize)>,
     client_ids: usize,
@@ -95,7 +98,10 @@ impl Scarcity {
         let limit = |(resource, least): (Resource, usize)| {
             format!("{}:{}KiB", resource.name(), rng.random_range(least..=4 * least))
         };
-        let mut limits = LEAST_KIB.map(limit).join(",");
+        let limits = LEAST_KIB.map(limit).into_iter().zip(LEAST_KIB);
+        let memory = seed.is_multiple_of(3).then_some(6 << 20);
+        let limits = limits.filter(|(_, (resource, _))| memory.is_none() || !resource.is_state());
+        let mut limits = limits.map(|(limit, _)| limit).collect::<Vec<_>>().join(",");
         let slots = [0, 2, 8, 1_000][rng.random_range(0..4)];
         let mut settings = vec![("max.incremental.fetch.session.cache.slots", slots.to_string())];
         if rng.random_bool(0.5) {
@@ -115,17 +121,21 @@ impl Scarcity {
             habits.extend(rng.random_bool(share).then_some((habit, count)));
         }
         let client_ids = [1, 2, 16][rng.random_range(0..3)];
-        Self { budget, settings, habits, client_ids, networks: BTreeMap::new(), rng }
+        Self { budget, memory, settings, habits, client_ids, networks: BTreeMap::new(), rng }
     }
 
     /// Creates a machine with the budgets, which the neighbors can reach.
     pub(super) fn machine(&mut self, id: i32, spec: &ClusterSpec, seed: u64) -> Arc<Machine> {
         let settings = [machine::settings(id, spec), self.settings.clone()].concat();
-        Machine::with_settings(id, spec, seed, settings, self.networks.entry(id).or_default().clone())
+        let machine = Machine::with_settings(id, spec, seed, settings, self.networks.entry(id).or_default().clone());
+        if let Some(memory) = self.memory {
+            machine.memory.store(memory, Ordering::Relaxed);
+        }
+        machine
     }
 
     fn describe(&self) -> String {
-        format!("{:?} with {} client ids, {:?}", self.habits, self.client_ids, self.settings)
+        format!("{:?} with {} client ids, memory {:?}, {:?}", self.habits, self.client_ids, self.memory, self.settings)
     }
 }
 

@@ -109,8 +109,6 @@ impl Fault for FileLimit {
     fn prepare(&mut self, nodes: &mut [TestNode]) -> anyhow::Result<()> {
         for node in nodes {
             node.wrapper = vec!["prlimit".to_owned(), format!("--nofile={OPEN_FILES}:{OPEN_FILES}")];
-            // All connections come from one address.
-            node.settings.push("max.connections.per.ip=10000".to_owned());
         }
         Ok(())
     }

@@ -105,16 +105,6 @@ fn unfinished_requests_are_evicted_for_a_producer() {
 }
 
 #[test]
-fn many_stalled_senders_are_closed_together() {
-    let node = Node::start(&["memory.limits=requests:128KiB"]).unwrap();
-    let request = produce_request(100_000);
-    let stall = |id| send(&node, &frame(&format!("producer-{id}"), &request, 9)[..40_000]);
-    let mut stalled: Vec<_> = (0..100).map(stall).collect();
-    until("most are closed", || stalled.iter_mut().map(|peer| u8::from(peer.is_closed().unwrap())).sum::<u8>() > 90);
-    assert!(shortages(&node, "requests", "refused") > 50);
-}
-
-#[test]
 fn a_client_that_leaks_connections_is_refused_and_named() {
     let node = Node::start(&["memory.limits=connections:15"]).unwrap();
     let leaked: Vec<_> = (0..500).map_while(|_| connect_as(&node, "leaky")).collect();

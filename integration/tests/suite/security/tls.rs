@@ -165,7 +165,7 @@ fn stalled_handshakes_are_bounded_and_do_not_block_clients() {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let maximum = getrlimit(Resource::Nofile).maximum;
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).unwrap();
-    let (node, address) = start("SSL", &["max.connections.per.ip=2000"]);
+    let (node, address) = start("SSL", &[]);
     let before = node.resident_bytes().unwrap();
     // The first record of a ClientHello of 60 KiB.
     let mut record = vec![22, 3, 1, 0x40, 0, 1, 0, 0xf0, 0];

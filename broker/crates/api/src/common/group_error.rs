@@ -33,7 +33,8 @@ pub(crate) fn error_code(error: GroupError) -> ErrorCode {
         GroupError::UnstableOffset => ErrorCode::UnstableOffsetCommit,
         GroupError::ProducerFenced => ErrorCode::InvalidProducerEpoch,
         GroupError::NotCoordinator => ErrorCode::NotCoordinator,
-        GroupError::Loading | GroupError::MemoryExhausted => ErrorCode::CoordinatorLoadInProgress,
+        GroupError::Loading => ErrorCode::CoordinatorLoadInProgress,
+        GroupError::MemoryExhausted => ErrorCode::PolicyViolation,
         GroupError::NotAvailable => ErrorCode::CoordinatorNotAvailable,
         GroupError::Unexpected => ErrorCode::UnknownServerError,
     }

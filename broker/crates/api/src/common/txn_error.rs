@@ -3,7 +3,7 @@
 use goatq_coordinator::txn::error::TxnError;
 use goatq_protocol::ErrorCode;
 
-const CODES: [(TxnError, ErrorCode); 12] = [
+const CODES: [(TxnError, ErrorCode); 13] = [
     (TxnError::EmptyId, ErrorCode::InvalidRequest),
     (TxnError::UnknownProducer, ErrorCode::InvalidProducerIdMapping),
     (TxnError::Fenced, ErrorCode::ProducerFenced),
@@ -14,6 +14,8 @@ const CODES: [(TxnError, ErrorCode); 12] = [
     (TxnError::NotFound, ErrorCode::TransactionalIdNotFound),
     (TxnError::NotCoordinator, ErrorCode::NotCoordinator),
     (TxnError::Loading, ErrorCode::CoordinatorLoadInProgress),
+    // Clients retry the coordinator's own errors in silence, and the memory may be taken for days.
+    (TxnError::MemoryExhausted, ErrorCode::PolicyViolation),
     (TxnError::NotAvailable, ErrorCode::CoordinatorNotAvailable),
     (TxnError::Unexpected, ErrorCode::UnknownServerError),
 ];

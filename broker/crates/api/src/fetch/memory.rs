@@ -53,13 +53,13 @@ impl<'a> FetchMemory<'a> {
     pub(super) fn lease_wait(&self, partitions: usize) -> Result<Option<Lease>, CloseReason> {
         let pool = self.cx.node.metrics.resources.pool(Resource::Requests);
         let bytes = partitions.saturating_mul(PARTITION_BYTES);
-        if partitions > MIN_PARTITION_LIMIT && bytes > pool.limit() {
+        if partitions > MIN_PARTITION_LIMIT && bytes > pool.limits().hard {
             return Err(CloseReason::InvalidRequest(format!("{partitions} partitions: {}", pool.refuse(bytes))));
         }
         if self.is_follower || bytes <= goatq_net::ALLOWANCE {
             return Ok(Some(pool.force(&self.holder, 0)));
         }
-        if pool.used() + pool.held_by(&self.holder) / 4 + bytes > pool.limit() / 2 {
+        if !pool.has_plenty(pool.held_by(&self.holder) / 4 + bytes) {
             pool.record(Shortage::Delayed, 1);
             return Ok(None);
         }

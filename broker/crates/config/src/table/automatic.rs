@@ -24,7 +24,7 @@ const DEFAULTS: &[(&str, &str)] = &[
     ("num.replica.alter.log.dirs.threads", "one per log directory"),
     ("num.replica.fetchers", "one for every four cores, from 1 to 8"),
     ("offsets.topic.replication.factor", BROKER_COUNT),
-    ("queued.max.request.bytes", "a tenth of the memory"),
+    ("queued.max.request.bytes", "up to a third of the memory"),
     ("remote.log.cache.bytes", "a sixteenth of the memory, from 32 to 64 MiB"),
     ("remote.log.storage.system.enable", "true if remote.log.storage.url is set, or else false"),
     ("sasl.mechanism.controller.protocol", FIRST_MECHANISM),

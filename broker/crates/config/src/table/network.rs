@@ -43,7 +43,7 @@ keys! { pub(super) KEYS:
         "Maximum new connections per second across all listeners. Excess connections wait in the backlog.";
     "max.connections" Int Some("2147483647"), Medium Cluster AtLeast(0), Honoured
         "Maximum number of connections across all listeners, capped by the process's open file limit.";
-    "max.connections.per.ip" Int Some("1000"), Medium Cluster AtLeast(0), Honoured
+    "max.connections.per.ip" Int Some("2147483647"), Medium Cluster AtLeast(0), Honoured
         "Maximum number of connections per IP address. 0 requires max.connections.per.ip.overrides.";
     "max.connections.per.ip.overrides" Text Some(""), Medium Cluster Any, Honoured
         "Per-address overrides of max.connections.per.ip, as comma-separated host:number pairs.";
@@ -62,8 +62,8 @@ keys! { pub(super) KEYS:
          Defaults to one per core. A dynamic value is capped at the number of cores or the static value, whichever is \
          higher, and applies to new connections.";
     "queued.max.request.bytes" Long Some("-1"), Medium ReadOnly Any, Honoured
-        "Total memory for in-flight requests, in bytes. Must be at least socket.request.max.bytes. -1 uses a \
-         tenth of the host's or container's memory.";
+        "Total memory for in-flight requests, in bytes. Must be at least socket.request.max.bytes. If it is set, \
+         unread responses get as much. -1 leaves both to the node's memory budget.";
     "queued.max.requests" Int Some("500"), High ReadOnly AtLeast(1), Inert OWN_THREADS;
     "request.frame.timeout.ms" Long Some("30000"), Medium ReadOnly AtLeast(1), Honoured
         "The broker closes a connection whose incomplete request grows by less than 1 KiB in this time, plus one \

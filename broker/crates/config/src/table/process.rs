@@ -12,9 +12,9 @@ keys! { pub(super) KEYS:
     "kafka.metrics.polling.interval.secs" Int Some("10"), Low ReadOnly AtLeast(1), Inert OWN_METRICS;
     "kafka.metrics.reporters" List Some(""), Low ReadOnly Any, Inert NO_REPORTERS;
     "memory.limits" List Some(""), Medium Cluster Any, Honoured
-        "Overrides the memory that clients may make a node hold, as in groups:256MiB,producers:15%. The resources are \
+        "Caps the memory that clients may make a node hold, as in groups:256MiB,producers:15%. The resources are \
          connections, requests, responses, replication, fetch-sessions, producers, groups, transactions, validation, \
-         schemas and queues. Each defaults to a share of the host's or container's memory.";
+         schemas and queues. Without a cap, each may take what the others leave of the node's budget.";
     "metric.reporters" List Some(""), Low Cluster Any, Inert NO_REPORTERS;
     "metrics.num.samples" Int Some("2"), Low ReadOnly AtLeast(1), Inert OWN_METRICS;
     "metrics.recording.level" Text Some("INFO"), Low ReadOnly Any, Inert OWN_METRICS;

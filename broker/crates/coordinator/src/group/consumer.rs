@@ -88,6 +88,10 @@ impl ConsumerGroup {
                 self.pending_classic.remove(&id);
                 if self.members.is_empty() {
                     self.cached_topics = None;
+                    // An emptied tree keeps its root, and its clone has none.
+                    self.owners = self.owners.clone();
+                    self.static_members.clear();
+                    self.pending_classic.clear();
                 } else if let Some(cached) = &mut self.cached_topics {
                     cached.remove_member(&id);
                 }

@@ -88,7 +88,7 @@ pub enum GroupError {
     Loading,
     /// The client has no room in the node's memory for groups.
     #[error(
-        "the coordinator's memory for groups is full; retry later, delete unused groups, or raise groups in \
+        "the coordinator's memory for groups is full; delete unused groups, add memory, or raise groups in \
          memory.limits"
     )]
     MemoryExhausted,

@@ -18,8 +18,8 @@ pub struct Committed {
     record_offset: i64,
 }
 
-/// Offsets of one group, by topic and partition.
-pub(super) type TopicOffsets = BTreeMap<ByteString, BTreeMap<i32, Committed>>;
+/// Offsets of one group, by topic and partition. Boxed, because most slots of a small tree are empty.
+pub(super) type TopicOffsets = BTreeMap<ByteString, BTreeMap<i32, Box<Committed>>>;
 
 /// The offsets of all groups in a shard. This is durable state, changed only by replay.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -44,7 +44,7 @@ struct Offsets {
     bytes: usize,
 }
 
-type TopicEntry = (ByteString, BTreeMap<i32, Committed>);
+type TopicEntry = (ByteString, BTreeMap<i32, Box<Committed>>);
 
 /// The bytes of an [`Offsets`] without its topics.
 fn group_bytes(group: &str) -> usize {
@@ -53,16 +53,18 @@ fn group_bytes(group: &str) -> usize {
 
 /// The bytes of a topic's offsets without their metadata.
 fn topic_bytes(topic: &str, partitions: usize) -> usize {
-    partitions.min(1) * (tree_entry::<TopicEntry>() + buffer(topic.len())) + tree::<(i32, Committed)>(partitions)
+    let offsets = tree::<(i32, Box<Committed>)>(partitions) + partitions * size_of::<Committed>();
+    partitions.min(1) * (tree_entry::<TopicEntry>() + buffer(topic.len())) + offsets
 }
 
 impl Offsets {
     fn get(&self, topic: &str, partition: i32) -> Option<&Committed> {
-        self.topics.get(topic)?.get(&partition)
+        self.topics.get(topic)?.get(&partition).map(Box::as_ref)
     }
 
-    fn set(&mut self, topic: &ByteString, partition: i32, offset: Option<Committed>) {
-        let metadata_bytes = |offset: &Option<Committed>| offset.as_ref().map_or(0, |it| it.value.metadata.footprint());
+    fn set(&mut self, topic: &ByteString, partition: i32, offset: Option<Box<Committed>>) {
+        let metadata_bytes =
+            |offset: &Option<Box<Committed>>| offset.as_ref().map_or(0, |it| it.value.metadata.footprint());
         let partitions = self.topics.entry(topic.clone()).or_default();
         self.bytes = self.bytes + metadata_bytes(&offset) - topic_bytes(topic, partitions.len());
         let before = match offset {
@@ -165,7 +167,8 @@ impl OffsetStore {
             let partitions = known.and_then(|known| known.topics.get(&topic.topic));
             for offset in &topic.offsets {
                 let before = partitions.and_then(|partitions| partitions.get(&offset.partition));
-                bytes += usize::from(before.is_none()) * tree_entry::<(i32, Committed)>();
+                bytes +=
+                    usize::from(before.is_none()) * (tree_entry::<(i32, Box<Committed>)>() + size_of::<Committed>());
                 bytes +=
                     offset.metadata.footprint().saturating_sub(before.map_or(0, |it| it.value.metadata.footprint()));
             }
@@ -185,7 +188,7 @@ impl OffsetStore {
             self.remove(group, topic, *partition);
             return true;
         };
-        let committed = Some(Committed { value, record_offset: position.offset });
+        let committed = Some(Box::new(Committed { value, record_offset: position.offset }));
         let Some(producer) = position.producer_id else {
             let offsets = self.groups.entry(group.clone()).or_default();
             let before = offsets.bytes;

@@ -35,6 +35,9 @@ pub enum TxnError {
     /// The coordinator is loading or overloaded; the client should retry.
     #[error("the coordinator is loading")]
     Loading,
+    /// The client has no room for another transactional id.
+    #[error("the coordinator has no memory for another transactional id")]
+    MemoryExhausted,
     /// The coordinator is temporarily unavailable.
     #[error("the coordinator is not available")]
     NotAvailable,

@@ -7,14 +7,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use bytestring::ByteString;
-use goatq_runtime::resources::Holder;
+use goatq_runtime::resources::{Holder, Lease};
 use goatq_storage::transaction::TxnEnd;
 
 use super::error::TxnError;
-use super::memory::{TxnLease, TxnMemory};
+use super::memory::{TxnMemory, open_bytes};
 use super::records::TxnRecord;
 use super::request::{AddRequest, InitRequest, ListedTxn, PreparedTxn, TxnFilter, TxnRequest, TxnResponse};
 use super::state::{EndRequest, Transition, Txn, TxnState};
+use crate::footprint::{Footprint, tree_entry};
 use crate::own::own;
 use crate::runtime::log::WriteError;
 use crate::runtime::machine::{
@@ -60,7 +61,11 @@ struct TxnEntry {
     prepared_number: Option<u64>,
     /// Whether an empty commit has been deferred in this state. Not persisted.
     commit_deferred: bool,
-    lease: TxnLease,
+    lease: Lease,
+}
+
+fn id_bytes(id: &ByteString) -> usize {
+    tree_entry::<(ByteString, Box<TxnEntry>)>() + size_of::<TxnEntry>() + id.footprint()
 }
 
 /// The transactional ids of one partition. The ids are the durable state, and the queue of prepared transactions is
@@ -69,7 +74,9 @@ pub struct TxnShard {
     rules: Arc<TxnRules>,
     /// Leader epoch of the partition.
     epoch: i32,
-    ids: BTreeMap<ByteString, TxnEntry>,
+    /// Boxed, because up to half of a tree's slots are empty.
+    ids: BTreeMap<ByteString, Box<TxnEntry>>,
+    open_lease: Lease,
     /// Transactions awaiting markers, in the order they were prepared.
     prepared: BTreeMap<u64, ByteString>,
     last_prepared_number: u64,
@@ -93,6 +100,7 @@ impl TxnShard {
     /// Creates an empty shard for the given leader epoch.
     pub fn new(rules: Arc<TxnRules>, epoch: i32) -> Self {
         Self {
+            open_lease: rules.memory.open_lease(),
             rules,
             epoch,
             ids: BTreeMap::new(),
@@ -116,7 +124,9 @@ impl TxnShard {
             Some(txn) => {
                 (txn.init(*timeout_ms, *previous, *new_producer_id, now.wall_ms), txn.state == TxnState::Ongoing)
             }
-            None if self.rules.memory.admit_id(holder, id).is_err() => (Err(TxnError::Loading), false),
+            None if self.rules.memory.pool.admit(holder, id_bytes(id)).is_err() => {
+                (Err(TxnError::MemoryExhausted), false)
+            }
             None => {
                 let new = new_producer_id.map(|new_producer_id| {
                     Transition::To(Box::new(Txn::new(new_producer_id, *timeout_ms, now.wall_ms)))
@@ -162,7 +172,7 @@ impl TxnShard {
     }
 
     fn has_room_for(&self, id: &str, next: &Txn) -> bool {
-        self.ids.get(id).is_some_and(|entry| self.rules.memory.admit_partitions(&entry.lease, next).is_ok())
+        self.ids.get(id).is_some_and(|entry| self.rules.memory.admit_partitions(&entry.txn, next).is_ok())
     }
 
     fn verify(&self, call: CallId, request: &AddRequest) -> Effects<Self> {
@@ -175,7 +185,7 @@ impl TxnShard {
     /// The Java producer checks for unsent batches before it locks its request queue, so EndTxn occasionally overtakes
     /// the transaction's only Produce. INVALID_TXN_STATE would be fatal; after a retriable error it sends the batch first.
     fn defer_empty_commit(&mut self, id: &str, end: EndRequest) -> bool {
-        self.ids.get_mut(id).is_some_and(|TxnEntry { txn, commit_deferred, .. }| {
+        self.ids.get_mut(id).map(Box::as_mut).is_some_and(|TxnEntry { txn, commit_deferred, .. }| {
             let is_empty = end.producer == txn.producer && txn.state != TxnState::Ongoing && !txn.state.is_prepared();
             end.committed && end.bumps_epoch && is_empty && !std::mem::replace(commit_deferred, true)
         })
@@ -214,8 +224,8 @@ impl TxnShard {
                 && filter.longer_than_ms.is_none_or(|longer| elapsed_ms > longer)
                 && filter.updated_by_ms.is_none_or(|time_ms| txn.updated_ms <= time_ms)
         };
-        let matching = self.ids.iter().filter(|(_, entry)| matches_filter(&entry.txn));
-        let listed = |(id, TxnEntry { txn, .. }): (&ByteString, &TxnEntry)| ListedTxn {
+        let matching = self.ids.iter().map(|(id, entry)| (id, &entry.txn)).filter(|(_, txn)| matches_filter(txn));
+        let listed = |(id, txn): (&ByteString, &Txn)| ListedTxn {
             id: id.clone(),
             producer_id: txn.producer.id,
             state: txn.state,
@@ -268,7 +278,8 @@ impl TxnShard {
     fn on_markers_written(&self, call: CallId, id: &ByteString, number: u64, now: Now) -> Effects<Self> {
         let entry = self.ids.get(id).filter(|entry| entry.prepared_number == Some(number));
         let records = entry.map(|entry| record(id, entry.txn.complete(now.wall_ms)));
-        Effects { records: records.into_iter().collect(), ..respond(call, TxnResponse::Completed) }
+        let timers = entry.map(|_| TimerChange::Cancel(TxnTimer::Timeout(id.clone()))).into_iter().collect();
+        Effects { records: records.into_iter().collect(), timers, ..respond(call, TxnResponse::Completed) }
     }
 
     /// Deletes expired transactional ids.
@@ -375,16 +386,21 @@ impl StateMachine for TxnShard {
         if let Some(number) = before.as_ref().and_then(|entry| entry.prepared_number) {
             self.prepared.remove(&number);
         }
+        let others = self.open_lease.bytes() - before.as_ref().map_or(0, |entry| open_bytes(&entry.txn));
+        self.open_lease.resize(others + txn.as_deref().map_or(0, open_bytes));
         let Some(txn) = txn else { return };
-        let mut lease = before.map_or_else(|| self.rules.memory.lease(), |entry| entry.lease);
         let holder = self.initializing.take().filter(|(known, _)| *known == id).map(|(_, holder)| holder);
-        lease.update(&id, &txn, holder.as_ref());
+        let lease = match (before, holder) {
+            (Some(entry), None) => entry.lease,
+            (_, holder) => self.rules.memory.pool.force(&holder.unwrap_or_default(), id_bytes(&id)),
+        };
         let prepared_txn = txn.state.is_prepared().then(|| {
             self.last_prepared_number += 1;
             self.prepared.insert(self.last_prepared_number, id.clone());
             self.last_prepared_number
         });
-        self.ids.insert(id, TxnEntry { txn: *txn, prepared_number: prepared_txn, commit_deferred: false, lease });
+        let entry = TxnEntry { txn: *txn, prepared_number: prepared_txn, commit_deferred: false, lease };
+        self.ids.insert(id, Box::new(entry));
     }
 
     fn replay_transaction_end(&mut self, _at: i64, _producer_id: i64, _committed: bool) {

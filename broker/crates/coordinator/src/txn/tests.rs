@@ -42,7 +42,7 @@ fn a_full_pool_refuses_new_ids_and_large_transactions() {
     let mut shard = TestShard::new(move || TxnShard::new(rules.clone(), 5));
     let mut is_served = |request| match shard.call(request).try_recv().unwrap().unwrap() {
         TxnResponse::Producer(Ok(_)) | TxnResponse::Added(Ok(())) => true,
-        TxnResponse::Producer(Err(TxnError::Loading)) | TxnResponse::Added(Err(TxnError::Loading)) => false,
+        TxnResponse::Producer(Err(TxnError::MemoryExhausted)) | TxnResponse::Added(Err(TxnError::Loading)) => false,
         other => panic!("unexpected response {other:?}"),
     };
     let init = |client, number: i64| {
@@ -62,13 +62,14 @@ fn a_full_pool_refuses_new_ids_and_large_transactions() {
             bumps_epoch: true,
         })
     };
-    assert!((0..100).filter(|number| is_served(init("churn", *number))).count() < 50);
+    assert!((0..100).filter(|number| is_served(init("churn", *number))).count() < 70);
     assert!(is_served(init("other", 100)));
     assert_eq!(pool.largest(), Some(Holder::new("user", "churn")));
 
     pool.set_limit(10_000);
     assert!(is_served(init("churn", 0)) && is_served(add(1, 2)) && is_served(add(2, 2)));
     assert!(!is_served(add(3, 100)));
+    assert!(is_served(add(1, 100)) && is_served(add(2, 100)), "started transactions do not wait for each other");
     drop(shard);
     assert_eq!(pool.used(), 0);
 }

@@ -12,10 +12,10 @@ fn stored_limit(limit: usize) -> usize {
 
 impl Schemas {
     /// Shrinks the cache if need be, and updates the lease.
-    pub(super) fn count_memory(&self) {
+    pub fn count_memory(&self) {
         let stored = self.snapshot().map_or(0, |snapshot| snapshot.registry.bytes());
         let pool = self.parts.resources.pool(Resource::Schemas);
-        let limit = pool.limit();
+        let limit = pool.limits().cache;
         self.cache.set_limit(limit - stored.min(stored_limit(limit)));
         pool.record(Shortage::Evicted, self.cache.take_evictions());
         self.lease.lock().resize(stored + self.cache.bytes());

@@ -30,19 +30,19 @@ enum Rank {
 }
 
 /// Returns the highest rank to evict. Each sample has the bytes that it stands for.
-fn last_evicted(mut samples: Vec<(Rank, usize)>, limit: usize, is_over: bool) -> Option<Rank> {
+fn last_evicted(mut samples: Vec<(Rank, usize)>, idle_limit: usize, limit: usize, is_over: bool) -> Option<Rank> {
     samples.sort_unstable();
     let mut left: usize = samples.iter().map(|(_, bytes)| bytes).sum();
     let recent: usize =
         samples.iter().filter(|(rank, _)| matches!(rank, Rank::Recent { .. })).map(|(_, bytes)| bytes).sum();
-    let eighth = limit / 8;
+    let (eighth, idle_target) = (limit / 8, idle_limit / 4 * 3);
     let mut last = None;
     for (rank, bytes) in samples {
         let target = match rank {
-            Rank::IdleProducer { .. } => 3 * eighth,
-            Rank::IdleEntry { .. } if is_over => 3 * eighth,
-            // Slow producers keep an eighth of the limit beside any churn.
-            Rank::IdleEntry { .. } => (3 * eighth).max(recent + eighth),
+            Rank::IdleProducer { .. } => idle_target,
+            Rank::IdleEntry { .. } if is_over => idle_target,
+            // Slow producers keep a part beside any churn.
+            Rank::IdleEntry { .. } => idle_target.max(recent + idle_limit / 4),
             Rank::Recent { .. } if is_over && recent > 7 * eighth => 6 * eighth,
             Rank::Recent { .. } => break,
         };
@@ -58,8 +58,9 @@ fn last_evicted(mut samples: Vec<(Rank, usize)>, limit: usize, is_over: bool) ->
 impl ProducerMemory {
     pub(super) fn is_eviction_due(&self) -> bool {
         let Some(last) = self.eviction.try_lock() else { return false };
-        let (used, limit) = (self.pool().used(), self.limit());
-        used > limit.max(last.left_bytes) || (used > limit / 2 && self.now_secs() >= last.at_secs + INTERVAL_SECS)
+        let (used, limit) = (self.pool().used(), self.hard_limit());
+        used > limit.max(last.left_bytes)
+            || (used > self.idle_limit() && self.now_secs() >= last.at_secs + INTERVAL_SECS)
     }
 
     /// Evicts what the rules allow. Blocks.
@@ -69,8 +70,8 @@ impl ProducerMemory {
 
     /// Evicts on the caller's thread, which slows down a recovery or a follower that outruns the periodic runs.
     pub(super) fn evict_if_far_over(&self) {
-        let limit = self.limit();
-        let is_far_over = |bytes: usize| self.pool().used() > bytes.saturating_add(limit / 4);
+        let limit = self.hard_limit();
+        let is_far_over = |bytes: usize| self.pool().used() > bytes.saturating_add(limit / 8);
         if is_far_over(limit) {
             let mut last = self.eviction.lock();
             if is_far_over(limit.max(last.left_bytes)) {
@@ -81,7 +82,7 @@ impl ProducerMemory {
 
     fn run_eviction(&self, last_run: &mut LastRun) {
         self.forget_unused();
-        let (used, limit) = (self.pool().used(), self.limit());
+        let (used, limit) = (self.pool().used(), self.hard_limit());
         let largest = self.pool().largest();
         let rank = |entry: ProducerEntry| {
             let producers = self.producers.lock();
@@ -108,7 +109,7 @@ impl ProducerMemory {
             }
             false
         });
-        if let Some(last) = last_evicted(samples, limit, used > limit) {
+        if let Some(last) = last_evicted(samples, self.idle_limit(), limit, used > limit) {
             let evicted = self.evict_where(|entry| rank(entry).is_some_and(|(rank, _)| rank <= last));
             self.count_evictions(evicted);
             if matches!(last, Rank::Recent { .. }) {
@@ -116,7 +117,7 @@ impl ProducerMemory {
                     evicted,
                     limit,
                     "replicated or loaded producer state exceeds its memory; evicted recent entries, \
-                 whose retries may be stored twice; raise producers in memory.limits"
+                 whose retries may be stored twice; add memory, or raise producers in memory.limits"
                 );
             }
         }

@@ -1,19 +1,25 @@
 //! The memory that a node's clients share (invariant 7).
 //!
-//! Each [`Resource`] has a [`Pool`], whose limit is a share of the machine's memory. Code that keeps something for a
-//! client takes a [`Lease`] in that client's name, and stores it beside what it keeps. Metrics and `cluster doctor`
+//! Each [`Resource`] has a [`Pool`], and all pools draw from one budget (`node_budget`). Code that keeps something for
+//! a client takes a [`Lease`] in that client's name, and stores it beside what it keeps. Metrics and `cluster doctor`
 //! read the pools, so a new resource needs no reporting of its own.
 
 mod buffers;
 mod holder;
 mod ledger;
+mod node_budget;
 mod pool;
 mod report;
 #[cfg(test)]
 mod tests;
 
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
 pub use buffers::{SharedBuffer, SharedBuffers};
 pub use holder::Holder;
+use node_budget::NodeBudget;
+pub use node_budget::{Limits, budget_bytes};
 pub use pool::{Exhausted, Lease, Pool, Shortage};
 pub use report::ShortageReport;
 
@@ -77,37 +83,46 @@ impl Resource {
         }
     }
 
-    /// Returns the default limit on a machine with `memory` bytes. The shares add up to 70 %. The tail cache takes an
-    /// eighth, and the rest is for the metadata, the partitions and the program.
-    pub fn default_limit(self, memory: u64) -> usize {
-        let percent = match self {
-            Self::Requests | Self::Connections => 10,
-            Self::Responses | Self::Producers | Self::Groups | Self::Validation => 8,
-            Self::Queues => 5,
-            Self::Replication | Self::Schemas => 4,
-            Self::FetchSessions => 3,
-            Self::Transactions => 2,
-        };
-        usize::try_from(memory / 100 * percent).unwrap_or(usize::MAX)
+    /// Returns whether its memory outlasts a request. The other resources are traffic.
+    pub fn is_state(self) -> bool {
+        !matches!(self, Self::Requests | Self::Responses | Self::Replication | Self::Validation)
     }
 }
 
 /// The pools of one node. They have no limits until the node applies its configuration.
 #[derive(Debug)]
-pub struct Resources([Pool; Resource::ALL.len()]);
+pub struct Resources {
+    budget: Arc<NodeBudget>,
+    pools: [Pool; Resource::ALL.len()],
+}
 
 impl Default for Resources {
     fn default() -> Self {
-        Self(Resource::ALL.map(Pool::unlimited))
+        let budget = Arc::<NodeBudget>::default();
+        Self { pools: Resource::ALL.map(|resource| Pool::within(budget.clone(), resource)), budget }
     }
 }
 
 impl Resources {
     pub fn pool(&self, resource: Resource) -> &Pool {
-        &self.0[resource as usize]
+        &self.pools[resource as usize]
     }
 
     pub fn pools(&self) -> &[Pool] {
-        &self.0
+        &self.pools
+    }
+
+    /// Returns the bytes that all pools share.
+    pub fn budget(&self) -> usize {
+        self.budget.total()
+    }
+
+    /// Sizes the budget from the machine's memory and from what the node's replicas need of it.
+    ///
+    /// Call this regularly. A release wakes only the waiters of its own pool, and this wakes the others.
+    pub fn resize(&self, memory: u64, replica_bytes: usize) {
+        self.budget.memory.store(usize::try_from(memory).unwrap_or(usize::MAX), Ordering::Relaxed);
+        self.budget.replica_bytes.store(replica_bytes, Ordering::Relaxed);
+        self.pools.iter().for_each(Pool::wake_waiters);
     }
 }

@@ -248,6 +248,13 @@ impl Group {
         if self.is_leader(id) {
             self.leader = self.members.keys().next().cloned();
         }
+        if self.members.is_empty() {
+            // An emptied tree keeps its root until it is cleared, and an empty group stays for days.
+            self.members.clear();
+            self.static_members.clear();
+            self.support.clear();
+            self.pending_syncs.clear();
+        }
         Some(member)
     }
 

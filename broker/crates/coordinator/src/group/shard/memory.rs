@@ -6,14 +6,14 @@
 //!    of the pool free.
 //! 4. Existing members may use that part, and so may members that replace others.
 //! 5. Beyond the limit, as after a failover, existing members may still double their group. They can therefore
-//!    rebalance and commit. A group with offsets may also take some members.
+//!    rebalance and commit. A group with offsets may also take some members. Both end with the node's overdraft.
 //! 6. Only groups without members and offsets are evicted. The next expiry scan would delete them anyway.
 
 use bytestring::ByteString;
 use goatq_runtime::resources::{Exhausted, Holder, Lease, Shortage};
 
 use super::GroupShard;
-use crate::footprint::{Footprint, HOLDER, tree_entry};
+use crate::footprint::{Footprint, tree_entry};
 use crate::group::consumer::ConsumerGroup;
 use crate::group::context::EventContext;
 use crate::group::request::share::ShareGroupRequest;
@@ -40,7 +40,7 @@ pub(super) struct Account {
 
 /// The shard's own entries for a group.
 fn overhead(id: &ByteString) -> usize {
-    3 * (tree_entry::<(ByteString, Account)>() + id.footprint()) + HOLDER
+    tree_entry::<(ByteString, Account)>() + tree_entry::<ByteString>() + 3 * id.footprint()
 }
 
 impl GroupShard {
@@ -56,16 +56,13 @@ impl GroupShard {
         let is_resuming = self.offsets.bytes(id) > 0 && size <= self.offsets.bytes(id) + RESUMING_BYTES;
         // No assignment bounds what a client commits from outside the group.
         let is_unbounded = matches!(request, GroupRequest::Commit(commit) if commit.generation < 0);
-        let is_commit = matches!(request, GroupRequest::Commit(_));
-        match growth {
-            _ if is_unbounded && self.pool.held_by(holder) > self.pool.limit() / 2 => self.pool.admit(holder, bytes),
-            _ if is_resuming && !is_commit && self.pool.used() / 2 < self.pool.limit() => Ok(()),
-            // The members of a resumed group do not count against its offsets.
-            _ if is_resuming && is_commit && self.offsets.bytes(id) + bytes <= 2 * account.baseline => Ok(()),
-            Growth::Existing(_) if is_within_limit || size <= 2 * account.baseline => Ok(()),
-            Growth::New(_) if size <= account.baseline || (is_within_limit && size <= account.peak) => Ok(()),
-            _ => self.pool.admit(holder, bytes),
-        }
+        let is_admitted_work = match growth {
+            _ if is_unbounded && self.pool.held_by(holder) > self.pool.limit() / 2 => false,
+            _ if is_resuming && self.pool.used() / 2 < self.pool.limit() => true,
+            Growth::Existing(_) => is_within_limit || size <= 2 * account.baseline,
+            Growth::New(_) => size <= account.peak,
+        };
+        if is_admitted_work && self.pool.can_overdraw(bytes) { Ok(()) } else { self.pool.admit(holder, bytes) }
     }
 
     fn growth<'a>(&self, request: &'a GroupRequest) -> Option<(&'a ByteString, Growth)> {

@@ -205,11 +205,14 @@ impl<W: Watches> SessionCache<W> {
         let Kind::New { uses_ids, privileged, isolation } = kind else { return NO_SESSION };
         let size = results.len();
         let bytes = SESSION_BYTES + results.iter().map(|(partition, _)| partition.key.memory_bytes()).sum::<usize>();
+        let fits = |cache: &Self| cache.partitions.saturating_add(size) <= cache.config.max_partitions;
         self.evict_abandoned(now, |cache| {
-            privileged || cache.sessions.len() >= cache.config.slots || cache.pool.room(&owner.holder) < bytes
+            let has_room = fits(cache) && bytes <= cache.pool.room(&owner.holder);
+            privileged || cache.sessions.len() >= cache.config.slots || !has_room
         });
-        let fits = self.partitions.saturating_add(size) <= self.config.max_partitions;
-        if size == 0 || !fits || !(self.try_free_slot(privileged, size, now) || self.evict_larger(&owner.holder, bytes))
+        if size == 0
+            || !fits(self)
+            || !(self.try_free_slot(privileged, size, now) || self.evict_larger(&owner.holder, bytes))
         {
             return NO_SESSION;
         }
@@ -250,6 +253,13 @@ impl<W: Watches> SessionCache<W> {
         self.by_last_use.insert((now, id), ());
         self.sessions.insert(id, session);
         id
+    }
+
+    /// Evicts sessions while their pool is over its limit, which falls as other state grows.
+    pub(crate) fn shrink(&mut self, now: Duration) {
+        let is_over = |cache: &Self| cache.pool.used() > cache.pool.limit();
+        self.evict_abandoned(now, is_over);
+        while is_over(self) && self.evict_larger(&Holder::default(), 0) {}
     }
 
     /// Evicts abandoned and long idle sessions, least recently used first, while `needs_room` holds.

@@ -101,7 +101,7 @@ impl MessageIds {
     pub(super) fn evict_excess(&mut self) {
         self.update_lease();
         let pool = self.lease.pool();
-        let excess = pool.used().saturating_sub(pool.limit().max(2 * MIN_BYTES)).div_ceil(ID_BYTES);
+        let excess = pool.used().saturating_sub(pool.limits().hard.max(2 * MIN_BYTES)).div_ceil(ID_BYTES);
         let count = excess.min(self.by_offset.len().saturating_sub(RESERVED_IDS));
         pool.record(Shortage::Evicted, count as u64);
         for (offset, id) in self.by_offset.drain(..count) {

@@ -56,11 +56,11 @@ impl Fixture {
 #[test]
 fn churn_is_throttled_and_no_retry_is_stored_twice_even_after_a_restart() {
     let node = leader(SimDisk::new(1), LIMIT);
-    assert!((1000..1500).contains(&node.churn(100)));
+    assert!((1800..2100).contains(&node.churn(100)));
     assert!(node.write("other", 1, 0).is_some());
     assert!(node.write("churn", 2, 9).is_some(), "a producer that returns is not new");
     node.tick(300);
-    assert_eq!(node.churn(10_000), 1);
+    assert_eq!(node.churn(10_000), 0);
     assert_eq!((node.write("churn", 100, 0), node.pool().shortages(Shortage::Evicted)), (Some(0), 0));
     assert_eq!(node.pool().largest(), Some(Holder::new("user", "churn")));
     let node = leader(node.disk.restart(), LIMIT);
@@ -99,7 +99,7 @@ fn followers_and_recovery_fit_and_keep_transactions_and_lasting_producers() {
             node.partition.log().checkpoint(NOW).unwrap();
             node = leader(node.disk.restart(), LIMIT);
         }
-        assert!(node.pool().used() <= LIMIT + LIMIT / 4);
+        assert!(node.pool().used() <= LIMIT + LIMIT / 8);
         node.tick(1);
         assert!(node.pool().used() <= LIMIT);
         assert_eq!(node.partition.log().open_transactions().len(), 1);

@@ -10,11 +10,15 @@ use super::Holder;
 
 const CLIENT_FACTOR: usize = 4;
 const PRINCIPAL_FACTOR: usize = 15;
+/// A client's entries in a ledger, without its names.
+const CLIENT_BYTES: usize = 128;
 
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
     pub(super) limit: usize,
     used: usize,
+    /// The memory of the ledger itself.
+    pub(super) own_bytes: usize,
     principals: BTreeMap<Box<str>, Principal>,
 }
 
@@ -44,6 +48,12 @@ impl Ledger {
     pub(super) fn holding(&self, holder: &Holder) -> Holding {
         let Some(principal) = self.principals.get(holder.principal()) else { return Holding::default() };
         Holding { principal: principal.held, client: principal.clients.get(holder).copied().unwrap_or(0) }
+    }
+
+    /// Returns an equal holder that shares its names with the client's other leases.
+    pub(super) fn shared(&self, holder: &Holder) -> Holder {
+        let known = self.principals.get(holder.principal()).and_then(|it| it.clients.get_key_value(holder));
+        known.map_or(holder, |(known, _)| known).clone()
     }
 
     /// Returns the most that `holder` may add now.
@@ -82,6 +92,8 @@ impl Ledger {
         let before = principal.clients.remove(holder).unwrap_or(0);
         principal.by_size.remove(&(before, holder.clone()));
         let after = before - from + to;
+        let entry = CLIENT_BYTES + holder.principal().len() + holder.client_id().len();
+        self.own_bytes = self.own_bytes + after.min(1) * entry - before.min(1) * entry;
         if after > 0 {
             principal.clients.insert(holder.clone(), after);
             principal.by_size.insert((after, holder.clone()));

@@ -1,4 +1,4 @@
-//! A limited number of bytes, leased to clients by the rule in `ledger`.
+//! One resource's part of the node's budget, leased to clients by the rule in `ledger`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,6 +9,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
 use super::ledger::Ledger;
+use super::node_budget::{Limits, NO_CAP, NodeBudget};
 use super::{Holder, Resource};
 
 /// What a node did because a pool had no room.
@@ -36,7 +37,7 @@ impl Shortage {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the broker's memory for {name} ({limit} bytes) has no room for {wanted} more bytes of this client; retry later, \
-     or raise {name} in memory.limits",
+     add memory, or raise {name} in memory.limits",
     name = resource.name()
 )]
 pub struct Exhausted {
@@ -51,6 +52,7 @@ pub struct Pool(Arc<Shared>);
 
 struct Shared {
     resource: Resource,
+    budget: Arc<NodeBudget>,
     state: Mutex<State>,
     shortages: [AtomicU64; Shortage::ALL.len()],
 }
@@ -58,6 +60,8 @@ struct Shared {
 #[derive(Default)]
 struct State {
     ledger: Ledger,
+    /// From `memory.limits`.
+    cap: usize,
     /// In the order of their arrival.
     waiters: BTreeMap<u64, Waiter>,
     next_ticket: u64,
@@ -105,10 +109,16 @@ impl State {
 }
 
 impl Pool {
+    /// Creates a pool that belongs to no node.
     pub fn new(resource: Resource, limit: usize) -> Self {
-        let pool = Self(Arc::new(Shared { resource, state: Mutex::default(), shortages: Default::default() }));
+        let pool = Self::unlimited(resource);
         pool.set_limit(limit);
         pool
+    }
+
+    pub(super) fn within(budget: Arc<NodeBudget>, resource: Resource) -> Self {
+        let state = Mutex::new(State { cap: NO_CAP, ..State::default() });
+        Self(Arc::new(Shared { resource, budget, state, shortages: Default::default() }))
     }
 
     /// Creates a pool that ignores who holds what.
@@ -123,22 +133,37 @@ impl Pool {
     }
 
     pub fn unlimited(resource: Resource) -> Self {
-        Self::new(resource, usize::MAX)
+        Self::within(Arc::default(), resource)
     }
 
     pub fn resource(&self) -> Resource {
         self.0.resource
     }
 
+    /// Returns the limit for new work. It follows what the other pools hold.
     pub fn limit(&self) -> usize {
-        self.0.state.lock().ledger.limit
+        self.limits().admission
     }
 
-    /// Changes the limit. Existing leases stay.
+    pub fn limits(&self) -> Limits {
+        self.limits_of(&self.0.state.lock())
+    }
+
+    /// Caps the pool. `usize::MAX` removes the cap. Existing leases stay.
     pub fn set_limit(&self, limit: usize) {
-        let mut state = self.0.state.lock();
-        state.ledger.limit = limit;
-        self.grant(state);
+        self.0.state.lock().cap = limit;
+        self.wake_waiters();
+    }
+
+    /// Returns whether the node survives `bytes` more of state, for work that it has admitted before.
+    pub fn can_overdraw(&self, bytes: usize) -> bool {
+        self.0.budget.can_overdraw(bytes)
+    }
+
+    /// Returns whether the pool would be at most half full with `bytes` more.
+    pub fn has_plenty(&self, bytes: usize) -> bool {
+        let state = self.lock();
+        state.ledger.used().saturating_add(bytes) <= state.ledger.limit / 2
     }
 
     pub fn used(&self) -> usize {
@@ -151,7 +176,7 @@ impl Pool {
 
     /// Returns the most that `holder` may add now.
     pub fn room(&self, holder: &Holder) -> usize {
-        self.0.state.lock().room(holder)
+        self.lock().room(holder)
     }
 
     /// Checks that `holder` may add `bytes`, without taking them.
@@ -159,7 +184,8 @@ impl Pool {
     /// # Errors
     /// There is no room. The pool counts the refusal.
     pub fn admit(&self, holder: &Holder, bytes: usize) -> Result<(), Exhausted> {
-        let has_room = bytes <= self.room(holder) || self.0.state.lock().ledger.admits_beside_loaded(holder, bytes);
+        let has_room = bytes <= self.room(holder)
+            || (self.can_overdraw(bytes) && self.lock().ledger.admits_beside_loaded(holder, bytes));
         if has_room { Ok(()) } else { Err(self.refuse(bytes)) }
     }
 
@@ -177,18 +203,22 @@ impl Pool {
 
     /// Takes `bytes` even beyond the limit, for what the node must hold anyway.
     pub fn force(&self, holder: &Holder, bytes: usize) -> Lease {
-        let mut lease = self.lease_of(holder.clone(), 0);
-        lease.resize(bytes);
-        lease
+        if bytes == 0 {
+            return self.lease_of(holder.clone(), 0);
+        }
+        let mut state = self.0.state.lock();
+        let holder = state.ledger.shared(holder);
+        self.record_resize(&mut state, &holder, 0, bytes);
+        self.lease_of(holder, bytes)
     }
 
     /// Waits until `holder` has room. A lease of more than half of the pool can exceed the limit, one at a time.
     /// Cancel-safe.
     pub async fn lease(&self, holder: &Holder, bytes: usize) -> Lease {
         let (_ticket, granted) = {
-            let mut state = self.0.state.lock();
+            let mut state = self.lock();
             if state.admits_waiter(holder, bytes) {
-                state.ledger.resize(holder, 0, bytes);
+                self.record_resize(&mut state, holder, 0, bytes);
                 return self.lease_of(holder.clone(), bytes);
             }
             let (grant, granted) = oneshot::channel();
@@ -234,10 +264,34 @@ impl Pool {
         Lease { pool: self.clone(), holder, bytes }
     }
 
+    fn limits_of(&self, state: &State) -> Limits {
+        self.0.budget.limits(self.resource(), state.ledger.used(), state.cap)
+    }
+
+    /// Locks the state, and brings its limit up to date.
+    fn lock(&self) -> MutexGuard<'_, State> {
+        let mut state = self.0.state.lock();
+        state.ledger.limit = self.limits_of(&state).admission;
+        state
+    }
+
+    fn record_resize(&self, state: &mut State, holder: &Holder, from: usize, to: usize) {
+        state.ledger.resize(holder, from, to);
+        self.0.budget.publish(self.resource(), state.ledger.used() + state.ledger.own_bytes);
+    }
+
+    pub(super) fn wake_waiters(&self) {
+        self.grant(self.0.state.lock());
+    }
+
     fn grant(&self, mut state: MutexGuard<'_, State>) {
+        if state.waiters.is_empty() {
+            return;
+        }
+        state.ledger.limit = self.limits_of(&state).admission;
         let mut granted = Vec::new();
         while let Some(waiter) = state.next_waiter() {
-            state.ledger.resize(&waiter.holder, 0, waiter.bytes);
+            self.record_resize(&mut state, &waiter.holder, 0, waiter.bytes);
             granted.push(waiter);
         }
         // The lease of a waiter that has just gone is dropped here, which takes the lock.
@@ -297,7 +351,7 @@ impl Lease {
         }
         let before = std::mem::replace(&mut self.bytes, bytes);
         let mut state = self.pool.0.state.lock();
-        state.ledger.resize(&self.holder, before, bytes);
+        self.pool.record_resize(&mut state, &self.holder, before, bytes);
         if bytes < before {
             self.pool.grant(state);
         }
@@ -310,10 +364,10 @@ impl Lease {
             self.resize(bytes);
             return true;
         }
-        let mut state = self.pool.0.state.lock();
+        let mut state = self.pool.lock();
         let has_room = bytes - self.bytes <= state.room(&self.holder);
         if has_room {
-            state.ledger.resize(&self.holder, std::mem::replace(&mut self.bytes, bytes), bytes);
+            self.pool.record_resize(&mut state, &self.holder, std::mem::replace(&mut self.bytes, bytes), bytes);
         }
         has_room
     }

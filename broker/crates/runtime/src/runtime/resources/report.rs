@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
-use super::{Pool, Shortage};
+use super::{Pool, Resource, Shortage};
 
 /// How long a report outlasts the last shortage, and how long its text stays the same.
 const LIFETIME: Duration = Duration::from_secs(60);
+/// As in the alert `GoatQMemoryLow`. The largest client is refused at about 80 %.
+const WARNING_PERCENT: usize = 60;
 
 /// Watches one pool.
 #[derive(Debug, Default)]
@@ -23,10 +25,16 @@ impl ShortageReport {
     pub fn on_sample(&mut self, pool: &Pool, now: Duration) -> Option<&str> {
         let has_grown = |seen: &mut u64, count| std::mem::replace(seen, count) < count;
         let has_waiters = pool.waiting() > 0;
+        // A consumer works without a fetch session.
+        let may_refuse = pool.resource().is_state() && pool.resource() != Resource::FetchSessions;
         let actions = [
-            (has_grown(&mut self.refused, pool.shortages(Shortage::Refused)), "refuses more"),
-            (has_grown(&mut self.evicted, pool.shortages(Shortage::Evicted)), "evicts some"),
-            (std::mem::replace(&mut self.had_waiters, has_waiters) && has_waiters, "makes clients wait"),
+            (has_grown(&mut self.refused, pool.shortages(Shortage::Refused)), "is exhausted, so the node refuses more"),
+            (has_grown(&mut self.evicted, pool.shortages(Shortage::Evicted)), "is short, so the node evicts some"),
+            (
+                std::mem::replace(&mut self.had_waiters, has_waiters) && has_waiters,
+                "is short, so the node makes clients wait",
+            ),
+            (may_refuse && pool.used() > pool.limit() / 100 * WARNING_PERCENT, "is running low"),
         ];
         if let Some((_, action)) = actions.into_iter().find(|(has_happened, _)| *has_happened) {
             self.last_shortage = now;
@@ -64,7 +72,7 @@ fn describe(pool: &Pool, action: &str) -> String {
         None => String::new(),
     };
     format!(
-        "the memory for {name} ({limit} bytes) is exhausted, so the node {action}{holder}. Correct the client that \
+        "the memory for {name} ({limit} bytes) {action}{holder}. Correct the client that \
          causes it, add memory, or raise {name} in memory.limits"
     )
 }

@@ -4,6 +4,8 @@ use futures_util::FutureExt;
 
 use super::*;
 
+const MB: usize = 1_000_000;
+
 fn client(id: &str) -> Holder {
     Holder::new("User:app", id)
 }
@@ -56,11 +58,80 @@ fn leases_above_the_limit_are_granted_one_at_a_time() {
     assert_eq!(pool.used(), 10);
 }
 
-#[test]
-fn each_resource_has_its_own_pool_and_the_shares_leave_room() {
+/// Has a budget of 600 MB.
+fn node() -> Resources {
     let resources = Resources::default();
-    assert!(Resource::ALL.into_iter().all(|resource| resources.pool(resource).resource() == resource));
-    assert_eq!(Resource::ALL.into_iter().map(|resource| resource.default_limit(100)).sum::<usize>(), 70);
+    resources.resize(900 * MB as u64, 0);
+    resources
+}
+
+fn fill(pool: &Pool, id: &str) -> Vec<Lease> {
+    std::iter::from_fn(|| pool.try_lease(&client(id), MB)).collect()
+}
+
+#[test]
+fn any_state_may_take_what_is_free_and_leaves_room_for_all_else() {
+    for resource in Resource::ALL.into_iter().filter(|resource| resource.is_state()) {
+        let node = node();
+        let held = fill(node.pool(resource), "large");
+        assert_eq!(held.len(), if resource == Resource::FetchSessions { 239 } else { 479 }, "{resource:?}");
+        assert!(node.pools().iter().all(|pool| pool.room(&client("small")) > 10 * MB), "{resource:?}");
+    }
+}
+
+#[test]
+fn all_pools_together_stay_within_the_memory_in_any_order() {
+    for first in 0..Resource::ALL.len() {
+        let node = node();
+        let pools = || node.pools().iter().cycle().skip(first).take(Resource::ALL.len());
+        let mut held: Vec<_> = pools().map(|pool| (pool, fill(pool, "large"))).collect();
+        // Traffic that came before the state ends, and its successors get less.
+        for (pool, leases) in held.iter_mut().filter(|(pool, _)| !pool.resource().is_state()) {
+            leases.clear();
+            *leases = fill(pool, "large");
+        }
+        assert!(pools().map(Pool::used).sum::<usize>() < 750 * MB);
+        assert_eq!(node.pool(Resource::Replication).limit(), 36 * MB);
+    }
+}
+
+#[test]
+fn traffic_yields_to_state_and_resumes_when_that_is_gone() {
+    let (node, holder) = (node(), client("producer"));
+    let (requests, groups) = (node.pool(Resource::Requests), node.pool(Resource::Groups));
+    let _read = requests.force(&holder, 100 * MB);
+    assert_eq!(groups.limit(), 600 * MB);
+    let state = groups.force(&client("consumer"), 400 * MB);
+    let mut next = pin!(requests.lease(&holder, MB));
+    assert!((&mut next).now_or_never().is_none());
+    drop(state);
+    node.resize(900 * MB as u64, 0);
+    assert!(next.now_or_never().is_some());
+}
+
+#[test]
+fn caches_shrink_first_and_loaded_state_may_overdraw() {
+    let node = node();
+    let producers = node.pool(Resource::Producers);
+    let mut loaded = node.pool(Resource::Groups).force(&Holder::default(), 0);
+    for (groups, expected) in [(0, [300, 600, 600]), (250, [50, 350, 500]), (700, [18, 18, 50])] {
+        loaded.resize(groups * MB);
+        let Limits { cache, admission, hard, .. } = producers.limits();
+        assert_eq!([cache, admission, hard].map(|bytes| bytes.div_ceil(MB)), expected);
+    }
+    assert!(loaded.pool().admit(&client("small"), MB).is_ok());
+    loaded.resize(750 * MB);
+    assert!(loaded.pool().admit(&client("small"), MB).is_err());
+}
+
+#[test]
+fn a_configured_limit_is_a_cap_unless_it_exceeds_the_budget() {
+    let node = node();
+    let _others = node.pool(Resource::Producers).force(&Holder::default(), 400 * MB);
+    for (configured, limit) in [(1, 1), (100, 100), (500, 200), (700, 700)] {
+        node.pool(Resource::Groups).set_limit(configured * MB);
+        assert_eq!(node.pool(Resource::Groups).limit().div_ceil(MB), limit);
+    }
 }
 
 #[test]
@@ -79,12 +150,14 @@ fn a_buffer_is_charged_once_until_its_last_reader_is_done() {
 fn a_shortage_is_reported_with_its_holder_for_a_minute() {
     let (pool, mut report) = (Pool::new(Resource::Groups, 1000), ShortageReport::default());
     let mut sample = |second| report.on_sample(&pool, std::time::Duration::from_secs(second)).map(str::to_owned);
-    let _held = pool.force(&client("a. b"), 800);
+    let _held = pool.force(&client("a. b"), 500);
     assert_eq!(sample(1), None);
     pool.refuse(1);
     let text = sample(2).unwrap();
-    assert!(text.contains(r#"principal "User:app" holds 80%, and its largest client id is "a.\x20b""#), "{text}");
+    assert!(text.contains(r#"principal "User:app" holds 50%, and its largest client id is "a.\x20b""#), "{text}");
     assert_eq!((sample(61), sample(62)), (Some(text), None));
+    let _more = pool.force(&client("c"), 101);
+    assert!(sample(63).unwrap().contains("is running low"));
 }
 
 #[test]

@@ -23,7 +23,9 @@ impl Collector for Resources {
         let pools = || self.pools().iter().map(|pool| (("resource", pool.resource().name()), pool));
         let mut used = Metric::gauge(&mut encoder, "goatq_memory_used_bytes", "Memory that a shared resource uses.")?;
         pools().try_for_each(|(resource, pool)| used.integer(&[resource], signed(pool.used())))?;
-        let help = "Memory that a shared resource may use.";
+        let help = "Memory that all shared resources may use together.";
+        Metric::gauge(&mut encoder, "goatq_memory_budget_bytes", help)?.integer(&[], signed(self.budget()))?;
+        let help = "Memory that a shared resource may use now, beside what the others use.";
         let mut limit = Metric::gauge(&mut encoder, "goatq_memory_limit_bytes", help)?;
         pools().try_for_each(|(resource, pool)| limit.integer(&[resource], signed(pool.limit())))?;
         let help = "Times that the node delayed, evicted or refused a client, because a resource had no room.";
