@@ -14,6 +14,8 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
+#[doc(hidden)]
+pub use self::unreadable::unreadable_annotations;
 use crate::{
     balance::{LEADER_RACK, drained, in_maintenance},
     capacity::Capacity,
@@ -48,6 +50,7 @@ pub mod sqs;
 pub mod tokens;
 pub mod topics;
 pub mod undelete;
+mod unreadable;
 
 /// Maximum partitions created by one request, as in Kafka. Larger requests are rejected before any work is done.
 pub const MAX_PARTITIONS_PER_REQUEST: usize = 10_000;

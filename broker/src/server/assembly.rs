@@ -24,6 +24,7 @@ mod restarts;
 mod sasl;
 mod schemas;
 mod scrub;
+mod settings;
 mod sqs;
 pub mod start;
 mod storage;

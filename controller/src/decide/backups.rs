@@ -8,7 +8,7 @@ use crate::format::Gate;
 use crate::image::MetadataImage;
 use crate::record::annotation;
 
-const SUBJECT: &str = "backup";
+pub(super) const SUBJECT: &str = "backup";
 /// Beyond this, the cluster forgets the series that has gone longest without a backup.
 const MAX_SERIES: usize = 64;
 const MAX_LOCATION_CHARS: usize = 200;

@@ -337,6 +337,7 @@ impl Command for UnregisterBroker {
         };
         let mut records: Vec<MetadataRecord> =
             vec![UnregisterBrokerRecord { broker_id: id, broker_epoch: broker.epoch }.into()];
+        records.extend(super::maintenance::end(cx.image, id));
         let others = |replica: i32| replica != id && cx.image.brokers.may_lead(replica);
         records.extend(partition_changes(cx, id, |change, _, _| change.offline(id, others).completed(others)));
         Decision { records, response: Ok(()) }

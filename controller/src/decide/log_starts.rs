@@ -11,7 +11,7 @@ use crate::format::Gate;
 use crate::image::MetadataImage;
 use crate::record::annotation;
 
-const SUBJECT: &str = "log-start";
+pub(super) const SUBJECT: &str = "log-start";
 /// The most entries of deleted topics that one command removes.
 const MAX_REMOVALS: usize = 1000;
 

@@ -4,14 +4,32 @@ use std::collections::BTreeSet;
 
 use super::{Command, Context, Decision, MAX_PARTITIONS_PER_REQUEST};
 use crate::{
-    balance::in_maintenance,
+    balance::{MAINTENANCE, in_maintenance},
     election::ElectionType,
-    image::{MetadataImage, PartitionImage},
+    image::{ConfigKind, MetadataImage, PartitionImage},
+    record::{ConfigRecord, MetadataRecord},
 };
 
 /// Elects other leaders where an in-sync replica can take over. The response is their number.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct VacateBrokers;
+
+/// Ends a broker's maintenance, which the next broker with its id would inherit.
+pub(super) fn end(image: &MetadataImage, id: i32) -> Option<MetadataRecord> {
+    let mut maintained = in_maintenance(&image.configs);
+    maintained.take(&id)?;
+    let others: Vec<_> = maintained.iter().map(i32::to_string).collect();
+    let value = (!others.is_empty()).then(|| others.join(",").into());
+    Some(
+        ConfigRecord {
+            resource_type: ConfigKind::Broker.id(),
+            resource_name: "".into(),
+            key: MAINTENANCE.into(),
+            value,
+        }
+        .into(),
+    )
+}
 
 fn can_move(image: &MetadataImage, maintained: &BTreeSet<i32>, partition: &PartitionImage) -> bool {
     let can_take_over = |id: &i32| !maintained.contains(id) && image.brokers.may_lead(*id) && !partition.is_lost(*id);

@@ -273,7 +273,21 @@ fn adopt(
 ) -> Result<MetadataRecord, MirrorChangeError> {
     let is_free =
         image.topics.mirrors().topic(topic_id).is_none_or(|known| known.promoted && known.mirror_id != mirror_id);
-    let topic = image.topics.by_id(&topic_id).filter(|_| is_free).ok_or(MirrorChangeError::TopicsChanged)?;
+    if is_free {
+        in_new_epochs(image, mirror_id, topic_id, source_topic_id)
+    } else {
+        Err(MirrorChangeError::TopicsChanged)
+    }
+}
+
+/// Returns the record that makes a topic follow a mirror, with the next leader epoch in each partition.
+fn in_new_epochs(
+    image: &MetadataImage,
+    mirror_id: Uuid,
+    topic_id: Uuid,
+    source_topic_id: Uuid,
+) -> Result<MetadataRecord, MirrorChangeError> {
+    let topic = image.topics.by_id(&topic_id).ok_or(MirrorChangeError::TopicsChanged)?;
     let leader_epochs = topic.partitions.iter().map(|it| it.leader_epoch.saturating_add(1)).collect();
     let name = topic.name.clone();
     Ok(MirrorTopicRecord { mirror_id, topic_id, name, source_topic_id, leader_epochs, ..Default::default() }.into())

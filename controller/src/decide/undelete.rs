@@ -20,7 +20,7 @@ use crate::topic_name;
 /// The format level from which on topics can be recoverable.
 pub const FORMAT_LEVEL: i16 = Gate::Undelete.level();
 /// The subject of the annotations that say until when an undeleted topic ignores `retention.ms`.
-const GRACE_SUBJECT: &str = "undelete-grace";
+pub(super) const GRACE_SUBJECT: &str = "undelete-grace";
 /// Former names that a topic keeps.
 const MAX_FORMER_NAMES: usize = 8;
 /// The coordinators' topics, which brokers recreate at once.
@@ -191,8 +191,8 @@ pub fn is_in_grace(image: &MetadataImage, topic_id: Uuid, now_ms: i64) -> bool {
     if !image.features.allows(Gate::Annotations) {
         return now_ms < deletion.expires_ms;
     }
-    let until = image.annotations().get(GRACE_SUBJECT, &topic_id.to_string());
-    until.and_then(|until| until.parse::<i64>().ok()).is_some_and(|until_ms| now_ms < until_ms)
+    let until = image.annotations().read::<i64>(GRACE_SUBJECT, &topic_id.to_string());
+    until.unwrap_or(Some(i64::MAX)).is_some_and(|until_ms| now_ms < until_ms)
 }
 
 /// Removes recoverable topics for good. Skips topics that have been undeleted or purged meanwhile.

@@ -3,6 +3,8 @@
 //! docs/internals/controller.md lists the subjects. The feature that owns a subject bounds its keys and removes
 //! obsolete ones.
 
+use serde::de::DeserializeOwned;
+
 use super::ordered::OrderedMap;
 
 /// All annotations.
@@ -15,6 +17,19 @@ impl AnnotationsImage {
     /// Returns one value.
     pub fn get(&self, subject: &str, key: &str) -> Option<&str> {
         self.by_subject.get(subject)?.get(key).map(String::as_str)
+    }
+
+    /// Parses one value. An unreadable one is an error, so that it cannot pass for absent.
+    #[doc(hidden)]
+    pub fn read<T: DeserializeOwned>(&self, subject: &str, key: &str) -> serde_json::Result<Option<T>> {
+        self.get(subject, key).map(serde_json::from_str).transpose()
+    }
+
+    /// Returns `SUBJECT/KEY` for each value that [`Self::read`] refuses.
+    #[doc(hidden)]
+    pub fn unreadable<T: DeserializeOwned>(&self, subject: &str) -> Vec<String> {
+        let unreadable = self.of(subject).filter(|(_, value)| serde_json::from_str::<T>(value).is_err());
+        unreadable.map(|(key, _)| format!("{subject}/{key}")).collect()
     }
 
     /// Iterates over the keys and values of a subject, in the order of the keys.

@@ -11,7 +11,7 @@ use crate::{
     record::{MetadataRecord, annotation},
 };
 
-const SUBJECT: &str = "history";
+pub(crate) const SUBJECT: &str = "history";
 const KEY: &str = "origin";
 
 /// When and where a cluster was formed. A cluster that release 0.3 or an earlier one has formed has none.

@@ -28,7 +28,7 @@ use super::topics::Topic;
 use super::{Admin, AdminError, ErrorKind, Result, Target, check, single};
 
 /// The values of [`Finding::check`].
-pub const CHECKS: [&str; 19] = [
+pub const CHECKS: [&str; 20] = [
     "quorum",
     "brokers",
     "addresses",
@@ -37,6 +37,7 @@ pub const CHECKS: [&str; 19] = [
     "replication-factor",
     "racks",
     "topic-configs",
+    "settings",
     "queues",
     "disks",
     "clocks",

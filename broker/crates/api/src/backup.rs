@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use goatq_auth::access_keys::AccessKey;
 use goatq_config::internal_topic::InternalTopic;
 use goatq_controller::decide::backups::backup_series;
 use goatq_controller::format::Gate;
@@ -16,7 +17,7 @@ use goatq_net::Outcome;
 use goatq_node::Node;
 use goatq_protocol::Uuid;
 use goatq_protocol::wire::Versioned;
-use goatq_rpc::backup::{BackupCall, BackupRequest, BackupResponse, ClusterDescription, Settled, VERSION};
+use goatq_rpc::backup::{BackupCall, BackupRequest, BackupResponse, ClusterDescription, Settled, Site, VERSION};
 use goatq_rpc::mirror::{MirrorError, MirrorResponse};
 use goatq_rpc::restore::{BeginRestore, Begun};
 
@@ -71,7 +72,7 @@ async fn respond(cx: &RequestContext, body: Bytes, records: &mut Bytes) -> Resul
         BackupCall::Describe { applied_index } => {
             mirrors.wait_applied(applied_index).await?;
             cx.log_change("exported metadata for a backup", &node.image().cluster_id, "with SCRAM credentials");
-            MirrorResponse::new(&Ok(describe(node)))
+            MirrorResponse::new(&Ok(describe(node, cx.connection.actor().principal)))
         }
         BackupCall::Series { applied_index } => {
             MirrorResponse::new(&mirrors.wait_applied(applied_index).await.map(|()| series(node)))
@@ -82,11 +83,12 @@ async fn respond(cx: &RequestContext, body: Bytes, records: &mut Bytes) -> Resul
         }
         BackupCall::Begin(restore) => MirrorResponse::new(&Box::pin(begin(cx, &restore)).await),
         BackupCall::Append(append) => MirrorResponse::new(&mirrors.append_restored(append, &request.records).await),
-        BackupCall::Finish { name, topics, settings } => {
+        BackupCall::Finish { name, topics, settings, skips_schema_ids } => {
             let details = format!("configs={} acls={}", settings.configs.len(), settings.acls.len());
             let warnings = Box::pin(settings::import(cx, settings, topics.len())).await?;
             cx.log_change("restored settings", &name, details);
-            Box::pin(mirrors.finish_restore(&name, topics)).await?;
+            Box::pin(mirrors.finish_restore(&name, topics, skips_schema_ids)).await?;
+            Box::pin(node.schemas.await_skipped_ids()).await;
             MirrorResponse::new(&Ok(warnings))
         }
     })
@@ -106,7 +108,21 @@ async fn begin(cx: &RequestContext, restore: &BeginRestore) -> Result<Begun, Mir
     Ok(begun)
 }
 
-fn describe(node: &Node) -> ClusterDescription {
+fn site(node: &Node, caller: &str) -> Site {
+    let image = node.image();
+    let operators = node.mirrors.operators(&image, caller);
+    let mut first_users = node.mirrors.users.listed.clone();
+    first_users.extend(operators.iter().filter_map(|it| it.strip_prefix("User:")).map(str::to_owned));
+    Site {
+        brokers: image.brokers.len(),
+        node_users: node.mirrors.users.nodes.clone(),
+        first_users,
+        unusable_keys: AccessKey::unusable(&image, node.config.keyring()),
+        lacks_authorizer: node.access.is_none(),
+    }
+}
+
+fn describe(node: &Node, caller: &str) -> ClusterDescription {
     let (image, topics) = (node.image(), node.mirrors.describe_topics());
     let described: BTreeSet<_> = topics.iter().map(|topic| topic.id).collect();
     let restoring =
@@ -117,6 +133,7 @@ fn describe(node: &Node) -> ClusterDescription {
         topics,
         topic_defaults: node.mirrors.topic_defaults(),
         settings: settings::export(node),
+        site: site(node, caller),
     }
 }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use goatq_cluster::replica::in_sync::low_watermark;
 use goatq_cluster::tiering::TierError;
+use goatq_config::schemas::TOPIC as SCHEMAS;
 use goatq_controller::decide::log_starts::{LogStart, RecordLogStarts};
 use goatq_controller::image::AclOperation;
 use goatq_partition::Partition;
@@ -51,6 +52,8 @@ impl Deleted {
 
 pub(crate) async fn handle(cx: &RequestContext, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
     let deadline = Instant::now() + Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+    let keeps_schemas = request.topics.iter().any(|topic| topic.name == SCHEMAS)
+        && Box::pin(cx.node.schemas.needs_topic(SCHEMAS)).await;
     // Delete locally from every partition before waiting for any followers.
     let pending: Vec<_> = request
         .topics
@@ -59,7 +62,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: DeleteRecordsRequest) -
             let partitions: Vec<_> = topic
                 .partitions
                 .iter()
-                .map(|requested| (requested.partition_index, delete(cx, &topic.name, requested)))
+                .map(|requested| (requested.partition_index, delete(cx, &topic.name, requested, keeps_schemas)))
                 .collect();
             (topic.name, partitions)
         })
@@ -88,14 +91,19 @@ pub(crate) async fn handle(cx: &RequestContext, request: DeleteRecordsRequest) -
     DeleteRecordsResponse { topics, ..DeleteRecordsResponse::default() }
 }
 
-fn delete(cx: &RequestContext, topic: &str, requested: &DeleteRecordsPartition) -> Result<Deleted, ErrorCode> {
+fn delete(
+    cx: &RequestContext,
+    topic: &str,
+    requested: &DeleteRecordsPartition,
+    keeps_schemas: bool,
+) -> Result<Deleted, ErrorCode> {
     cx.check_topic(AclOperation::Delete, topic)?;
     if is_internal(topic) && cx.node.image().topics.by_name(topic).is_some() {
         return Err(ErrorCode::InvalidTopicException);
     }
     let partition = find_leader_partition(cx, topic, requested.partition_index, -1)?;
     let config = partition.config();
-    if (config.compact && !config.delete) || partition.is_mirrored() {
+    if (config.compact && !config.delete) || partition.is_mirrored() || (keeps_schemas && topic == SCHEMAS) {
         return Err(ErrorCode::PolicyViolation);
     }
     let is_tiered = partition.is_tiered();

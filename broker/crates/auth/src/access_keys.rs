@@ -51,11 +51,24 @@ impl AccessKey {
         Ok(Self { secret: keyring.reveal(&self.context(id), &self.secret)?, ..self })
     }
 
-    /// Returns the stored form of each encrypted key, by id.
+    /// Returns the stored form of each encrypted key, by id. That of an unreadable key is empty: it may show the secret,
+    /// and a standby would take a missing key for revoked.
     pub fn export(image: &MetadataImage) -> BTreeMap<String, String> {
-        let all = SqsSubject::AccessKeys.all(image);
-        let encrypted = all.filter(|(_, stored)| Self::parse(stored).is_some_and(|key| is_encrypted(&key.secret)));
-        encrypted.map(|(id, stored)| (id.to_owned(), stored.to_owned())).collect()
+        let exported = SqsSubject::AccessKeys.all(image).filter_map(|(id, stored)| match Self::parse(stored) {
+            Some(key) => is_encrypted(&key.secret).then(|| (id.to_owned(), stored.to_owned())),
+            None => Some((id.to_owned(), String::new())),
+        });
+        exported.collect()
+    }
+
+    /// Returns the ids of the keys whose signatures this node cannot check.
+    pub fn unusable(image: &MetadataImage, keyring: &Keyring) -> Vec<String> {
+        let works = |id, stored| Self::parse(stored).is_some_and(|key| key.revealed(id, keyring).is_ok());
+        SqsSubject::AccessKeys
+            .all(image)
+            .filter(|&(id, stored)| !works(id, stored))
+            .map(|(id, _)| id.to_owned())
+            .collect()
     }
 
     /// Returns an exported key as this cluster should store it.

@@ -53,6 +53,10 @@ impl Keyring {
         keys.map(derive).collect::<Option<_>>().map(Self).ok_or(KeyringError::ShortKey)
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Fails unless new secrets get encrypted.
     pub fn require(&self, image: &MetadataImage) -> Result<(), KeyringError> {
         if self.0.is_empty() || !image.features.allows(Gate::EncryptedSecrets) {

@@ -31,8 +31,15 @@ impl Owner {
         serde_json::json!(Self { principal: principal.to_owned(), peer, listener: listener.to_owned() }).to_string()
     }
 
-    fn find(image: &MetadataImage, subject: &str, key: &str) -> Option<Self> {
-        serde_json::from_str(image.annotations().get(subject, key)?).ok()
+    fn find(image: &MetadataImage, subject: &str, key: &str) -> Result<Option<Self>, Denial> {
+        const UNREADABLE: &str = "its owner cannot be read. Set the dead-letter topic again, or for a mirror run \
+                                  `goatq mirror create --replace`";
+        image.annotations().read(subject, key).map_err(|_| Denial(UNREADABLE.to_owned()))
+    }
+
+    /// Names the annotations that hold no valid owner.
+    pub fn unreadable(image: &MetadataImage) -> Vec<String> {
+        [DEAD_LETTER_OWNERS, MIRROR_OWNERS].map(|subject| image.annotations().unreadable::<Self>(subject)).concat()
     }
 }
 
@@ -82,7 +89,7 @@ impl Owners {
     /// Checks that a mirror may create or write a topic. A mirror without an owner may.
     pub fn check_mirror(&self, image: &MetadataImage, mirror: &MirrorRecord, topic: &str) -> Result<(), Denial> {
         let Some(acls) = &self.authorizer else { return Ok(()) };
-        let Some(owner) = Owner::find(image, MIRROR_OWNERS, &mirror.id.to_string()) else { return Ok(()) };
+        let Some(owner) = Owner::find(image, MIRROR_OWNERS, &mirror.id.to_string())? else { return Ok(()) };
         let creation = image.topics.by_name(topic).is_none().then_some(Create);
         let Some(operation) =
             creation.into_iter().chain([Write]).find(|it| !self.owner_may(acls, &owner, *it, (Topic, topic)))
@@ -104,7 +111,7 @@ impl Owners {
         group: &str,
     ) -> Result<(), Denial> {
         let Some(acls) = &self.authorizer else { return Ok(()) };
-        let Some(owner) = Owner::find(image, MIRROR_OWNERS, &mirror.id.to_string()) else { return Ok(()) };
+        let Some(owner) = Owner::find(image, MIRROR_OWNERS, &mirror.id.to_string())? else { return Ok(()) };
         if self.owner_may(acls, &owner, AlterConfigs, (Group, group)) {
             return Ok(());
         }
@@ -123,7 +130,7 @@ impl Owners {
             *verdicts = Verdicts { applied_index: image.applied_index, ..Verdicts::default() };
         }
         let judge = || {
-            match Owner::find(image, DEAD_LETTER_OWNERS, route.group) {
+            match Owner::find(image, DEAD_LETTER_OWNERS, route.group)? {
                 Some(owner) => self.check_owner(acls, &owner, route),
                 None => check_possible_owners(acls, route),
             }?;

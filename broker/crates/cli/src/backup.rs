@@ -255,6 +255,9 @@ async fn create(admin: &Admin, client: &ClientArgs, arguments: &CreateArgs) -> a
 }
 
 async fn restore(admin: &Admin, client: &ClientArgs, arguments: &RestoreArgs) -> anyhow::Result<ExitCode> {
+    if !arguments.dry_run {
+        client.check_target()?;
+    }
     let options = RestoreOptions {
         selection: arguments.selection.compile()?,
         included: arguments.include.clone(),
@@ -339,7 +342,7 @@ async fn prune(client: &ClientArgs, arguments: &PruneArgs) -> anyhow::Result<Exi
         return client.finish(&plan, || with_lines(text, "Warning", &plan.warnings));
     }
     if !plan.backups.is_empty() {
-        client.confirm(format!("Delete {subject}?"))?;
+        client.confirm(format!("Delete {subject} from {}?", arguments.source.store.settings(client)?))?;
     }
     Progress::during("deleting", repository.prune(&plan, arguments.source.store.parallel)).await?;
     client.finish(&plan, || with_lines(format!("Deleted {subject}."), "Warning", &plan.warnings))

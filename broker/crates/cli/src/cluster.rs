@@ -168,9 +168,12 @@ pub fn run(command: &ClusterCommand) -> anyhow::Result<ExitCode> {
         Command::AbortTransactions { topic, args } => {
             args.run(async |admin| partitions::abort_transactions(admin, args, topic).await)
         }
-        Command::Unclean { topic, elect, args } => {
-            pass_or_fail(args, async |admin| unclean::run(admin, args, topic.as_deref(), *elect).await)
-        }
+        Command::Unclean { topic, elect, args } => pass_or_fail(args, async |admin| {
+            if *elect {
+                args.check_target()?;
+            }
+            unclean::run(admin, args, topic.as_deref(), *elect).await
+        }),
         Command::ClaimStore(command) => command.args.run(async |admin| command.run(admin).await),
         Command::EncryptSecrets(args) => args.run(async |admin| secrets::encrypt(admin, args).await),
         Command::Upgrade(command) => command.args.run(async |admin| command.run(admin).await),

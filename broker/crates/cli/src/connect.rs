@@ -1,11 +1,13 @@
 //! The flags of every command that connects to a cluster, and its connections.
 
+mod target;
+
 use std::ffi::OsString;
 use std::fmt::Display;
 use std::io;
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::Context;
@@ -27,10 +29,13 @@ use super::{exit, parse, profile, prompt};
 use goatq_admin::cluster::Broker;
 use goatq_admin::queue_setup::Operator;
 use goatq_admin::{self as admin, Admin, AdminError, Connection, Connector, ErrorKind};
+use target::Target;
 
 const DEFAULT_SERVER: &str = "127.0.0.1:9092";
 const SERVER_VARIABLE: &str = "GOATQ_BOOTSTRAP_SERVER";
 const CONFIG_VARIABLE: &str = "GOATQ_COMMAND_CONFIG";
+const PROFILE_VARIABLE: &str = "GOATQ_PROFILE";
+pub(crate) const SERVERS: &str = "bootstrap.servers";
 const CLIENT_ID: &str = "goatq-cluster";
 /// Limits a TCP connect, and also the first response of a bootstrap broker.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(8);
@@ -63,6 +68,9 @@ pub struct ClientArgs {
     /// Do not ask for confirmation.
     #[arg(long, short, global = true, help_heading = HEADING)]
     pub(crate) yes: bool,
+    /// Set when the command connects. The client properties may be in a pipe, which can be read only once.
+    #[arg(skip)]
+    target: Arc<OnceLock<Target>>,
 }
 
 /// Moves the flags of [`ClientArgs`] behind the subcommand, so that `goatq -b HOST topic list` works, as in an alias.
@@ -150,7 +158,19 @@ impl ClientArgs {
         &self,
         command: impl AsyncFnOnce(&Admin) -> anyhow::Result<ExitCode>,
     ) -> anyhow::Result<ExitCode> {
-        block_on(async { command(&self.with_environment()?.connect().await?).await })
+        block_on(async { command(&self.connect_to_target().await?).await })
+    }
+
+    async fn connect_to_target(&self) -> anyhow::Result<Admin> {
+        let complete = self.with_environment()?;
+        let properties = complete.resolved_properties()?;
+        let target = Target::of(self, properties.get(SERVERS))?;
+        self.target.get_or_init(|| target).warn_if_surprising();
+        complete.connect_with(properties).await
+    }
+
+    fn has_servers_property(&self) -> bool {
+        self.command_property.iter().any(|pair| pair.trim_start().starts_with(SERVERS))
     }
 
     /// Returns the profile in use. The default one applies only if nothing else names a cluster, so that its
@@ -160,9 +180,8 @@ impl ClientArgs {
             return Ok(self.profile.clone());
         }
         let other = [SERVER_VARIABLE, CONFIG_VARIABLE].into_iter().find(|name| variable(name).is_some());
-        let names_server = self.bootstrap_server.is_some()
-            || self.command_property.iter().any(|pair| pair.trim_start().starts_with("bootstrap.servers"));
-        match (variable("GOATQ_PROFILE"), other) {
+        let names_server = self.bootstrap_server.is_some() || self.has_servers_property();
+        match (variable(PROFILE_VARIABLE), other) {
             (Some(_), Some(other)) => Err(exit::usage(format!("GOATQ_PROFILE and {other} are both set; unset one"))),
             (Some(name), None) => Ok(Some(name)),
             (None, None) if !names_server => profile::default_name(),
@@ -192,7 +211,7 @@ impl ClientArgs {
         let command_config =
             copied.or(self.command_config.clone()).or_else(|| variable(CONFIG_VARIABLE).map(Into::into));
         let mut all = Self { command_config, ..self.clone() }.properties()?;
-        all.extend(self.bootstrap_server.clone().map(|servers| ("bootstrap.servers".to_owned(), servers)));
+        all.extend(self.bootstrap_server.clone().map(|servers| (SERVERS.to_owned(), servers)));
         Ok(all)
     }
 
@@ -209,13 +228,21 @@ impl ClientArgs {
         Ok(all)
     }
 
-    /// Returns a client once a broker has responded.
-    pub async fn connect(&self) -> anyhow::Result<Admin> {
+    fn resolved_properties(&self) -> anyhow::Result<Properties> {
         let mut properties = self.properties()?;
         providers::resolve(&mut properties).context("invalid client properties")?;
+        Ok(properties)
+    }
+
+    /// Returns a client once a broker has responded.
+    pub async fn connect(&self) -> anyhow::Result<Admin> {
+        self.connect_with(self.resolved_properties()?).await
+    }
+
+    async fn connect_with(&self, properties: Properties) -> anyhow::Result<Admin> {
         let security = Arc::new(ClientSecurity::new(&properties).context("invalid client properties")?);
         let client_id = properties.get("client.id").map_or(CLIENT_ID, String::as_str);
-        let servers = self.bootstrap_server.as_ref().or(properties.get("bootstrap.servers"));
+        let servers = self.bootstrap_server.as_ref().or(properties.get(SERVERS));
         let servers = parse::addresses(servers.map_or(DEFAULT_SERVER, String::as_str)).map_err(exit::Usage)?;
         let admin = Admin::new(Arc::new(TcpConnector { servers, security }), client_id, self.retry());
         let (deadline, mut progress) = (Instant::now() + self.wait.unwrap_or_default(), Progress::new());
@@ -235,13 +262,19 @@ impl ClientArgs {
         }
     }
 
+    /// Fails if the user may mean another cluster. A destructive step that asks no question calls this itself.
+    pub(crate) fn check_target(&self) -> anyhow::Result<()> {
+        self.target.get().map_or(Ok(()), Target::check)
+    }
+
     /// Asks before a destructive step, unless `--yes` was given.
     pub(crate) fn confirm(&self, question: impl AsRef<str>) -> anyhow::Result<()> {
+        self.check_target()?;
         if self.yes {
             return Ok(());
         }
-        let profile = self.active_profile()?.map(|name| format!("Profile {name}: ")).unwrap_or_default();
-        prompt::confirm(&escape(&(profile + question.as_ref())))
+        let cluster = self.target.get().map(|target| format!("Cluster {target}: ")).unwrap_or_default();
+        prompt::confirm(&escape(&(cluster + question.as_ref())))
     }
 
     /// Prints a command's result: `value` with `--json`, and `text` otherwise.
@@ -303,6 +336,13 @@ impl Operator for ClientArgs {
     fn confirm(&self, question: &str) -> anyhow::Result<()> {
         ClientArgs::confirm(self, question)
     }
+}
+
+/// Returns a variable that keeps commands from using this default profile.
+pub(crate) fn overruling_variable(default: &str) -> Option<&'static str> {
+    [PROFILE_VARIABLE, SERVER_VARIABLE, CONFIG_VARIABLE]
+        .into_iter()
+        .find(|name| variable(name).is_some_and(|value| *name != PROFILE_VARIABLE || value != default))
 }
 
 pub(crate) fn variable(name: &str) -> Option<String> {

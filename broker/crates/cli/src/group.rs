@@ -124,6 +124,7 @@ pub async fn run(admin: &Admin, args: &ClientArgs, command: &GroupCommand) -> an
 async fn reset(admin: &Admin, args: &ClientArgs, command: &Reset) -> anyhow::Result<ExitCode> {
     let group = &command.group;
     let plan = admin.plan_reset(group, &command.topic, command.to).await?;
+    parse::check_offset(command.to, plan.changes.iter().map(|change| change.to))?;
     let mut table = Table::new(&["TOPIC", "PARTITION", "OFFSET", "NEW-OFFSET"]);
     for change in &plan.changes {
         table.row(&[&change.topic, &change.partition, &optional(change.from), &change.to]);

@@ -140,6 +140,7 @@ pub async fn run(admin: &Admin, client: &ClientArgs, command: &MirrorCommand) ->
             Ok(ExitCode::from(u8::from(mirrors.iter().any(|mirror| !mirror.all_problems().is_empty()))))
         }
         MirrorCommand::AcceptGaps { name, topics } => {
+            client.check_target()?;
             let topics = (!topics.is_empty()).then(|| any_of(topics));
             let accepted: Vec<String> = admin.mirror(&MirrorCall::AcceptGaps { name: name.clone(), topics }).await?;
             client.print(&serde_json::json!({ "accepted": accepted }), || {
@@ -155,6 +156,8 @@ async fn delete(client: &ClientArgs, admin: &Admin, arguments: &DeleteArgs) -> a
     let &DeleteArgs { ref name, delete_topics: topics, keep_access, dry_run } = arguments;
     if topics && !dry_run {
         client.confirm(format!("Delete mirror {name} and its read-only topics in this cluster?"))?;
+    } else if !dry_run {
+        client.check_target()?;
     }
     let removal =
         match admin.mirror(&MirrorCall::Remove(Remove { name: name.clone(), topics, keep_access, dry_run })).await {

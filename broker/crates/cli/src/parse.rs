@@ -15,6 +15,7 @@ use goatq_admin::reset::TopicSelection;
 const DEFAULT_PORT: u16 = 9092;
 /// A Unix time below this is in seconds. In milliseconds it would be before March 1973.
 const MIN_UNIX_MS: i64 = 100_000_000_000;
+const YEAR_MS: i64 = 365 * 86_400_000;
 
 /// Parses `500ms`, `1h30m`, `7d`, `PT5M` or a number of seconds.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
@@ -81,6 +82,25 @@ pub(crate) fn position(text: &str) -> Result<Position, String> {
 /// Parses a position for a command in which shifts count from the end.
 pub(crate) fn log_position(text: &str) -> Result<Position, String> {
     if text.starts_with('+') { Err("a shift counts back from the end, as in -10".to_owned()) } else { position(text) }
+}
+
+/// Refuses a Unix time that lacks its `@`. `reached` has the offset that the position leads to in each partition.
+pub(crate) fn check_offset(position: Position, mut reached: impl Iterator<Item = i64>) -> anyhow::Result<()> {
+    if let Position::Offset(offset) = position
+        && is_recent_time(offset, SystemClock::new().wall_ms())
+        && reached.any(|reached| reached < offset)
+    {
+        return Err(crate::exit::usage(format!(
+            "offset {offset} is beyond the end, and looks like a Unix time; write @{offset} for that time, or `end`"
+        )));
+    }
+    Ok(())
+}
+
+fn is_recent_time(number: i64, now_ms: i64) -> bool {
+    [number, number.saturating_mul(1000)]
+        .iter()
+        .any(|time_ms| (now_ms - 10 * YEAR_MS..now_ms + YEAR_MS).contains(time_ms))
 }
 
 /// Parses a fixed time. An age would name another time when the command is repeated.

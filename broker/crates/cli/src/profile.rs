@@ -14,7 +14,7 @@ use goatq_protocol::properties;
 use goatq_security::{Properties, providers};
 use serde_json::json;
 
-use crate::connect::{ClientArgs, variable};
+use crate::connect::{ClientArgs, SERVERS, overruling_variable, variable};
 use crate::exit::usage;
 use crate::parse;
 use crate::table::{Table, optional};
@@ -22,7 +22,6 @@ use crate::table::{Table, optional};
 const EXTENSION: &str = "properties";
 /// Holds the name of the default profile.
 const DEFAULT_FILE: &str = "default";
-const SERVERS: &str = "bootstrap.servers";
 /// `show` hides all other values, except the paths of files.
 const PUBLIC_KEYS: [&str; 6] =
     [SERVERS, "client.id", "security.protocol", "sasl.mechanism", "sasl.username", "ssl.truststore.type"];
@@ -85,6 +84,13 @@ pub(crate) fn default_name() -> anyhow::Result<Option<String>> {
     Ok(Some(name.trim().to_owned()).filter(|name| !name.is_empty()))
 }
 
+/// Returns the name and the brokers of the default profile, if it can be read.
+pub(crate) fn default_servers() -> Option<(String, String)> {
+    let name = default_name().ok()??;
+    let servers = read(&name).ok()?.remove(SERVERS)?;
+    Some((name, servers))
+}
+
 fn read(name: &str) -> anyhow::Result<Properties> {
     let path = existing_path(name)?;
     let parse = || anyhow::Ok(properties::parse(&providers::read_file(&path)?)?);
@@ -116,7 +122,14 @@ pub fn run(args: &ClientArgs, command: &ProfileCommand) -> anyhow::Result<ExitCo
         ProfileCommand::Use { name, .. } => {
             name.as_deref().map(existing_path).transpose()?;
             set_default(name.as_deref())?;
-            let text = name.as_ref().map(|name| format!("Commands now use profile {name}."));
+            let overruling = name.as_deref().and_then(overruling_variable);
+            if let Some(variable) = overruling {
+                eprintln!("goatq: warning: {variable} overrules the default profile; run `unset {variable}`");
+            }
+            let text = name.as_ref().map(|name| match overruling {
+                Some(_) => format!("Profile {name} is the default, but commands in this shell do not use it."),
+                None => format!("Commands now use profile {name}."),
+            });
             args.finish(&json!({ "default": name }), || text.unwrap_or("No profile is the default.".to_owned()))
         }
         ProfileCommand::Delete { name } => delete(args, name),

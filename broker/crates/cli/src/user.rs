@@ -121,6 +121,9 @@ pub async fn run(admin: &Admin, args: &ClientArgs, command: &UserCommand) -> any
             return args.finish(&users, || table(&users));
         }
         UserCommand::Create { credentials, if_not_exists, update } => {
+            if *update {
+                args.check_target()?;
+            }
             let name = &credentials.name;
             match admin.users().await?.into_iter().find(|user| user.name == *name) {
                 Some(_) if *if_not_exists => (name, "exists"),
@@ -132,6 +135,7 @@ pub async fn run(admin: &Admin, args: &ClientArgs, command: &UserCommand) -> any
             }
         }
         UserCommand::Update(credentials) => {
+            args.check_target()?;
             let current = admin.user(&credentials.name).await?;
             (&credentials.name, credentials.store(admin, Some(current)).await?)
         }

@@ -120,6 +120,26 @@ pub struct Key {
     pub doc: &'static str,
 }
 
+/// A row's scope: whether the key is dynamic, and whether its value travels to other clusters.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RowScope {
+    /// Static, so it stays with its node.
+    ReadOnly,
+    /// Dynamic. It travels with its resource.
+    Cluster,
+    /// Dynamic. It names this cluster's brokers or places, so no backup, mirror or comparison covers it.
+    Site,
+}
+
+impl RowScope {
+    pub(crate) const fn update_mode(self) -> Scope {
+        match self {
+            Self::ReadOnly => Scope::ReadOnly,
+            Self::Cluster | Self::Site => Scope::Cluster,
+        }
+    }
+}
+
 /// Defines a key table. Each row gives the name, type, default, importance, scope, valid values, status and
 /// documentation.
 macro_rules! keys {
@@ -130,11 +150,12 @@ macro_rules! keys {
             kind: $crate::key::Kind::$kind,
             default: $default,
             importance: $crate::key::Importance::$importance,
-            scope: $crate::key::Scope::$scope,
+            scope: $crate::key::RowScope::$scope.update_mode(),
             valid: $valid,
             status: $crate::key::Status::$status,
             doc: $doc,
         }),*];
+        pub(crate) const SCOPES: &[(&str, $crate::key::RowScope)] = &[$(($name, $crate::key::RowScope::$scope)),*];
     };
 }
 pub(super) use keys;

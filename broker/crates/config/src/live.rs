@@ -1,6 +1,7 @@
 //! A running node's configuration: static settings plus dynamic configs.
 
 mod diagnose;
+mod unusable;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,12 +33,14 @@ struct Current {
     config: Arc<BrokerConfig>,
     /// Settings for groups with no overrides.
     groups: GroupSettings,
+    /// Why stored dynamic configs are not in effect, by name.
+    unusable: BTreeMap<String, String>,
 }
 
 impl Current {
     fn new(settings: &Settings, dynamic: Dynamic, config: Arc<BrokerConfig>) -> Self {
         let groups = GroupSettings::build(&BTreeMap::new(), &Layers { settings, dynamic: &dynamic });
-        Self { dynamic: Arc::new(dynamic), config, groups }
+        Self { dynamic: Arc::new(dynamic), config, groups, unusable: BTreeMap::new() }
     }
 }
 
@@ -127,13 +130,13 @@ impl LiveConfig {
     /// Returns `deleted.topic.retention.ms`.
     #[doc(hidden)]
     pub fn deleted_topic_retention_ms(&self) -> i64 {
-        self.setting("deleted.topic.retention.ms").unwrap_or(0)
+        self.keeps_for_ms("deleted.topic.retention.ms")
     }
 
     /// Returns how long an undeleted topic ignores `retention.ms`.
     #[doc(hidden)]
     pub fn undelete_grace_ms(&self) -> i64 {
-        self.setting("undeleted.topic.grace.ms").unwrap_or(0)
+        self.keeps_for_ms("undeleted.topic.grace.ms")
     }
 
     /// Returns the number of network threads that the node starts, which limits a dynamic `num.network.threads`.
@@ -201,10 +204,14 @@ impl LiveConfig {
     pub fn apply(&self, mut dynamic: Dynamic) -> Result<Arc<BrokerConfig>, ConfigErrors> {
         self.settings.references.resolve_dynamic(&mut dynamic).map_err(|problem| ConfigErrors(vec![problem]))?;
         let config = Arc::new(build(&self.settings, &dynamic, &self.machine)?);
-        warn_about_ignored_keys(&self.dynamic(), &dynamic);
-        *self.current.write() = Current::new(&self.settings, dynamic, config.clone());
-        self.changes.send_replace(());
+        self.publish(dynamic, config.clone(), BTreeMap::new());
         Ok(config)
+    }
+
+    fn publish(&self, dynamic: Dynamic, config: Arc<BrokerConfig>, unusable: BTreeMap<String, String>) {
+        warn_about_ignored_keys(&self.dynamic(), &dynamic);
+        *self.current.write() = Current { unusable, ..Current::new(&self.settings, dynamic, config) };
+        self.changes.send_replace(());
     }
 
     /// Subscribes to dynamic config changes.
@@ -240,6 +247,11 @@ impl LiveConfig {
     pub fn topic(&self, overrides: Option<&BTreeMap<String, String>>) -> Arc<TopicConfig> {
         let none = BTreeMap::new();
         let overrides = overrides.unwrap_or(&none);
-        Arc::new(self.with_layers(|layers| TopicConfig::build(overrides, layers)))
+        let current = self.current.read();
+        let mut config = TopicConfig::build(overrides, &Layers { settings: &self.settings, dynamic: &current.dynamic });
+        if !unusable::knows_retention(overrides, &current.unusable) {
+            unusable::keep_all(&mut config);
+        }
+        Arc::new(config)
     }
 }

@@ -3,7 +3,7 @@
 //! A mechanism's login modules come from the first of these that has one: `listener.name.X.MECHANISM.sasl.jaas.config`
 //! or else `sasl.jaas.config`; and the JAAS file's section `x.KafkaServer` or else `KafkaServer`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -85,6 +85,15 @@ fn sasl_listeners(config: &BrokerConfig) -> impl Iterator<Item = &Listener> {
 fn is_internal(config: &BrokerConfig, listener: &str) -> bool {
     config.quorum.listener_names.iter().any(|name| name == listener)
         || (listener == config.network.inter_broker_listener && !config.quorum.is_standalone(config.identity.node_id))
+}
+
+/// The users of a node's static config.
+#[derive(Debug, Default)]
+pub struct ConfiguredUsers {
+    /// The logins of the nodes themselves. Each cluster has its own passwords for them.
+    pub nodes: BTreeSet<String>,
+    /// Those of the options `user_NAME`.
+    pub listed: BTreeSet<String>,
 }
 
 /// The settings of one mechanism on one listener.
@@ -242,6 +251,28 @@ fn load(layers: &Layers<'_>, config: &BrokerConfig, is_check: bool) -> Result<Sa
 
 #[doc(hidden)]
 impl LiveConfig {
+    /// Returns the users that this node's login modules name. Blocks.
+    pub fn configured_users(&self) -> ConfiguredUsers {
+        let config = self.current();
+        let mut users = ConfiguredUsers::default();
+        users.nodes.extend(config.security.first_user.iter().map(|(name, _)| name.clone()));
+        let between_nodes: Vec<_> =
+            config.quorum.listener_names.iter().chain([&config.network.inter_broker_listener]).collect();
+        for listener in sasl_listeners(&config).map(|it| &it.name).chain(between_nodes.iter().copied()) {
+            let mut mechanisms = self.sasl_mechanisms(listener);
+            mechanisms.push(self.peer_mechanism(listener).1);
+            for mechanism in &mechanisms {
+                // A node does not start if it cannot read a module that it uses.
+                let Ok(entry) = self.with_layers(|layers| Entry::read(layers, listener, mechanism)) else { continue };
+                users
+                    .nodes
+                    .extend(entry.own_user().filter(|_| between_nodes.contains(&listener)).map(|(name, _)| name));
+                users.listed.extend(entry.modules.iter().flat_map(listed_users).map(|(name, _)| name));
+            }
+        }
+        users
+    }
+
     /// Loads the JAAS file, key sets and keytabs. Blocks.
     pub fn load_sasl(&self) -> Result<SaslConfig, InvalidValue> {
         self.with_layers(|layers| load(layers, &self.current(), false))

@@ -19,7 +19,7 @@ mod topic;
 mod topics;
 mod transactions;
 
-use super::key::Key;
+use super::key::{Key, RowScope};
 pub use automatic::automatic_default;
 
 const ALWAYS_VERIFIED: &str = "Transactional writes are always verified with the coordinator, because a hanging transaction would block \
@@ -85,6 +85,27 @@ const BROKER: &[(&str, &[Key])] = &[
     ("Metrics and other services", process::KEYS),
 ];
 
+/// The scopes of all rows.
+const SCOPES: &[&[(&str, RowScope)]] = &[
+    balancer::SCOPES,
+    cleaner::SCOPES,
+    group::SCOPES,
+    groups::SCOPES,
+    identity::SCOPES,
+    log::SCOPES,
+    network::SCOPES,
+    newer_groups::SCOPES,
+    process::SCOPES,
+    replication::SCOPES,
+    security::SCOPES,
+    tiering::SCOPES,
+    tls::SCOPES,
+    topic::SCOPES,
+    topics::SCOPES,
+    transactions::SCOPES,
+    crate::client_metrics::SCOPES,
+];
+
 /// Groups of broker keys that express one setting in different units. The first one that is set wins.
 const UNIT_SYNONYMS: &[&[&str]] = &[
     &["log.retention.ms", "log.retention.minutes", "log.retention.hours"],
@@ -128,6 +149,12 @@ pub fn broker_subjects() -> &'static [(&'static str, &'static [Key])] {
 /// Looks up a broker key by name.
 pub fn broker_key(name: &str) -> Option<&'static Key> {
     BROKER.iter().find_map(|(_, keys)| keys.binary_search_by(|key| key.name.cmp(name)).ok().map(|index| &keys[index]))
+}
+
+/// Returns whether a dynamic config belongs to its cluster, so that no backup, mirror or comparison covers it.
+#[doc(hidden)]
+pub fn is_site_key(name: &str) -> bool {
+    SCOPES.iter().copied().flatten().any(|(key, scope)| *scope == RowScope::Site && *key == name)
 }
 
 /// Returns all topic keys, sorted by name.

@@ -457,3 +457,45 @@ fn group_overrides_respect_broker_bounds() {
     assert_eq!((plain.sharers.heartbeat_interval_ms, plain.sharers.session_timeout.as_secs()), (6_000, 45));
     assert_eq!((own.sharers.session_timeout.as_secs(), own.share.max_deliveries), (50, 5));
 }
+
+#[test]
+fn an_unusable_dynamic_config_affects_only_itself() {
+    const PASSWORD: &str = "listener.name.ssl.ssl.keystore.password";
+    let live = Arc::new(live(&[]).unwrap());
+    live.apply_usable(Dynamic { cluster: map(&[("log.roll.ms", "5000")]), ..Dynamic::default() });
+    let cluster = map(&[
+        ("log.retention.ms", "77"),
+        ("log.roll.ms", "0"),
+        ("max.connections.per.ip", "0"),
+        ("max.connections.per.ip.overrides", "127.0.0.1:5"),
+    ]);
+    let broker = map(&[(PASSWORD, "goatq-encrypted:1:lost"), ("log.retention.bytes", "88")]);
+    live.apply_usable(Dynamic { cluster, broker: broker.clone() });
+    assert_eq!(Vec::from_iter(live.unusable().into_keys()), [PASSWORD, "log.roll.ms"]);
+    let log = &live.topic(None).log;
+    assert_eq!((log.retention_ms, log.retention_bytes, log.segment_ms), (77, 88, 5000));
+    assert_eq!(live.current().network.max_connections_per_ip, 0);
+
+    let validator = validator::TableValidator::new(live.clone());
+    validator.validate(&ConfigResource::broker(1), &broker, &["log.retention.bytes"]).unwrap();
+    validator.validate(&ConfigResource::broker(1), &broker, &[PASSWORD]).unwrap_err();
+    live.apply_usable(Dynamic::default());
+    assert!(live.unusable().is_empty());
+}
+
+#[test]
+fn unknown_retention_deletes_nothing() {
+    let live = live(&[("log.retention.bytes", "9")]).unwrap();
+    let limits = |overrides: &[(&str, &str)]| {
+        let log = &live.topic(Some(&map(overrides))).log;
+        (log.retention_ms, log.retention_bytes, log.min_compaction_lag_ms)
+    };
+    for key in ["retention.ms", "retention.bytes", "cleanup.policy", "min.compaction.lag.ms"] {
+        assert_eq!(limits(&[(key, "forever")]), (-1, -1, i64::MAX), "{key}");
+    }
+    let cluster = map(&[("log.retention.ms", "forever"), ("deleted.topic.retention.ms", "forever")]);
+    live.apply_usable(Dynamic { cluster, ..Dynamic::default() });
+    assert_eq!(limits(&[]), (-1, -1, i64::MAX));
+    assert_eq!(limits(&[("retention.ms", "5")]), (5, 9, 0));
+    assert_eq!(live.deleted_topic_retention_ms(), i64::MAX);
+}

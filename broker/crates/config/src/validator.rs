@@ -159,11 +159,14 @@ impl TableValidator {
             }
             check_value(key, values.get(*changed).map(String::as_str).unwrap_or_default())?;
         }
+        // A password whose key is lost blocks no other change.
+        let mut values = values.clone();
+        values.retain(|key, value| changed.contains(&key.as_str()) || self.config.keyring().reveal(key, value).is_ok());
         let mut dynamic = Dynamic::clone(&self.config.dynamic());
         if name.is_empty() {
-            dynamic.cluster = values.clone();
+            dynamic.cluster = values;
         } else {
-            dynamic.broker = values.clone();
+            dynamic.broker = values;
         }
         self.config.check(&dynamic).map_err(|errors| InvalidConfig(errors.to_string()))
     }

@@ -48,6 +48,8 @@ pub(crate) struct Copied {
     pub(crate) problems: Vec<String>,
     /// Where this cluster differs from the source on purpose.
     pub(crate) notes: Vec<String>,
+    /// What would not work after a promotion. The status counts these as problems, but they prevent no promotion.
+    pub(crate) defects: Vec<String>,
 }
 
 impl Mirrors {
@@ -96,6 +98,7 @@ impl Mirrors {
                 Ok(copied) => {
                     all.problems.extend(copied.problems);
                     all.notes.extend(copied.notes);
+                    all.defects.extend(copied.defects);
                 }
                 Err(error) => all.problems.push(format!("cannot copy {what}: {error}")),
             }

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use goatq_auth::access_keys::AccessKey;
+use goatq_auth::keyring::KeyringError;
 use goatq_controller::decide::mirrors::copied_settings;
 use goatq_controller::decide::mirrors::reversal::promoted_mirrors;
 use goatq_controller::decide::sqs::{SqsSubject, SwapError, SwapSqsValue};
@@ -83,7 +84,7 @@ impl Mirrors {
                     plan.keys.extend((!exists).then(|| key.creation(id)));
                     plan.keys.push(mark(image, id, Some(mirror_id)));
                 }
-                Err(error) => note(id, &error.to_string()),
+                Err(error) => plan.defects.push(format!("access key {id} does not follow the source: {error}")),
             }
         }
         for (id, key) in AccessKey::all(image).filter(|(id, _)| !source.contains_key(*id)) {
@@ -98,6 +99,10 @@ impl Mirrors {
                 plan.keys.extend(AccessKey::revocation(image, id));
             }
         }
+        let unusable =
+            AccessKey::unusable(image, self.config.keyring()).into_iter().filter(|id| source.contains_key(id));
+        plan.defects
+            .extend(unusable.map(|id| format!("access key {id} does not work here: {}", KeyringError::MissingKey)));
         let obsolete = marks.iter().filter(|(id, mirror)| !known.contains(*mirror) && !source.contains_key(**id));
         plan.keys.extend(obsolete.map(|(id, _)| *id).chain(ended).map(|id| mark(image, id, None)));
     }

@@ -176,7 +176,10 @@ impl Mirrors {
 
     /// Creates the source's ACLs, and deletes the copies of those that it no longer has.
     pub(crate) async fn copy_acls(&self, link: &Link, source: &SourceMetadata) -> Result<Copied, MirrorError> {
-        let (_, AclSteps { pinned, changes, effects, notes }) = self.survey_acls(link, source).await?;
+        let (found, AclSteps { pinned, changes, effects, mut notes }) = self.survey_acls(link, source).await?;
+        if !found.acls.is_empty() && self.config.current().security.access.is_none() {
+            notes.push("the ACLs have no effect until this cluster sets authorizer.class.name".to_owned());
+        }
         let applied = async {
             for acls in pinned.chunks(ACLS_PER_REQUEST) {
                 self.controller.submit(CreateAcls { acls: acls.to_vec() }).await?.map_err(MirrorError::invalid)?;
@@ -188,7 +191,7 @@ impl Mirrors {
         for (acl, add) in effects.iter().filter(|(acl, add)| image.acls.contains(acl) == *add) {
             self.audit(link, &AccessChange::acl(acl, *add));
         }
-        applied.map(|()| Copied { problems: Vec::new(), notes })
+        applied.map(|()| Copied { notes, ..Copied::default() })
     }
 
     pub(crate) async fn change_acls(&self, mirror_id: Uuid, mut changes: Vec<(Acl, bool)>) -> Result<(), MirrorError> {

@@ -89,7 +89,7 @@ async fn quotas(link: &Link, source: &SourceMetadata) -> Result<Option<String>, 
 
 impl Mirrors {
     /// Surveys the source and, unless the command only validates, creates the mirror.
-    pub async fn create(&self, mut command: CreateMirror) -> Result<Survey, MirrorError> {
+    pub async fn create(&self, mut command: CreateMirror, caller: &str) -> Result<Survey, MirrorError> {
         validate(&mut command.mirror, &self.config)?;
         if !self.applied.image().features.allows(Gate::Mirrors) {
             // The active controller may be too old to know the command.
@@ -104,8 +104,18 @@ impl Mirrors {
         let link = Link::new(self, Arc::new(command.mirror.clone()))?;
         let source = link.refresh().await?;
         command.mirror.source_cluster_id = source.cluster_id.clone();
-        let survey = Box::pin(self.survey(&link, &source)).await?;
-        self.store(command).await.map(|()| survey)
+        let mut survey = Box::pin(self.survey(&link, &source)).await?;
+        let handover = Box::pin(self.plan_rebuild(&link, &source, caller, &mut survey.warnings)).await?;
+        let is_dry_run = command.validate_only;
+        self.store(command).await?;
+        if !is_dry_run && !handover.is_empty() {
+            let taken = async { self.hand_over(self.find(&link.mirror.name)?.id, handover).await };
+            Box::pin(taken).await.map_err(|error| {
+                let remedy = "Delete it with --delete-topics, and create it again.";
+                MirrorError::invalid(format!("The mirror could not take over the earlier copies: {error}. {remedy}"))
+            })?;
+        }
+        Ok(survey)
     }
 
     /// Stores a mirror's settings, and encrypts its secrets if the cluster can.
@@ -195,7 +205,7 @@ impl Mirrors {
     async fn add_settings(&self, survey: &mut Survey, link: &Link, source: &SourceMetadata) -> Result<(), MirrorError> {
         let plan = self.survey_settings(link, source).await?;
         survey.access_changes.extend(plan.described());
-        survey.warnings.extend(plan.notes);
+        survey.warnings.extend([plan.defects, plan.notes].concat());
         let selected = standby::selected(&link.mirror);
         survey.copies = selected.iter().map(|(word, _)| (*word).to_owned()).collect();
         let lacks = |kind| selected.iter().all(|(_, copied)| *copied != kind);

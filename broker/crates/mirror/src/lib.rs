@@ -12,6 +12,7 @@
 //! 7. A leader records the offsets that the source deleted too early before its log passes them.
 //! 8. A mirror does not change who has access to a promoted topic, and audits every change of access.
 //! 9. A [reversed](reverse) mirror copies nothing until it has set aside all that the source lacks.
+//! 10. A mirror changes neither the logins of this cluster's nodes, nor a config that names its brokers or places.
 //!
 //! The other parts of mirrors:
 //!
@@ -34,11 +35,13 @@ mod create;
 mod cursor;
 mod fetcher;
 mod gaps;
+mod handover;
 mod link;
 mod offsets;
 mod promote;
 mod queues;
 mod readers;
+mod rebuild;
 pub mod restore;
 mod reverse;
 pub mod safety;
@@ -60,7 +63,7 @@ use goatq_auth::owners::Owners;
 use goatq_cluster::auto_create::AutoCreate;
 use goatq_cluster::inter_broker::InterBrokerClient;
 use goatq_cluster::metadata::applied::AppliedMetadata;
-use goatq_config::LiveConfig;
+use goatq_config::{ConfiguredUsers, LiveConfig};
 use goatq_controller::Controller;
 use goatq_controller::decide::mirrors::reversal::Origin;
 use goatq_controller::decide::mirrors::{ChangeMirror, MirrorChange};
@@ -78,6 +81,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use goatq_coordinator_host::group::GroupCoordinator;
+use goatq_coordinator_host::txn::TxnCoordinator;
 use goatq_queues::Shares;
 use goatq_rpc::mirror::{MirrorCall, MirrorError, VERSION};
 use link::Link;
@@ -111,6 +115,8 @@ pub struct Mirrors {
     pub directories: Arc<Directories>,
     pub groups: Arc<GroupCoordinator>,
     pub shares: Arc<Shares>,
+    pub txns: Arc<TxnCoordinator>,
+    pub users: ConfiguredUsers,
     pub auto_create: AutoCreate,
     pub peers: InterBrokerClient,
     pub transport: Transport,

@@ -208,7 +208,7 @@ async fn copy_topics_and_acls(mirrors: &Mirrors, link: &Link) {
             topics = mirrors.copy_topics(link, &metadata, None).await;
         }
         link.set_problems("copy topics", topics);
-        link.set_problems("copy ACLs", Ok(access.problems));
+        link.set_problems("copy ACLs", Ok([access.problems, access.defects].concat()));
         *link.notes.lock() = shortened(access.notes);
         sleep(SYNC_INTERVAL).await;
     }

@@ -265,7 +265,7 @@ impl Attempt<'_> {
         let access = self.mirrors.copy_access(self.link, &source).await;
         require_none(access.problems)?;
         require_none(self.mirrors.copy_topics(self.link, &source, self.only).await?)?;
-        Ok((source, access.notes))
+        Ok((source, [access.defects, access.notes].concat()))
     }
 
     /// Requires that each leader has compared its log with the source's current leader, and has committed all of it.

@@ -11,9 +11,11 @@ use goatq_cluster::auto_create::default_replication_factor;
 use goatq_cluster::replica::in_sync::low_watermark;
 use goatq_config::describe;
 use goatq_config::internal_topic::InternalTopic;
+use goatq_config::table::is_site_key;
 use goatq_config::validator::TableValidator;
 use goatq_controller::decide::ConfigValidator;
 use goatq_controller::decide::configs::{ConfigChange, ConfigOperation};
+use goatq_controller::decide::mirrors::reversal::Circumstances;
 use goatq_controller::decide::mirrors::{CreateMirror, MirrorChange, MirrorChangeError};
 use goatq_controller::decide::remote::ChangeRemoteLog;
 use goatq_controller::decide::topics::{CreateTopics, NewTopic};
@@ -28,7 +30,8 @@ use goatq_rpc::restore::{Append, BeginRestore, Begun, TopicDescription};
 
 use super::cursor::{Cursor, LocalLog};
 use super::link::shortened;
-use super::topics::{INHERITED_KEYS, LOCAL_KEYS, creation_chunks};
+use super::schemas::id_floor;
+use super::topics::{INHERITED_KEYS, creation_chunks};
 use super::{Mirrors, PEER_WAIT};
 
 /// Stands in for the source's cluster id, because a cluster may restore its own backup.
@@ -93,7 +96,7 @@ impl Mirrors {
         });
         let descriptions = topics.map(|topic| {
             let mut configs = image.config(&ConfigResource::topic(&*topic.name)).cloned().unwrap_or_default();
-            configs.retain(|key, _| !LOCAL_KEYS.contains(&key.as_str()));
+            configs.retain(|key, _| !is_site_key(key));
             TopicDescription {
                 name: topic.name.to_string(),
                 id: topic.id,
@@ -295,7 +298,12 @@ impl Mirrors {
     }
 
     /// Makes all topics of a restore writable at once, and removes the restore.
-    pub async fn finish_restore(&self, name: &str, topics: Vec<(Uuid, Vec<i32>)>) -> Result<(), MirrorError> {
+    pub async fn finish_restore(
+        &self,
+        name: &str,
+        topics: Vec<(Uuid, Vec<i32>)>,
+        skips_schema_ids: bool,
+    ) -> Result<(), MirrorError> {
         let Some(mirror) = self.find(name).ok().filter(|mirror| is_restore(mirror)) else {
             let known = &self.applied.image().topics;
             let has_finished =
@@ -303,7 +311,19 @@ impl Mirrors {
             return has_finished.then_some(()).ok_or_else(|| MirrorError::unavailable("the restore was discarded"));
         };
         if !mirror.promoted {
-            self.change(mirror.id, MirrorChange::Promote { topics, whole: true }).await?;
+            let promotion = if skips_schema_ids && self.applied.image().features.allows(Gate::MirrorReversal) {
+                let now_ms = self.clock.wall_ms();
+                let circumstances = Circumstances {
+                    now_ms,
+                    is_forced: true,
+                    schema_id_floor: Some(id_floor(now_ms)),
+                    copied: BTreeMap::new(),
+                };
+                MirrorChange::PromoteReversibly { topics, whole: true, circumstances }
+            } else {
+                MirrorChange::Promote { topics, whole: true }
+            };
+            self.change(mirror.id, promotion).await?;
         }
         self.change(mirror.id, MirrorChange::Delete { topics: false }).await.map(drop)
     }

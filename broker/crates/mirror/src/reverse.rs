@@ -3,15 +3,17 @@
 //! A reversal makes this cluster look as if a mirror had copied it and then paused. The ordinary mirror does the rest.
 //!
 //! 1. The new mirror gets the promoted one's selection, so it changes only what the other cluster has had a copy of.
-//! 2. [`topics`] keeps the common history, and sets aside the rest.
+//! 2. [`topics`] keeps the common history, and sets aside the rest. It looks again once the topics are read-only.
 //! 3. [`access`] hands the ACLs, users, keys, quotas and queues over to the mirror.
-//! 4. [`offsets`] replaces the groups' offsets, which may refer to records that were set aside.
+//! 4. [`transactions`] aborts those that were left open here.
+//! 5. [`offsets`] replaces the groups' offsets, which may refer to records that were set aside.
 //!
 //! The mirror waits until all steps are done. Each can be repeated.
 
 mod access;
 mod offsets;
 mod topics;
+mod transactions;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,7 +21,7 @@ use std::sync::Arc;
 use bytestring::ByteString;
 use futures_util::future::BoxFuture;
 use goatq_config::schemas::TOPIC as SCHEMAS;
-use goatq_controller::decide::mirrors::reversal::{Origin, promoted_mirrors};
+use goatq_controller::decide::mirrors::reversal::{Origin, UNFINISHED, promoted_mirrors, unreadable_promotions};
 use goatq_controller::decide::mirrors::{CreateMirror, MirrorChange, MirrorChangeError, copied_acls, copied_settings};
 use goatq_controller::format::Gate;
 use goatq_controller::image::{ConfigKind, ConfigResource, MetadataImage, TopicImage};
@@ -38,7 +40,6 @@ use super::{Mirrors, access_keys, standby};
 const REVERSES: &str = "goatq.reverses";
 /// Present if the reversal has set aside schemas that the source lacks.
 const DROPPED_SCHEMAS: &str = "goatq.reverses.dropped.schemas";
-const UNFINISHED: &str = "goatq.reverses.unfinished";
 const LOST_SCHEMAS: &str = "this cluster has schemas that the source lacks. Records that use them will not decode, or, \
                             unless the source's promotion was forced, may decode with another schema of the same id";
 
@@ -97,6 +98,29 @@ fn settings(given: MirrorRecord, promoted: &PromotedMirror) -> MirrorRecord {
     mirror
 }
 
+/// A promotion that cannot be read would pass for one that copied nothing, or that never happened.
+fn check_readable(image: &MetadataImage) -> Result<(), MirrorError> {
+    let remedy = "follow \"Without a reversal\" in docs/operate/standby.md";
+    let refusal = note("the metadata of a promotion is unreadable", &unreadable_promotions(image), remedy);
+    refusal.map_or(Ok(()), |refusal| Err(MirrorError::invalid(refusal)))
+}
+
+/// Records that schemas are set aside, if `report` or an earlier attempt says so.
+fn note_dropped_schemas(mirror: &mut MirrorRecord, report: &mut Reversal, were_dropped: bool) {
+    if !has_dropped_schemas(mirror) && (were_dropped || report.diverged.iter().any(|it| it.topic == SCHEMAS)) {
+        mirror.properties.push(SourceProperty { key: DROPPED_SCHEMAS.into(), value: ByteString::new() });
+        report.warnings.insert(0, LOST_SCHEMAS.to_owned());
+    }
+}
+
+/// Adds what producers wrote between the plan and the moment when the topics became read-only.
+fn add_late(report: &mut Reversal, late: Reversal) {
+    report.kept = late.kept;
+    report.copied = late.copied;
+    report.set_aside.extend(late.set_aside);
+    report.diverged.extend(late.diverged);
+}
+
 impl Mirrors {
     /// Responds to [`MirrorCall::Promoted`].
     pub fn describe_promoted(&self, name: &str) -> Result<PromotedMirror, MirrorError> {
@@ -104,6 +128,7 @@ impl Mirrors {
         if self.find(name).is_ok_and(|mirror| !mirror.promoted) {
             return Err(MirrorError::invalid(format!("its mirror {name} is still running. Promote all of it first.")));
         }
+        check_readable(&image)?;
         let Some(settings) = promoted_mirrors(&image).find(|mirror| mirror.name == name) else {
             let known: Vec<_> = promoted_mirrors(&image).map(|mirror| mirror.name).collect();
             let message = format!(
@@ -171,12 +196,7 @@ impl Mirrors {
             let topics = self.plan_reclaiming(&link, &source, &promoted, &mut report).await?;
             let access = self.plan_handover(&link, &source, &promoted, principal, &mut report).await?;
             report.not_copied.extend(StateKind::left_behind(StateKind::in_mirror));
-            if report.diverged.iter().any(|it| it.topic == SCHEMAS)
-                || earlier.as_deref().is_some_and(has_dropped_schemas)
-            {
-                mirror.properties.push(SourceProperty { key: DROPPED_SCHEMAS.into(), value: ByteString::new() });
-                report.warnings.insert(0, LOST_SCHEMAS.to_owned());
-            }
+            note_dropped_schemas(&mut mirror, &mut report, earlier.as_deref().is_some_and(has_dropped_schemas));
             report.warnings = shortened(report.warnings);
             authorize(&report)?;
             if validate_only {
@@ -188,6 +208,15 @@ impl Mirrors {
             self.store(CreateMirror { mirror: mirror.clone(), replace: true, validate_only }).await?;
             let mirror_id = self.find(&mirror.name)?.id;
             self.reclaim(mirror_id, &topics).await?;
+            let mut late = Reversal { source_cluster_id: source.cluster_id.clone(), ..Reversal::default() };
+            let topics = self.plan_again(self.find(&mirror.name)?, &promoted, &mut late).await?;
+            if !late.diverged.is_empty() {
+                authorize(&late)?;
+                add_late(&mut report, late);
+                note_dropped_schemas(&mut mirror, &mut report, false);
+                self.store(CreateMirror { mirror: mirror.clone(), replace: true, validate_only }).await?;
+                self.reclaim(mirror_id, &topics).await?;
+            }
             self.hand_over(mirror_id, access).await?;
             self.reset_offsets(mirror_id, topics.ends).await?;
             mirror.properties.retain(|property| property.key != UNFINISHED);
@@ -202,6 +231,7 @@ impl Mirrors {
             let former = &promoted.source_cluster_id;
             return Err(MirrorError::invalid(format!("That mirror copied cluster {former}. Run the command there.")));
         }
+        check_readable(&image)?;
         // After a forced promotion, the applications may have stayed on the source.
         let origins = Origin::all(&image);
         let was_planned = |own: &MirrorRecord| origins.values().any(|it| it.mirror_id == own.id && !it.is_forced);

@@ -111,6 +111,8 @@ pub(crate) struct SettingsPlan {
     /// The changes to access keys, in order.
     pub(crate) keys: Vec<SwapSqsValue>,
     pub(crate) notes: Vec<String>,
+    /// What would not work after a promotion.
+    pub(crate) defects: Vec<String>,
 }
 
 impl SettingsPlan {
@@ -167,9 +169,7 @@ pub(crate) async fn read(link: &Link, source: &SourceMetadata) -> Result<Wanted,
 
 impl Mirrors {
     pub(crate) fn is_super_user(&self, principal: &str) -> bool {
-        self.config.with_layers(|layers| {
-            layers.value("super.users").unwrap_or_default().split(';').any(|it| it.trim() == principal)
-        })
+        self.super_users().contains(principal)
     }
 
     /// Returns why the mirror must not change a resource, if it must not.
@@ -220,6 +220,8 @@ impl Mirrors {
                 let is_promoted = |values| registry::topics(values).any(|it| boundary.topics.promoted.contains(it));
                 let reason = if is_promoted(&local) || is_promoted(&source) {
                     Some("it reads a promoted topic")
+                } else if resource.kind == ConfigKind::ScramUser && self.users.nodes.contains(&resource.name) {
+                    Some("this cluster's nodes log in with it")
                 } else if is_copy {
                     self.reason_to_keep(boundary, resource, !local.is_empty())
                 } else {
@@ -263,6 +265,7 @@ impl Mirrors {
         let marks = copied_settings(&image, id);
         let users = image.configs.of_kind(ConfigKind::ScramUser).map(|(user, _)| user);
         let own = users.filter(|it| wanted.covers(it) && !wanted.values.contains_key(*it) && !marks.contains_key(*it));
+        let own = own.filter(|user| !self.users.nodes.contains(&user.name));
         plan.notes.extend(own.map(|user| format!("{user} {ONLY_HERE}")));
         let left = marks.into_keys().filter(|it| !kinds.contains(&it.kind) && !is_queue(it));
         plan.notes
@@ -271,7 +274,7 @@ impl Mirrors {
     }
 
     pub(crate) async fn copy_settings(&self, link: &Link, source: &SourceMetadata) -> Result<Copied, MirrorError> {
-        let SettingsPlan { changes, keys, notes } = self.survey_settings(link, source).await?;
+        let SettingsPlan { changes, keys, notes, defects } = self.survey_settings(link, source).await?;
         // Keys go before their user, whose deletion no later round would notice.
         for key in keys {
             let change = access_keys::describe(&key);
@@ -286,6 +289,6 @@ impl Mirrors {
             let applied = changes.iter().filter(|it| *image.config(&it.resource).unwrap_or(&none) == it.after);
             applied.filter_map(describe).for_each(|change| self.audit(link, &change));
         }
-        Ok(Copied { problems, notes })
+        Ok(Copied { problems, notes, defects })
     }
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bytestring::ByteString;
 use goatq_cluster::auto_create::default_replication_factor;
 use goatq_config::schemas::TOPIC as SCHEMAS;
+use goatq_config::table::is_site_key;
 use goatq_config::tiering::is_tiering_key;
 use goatq_config::validator::TableValidator;
 use goatq_controller::decide::configs::{ConfigChange, ConfigOperation};
@@ -29,9 +30,6 @@ use super::{Mirrors, reverse};
 pub(crate) const TOPICS_PER_REQUEST: usize = 100;
 /// The `config_source` of a value that is set on the topic.
 const TOPIC_OVERRIDE: i8 = 1;
-/// Configs that name brokers, and so belong to one cluster.
-pub(crate) const LOCAL_KEYS: [&str; 2] =
-    ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
 /// Configs that decide which records a topic accepts and keeps. If the source's default differs from this cluster's,
 /// the mirror sets it on the topic.
 pub(crate) const INHERITED_KEYS: [&str; 11] = [
@@ -153,8 +151,8 @@ impl Mirrors {
                 .configs
                 .iter()
                 .any(|(key, value)| key == "cleanup.policy" && value.iter().any(|it| it.contains("compact")));
-            let tiering = configs.filter(|(key, _)| is_tiering_key(key) && !is_compacted);
-            topic.configs.extend(tiering.map(|(key, value)| (key.as_str().into(), Some(value.as_str().into()))));
+            let own = configs.filter(|(key, _)| is_site_key(key) || (is_tiering_key(key) && !is_compacted));
+            topic.configs.extend(own.map(|(key, value)| (key.as_str().into(), Some(value.as_str().into()))));
             let replicas = earlier.partition(0).map_or(0, |it| it.replicas.len()).min(image.brokers.len());
             topic.replication_factor = topic.replication_factor.max(i16::try_from(replicas).unwrap_or(1));
         }
@@ -203,10 +201,8 @@ impl Mirrors {
         let (validator, resource) =
             (TableValidator::new(self.config.clone()), ConfigResource::topic(&*described.resource_name));
         let mut wanted = Vec::new();
-        for config in described
-            .configs
-            .iter()
-            .filter(|config| !LOCAL_KEYS.contains(&&*config.name) && !is_tiering_key(&config.name))
+        for config in
+            described.configs.iter().filter(|config| !is_site_key(&config.name) && !is_tiering_key(&config.name))
         {
             let (key, Some(value)) = (&config.name, &config.value) else { continue };
             let alone = || BTreeMap::from([(key.to_string(), value.to_string())]);

@@ -67,7 +67,14 @@ pub enum BackupCall {
     /// Returns the partition's end offset, once it is committed.
     Append(Append),
     /// Adds the settings and makes the topics writable, in leader epochs above the given ones. Returns warnings.
-    Finish { name: String, topics: Vec<(Uuid, Vec<i32>)>, settings: Settings },
+    Finish {
+        name: String,
+        topics: Vec<(Uuid, Vec<i32>)>,
+        settings: Settings,
+        /// Whether records may exist whose schemas the restored registry lacks.
+        #[serde(default)]
+        skips_schema_ids: bool,
+    },
 }
 
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
@@ -99,6 +106,22 @@ pub struct ClusterDescription {
     /// The locations of earlier backups, each with the time of a complete one.
     #[serde(default)]
     pub last_backups: Vec<(String, i64)>,
+    #[serde(default)]
+    pub site: Site,
+}
+
+/// What belongs to one cluster, and what does not work in it. Comparisons need it, and no backup stores it.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Site {
+    pub brokers: usize,
+    /// The users with which the nodes log in.
+    pub node_users: BTreeSet<String>,
+    /// The users that a cluster has before a restore: those of its static config, and its operators.
+    pub first_users: BTreeSet<String>,
+    /// The ids of the access keys that the broker cannot decrypt.
+    pub unusable_keys: Vec<String>,
+    pub lacks_authorizer: bool,
 }
 
 /// The metadata that belongs to no topic or single broker. Manifests store it in this form.

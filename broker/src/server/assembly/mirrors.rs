@@ -9,6 +9,7 @@ use goatq_cluster::lost::LostBrokers;
 use goatq_cluster::metadata::applied::AppliedMetadata;
 use goatq_controller::Controller;
 use goatq_coordinator_host::group::GroupCoordinator;
+use goatq_coordinator_host::txn::TxnCoordinator;
 use goatq_mirror::{Links, Mirrors, PEER_WAIT};
 use goatq_partition::PartitionRegistry;
 use goatq_partition::directories::Directories;
@@ -21,7 +22,7 @@ pub(super) fn start(
     starting: &StartupContext,
     (controller, applied): (&Controller, &AppliedMetadata),
     (partitions, directories): (&Arc<PartitionRegistry>, &Arc<Directories>),
-    (groups, shares): (&Arc<GroupCoordinator>, &Arc<Shares>),
+    (groups, shares, txns): (&Arc<GroupCoordinator>, &Arc<Shares>, &Arc<TxnCoordinator>),
 ) -> Arc<Mirrors> {
     let config = starting.config.current();
     // A connection that closes while idle must not make Metadata report its broker as lost.
@@ -36,6 +37,8 @@ pub(super) fn start(
         directories: directories.clone(),
         groups: groups.clone(),
         shares: shares.clone(),
+        txns: txns.clone(),
+        users: starting.config.configured_users(),
         auto_create: AutoCreate::new(controller.clone(), starting.config.clone(), applied.clone()),
         peers: InterBrokerClient::new(replication::peers(&config, routing, ("mirror", PEER_WAIT))),
         transport: starting.transport.clone(),

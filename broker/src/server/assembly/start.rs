@@ -465,6 +465,7 @@ fn node(
     let lost = LostBrokers::default();
     let Coordinators { groups, txns, share_states, shares, markers, inter_broker, producer_ids } =
         coordinators::start(starting, &controller, &partitions, (&applied, &lost));
+    super::settings::watch(starting, &applied);
     Arc::new(Node {
         id: initial_config.identity.node_id,
         listing_slots: Arc::new(tokio::sync::Semaphore::new(goatq_storage::io::lanes(config.machine().cores))),
@@ -473,7 +474,7 @@ fn node(
             starting,
             (&controller, &applied),
             (&partitions, &directories),
-            (&groups, &shares),
+            (&groups, &shares, &txns),
         ),
         schemas: super::schemas::start(starting, &controller, &applied, &partitions),
         auto_create: AutoCreate::new(controller.clone(), config.clone(), applied.clone()),

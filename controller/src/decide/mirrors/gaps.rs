@@ -12,6 +12,8 @@ use crate::record::{MetadataRecord, annotation};
 
 /// Most ranges of one partition. Beyond that, the oldest two become one.
 const MAX_RANGES: usize = 8;
+/// Stands for an entry that cannot be read. As a compacted range, it stays until an operator accepts it.
+const UNKNOWN: Range<i64> = 0..i64::MAX;
 
 /// The gaps of one partition. A range does not include its end.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,7 +30,8 @@ pub struct Gaps {
 impl Gaps {
     /// Returns what the metadata holds for a partition. An entry without ranges says that the copy has begun.
     pub fn recorded(image: &MetadataImage, mirror_id: Uuid, topic_id: Uuid, partition: i32) -> Option<Self> {
-        serde_json::from_str(image.annotations().get(&subject(mirror_id), &key(topic_id, partition))?).ok()
+        let recorded = image.annotations().read(&subject(mirror_id), &key(topic_id, partition));
+        recorded.unwrap_or_else(|_| Some(Self { compacted: Some(UNKNOWN), ..Self::default() }))
     }
 
     /// Returns the offset that follows the last gap, if there is a gap.
@@ -93,6 +96,9 @@ impl Gaps {
 /// Says what the source did, as in `deleted offset(s) 2 to 5`.
 impl fmt::Display for Gaps {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.compacted == Some(UNKNOWN) {
+            return f.write_str("may have deleted any offsets (the list of gaps is unreadable)");
+        }
         let text = |range: &Range<i64>| match range.end.saturating_sub(1) {
             last if last == range.start => last.to_string(),
             last => format!("{} to {last}", range.start),

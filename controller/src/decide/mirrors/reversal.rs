@@ -10,14 +10,16 @@ use bytestring::ByteString;
 use goatq_protocol::Uuid;
 use serde::{Deserialize, Serialize};
 
-use super::{MirrorChangeError, adopt, gaps};
+use super::{MirrorChangeError, adopt, gaps, in_new_epochs, read_only};
 use crate::image::MetadataImage;
 use crate::record::{MetadataRecord, MirrorRecord, PartitionChangeRecord, annotation};
 
+/// The property of a mirror whose reversal has not ended.
+pub const UNFINISHED: &str = "goatq.reverses.unfinished";
 const PROMOTED: &str = "promoted-mirror";
 const ORIGINS: &str = "mirror-origin";
-const REWINDS: &str = "mirror-rewind";
-const SCHEMA_IDS: &str = "schema-ids";
+pub(crate) const REWINDS: &str = "mirror-rewind";
+pub(crate) const SCHEMA_IDS: &str = "schema-ids";
 const FLOOR: &str = "floor";
 /// Keeps an origin's annotation below [`MAX_VALUE_BYTES`].
 const FORKS_PER_VALUE: usize = 400;
@@ -107,6 +109,12 @@ pub fn promoted_mirrors(image: &MetadataImage) -> impl Iterator<Item = MirrorRec
     image.annotations().of(PROMOTED).filter_map(|(_, json)| serde_json::from_str(json).ok())
 }
 
+/// Names the annotations that [`promoted_mirrors`] and [`Origin::all`] skip.
+pub fn unreadable_promotions(image: &MetadataImage) -> Vec<String> {
+    let all = image.annotations();
+    [all.unreadable::<MirrorRecord>(PROMOTED), all.unreadable::<Origin>(ORIGINS)].concat()
+}
+
 /// Returns the id above which the schema registry must continue.
 pub fn schema_id_floor(image: &MetadataImage) -> Option<i32> {
     image.annotations().get(SCHEMA_IDS, FLOOR)?.parse().ok()
@@ -168,10 +176,17 @@ fn forget_obsolete(image: &MetadataImage, current: &MirrorRecord) -> Vec<Metadat
     let origins = Origin::all(image);
     let left = origins.iter().filter(|(id, _)| image.topics.any_by_id(id).is_some());
     let needed: BTreeSet<_> = left.map(|(_, origin)| origin.mirror_id).chain([current.id]).collect();
-    let mut records = remove(image, ORIGINS, |id| origins.get(&id).is_none_or(|it| !needed.contains(&it.mirror_id)));
+    let mut records = remove(image, ORIGINS, |id| {
+        image.topics.any_by_id(&id).is_none() && origins.get(&id).is_none_or(|it| !needed.contains(&it.mirror_id))
+    });
     let obsolete = promoted_mirrors(image).filter(|mirror| !needed.contains(&mirror.id));
     records.extend(obsolete.map(|mirror| annotation(PROMOTED, &mirror.name, None)));
     records
+}
+
+fn is_unfinished(image: &MetadataImage, mirror_id: Uuid) -> bool {
+    let mirror = image.topics.mirrors().mirrors.get(&mirror_id);
+    mirror.is_some_and(|mirror| mirror.properties.iter().any(|property| property.key == UNFINISHED))
 }
 
 pub(super) fn reclaim(
@@ -181,7 +196,11 @@ pub(super) fn reclaim(
 ) -> Result<Vec<MetadataRecord>, MirrorChangeError> {
     let mut records = remove(image, REWINDS, |id| image.topics.any_by_id(&id).is_none());
     for &Reclaimed { topic_id, source_topic_id, ref rewinds, behind_since_ms } in topics {
-        records.push(adopt(image, mirror_id, topic_id, source_topic_id)?);
+        records.push(match read_only(image, mirror_id, topic_id) {
+            // A producer wrote to it before it became read-only. Once the mirror copies, a rewind would be stale.
+            Some(_) if is_unfinished(image, mirror_id) => in_new_epochs(image, mirror_id, topic_id, source_topic_id)?,
+            _ => adopt(image, mirror_id, topic_id, source_topic_id)?,
+        });
         let partitions = image.topics.by_id(&topic_id).into_iter().flat_map(|topic| &topic.partitions);
         for (partition_id, partition) in (0..).zip(partitions) {
             records.extend(behind_since_ms.map(|time_ms| gaps::begin(mirror_id, topic_id, partition_id, time_ms)));

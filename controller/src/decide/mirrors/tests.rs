@@ -160,3 +160,44 @@ fn gaps_need_level_3_stay_bounded_and_go_with_their_topics() {
     cluster.change(MirrorChange::Promote { topics: vec![(a, vec![0])], whole: false }).unwrap();
     assert_eq!(cluster.image.annotations().iter().count(), 0);
 }
+
+#[test]
+fn only_an_unfinished_reversal_rewinds_a_read_only_topic() {
+    let mut cluster = Cluster::with_mirror();
+    replay(&mut cluster.image, &FormatLevelRecord { level: 4 }.into()).unwrap();
+    let topic_id = cluster.add("a").unwrap();
+    let reclaim = MirrorChange::Reclaim(vec![reversal::Reclaimed {
+        topic_id,
+        source_topic_id: Uuid::ZERO,
+        rewinds: [(0, 7)].into(),
+        behind_since_ms: None,
+    }]);
+    assert_eq!(cluster.change(reclaim.clone()), Err(MirrorChangeError::TopicsChanged));
+    let mut mirror = MirrorRecord::clone(cluster.image.topics.mirrors().by_name("m").unwrap());
+    mirror.properties.push(SourceProperty { key: reversal::UNFINISHED.into(), value: "".into() });
+    cluster.run(CreateMirror { mirror, replace: true, validate_only: false }).unwrap();
+    cluster.change(reclaim).unwrap();
+    let rewind = reversal::Rewind::of(&cluster.image, topic_id, 0).unwrap();
+    assert_eq!((rewind.offset, rewind.leader_epoch), (7, 1));
+    assert!(cluster.image.topics.by_id(&topic_id).unwrap().partition(0).unwrap().leader_epoch >= 1);
+}
+
+#[test]
+fn an_unreadable_annotation_does_not_look_absent() {
+    let mut cluster = Cluster::with_mirror();
+    replay(&mut cluster.image, &FormatLevelRecord { level: 4 }.into()).unwrap();
+    let topic_id = cluster.add("a").unwrap();
+    let mirror_id = cluster.image.topics.mirrors().by_name("m").unwrap().id;
+    let key = format!("{topic_id}/0");
+    for subject in [&*format!("mirror-gaps/{mirror_id}"), "log-start", "mirror-origin"] {
+        replay(&mut cluster.image, &crate::record::annotation(subject, &key, Some("?"))).unwrap();
+    }
+    assert_eq!(
+        crate::decide::unreadable_annotations(&cluster.image),
+        [format!("log-start/{key}"), format!("mirror-origin/{key}")]
+    );
+    let gaps = Gaps::recorded(&cluster.image, mirror_id, topic_id, 0).unwrap();
+    assert!(gaps.to_string().contains("unreadable"));
+    cluster.change(MirrorChange::Gaps(vec![(topic_id, 0, GapChange::RemoveUpTo(gaps.end().unwrap()))])).unwrap();
+    assert!(Gaps::recorded(&cluster.image, mirror_id, topic_id, 0).unwrap().is_empty());
+}

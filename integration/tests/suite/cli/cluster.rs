@@ -77,10 +77,12 @@ fn a_node_joins_is_drained_and_leaves() {
     cli.ok("cluster move t --cancel");
     assert!(!replicas().contains(&json!(5)));
 
+    cli.ok("cluster maintenance 5 --no-wait");
     let mut leaving = cli.command("cluster drain 4 5 --unregister -y").stdout(Stdio::null()).spawn().unwrap();
     fourth.terminate().unwrap();
     assert!(leaving.wait().unwrap().success());
     cli.ok("cluster unregister 4 5 -y");
+    assert_eq!(cli.json("cluster maintenance"), json!({ "maintenance": [] }));
     assert_eq!(cli.json("cluster unregister --from-id 4 -y"), json!({ "unregistered": [] }));
     assert_eq!(cli.ok("topic consume t -e"), numbers(0..100));
 

@@ -20,6 +20,7 @@ fn wait_for_leaders(cli: &Cli, topic: &str, is_right: impl Fn(&Value) -> bool) {
 fn a_broker_in_maintenance_leads_nothing_and_keeps_its_replicas() {
     let (mut cluster, cli) = start_cluster(&[]);
     cli.fails("cluster maintenance 2,3", 1, "only 1 of 3 voters");
+    assert_eq!(cli.json("cluster maintenance"), json!({ "maintenance": [] }));
     cli.ok("cluster maintenance 2,3 --end");
     cli.ok("topic create t -p 6 -r 2 -c min.insync.replicas=2");
     cli.fails("cluster maintenance 3", 1, "would refuse acks=all writes");

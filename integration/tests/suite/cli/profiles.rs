@@ -34,7 +34,7 @@ fn a_profile_holds_a_login_that_goes_to_no_other_cluster() {
     expect("topic delete t --profile dev", 5, "");
     // The plaintext listener would not understand the default profile's TLS.
     expect(&format!("topic create t -b {}", plain.bootstrap()), 0, "Created");
-    expect("topic delete t --profile dev", 2, "Profile dev: ");
+    expect("topic delete t --profile dev", 2, &format!("Cluster {} (from profile dev): ", plain.bootstrap()));
     assert_eq!(run("user list", &[("GOATQ_BOOTSTRAP_SERVER", &plain.bootstrap())]).0, 0);
     assert_eq!(run("user list", &[("GOATQ_PROFILE", "dev")]).0, 0);
     assert_eq!(run("user list", &[("GOATQ_PROFILE", "prod"), ("GOATQ_BOOTSTRAP_SERVER", &plain.bootstrap())]).0, 2);
@@ -42,4 +42,27 @@ fn a_profile_holds_a_login_that_goes_to_no_other_cluster() {
     expect("profile list", 0, "yes");
     expect("profile delete prod -y", 0, "Deleted");
     assert!(!expect("profile list", 0, "dev").contains("yes"));
+}
+
+#[test]
+fn a_destructive_command_names_its_cluster_and_refuses_to_guess() {
+    let ((node, cli), (other, _), home) = (start(), start(), tempfile::tempdir().unwrap());
+    let [here, there] = [&node, &other].map(Node::bootstrap);
+    let expect = |line: &str, variables: &[(&str, &str)], code, text: &str| {
+        let mut command = Cli { flags: String::new() }.command(line);
+        command.env("HOME", home.path()).env("GOATQ_BOOTSTRAP_SERVER", &here).envs(variables.iter().copied());
+        let output = command.output().unwrap();
+        let is_explained = String::from_utf8_lossy(&output.stderr).contains(text);
+        assert!(output.status.code() == Some(code) && is_explained, "{line}: {output:?}");
+    };
+    cli.ok("topic create t");
+    expect("topic delete t", &[], 2, &format!("Cluster {here} (from GOATQ_BOOTSTRAP_SERVER): Delete"));
+    expect(&format!("topic list -X bootstrap.servers={there}"), &[], 0, &format!("not {there} (from -X"));
+    for line in ["topic delete t -y", "topic alter t -c retention.ms=1", "cluster config set log.retention.ms=1"] {
+        expect(&format!("{line} -X bootstrap.servers={there}"), &[], 2, "overrules -X");
+        expect(line, &[("GOATQ_PROFILE", "")], 2, "GOATQ_PROFILE is empty");
+    }
+    expect(&format!("profile create other -b {there}"), &[], 0, "");
+    expect("profile use other", &[], 0, "unset GOATQ_BOOTSTRAP_SERVER");
+    expect(&format!("topic delete t -y -X bootstrap.servers={here}"), &[], 0, "(from profile other)");
 }

@@ -2,6 +2,7 @@
 
 mod fail_back;
 mod secrets;
+mod sites;
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;
@@ -177,6 +178,7 @@ fn a_restore_expires_no_job_that_was_waiting() {
     cli.shows(&format!("backup restore {at} --dry-run"), "raises queue.ttl.ms from 10000 to 3610000");
     assert!(cli.ok(&format!("backup restore {at}")).contains("queue jobs has jobs older than its TTL"));
     cli.shows("queue describe jobs --json", "3610000");
+    assert_differs(&cli, &format!("--with-backup {at}"), &[]);
     assert_eq!(cli.json("queue purge jobs -y")["purged"], 1);
 }
 

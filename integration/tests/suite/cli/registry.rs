@@ -106,7 +106,9 @@ fn the_topic_is_protected_once_the_registry_has_written_it() {
     refuses(&cli, "schema register new - -t avro", ORDER, "cleanup.policy=compact");
     cli.shows("cluster doctor", "retention can delete schemas");
 
+    cli.fails("topic trim _schemas --before end -y", 1, "");
     cli.ok("topic alter _schemas -c cleanup.policy=compact -y");
+    cli.fails("topic alter _schemas -c cleanup.policy=", 1, "needs cleanup.policy=compact");
     assert!(cli.pipe("schema register new - -t avro", ORDER).contains("id 42"));
     refuses(&cli, "topic produce _schemas -K |", &record, "goatQ's schema registry writes _schemas");
     cli.shows("cluster doctor", "another registry or client has tried to write _schemas");

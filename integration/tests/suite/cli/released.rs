@@ -205,3 +205,13 @@ fn backups_restore_and_can_be_extended_at_each_level_and_pruned() {
     assert!(segments(&location).iter().any(|path| released.contains(path)));
     check_restore(&at.to_string(), 12);
 }
+
+#[test]
+fn an_encryption_key_without_effect_is_reported() {
+    let Upgraded { mut node, cli, .. } = Upgraded::start();
+    node.terminate().unwrap();
+    node.restart_with(&format!("secrets.encryption.keys={}", "k".repeat(32))).unwrap();
+    cli.shows("cluster status", "stored in plain text");
+    cli.ok("cluster upgrade");
+    wait_until("the warning ends", || Ok((!cli.ok("cluster status").contains("plain text")).then_some(()))).unwrap();
+}

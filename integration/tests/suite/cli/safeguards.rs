@@ -50,3 +50,15 @@ fn membership_changes_and_moves_need_nodes_that_can_do_the_work() {
     cli.ok("topic produce t --value still");
     cli.ok("cluster remove-voter 3 -y");
 }
+
+#[test]
+fn a_unix_time_is_no_offset() {
+    let (_node, cli) = start();
+    cli.ok("topic produce t --value v");
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
+    for time in [now - 7 * 86_400, now * 1000] {
+        cli.fails(&format!("topic trim t --before {time} -y"), 2, &format!("@{time}"));
+        cli.fails(&format!("group reset-offsets g --topic t --to {time} -y"), 2, &format!("@{time}"));
+    }
+    assert!(cli.ok("topic trim t --before 999999 -y").contains("Trimmed"));
+}

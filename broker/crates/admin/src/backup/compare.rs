@@ -1,6 +1,7 @@
 //! Compares a cluster with another or with a backup. Both sides are read into the form of a manifest.
 
 mod content;
+mod expected;
 mod side;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,6 +34,8 @@ pub struct Comparison {
     pub compared: BTreeMap<&'static str, usize>,
     pub not_compared: Vec<&'static str>,
     pub differences: Vec<Difference>,
+    /// Where a correct copy differs too.
+    pub expected: Vec<Difference>,
 }
 
 #[derive(Debug, Serialize)]
@@ -46,6 +49,7 @@ pub struct Difference {
 pub async fn compare(here: &Side<'_>, there: &Side<'_>, options: &CompareOptions, meter: &Meter) -> Result<Comparison> {
     let (ours, theirs) = tokio::try_join!(inventory(here, options, meter), inventory(there, options, meter))?;
     let mut comparison = Comparison::default();
+    let expected = expected::items(here, there);
     for kind in StateKind::ALL {
         let Some((ours, theirs)) = ours.get(&kind).zip(theirs.get(&kind)) else {
             comparison.not_compared.push(kind.name());
@@ -62,7 +66,11 @@ pub async fn compare(here: &Side<'_>, there: &Side<'_>, options: &CompareOptions
             };
             let difference =
                 Difference { kind: kind.name(), item: item.clone(), here: shown(ours), there: shown(theirs) };
-            comparison.differences.push(difference);
+            if expected.contains(&(kind, item.clone())) {
+                comparison.expected.push(difference);
+            } else {
+                comparison.differences.push(difference);
+            }
         }
     }
     Ok(comparison)
@@ -86,7 +94,8 @@ async fn inventory(side: &Side<'_>, options: &CompareOptions, meter: &Meter) -> 
             }
             StateKind::AccessKeys => items.extend(side.access_keys().await?),
             StateKind::Acls => {
-                items.extend(side.manifest.settings.acls.iter().map(|acl| (acl.to_string(), "exists".into())))
+                let state = if side.site.lacks_authorizer { "not enforced" } else { "exists" };
+                items.extend(side.manifest.settings.acls.iter().map(|acl| (acl.to_string(), state.into())))
             }
             // These belong to one cluster.
             StateKind::Tokens | StateKind::BrokerConfigs | StateKind::Owners | StateKind::StoreClaim => continue,

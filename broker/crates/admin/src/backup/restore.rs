@@ -10,6 +10,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use goatq_config::schemas;
+use goatq_controller::format::Gate;
 use goatq_protocol::Uuid;
 use goatq_protocol::record::Batch;
 use goatq_rpc::backup::{BackupCall, Settings};
@@ -118,7 +120,12 @@ impl Admin {
                 Vec::new()
             },
             copied_bytes: 0,
-            warnings: begun.warnings.into_iter().chain(access.warning).collect(),
+            warnings: begun
+                .warnings
+                .into_iter()
+                .chain(access.warning)
+                .chain(self.schema_warning(plan).await?)
+                .collect(),
         };
         if options.dry_run {
             restored.warnings.splice(..0, plan.warnings(planned_ms));
@@ -148,6 +155,17 @@ impl Admin {
         restored.warnings.extend(warnings);
         restored.groups.sort();
         Ok(Restored { copied_bytes: meter.bytes.get(), ..restored })
+    }
+
+    async fn schema_warning(&self, plan: &Plan<'_>) -> Result<Option<String>> {
+        if !plan.skips_schema_ids || plan.topics().all(|topic| topic.description.name != schemas::TOPIC) {
+            return Ok(None);
+        }
+        let outcome = match self.format_levels().await?.0 < Gate::MirrorReversal.level() {
+            true => "new schemas get their ids, unless you run `goatq cluster upgrade` before the restore",
+            false => "the registry continues with an id from the clock, so that theirs get no second meaning",
+        };
+        Ok(Some(format!("the restore lacks any later schemas; {outcome}")))
     }
 }
 
@@ -302,6 +320,9 @@ impl Restorer<'_> {
     /// Sends the settings with the last request, because the ACLs may deny this user and the quotas throttle it.
     async fn finish(&self, name: String, settings: Settings) -> Result<Vec<String>> {
         let topics = self.topics.values().map(|topic| (topic.id, topic.copy.description.leader_epochs.clone()));
-        self.admin.backup_call_any(&BackupCall::Finish { name, topics: topics.collect(), settings }).await
+        let skips_schema_ids = self.plan.skips_schema_ids;
+        self.admin
+            .backup_call_any(&BackupCall::Finish { name, topics: topics.collect(), settings, skips_schema_ids })
+            .await
     }
 }

@@ -2,6 +2,7 @@
 
 use goatq_auth::access_keys::AccessKey;
 use goatq_config::queue::{DEAD_LETTER_TOPIC, registry};
+use goatq_config::table::is_site_key;
 use goatq_config::validator::TableValidator;
 use goatq_controller::decide::ConfigValidator;
 use goatq_controller::decide::acls::CreateAcls;
@@ -30,10 +31,11 @@ pub(super) fn export(node: &Node) -> Settings {
     let configs = image.configs.iter().filter(|(resource, _)| is_portable(resource)).map(|(resource, values)| {
         let mut values = values.clone();
         values.retain(|key, _| resource.kind == ConfigKind::ScramUser || !validator.is_sensitive(resource.kind, key));
+        values.retain(|key, _| !is_site_key(key));
         (resource.clone(), values)
     });
     Settings {
-        configs: configs.collect(),
+        configs: configs.filter(|(_, values)| !values.is_empty()).collect(),
         acls: image.acls.iter().cloned().collect(),
         access_keys: AccessKey::export(&image),
     }
@@ -44,6 +46,8 @@ pub(super) fn missing(node: &Node, mut settings: Settings, restored_topics: usiz
     let image = node.image();
     let (mut warnings, mut resources) = (Vec::new(), Vec::new());
     for (resource, mut values) in settings.configs.into_iter().filter(|(resource, _)| is_portable(resource)) {
+        // Backups of release 0.4 and earlier have them.
+        values.retain(|key, _| !is_site_key(key));
         let is_cluster = resource.kind == ConfigKind::Broker;
         if is_cluster {
             limit_min_isr(&mut values, image.brokers.len());

@@ -19,8 +19,13 @@ pub(crate) async fn check(
     replaces: bool,
 ) -> Result<(), WireError> {
     let keeps_records = changes.iter().find(|change| change.key == POLICY).map_or(!replaces, |change| {
-        let names_delete = change.value.as_deref().is_some_and(|policies| policies.contains("delete"));
-        change.operation == ConfigOperation::Subtract || (change.operation != ConfigOperation::Delete && !names_delete)
+        let names = |policy| change.value.as_deref().is_some_and(|policies| policies.contains(policy));
+        match change.operation {
+            ConfigOperation::Set => names("compact") && !names("delete"),
+            ConfigOperation::Append => !names("delete"),
+            ConfigOperation::Subtract => !names("compact"),
+            ConfigOperation::Delete => false,
+        }
     });
     if !keeps_records && target.kind == ConfigKind::Topic && cx.node.schemas.needs_topic(&target.name).await {
         return Err((ErrorCode::PolicyViolation, REFUSAL.into()));

@@ -8,7 +8,7 @@ use clap::builder::RangedU64ValueParser;
 use clap::{ArgGroup, Args};
 use goatq_rpc::inventory::StateKind;
 
-use super::{SelectionArgs, SourceArgs, StoreArgs, with_progress};
+use super::{SelectionArgs, SourceArgs, StoreArgs, with_lines, with_progress};
 use crate::connect::ClientArgs;
 use crate::exit::{RISKS_FOUND, usage};
 use crate::table::{Table, count};
@@ -91,7 +91,7 @@ impl Compare {
     }
 }
 
-fn text(Comparison { compared, not_compared, differences }: &Comparison) -> String {
+fn text(Comparison { compared, not_compared, differences, expected }: &Comparison) -> String {
     let mut table = Table::new(&["KIND", "ITEM", "HERE", "THERE"]);
     for Difference { kind, item, here, there } in differences {
         table.row(&[kind, item, &here.as_deref().unwrap_or("-"), &there.as_deref().unwrap_or("-")]);
@@ -101,5 +101,12 @@ fn text(Comparison { compared, not_compared, differences }: &Comparison) -> Stri
         0 => format!("Both sides agree in {items}."),
         found => format!("{}\nFound {} in {items}.", table.to_string().trim_end(), count(found, "difference")),
     };
-    format!("{verdict} Not compared: {}.", not_compared.join(", "))
+    let expected = expected.iter().map(|Difference { item, here, there, .. }| {
+        format!("{item} is {} here, and {} there", here.as_deref().unwrap_or("-"), there.as_deref().unwrap_or("-"))
+    });
+    with_lines(
+        format!("{verdict} Not compared: {}.", not_compared.join(", ")),
+        "Expected",
+        &expected.collect::<Vec<_>>(),
+    )
 }

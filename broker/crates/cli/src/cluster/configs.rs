@@ -68,6 +68,7 @@ pub(super) async fn run(admin: &Admin, args: &ClientArgs, command: &ConfigComman
         }
         ConfigCommand::Delete { keys, scope } => (scope, keys.iter().map(|key| (key.clone(), None)).collect()),
     };
+    args.check_target()?;
     admin.alter_configs(&scope.resource(), &changes).await?;
     // Values may be passwords.
     let keys: Vec<_> = changes.into_keys().collect();

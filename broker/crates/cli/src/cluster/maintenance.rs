@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use clap::Args;
 use goatq_admin::configs::value_of;
 use goatq_admin::elections::ElectionType;
@@ -28,7 +28,7 @@ pub struct Maintenance {
     /// End the maintenance, wait until the brokers are in sync, and give them their leaderships back.
     #[arg(long, alias = "undo", requires = "ids")]
     end: bool,
-    /// Return as soon as the setting is changed.
+    /// Return as soon as the setting is changed, without checking that the cluster can spare the brokers.
     #[arg(long, requires = "ids")]
     no_wait: bool,
     #[command(flatten)]
@@ -46,7 +46,8 @@ async fn partitions(admin: &Admin, matches: impl Fn(&Partition) -> bool) -> anyh
 
 impl Maintenance {
     pub(super) async fn run(&self, admin: &Admin) -> anyhow::Result<ExitCode> {
-        let mut maintained = admin.in_maintenance().await?;
+        let before = admin.in_maintenance().await?;
+        let mut maintained = before.clone();
         if !self.ids.is_empty() {
             let brokers = admin.cluster().await?.brokers;
             let is_known = |id: &i32| maintained.contains(id) || brokers.iter().any(|broker| broker.id == *id);
@@ -58,17 +59,34 @@ impl Maintenance {
             maintained.extend(&self.ids);
             maintained.retain(|id| !(self.end && self.ids.contains(id)));
         }
+        let waits = !self.ids.is_empty() && !self.no_wait;
+        if waits
+            && !self.end
+            && let Err(refusal) = self.await_handover(admin, &maintained).await
+        {
+            let added: Vec<_> = maintained.difference(&before).copied().collect();
+            if !added.is_empty() {
+                let ended = admin.set_maintenance(&added, false).await;
+                ended.with_context(|| format!("{refusal}. The maintenance is still in force; end it with --end"))?;
+            }
+            self.print(&before)?;
+            return Err(refusal);
+        }
+        self.print(&maintained)?;
+        match (waits, self.end) {
+            (false, _) => {}
+            (true, true) => self.restore_leaders(admin).await?,
+            (true, false) => self.args.note("No leaderships are left to move."),
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+
+    fn print(&self, maintained: &BTreeSet<i32>) -> anyhow::Result<()> {
         let ids = Vec::from_iter(maintained.iter().copied());
         self.args.print(&json!({ "maintenance": ids }), || match ids.is_empty() {
             true => "No broker is in maintenance.".to_owned(),
             false => format!("In maintenance: {}.", list(&ids)),
-        })?;
-        match (self.ids.is_empty() || self.no_wait, self.end) {
-            (true, _) => {}
-            (false, true) => self.restore_leaders(admin).await?,
-            (false, false) => self.await_handover(admin, &maintained).await?,
-        }
-        Ok(ExitCode::SUCCESS)
+        })
     }
 
     /// Fails if stopping the brokers would take partitions offline.
@@ -90,9 +108,7 @@ impl Maintenance {
             count(left.len(), "partition"),
             Vec::from_iter(examples).join(", ")
         );
-        self.check_others(admin, maintained).await?;
-        self.args.note("No leaderships are left to move.");
-        Ok(())
+        self.check_others(admin, maintained).await
     }
 
     /// Fails if the quorum or `acks=all` writes need the brokers.

@@ -30,6 +30,7 @@ impl Upgrade {
         let level = self.level.unwrap_or(newest);
         ensure!(level >= current, "the cluster is at format level {current}, and the level cannot be lowered");
         if level > current {
+            self.args.check_target()?;
             let raised = admin.raise_format_level(level, self.dry_run).await;
             raised.with_context(|| format!("cannot raise the format level from {current} to {level}"))?;
         }

@@ -41,10 +41,11 @@ pub(super) async fn run(client: &ClientArgs, admin: &Admin, arguments: &ReverseA
     if !arguments.dry_run {
         client.confirm(format!(
             "{} topic(s) of this cluster become read-only, {} are set aside, and {} partition(s) have records that the \
-             source lacks. --dry-run lists them. Reverse mirror {}?",
+             source lacks. There are {} change(s) of access. --dry-run lists them. Reverse mirror {}?",
             reversal.kept.len(),
             reversal.set_aside.len(),
             reversal.diverged.len(),
+            reversal.access_changes.len(),
             arguments.name
         ))?;
         match request(admin, arguments, false).await {

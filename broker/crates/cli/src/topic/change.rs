@@ -95,6 +95,9 @@ async fn alter_configs(admin: &Admin, topic: &str, set: &[(String, String)], del
 
 impl Create {
     pub(super) async fn run(&self, admin: &Admin, args: &ClientArgs) -> anyhow::Result<ExitCode> {
+        if self.update {
+            args.check_target()?;
+        }
         let deadline = Instant::now() + args.wait.unwrap_or_default();
         args.for_each(&self.topics, async |name| self.create(admin, name, deadline).await).await
     }
@@ -141,6 +144,7 @@ impl Create {
 
 impl Alter {
     pub(super) async fn run(&self, admin: &Admin, args: &ClientArgs) -> anyhow::Result<ExitCode> {
+        args.check_target()?;
         let factor = self.replication_factor.map(usize::from);
         for topic in admin.topics(Some(&self.topics)).await? {
             if let Some(factor) = factor.filter(|factor| topic.partitions.iter().any(|it| it.replicas.len() > *factor))
@@ -217,6 +221,7 @@ impl Trim {
     pub(super) async fn run(&self, admin: &Admin, args: &ClientArgs) -> anyhow::Result<ExitCode> {
         let selection = BTreeMap::from([(self.topic.clone(), self.partitions.clone())]);
         let mut cuts = admin.locate(&selection, self.before, false).await?;
+        parse::check_offset(self.before, cuts.iter().map(|cut| cut.offset))?;
         cuts.retain(|cut| cut.offset > cut.start);
         let result: Vec<_> =
             cuts.iter().map(|cut| json!({ "partition": cut.partition, "from": cut.start, "to": cut.offset })).collect();

@@ -4,13 +4,13 @@ use crate::key::Valid::{Any, AtLeast, OneOf};
 use crate::key::keys;
 
 keys! { pub(super) KEYS:
-    "balancer.drain" List Some(""), Medium Cluster Any, Honoured
+    "balancer.drain" List Some(""), Medium Site Any, Honoured
         "Ids of brokers to drain: they get no new replicas, and their existing replicas move to other brokers. \
          Set by goatq cluster drain.";
     "balancer.interval.ms" Long Some("300000"), Low Cluster AtLeast(1), Honoured
         "How often the active controller checks whether replicas, disk usage and leaders are balanced across \
          brokers.";
-    "balancer.maintenance" List Some(""), Medium Cluster Any, Honoured
+    "balancer.maintenance" List Some(""), Medium Site Any, Honoured
         "Ids of brokers in maintenance: they lead only partitions that have no other in-sync replica, and keep their \
          replicas however long they are down. Set by goatq cluster maintenance.";
     "balancer.mode" Text Some("even"), Medium Cluster OneOf(&["off", "repair", "even"]), Honoured

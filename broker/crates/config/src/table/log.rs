@@ -15,7 +15,7 @@ keys! { pub(super) KEYS:
          batches that use a different one.";
     "compression.zstd.level" Int Some("3"), Medium Cluster Between(-131072, 22), Honoured
         "Compression level when the broker compresses with zstd.";
-    "cordoned.log.dirs" List Some(""), Medium Cluster Any, Honoured
+    "cordoned.log.dirs" List Some(""), Medium Site Any, Honoured
         "Log directories that receive no new partitions. * cordons all of them, so new partitions are placed on \
          other brokers (KIP-1066).";
     "log.dir" List Some("goatq-data"), High ReadOnly Any, Honoured

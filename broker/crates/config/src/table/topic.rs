@@ -36,7 +36,7 @@ keys! { pub(super) KEYS:
         "Number of records after which the log is synced to disk when durability is page-cache.";
     "flush.ms" Long Some("9223372036854775807"), Medium Cluster AtLeast(0), Honoured
         "Maximum time records remain unsynced when durability is page-cache.";
-    "follower.replication.throttled.replicas" List Some(""), Medium Cluster ThrottledReplicas, Honoured
+    "follower.replication.throttled.replicas" List Some(""), Medium Site ThrottledReplicas, Honoured
         "Replicas subject to follower.replication.throttled.rate, as partition:broker pairs, or * for all.";
     "index.interval.bytes" Int Some("4096"), Medium Cluster AtLeast(0), Honoured
         "Bytes of records between offset index entries.";
@@ -44,7 +44,7 @@ keys! { pub(super) KEYS:
         "Like value.schema.validation, for keys.";
     "key.subject.name.strategy" Text Some("topic"), Low Cluster OneOf(STRATEGIES), Honoured
         "Like value.subject.name.strategy, for keys. With topic, the subject is TOPIC-key.";
-    "leader.replication.throttled.replicas" List Some(""), Medium Cluster ThrottledReplicas, Honoured
+    "leader.replication.throttled.replicas" List Some(""), Medium Site ThrottledReplicas, Honoured
         "Replicas subject to leader.replication.throttled.rate, as partition:broker pairs, or * for all.";
     "local.retention.bytes" Long Some("-2"), Medium Cluster AtLeast(-2), Honoured
         "Size above which a tiered partition deletes uploaded segments locally; -2 for retention.bytes.";
@@ -72,7 +72,7 @@ keys! { pub(super) KEYS:
          rejected.";
     "preallocate" Boolean Some("false"), Medium Cluster Any, Honoured
         "Whether to preallocate the full size of new segment files.";
-    "preferred.leader.rack" Text Some(""), Medium Cluster Any, Honoured
+    "preferred.leader.rack" Text Some(""), Medium Site Any, Honoured
         "The broker.rack that holds the preferred leader of each partition. Other racks lead while it cannot.";
     "queue.deduplication.max.records" Int Some("250000"), Low Cluster Between(1, 100_000_000), Honoured
         "Number of a partition's latest offsets that the deduplication window covers at most. It bounds the leader's \

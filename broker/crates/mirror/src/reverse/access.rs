@@ -1,48 +1,42 @@
 //! Marks this cluster's ACLs, users, access keys, quotas and group configs as a reversed mirror's copies, so that they
 //! follow its source.
-//!
-//! Those who run the cluster are left out, because the source may have other passwords and grants for them: super
-//! users, brokers, and the user who reverses the mirror.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytestring::ByteString;
 use goatq_auth::access_keys::AccessKey;
 use goatq_auth::keyring::is_encrypted;
+use goatq_config::internal_topic::InternalTopic;
 use goatq_config::queue::GroupQueue;
-use goatq_controller::decide::mirrors::{MirrorChange, SettingChange};
-use goatq_controller::image::{Acl, AclOperation, ConfigKind, MetadataImage, ResourceType};
-use goatq_protocol::Uuid;
+use goatq_controller::decide::mirrors::{SettingChange, literal_acls};
+use goatq_controller::image::{Acl, ConfigKind, MetadataImage, PatternType, ResourceType};
 use goatq_rpc::inventory::{Carried, StateKind};
 use goatq_rpc::mirror::{MirrorError, PromotedMirror, Reversal};
 
 use crate::access::AccessChange;
 use crate::create::note;
+use crate::handover::Handover;
 use crate::link::Link;
 use crate::offsets::{is_share_group, list_groups};
 use crate::source::SourceMetadata;
 use crate::{Mirrors, access_keys, acls, standby};
 
-#[derive(Default)]
-pub(super) struct Handover {
-    acls: Vec<Acl>,
-    marks: Vec<SettingChange>,
-    access_keys: BTreeSet<String>,
-}
-
 struct Planner<'a> {
-    mirrors: &'a Mirrors,
     link: &'a Link,
     image: &'a MetadataImage,
-    /// The brokers and the user who reverses the mirror.
-    operators: BTreeSet<&'a str>,
+    operators: BTreeSet<String>,
     handover: Handover,
     report: &'a mut Reversal,
+}
+
+fn covers(acl: &Acl, topics: &BTreeSet<ByteString>) -> bool {
+    acl.resource_type == ResourceType::Topic && literal_acls(acl, topics).next().is_some()
 }
 
 impl Planner<'_> {
     /// Returns whether something of a principal's follows the source, and reports the change that this takes.
     fn follows(&mut self, principal: Option<&str>, change: Option<AccessChange>) -> bool {
-        let operator = principal.filter(|it| self.operators.contains(it) || self.mirrors.is_super_user(it));
+        let operator = principal.filter(|it| self.operators.contains(*it));
         match (change, operator) {
             (Some(change), Some(operator)) => {
                 self.report.warnings.push(format!("left out, because {operator} runs this cluster: {change}"))
@@ -57,14 +51,34 @@ impl Planner<'_> {
         let mirrors = image.topics.mirrors();
         let others: Vec<_> =
             mirrors.iter().filter(|it| !it.promoted && it.id != link.mirror.id).map(|it| Some(it.id)).collect();
+        let carried = &self.report.kept | &self.report.copied;
+        let names =
+            image.topics.iter().map(|topic| &topic.name).filter(|name| InternalTopic::from_name(name).is_none());
+        let staying: BTreeSet<_> = names
+            .filter(|name| !carried.contains(*name) && !self.report.set_aside.contains_key(*name))
+            .cloned()
+            .collect();
         for acl in
             image.acls.iter().filter(|acl| acls::is_selected(link, acl) && !others.contains(&mirrors.owner_of(acl)))
         {
-            if self.follows(Some(&acl.principal), (!source.contains(acl)).then(|| AccessChange::acl(acl, false))) {
+            let is_own_group = acl.resource_type == ResourceType::Group
+                && acl.pattern_type == PatternType::Literal
+                && acl.resource_name != "*"
+                && !link.groups.matches(&acl.resource_name);
+            // A grant that also covers the source's topics must end when the source revokes it.
+            if is_own_group || (covers(acl, &staying) && !(acl.allows && covers(acl, &carried))) {
+                let warning = || format!("an ACL that the source lacks stays for what the mirror does not copy: {acl}");
+                self.report.warnings.extend((!source.contains(acl)).then(warning));
+            } else if self.follows(Some(&acl.principal), (!source.contains(acl)).then(|| AccessChange::acl(acl, false)))
+            {
                 self.handover.acls.push(acl.clone());
             }
         }
         let added = source.iter().filter(|acl| !image.acls.contains(acl));
+        let wider = added.clone().filter(|acl| covers(acl, &staying));
+        self.report
+            .warnings
+            .extend(wider.map(|acl| format!("the source's ACL also applies to topics outside the mirror: {acl}")));
         self.report.access_changes.extend(added.map(|acl| AccessChange::acl(acl, true).to_string()));
     }
 
@@ -174,14 +188,8 @@ impl Mirrors {
             super::offsets::read_source(link, address, &group.group_id).await?;
         }
 
-        let is_broker = |acl: &&Acl| {
-            acl.allows
-                && acl.resource_type == ResourceType::Cluster
-                && matches!(acl.operation, AclOperation::ClusterAction | AclOperation::All)
-        };
-        let operators = image.acls.iter().filter(is_broker).map(|acl| &*acl.principal).chain([principal]).collect();
-        let mut planner =
-            Planner { mirrors: self, link, image: &image, operators, handover: Handover::default(), report };
+        let operators = self.operators(&image, principal);
+        let mut planner = Planner { link, image: &image, operators, handover: Handover::default(), report };
         let source_acls = acls::read(link, source).await?;
         source_acls.iter().for_each(|found| planner.add_acls(&found.acls));
         let settings = standby::read(link, source).await?;
@@ -201,19 +209,5 @@ impl Mirrors {
             "repeat any revocations and changes here",
         ));
         Ok(handover)
-    }
-
-    pub(super) async fn hand_over(&self, mirror_id: Uuid, handover: Handover) -> Result<(), MirrorError> {
-        for acls in handover.acls.chunks(acls::ACLS_PER_REQUEST) {
-            self.change(mirror_id, MirrorChange::TakeOverAcls(acls.to_vec())).await?;
-        }
-        for marks in handover.marks.chunks(standby::RESOURCES_PER_REQUEST) {
-            self.change(mirror_id, MirrorChange::Settings(marks.to_vec())).await?;
-        }
-        let image = self.applied.image();
-        for id in handover.access_keys {
-            self.change_key(access_keys::mark(&image, &id, Some(mirror_id))).await?;
-        }
-        Ok(())
     }
 }

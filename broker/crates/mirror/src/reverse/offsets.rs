@@ -62,6 +62,7 @@ impl Mirrors {
         let mirror = self.applied.image().topics.mirrors().iter().find(|mirror| mirror.id == mirror_id).cloned();
         let mirror = mirror.filter(|mirror| super::unfinished(mirror).is_some());
         let link = Link::new(self, mirror.ok_or_else(|| MirrorError::invalid("The reversal has ended."))?)?;
+        self.abort_left_transactions(&link).await?;
         let source = link.refresh().await?;
         let mut problems = Vec::new();
         let listed = list_groups(&link, &source, &mut problems).await;

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytestring::ByteString;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -13,12 +14,15 @@ use goatq_controller::decide::mirrors::reversal::Reclaimed;
 use goatq_controller::decide::topics::{DeleteTopics, TopicReference};
 use goatq_controller::decide::undelete::HideTopics;
 use goatq_controller::image::{ConfigResource, TopicImage};
+use goatq_controller::record::MirrorRecord;
 use goatq_protocol::Uuid;
 use goatq_protocol::message::list_offsets::EARLIEST_TIMESTAMP;
 use goatq_protocol::message::offset_for_leader_epoch::{
     OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
-use goatq_rpc::mirror::{Diverged, EndOffsets, MirrorError, PromotedMirror, PromotedTopic, Reversal};
+use goatq_rpc::mirror::{
+    BrokerReport, Diverged, EndOffsets, MirrorCall, MirrorError, PromotedMirror, PromotedTopic, Reversal,
+};
 
 use crate::Mirrors;
 use crate::create::note;
@@ -43,6 +47,8 @@ struct Logs {
     local: Range<i64>,
     /// The end of the records that this cluster has in its object store.
     tiered_end: i64,
+    /// The end of the records that compaction has seen.
+    cleaned_end: i64,
     /// The end of the records that the source had copied.
     fork: i64,
     /// `None` if the source lacks the partition.
@@ -54,6 +60,10 @@ struct Logs {
 impl Logs {
     fn has_diverged(&self) -> bool {
         self.local.end > self.fork
+    }
+
+    fn can_rewind(&self, is_compacted: bool) -> bool {
+        self.tiered_end <= self.fork && !(is_compacted && self.cleaned_end > self.fork)
     }
 
     /// Returns why the source's log cannot continue the local one.
@@ -171,15 +181,22 @@ impl Mirrors {
                 }
                 Some(_) => logs.iter().find_map(|log| log.obstacle(is_compacted)),
             };
-            // An earlier attempt may have reclaimed the topic.
+            // An earlier pass may have reclaimed the topic. To hide it then would delete it for good.
             if let Some(obstacle) = obstacle.filter(|_| follows.is_none()) {
                 report.set_aside.insert(name.clone(), obstacle.to_owned());
                 plan.set_aside.push(TopicReference { name: None, id: local.id });
                 continue;
             }
+            if diverged().any(|(_, log)| !log.can_rewind(is_compacted)) {
+                return Err(MirrorError::invalid(format!(
+                    "Topic {name} got records during the reversal, which are compacted or tiered by now. Promote the \
+                     mirror with --force, and reverse it again."
+                )));
+            }
+            let is_due = follows.is_none() || diverged().next().is_some();
             report.kept.insert(name.clone());
             plan.ends.insert(name.clone(), (0..).zip(logs.iter().map(|log| log.fork.min(log.local.end))).collect());
-            plan.kept.extend(copy.topic_id.filter(|_| follows.is_none()).map(|source_topic_id| Reclaimed {
+            plan.kept.extend(copy.topic_id.filter(|_| is_due).map(|source_topic_id| Reclaimed {
                 topic_id: local.id,
                 source_topic_id,
                 rewinds: diverged().map(|(partition, log)| (partition, log.fork)).collect(),
@@ -187,6 +204,13 @@ impl Mirrors {
             }));
         }
         report.diverged.sort_by_key(|it| (it.topic.clone(), it.partition));
+        self.report_returning(link, promoted, report);
+        self.report_other_topics(link, source, report);
+        Ok(plan)
+    }
+
+    fn report_returning(&self, link: &Link, promoted: &PromotedMirror, report: &mut Reversal) {
+        let image = self.applied.image();
         let is_returning = |copy: &&PromotedTopic| {
             let id = copy.origin.source_topic_id;
             copy.topic_id.is_some() && image.topics.by_id(&id).is_none() && link.mirror.id.is_zero()
@@ -197,8 +221,26 @@ impl Mirrors {
             &returning,
             "delete them there first",
         ));
-        self.report_other_topics(link, source, report);
-        Ok(plan)
+    }
+
+    /// Plans once more, when every broker refuses producers.
+    pub(super) async fn plan_again(
+        &self,
+        mirror: Arc<MirrorRecord>,
+        promoted: &PromotedMirror,
+        report: &mut Reversal,
+    ) -> Result<Reclaiming, MirrorError> {
+        let image = self.controller.image();
+        self.wait_applied(image.applied_index).await?;
+        let call = MirrorCall::Report { mirror_id: mirror.id, applied_index: image.applied_index };
+        let others: Vec<_> =
+            image.brokers.unfenced().map(|broker| broker.id).filter(|id| *id != self.node_id).collect();
+        for broker in others {
+            self.call_peer::<BrokerReport>(broker, &call).await?;
+        }
+        let link = Link::new(self, mirror)?;
+        let source = link.refresh().await?;
+        self.plan_reclaiming(&link, &source, promoted, report).await
     }
 
     fn report_other_topics(&self, link: &Link, source: &SourceMetadata, report: &mut Reversal) {
@@ -246,6 +288,7 @@ impl Mirrors {
                     .remote_logs()
                     .get(topic.id, index)
                     .map_or(0, |it| it.end_offset()),
+                cleaned_end: local.first_dirty_offset,
                 fork: fork_offset(copy.origin.fork(index).copied, offsets.epoch_ends.get(&key).copied(), source_start),
                 source_start,
                 first_unexpired,
@@ -283,7 +326,15 @@ mod tests {
 
     #[test]
     fn a_log_is_kept_only_if_the_source_continues_it() {
-        let usual = || Logs { local: 10..60, tiered_end: 50, fork: 50, source_start: Some(10), first_unexpired: None };
+        let usual = || Logs {
+            local: 10..60,
+            tiered_end: 50,
+            cleaned_end: 51,
+            fork: 50,
+            source_start: Some(10),
+            first_unexpired: None,
+        };
+        assert_eq!([false, true].map(|is_compacted| usual().can_rewind(is_compacted)), [true, false]);
         for (number, (logs, kept)) in [
             (usual(), [true, false]),
             (Logs { local: 0..50, source_start: Some(50), ..usual() }, [true, true]),

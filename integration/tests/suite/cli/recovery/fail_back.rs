@@ -1,5 +1,8 @@
 //! `goatq mirror reverse`.
 
+use rdkafka::consumer::{BaseConsumer, Consumer};
+use rdkafka::{Offset, TopicPartitionList};
+
 use super::*;
 
 fn reverse(source: &Node) -> String {
@@ -120,4 +123,45 @@ fn a_backup_of_a_forced_standby_keeps_the_skipped_schema_ids() {
     new_cli.ok(&format!("backup restore {}", dir.path().display()));
     change(&new_cli, "schemas", "2");
     assert!(new_cli.json("schema list s2")[0]["id"].as_i64() > Some(1_000_000));
+}
+
+#[test]
+fn a_reversal_aborts_only_the_transactions_of_its_topics() {
+    let ((old, old_cli), (standby, cli)) = (cluster(), cluster());
+    old_cli.ok("topic create t -p 1");
+    switch(&old, &cli);
+    old_cli.ok("topic create local -p 1");
+    let [left, running] = ["t", "local"].map(|topic| open_transaction(&old, topic, topic));
+    let consumer: BaseConsumer = client::config(&old).set("group.id", "g").create().unwrap();
+    let mut offsets = TopicPartitionList::new();
+    offsets.add_partition_offset("t", 0, Offset::Offset(1)).unwrap();
+    left.send_offsets_to_transaction(&offsets, &consumer.group_metadata().unwrap(), CLIENT_TIMEOUT).unwrap();
+    old_cli.ok(&reverse(&standby));
+    old_cli.ok("mirror promote m -y");
+    // The consumer asks for stable offsets.
+    assert_eq!(consumer.committed_offsets(offsets, CLIENT_TIMEOUT).unwrap().elements()[0].offset(), Offset::Invalid);
+    left.commit_transaction(CLIENT_TIMEOUT).unwrap_err();
+    running.commit_transaction(CLIENT_TIMEOUT).unwrap();
+}
+
+#[test]
+fn a_reversal_sets_aside_what_a_producer_writes_meanwhile() {
+    const PARTITIONS: i32 = 100;
+    let ((old, old_cli), (standby, cli)) = (cluster(), cluster());
+    old_cli.ok(&format!("topic create t -p {PARTITIONS}"));
+    switch(&old, &cli);
+    let producer: BaseProducer = client::config(&old).set("linger.ms", "0").create().unwrap();
+    producer.client().fetch_metadata(Some("t"), CLIENT_TIMEOUT).unwrap();
+    let reversal = old_cli.spawn(&reverse(&standby), &[]);
+    for partition in 0..PARTITIONS {
+        producer.send(BaseRecord::<str, _>::to("t").partition(partition).payload("stray")).unwrap();
+        wait_until("the response", || {
+            producer.poll(std::time::Duration::from_millis(10));
+            Ok((producer.in_flight_count() == 0).then_some(()))
+        })
+        .unwrap();
+    }
+    reversal.ends_with(0);
+    old_cli.ok("mirror promote m -y");
+    assert_eq!(old_cli.ok("topic consume t -e"), "");
 }

@@ -43,3 +43,26 @@ fn the_metadata_log_has_no_secret_and_only_a_cluster_with_the_key_takes_access_k
     plain_cli.ok(&format!("backup create {at}/plain"));
     assert_differs(&plain_cli, &format!("--with-backup {at}/plain"), &["access-keys"]);
 }
+
+#[test]
+fn a_lost_key_costs_only_the_secrets_and_is_reported() {
+    const PASSWORD: &str = "listener.name.plaintext.ssl.key.password";
+    let ((mut node, cli), dir) = (cluster(), tempfile::tempdir().unwrap());
+    cli.ok("cluster config set log.retention.ms=-1");
+    cli.ok(&format!("cluster config set --broker 1 {PASSWORD}=secret"));
+    cli.ok("user create-key app");
+    cli.ok("topic create t -p 1");
+    cli.ok(&format!("backup create {}", dir.path().display()));
+    node.terminate().unwrap();
+    node.restart_with(&KEY.replace('0', "x")).unwrap();
+    cli.shows("cluster doctor", &format!("{PASSWORD} is not in effect"));
+    cli.shows("cluster doctor", "1 access key(s) cannot be read");
+    // The topics agree only if the default retention is still in effect.
+    assert_differs(&cli, &format!("--with-backup {}", dir.path().display()), &["access-keys"]);
+    cli.ok("cluster config set --broker 1 log.cleaner.backoff.ms=1000");
+
+    let (_standby, standby) = cluster_with("secrets.encryption.keys=");
+    standby.ok(&format!("mirror create m --source {} --copy users", node.bootstrap()));
+    assert_eq!(standby.shows("mirror status", "does not follow the source"), Some(1));
+    assert!(standby.ok("mirror promote m -y").contains("does not follow the source"));
+}

@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use goatq_auth::access_keys::AccessKey;
 use goatq_config::schemas;
+use goatq_config::table::is_site_key;
 use goatq_controller::image::ConfigKind;
 use goatq_protocol::Uuid;
 use goatq_protocol::message::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use goatq_protocol::record::{Batch, split};
-use goatq_rpc::backup::{BackupCall, ClusterDescription};
+use goatq_rpc::backup::{BackupCall, ClusterDescription, Site};
 use goatq_rpc::queue_backlog::QueueSnapshot;
 
 use super::content::Content;
@@ -30,6 +31,8 @@ pub struct Side<'a> {
     source: Source<'a>,
     /// With the selected topics. A cluster's has no segments.
     pub(super) manifest: Manifest,
+    /// A backup's is empty.
+    pub(super) site: Site,
 }
 
 enum Source<'a> {
@@ -51,7 +54,7 @@ impl<'a> Side<'a> {
             settings: cluster.settings,
             ..Manifest::default()
         };
-        Self::new(Source::Cluster(admin, Leaders::new(admin)), manifest, options)
+        Ok(Self { site: cluster.site, ..Self::new(Source::Cluster(admin, Leaders::new(admin)), manifest, options)? })
     }
 
     pub async fn of_backup(repository: &'a Repository, id: Option<&str>, options: &CompareOptions) -> Result<Self> {
@@ -74,7 +77,15 @@ impl<'a> Side<'a> {
             .settings
             .configs
             .retain(|(it, _)| it.kind != ConfigKind::ScramUser || !excluded_users.contains(&it.name));
-        Ok(Self { source, manifest })
+        let of_topics = manifest.topics.iter_mut().map(|topic| &mut topic.description.configs);
+        for values in of_topics.chain(manifest.settings.configs.iter_mut().map(|(_, values)| values)) {
+            values.retain(|key, _| !is_site_key(key));
+        }
+        Ok(Self { source, manifest, site: Site::default() })
+    }
+
+    pub(super) fn is_backup(&self) -> bool {
+        matches!(self.source, Source::Backup(_))
     }
 
     /// Lists the committed offsets of consumer and streams groups in the selected topics.
@@ -107,7 +118,10 @@ impl<'a> Side<'a> {
                 .map(|(id, stored)| (id.clone(), AccessKey::parse(stored).map(|key| key.principal).unwrap_or_default()))
                 .collect());
         };
-        Ok(admin.access_keys(None).await?.into_iter().map(|key| (key.access_key_id, key.principal)).collect())
+        let mut keys: Items =
+            admin.access_keys(None).await?.into_iter().map(|key| (key.access_key_id, key.principal)).collect();
+        keys.extend(self.site.unusable_keys.iter().map(|id| (id.clone(), "cannot be decrypted".to_owned())));
+        Ok(keys)
     }
 
     /// Returns the state of each share group that has started in a partition.

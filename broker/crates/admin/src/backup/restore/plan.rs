@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use goatq_config::queue::DEAD_LETTER_TOPIC;
+use goatq_config::schemas::TOPIC as SCHEMAS;
+use goatq_config::table::is_site_key;
 use goatq_controller::decide::mirrors::literal_acls;
 use goatq_controller::image::{ConfigResource, ResourceType};
 use goatq_rpc::restore::{BeginRestore, TopicDescription};
@@ -25,6 +27,8 @@ pub(super) struct Plan<'a> {
     /// The last backup before the restore point, if the point is before `manifest`'s time.
     previous: Option<Manifest>,
     pub(super) point: RestorePoint,
+    /// Whether a backup may know schema ids that the restored registry lacks.
+    pub(super) skips_schema_ids: bool,
     /// What the cluster may have had at the restore point, and the restore lacks.
     gaps: Vec<String>,
     /// Of each restored topic.
@@ -56,7 +60,9 @@ impl<'a> Plan<'a> {
         }
         let point = RestorePoint { time_ms, filters_records: options.at_ms.is_some() };
         let (gaps, retention, notes) = Default::default();
-        let mut plan = Self { options, manifest, previous, point, gaps, retention, notes };
+        let is_earlier = options.at_ms.is_some() || id != repository.newest()?;
+        let skips_schema_ids = is_earlier && options.rename_to.is_none() && options.selection.has_topic(SCHEMAS);
+        let mut plan = Self { options, manifest, previous, point, skips_schema_ids, gaps, retention, notes };
         let count = plan.topics().count();
         if options.rename_to.is_some() && count != 1 {
             return Err(AdminError::new(ErrorKind::Invalid, format!("--rename-to needs one topic, but {count} match")));
@@ -167,7 +173,11 @@ impl<'a> Plan<'a> {
     pub(super) fn target(&self, topic: &TopicCopy) -> TopicDescription {
         let mut target = topic.description.clone();
         target.name = self.options.rename_to.clone().unwrap_or(target.name);
-        target.configs.extend(self.options.configs.clone());
+        // Backups of release 0.4 have `preferred.leader.rack`.
+        target.configs.retain(|key, _| !is_site_key(key));
+        // Another policy would let retention delete the schemas.
+        let chosen = self.options.configs.clone().into_iter();
+        target.configs.extend(chosen.filter(|(key, _)| target.name != SCHEMAS || key != "cleanup.policy"));
         target
     }
 

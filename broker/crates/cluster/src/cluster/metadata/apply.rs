@@ -12,7 +12,6 @@ use goatq_auth::quotas::ClientQuotas;
 use goatq_config::layers::Dynamic;
 use goatq_config::queue::TopicQueue;
 use goatq_config::schemas::SchemaValidation;
-use goatq_config::validator::CLUSTER_WIDE_ONLY;
 use goatq_config::{LiveConfig, TopicConfig};
 use goatq_controller::decide::directories::PlacedReplica;
 use goatq_controller::decide::log_starts::LogStart;
@@ -205,8 +204,10 @@ impl Parts {
         if let Some(authorizer) = self.authorizer.as_ref().filter(|_| steps.acls) {
             authorizer.update(&image.acls);
         }
-        let broker_config = steps.broker_config && self.configure_broker(image);
-        let mut reconfigured = self.reconfigured(broker_config, &steps.reconfigure, image);
+        if steps.broker_config {
+            self.configure_broker(image);
+        }
+        let mut reconfigured = self.reconfigured(steps.broker_config, &steps.reconfigure, image);
         reconfigured.retain(|(partition, _)| self.wait_or_defer(partition));
         // Apply an increase of `min.insync.replicas` before the leader and ISR changes of the same image, and a
         // decrease after them. In between, the higher value holds.
@@ -289,29 +290,14 @@ impl Parts {
         config
     }
 
-    /// Applies the dynamic broker config. If it conflicts with this node's settings, applies only the keys that all
-    /// brokers must agree on. Returns whether anything was applied.
-    fn configure_broker(&self, image: &MetadataImage) -> bool {
+    fn configure_broker(&self, image: &MetadataImage) {
         let set = |resource: ConfigResource| image.config(&resource).cloned().unwrap_or_default();
         let own = ConfigResource::broker(self.context.node_id);
         let dynamic = Dynamic { cluster: set(ConfigResource::all_brokers()), broker: set(own) };
-        let shared = CLUSTER_WIDE_ONLY.map(|key| (key, dynamic.cluster.get(key).cloned()));
-        let Err(error) = self.config.apply(dynamic) else {
-            let threads = recovery_thread_count(&self.config.current(), self.offload);
-            self.directories.open().iter().for_each(|dir| dir.set_recovery_threads(threads));
-            tracing::info!("dynamic broker configuration changed");
-            return true;
-        };
-        tracing::error!(%error, "dynamic broker configuration conflicts with this node's settings; applying only the keys that all \
-         brokers must share");
-        let mut present = Dynamic::clone(&self.config.dynamic());
-        for (key, value) in shared {
-            match value {
-                Some(value) => present.cluster.insert(key.to_owned(), value),
-                None => present.cluster.remove(key),
-            };
-        }
-        self.config.apply(present).is_ok()
+        self.config.apply_usable(dynamic);
+        let threads = recovery_thread_count(&self.config.current(), self.offload);
+        self.directories.open().iter().for_each(|dir| dir.set_recovery_threads(threads));
+        tracing::info!("dynamic broker configuration changed");
     }
 
     /// Returns open partitions with their new config: all partitions, or only those of `topics`.
