@@ -46,9 +46,21 @@ pub enum Planted {
     /// A replica that opens without its oldest segments starts after them, and its followers then delete theirs.
     #[cfg(feature = "planted")]
     SpreadingLogStart,
+    /// A repair truncates a segment where an outdated one starts, and keeps no copy of the rest.
+    #[cfg(feature = "planted")]
+    CutOverlappingSegment,
 }
 
 impl Planted {
+    /// Whether a repair drops the intact batches that it cannot place.
+    #[doc(hidden)]
+    pub fn cuts_overlapping_segments(self) -> bool {
+        #[cfg(feature = "planted")]
+        return self == Self::CutOverlappingSegment;
+        #[cfg(not(feature = "planted"))]
+        match self {}
+    }
+
     /// Whether a replica takes missing oldest segments for deleted.
     #[doc(hidden)]
     pub fn skips_missing_head(self) -> bool {

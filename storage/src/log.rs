@@ -22,6 +22,7 @@ mod state;
 mod write;
 
 use std::{
+    collections::BTreeSet,
     fmt, io,
     path::{Path, PathBuf},
     sync::{
@@ -41,8 +42,9 @@ pub use crate::types::{
     ProducerInfo, Retained, TimestampOffset,
 };
 pub use cleanup::thin::Thinning;
+pub(crate) use damage::aside::awaits_operator;
 #[doc(hidden)]
-pub use damage::{DamageCounts, verify::Verified};
+pub use damage::{DamageCounts, reports::LossKind, reports::LossReport, verify::Verified};
 pub use read::range::FileRange;
 pub use read::slice::{Located, LogSlice};
 pub use recovery::loss::Loss;
@@ -96,6 +98,7 @@ pub struct Log {
     saved_start: AtomicI64,
     end: AtomicI64,
     durable: AtomicI64,
+    reports: Mutex<BTreeSet<LossReport>>,
     hints: Hints,
     derived: Mutex<derived::Derived>,
 }
@@ -145,7 +148,8 @@ impl Log {
         let name = dir.file_name().and_then(|name| name.to_str()).unwrap_or_default().to_owned();
         let checkpointed = options.recovery_point;
         let mut permit = LoadPermit::new(&resources.large_load);
-        let (state, unsynced, loss) = recovery::open::load(resources, options, hints, now_ms, &mut permit)?;
+        let recovery::open::Loaded { state, unsynced, loss, reports } =
+            recovery::open::load(resources, options, hints, now_ms, &mut permit)?;
         if checkpointed.is_some_and(|point| point > state.end) {
             // The old recovery point must not cover records that will be appended below it.
             checkpoints.lower_recovery_point(&name, state.end)?;
@@ -167,6 +171,7 @@ impl Log {
             compaction_pauses: AtomicUsize::new(0),
             is_damaged: AtomicBool::new(state.has_damage()),
             loss: Mutex::new(loss),
+            reports: Mutex::new(reports),
             start: AtomicI64::new(state.start),
             saved_start: AtomicI64::new(state.start),
             end: AtomicI64::new(state.end),

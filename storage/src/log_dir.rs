@@ -215,6 +215,7 @@ impl LogDir {
         check_not_poisoned(&*disk, path)?;
         let entries = step.run("listing", disk.list(path))?;
         let (directories, files): (Vec<Entry>, Vec<Entry>) = entries.into_iter().partition(|entry| entry.is_dir);
+        let lacks_dot_files = files.iter().any(|file| file.name == incarnations::FILE_NAME && file.len == 0);
         let spares = remove_leftovers(&*disk, path, files.into_iter().map(|entry| entry.name));
         step.run("removing spare segment files", spares)?;
         let directories: BTreeSet<String> = directories.into_iter().map(|entry| entry.name).collect();
@@ -228,6 +229,10 @@ impl LogDir {
         let on_loss = || {
             logs.iter().filter(|name| is_partition(name)).try_for_each(|name| Loss::suspect(&*disk, &path.join(name)))
         };
+        if !was_clean && lacks_dot_files {
+            tracing::error!(dir = %path.display(), "possible data loss: starting without the directory's .goatq-* files, as an operator has asked; marking its replicas as incomplete");
+            step.run("marking the logs as incomplete", on_loss())?;
+        }
         let limits = options.map_or(Ok(config.journal), |options| options.size(&*disk, path, config.journal));
         let link = options.and_then(|options| options.link(directory_id, config.fresh_directory_id));
         let startup = Startup { clean_shutdown: was_clean, threads: config.recovery_threads, link, on_loss: &on_loss };

@@ -43,7 +43,7 @@ fn dump(disk: &dyn Disk, path: &Path, records: bool, out: &mut dyn Write) -> any
     writeln!(out, "Dumping {}", path.display())?;
     let file = disk.open(path, OpenMode::Read)?;
     match path.extension().and_then(|extension| extension.to_str()) {
-        Some("log") => segment::dump(&*file, base_offset_of(path), records, out),
+        Some("log" | "aside") => segment::dump(&*file, base_offset_of(path), records, out),
         Some("recycled") => bail!(
             "this is a recycled segment that is being overwritten, and only the node knows its valid length; \
              dump the .log file it becomes when the segment rolls or the node stops"
@@ -58,7 +58,7 @@ fn dump(disk: &dyn Disk, path: &Path, records: bool, out: &mut dyn Write) -> any
 
 /// Parses the base offset from a file name, defaulting to 0.
 fn base_offset_of(path: &Path) -> i64 {
-    path.file_stem().and_then(|stem| stem.to_str()).and_then(|stem| stem.parse().ok()).unwrap_or(0)
+    path.file_stem().and_then(|stem| stem.to_str()).and_then(|stem| stem.split('.').next()?.parse().ok()).unwrap_or(0)
 }
 
 /// Reads a small file into memory.

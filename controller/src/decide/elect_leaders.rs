@@ -1,6 +1,9 @@
 //! Leader elections triggered by ElectLeaders.
 
+use std::collections::BTreeSet;
+
 use bytestring::ByteString;
+use goatq_protocol::Uuid;
 use serde::{Deserialize, Serialize};
 
 use super::{Command, Context, Decision, MAX_PARTITIONS_PER_REQUEST};
@@ -77,8 +80,26 @@ impl Command for ElectLeaders {
     type Response = ElectedLeaders;
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<ElectedLeaders> {
-        let mut batch = ElectionBatch { cx, election: self.election, records: Vec::new(), results: Vec::new() };
-        match self.partitions {
+        ElectLongest { request: self, shorter: BTreeSet::new() }.decide(cx)
+    }
+}
+
+/// Like [`ElectLeaders`], for a caller that has compared the logs.
+#[doc(hidden)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct ElectLongest {
+    pub request: ElectLeaders,
+    /// The replicas that an unclean election passes over, as topic id, partition and broker.
+    pub shorter: BTreeSet<(Uuid, i32, i32)>,
+}
+
+impl Command for ElectLongest {
+    type Response = ElectedLeaders;
+
+    fn decide(self, cx: &mut Context<'_>) -> Decision<ElectedLeaders> {
+        let Self { request: ElectLeaders { election, partitions }, shorter } = self;
+        let mut batch = ElectionBatch { cx, election, shorter, records: Vec::new(), results: Vec::new() };
+        match partitions {
             Some(topics) => {
                 for (name, indexes) in topics {
                     let topic = cx.image.topics.by_name(&name);
@@ -103,6 +124,7 @@ impl Command for ElectLeaders {
 struct ElectionBatch<'a, 'b> {
     cx: &'a Context<'b>,
     election: Election,
+    shorter: BTreeSet<(Uuid, i32, i32)>,
     records: Vec<MetadataRecord>,
     results: ElectedLeaders,
 }
@@ -135,7 +157,11 @@ impl ElectionBatch<'_, '_> {
         }
         let brokers = &self.cx.image.brokers;
         let mut change = self.cx.change(&topic.name, partition);
-        change.elect(|replica| brokers.may_lead(replica), election_type);
+        let is_candidate = |replica| {
+            let is_complete = partition.isr.contains(&replica) || partition.elr.contains(&replica);
+            brokers.may_lead(replica) && (is_complete || !self.shorter.contains(&(topic.id, index, replica)))
+        };
+        change.elect(is_candidate, election_type);
         let leader = change.leader();
         let is_unclean = change.is_unclean();
         let complete = partition.isr.iter().chain(&partition.elr).chain(&partition.last_known_elr).copied();

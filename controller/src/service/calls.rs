@@ -31,7 +31,7 @@ use crate::{
         brokers::{ChangeBroker, RegisterBroker, UnknownBroker, UnregisterBroker},
         configs::{AlterConfigs, IncrementalAlterConfigs},
         directories::AssignDirectories,
-        elect_leaders::ElectLeaders,
+        elect_leaders::{ElectLeaders, ElectLongest},
         features::UpdateFeatures,
         log_starts::RecordLogStarts,
         losses::ReportLosses,
@@ -189,7 +189,7 @@ calls! {
     ConfigureWithOwner, SetMirrorOwner, SwapSqsValue,
     ChangeMirror, CreateMirror,
     AllocateProducerIds, AlterPartition, AlterPartitionReassignments, AssignDirectories, ChangeBroker, CreateAcls,
-    DeleteAcls, DeleteTopics, ElectLeaders, RegisterBroker, ReportLosses, UnregisterBroker;
+    DeleteAcls, DeleteTopics, ElectLeaders, ElectLongest, RegisterBroker, ReportLosses, UnregisterBroker;
     AlterConfigs, IncrementalAlterConfigs, CompareClock, CreatePartitions, CreateTopics, DescribeUsage, ReadSnapshot,
     AddVoter, Announce, BrokerHeartbeat, BrokerReport, Describe, DescribeFormat, ForgetNode, LogDiverged, ProbeLog,
     BeaconCall, ConfirmLoss, RemoveVoter, RequestStop, Superseded, UpdateFeatures, WantHeartbeat

@@ -7,6 +7,7 @@ mod diagnosis;
 mod groups;
 mod leadership;
 mod locations;
+mod losses;
 mod profiles;
 mod queues;
 mod records;

@@ -8,9 +8,13 @@
 //! 1. A segment that is not sound is never compacted, and never sent without a check.
 //! 2. An inspection ([`inspect`]) finds the segment's *holes*. Only reads in a hole fail afterwards.
 //! 3. Missing segments are a hole at the end of the previous one, or in a *placeholder*, which has no files.
-//! 4. Nothing here is stored. After a restart the same checks find the same corruption.
+//! 4. No hole is stored. After a restart the same checks find the same corruption.
+//! 5. A repair only adds. Intact batches that have no place are set [`aside`], and appear in the log's [`reports`].
 
+pub(super) mod aside;
 mod inspect;
+mod overlap;
+pub(super) mod reports;
 pub(super) mod verify;
 
 use std::ops::Range;
@@ -75,6 +79,13 @@ impl Log {
         let state = self.state.lock();
         let holes = state.segments().flat_map(|segment| segment.condition.lock().holes.clone());
         holes.map(|hole| hole.offsets.start.max(state.start)..hole.offsets.end).filter(|it| !it.is_empty()).collect()
+    }
+
+    /// Returns whether the file of the segment with this offset is missing or empty. Blocks.
+    pub fn lacks_file(&self, offset: i64) -> bool {
+        let segment = self.state.lock().segment_at(offset);
+        let is_empty = segment.log.get().and_then(|file| file.is_empty());
+        is_empty.unwrap_or_else(|error| error.kind() == std::io::ErrorKind::NotFound)
     }
 
     /// Returns whether the leader epochs may be wrong, in which case a follower must not truncate by them.

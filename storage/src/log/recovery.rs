@@ -9,7 +9,8 @@
 //! - Unreadable data is left in place too, unless it ends the segment past the recovery point. A replicated log is then
 //!   truncated, and any other fails to open.
 //!
-//! If the truncation may remove more than an unacknowledged append, the loss is recorded first ([`loss`]).
+//! If the truncation may remove more than an unacknowledged append, the loss is recorded first ([`loss`]), and the
+//! intact batches are set aside.
 //!
 //! Recovered data that is not checkpointed must be synced before the log is exposed. [`PendingSyncs`] collects those
 //! files, so that many logs can be synced together.
@@ -306,9 +307,18 @@ impl Loader<'_> {
         self.has_batch_after(file, base_offset, 0, base_offset)
     }
 
-    /// Removes the files of a segment.
-    fn drop_segment(&self, inventory: &mut Inventory, base_offset: i64) -> Result<(), OpenError> {
+    /// Removes the files of a segment. If it may have batches, records the loss and sets them aside.
+    fn drop_segment(
+        &self,
+        inventory: &mut Inventory,
+        base_offset: i64,
+        loss: &mut Option<Loss>,
+    ) -> Result<(), OpenError> {
         let segment = self.segment(inventory, base_offset, 0);
+        if !matches!(self.has_batches(inventory, base_offset), Ok(false)) {
+            self.note_loss(loss, Loss::default())?;
+            self.set_aside(&segment)?;
+        }
         segment.remove()?;
         inventory.segments.remove(&base_offset);
         inventory.txns.remove(&base_offset);
@@ -425,16 +435,9 @@ pub(super) fn recover(
             && (previous.outcome.truncated
                 || !(*base <= loader.synced_end(hints) || follows(loader, *base, previous.end)))
         {
-            if to_scan[index..]
-                .iter()
-                .map(|(base, _)| loader.has_batches(inventory, *base))
-                .any(|has| !matches!(has, Ok(false)))
-            {
-                loader.note_loss(&mut parts.loss, Loss::default())?;
-            }
             for (base, _) in to_scan[index..].iter().rev() {
-                tracing::warn!(dir = %loader.dir().display(), base, "deleting segment past the recovered log end offset");
-                loader.drop_segment(inventory, *base)?;
+                tracing::warn!(dir = %loader.dir().display(), base, "removing segment past the recovered log end offset");
+                loader.drop_segment(inventory, *base, &mut parts.loss)?;
             }
             parts.dir_changed = true;
             break;
@@ -542,6 +545,7 @@ fn recover_log_end(
     if longer {
         if loader.has_batch_after(file.clone(), segment.base_offset, size, last.end)? {
             loader.note_loss(&mut parts.loss, Loss::default())?;
+            loader.set_aside_from(&segment, size)?;
         }
         file.truncate(size)?;
     }

@@ -3,6 +3,8 @@
 //! Each process generates an ID and writes it here before announcing it. A node that knows the last incarnation that
 //! served can therefore distinguish its directory from an older copy or a different directory, where that ID is
 //! missing. A process that dies before announcing its ID is harmless, because the earlier IDs are still listed.
+//!
+//! An operator creates the file empty to start a directory that has lost its dot files.
 
 use std::{io, path::Path};
 

@@ -16,7 +16,7 @@ use crate::layout::names::{parse_future_dir, parse_stray_dir, partition_dir, str
 use crate::layout::partition_metadata;
 use crate::{
     io::{Disk, read_small_file},
-    log::Loss,
+    log::{Loss, awaits_operator},
 };
 
 /// A log's folder in a log directory.
@@ -99,6 +99,45 @@ impl LogDir {
         }
         self.quarantined.lock().push(LogFolder { path: path.clone(), ..folder.clone() });
         self.sync_entries().map(|()| path)
+    }
+
+    /// Call it before deleting the log of a replica that has moved. If its folder has set-aside records or loss reports,
+    /// this quarantines the folder and removes only the log's own files. Blocks.
+    #[doc(hidden)]
+    pub fn keep_set_aside(&self, topic: &str, partition: i32, unique: impl FnOnce() -> Uuid) -> io::Result<()> {
+        let name = partition_dir(topic, partition);
+        let path = self.path.join(&name);
+        if !self.disk.exists(&path)? || !self.disk.list(&path)?.iter().any(|entry| awaits_operator(&entry.name)) {
+            return Ok(());
+        }
+        self.abandon(&name);
+        // Without a topic id, the folder is never restored as a log.
+        let folder = LogFolder { path, topic: topic.to_owned(), partition, topic_id: None, is_future: false };
+        let kept = self.quarantine(&folder, false, unique(), 0)?;
+        tracing::warn!(dir = %kept.display(), "a replica has moved away and left records that were set aside, or a report of a loss; examine the folder, and then delete it");
+        let metadata = kept.join(partition_metadata::FILE_NAME);
+        if self.disk.exists(&metadata)? {
+            self.disk.remove_file(&metadata)?;
+            self.disk.sync_dir(&kept)?;
+        }
+        for entry in self.disk.list(&kept)?.iter().filter(|entry| !entry.is_dir && !awaits_operator(&entry.name)) {
+            self.disk.remove_file(&kept.join(&entry.name))?;
+        }
+        self.disk.sync_dir(&kept)
+    }
+
+    /// Returns false if no folder is quarantined. Waits for no disk.
+    #[doc(hidden)]
+    pub fn may_have_quarantined(&self) -> bool {
+        self.quarantined.try_lock().is_none_or(|folders| !folders.is_empty())
+    }
+
+    /// Returns the quarantined folders that have set-aside records or loss reports. Blocks.
+    #[doc(hidden)]
+    pub fn left_behind(&self) -> Vec<PathBuf> {
+        let has_any =
+            |path: &PathBuf| self.disk.list(path).is_ok_and(|all| all.iter().any(|it| awaits_operator(&it.name)));
+        self.quarantined().into_iter().map(|folder| folder.path).filter(has_any).collect()
     }
 
     /// Gives a quarantined log its name back, durably; [`LogDir::open_logs`] then recovers it.

@@ -30,6 +30,10 @@ pub(crate) struct Condition {
     pub(crate) holes: Vec<Hole>,
     /// How often its batches have outvoted the leader epoch file.
     pub(crate) epoch_corrections: u8,
+    /// Whether it is known not to cover the next segment.
+    pub(crate) is_overlap_checked: bool,
+    /// The space that the next repair waits for, after one has run out of it.
+    pub(crate) repair_bytes: u64,
     /// The bytes below this position may have come from the disk.
     unverified_end: u64,
     /// The part of those that a reader has verified since.

@@ -252,10 +252,14 @@ impl Cursor {
         BatchHeader::parse(&bytes).ok()
     }
 
+    fn has_valid_length(&self, found: &ScannedBatch) -> bool {
+        found.header.batch_length >= 0 && (HEADER_LEN..=self.end - found.position).contains(&found.len())
+    }
+
     fn check_header(&self, found: &ScannedBatch) -> Result<(), ScanError> {
         let ScannedBatch { position, header } = found;
         let reject = |reason: String| Err(invalid(*position, reason));
-        if header.batch_length < 0 || found.len() < HEADER_LEN || found.len() > self.end - position {
+        if !self.has_valid_length(found) {
             return reject(format!("invalid batch length {}", header.batch_length));
         }
         if header.base_offset < self.floor {
@@ -370,23 +374,41 @@ impl Cursor {
         self.resync_from(self.position).await
     }
 
-    async fn resync_from(&mut self, mut at: u64) -> io::Result<bool> {
+    /// Returns the next batch with a valid CRC, whatever its offsets are, and passes any corruption before it.
+    pub(crate) async fn next_intact(&mut self) -> io::Result<Option<ScannedBatch>> {
+        let fits = |cursor: &Self, found: &ScannedBatch| {
+            let last = found.header.base_offset.checked_add(i64::from(found.header.last_offset_delta));
+            cursor.has_valid_length(found) && last.is_some_and(|last| last < i64::MAX)
+        };
+        let found = self.search(self.position, fits).await?;
+        self.position = found.as_ref().map_or(self.end, ScannedBatch::end);
+        Ok(found)
+    }
+
+    async fn resync_from(&mut self, at: u64) -> io::Result<bool> {
+        let found = self.search(at, |cursor, found| cursor.check_header(found).is_ok()).await?;
+        Ok(found.inspect(|found| self.position = found.position).is_some())
+    }
+
+    /// Returns the first batch from position `at` on whose header `fits`, and whose CRC is valid.
+    async fn search(
+        &mut self,
+        mut at: u64,
+        fits: fn(&Self, &ScannedBatch) -> bool,
+    ) -> io::Result<Option<ScannedBatch>> {
         while at + HEADER_LEN <= self.end {
-            let candidate = match self.plausible_header(at).await {
-                Ok(candidate) => candidate,
+            let candidate = match self.fill(at, HEADER_LEN).await {
+                Ok(bytes) => BatchHeader::parse(&bytes).ok().map(|header| ScannedBatch { position: at, header }),
                 Err(ScanError::Io(error)) => return Err(error),
                 Err(ScanError::Invalid { .. }) if self.is_unreadable => {
                     at = (at + 1).next_multiple_of(BLOCK);
                     continue;
                 }
-                Err(ScanError::Invalid { .. }) => return Ok(false),
+                Err(ScanError::Invalid { .. }) => return Ok(None),
             };
-            if let Some(found) = candidate {
+            if let Some(found) = candidate.filter(|found| fits(self, found)) {
                 match self.check_crc(&found).await {
-                    Ok(()) => {
-                        self.position = at;
-                        return Ok(true);
-                    }
+                    Ok(()) => return Ok(Some(found)),
                     Err(ScanError::Invalid { .. }) => {}
                     Err(ScanError::Io(error)) => return Err(error),
                 }
@@ -396,13 +418,6 @@ impl Cursor {
             let rest = self.in_window(at + MAGIC_AT, self.window_at + self.window.len() as u64).unwrap_or_default();
             at += rest.iter().take_while(|byte| **byte == 0).count() as u64;
         }
-        Ok(false)
-    }
-
-    async fn plausible_header(&mut self, at: u64) -> Result<Option<ScannedBatch>, ScanError> {
-        let bytes = self.fill(at, HEADER_LEN).await?;
-        let Ok(header) = BatchHeader::parse(&bytes) else { return Ok(None) };
-        let found = ScannedBatch { position: at, header };
-        Ok(self.check_header(&found).is_ok().then_some(found))
+        Ok(None)
     }
 }

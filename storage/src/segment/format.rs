@@ -60,7 +60,7 @@ impl Suffix {
     const ALL: [Suffix; 6] =
         [Suffix::None, Suffix::Deleted, Suffix::Cleaned, Suffix::Swap, Suffix::Recycled, Suffix::Tmp];
 
-    fn as_str(self) -> &'static str {
+    pub(crate) fn as_str(self) -> &'static str {
         match self {
             Suffix::None => "",
             Suffix::Deleted => ".deleted",

@@ -92,11 +92,14 @@ impl Admin {
                 }
             }
         }
+        for entry in &mut entries {
+            entry.replicas.sort_by_key(|replica| std::cmp::Reverse(replica.end_offset));
+        }
         Ok(entries)
     }
 }
 
-/// Sorts replicas that restarted with data loss last, as the controller does in an election.
+/// Sorts replicas that restarted with data loss last, as the controller does among logs of one length.
 async fn sort_by_election_order(admin: &Admin, entries: &mut [LeaderlessPartition]) -> Result<()> {
     let topics: BTreeSet<&str> = entries.iter().map(|entry| entry.topic.as_str()).collect();
     let topics = topics.into_iter().map(|name| TopicRequest { name: name.into() }).collect();

@@ -1,10 +1,12 @@
 //! ElectLeaders (key 43, versions 0-2): preferred and unclean leader election (KIP-460). An unclean election picks an
 //! out-of-sync replica when no complete one is alive. The possible data loss is logged, and returned in the error
-//! message alongside error code 0.
+//! message alongside error code 0. Unlike Kafka, it picks the replica with the longest log.
+
+use std::collections::BTreeSet;
 
 use bytestring::ByteString;
 use goatq_controller::decide::elect_leaders::{
-    ElectLeaders, ElectLeadersError, ElectedLeader, ElectedLeaders, Election,
+    ElectLeaders, ElectLeadersError, ElectLongest, ElectedLeader, ElectedLeaders, Election,
 };
 use goatq_controller::image::AclOperation;
 use goatq_protocol::ErrorCode;
@@ -13,6 +15,7 @@ use goatq_protocol::message::elect_leaders::{
 };
 
 use super::RequestContext;
+use super::common::replica_offsets::{self, Replica};
 use super::common::submit::{WireError, refusal, submit};
 
 /// The controller's response repeats the topic's name for each partition.
@@ -70,7 +73,7 @@ async fn elect(
         let message = "The request names too many partitions. Split it.";
         return Err((ErrorCode::PolicyViolation, message.into()));
     }
-    let elected = submit(cx, ElectLeaders { election, partitions }, timeout_ms).await?;
+    let elected = submit_election(cx, ElectLeaders { election, partitions }, timeout_ms).await?;
     for (topic, index, outcome) in &elected {
         if let Ok(ElectedLeader { leader, .. }) = outcome {
             cx.log_change("elected leader", topic, format_args!("partition={index} leader={leader} type={election:?}"));
@@ -78,6 +81,49 @@ async fn elect(
     }
     log_unclean_elections(election, &elected);
     Ok(group_by_topic(elected.into_iter().map(|(topic, index, elected)| (topic, result(election, index, elected)))))
+}
+
+async fn submit_election(
+    cx: &RequestContext,
+    request: ElectLeaders,
+    timeout_ms: i32,
+) -> Result<ElectedLeaders, WireError> {
+    let shorter = match request.election {
+        Election::Preferred => BTreeSet::new(),
+        Election::Unclean => Box::pin(shorter_replicas(cx, &request)).await,
+    };
+    if !shorter.is_empty() {
+        match submit(cx, ElectLongest { request: request.clone(), shorter }, timeout_ms).await {
+            // A controller of release 0.4 or older does not know the command.
+            Err((ErrorCode::UnknownServerError, error)) => {
+                tracing::warn!(%error, "the active controller cannot elect the longest log; electing the first live replica");
+            }
+            result => return result,
+        }
+    }
+    submit(cx, request, timeout_ms).await
+}
+
+/// Returns the live replicas of leaderless partitions that have less than another, or do not say what they have.
+async fn shorter_replicas(cx: &RequestContext, request: &ElectLeaders) -> BTreeSet<Replica> {
+    let image = cx.node.image();
+    let named: Option<BTreeSet<_>> = request.partitions.as_ref().map(|all| all.iter().map(|(name, _)| name).collect());
+    let mut candidates: Vec<Vec<Replica>> = Vec::new();
+    for topic in image.topics.iter().filter(|topic| named.as_ref().is_none_or(|named| named.contains(&topic.name))) {
+        for (index, assigned) in (0..).zip(&topic.partitions).filter(|(_, assigned)| !assigned.has_leader()) {
+            let live = assigned.replicas.iter().filter(|id| image.brokers.may_lead(**id) && !assigned.is_lost(**id));
+            candidates.push(live.map(|id| (topic.id, index, *id)).collect());
+        }
+    }
+    candidates.retain(|replicas| replicas.len() > 1);
+    let offsets = replica_offsets::of(cx, candidates.concat()).await;
+    let end_of = |replica: &Replica| offsets.get(replica).map(|offsets| offsets.end);
+    let mut shorter = BTreeSet::new();
+    for replicas in candidates {
+        let longest = replicas.iter().filter_map(end_of).max();
+        shorter.extend(replicas.into_iter().filter(|replica| end_of(replica) < longest));
+    }
+    shorter
 }
 
 fn result(election: Election, index: i32, elected: Result<ElectedLeader, ElectLeadersError>) -> PartitionResult {

@@ -1,9 +1,11 @@
 //! Scrub, a private request: the integrity of a broker's logs, the comparison of replicas, and an operator's remedies.
 //!
 //! On the cluster, the status needs DESCRIBE, a verification ALTER and a listing CLUSTER_ACTION. Skipping records and
-//! deciding a tie discard data, so they need ALTER on the cluster and DELETE on the topic.
+//! deciding a tie discard data, so they need ALTER on the cluster and DELETE on the topic. Acknowledging a loss
+//! discards nothing, and needs ALTER.
 
 use bytes::Bytes;
+use bytestring::ByteString;
 use goatq_cluster::replica::scrub::Selection;
 use goatq_controller::image::AclOperation;
 use goatq_net::{CloseReason, Outcome};
@@ -20,10 +22,11 @@ pub(super) async fn handle(cx: RequestContext, body: Bytes) -> Outcome {
         Err(error) => return Outcome::Close(CloseReason::InvalidRequest(error.to_string())),
     };
     let result = match Operation::from_code(request.operation) {
-        Some(Operation::Status) => status(&cx, &request),
-        Some(Operation::Verify) => verify(&cx, &request),
+        Some(Operation::Status) => status(&cx, &request).await,
+        Some(Operation::Verify) => verify(&cx, &request).await,
         Some(Operation::SkipLost) => skip_lost(&cx, &request),
         Some(Operation::ListBatches) => list_batches(&cx, &request).await,
+        Some(Operation::AcknowledgeLoss) => acknowledge_loss(&cx, &request).await,
         None => Err((ErrorCode::InvalidRequest, format!("Unknown operation {}.", request.operation).into())),
     };
     let (error_code, error_message) = error_fields(result.as_ref().err().cloned());
@@ -45,9 +48,21 @@ fn selection(cx: &RequestContext, request: &ScrubRequest) -> Result<Selection, W
     Ok(selection)
 }
 
-fn status(cx: &RequestContext, request: &ScrubRequest) -> Result<ScrubResponse, WireError> {
+/// Adds the findings that belong to no replica, if the request is about all topics.
+async fn encode_complete(
+    cx: &RequestContext,
+    request: &ScrubRequest,
+    mut status: ScrubStatus,
+) -> Result<ScrubResponse, WireError> {
+    if request.topics.is_empty() {
+        status.left_behind = cx.node.scrubber.left_behind().await;
+    }
+    encode(&status)
+}
+
+async fn status(cx: &RequestContext, request: &ScrubRequest) -> Result<ScrubResponse, WireError> {
     cx.check_cluster(AclOperation::Describe).map_err(refusal)?;
-    encode(&cx.node.scrubber.status(&selection(cx, request)?))
+    encode_complete(cx, request, cx.node.scrubber.status(&selection(cx, request)?)).await
 }
 
 /// Returns the topic of a request that discards data.
@@ -59,12 +74,12 @@ fn deletable_topic<'a>(cx: &RequestContext, request: &'a ScrubRequest) -> Result
     Ok(topic)
 }
 
-fn verify(cx: &RequestContext, request: &ScrubRequest) -> Result<ScrubResponse, WireError> {
+async fn verify(cx: &RequestContext, request: &ScrubRequest) -> Result<ScrubResponse, WireError> {
     cx.check_cluster(AclOperation::Alter).map_err(refusal)?;
     let source = (request.source >= 0).then_some(request.source);
     let topic = source.map(|_| deletable_topic(cx, request)).transpose()?;
     if let Some(status) = cx.node.scrubber.poll_run(request.run_id) {
-        return encode(&status);
+        return encode_complete(cx, request, status).await;
     }
     let Some(status) = cx.node.scrubber.start_run(request.run_id, selection(cx, request)?, source) else {
         return Err((ErrorCode::PolicyViolation, "Too many verifications are running. Wait until one ends.".into()));
@@ -88,6 +103,16 @@ fn skip_lost(cx: &RequestContext, request: &ScrubRequest) -> Result<ScrubRespons
     let last = end_offset - 1;
     cx.log_change("accepted loss", format_args!("{topic}-{index}"), format_args!("offsets={start_offset}-{last}"));
     encode(&cx.node.scrubber.status(&selection(cx, request)?))
+}
+
+async fn acknowledge_loss(cx: &RequestContext, request: &ScrubRequest) -> Result<ScrubResponse, WireError> {
+    cx.check_cluster(AclOperation::Alter).map_err(refusal)?;
+    let selection = selection(cx, request)?;
+    let cleared = cx.node.scrubber.acknowledge_losses(&selection).await;
+    for partition in cleared.map_err(|error| (ErrorCode::KafkaStorageError, ByteString::from(error.to_string())))? {
+        cx.log_change("acknowledged loss", format_args!("{}-{}", partition.topic(), partition.index()), "");
+    }
+    encode(&cx.node.scrubber.status(&selection))
 }
 
 async fn list_batches(cx: &RequestContext, request: &ScrubRequest) -> Result<ScrubResponse, WireError> {

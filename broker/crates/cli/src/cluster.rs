@@ -1,6 +1,7 @@
 //! `goatq cluster`: health, configs, replica placement and membership. The commands use the Kafka protocol like any
 //! other client.
 
+mod acknowledge;
 mod bundle;
 mod configs;
 mod maintenance;
@@ -47,6 +48,8 @@ pub enum ClusterCommand {
     Verify(verify::Verify),
     /// Give up damaged records of which no replica has a copy, so that consumers can go on.
     SkipLost(verify::SkipLost),
+    /// Clear the reports of possible losses that doctor and verify show. Deletes no record.
+    AcknowledgeLoss(acknowledge::AcknowledgeLoss),
     /// Keep one broker's version of a partition wherever its replicas differ with no majority.
     PickReplica(verify::PickReplica),
     /// Compare records, offsets, queues, schemas and access with another cluster or a backup. Exits with 7 if they differ.
@@ -142,6 +145,7 @@ pub fn run(command: &ClusterCommand) -> anyhow::Result<ExitCode> {
         Command::Doctor { ignore, args } => args.run(async |admin| status::doctor(admin, args, ignore).await),
         Command::Verify(command) => command.args.run(async |admin| command.run(admin).await),
         Command::SkipLost(command) => command.args.run(async |admin| command.run(admin).await),
+        Command::AcknowledgeLoss(command) => command.args.run(async |admin| command.run(admin).await),
         Command::PickReplica(command) => command.args.run(async |admin| command.run(admin).await),
         Command::Compare(command) => command.args.run(async |admin| command.run(admin).await),
         Command::Wait { brokers, healthy, args } => {

@@ -21,11 +21,15 @@ pub enum Operation {
     SkipLost = 2,
     /// Lists a replica's committed batches for another replica.
     ListBatches = 3,
+    /// Clears the loss reports of the selection.
+    AcknowledgeLoss = 4,
 }
 
 impl Operation {
     pub fn from_code(code: i8) -> Option<Self> {
-        [Self::Status, Self::Verify, Self::SkipLost, Self::ListBatches].into_iter().find(|known| *known as i8 == code)
+        [Self::Status, Self::Verify, Self::SkipLost, Self::ListBatches, Self::AcknowledgeLoss]
+            .into_iter()
+            .find(|known| *known as i8 == code)
     }
 }
 
@@ -115,6 +119,8 @@ pub struct ScrubStatus {
     /// Whether a directory had lost its log start offsets when the broker started.
     pub has_lost_start_offsets: bool,
     pub metadata_problems: Vec<String>,
+    /// The folders in which replicas that have moved away left set-aside records or loss reports.
+    pub left_behind: Vec<String>,
     pub run: Option<RunProgress>,
 }
 
@@ -128,6 +134,8 @@ pub struct ReplicaStatus {
     /// The damaged offsets of which no replica has a copy.
     pub lost: Vec<Range<i64>>,
     pub skipped: Vec<Range<i64>>,
+    /// The possible losses that no operator has acknowledged.
+    pub reports: Vec<String>,
     pub repair_error: Option<String>,
     pub tie: Option<Tie>,
     /// Why a part was not read or compared.

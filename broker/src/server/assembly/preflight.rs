@@ -83,7 +83,21 @@ pub(super) fn check(disk: &dyn Disk, config: &BrokerConfig) -> Result<(), StartE
         format_marker::check(disk, &path).map_err(refusal)?;
         all.push(contents);
     }
-    check_metadata_log(config, &all).map_err(refusal)
+    check_metadata_log(config, &all).map_err(refusal)?;
+    all.iter().try_for_each(check_dot_files).map_err(refusal)
+}
+
+/// Refuses a copy without dot files. A start would give the offsets of the journal's records to new ones.
+fn check_dot_files(dir: &Contents) -> Result<(), String> {
+    if !dir.has_partitions() || dir.has_entry(|name| name == ".lock" || name.starts_with(OWN_FILE_PREFIX)) {
+        return Ok(());
+    }
+    Err(format!(
+        "{0} has partitions but none of its dot files, as after `cp -a old/* new/`. The newest records may be only in \
+         .goatq-journal*. Copy the whole directory, as with `cp -a old/. new/`. If those files are gone for good, run \
+         `touch {0}/.goatq-lives` to start without them",
+        dir.path.display()
+    ))
 }
 
 fn refusal(reason: String) -> StartError {

@@ -12,11 +12,13 @@
 
 use std::{collections::BTreeMap, fmt::Write, io, path::Path};
 
-use crate::io::{Disk, is_resource_exhausted, read_small_file, replace_file};
+use crate::io::{Disk, OpenMode, is_resource_exhausted, read_small_file, replace_file};
 
 /// The name of the head file, and the prefix of the slot files. They are not in a subdirectory, because Kafka would
 /// take it for a partition.
 pub(crate) const FILE_NAME: &str = ".goatq-journal";
+/// An empty file that is created after the head and removed before it. It reveals a journal that is missing as a whole.
+pub(super) const MARKER_NAME: &str = ".goatq-has-journal";
 const MAX_LEN: usize = 64 << 20;
 const FIRST_LINE: &str = "goatq-journal 1";
 
@@ -86,6 +88,12 @@ impl Head {
     pub(crate) fn write(&self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
         replace_file(disk, &dir.join(FILE_NAME), self.encode().as_bytes())
     }
+}
+
+/// Creates [`MARKER_NAME`] durably. Blocks.
+pub(super) fn mark(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+    disk.open(&dir.join(MARKER_NAME), OpenMode::Create)?;
+    disk.sync_dir(dir)
 }
 
 /// Returns the error for a journal file that cannot be read after a crash.

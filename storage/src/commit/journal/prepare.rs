@@ -167,6 +167,7 @@ impl Journal {
         invalidations.head.incarnation = incarnation;
         invalidations.head.min_histories.clear();
         invalidations.head.write(&*self.disk, &self.log_dir)?;
+        head::mark(&*self.disk, &self.log_dir)?;
         self.external().map_or(Ok(()), |link| link.attach(&*self.disk, &self.log_dir))?;
         let mut state = self.state.lock();
         (state.started, state.incarnation) = (true, incarnation);

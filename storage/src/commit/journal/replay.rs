@@ -10,7 +10,7 @@ use std::{
 use super::{
     JournalLimits, MAX_SLOTS, Startup, external,
     frame::{self, Entry, HEADER_LEN, Stamp},
-    head::{FILE_NAME, Head, corrupt},
+    head::{FILE_NAME, Head, MARKER_NAME, corrupt},
     prepare::slot_path,
 };
 use crate::io::direct::ALIGNMENT;
@@ -198,6 +198,9 @@ pub(super) fn slot_lengths(disk: &dyn Disk, dir: &Path) -> io::Result<BTreeMap<u
 fn survey(disk: &dyn Disk, log_dir: &Path, dir: &Path, limits: &JournalLimits) -> io::Result<Survey> {
     let mut survey = Survey { head: Head::read(disk, log_dir)?, slots: Vec::new(), corrupt: None };
     let incarnation = survey.head.as_ref().map(|head| head.incarnation);
+    if incarnation.is_none() && disk.exists(&log_dir.join(MARKER_NAME))? {
+        survey.corrupt = Some(log_dir.join(FILE_NAME));
+    }
     let lengths = slot_lengths(disk, dir)?;
     let last = lengths.keys().next_back().copied().unwrap_or(0);
     for (number, slot) in (0..=last).zip(0u32..) {
@@ -255,10 +258,12 @@ fn stamps(content: &[u8], slot: u32) -> impl Iterator<Item = Stamp> {
     })
 }
 
-/// Removes the head and then the slots. Incarnation numbers start over, so a leftover frame could later be mistaken for
-/// a valid one.
+/// Removes the marker, the head and then the slots. Incarnation numbers start over, so a leftover frame could later be
+/// mistaken for a valid one.
 pub(super) fn remove_files(disk: &dyn Disk, dir: &Path) -> io::Result<Head> {
-    for file in disk.list(dir)?.into_iter().filter(|entry| entry.name.starts_with(FILE_NAME)) {
+    for file in
+        disk.list(dir)?.into_iter().filter(|entry| entry.name == MARKER_NAME || entry.name.starts_with(FILE_NAME))
+    {
         disk.remove_file(&dir.join(file.name))?;
         disk.sync_dir(dir)?;
     }

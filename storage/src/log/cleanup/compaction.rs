@@ -66,6 +66,14 @@ impl Log {
         Some(Cleanable { dirty_ratio, due })
     }
 
+    /// Returns an offset from which no record can have replaced an earlier one. The first dirty offset alone does not
+    /// tell, because it lags behind after a crash, a move or an interrupted compaction.
+    #[doc(hidden)]
+    pub fn compaction_bound(&self) -> i64 {
+        let state = self.state.lock();
+        if state.config.cleanup_policy.compact { state.writer.segment.base_offset } else { state.first_dirty }
+    }
+
     /// Returns why the log is uncleanable, if it is. Compaction stays off until the log is reopened.
     pub fn uncleanable(&self) -> Option<String> {
         self.state.lock().uncleanable.clone()
@@ -276,6 +284,10 @@ impl Log {
         let written = out.segment.clone();
         // If the removal fails, the next startup cleans up.
         let cleaned = cleaner.clean(&with_txns, end, selection, txns, out).inspect_err(|_| drop(written.remove()))?;
+        // The cleaner stops where the next segment starts, and would drop the batches that an outdated one hides.
+        if !group.iter().all(|(segment, _)| self.has_intact_end(segment).unwrap_or(false)) {
+            return cleaned.remove().map(|_| false).map_err(CleanError::Write);
+        }
         self.replace_segments(group, &cleaned, truncated_at, cleaner.now_ms).map_err(CleanError::Write)
     }
 

@@ -64,10 +64,13 @@ impl RetentionView {
         self.segments[..count].last().map_or(self.start, |(_, end)| self.start.max(*end))
     }
 
-    /// Like [`Self::expired`], but checks that no segment is missing after the expired ones. Needs the structure lock
-    /// to be free.
+    /// Like [`Self::expired`], but checks that no segment is missing after the expired ones, and that none of them has
+    /// records that must stay. Needs the structure lock to be free.
     fn checked_expired(&self, log: &Log, now_ms: i64, high_watermark: i64) -> Result<usize, LogError> {
         let count = self.expired(log, now_ms, high_watermark)?;
+        if self.segments[..count].iter().any(|(segment, _)| log.suspect_overlap(segment, self.end_of_oldest(count))) {
+            return Ok(0);
+        }
         for (segment, end) in self.segments[..count].iter().rev() {
             if *end <= self.start || log.has_intact_end(segment)? {
                 break;

@@ -19,8 +19,8 @@ use crate::log::Log;
 
 const FOLDER: &str = "truncated";
 /// Holds the acknowledged records that a reversed mirror gives up. They do not expire.
-const DIVERGED_FOLDER: &str = "diverged";
-/// Files kept per partition; those with the lowest offsets go first.
+pub(in crate::log) const DIVERGED_FOLDER: &str = "diverged";
+/// Files kept in [`FOLDER`]; those with the lowest offsets go first.
 const MAX_FILES: usize = 16;
 /// Bytes copied at a time.
 const CHUNK_BYTES: usize = 1 << 20;
@@ -31,16 +31,16 @@ impl Log {
     /// # Errors
     /// The batches cannot be read, or the disk has no space for them outside its reserve.
     pub fn save_before_truncation(self: &Arc<Self>, offset: i64) -> io::Result<Option<PathBuf>> {
-        self.save_in(FOLDER, offset)
+        self.save_in(FOLDER, offset, MAX_FILES)
     }
 
     /// As [`Self::save_before_truncation`], for records that must stay until an operator removes them.
     #[doc(hidden)]
     pub fn save_diverged(self: &Arc<Self>, offset: i64) -> io::Result<Option<PathBuf>> {
-        self.save_in(DIVERGED_FOLDER, offset)
+        self.save_in(DIVERGED_FOLDER, offset, usize::MAX)
     }
 
-    fn save_in(self: &Arc<Self>, folder: &str, offset: i64) -> io::Result<Option<PathBuf>> {
+    fn save_in(self: &Arc<Self>, folder: &str, offset: i64, max_files: usize) -> io::Result<Option<PathBuf>> {
         let (from, end) = (offset.max(self.log_start_offset()), self.log_end_offset());
         if from >= end {
             return Ok(None);
@@ -53,7 +53,7 @@ impl Log {
             return Err(error);
         }
         let others = disk.list(&folder)?.into_iter().map(|file| folder.join(file.name)).filter(|other| *other != path);
-        for surplus in others.rev().skip(MAX_FILES - 1) {
+        for surplus in others.rev().skip(max_files - 1) {
             disk.remove_file(&surplus)?;
         }
         disk.sync_dir(&folder)?;
@@ -79,7 +79,8 @@ impl Log {
         file.sync_now()
     }
 
-    /// Removes the saved files whose offsets retention or compaction has passed. Blocks.
+    /// Removes the saved files whose offsets retention or compaction has passed. While a loss is reported, only
+    /// retention counts. Blocks.
     ///
     /// # Errors
     /// The folder cannot be listed, or a file cannot be removed.
@@ -88,7 +89,8 @@ impl Log {
         if !disk.exists(&folder)? {
             return Ok(());
         }
-        let passed = self.log_start_offset().max(self.first_dirty_offset());
+        let compacted = if self.loss_reports().is_empty() { self.first_dirty_offset() } else { 0 };
+        let passed = self.log_start_offset().max(compacted);
         for file in disk.list(&folder)? {
             let end = file.name.split('-').nth(1).and_then(|end| end.parse::<i64>().ok());
             if end.is_some_and(|end| end <= passed) {

@@ -83,10 +83,13 @@ impl Log {
 
     /// Checks a segment's last batch. Takes the structure lock if that fails.
     pub(in crate::log) fn has_intact_end(&self, segment: &Arc<Segment>) -> io::Result<bool> {
+        Ok(self.ends_as_expected(segment) || self.is_intact(segment)?)
+    }
+
+    /// Returns whether a segment's last batch is intact, and ends where the next segment starts.
+    pub(super) fn ends_as_expected(&self, segment: &Arc<Segment>) -> bool {
         let last = self.state.lock().expected(segment).end_offset - 1;
-        let is_whole =
-            last < segment.base_offset || self.check_from(segment, last, HEADER_WINDOW, None, &mut |_| true).is_ok();
-        Ok(is_whole || self.is_intact(segment)?)
+        last < segment.base_offset || self.check_from(segment, last, HEADER_WINDOW, None, &mut |_| true).is_ok()
     }
 
     /// Finds out whether a check failed because of corruption, and reports that.

@@ -18,11 +18,12 @@ use crate::error::OpenError;
 use crate::io::block_on::block_on;
 use crate::io::{Disk, DiskFile, OpenMode};
 use crate::log::LogResources;
+use crate::log::damage::{aside, reports};
 use crate::log::state::State;
-use crate::log::{OpenOptions, damage, files, recovery};
+use crate::log::{LossKind, LossReport, OpenOptions, damage, files, recovery};
 use crate::producer::account::LoadPermit;
 use crate::segment::Segment;
-use crate::segment::cursor::{Cursor, HEADER_WINDOW, MAX_BATCH_OFFSETS, is_gap};
+use crate::segment::cursor::{Cursor, FULL_SCAN_WINDOW, HEADER_WINDOW, MAX_BATCH_OFFSETS, is_gap};
 use crate::segment::format::{FileKind, FileName, Suffix};
 
 /// The live files in a log's directory.
@@ -45,6 +46,8 @@ struct Listing {
     files: Vec<(FileName, u64)>,
     /// The directory contains a loss marker.
     has_loss: bool,
+    /// It has a loss report, or a swap that may cause one.
+    may_have_reports: bool,
 }
 
 /// Files that must be synced before the log is exposed.
@@ -96,9 +99,11 @@ impl Loader<'_> {
             entries => entries?,
         };
         let has_loss = entries.iter().any(|entry| entry.name == loss::FILE_NAME);
+        let suffixes = [reports::SUFFIX, Suffix::Swap.as_str()];
+        let may_have_reports = entries.iter().any(|entry| suffixes.iter().any(|suffix| entry.name.ends_with(suffix)));
         let files = entries.into_iter().filter(|entry| !entry.is_dir);
         let files = files.filter_map(|entry| Some((FileName::parse(&entry.name)?, entry.len))).collect();
-        Ok(Some(Listing { files, has_loss }))
+        Ok(Some(Listing { files, has_loss, may_have_reports }))
     }
 
     /// Creates the directory if it is missing, verifies or writes its topic ID, and returns its listing.
@@ -117,7 +122,7 @@ impl Loader<'_> {
     }
 
     /// Removes leftover files, completes pending compaction swaps, and returns the live files.
-    fn inventory(&self, Listing { files: mut names, has_loss }: Listing) -> Result<Inventory, OpenError> {
+    fn inventory(&self, Listing { files: mut names, has_loss, .. }: Listing) -> Result<Inventory, OpenError> {
         let found = names.len();
         let leftover = |name: &FileName| matches!(name.suffix, Suffix::Deleted | Suffix::Cleaned | Suffix::Tmp);
         for (name, _) in names.iter().filter(|(name, _)| leftover(name)) {
@@ -190,20 +195,57 @@ impl Loader<'_> {
     /// Completes a swap that was interrupted after compaction had written its result. The result replaces all segments
     /// between its first and last offset.
     fn complete_swap(&self, base_offset: i64) -> Result<(), OpenError> {
-        let swap = |kind| FileName { base_offset, kind, suffix: Suffix::Swap };
-        let file = self.disk().open(&self.dir().join(swap(FileKind::Log).to_string()), OpenMode::Read)?;
-        let mut cursor = Cursor::new(file.clone(), base_offset, 0, file.len()?, HEADER_WINDOW);
-        while let Ok(Some(_)) = block_on(cursor.next()) {}
+        let segment = Segment::new(&self.resources.files, self.dir(), base_offset, 0, Suffix::Swap);
+        let end = self.end_of_file(base_offset, Suffix::Swap)?;
+        if self.end_of_file(base_offset, Suffix::None).is_ok_and(|live_end| live_end > end) {
+            // A copy in two passes has left the file of an earlier compaction.
+            self.set_aside(&segment)?;
+            segment.remove()?;
+            return Ok(self.disk().sync_dir(self.dir())?);
+        }
         for entry in self.disk().list(self.dir())? {
             let Some(name) = FileName::parse(&entry.name).filter(|name| name.suffix == Suffix::None) else { continue };
-            let replaced = name.base_offset > base_offset && name.base_offset < cursor.floor();
+            let replaced = name.base_offset > base_offset && name.base_offset < end;
             if replaced && name.kind != FileKind::Snapshot {
                 self.remove(name)?;
             }
         }
         self.disk().sync_dir(self.dir())?;
-        let segment = Segment::new(&self.resources.files, self.dir(), base_offset, 0, Suffix::Swap);
         Ok(segment.rename_durably(self.disk(), self.dir(), Suffix::None)?)
+    }
+
+    /// Returns the offset after the leading batches of a `.log` file.
+    fn end_of_file(&self, base_offset: i64, suffix: Suffix) -> io::Result<i64> {
+        let name = FileName { base_offset, kind: FileKind::Log, suffix };
+        let file = self.disk().open(&self.dir().join(name.to_string()), OpenMode::Read)?;
+        let mut cursor = Cursor::new(file.clone(), base_offset, 0, file.len()?, HEADER_WINDOW);
+        while let Ok(Some(_)) = block_on(cursor.next()) {}
+        Ok(cursor.floor())
+    }
+
+    /// Keeps the `.log` file of a segment that is about to be removed. The controller keeps a damaged metadata log.
+    pub(super) fn set_aside(&self, segment: &Segment) -> io::Result<()> {
+        if self.options.topic_id.is_none() {
+            return Ok(());
+        }
+        LossReport::at(LossKind::SetAside, segment.base_offset).write(self.disk(), self.dir())?;
+        aside::rename(self.disk(), self.dir(), segment.base_offset, &segment.log.path())
+    }
+
+    /// Like [`Self::set_aside`], for the intact batches from `position` on.
+    pub(super) fn set_aside_from(&self, segment: &Segment, position: u64) -> io::Result<()> {
+        if self.options.topic_id.is_none() {
+            return Ok(());
+        }
+        let file = segment.log.get()?;
+        let mut cursor = Cursor::new(file.clone(), segment.base_offset, position, file.len()?, FULL_SCAN_WINDOW);
+        let Some(first) = block_on(cursor.next_intact())? else { return Ok(()) };
+        let mut bytes = first.position..first.end();
+        while let Some(found) = block_on(cursor.next_intact())? {
+            bytes.end = found.end();
+        }
+        aside::copy(self.disk(), self.dir(), segment.base_offset, &*file, bytes)?;
+        LossReport::at(LossKind::SetAside, segment.base_offset).write(self.disk(), self.dir())
     }
 }
 
@@ -213,16 +255,25 @@ fn recycled_segments(names: &[(FileName, u64)]) -> Vec<i64> {
     recycled.map(|(name, _)| name.base_offset).collect()
 }
 
-/// Loads a log. Returns its initial state, the files to sync before exposing it, and any detected loss.
+/// The initial state of a log.
+pub(in crate::log) struct Loaded {
+    pub(in crate::log) state: State,
+    pub(in crate::log) unsynced: Unsynced,
+    pub(in crate::log) loss: Option<Loss>,
+    pub(in crate::log) reports: BTreeSet<LossReport>,
+}
+
+/// Loads a log.
 pub(in crate::log) fn load(
     resources: &Arc<LogResources>,
     options: OpenOptions,
     hints: &OpenHints,
     now_ms: i64,
     permit: &mut LoadPermit<'_>,
-) -> Result<(State, Unsynced, Option<Loss>), OpenError> {
+) -> Result<Loaded, OpenError> {
     let loader = Loader { resources, options: &options, now_ms };
     let names = loader.ensure_dir(hints)?;
+    let may_have_reports = names.may_have_reports;
     let mut inventory = loader.inventory(names)?;
     let missing_from = if hints.is_start_saved { loader.missing_head(&inventory)? } else { None };
     let recovered = recovery::recover(&loader, &mut inventory, hints)?;
@@ -270,5 +321,7 @@ pub(in crate::log) fn load(
     };
     replay::rebuild_producers(&loader, &mut state, permit)?;
     state.epochs.truncate_start(first);
-    Ok((state, syncs.files, loss))
+    let reports =
+        if may_have_reports || loss.is_some() { reports::read(loader.disk(), loader.dir())? } else { BTreeSet::new() };
+    Ok(Loaded { state, unsynced: syncs.files, loss, reports })
 }

@@ -6,6 +6,7 @@
 //! are removed after the delete delay.
 
 mod holes;
+mod unplaced;
 
 use std::{
     collections::BTreeMap,
@@ -106,11 +107,21 @@ impl Log {
         self.is_damaged() || self.repairing.is_set() || self.compaction_pauses.load(Ordering::Acquire) > 0
     }
 
+    /// A repair stays clear of the reserve, at which the directory's other logs stop taking records.
+    fn check_room_for_repair(&self, bytes: u64) -> io::Result<()> {
+        if self.health().can_spare(bytes) {
+            return Ok(());
+        }
+        let dir = self.health().path().display();
+        let reason = format!("the repair needs {bytes} bytes in {dir} beyond twice the disk reserve; free some space");
+        Err(io::Error::new(io::ErrorKind::StorageFull, reason))
+    }
+
     /// Starts repairing the sealed segment at `base_offset`. Returns `None` if there is no such segment or another
     /// repair is in progress. Blocks until a running compaction finishes.
     ///
     /// # Errors
-    /// Returns an error if the log is closed or has failed, or if the replacement file cannot be created.
+    /// Returns an error if the log is closed or has failed, or if the replacement has no room or cannot be created.
     pub fn begin_repair(self: &Arc<Self>, base_offset: i64, now_ms: i64) -> Result<Option<SegmentRepair>, LogError> {
         let _no_compaction = self.compaction.lock();
         let (corrupt, end, expected, config, (truncated_at, start)) = {
@@ -121,6 +132,8 @@ impl Log {
             let Some((segment, end)) = found else { return Ok(None) };
             (segment.clone(), end, state.expected(segment), state.config.clone(), (state.truncated_at, state.start))
         };
+        let needed = corrupt.size().max(corrupt.condition.lock().repair_bytes);
+        self.check_room_for_repair(needed)?;
         let aborted = block_on(self.listed_txns(base_offset..end));
         if self.repairing.0.swap(true, Ordering::AcqRel) {
             return Ok(None);
@@ -239,11 +252,19 @@ impl SegmentRepair {
         if self.buffer.len() >= WRITE_BYTES { self.flush() } else { Ok(()) }
     }
 
+    /// Fails unless `bytes` more fit. The size of missing batches is unknown, so the next repair then waits until it
+    /// can get twice as far, or write a whole segment.
+    fn check_room(&self, bytes: u64) -> io::Result<()> {
+        self.log.check_room_for_repair(bytes).inspect_err(|_| {
+            let needed = self.out.size() + bytes;
+            let limit = self.log.config().segment_limit();
+            self.corrupt.condition.lock().repair_bytes = needed.max(limit.min(2 * needed));
+        })
+    }
+
     fn flush(&mut self) -> io::Result<()> {
         let (health, len) = (self.log.health(), self.buffer.len() as u64);
-        if health.is_exhausted() {
-            return Err(io::ErrorKind::StorageFull.into());
-        }
+        self.check_room(len)?;
         self.out.segment.log.get()?.write_at(&[IoSlice::new(&self.buffer)], self.out.size() - len)?;
         health.appended(len);
         self.buffer.clear();

@@ -40,7 +40,9 @@ fn copies_are_bounded_and_expire_with_the_log() {
     for offset in 0..20 {
         append(&bench, 1);
         bench.log.save_before_truncation(offset).unwrap();
+        bench.log.save_diverged(offset).unwrap();
     }
+    assert_eq!(bench.disk.list(&dir().join("diverged")).unwrap().len(), 20, "acknowledged records all stay");
     assert_eq!(first_offsets(), Vec::from_iter(4..20));
     bench.log.advance_start_offset(18, 20).unwrap();
     assert_eq!(first_offsets(), [18, 19]);

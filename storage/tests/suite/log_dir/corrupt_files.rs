@@ -89,3 +89,16 @@ fn a_journal_that_is_corrupt_after_a_crash_is_reported() {
     let (_dir, log) = try_open(&disk.crash()).unwrap();
     assert_eq!((log.log_end_offset(), log.loss()), (10, None));
 }
+
+#[test]
+fn a_journal_that_is_missing_as_a_whole_after_a_crash_is_reported_once() {
+    let (disk, _dir) = journaled();
+    let disk = disk.crash();
+    for file in disk.list(Path::new(DIR)).unwrap().iter().filter(|file| file.name.starts_with(".goatq-journal")) {
+        disk.remove_file(&Path::new(DIR).join(&file.name)).unwrap();
+    }
+    let (_dir, log) = try_open(&disk).unwrap();
+    assert!(log.loss().is_some());
+    log.forget_loss().unwrap();
+    assert_eq!(try_open(&disk.crash()).unwrap().1.loss(), None);
+}

@@ -1,5 +1,7 @@
 //! A log finds damaged and missing batches, never serves them, and takes them from an intact copy.
 
+mod aside;
+
 use std::ops::Range;
 
 use goatq_protocol::record::control::{EndTxnMarker, end_txn_marker};
@@ -57,11 +59,13 @@ fn unreadable(log: &Arc<Log>, good: &[Batch]) -> Vec<i64> {
 
 /// Fills the holes of every damaged segment, except for those that start at `lost`.
 fn repair(log: &Arc<Log>, good: &[Batch], lost: Option<i64>) {
+    log.set_aside_covered().unwrap();
     for segment in log.inspect(0).unwrap() {
         let mut repair = log.begin_repair(segment.start, 0).unwrap().unwrap();
         while let Some(hole) = repair.keep_intact().unwrap() {
             if Some(hole.start) == lost { repair.leave_hole(hole.end) } else { repair.add(good) }.unwrap();
         }
+        repair.set_aside_unplaced().unwrap();
         assert!(repair.finish(0).unwrap());
     }
 }
@@ -74,6 +78,7 @@ fn assert_found_and_repaired(disk: &SimDisk, good: &[Batch], damaged: Range<i64>
     assert_eq!(unreadable(&log, good), Vec::from_iter(damaged), "{what}");
     repair(&log, good, None);
     assert!(unreadable(&log, good).is_empty() && !log.is_damaged(), "{what}");
+    assert_eq!(log.loss_reports(), [], "{what}");
     let (_dir, log) = open_log(&disk.crash());
     assert!(unreadable(&log, good).is_empty() && log.log_end_offset() == END, "{what}");
 }
@@ -322,14 +327,15 @@ fn an_epoch_that_no_leader_had_is_damage_unless_the_epoch_file_has_it() {
 }
 
 #[test]
-fn a_repair_removes_batches_past_the_end_of_a_sealed_segment() {
+fn a_repair_sets_aside_batches_past_the_end_of_a_sealed_segment() {
     let (disk, good) = written();
     let [first, second] = [0, 4].map(|base| disk.inspect(&segment(base)).unwrap());
     let (_dir, log) = open_log(&disk);
-    disk.overwrite(&segment(0), &[first.clone(), second].concat()).unwrap();
+    disk.overwrite(&segment(0), &[first.clone(), second.clone()].concat()).unwrap();
     assert!(!log.verify(0, u64::MAX, &mut |_| {}).unwrap().is_intact);
     repair(&log, &good, None);
     assert_eq!(disk.inspect(&segment(0)).unwrap(), first);
+    assert_eq!(aside::contents(&disk, log.dir()), [second]);
 }
 
 #[test]

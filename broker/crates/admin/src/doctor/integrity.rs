@@ -55,7 +55,7 @@ pub fn findings(statuses: &Statuses) -> Vec<Finding> {
 fn of_node(id: i32, status: &ScrubStatus) -> Vec<Finding> {
     let (mut findings, mut unchecked) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
     for replica in &status.replicas {
-        for mut finding in damage(id, replica).into_iter().chain(tie(id, replica)) {
+        for mut finding in damage(id, replica).into_iter().chain(tie(id, replica)).chain(possible_loss(id, replica)) {
             if is_hidden(&replica.topic) {
                 "The topic is deleted. Purge it, or undelete it and check again.".clone_into(&mut finding.remedy);
             }
@@ -73,7 +73,18 @@ fn of_node(id: i32, status: &ScrubStatus) -> Vec<Finding> {
     let summary = format!("node {id} has a problem with its metadata log");
     let metadata = Finding::new(Critical, CHECK, summary, "See the node's log and docs/operate/recovery.md.");
     findings.extend(metadata.affecting(status.metadata_problems.iter()));
+    let summary = format!("node {id} has set-aside records or loss reports of replicas that it no longer holds");
+    let remedy = "Read the records with `goatq log dump --records`, and then delete the folders.";
+    findings.extend(Finding::new(Warning, CHECK, summary, remedy).affecting(status.left_behind.iter()));
     findings
+}
+
+fn possible_loss(id: i32, ReplicaStatus { topic, partition, reports, .. }: &ReplicaStatus) -> Option<Finding> {
+    let summary = format!("{topic}-{partition} may have lost records on node {id}");
+    let remedy = format!(
+        "See docs/operate/corruption.md, restore what you need, and run `goatq cluster acknowledge-loss {topic}`."
+    );
+    Finding::new(Warning, CHECK, summary, remedy).affecting(reports.iter())
 }
 
 fn damage(id: i32, replica: &ReplicaStatus) -> Option<Finding> {

@@ -131,7 +131,7 @@ fn total<'a>(runs: impl Iterator<Item = &'a RunProgress>) -> RunProgress {
 }
 
 /// Fails if a broker has refused the user.
-fn permitted(statuses: Statuses) -> anyhow::Result<Statuses> {
+pub(super) fn permitted(statuses: Statuses) -> anyhow::Result<Statuses> {
     match statuses.values().filter_map(|status| status.as_ref().err()).find(|error| error.kind == ErrorKind::Denied) {
         Some(error) => Err(error.clone().into()),
         None => Ok(statuses),

@@ -24,7 +24,7 @@ use goatq_runtime::throttle::Throttles;
 use goatq_storage::commit::group_commit::NoListener;
 use goatq_storage::error::{AppendError, LogError, ReadError};
 use goatq_storage::log::{AppendOptions, Log, Origin};
-use goatq_storage::log_dir::{FutureLog, LogDir, LogRequest, OpenLogError};
+use goatq_storage::log_dir::{FutureLog, LogDir, LogDirError, LogRequest, OpenLogError};
 use parking_lot::Mutex;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::time::sleep;
@@ -259,7 +259,12 @@ impl Mover {
         // Failures of the source directory no longer affect the partition.
         log.set_listener(Arc::new(NoListener));
         let mut entropy = self.entropy.lock();
-        if let Err(error) = source.delete_logs(&[(topic, partition)], now_ms, || entropy.uuid()) {
+        let kept = source.keep_set_aside(topic, partition, || entropy.uuid()).map_err(|error| LogDirError::Io {
+            path: source.path().to_owned(),
+            what: "keeping the records that were set aside",
+            source: error,
+        });
+        if let Err(error) = kept.and_then(|()| source.delete_logs(&[(topic, partition)], now_ms, || entropy.uuid())) {
             let reason = format!("failed to remove {topic}-{partition} after moving it to another directory: {error}");
             source.health().fail(&reason, error.is_transient());
         }

@@ -136,6 +136,29 @@ impl Scrubber {
         scrubber
     }
 
+    /// Clears the loss reports of the selected replicas, and returns those that had any.
+    pub async fn acknowledge_losses(&self, selection: &Selection) -> Result<Vec<Arc<Partition>>, ScrubError> {
+        let mut reporting = self.parts.partitions.snapshot().to_vec();
+        reporting.retain(|it| selection.contains(ReplicaId::of(it)) && !it.log().loss_reports().is_empty());
+        for partition in &reporting {
+            let log = partition.log();
+            self.directory_of(partition)?.run(move || log.acknowledge_losses()).await??;
+        }
+        Ok(reporting)
+    }
+
+    /// Lists what replicas that have moved away left for an operator. Other checks report a directory that fails.
+    pub async fn left_behind(&self) -> Vec<String> {
+        let mut folders = Vec::new();
+        for dir in &self.dirs {
+            let log_dir = dir.log_dir.clone();
+            if log_dir.may_have_quarantined() {
+                folders.append(&mut dir.run(move || log_dir.left_behind()).await.unwrap_or_default());
+            }
+        }
+        folders.iter().take(status::MAX_REPLICAS).map(|path| path.display().to_string()).collect()
+    }
+
     /// Checks this node's metadata log, once per interval and in every run over all topics.
     async fn check_metadata(&self) {
         let mut problems = self.parts.controller.verify_storage().await;

@@ -4,6 +4,8 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
+use goatq_controller::planted::Planted;
+use goatq_storage::log::{LossKind, LossReport};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -60,6 +62,8 @@ pub struct OpenedEnd {
 #[derive(Debug, Default)]
 pub(super) struct RepairState {
     opened_end: Mutex<OpenedEnd>,
+    /// Whether acknowledged records may be missing from the log's end, and no leader has been compared with it since.
+    has_suspect_end: AtomicBool,
     /// Whether a report waits in the queue of the repair task.
     is_reported: AtomicBool,
     /// Whether an attempt has taken the orders and has not reported its result.
@@ -138,6 +142,26 @@ impl Partition {
     /// Records that this log was compared with the leader's, so that the high watermark alone limits truncation.
     pub fn confirm_opened_end(&self) {
         self.repair.opened_end.lock().may_be_committed = false;
+        self.repair.has_suspect_end.store(false, Ordering::Release);
+    }
+
+    /// Records that acknowledged records may be missing from the log's end.
+    pub fn suspect_end(&self) {
+        self.repair.has_suspect_end.store(true, Ordering::Release);
+    }
+
+    /// Reports such an end as a possible loss, because no leader will supply the records. Blocks.
+    pub fn report_suspect_end(&self) {
+        if self.repair.has_suspect_end.swap(false, Ordering::AcqRel)
+            && let Err(error) = self.log().report_loss(LossReport::at(LossKind::UncertainEnd, self.log_end_offset()))
+        {
+            tracing::error!(partition = ?self, %error, "cannot store the report of a possible loss; a restart forgets it");
+        }
+    }
+
+    /// Returns whether the repair that drops intact batches is planted.
+    pub fn cuts_overlapping_segments(&self) -> bool {
+        self.context.planted.is_some_and(Planted::cuts_overlapping_segments)
     }
 
     pub fn repair_status(&self) -> RepairStatus {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use goatq_protocol::record::{Batch, split};
 use goatq_protocol::wire::Records;
 use goatq_storage::error::LogError;
-use goatq_storage::log::{AppendOptions, Log, Origin};
+use goatq_storage::log::{AppendOptions, Log, LossKind, LossReport, Origin};
 
 use super::{LogEnd, Partition, ReplicaAppendError};
 use crate::replication::follower::{
@@ -240,7 +240,7 @@ impl Partition {
             self.dispute(offset);
             return Ok(());
         }
-        if let Step::Truncate(offset) | Step::CutAfterUnclean { offset, .. } | Step::StartOver(offset) = step {
+        if let Step::Truncate(offset) | Step::StartOver(offset) = step {
             self.save_before_truncation(offset);
         }
         let truncated = match step {
@@ -248,7 +248,9 @@ impl Partition {
                 tracing::info!(partition = ?self, offset, end = self.log().log_end_offset(), "follower log diverged; truncating to match the leader");
                 self.log().truncate_to(offset)
             }
-            Step::CutAfterUnclean { offset, high_watermark } => self.truncate_after_unclean(offset, high_watermark),
+            Step::CutAfterUnclean { offset, high_watermark } => {
+                self.truncate_after_unclean(follower, offset, high_watermark)
+            }
             Step::StartOver(offset) => {
                 tracing::info!(partition = ?self, offset, "fully truncating the follower log and restarting from the leader's offset");
                 self.log().truncate_fully_and_start_at(offset)
@@ -317,27 +319,42 @@ impl Partition {
 
     /// Truncates records that an uncleanly elected leader lacks. Logs the whole amount, because some may have been
     /// acknowledged and a replica that was killed does not always know which.
-    fn truncate_after_unclean(&self, offset: i64, high_watermark: i64) -> Result<(), LogError> {
+    ///
+    /// If compaction may have removed earlier values in favor of those records, the replica copies the whole log again.
+    fn truncate_after_unclean(
+        &self,
+        follower: &mut Follower,
+        offset: i64,
+        high_watermark: i64,
+    ) -> Result<(), LogError> {
         let (start, end) = (self.log().log_start_offset(), self.log().log_end_offset());
         let lost = end.saturating_sub(offset.max(start));
         let bytes = self.log().size();
+        let restarts = offset < start || (start < offset && offset < self.log().compaction_bound());
+        let new_end = if restarts { offset.min(start) } else { offset };
+        self.save_before_truncation(new_end);
         if offset < high_watermark {
-            self.log().give_up_committed(offset)?;
+            self.log().report_loss(LossReport::new(LossKind::Truncated, offset..end))?;
+        }
+        if new_end < high_watermark {
+            self.log().give_up_committed(new_end)?;
         }
         tracing::warn!(
-            partition = ?self, from = offset, committed = high_watermark, end, lost,
+            partition = ?self, from = offset, committed = high_watermark, end, lost, new_end,
             "unclean leader election: truncating records that the new leader lacks; acknowledged data may be \
              lost"
         );
-        match offset < start {
-            true => self.log().truncate_fully_and_start_at(offset),
-            false => self.log().truncate_to(offset),
-        }?;
+        if restarts {
+            self.log().truncate_fully_and_start_at(new_end)?;
+            follower.on_restarted(new_end);
+        } else {
+            self.log().truncate_to(new_end)?;
+        }
         self.context.counts.lost_records.add(u64::try_from(lost).unwrap_or(0));
         tracing::warn!(partition = ?self, bytes = bytes.saturating_sub(self.log().size()), "truncated log after unclean leader election");
-        if offset < high_watermark {
-            self.high_watermark.restart(offset);
-            self.last_stable.restart(self.log().last_stable_offset(offset));
+        if new_end < high_watermark {
+            self.high_watermark.restart(new_end);
+            self.last_stable.restart(self.log().last_stable_offset(new_end));
         }
         self.nudge_readers();
         Ok(())

@@ -264,6 +264,11 @@ impl Follower {
         }
     }
 
+    /// Records that the log was emptied and starts at `offset` again.
+    pub(crate) fn on_restarted(&mut self, offset: i64) {
+        self.high_watermark = self.high_watermark.min(offset);
+    }
+
     /// Backs off after a local append or truncation failed. The delay doubles until a response has been stored.
     pub fn on_failure(&mut self, now: Duration) {
         let _ = self.backoff(now);

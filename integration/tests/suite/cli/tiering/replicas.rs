@@ -147,3 +147,20 @@ fn a_new_replica_copies_from_its_leader_if_the_store_fails() {
     cli.ok("topic alter t -r 3 -y");
     cluster.nodes.iter().for_each(|node| assert_eq!(list_offset(node, EARLIEST_LOCAL_TIMESTAMP).0, 0));
 }
+
+#[test]
+fn tiering_stays_on_while_a_replica_lacks_records_that_another_has() {
+    let store = tempfile::tempdir().unwrap();
+    let (mut cluster, cli, replicas) = start(store.path(), "shared", 1);
+    cli.ok("topic alter t -c local.retention.bytes=-2");
+    cli.ok("cluster config set follower.fetch.last.tiered.offset.enable=true");
+    write(cluster.node(replicas[0]), 0..6);
+    wait_for(3, || list_offset(&cluster.nodes[replicas[0] as usize - 1], LATEST_TIERED_TIMESTAMP).0);
+    cli.ok("topic alter t -r 3 -y");
+    let turn_off = "topic alter t -c remote.storage.enable=false -c remote.log.delete.on.disable=true";
+    let remedy = "topic trim t --partitions 0 --before 4";
+    cli.fails(turn_off, 1, remedy);
+    cli.ok(&format!("{remedy} --yes"));
+    wait_for(true, || cli.output(turn_off, b"").status.success());
+    assert_eq!(cli.ok(CONSUME), numbers(4..6));
+}

@@ -470,6 +470,9 @@ impl Parts {
                 let partition = Partition::new(name, self.context.clone(), log, config, counts);
                 partition.set_opened_end(opened_end);
                 partition.record_tombstone_retention(self.clock.wall_ms());
+                if missing == Some(MissingRecords::Suspected) {
+                    partition.suspect_end();
+                }
                 partition.set_queue_config(TopicQueue::of(image, &key.topic));
                 partition.set_schema_validation(SchemaValidation::of(image, &key.topic));
                 self.set_remote(&partition, image);
@@ -582,6 +585,9 @@ impl Parts {
             if is_elected && assigned.replicas.len() > 1 && partition.log().loss().is_some() {
                 self.pending_open.lock().insert(key.clone());
                 return;
+            }
+            if is_elected || assigned.replicas.len() == 1 {
+                partition.report_suspect_end();
             }
             let is_mirrored = image.topics.mirrors().is_read_only(key.id);
             partition.set_mirrored(is_mirrored || partition.is_mirrored());

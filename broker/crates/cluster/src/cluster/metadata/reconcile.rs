@@ -78,7 +78,9 @@ impl Reconciler {
                         let name = (current_name.into(), *partition);
                         copies.entry(name).or_default().push((at, found, assigned));
                     }
-                    _ if self.may_delete(images, *topic_id, *partition) => removed.push((topic.as_str(), *partition)),
+                    _ if self.may_delete(images, *topic_id, *partition) => {
+                        removed.extend(self.prepare_deletion(images.after, dir, *topic_id, (topic, *partition)));
+                    }
                     Some(assigned) => {
                         let displaced = *topic_id != earlier_id;
                         self.quarantine(dir, (topic, *partition), displaced, OTHER_TOPIC);
@@ -92,15 +94,7 @@ impl Reconciler {
             self.delete(dir, &removed);
         }
         self.rename_vanished(images.after, |name| copies.contains_key(name));
-        for dir in dirs.iter().filter(|dir| dir.has_lost_recovery_points()) {
-            for topic in images.after.topics.all() {
-                for (index, assigned) in (0..).zip(&topic.partitions) {
-                    if !copies.contains_key(&(topic.name.clone(), index)) {
-                        self.suspect_vanished(dir, &topic.name, index, assigned);
-                    }
-                }
-            }
-        }
+        self.suspect_unlisted(images.after, |name| copies.contains_key(name));
         for (name, mut copies) in copies {
             // After a move between directories the copy that has moved more often is the newer one. Otherwise the
             // metadata names the directory.
@@ -126,6 +120,19 @@ impl Reconciler {
         for (at, dir) in dirs.iter().enumerate().filter(|(_, dir)| !dir.found_futures().is_empty()) {
             if let Err(error) = self.adopt_futures(images, at, dir) {
                 tracing::error!(dir = %dir.path().display(), %error, "failed to resume moves between log directories");
+            }
+        }
+    }
+
+    /// Applies rule 5 to the directories whose checkpoints cannot tell which logs they had.
+    fn suspect_unlisted(&self, image: &MetadataImage, is_found: impl Fn(&ReplicaName) -> bool) {
+        for dir in self.directories.open().iter().filter(|dir| dir.has_lost_recovery_points()) {
+            for topic in image.topics.all() {
+                for (index, assigned) in (0..).zip(&topic.partitions) {
+                    if !is_found(&(topic.name.clone(), index)) {
+                        self.suspect_vanished(dir, &topic.name, index, assigned);
+                    }
+                }
             }
         }
     }
@@ -169,7 +176,10 @@ impl Reconciler {
                 None => dir.folder(&key.topic, key.index).map_or(Some(key.id), |folder| folder.topic_id),
             };
             match self.may_delete(images, topic_id, key.index) {
-                true => removed.entry(home.dir_index).or_default().push((&key.topic, key.index)),
+                true => {
+                    let log = self.prepare_deletion(images.after, dir, topic_id, (&key.topic, key.index));
+                    removed.entry(home.dir_index).or_default().extend(log);
+                }
                 false => self.quarantine(dir, (&key.topic, key.index), false, NO_REMOVAL),
             }
         }
@@ -237,6 +247,22 @@ impl Reconciler {
                 && after.topics.removals().removed_since(before.topics.removals(), id, partition, self.node_id)
         };
         topic_id.is_some_and(is_removed) || self.planted.is_some_and(Planted::deletes_unknown_logs)
+    }
+
+    /// Keeps the set-aside records of a topic that lives on elsewhere. Returns the log, unless that fails.
+    fn prepare_deletion<'a>(
+        &self,
+        image: &MetadataImage,
+        dir: &LogDir,
+        topic_id: Option<Uuid>,
+        (topic, partition): (&'a str, i32),
+    ) -> Option<(&'a str, i32)> {
+        let has_moved = topic_id.is_some_and(|id| image.topics.any_by_id(&id).is_some());
+        if has_moved && let Err(error) = dir.keep_set_aside(topic, partition, || self.entropy.lock().uuid()) {
+            tracing::error!(topic, partition, %error, "cannot keep the set-aside records of a reassigned replica; leaving its whole log for the next start to quarantine");
+            return None;
+        }
+        Some((topic, partition))
     }
 
     fn delete(&self, dir: &LogDir, logs: &[(&str, i32)]) {

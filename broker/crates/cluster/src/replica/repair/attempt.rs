@@ -8,7 +8,7 @@ use goatq_controller::image::PartitionImage;
 use goatq_partition::{Partition, RepairOrders, RepairStatus};
 use goatq_runtime::telemetry::log_limiter::log_limited;
 use goatq_storage::error::LogError;
-use goatq_storage::log::{Log, SegmentRepair};
+use goatq_storage::log::{Log, LossKind, LossReport, SegmentRepair};
 
 use super::SegmentRepairer;
 use super::sources::{Found, GoodCopy, Source, Sources};
@@ -42,6 +42,7 @@ enum Step {
     Add(GoodCopy),
     Relabel,
     Delete { until: i64 },
+    StartAt { offset: i64 },
     Skip { until: i64 },
     Leave { until: i64 },
 }
@@ -85,6 +86,9 @@ impl Attempt<'_> {
         if let Some(disputed) = self.orders.disputed.take() {
             result = self.repairer.settle(self.partition, disputed).await.map_err(RepairError::Disputed);
         }
+        if !self.partition.cuts_overlapping_segments() {
+            self.on_log(|log, _| log.set_aside_covered()).await?;
+        }
         for (peer, offset) in std::mem::take(&mut self.orders.replacements) {
             result = result.and(self.replace(offset, Source::Replica(peer)).await);
         }
@@ -110,6 +114,7 @@ impl Attempt<'_> {
                 match self.next_step(hole.clone()).await {
                     Step::Leave { until } => hole.start = until,
                     Step::Delete { until } => return self.delete(until),
+                    Step::StartAt { offset } => return self.start_after(hole.start..offset).await,
                     Step::Add(copy) if self.match_compaction(&segment, &copy).await? => return Ok(()),
                     Step::Add(_) | Step::Relabel | Step::Skip { .. } => is_worthwhile = true,
                 }
@@ -139,6 +144,9 @@ impl Attempt<'_> {
         if is_accepted {
             return Step::Skip { until };
         }
+        if is_certain && self.is_missing_start(hole.start..until).await {
+            return Step::StartAt { offset: until };
+        }
         self.outcome.lacks_committed_records |= hole.start < self.partition.high_watermark();
         let lost = &mut self.outcome.status.lost;
         match lost.last_mut().filter(|last| last.end >= hole.start) {
@@ -159,6 +167,7 @@ impl Attempt<'_> {
                 Step::Add(copy) => repair = self.add(repair, copy).await?,
                 Step::Relabel => repair = self.on_repair(repair, SegmentRepair::relabel).await?.0,
                 Step::Delete { until } => return self.delete(until),
+                Step::StartAt { offset } => return self.start_after(hole.start..offset).await,
                 Step::Leave { until } => repair.leave_hole(until)?,
                 Step::Skip { until } => {
                     repair = self.on_repair(repair, move |repair| repair.skip_to(until)).await?.0;
@@ -225,6 +234,23 @@ impl Attempt<'_> {
         Ok(())
     }
 
+    /// Returns whether these are the partition's oldest offsets, and their files are gone. Only the leader decides.
+    async fn is_missing_start(&self, offsets: Range<i64>) -> bool {
+        self.partition.is_leader()
+            && self.partition.remote_end_offset().is_none()
+            && offsets.start == self.partition.log_start_offset()
+            && offsets.end <= self.partition.high_watermark()
+            && self.on_log(move |log, _| log.lacks_file(offsets.start)).await
+    }
+
+    /// Serves the rest of a log whose oldest segments no source has, as Kafka does.
+    async fn start_after(&self, missing: Range<i64>) -> Result<(), RepairError> {
+        let report = LossReport::new(LossKind::MissingStart, missing.clone());
+        self.on_log(move |log, _| log.report_loss(report)).await?;
+        self.log.advance_start_offset(missing.end, self.partition.high_watermark())?;
+        Ok(())
+    }
+
     async fn begin(&self, segment: i64) -> Result<SegmentRepair, RepairError> {
         self.on_log(move |log, now_ms| log.begin_repair(segment, now_ms)).await?.ok_or(RepairError::Changed)
     }
@@ -234,7 +260,10 @@ impl Attempt<'_> {
         Ok(self.on_repair(repair, move |repair| repair.add(&copy.batches)).await?.0)
     }
 
-    async fn finish(&self, repair: SegmentRepair) -> Result<(), RepairError> {
+    async fn finish(&self, mut repair: SegmentRepair) -> Result<(), RepairError> {
+        if !self.partition.cuts_overlapping_segments() {
+            repair = self.on_repair(repair, SegmentRepair::set_aside_unplaced).await?.0;
+        }
         self.on_log(move |_, now_ms| repair.finish(now_ms)).await?.then_some(()).ok_or(RepairError::Changed)
     }
 

@@ -10,7 +10,7 @@ use goatq_rpc::scrub::{ReplicaStatus, ScrubStatus};
 use super::{Finding, FindingKind, ReplicaId, ScrubError, Scrubber, Selection};
 
 /// The most replicas in a status, and the most ranges of each kind for a replica.
-const MAX_REPLICAS: usize = 1000;
+pub(super) const MAX_REPLICAS: usize = 1000;
 const MAX_RANGES: usize = 100;
 /// How long a replica may stay unchecked before that is reported. Every restart and leader change causes some.
 const UNCHECKED_GRACE: Duration = Duration::from_secs(600);
@@ -91,7 +91,9 @@ impl Scrubber {
         if *selection == Selection::default() {
             status.metadata_problems.clone_from(&self.metadata_problems.lock());
         }
-        replicas.sort_by_key(|it| (it.lost.is_empty(), it.tie.is_none(), !it.is_damaged, it.unchecked.is_none()));
+        replicas.sort_by_key(|it| {
+            (it.lost.is_empty(), it.tie.is_none(), !it.is_damaged, it.reports.is_empty(), it.unchecked.is_none())
+        });
         replicas.truncate(MAX_REPLICAS);
         ScrubStatus { replicas, ..status }
     }
@@ -103,6 +105,7 @@ fn replica_status(partition: &Partition, finding: Option<&Finding>) -> Option<Re
     let is_damaged = partition.is_under_repair();
     let repair = partition.repair_status();
     let mut status = ReplicaStatus { is_damaged, skipped: repair.skipped, ..Default::default() };
+    status.reports = partition.log().loss_reports().iter().map(ToString::to_string).collect();
     if status.is_damaged {
         status.lost = repair.lost;
         status.damaged = if partition.is_stalled() { Vec::new() } else { partition.log().damaged_offsets() };

@@ -1,0 +1,136 @@
+//! Possible losses that an operator has yet to acknowledge.
+//!
+//! Each is an empty file in the log's folder, `<kind>.<first offset>.<end offset>.report`, so that it survives restarts
+//! and needs no space. It is created before the step that destroys the evidence.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::path::Path;
+use std::{fmt, io};
+
+use crate::io::{Disk, OpenMode, unless_exhausted};
+use crate::log::Log;
+
+pub(in crate::log) const SUFFIX: &str = ".report";
+/// The reports that a log holds. Further ones are only logged.
+const MAX_REPORTS: usize = 64;
+
+/// What happened to the offsets of a report.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum LossKind {
+    /// Intact batches of the segment at the first offset had no place in the log.
+    SetAside,
+    /// No copy of the oldest segments is left.
+    MissingStart,
+    /// The replica leads, although records from the first offset on may be gone.
+    UncertainEnd,
+    /// The leader lacks committed records after an unclean election.
+    Truncated,
+}
+
+impl LossKind {
+    const ALL: [Self; 4] = [Self::SetAside, Self::MissingStart, Self::UncertainEnd, Self::Truncated];
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::SetAside => "set-aside",
+            Self::MissingStart => "missing-start",
+            Self::UncertainEnd => "uncertain-end",
+            Self::Truncated => "truncated",
+        }
+    }
+}
+
+/// A possible loss in one log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LossReport {
+    kind: LossKind,
+    first: i64,
+    end: i64,
+}
+
+impl LossReport {
+    /// Creates a report about a range of offsets.
+    pub fn new(kind: LossKind, offsets: Range<i64>) -> Self {
+        Self { kind, first: offsets.start, end: offsets.end }
+    }
+
+    /// Creates a report whose extent is unknown.
+    pub fn at(kind: LossKind, offset: i64) -> Self {
+        Self::new(kind, offset..offset)
+    }
+
+    fn file_name(self) -> String {
+        format!("{}.{}.{}{SUFFIX}", self.kind.name(), self.first, self.end)
+    }
+
+    fn parse(name: &str) -> Option<Self> {
+        let (kind, offsets) = name.strip_suffix(SUFFIX)?.split_once('.')?;
+        let (first, end) = offsets.split_once('.')?;
+        let kind = LossKind::ALL.into_iter().find(|known| known.name() == kind)?;
+        Some(Self::new(kind, first.parse().ok()?..end.parse().ok()?))
+    }
+
+    fn log(self, dir: &Path) {
+        tracing::error!(dir = %dir.display(), "possible data loss: {self}; `goatq cluster doctor` shows how to move on");
+    }
+
+    /// Logs the report, and stores it durably unless the disk is full.
+    pub(in crate::log) fn write(self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+        self.log(dir);
+        unless_exhausted(disk.open(&dir.join(self.file_name()), OpenMode::Create).and_then(|_| disk.sync_dir(dir)))
+    }
+}
+
+impl fmt::Display for LossReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let first = self.first;
+        let last = self.end.saturating_sub(1);
+        match self.kind {
+            LossKind::SetAside => write!(f, "batches that do not fit the log are set aside in {first:020}.log.*.aside"),
+            LossKind::MissingStart => {
+                write!(f, "the files of offsets {first}-{last} are gone, and the log starts after them")
+            }
+            LossKind::UncertainEnd => write!(f, "acknowledged records from offset {first} on may have been lost"),
+            LossKind::Truncated => write!(f, "an unclean election gave up offsets {first}-{last}; see truncated/"),
+        }
+    }
+}
+
+/// Lists the reports in a log's folder.
+pub(in crate::log) fn read(disk: &dyn Disk, dir: &Path) -> io::Result<BTreeSet<LossReport>> {
+    Ok(disk.list(dir)?.iter().filter_map(|entry| LossReport::parse(&entry.name)).take(MAX_REPORTS).collect())
+}
+
+#[doc(hidden)]
+impl Log {
+    /// Returns the reports that no operator has acknowledged. Waits for no disk.
+    pub fn loss_reports(&self) -> Vec<LossReport> {
+        self.reports.lock().iter().copied().collect()
+    }
+
+    /// Adds a report durably. Blocks.
+    pub fn report_loss(&self, report: LossReport) -> io::Result<()> {
+        let mut reports = self.reports.lock();
+        if reports.len() >= MAX_REPORTS {
+            report.log(&self.dir);
+            return Ok(());
+        }
+        reports.insert(report);
+        drop(reports);
+        report.write(self.resources.disk().as_ref(), &self.dir)
+    }
+
+    /// Removes the reports durably. The records that were set aside stay. Blocks.
+    pub fn acknowledge_losses(&self) -> io::Result<()> {
+        let disk = self.resources.disk();
+        for report in self.loss_reports() {
+            match disk.remove_file(&self.dir.join(report.file_name())) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+                _ => self.reports.lock().remove(&report),
+            };
+        }
+        disk.sync_dir(&self.dir)
+    }
+}
