@@ -38,7 +38,7 @@ pub use handover::LastAppend;
 pub use leading::{FetchOrigin, PartitionProposal};
 pub use read::PartitionRead;
 pub use registry::{PartitionRegistry, TopicPartitions};
-pub use repair::{LogEnd, OpenedEnd, RepairOrders, RepairStatus};
+pub use repair::{LogEnd, RepairOrders, RepairStatus};
 pub use replica::LeaderRecords;
 pub use replica::{Replica, verified_batches};
 pub use retries::ReusedSequence;

@@ -12,6 +12,7 @@ use tokio::sync::Notify;
 use super::{Corruption, Partition, PartitionReadError, tiered};
 use crate::fetch::planner::ReadBounds;
 use crate::remote::RemoteRead;
+use crate::replication::log_end::OpenedEnd;
 
 /// The ranges that a partition remembers of each kind.
 const MAX_RANGES: usize = 1024;
@@ -45,18 +46,6 @@ pub struct LogEnd {
     pub leader: i32,
     leader_epoch: i32,
     last_epoch: Option<i32>,
-}
-
-/// What a replica knew about the end of its log when it opened it.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct OpenedEnd {
-    /// Whether the log may have had more records than it can tell.
-    pub is_uncertain: bool,
-    /// The offset that the log had reached, if an eligible replica has lost records.
-    pub lost_until: Option<i64>,
-    /// Whether the log may have committed records above its high watermark that a leader has yet to confirm. That is
-    /// so for an eligible replica after a crash.
-    pub may_be_committed: bool,
 }
 
 #[derive(Debug, Default)]

@@ -12,6 +12,7 @@ use super::{LogEnd, Partition, ReplicaAppendError};
 use crate::replication::follower::{
     BatchSpan, FetchPosition, FetchRejection, Follower, Halt, Progress, ReplicaLog, Step,
 };
+use crate::replication::log_end::{DivergedStep, Divergence};
 
 /// Adapts a log for the replication state machines.
 pub struct Replica<'a>(pub &'a Log);
@@ -233,8 +234,10 @@ impl Partition {
         let is_in_doubt = matches!(rejection, FetchRejection::Diverging { .. }) && log.has_doubtful_epochs();
         let rejection = if is_in_doubt { FetchRejection::Failed } else { rejection };
         let step = follower.on_rejection(requested, rejection, &Replica(&self.log()), now);
-        if let Step::Truncate(offset) = step
-            && self.opened_end().may_be_committed
+        let divergence =
+            Divergence { opened: self.opened_end(), is_committed: matches!(step, Step::Stop(_)), comparison: None };
+        if let Step::Truncate(offset) | Step::Stop(Halt::BelowHighWatermark { offset, .. }) = step
+            && divergence.next_step() == DivergedStep::Compare
         {
             follower.on_failure(now);
             self.dispute(offset);
@@ -255,13 +258,7 @@ impl Partition {
                 tracing::info!(partition = ?self, offset, "fully truncating the follower log and restarting from the leader's offset");
                 self.log().truncate_fully_and_start_at(offset)
             }
-            Step::Stop(Halt::BelowHighWatermark { offset, .. }) => {
-                // A damaged epoch in either log looks the same, so the repair task decides whether to halt.
-                follower.on_failure(now);
-                self.dispute(offset);
-                return Ok(());
-            }
-            Step::Nothing | Step::Append(_) => return Ok(()),
+            Step::Stop(_) | Step::Nothing | Step::Append(_) => return Ok(()),
         };
         if let Err(error) = truncated {
             follower.on_failure(now);

@@ -26,6 +26,7 @@ use super::validate::ValidationMode;
 use super::*;
 use crate::fetch::planner::{Isolation, ReadBounds};
 use crate::replication::follower::FetchRejection;
+use crate::replication::log_end::OpenedEnd;
 
 const NOW: i64 = 1_700_000_000_000;
 const NODE: i32 = 1;
@@ -458,7 +459,7 @@ fn an_eligible_follower_compares_before_it_truncates_after_a_crash() {
     let response = LeaderRecords { high_watermark: 1, ..from_leader(0, &[1, 2, 3]) };
     partition.on_leader_records(&position, response, Duration::ZERO, NOW).expect("appended");
     fixture.sync();
-    partition.set_opened_end(OpenedEnd { may_be_committed: true, ..OpenedEnd::default() });
+    partition.set_opened_end(OpenedEnd::new(true, None, true));
     follow(&fixture, 4);
     let position = partition.next_fetch(Duration::ZERO).expect("ready to fetch");
     let diverged = FetchRejection::Diverging { epoch: 2, end_offset: 2 };

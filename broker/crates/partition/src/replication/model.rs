@@ -44,7 +44,11 @@ fn exhaustive(min_insync: usize, nodes: i32, fetches: Fetches, budget: Budget, a
 }
 
 fn search_all(scope: Scope, at_least: usize) {
-    match search(Simulation::new(scope), MAX_STATES) {
+    search_from(Simulation::new(scope), scope, at_least);
+}
+
+fn search_from(start: Simulation, scope: Scope, at_least: usize) {
+    match search(start, MAX_STATES) {
         SearchResult::NoViolation { states } => {
             println!("{states} states: {scope:?}");
             assert!(states >= at_least, "only {states} states");
@@ -119,6 +123,31 @@ fn lossy_crashes() {
     }
 }
 
+/// One log loses its end. The searches and walks together must apply every row of the table.
+#[test]
+fn lost_log_ends() {
+    let damaged = Scope { disks: Disks::Damaged, checkpoints: true, ..BASE };
+    for (min_insync, budget) in [
+        (1, Budget { appends: 0, crashes: 2, fences: 1, ..ONCE }),
+        (2, Budget { appends: 0, crashes: 2, ..ONCE }),
+        (2, Budget { appends: 2, crashes: 1, ..ONCE }),
+        (1, Budget { crashes: 1, fences: 1, ..ONCE }),
+    ] {
+        let scope = Scope { min_insync, budget, ..damaged };
+        search_from(Simulation::new(scope).with_prompt_metadata().with_committed_record(), scope, 100);
+    }
+    let budget = Budget { appends: 4, crashes: 4, fences: 2, ticks: 2, ..ONCE };
+    for (min_insync, nodes) in [(1, 2), (2, 2), (1, 3), (2, 3)] {
+        for seed in 0..200 {
+            let scope = Scope { min_insync, nodes, budget, checkpoints: seed % 2 == 0, ..damaged };
+            if let Some((what, trace)) = walk(Simulation::new(scope).with_committed_record(), seed, 80) {
+                panic!("seed {seed} of {scope:?}: {what}\n{trace}");
+            }
+        }
+    }
+    assert_eq!(super::log_end::tests::unused_rows(), [""; 0]);
+}
+
 /// Trades exhaustiveness for depth: long random histories with many events of every kind.
 #[test]
 fn long_histories() {
@@ -141,7 +170,7 @@ fn long_histories() {
 fn injected_faults_are_detected() {
     let mut missed = Vec::new();
     for fault in Fault::ALL {
-        match search(Simulation::new(fault.scope()), MAX_STATES) {
+        match search(Simulation::to_detect(fault), MAX_STATES) {
             SearchResult::Violation { .. } => {}
             SearchResult::NoViolation { states } => missed.push(format!("{fault:?}: not detected in {states} states")),
             SearchResult::TooMany => missed.push(format!("{fault:?}: not detected in {MAX_STATES} states")),

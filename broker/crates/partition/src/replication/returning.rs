@@ -23,7 +23,7 @@ pub struct Opened {
 }
 
 /// The records missing from a log.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum MissingRecords {
     /// Acknowledged records may be missing.
     Suspected,

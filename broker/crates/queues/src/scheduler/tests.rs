@@ -337,7 +337,9 @@ fn an_unconfirmed_clock_expires_nothing() {
     let mut queue = Fixture::new("");
     queue.produce(&["goatq-ttl-ms=10", "goatq-ttl-ms=10"]);
     queue.now.may_expire = false;
+    assert!(!queue.scheduler.has_doubtful_expiry(queue.now));
     queue.advance(20);
+    assert!(queue.scheduler.has_doubtful_expiry(queue.now));
     assert_eq!(queue.fetch("a", 1), [0]);
     queue.now.may_expire = true;
     assert_eq!(queue.fetch("a", 1), NONE);

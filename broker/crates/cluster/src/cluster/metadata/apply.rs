@@ -22,8 +22,9 @@ use goatq_controller::image::{ConfigResource, LOST_DIRECTORY, MetadataImage, Par
 use goatq_controller::topic_name::is_hidden;
 use goatq_partition::directories::{Directories, LogLocation, recovery_thread_count};
 use goatq_partition::remote::{RemoteLog, RemoteStore};
+use goatq_partition::replication::log_end::{self, OpenedEnd};
 use goatq_partition::replication::returning::{self, MissingRecords, Opened};
-use goatq_partition::{Assignment, OpenedEnd, Partition, PartitionContext, PartitionName, PartitionRegistry};
+use goatq_partition::{Assignment, Partition, PartitionContext, PartitionName, PartitionRegistry};
 use goatq_protocol::Uuid;
 use goatq_runtime::clock::Clock;
 use goatq_runtime::telemetry::metrics::Metrics;
@@ -543,18 +544,8 @@ impl Parts {
         image: &MetadataImage,
     ) -> OpenedEnd {
         let assigned = image.topics.any_by_id(&key.id).and_then(|topic| topic.partition(key.index));
-        // It becomes the last in-sync replica if the other eligible ones have lost records too.
-        let node = &self.context.node_id;
-        let is_eligible = assigned.is_some_and(|assigned| assigned.isr.contains(node) || assigned.elr.contains(node));
-        let is_uncertain = dir.last_shutdown() == LastShutdown::Unclean || missing == Some(MissingRecords::Suspected);
-        OpenedEnd {
-            is_uncertain,
-            may_be_committed: is_uncertain && is_eligible,
-            lost_until: match missing {
-                Some(MissingRecords::Until(until)) if is_eligible => Some(until),
-                _ => None,
-            },
-        }
+        let is_eligible = assigned.is_some_and(|assigned| log_end::is_eligible(assigned, self.context.node_id));
+        OpenedEnd::new(dir.last_shutdown() == LastShutdown::Unclean, missing, is_eligible)
     }
 
     /// Keeps the offsets of lost records as a hole, unless a leader, a mirror or the object store will supply them.

@@ -4,14 +4,13 @@
 //! crash the last batch has neither. Another replica's copy of the batch has the same CRC and the right values.
 //!
 //! 1. A replica that starts after a crash compares such a batch with the replicas that are running.
-//! 2. If a wrong epoch gets past that, a follower seems to diverge below its high watermark. It takes the leader's
-//!    batches if they hold the same records, and halts otherwise.
-//! 3. After a crash, the saved high watermark may be old. An eligible follower therefore compares above it too, and
-//!    truncates only once it has seen that the leader has other records.
+//! 2. If a wrong epoch gets past that, a follower seems to diverge. This file compares its batches with the leader's,
+//!    and [`Divergence`] decides.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
+use goatq_partition::replication::log_end::{Comparison, DivergedStep, Divergence};
 use goatq_partition::{LogEnd, Partition, verified_batches};
 use goatq_protocol::record::{Batch, BatchHeader};
 use goatq_protocol::wire::Records;
@@ -21,13 +20,15 @@ use super::SegmentRepairer;
 
 const MAX_READ_BYTES: usize = 1 << 20;
 
-/// How a follower's committed batches compare with the leader's.
 #[derive(Debug, PartialEq, Eq)]
-enum Comparison {
-    Equal,
-    SameRecords,
-    OtherRecords,
+enum Replacement {
+    Done,
+    /// The replica has changed meanwhile.
+    Superseded,
 }
+
+/// The result of a comparison, and the leader's batches.
+type Compared = (Comparison, Vec<Batch>);
 
 impl SegmentRepairer {
     /// Replaces the last batch if the other replicas have it at a lower offset or epoch.
@@ -46,27 +47,50 @@ impl SegmentRepairer {
         let Some(original) = original else { return Ok(()) };
         // Another epoch alone proves no damage: a producer may have sent the batch to two leaders.
         let is_damage = own.header().base_offset != original.header().base_offset;
-        if self.replace_end(partition, end, vec![original.clone()]).await? && is_damage {
+        if self.replace_end(partition, end, vec![original.clone()]).await? == Replacement::Done && is_damage {
             partition.log().count_repair();
         }
         Ok(())
     }
 
-    /// Compares committed records with those of a leader that reports them as diverged.
+    /// Compares records with those of a leader that reports them as diverged.
     pub(super) async fn settle(&self, partition: &Arc<Partition>, disputed: LogEnd) -> Result<(), String> {
         let committed = partition.high_watermark();
-        if disputed.offsets.start >= committed {
-            return self.settle_uncommitted(partition, disputed).await;
+        let is_committed = disputed.offsets.start < committed;
+        let (comparison, theirs) = match is_committed {
+            true => self.compare_committed(partition, &disputed, committed).await?,
+            false => self.compare_uncommitted(partition, &disputed).await?,
+        };
+        let divergence = Divergence { opened: partition.opened_end(), is_committed, comparison: Some(comparison) };
+        match divergence.next_step() {
+            // The next fetch truncates.
+            DivergedStep::Truncate => partition.confirm_opened_end(),
+            DivergedStep::Replace => {
+                if self.replace_end(partition, disputed, theirs).await? == Replacement::Done && is_committed {
+                    partition.log().count_repair();
+                }
+            }
+            DivergedStep::Halt => partition.refuse_truncation(&disputed),
+            DivergedStep::Compare | DivergedStep::FetchAgain => {}
         }
+        Ok(())
+    }
+
+    /// Compares all records below `committed`.
+    async fn compare_committed(
+        &self,
+        partition: &Partition,
+        disputed: &LogEnd,
+        committed: i64,
+    ) -> Result<Compared, String> {
         let mut leader = self.read_replica(disputed.leader, partition, disputed.offsets.start).await?;
         if leader.log_start_offset > disputed.offsets.start {
             leader = self.read_replica(disputed.leader, partition, leader.log_start_offset).await?;
         }
         if leader.log_end_offset < committed {
-            partition.refuse_truncation(&disputed);
-            return Ok(());
+            return Ok((Comparison::OtherRecords, Vec::new()));
         }
-        let mut ours = read_local(partition, &disputed).await?;
+        let mut ours = read_local(partition, disputed).await?;
         ours.retain(|batch| batch.header().base_offset < committed);
         let mut theirs = parse(leader.batches)?;
         while needs_more(&theirs, committed) {
@@ -78,23 +102,16 @@ impl SegmentRepairer {
         }
         theirs.retain(|batch| batch.header().partition_leader_epoch <= partition.leader_epoch());
         let cleaned = leader.log_start_offset.max(leader.first_dirty_offset).max(partition.log().first_dirty_offset());
-        match compare(&ours, &theirs, cleaned) {
-            Comparison::OtherRecords => partition.refuse_truncation(&disputed),
-            _ if end_of(&ours).min(end_of(&theirs)) < committed => return Err("cannot compare all records".into()),
-            // One of the replicas has corrected its epochs since.
-            Comparison::Equal => {}
-            Comparison::SameRecords => {
-                if self.replace_end(partition, disputed, theirs).await? {
-                    partition.log().count_repair();
-                }
-            }
+        let comparison = compare(&ours, &theirs, cleaned);
+        if comparison != Comparison::OtherRecords && end_of(&ours).min(end_of(&theirs)) < committed {
+            return Err("cannot compare all records".into());
         }
-        Ok(())
+        Ok((comparison, theirs))
     }
 
-    /// Swaps in the leader's batches if they begin with the same records. Otherwise lets the follower truncate.
-    async fn settle_uncommitted(&self, partition: &Arc<Partition>, disputed: LogEnd) -> Result<(), String> {
-        let ours = read_local(partition, &disputed).await.unwrap_or_default();
+    /// Compares as far as both logs have the same records.
+    async fn compare_uncommitted(&self, partition: &Partition, disputed: &LogEnd) -> Result<Compared, String> {
+        let ours = read_local(partition, disputed).await.unwrap_or_default();
         let mut theirs = Vec::new();
         // A leader of an earlier release refuses the request, and a damaged one may be unable to read.
         while let Ok(leader) =
@@ -112,26 +129,26 @@ impl SegmentRepairer {
         if theirs.iter().any(|batch| batch.header().partition_leader_epoch > partition.leader_epoch()) {
             return Err("the leader has those records with a later epoch than its own".into());
         }
-        if theirs.is_empty() || compare(&ours, &theirs, 0) == Comparison::Equal {
-            partition.confirm_opened_end();
-        } else {
-            self.replace_end(partition, disputed, theirs).await?;
-        }
-        Ok(())
+        let comparison = if theirs.is_empty() { Comparison::OtherRecords } else { compare(&ours, &theirs, 0) };
+        Ok((comparison, theirs))
     }
 
-    /// Returns false if the replica has changed meanwhile.
-    async fn replace_end(&self, partition: &Arc<Partition>, end: LogEnd, batches: Vec<Batch>) -> Result<bool, String> {
+    async fn replace_end(
+        &self,
+        partition: &Arc<Partition>,
+        end: LogEnd,
+        batches: Vec<Batch>,
+    ) -> Result<Replacement, String> {
         let offset = end.offsets.start;
         let target = partition.clone();
         let now_ms = self.clock.wall_ms();
         let replaced = self.offload.run(move || target.replace_end(&end, batches, now_ms)).await;
-        let is_replaced = replaced.map_err(|error| error.to_string())?;
-        if is_replaced {
-            partition.wait_all_durable().await;
-            tracing::warn!(?partition, offset, "replicas had a batch at different offsets or epochs; copied it again");
+        if !replaced.map_err(|error| error.to_string())? {
+            return Ok(Replacement::Superseded);
         }
-        Ok(is_replaced)
+        partition.wait_all_durable().await;
+        tracing::warn!(?partition, offset, "replicas had a batch at different offsets or epochs; copied it again");
+        Ok(Replacement::Done)
     }
 }
 

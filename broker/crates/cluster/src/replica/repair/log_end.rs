@@ -1,11 +1,6 @@
 //! Restores the end of a log from the other replicas, where no leader may be there to supply it.
 //!
-//! After a crash, corruption at the end of a log looks like an unfinished write. If that replica led, the others would
-//! truncate their good copies. A replica that is still eligible therefore first copies whatever continues its log. Those
-//! records need not be committed: any leader may have uncommitted records.
-//!
-//! If the last in-sync replica knows that it has lost records, the partition goes offline. The replica copies in the
-//! same way, and returns to the ISR once it has them all.
+//! This file reads and appends. [`Restore`] decides.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,6 +10,7 @@ use futures_util::future::{BoxFuture, join_all};
 use futures_util::{StreamExt, stream};
 use goatq_controller::decide::alter_partition::{AlterPartition, NewIsr};
 use goatq_controller::image::PartitionImage;
+use goatq_partition::replication::log_end::{OwnEnd, PeerEnd, Restore, RestoreStep, Stage};
 use goatq_partition::{Partition, verified_batches};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::record::split;
@@ -49,9 +45,7 @@ impl SegmentRepairer {
                         tracing::warn!(?partition, error, "cannot compare the last batch with other replicas");
                     }
                 }
-                if is_eligible(&assigned, self.node_id) && partition.opened_end().is_uncertain {
-                    self.copy_end(&partition, &assigned, silent).await;
-                }
+                self.copy_end(&partition, &assigned, Stage::Starting, silent).await;
             });
             if timeout(START_TIMEOUT, round).await.is_err() {
                 tracing::warn!("timed out comparing the ends of the logs with other replicas; starting anyway");
@@ -79,25 +73,27 @@ impl SegmentRepairer {
 
     /// Copies the lost records, and proposes an ISR of this replica if it has them all. Returns whether to try again.
     async fn try_to_return(&self, partition: &Arc<Partition>, silent: &Silent) -> bool {
-        let is_awaited = |it: &PartitionImage| it.isr.is_empty() && it.last_known_elr == [self.node_id];
-        let Some(assigned) = self.assignment_of(partition).filter(is_awaited) else { return false };
-        let has_all_copies = self.copy_end(partition, &assigned, silent).await;
-        let (log, opened) = (partition.log(), partition.opened_end());
-        let lost_epoch = log.epoch_before_recovery();
-        if Some(log.durable_end()) < opened.lost_until || log.latest_epoch() < lost_epoch {
-            if has_all_copies {
+        let Some(assigned) = self.assignment_of(partition) else { return false };
+        match self.copy_end(partition, &assigned, Stage::Running, silent).await {
+            RestoreStep::Done => return false,
+            RestoreStep::StayOffline => {
                 tracing::error!(
                     ?partition,
-                    end = log.log_end_offset(),
-                    lost_until = opened.lost_until,
+                    end = partition.log_end_offset(),
+                    lost_until = partition.opened_end().lost_until,
                     "no replica has the lost end of this log; the partition stays offline until `goatq cluster unclean --elect`"
                 );
+                return false;
             }
-            return !has_all_copies;
+            RestoreStep::Lead => self.propose_return(partition, &assigned).await,
+            RestoreStep::Copy | RestoreStep::Wait => {}
         }
-        let is_proven = has_all_copies || (!opened.is_uncertain && lost_epoch.is_some());
+        true
+    }
+
+    async fn propose_return(&self, partition: &Partition, assigned: &PartitionImage) {
         let broker_epoch = self.controller.image().brokers.get(self.node_id).map(|broker| broker.epoch);
-        if let Some(broker_epoch) = broker_epoch.filter(|_| is_proven) {
+        if let Some(broker_epoch) = broker_epoch {
             let partitions = vec![NewIsr {
                 topic_id: partition.topic_id(),
                 partition: partition.index(),
@@ -108,23 +104,29 @@ impl SegmentRepairer {
             // The next image shows whether the proposal took effect.
             let _ = self.controller.submit(AlterPartition { broker_id: self.node_id, broker_epoch, partitions }).await;
         }
-        true
     }
 
     fn assignment_of(&self, partition: &Partition) -> Option<PartitionImage> {
         self.assignment((partition.topic_id(), partition.index())).filter(|assigned| assigned.replicas.len() > 1)
     }
 
-    /// Appends what other replicas have beyond this log. Returns whether all responded, and none has more.
-    async fn copy_end(&self, partition: &Arc<Partition>, assigned: &PartitionImage, silent: &Silent) -> bool {
+    /// Appends what other replicas have beyond this log. Returns the step that follows.
+    async fn copy_end(
+        &self,
+        partition: &Arc<Partition>,
+        assigned: &PartitionImage,
+        stage: Stage,
+        silent: &Silent,
+    ) -> RestoreStep {
+        let mut restore = Restore::new(self.node_id, stage, partition.opened_end());
         let mut copied = None;
-        // A leader may keep appending, so its log counts only as long as it was at first.
-        let mut leader_end = None;
-        let has_all_copies = loop {
-            if partition.is_leader() || partition.is_failed() || partition.is_stalled() {
-                break false;
+        let without_peers = |restore: &mut Restore| restore.next_step(assigned, own_end(partition), &[]).0;
+        let step = loop {
+            if !restore.is_needed(assigned) || partition.is_leader() || partition.is_failed() || partition.is_stalled()
+            {
+                break without_peers(&mut restore);
             }
-            let (end, last_epoch) = (partition.log_end_offset(), partition.log().latest_epoch());
+            let own @ OwnEnd { end, last_epoch, .. } = own_end(partition);
             let mut copies = self.read_others(partition, assigned, end, silent).await;
             // An empty log begins where the others do.
             let longer = copies.iter().filter(|(_, copy)| last_epoch.is_none() && copy.log_end_offset > end);
@@ -133,17 +135,12 @@ impl SegmentRepairer {
             if start > end {
                 copies = self.read_others(partition, assigned, start, silent).await;
             }
-            drop_doubtful(&mut copies, start);
-            let have_all_responded = copies.len() + 1 == assigned.replicas.len();
-            let of_leader = copies.iter().find(|(peer, _)| *peer == assigned.leader);
-            leader_end = leader_end.or(of_leader.map(|(_, copy)| copy.log_end_offset));
-            // An empty log has no epoch to compare.
-            let takes_any = end == 0 || partition.opened_end().lost_until.is_some();
-            copies.retain(|(peer, copy)| {
-                last_epoch.map_or(takes_any || is_eligible(assigned, *peer), |epoch| epoch == copy.previous_epoch)
-            });
-            let Some(best) = best_copy(copies, assigned).filter(|_| leader_end.is_none_or(|it| end < it)) else {
-                break have_all_responded;
+            let peers: Vec<_> = copies.iter().map(|(node, copy)| peer_end(*node, copy, start)).collect();
+            let (step, source) = restore.next_step(assigned, own, &peers);
+            let Some((_, best)) = copies.into_iter().find(|(node, _)| Some(*node) == source) else {
+                // The step counts on records that the fetcher may just have brought back.
+                partition.wait_durable_below(end).await;
+                break step;
             };
             let (target, now_ms) = (partition.clone(), self.clock.wall_ms());
             let append = move || {
@@ -160,7 +157,7 @@ impl SegmentRepairer {
                 Ok(false) => sleep(MIN_BACKOFF).await,
                 Err(error) => {
                     log_limited!(partition.log_limiter, error, ?partition, %error, "cannot restore the end of the log");
-                    break false;
+                    break without_peers(&mut restore);
                 }
             }
             partition.wait_all_durable().await;
@@ -173,7 +170,7 @@ impl SegmentRepairer {
                 "copied the end of the log from other replicas"
             );
         }
-        has_all_copies
+        step
     }
 
     async fn read_others(
@@ -197,24 +194,30 @@ impl SegmentRepairer {
     }
 }
 
-fn is_eligible(assigned: &PartitionImage, node: i32) -> bool {
-    assigned.isr.contains(&node) || assigned.elr.contains(&node)
+fn own_end(partition: &Partition) -> OwnEnd {
+    let log = partition.log();
+    OwnEnd {
+        end: log.log_end_offset(),
+        durable_end: log.durable_end(),
+        last_epoch: log.latest_epoch(),
+        former_epoch: log.epoch_before_recovery(),
+    }
+}
+
+fn peer_end(node: i32, copy: &ReadReplicaResponse, offset: i64) -> PeerEnd {
+    PeerEnd {
+        node,
+        end: copy.log_end_offset,
+        last_epoch: copy.last_epoch,
+        previous_epoch: copy.previous_epoch,
+        has_records: !copy.batches.is_empty(),
+        has_gap: copy.is_unconfirmed || has_unexplained_gap(copy, offset),
+    }
 }
 
 /// Returns where an empty log starts to copy. It can do without what the replica lacks if the object store has that.
 fn first_needed_offset(copy: &ReadReplicaResponse, remote_end: i64) -> i64 {
     if copy.missing_until <= remote_end { copy.missing_until.max(copy.log_start_offset) } else { copy.log_start_offset }
-}
-
-/// No CRC covers a batch's base offset, so a replica that has crashed too may not know yet that its last batch is
-/// damaged. A copy with an unexplained gap counts only if another log ends the same way.
-fn drop_doubtful(copies: &mut Vec<(i32, ReadReplicaResponse)>, end: i64) {
-    let end_of = |copy: &ReadReplicaResponse| (copy.last_epoch, copy.log_end_offset);
-    let ends: Vec<_> = copies.iter().map(|(_, copy)| end_of(copy)).collect();
-    copies.retain(|(_, copy)| {
-        let is_confirmed = ends.iter().filter(|other| **other == end_of(copy)).count() > 1;
-        is_confirmed || !(copy.is_unconfirmed || has_unexplained_gap(copy, end))
-    });
 }
 
 fn has_unexplained_gap(copy: &ReadReplicaResponse, mut next: i64) -> bool {
@@ -223,14 +226,6 @@ fn has_unexplained_gap(copy: &ReadReplicaResponse, mut next: i64) -> bool {
         let expected = std::mem::replace(&mut next, batch.header().next_offset());
         batch.header().base_offset > expected.max(cleaned_until)
     })
-}
-
-/// Chooses among logs that continue the local one. An eligible replica has the committed records. Otherwise the newest
-/// log is the most likely to. Records that an unclean election has given up stay lost.
-fn best_copy(mut copies: Vec<(i32, ReadReplicaResponse)>, assigned: &PartitionImage) -> Option<ReadReplicaResponse> {
-    copies.retain(|(_, copy)| !copy.batches.is_empty() && copy.last_epoch >= assigned.unclean_epoch);
-    copies.sort_by_key(|(peer, copy)| (is_eligible(assigned, *peer), copy.last_epoch, copy.log_end_offset));
-    copies.pop().map(|(_, copy)| copy)
 }
 
 #[cfg(test)]
@@ -245,17 +240,11 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_needs_compaction_or_a_second_copy() {
-        let copy = |offset, first_dirty_offset| {
+    fn only_compaction_explains_a_gap() {
+        let has_gap = |offset, first_dirty_offset| {
             let batches = batch(offset, 1, 0).to_bytes();
-            (1, ReadReplicaResponse { batches, log_end_offset: offset + 1, first_dirty_offset, ..Default::default() })
+            peer_end(1, &ReadReplicaResponse { batches, first_dirty_offset, ..Default::default() }, 5).has_gap
         };
-        let kept_ends = |mut copies: Vec<_>| {
-            drop_doubtful(&mut copies, 5);
-            copies.iter().map(|(_, copy)| copy.log_end_offset).collect::<Vec<_>>()
-        };
-        assert_eq!(kept_ends(vec![copy(5, 0), copy(7, 0)]), [6]);
-        assert_eq!(kept_ends(vec![copy(7, 0), copy(7, 0)]), [8, 8]);
-        assert_eq!(kept_ends(vec![copy(7, 8)]), [8]);
+        assert_eq!([has_gap(5, 0), has_gap(7, 0), has_gap(7, 8)], [false, true, false]);
     }
 }

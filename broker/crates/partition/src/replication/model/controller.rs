@@ -7,7 +7,7 @@ use goatq_controller::record::NO_LEADER_CHANGE;
 use goatq_protocol::Uuid;
 
 use super::super::leader::{IsrProposal, IsrResponse};
-use super::simulation::{Fault, Scope};
+use super::simulation::{Disks, Fault, Scope};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct Broker {
@@ -23,6 +23,7 @@ pub(super) struct Metadata {
     pub(super) partition_epoch: i32,
     pub(super) isr: Vec<i32>,
     pub(super) elr: Vec<i32>,
+    last_known_elr: Vec<i32>,
     pub(super) brokers: Vec<Broker>,
 }
 
@@ -34,14 +35,22 @@ impl Metadata {
     pub(super) fn new(nodes: i32) -> Self {
         let isr: Vec<i32> = (0..nodes).collect();
         let brokers = isr.iter().map(|id| Broker { epoch: i64::from(*id), fenced: false }).collect();
-        Self { leader: 0, leader_epoch: 1, partition_epoch: 1, isr, elr: Vec::new(), brokers }
+        Self {
+            leader: 0,
+            leader_epoch: 1,
+            partition_epoch: 1,
+            isr,
+            elr: Vec::new(),
+            last_known_elr: Vec::new(),
+            brokers,
+        }
     }
 
     pub(super) fn replicas(&self) -> Vec<i32> {
         (0..).take(self.brokers.len()).collect()
     }
 
-    fn image(&self) -> PartitionImage {
+    pub(super) fn image(&self) -> PartitionImage {
         PartitionImage {
             leader: self.leader,
             leader_epoch: self.leader_epoch,
@@ -49,7 +58,7 @@ impl Metadata {
             replicas: self.replicas(),
             isr: self.isr.clone(),
             elr: self.elr.clone(),
-            last_known_elr: Vec::new(),
+            last_known_elr: self.last_known_elr.clone(),
             unclean_epoch: -1,
             directories: Vec::new(),
             adding_replicas: Vec::new(),
@@ -68,6 +77,7 @@ impl Metadata {
         }
         self.isr = record.isr.unwrap_or_else(|| self.isr.clone());
         self.elr = record.elr.unwrap_or_else(|| self.elr.clone());
+        self.last_known_elr = record.last_known_elr.unwrap_or_else(|| self.last_known_elr.clone());
     }
 
     fn alive(&self) -> impl Fn(i32) -> bool + use<> {
@@ -90,11 +100,16 @@ impl Metadata {
     /// Registers a restarted broker.
     pub(super) fn register(&mut self, id: i32, scope: &Scope) {
         let newest = self.brokers.iter().map(|broker| broker.epoch).max().unwrap_or(0);
-        self.brokers[index(id)] = Broker { epoch: newest + 1, fenced: false };
-        let alive = self.alive();
-        let others = |other| other != id && alive(other);
+        self.brokers[index(id)] = Broker { epoch: newest + 1, fenced: scope.disks == Disks::Damaged };
         let trusted = scope.fault == Some(Fault::LossyStaysEligible);
         let returning = if trusted { RestartState::Complete } else { scope.disks.returning() };
+        self.report(id, returning, scope);
+    }
+
+    /// Handles what a restarted broker has found on its disk.
+    pub(super) fn report(&mut self, id: i32, returning: RestartState, scope: &Scope) {
+        let alive = self.alive();
+        let others = |other| other != id && alive(other);
         self.change(scope, |change| change.restarted(id, returning, others).ready(&alive));
     }
 
@@ -120,7 +135,7 @@ impl Metadata {
                 let isr: Vec<i32> = new.isr.iter().map(|(id, _)| *id).collect();
                 let before = self.partition_epoch;
                 let alive = self.alive();
-                self.change(scope, |change| change.in_sync(isr.clone(), alive));
+                self.change(scope, |change| change.in_sync(isr.clone(), &alive).ready(&alive));
                 self.partition_epoch = before + 1;
                 IsrResponse::Altered { partition_epoch: self.partition_epoch, isr }
             }

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use super::super::follower::{FetchPosition, FetchRejection, Follower, ReplicaLog, Step};
+use super::super::follower::{FetchPosition, FetchRejection, Follower, Halt, ReplicaLog, Step};
 use super::super::leader::{
     BrokerStatus, Effects, FollowerFetch, IsrProposal, IsrResponse, Leader, LeaderStart, Replicas, has_diverged,
 };
+use super::super::log_end::{DivergedStep, Divergence};
 use super::controller::{Broker, Metadata, index};
 use super::log::{ModelLog, Record, spans};
-use super::simulation::{Fault, Scope};
+use super::simulation::{EndState, Fault, Scope};
 
 /// The time of every event except the leader's lag check, which runs at [`LATE`].
 pub(super) const NOW: Duration = Duration::from_secs(1);
@@ -45,6 +46,7 @@ pub(super) struct Node {
     pub(super) sent: Option<IsrProposal>,
     /// Why the node halted the partition.
     pub(super) halted: Option<String>,
+    pub(super) end: EndState,
 }
 
 fn broker_status(brokers: &[Broker], id: i32) -> Option<BrokerStatus> {
@@ -66,6 +68,7 @@ impl Node {
             role: Role::Idle,
             sent: None,
             halted: None,
+            end: EndState::default(),
         }
     }
 
@@ -251,15 +254,30 @@ impl Node {
                 let step = follower.on_records(&sent, &spans(sent.offset, records), &self.log);
                 let Step::Append(range) = step else { return };
                 self.log.records.extend_from_slice(&records[range]);
+                self.end.opened.may_be_committed = false;
                 let progress = follower.on_appended(*high_watermark, 0, &self.log);
                 self.high_watermark = progress.high_watermark.unwrap_or(self.high_watermark);
                 self.on_appended(scope);
             }
             Response::Diverging { epoch, end_offset } => {
                 let rejection = FetchRejection::Diverging { epoch: *epoch, end_offset: *end_offset };
-                match follower.on_rejection(&sent, rejection, &self.log, NOW) {
-                    Step::Truncate(end) | Step::CutAfterUnclean { offset: end, .. } => self.log.truncate(end),
-                    Step::Stop(halt) => self.halted = Some(halt.to_string()),
+                let step = follower.on_rejection(&sent, rejection, &self.log, NOW);
+                let divergence = Divergence {
+                    opened: self.end.opened,
+                    is_committed: matches!(step, Step::Stop(_)),
+                    comparison: None,
+                };
+                if let Step::Stop(halt) = step {
+                    self.halted = Some(halt.to_string());
+                }
+                match step {
+                    Step::Truncate(offset) | Step::Stop(Halt::BelowHighWatermark { offset, .. }) => {
+                        match divergence.next_step() {
+                            DivergedStep::Truncate => self.log.truncate(offset),
+                            _ => self.end.disputed = Some(offset),
+                        }
+                    }
+                    Step::CutAfterUnclean { offset, .. } => self.log.truncate(offset),
                     Step::Nothing | Step::Append(_) | Step::StartOver(_) => {}
                 }
             }
@@ -269,6 +287,7 @@ impl Node {
     /// Crashes the process; its log keeps the first `kept` records.
     pub(super) fn crash(&mut self, kept: usize, scope: &Scope) {
         self.up = false;
+        self.end = EndState::default();
         self.log.crash(kept);
         let known = if scope.checkpoints { self.high_watermark.min(self.log.end()) } else { 0 };
         (self.role, self.sent, self.high_watermark) = (Role::Idle, None, known);

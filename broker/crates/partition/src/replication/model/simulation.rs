@@ -1,15 +1,19 @@
 //! The simulated cluster, its possible next events and its invariants.
 
+mod log_end;
+
 use std::collections::BTreeSet;
 use std::fmt;
 
 use goatq_controller::election::RestartState;
 
-use super::super::follower::FetchPosition;
+use super::super::follower::{FetchPosition, ReplicaLog};
 use super::super::leader::{IsrProposal, IsrResponse};
 use super::controller::{Metadata, index};
 use super::log::Record;
 use super::node::{Node, Response, Role};
+pub(super) use log_end::EndState;
+use log_end::{Damage, Evidence};
 
 /// Maximum in-flight fetch requests and responses per follower.
 const MAX_FETCHES: usize = 2;
@@ -48,6 +52,8 @@ pub(super) enum Disks {
     Cached,
     /// Records are acknowledged after a sync, but the disk returns empty or as an older copy.
     Replaced,
+    /// As `Synced`, but one log may lose its end. Restarted replicas compare their logs before they are unfenced.
+    Damaged,
 }
 
 impl Disks {
@@ -59,7 +65,7 @@ impl Disks {
     /// Returns how the controller classifies a restarted replica.
     pub(super) fn returning(self) -> RestartState {
         match self {
-            Self::Synced => RestartState::Complete,
+            Self::Synced | Self::Damaged => RestartState::Complete,
             Self::Cached => RestartState::Torn,
             Self::Replaced => RestartState::Unknown,
         }
@@ -93,10 +99,16 @@ pub(super) enum Fault {
     OldEpochAfterRestart,
     /// A replica that may have lost records stays eligible for leadership (before KIP-966).
     LossyStaysEligible,
+    /// A replica that has crashed copies nothing before it may lead.
+    TornEndTrusted,
+    /// A replica that has crashed takes an old checkpoint for its former end, and does not wait for all replicas.
+    CheckpointTakenForEnd,
+    /// The last in-sync replica returns without the records that it has lost.
+    ShortReplicaReturns,
 }
 
 impl Fault {
-    pub(super) const ALL: [Self; 12] = [
+    pub(super) const ALL: [Self; 15] = [
         Self::HighWatermarkBeforeIsr,
         Self::PartitionEpochNotChecked,
         Self::BrokerEpochNotChecked,
@@ -109,6 +121,9 @@ impl Fault {
         Self::MinInsyncIgnored,
         Self::OldEpochAfterRestart,
         Self::LossyStaysEligible,
+        Self::TornEndTrusted,
+        Self::CheckpointTakenForEnd,
+        Self::ShortReplicaReturns,
     ];
 
     /// Returns the smallest scope in which the fault causes a violation.
@@ -127,9 +142,14 @@ impl Fault {
             Self::MinInsyncIgnored => (2, Budget { ticks: 1, fences: 1, ..none }),
             Self::OldEpochAfterRestart => (1, Budget { appends: 2, crashes: 1, ..none }),
             Self::LossyStaysEligible => (2, Budget { crashes: 1, ..none }),
+            Self::TornEndTrusted | Self::ShortReplicaReturns => (1, Budget { crashes: 1, fences: 1, ..none }),
+            Self::CheckpointTakenForEnd => (1, Budget { appends: 0, crashes: 2, fences: 1, ..none }),
         };
-        let cached = matches!(self, Self::BrokerEpochNotChecked | Self::LossyStaysEligible);
-        let disks = if cached { Disks::Cached } else { Disks::Synced };
+        let disks = match self {
+            Self::BrokerEpochNotChecked | Self::LossyStaysEligible => Disks::Cached,
+            Self::TornEndTrusted | Self::CheckpointTakenForEnd | Self::ShortReplicaReturns => Disks::Damaged,
+            _ => Disks::Synced,
+        };
         let late = self == Self::TruncationToHighWatermark;
         let fetches = if late { Fetches::LateResponses } else { Fetches::Immediate };
         let fetch_ahead = self == Self::FetchAheadCounted;
@@ -171,6 +191,9 @@ pub(super) enum Event {
     Retry { node: usize },
     Crash { node: usize, kept: usize },
     Restart { node: usize },
+    LoseEnd { node: usize, kept: usize, evidence: Evidence },
+    Restore { node: usize },
+    Resend { node: usize },
     Fence { node: usize },
     Unfence { node: usize },
 }
@@ -188,6 +211,9 @@ pub(super) struct Simulation {
     /// The records that any node has treated as committed, which must never be lost.
     committed: Vec<Record>,
     appended: u8,
+    damage: Damage,
+    /// Whether nodes apply each metadata change at once.
+    has_prompt_metadata: bool,
 }
 
 impl fmt::Debug for Simulation {
@@ -204,12 +230,47 @@ impl Simulation {
     pub(super) fn new(scope: Scope) -> Self {
         let metadata = vec![(1, Metadata::new(scope.nodes))];
         let nodes = (0..scope.nodes).map(Node::new).collect();
-        let mut simulation =
-            Self { scope, nodes, metadata, network: BTreeSet::new(), committed: Vec::new(), appended: 0 };
+        let mut simulation = Self {
+            scope,
+            nodes,
+            metadata,
+            network: BTreeSet::new(),
+            committed: Vec::new(),
+            appended: 0,
+            damage: Damage::NotYet,
+            has_prompt_metadata: false,
+        };
         for node in 0..simulation.nodes.len() {
             simulation.learn(node, 1);
         }
         simulation
+    }
+
+    /// Returns the state after the leader has committed a record that all replicas know of.
+    pub(super) fn with_committed_record(mut self) -> Self {
+        self.scope.budget.appends += 1;
+        let rounds = (0..self.nodes.len()).cycle().take(4 * self.nodes.len());
+        let replication = rounds.flat_map(|node| [Event::Fetch { node }, Event::Sync { node }]);
+        for event in [Event::Append { node: 0 }].into_iter().chain(replication) {
+            self.apply(&event).expect("no fault has occurred");
+        }
+        assert!(self.nodes.iter().all(|node| node.high_watermark == node.log.end() && node.high_watermark > 0));
+        self
+    }
+
+    /// Leaves out delays of metadata, which allows a deeper search of other events.
+    pub(super) fn with_prompt_metadata(self) -> Self {
+        Self { has_prompt_metadata: true, ..self }
+    }
+
+    /// Returns the state in which the search for a fault begins.
+    pub(super) fn to_detect(fault: Fault) -> Self {
+        let start = Self::new(fault.scope());
+        if fault == Fault::CheckpointTakenForEnd {
+            start.with_prompt_metadata().with_committed_record().with_committed_record()
+        } else {
+            start
+        }
     }
 
     fn newest(&self) -> &Metadata {
@@ -229,10 +290,11 @@ impl Simulation {
                 events.push(Event::Restart { node: at });
                 continue;
             }
-            if fenced {
+            if fenced && !node.end.is_starting() {
                 events.push(Event::Unfence { node: at });
             }
             self.events_of(at, node, &mut events);
+            self.log_end_events(at, node, &mut events);
         }
         for message in &self.network {
             events.push(Event::Deliver { message: message.clone(), duplicate: false });
@@ -251,7 +313,7 @@ impl Simulation {
             events.push(Event::Sync { node: at });
         }
         if budget.crashes > 0 {
-            let kept = if self.scope.disks == Disks::Synced { node.log.durable } else { 0 };
+            let kept = if matches!(self.scope.disks, Disks::Synced | Disks::Damaged) { node.log.durable } else { 0 };
             events.extend((kept..=node.log.records.len()).map(|kept| Event::Crash { node: at, kept }));
         }
         if let Role::Leads(_) = node.role {
@@ -282,6 +344,9 @@ impl Simulation {
     pub(super) fn apply(&mut self, event: &Event) -> Result<(), Violation> {
         let before: Vec<(bool, i64)> = self.nodes.iter().map(|node| (node.up, node.high_watermark)).collect();
         self.execute(event);
+        if self.has_prompt_metadata {
+            self.spread_metadata();
+        }
         if self.scope.budget.crashes == 0 {
             // With no crashes left, syncing immediately makes no observable difference.
             let scope = self.scope;
@@ -294,9 +359,9 @@ impl Simulation {
     fn execute(&mut self, event: &Event) {
         match event {
             Event::Learn { node, version } => self.learn(*node, *version),
-            Event::Append { node } => {
+            Event::Append { node } | Event::Resend { node } => {
                 self.scope.budget.appends -= 1;
-                self.appended += 1;
+                self.appended += u8::from(matches!(event, Event::Append { .. }));
                 self.nodes[*node].append(self.appended, &self.scope);
             }
             Event::Sync { node } => self.nodes[*node].sync(&self.scope),
@@ -321,6 +386,8 @@ impl Simulation {
             }
             Event::Crash { node, kept } => self.crash(*node, *kept),
             Event::Restart { node } => self.restart(*node),
+            Event::LoseEnd { node, kept, evidence } => self.lose_end(*node, *kept, *evidence),
+            Event::Restore { node } => self.restore(*node),
             Event::Fence { node } => {
                 self.scope.budget.fences -= 1;
                 let (id, scope) = (self.nodes[*node].id, self.scope);
@@ -331,6 +398,18 @@ impl Simulation {
                 self.decide(|metadata| metadata.unfence(id, &scope));
             }
         }
+    }
+
+    /// Has the running nodes apply the newest metadata, and renumbers it so that equal states merge.
+    fn spread_metadata(&mut self) {
+        let (version, newest) = self.metadata.last().expect("there is always metadata").clone();
+        for at in 0..self.nodes.len() {
+            if self.nodes[at].up && self.nodes[at].seen < version {
+                self.learn(at, version);
+            }
+            self.nodes[at].seen = 1;
+        }
+        self.metadata = vec![(1, newest)];
     }
 
     fn fetch(&mut self, node: usize) {
@@ -379,6 +458,7 @@ impl Simulation {
         self.scope.budget.crashes -= 1;
         let id = self.nodes[node].id;
         self.nodes[node].crash(kept, &self.scope);
+        self.forget_destroyed();
         self.network.retain(|message| match message {
             Message::Fetch { to, .. } | Message::Response { to, .. } | Message::Altered { to, .. } => *to != id,
             Message::Alter { .. } => true,
@@ -393,6 +473,9 @@ impl Simulation {
         });
         let version = self.metadata.last().map_or(0, |(version, _)| *version);
         self.nodes[node].restart(epoch, version, &scope);
+        if scope.disks == Disks::Damaged {
+            self.open_log(node);
+        }
     }
 
     fn deliver(&mut self, message: &Message) {
@@ -407,7 +490,10 @@ impl Simulation {
                 self.network.extend(response.map(|response| Message::Response { to: *from, sent: *sent, response }));
                 self.propose(at, proposal);
             }
-            Message::Response { to, sent, response } => self.nodes[index(*to)].on_response(sent, response, &self.scope),
+            Message::Response { to, sent, response } => {
+                self.nodes[index(*to)].on_response(sent, response, &self.scope);
+                self.settle(index(*to));
+            }
             Message::Alter { from, proposal } => {
                 let scope = self.scope;
                 let response = self.decide(|metadata| metadata.alter(*from, proposal, &scope));
@@ -447,6 +533,10 @@ impl Simulation {
     }
 
     fn check(&mut self, before: &[(bool, i64)]) -> Result<(), Violation> {
+        if self.damage == Damage::Unnoticed {
+            let short = self.nodes.iter().find(|node| node.log.end() < node.high_watermark);
+            return short.map_or(Ok(()), |node| Err(format!("node {} truncated below its high watermark", node.id)));
+        }
         for (at, (was_up, high_watermark)) in before.iter().enumerate() {
             let node = &self.nodes[at];
             if let Some(halted) = &node.halted {
@@ -490,7 +580,7 @@ impl Simulation {
         for id in newest.isr.iter().chain(&newest.elr) {
             let node = &self.nodes[index(*id)];
             // A loss only becomes visible when the node restarts.
-            let lossy = self.scope.disks != Disks::Synced && !node.up;
+            let lossy = self.scope.disks != Disks::Synced && (!node.up || node.end.is_starting());
             let durable = &node.log.records[..node.log.durable];
             if !lossy && !durable.starts_with(&self.committed) {
                 return Err(format!("replica {id} is eligible to lead but lacks committed records"));
