@@ -43,6 +43,8 @@ impl Defect {
         ("shared-follower-budget", Self::Node(Planted::SharedFollowerBudget)),
         #[cfg(feature = "planted")]
         ("spreading-log-start", Self::Node(Planted::SpreadingLogStart)),
+        #[cfg(feature = "planted")]
+        ("cut-overlapping-segment", Self::Node(Planted::CutOverlappingSegment)),
     ];
 
     /// Looks up a defect by name.

@@ -8,10 +8,11 @@
 //!   change. [`crash_budget`]: limits on crashes.
 //! - [`machine`]: a node with its disk and clocks. `disk_faults`: injected disk faults. [`net`], [`clock`]: the
 //!   simulated network and clock. `store`: a faulty object store. `damage`: damaged files.
-//! - [`operator`]: runs in which an operator wipes, swaps or restores disks and changes the configuration.
+//! - [`operator`]: runs in which an operator wipes, swaps or restores disks and files, and scripted runs.
 //! - [`lasting`]: the topologies, faults and checks of runs in which a fault lasts.
 //! - [`goatq_traffic`]: clients, their history and the checks on it. `clients`: the clients of special runs.
 //! - [`invariants`]: one invariant per file. [`defect`]: planted defects that the invariants must detect.
+//!   [`hunt`]: the violation that each must cause.
 
 mod clients;
 pub mod clock;
@@ -19,6 +20,7 @@ pub mod crash_budget;
 mod damage;
 pub mod defect;
 mod disk_faults;
+pub mod hunt;
 pub mod invariants;
 pub mod isr_race;
 pub mod lasting;

@@ -159,8 +159,8 @@ impl Machine {
         disk.set_slowness(3);
         disk.set_uncached(10);
         if spec.defect == Some(Defect::AckBeforeSync) {
-            // Acknowledged appends are in the journal.
-            disk.set_early_ack("journal");
+            // The segments of one partition. With other files, a node would only refuse to start.
+            disk.set_early_ack("load-0/0");
         }
         Arc::new(Self {
             id,

@@ -7,7 +7,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use anyhow::Context;
 use clap::{Args, Parser, Subcommand};
 use goatq_sim::defect::Defect;
+use goatq_sim::hunt::expected_violation;
 use goatq_sim::lasting::log_lines;
+use goatq_sim::operator::{run_files, run_script};
 use goatq_sim::simulation::{
     Options, Report, run, run_backup, run_combined, run_damage, run_damage_table, run_lasting, run_mirror, run_queue,
     run_scarce, run_tiered,
@@ -59,6 +61,12 @@ struct Cli {
     /// Apply each kind of damage to each kind of file. Ten consecutive seeds cover the table.
     #[arg(long, global = true)]
     damage_table: bool,
+    /// Copy live directories, put back stale files and older snapshots, and lose the encryption key.
+    #[arg(long, global = true)]
+    files: bool,
+    /// Run the scripts for cases that random faults reach too rarely. The seed selects the script.
+    #[arg(long, global = true)]
+    scripted: bool,
 }
 
 /// The kind of simulation.
@@ -75,6 +83,8 @@ enum Mode {
     Scarce,
     Damage,
     DamageTable,
+    Files,
+    Scripted,
 }
 
 impl Mode {
@@ -83,9 +93,12 @@ impl Mode {
         match defect.planted() {
             _ if defect.needs_operator() => Self::Operator,
             Some(planted) if planted.forgets_queue_locks() => Self::Queue,
-            Some(planted) if planted.omits_deleted_records() || planted.cleans_up_foreign_objects() => Self::Combined,
+            Some(planted) if planted.omits_deleted_records() => Self::Scripted,
+            Some(planted) if planted.cleans_up_foreign_objects() => Self::Combined,
             Some(planted) if planted.shares_follower_budget() => Self::Scarce,
             Some(planted) if planted.skips_missing_head() => Self::Damage,
+            Some(planted) if planted.cuts_overlapping_segments() => Self::Files,
+            _ if matches!(defect.name(), "isr-without-epoch" | "ack-before-sync") => Self::Scripted,
             _ if defect.needs_tiering() => Self::Tiered,
             _ if defect.needs_lasting_fault() => Self::Lasting,
             _ => Self::Faults,
@@ -105,6 +118,8 @@ impl Mode {
             Self::Scarce => Some("--scarce"),
             Self::Damage => Some("--damage"),
             Self::DamageTable => Some("--damage-table"),
+            Self::Files => Some("--files"),
+            Self::Scripted => Some("--scripted"),
         }
     }
 }
@@ -124,7 +139,7 @@ enum Task {
         #[arg(long, value_parser = Defect::named)]
         defect: Option<Defect>,
     },
-    /// Run simulations with a deliberate defect until one detects it.
+    /// Run simulations with a deliberate defect until one reports the expected violation. That seed must pass without it.
     Hunt {
         /// The defect.
         #[arg(value_parser = Defect::named)]
@@ -163,8 +178,21 @@ struct SeedArgs {
 }
 
 fn main() -> anyhow::Result<ExitCode> {
-    let Cli { command, operator, mirror, tiered, queue, backup, lasting, combined, scarce, damage, damage_table } =
-        Cli::parse();
+    let Cli {
+        command,
+        operator,
+        mirror,
+        tiered,
+        queue,
+        backup,
+        lasting,
+        combined,
+        scarce,
+        damage,
+        damage_table,
+        files,
+        scripted,
+    } = Cli::parse();
     let modes = [
         (operator, Mode::Operator),
         (mirror, Mode::Mirror),
@@ -176,6 +204,8 @@ fn main() -> anyhow::Result<ExitCode> {
         (scarce, Mode::Scarce),
         (damage, Mode::Damage),
         (damage_table, Mode::DamageTable),
+        (files, Mode::Files),
+        (scripted, Mode::Scripted),
     ];
     anyhow::ensure!(modes.iter().filter(|(is_set, _)| *is_set).count() <= 1, "give at most one kind of simulation");
     let mode = modes.into_iter().find_map(|(is_set, mode)| is_set.then_some(mode)).unwrap_or(Mode::Faults);
@@ -196,7 +226,7 @@ fn replay(seed: u64, mode: Mode, options: Options) -> ExitCode {
     let printed = tracing_subscriber::fmt::layer().with_ansi(std::io::stdout().is_terminal()).without_time();
     tracing_subscriber::registry()
         .with(printed.with_filter(EnvFilter::from_default_env()))
-        .with(matches!(mode, Mode::Lasting).then(log_lines::layer))
+        .with(matches!(mode, Mode::Lasting | Mode::Scripted).then(log_lines::layer))
         .init();
     let mut scenario = None;
     let mut described = |(report, line): (Report, String)| {
@@ -215,6 +245,8 @@ fn replay(seed: u64, mode: Mode, options: Options) -> ExitCode {
         Mode::Scarce => described(run_scarce(seed, options)),
         Mode::Damage => run_damage(seed, options),
         Mode::DamageTable => run_damage_table(seed, options),
+        Mode::Files => described(run_files(seed, options)),
+        Mode::Scripted => described(run_script(seed, options)),
     };
     let Report { trace, elapsed: lasted, faults, acked, violations, lines, .. } = report;
     let verdict = if violations.is_empty() { "good" } else { "BAD" };
@@ -258,18 +290,20 @@ fn run_twice(seed: u64, mode: Mode) -> anyhow::Result<bool> {
     Ok(same)
 }
 
-/// Returns whether any simulation detects the defect.
+/// Returns whether a seed reports the expected violation with the defect, and passes without it.
 fn hunt(defect: Defect, first: u64, within: u64) -> anyhow::Result<bool> {
     for seed in (first..).zip(0..within).map(|(seed, _)| seed) {
-        let output = child(seed, Mode::to_find(defect), Some(defect))?;
+        let mode = Mode::to_find(defect);
+        let output = child(seed, mode, Some(defect))?;
+        if let Some(violation) = expected_violation(defect, &output) {
+            println!("{}: found with seed {seed}: {violation}\nWithout the defect:", defect.name());
+            return run_once(seed, mode);
+        }
         if !output.status.success() {
             let text = String::from_utf8_lossy(&output.stdout);
-            let shown = text
-                .lines()
-                .find(|line| line.starts_with("VIOLATION"))
-                .unwrap_or("failed without reporting a violation");
-            println!("{}: found with seed {seed}: {shown}", defect.name());
-            return Ok(true);
+            let errors = String::from_utf8_lossy(&output.stderr);
+            let reason = text.lines().find(|line| line.starts_with("VIOLATION")).unwrap_or(&errors);
+            println!("{}: seed {seed} fails for another reason ({}): {reason}", defect.name(), output.status);
         }
     }
     println!("{}: not found in {within} simulations", defect.name());

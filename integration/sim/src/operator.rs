@@ -11,8 +11,15 @@
 //! 4. After `cluster recover`, the cluster serves every acknowledged record that the survivor held.
 
 mod copies;
+mod files;
 mod load;
 mod mistake;
+mod scripts;
+mod steps;
+mod tree;
+
+pub use files::run_files;
+pub use scripts::{SCRIPT_COUNT, run_script};
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -58,6 +65,7 @@ struct Run {
     /// `None` while the history may legitimately change.
     same_metadata: Option<SameMetadata>,
     mistakes: usize,
+    options: Options,
 }
 
 impl Run {
@@ -65,25 +73,41 @@ impl Run {
         let mut rng = StdRng::seed_from_u64(seed);
         // `Lost` gives the metadata log a directory of its own.
         let disks = if rng.random_bool(0.5) { DiskMode::Failing } else { DiskMode::Reliable };
+        let mut run = Self::assemble(rng, options, NODES, disks);
+        load::start(&mut run.sim, &run.shared);
+        run
+    }
+
+    /// Creates a cluster without clients.
+    fn idle(seed: u64, options: Options, nodes: i32, disks: DiskMode, settings: &[(&'static str, &str)]) -> Self {
+        let run = Self::assemble(StdRng::seed_from_u64(seed), options, nodes, disks);
+        for machine in &run.machines {
+            machine.state.lock().operator.settings =
+                settings.iter().map(|&(name, value)| (name, value.to_owned())).collect();
+        }
+        run
+    }
+
+    fn assemble(mut rng: StdRng, options: Options, nodes: i32, disks: DiskMode) -> Self {
         let defect = options.defect;
         let shape = ClusterSpec {
-            machines: NODES,
-            replication: 3,
-            min_insync: 2,
+            machines: nodes,
+            replication: nodes as i16,
+            min_insync: nodes.min(2) as i16,
             page_cache: false,
             disks,
             rolls: false,
             defect,
         };
         let mut sim = new_network(&mut rng);
-        let machines: Vec<_> = (1..=NODES).map(|id| Machine::new(id, &shape, rng.random())).collect();
+        let machines: Vec<_> = (1..=nodes).map(|id| Machine::new(id, &shape, rng.random())).collect();
         for machine in &machines {
             machine.state.lock().operator.may_refuse = true;
             add_host(&mut sim, machine);
         }
-        let shared = load::start(&mut sim, &shape, rng.random());
+        let shared = load::shared(&shape, rng.random());
         shared.history.borrow_mut().trace.loud = options.loud;
-        Self { sim, machines, shared, rng, same_metadata: Some(SameMetadata::default()), mistakes: 0 }
+        Self { sim, machines, shared, rng, same_metadata: Some(SameMetadata::default()), mistakes: 0, options }
     }
 
     fn rounds(&mut self) -> Result<(), String> {
@@ -255,10 +279,14 @@ impl Run {
     fn stop(&mut self, machines: &[Arc<Machine>]) {
         for machine in machines {
             let how = if self.rng.random_bool(0.5) { CrashKind::Kill } else { CrashKind::PowerCut };
-            self.note(&format!("{} stops: {how:?}; refusal: {:?}", machine.host, machine.refusal()));
-            machine.crash(how);
-            self.sim.crash(machine.host.as_str());
+            self.crash(machine, how);
         }
+    }
+
+    fn crash(&mut self, machine: &Machine, how: CrashKind) {
+        self.note(&format!("{} stops: {how:?}; refusal: {:?}", machine.host, machine.refusal()));
+        machine.crash(how);
+        self.sim.crash(machine.host.as_str());
     }
 
     fn start(&mut self, machines: &[Arc<Machine>]) {
@@ -318,7 +346,7 @@ impl Run {
         let deadline = self.sim.elapsed() + timeout;
         while self.sim.elapsed() < deadline {
             for _ in 0..STEPS_PER_CHECK {
-                self.sim.step().map_err(|error| format!("a node or client failed: {error:#}"))?;
+                self.step()?;
             }
             NoFalseAlarm.check(&running_nodes(&self.machines))?;
             let conflicts = std::mem::take(&mut self.shared.history.borrow_mut().violations);
@@ -332,6 +360,10 @@ impl Run {
             }
         }
         Ok(false)
+    }
+
+    fn step(&mut self) -> Result<(), String> {
+        self.sim.step().map(drop).map_err(|error| format!("a node or client failed: {error:#}"))
     }
 
     fn note(&self, what: &str) {

@@ -1,4 +1,4 @@
-//! A partition has at most one leader per epoch.
+//! A partition has at most one leader per epoch, which is in the ISR.
 
 use std::collections::BTreeMap;
 
@@ -15,6 +15,13 @@ pub struct OneLeader {
 impl Invariant for OneLeader {
     fn check(&mut self, nodes: &[NodeView]) -> Result<(), String> {
         for view in nodes {
+            for topic in view.node.image().topics.all() {
+                if let Some(partition) =
+                    topic.partitions.iter().find(|it| it.has_leader() && !it.isr.contains(&it.leader))
+                {
+                    return Err(format!("a leader of {} is not in the ISR: {partition:?}", topic.name));
+                }
+            }
             for partition in view.node.partitions().all().iter().filter(|partition| partition.is_leader()) {
                 let (_, epoch) = partition.leader();
                 let known = self.leaders.entry((partition.topic_id(), partition.index(), epoch)).or_insert(view.id);

@@ -5,7 +5,9 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use goatq_protocol::Uuid;
+use goatq_protocol::record::{Limits, split};
 use goatq_storage::io::sim::SimDisk;
 use goatq_storage::io::{Disk, read_small_file};
 use goatq_storage::log_dir::{CLUSTER_METADATA_DIR, LogDir, LogDirConfig, parse_partition_dir};
@@ -48,6 +50,27 @@ impl Copies {
         };
         read().map_err(|error| format!("cannot read a disk: {error}"))
     }
+}
+
+/// Returns the topic and value of each record with a valid CRC, in segments and in what a node has set aside.
+pub(super) fn intact_records(disk: &SimDisk) -> io::Result<BTreeSet<(String, Value)>> {
+    let mut found = BTreeSet::new();
+    for path in super::tree::paths(disk)? {
+        let folder = path.iter().nth(2).and_then(|folder| folder.to_str()).unwrap_or_default();
+        let has_records = path.extension().is_some_and(|it| it == "log" || it == "aside" || it == "swap");
+        if !has_records || folder.starts_with(CLUSTER_METADATA_DIR) || folder.ends_with("-delete") {
+            continue;
+        }
+        let topic = folder.split('-').next().unwrap_or_default();
+        let mut rest = Bytes::from(disk.inspect(&path)?);
+        while !rest.is_empty() {
+            let batch = split(&rest).next().and_then(Result::ok).filter(|batch| batch.verify_crc().is_ok());
+            let records = batch.iter().flat_map(|batch| batch.records(Limits::default())).flatten();
+            found.extend(records.filter_map(|record| Some((topic.to_owned(), Value::from_bytes(&record.value?)?))));
+            rest = rest.slice(batch.map_or(1, |batch| batch.size())..);
+        }
+    }
+    Ok(found)
 }
 
 /// Returns a copy of the disk on which every durable record is in its segment.

@@ -3,6 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use goatq_protocol::message::create_topics::{CreatableTopic, CreateTopicsRequest};
 use goatq_protocol::message::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use goatq_protocol::record::{BatchBuilder, BatchOptions, NewRecord};
@@ -20,8 +21,7 @@ use goatq_traffic::{LOAD, PARTITIONS, Shared, TrafficConfig, load_partitions};
 const PRODUCE_INTERVAL_MS: u64 = 100;
 const CREATE_INTERVAL: Duration = Duration::from_millis(400);
 
-/// Starts a client that keeps creating the topic, and one producer per partition.
-pub(super) fn start(sim: &mut Sim<'_>, shape: &ClusterSpec, seed: u64) -> Rc<Shared> {
+pub(super) fn shared(shape: &ClusterSpec, seed: u64) -> Rc<Shared> {
     let manner = TrafficConfig {
         nodes: (1..=shape.machines).collect(),
         newcomer: None,
@@ -31,14 +31,17 @@ pub(super) fn start(sim: &mut Sim<'_>, shape: &ClusterSpec, seed: u64) -> Rc<Sha
         extra_clients: false,
         load_configs: Vec::new(),
     };
-    let shared = Shared::new(manner, Rc::new(SimClientEnv), seed);
+    Shared::new(manner, Rc::new(SimClientEnv), seed)
+}
+
+/// Starts a client that keeps creating the topic, and one producer per partition.
+pub(super) fn start(sim: &mut Sim<'_>, shared: &Rc<Shared>) {
     let clients = shared.clone();
     sim.client("clients", async move {
         let producers = load_partitions().into_iter().map(|place| produce(&clients, place));
         tokio::join!(create_topic(&clients), futures_util::future::join_all(producers));
         Ok(())
     });
-    shared
 }
 
 /// Whether every partition has acknowledged a record after `since`.
@@ -79,10 +82,14 @@ async fn send(shared: &Shared, client: &mut Client, place: &PartitionKey, value:
     let mut batch = BatchBuilder::new(BatchOptions::default());
     let record = NewRecord { timestamp: shared.env.wall_ms(), value: Some(&value.to_bytes()), ..Default::default() };
     batch.push(record).expect("a small record");
-    let data = PartitionProduceData { index: place.1, records: Some(batch.build().expect("a small batch").into()) };
-    let topic = TopicProduceData { name: LOAD.into(), partition_data: vec![data], ..Default::default() };
+    send_batch(client, leader.node, place, batch.build().expect("a small batch")).await
+}
+
+pub(super) async fn send_batch(client: &mut Client, node: i32, place: &PartitionKey, batch: Bytes) -> Option<i64> {
+    let data = PartitionProduceData { index: place.1, records: Some(batch.into()) };
+    let topic = TopicProduceData { name: place.0.as_str().into(), partition_data: vec![data], ..Default::default() };
     let request = ProduceRequest { acks: -1, timeout_ms: 1_000, topic_data: vec![topic], ..Default::default() };
-    let response = client.request(leader.node, &request, 9).await.ok()?;
+    let response = client.request(node, &request, 9).await.ok()?;
     let partition = response.responses.first()?.partition_responses.first()?;
     (partition.error_code == 0).then_some(partition.base_offset)
 }

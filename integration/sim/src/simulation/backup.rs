@@ -64,7 +64,7 @@ pub(crate) struct Operator {
 }
 
 impl Operator {
-    pub(super) fn new(shared: Rc<Shared>, seed: u64, options: Options) -> Self {
+    pub(crate) fn new(shared: Rc<Shared>, seed: u64, options: Options) -> Self {
         let (mut rng, planted) = (StdRng::seed_from_u64(seed), options.defect.and_then(Defect::planted));
         Self { store: FaultyStore::new(rng.random(), FAULT_RATE), shared, planted, rng }
     }

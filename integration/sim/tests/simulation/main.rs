@@ -8,7 +8,12 @@ mod long_searches;
 #[cfg(feature = "planted")]
 mod planted;
 
-use std::process::Command;
+use std::os::unix::process::ExitStatusExt;
+use std::process::{Command, ExitStatus, Output};
+
+use goatq_sim::defect::Defect;
+use goatq_sim::hunt::expected_violation;
+use goatq_sim::operator::SCRIPT_COUNT;
 
 /// Runs the simulator at the lowest priority. It keeps every core busy, while other tests have real timeouts.
 fn simulator(arguments: &[&str]) {
@@ -25,20 +30,20 @@ fn one_good_copy_repairs_the_others_during_faults() {
     simulator(&["run", "--damage", "--first", "2", "--seeds", "2"]);
 }
 
-/// A voter with a new disk restarts, so the leader handles two of its announcements at once.
 #[test]
-fn a_voter_that_announces_twice_regains_its_vote() {
-    simulator(&["replay", "353", "--operator"]);
+fn each_script_reaches_its_case_and_passes() {
+    simulator(&["run", "--scripted", "--seeds", &SCRIPT_COUNT.to_string()]);
 }
 
-/// Two nodes restart between creating empty logs on new disks and reporting them.
 #[test]
-fn an_empty_replacement_log_does_not_lead() {
-    simulator(&["replay", "166", "--operator"]);
-}
-
-/// The queue's leader restarts while the other voters are down, so it cannot compare its clock.
-#[test]
-fn a_restarted_leader_delivers_no_expired_job() {
-    simulator(&["replay", "508", "--combined"]);
+fn a_crash_or_another_violation_does_not_count_as_finding_a_defect() {
+    let is_found = |status, text: &str| {
+        let run = Output { status: ExitStatus::from_raw(status), stdout: text.into(), stderr: Vec::new() };
+        expected_violation(Defect::AckBeforeSync, &run).is_some()
+    };
+    let [failed, panicked, killed] = [1 << 8, 101 << 8, 9];
+    assert!(is_found(failed, "seed 1: BAD\nVIOLATION record lost"));
+    assert!(!is_found(failed, "record lost\nVIOLATION liveness: timed out"));
+    assert!(!is_found(panicked, "VIOLATION record lost"));
+    assert!(!is_found(killed, ""));
 }

@@ -16,15 +16,15 @@ fn every_defect_is_found() {
 /// Starts the search at a seed that has found the defect before, to save time.
 fn first_seed(defect: &str) -> &'static str {
     match defect {
-        "shared-follower-budget" => "2",
+        "shared-follower-budget" | "incomplete-backup" => "2",
         "form-without-proof" | "spreading-log-start" => "3",
         "retry-storm" => "4",
         "truncation-to-high-watermark" => "5",
         "foreign-clean-up" | "forget-queue-locks" => "6",
-        "isr-without-epoch" => "166",
         "delete-unknown-logs" => "11",
-        "unreachable-controller" | "incomplete-backup" => "20",
+        "unreachable-controller" => "20",
         "stale-controller" => "7",
+        "ack-before-sync" => "8",
         _ => "1",
     }
 }
