@@ -12,7 +12,6 @@ use goatq_auth::quotas::ClientQuotas;
 use goatq_config::layers::Dynamic;
 use goatq_config::queue::TopicQueue;
 use goatq_config::schemas::SchemaValidation;
-use goatq_config::validator::CLUSTER_WIDE_ONLY;
 use goatq_config::{LiveConfig, TopicConfig};
 use goatq_controller::decide::directories::PlacedReplica;
 use goatq_controller::decide::log_starts::LogStart;
@@ -23,8 +22,9 @@ use goatq_controller::image::{ConfigResource, LOST_DIRECTORY, MetadataImage, Par
 use goatq_controller::topic_name::is_hidden;
 use goatq_partition::directories::{Directories, LogLocation, recovery_thread_count};
 use goatq_partition::remote::{RemoteLog, RemoteStore};
+use goatq_partition::replication::log_end::{self, OpenedEnd};
 use goatq_partition::replication::returning::{self, MissingRecords, Opened};
-use goatq_partition::{Assignment, OpenedEnd, Partition, PartitionContext, PartitionName, PartitionRegistry};
+use goatq_partition::{Assignment, Partition, PartitionContext, PartitionName, PartitionRegistry};
 use goatq_protocol::Uuid;
 use goatq_runtime::clock::Clock;
 use goatq_runtime::telemetry::metrics::Metrics;
@@ -205,8 +205,10 @@ impl Parts {
         if let Some(authorizer) = self.authorizer.as_ref().filter(|_| steps.acls) {
             authorizer.update(&image.acls);
         }
-        let broker_config = steps.broker_config && self.configure_broker(image);
-        let mut reconfigured = self.reconfigured(broker_config, &steps.reconfigure, image);
+        if steps.broker_config {
+            self.configure_broker(image);
+        }
+        let mut reconfigured = self.reconfigured(steps.broker_config, &steps.reconfigure, image);
         reconfigured.retain(|(partition, _)| self.wait_or_defer(partition));
         // Apply an increase of `min.insync.replicas` before the leader and ISR changes of the same image, and a
         // decrease after them. In between, the higher value holds.
@@ -289,29 +291,14 @@ impl Parts {
         config
     }
 
-    /// Applies the dynamic broker config. If it conflicts with this node's settings, applies only the keys that all
-    /// brokers must agree on. Returns whether anything was applied.
-    fn configure_broker(&self, image: &MetadataImage) -> bool {
+    fn configure_broker(&self, image: &MetadataImage) {
         let set = |resource: ConfigResource| image.config(&resource).cloned().unwrap_or_default();
         let own = ConfigResource::broker(self.context.node_id);
         let dynamic = Dynamic { cluster: set(ConfigResource::all_brokers()), broker: set(own) };
-        let shared = CLUSTER_WIDE_ONLY.map(|key| (key, dynamic.cluster.get(key).cloned()));
-        let Err(error) = self.config.apply(dynamic) else {
-            let threads = recovery_thread_count(&self.config.current(), self.offload);
-            self.directories.open().iter().for_each(|dir| dir.set_recovery_threads(threads));
-            tracing::info!("dynamic broker configuration changed");
-            return true;
-        };
-        tracing::error!(%error, "dynamic broker configuration conflicts with this node's settings; applying only the keys that all \
-         brokers must share");
-        let mut present = Dynamic::clone(&self.config.dynamic());
-        for (key, value) in shared {
-            match value {
-                Some(value) => present.cluster.insert(key.to_owned(), value),
-                None => present.cluster.remove(key),
-            };
-        }
-        self.config.apply(present).is_ok()
+        self.config.apply_usable(dynamic);
+        let threads = recovery_thread_count(&self.config.current(), self.offload);
+        self.directories.open().iter().for_each(|dir| dir.set_recovery_threads(threads));
+        tracing::info!("dynamic broker configuration changed");
     }
 
     /// Returns open partitions with their new config: all partitions, or only those of `topics`.
@@ -484,6 +471,9 @@ impl Parts {
                 let partition = Partition::new(name, self.context.clone(), log, config, counts);
                 partition.set_opened_end(opened_end);
                 partition.record_tombstone_retention(self.clock.wall_ms());
+                if missing == Some(MissingRecords::Suspected) {
+                    partition.suspect_end();
+                }
                 partition.set_queue_config(TopicQueue::of(image, &key.topic));
                 partition.set_schema_validation(SchemaValidation::of(image, &key.topic));
                 self.set_remote(&partition, image);
@@ -554,18 +544,8 @@ impl Parts {
         image: &MetadataImage,
     ) -> OpenedEnd {
         let assigned = image.topics.any_by_id(&key.id).and_then(|topic| topic.partition(key.index));
-        // It becomes the last in-sync replica if the other eligible ones have lost records too.
-        let node = &self.context.node_id;
-        let is_eligible = assigned.is_some_and(|assigned| assigned.isr.contains(node) || assigned.elr.contains(node));
-        let is_uncertain = dir.last_shutdown() == LastShutdown::Unclean || missing == Some(MissingRecords::Suspected);
-        OpenedEnd {
-            is_uncertain,
-            may_be_committed: is_uncertain && is_eligible,
-            lost_until: match missing {
-                Some(MissingRecords::Until(until)) if is_eligible => Some(until),
-                _ => None,
-            },
-        }
+        let is_eligible = assigned.is_some_and(|assigned| log_end::is_eligible(assigned, self.context.node_id));
+        OpenedEnd::new(dir.last_shutdown() == LastShutdown::Unclean, missing, is_eligible)
     }
 
     /// Keeps the offsets of lost records as a hole, unless a leader, a mirror or the object store will supply them.
@@ -596,6 +576,9 @@ impl Parts {
             if is_elected && assigned.replicas.len() > 1 && partition.log().loss().is_some() {
                 self.pending_open.lock().insert(key.clone());
                 return;
+            }
+            if is_elected || assigned.replicas.len() == 1 {
+                partition.report_suspect_end();
             }
             let is_mirrored = image.topics.mirrors().is_read_only(key.id);
             partition.set_mirrored(is_mirrored || partition.is_mirrored());
