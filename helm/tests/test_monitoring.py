@@ -230,3 +230,10 @@ def test_alert_fires_while_the_object_store_fails(cluster):
     cluster.expect_alert("TieredStorageFailing", f'instance="{cluster.http[0]}"')
     probe.rmdir()
     cluster.expect(f"absent({alert})")
+
+
+def test_memory_alert_fires_before_a_refusal(cluster):
+    [used] = cluster.expect('max(goatq_memory_used_bytes{resource="groups"}) > 0')
+    cluster.goatq(f"cluster config set memory.limits=groups:{int(float(used['value'][1]) / 0.7)}")
+    cluster.expect_alert("MemoryLow", 'resource="groups"')
+    cluster.expect('sum(goatq_memory_shortages_total{action="refused"}) == 0')

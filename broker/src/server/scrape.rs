@@ -24,8 +24,8 @@ use goatq_controller::image::{MetadataImage, PartitionImage, TopicImage};
 use goatq_node::Node;
 use goatq_partition::Partition;
 use goatq_runtime::telemetry::metrics::encode::{Metric, shorten_label};
+use goatq_runtime::telemetry::metrics::lag::GroupSnapshot;
 use goatq_runtime::telemetry::metrics::lag::history::LagHistory;
-use goatq_runtime::telemetry::metrics::lag::{GroupSnapshot, GroupSource};
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
@@ -60,6 +60,7 @@ struct View {
     image: Arc<MetadataImage>,
     partitions: Vec<Arc<Partition>>,
     groups: Vec<GroupSnapshot>,
+    group_counts: groups::Counts,
 }
 
 /// Names, help texts and values of unlabelled gauges.
@@ -241,10 +242,10 @@ impl Collector for StateCollector {
         let Some(node) = self.node.upgrade() else { return Ok(()) };
         let (all, any_blocked) = unlocked_partitions(&node);
         // A coordinator holds its own lock while it appends.
-        let mut groups = if any_blocked { Vec::new() } else { node.groups.groups(usize::MAX) };
+        let (mut groups, group_counts) = if any_blocked { Default::default() } else { groups::snapshot(&node) };
         groups.iter_mut().for_each(|group| shorten_label(&mut group.group));
         let (deleted, partitions): (Vec<_>, _) = all.into_iter().partition(|it| it.is_deleted());
-        let view = View { image: node.image(), partitions, groups, node };
+        let view = View { image: node.image(), partitions, groups, group_counts, node };
         view.replica_gauges(&mut encoder)?;
         view.cluster(&mut encoder)?;
         view.quorum(&mut encoder, &mut self.quorum.lock())?;

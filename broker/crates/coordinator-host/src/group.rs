@@ -445,15 +445,24 @@ impl Coordinator for GroupCoordinator {
     }
 }
 
-impl GroupSource for GroupCoordinator {
-    fn groups(&self, max_groups: usize) -> Vec<GroupSnapshot> {
+impl GroupCoordinator {
+    /// Returns the groups that `keep` selects, ordered by id. The others are copied for only one shard at a time.
+    #[doc(hidden)]
+    pub fn groups_where(&self, mut keep: impl FnMut(&GroupSnapshot) -> bool) -> Vec<GroupSnapshot> {
         let mut all = Vec::new();
         self.runtime.inspect(|shard| {
-            all.extend(shard.snapshot(max_groups.saturating_sub(all.len())));
-            if all.len() < max_groups { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            all.extend(shard.snapshot(usize::MAX).into_iter().filter(&mut keep));
+            ControlFlow::Continue(())
         });
         all.sort_unstable_by(|one, other| one.group.cmp(&other.group));
         all
+    }
+}
+
+impl GroupSource for GroupCoordinator {
+    fn groups(&self, max_groups: usize) -> Vec<GroupSnapshot> {
+        let mut left = 0..max_groups;
+        self.groups_where(|_| left.next().is_some())
     }
 }
 

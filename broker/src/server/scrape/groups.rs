@@ -8,6 +8,7 @@ use std::fmt;
 use std::ops::Range;
 use std::time::Duration;
 
+use goatq_node::Node;
 use goatq_runtime::telemetry::metrics::encode::Metric;
 use goatq_runtime::telemetry::metrics::lag::GroupSnapshot;
 use goatq_runtime::telemetry::metrics::lag::history::{LagHistory, PartitionKey};
@@ -17,6 +18,37 @@ use super::{View, count, gauges};
 
 /// Committed offsets that get series of their own, over all groups.
 const MAX_OFFSETS: usize = 50_000;
+
+/// What a scrape holds for a group with its series, and for an offset.
+const GROUP_BYTES: usize = 2 << 10;
+const OFFSET_BYTES: usize = 128;
+
+const OMITTED_HELP: &str = "Groups without members that have no series, because the node has too many groups.";
+
+/// Counts all of a node's groups, also those that get no series.
+#[derive(Default)]
+pub(super) struct Counts {
+    groups: usize,
+    offsets: usize,
+    states: BTreeMap<&'static str, usize>,
+}
+
+impl Counts {
+    /// Counts a group, and returns whether it gets series.
+    fn add(&mut self, group: &GroupSnapshot, max_bytes: u64) -> bool {
+        self.groups += 1;
+        self.offsets += group.offsets.len();
+        *self.states.entry(group.state).or_default() += 1;
+        group.members > 0 || (self.groups * GROUP_BYTES + self.offsets * OFFSET_BYTES) as u64 <= max_bytes
+    }
+}
+
+/// Copies the node's groups. They can fill most of its memory, so those without members get a sixteenth of it.
+pub(super) fn snapshot(node: &Node) -> (Vec<GroupSnapshot>, Counts) {
+    let mut counts = Counts::default();
+    let max_bytes = node.config.machine().memory / 16;
+    (node.groups.groups_where(|group| counts.add(group, max_bytes)), counts)
+}
 
 /// The high watermark history and the time of this scrape.
 struct Watermarks<'a> {
@@ -55,21 +87,22 @@ struct GroupLag<'a> {
 impl View {
     pub(super) fn groups(&self, encoder: &mut DescriptorEncoder<'_>, history: &mut LagHistory) -> fmt::Result {
         let groups = &self.groups;
-        let offsets: usize = groups.iter().map(|group| group.offsets.len()).sum();
+        let counts = &self.group_counts;
         gauges(
             encoder,
             &[
-                ("kafka_server_groupmetadatamanager_numgroups", "Groups on this node.", count(groups.len())),
-                ("kafka_server_groupmetadatamanager_numoffsets", "Committed offsets on this node.", count(offsets)),
+                ("kafka_server_groupmetadatamanager_numgroups", "Groups on this node.", count(counts.groups)),
+                (
+                    "kafka_server_groupmetadatamanager_numoffsets",
+                    "Committed offsets on this node.",
+                    count(counts.offsets),
+                ),
+                ("goatq_metrics_omitted_groups", OMITTED_HELP, count(counts.groups - groups.len())),
             ],
         )?;
-        let mut states: BTreeMap<&str, usize> = BTreeMap::new();
-        for group in groups {
-            *states.entry(group.state).or_default() += 1;
-        }
         let name = "kafka_server_group_coordinator_metrics_classic_group_count";
         let mut metric = Metric::gauge(encoder, name, "Classic groups by state.")?;
-        for (state, number) in states {
+        for (&state, &number) in &counts.states {
             metric.integer(&[("state", state)], count(number))?;
         }
         let mut metric = Metric::gauge(encoder, "kafka_consumergroup_members", "Members of the group.")?;
@@ -218,5 +251,18 @@ impl View {
             Some(replica.log_start_offset()..replica.high_watermark())
         };
         Some((key, self.node.metrics.remote_watermarks.get(key).or_else(local)?))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn beyond_the_limit_only_groups_with_members_get_series() {
+        let mut counts = Counts::default();
+        let group = |members| GroupSnapshot { group: "g".into(), state: "Empty", members, offsets: Vec::new() };
+        assert_eq!([0, 0, 1].map(|members| counts.add(&group(members), GROUP_BYTES as u64)), [true, false, true]);
+        assert_eq!(counts.groups, 3);
     }
 }

@@ -11,7 +11,6 @@ use goatq_protocol::ErrorCode;
 use goatq_protocol::message::list_offsets::{
     EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
 };
-use goatq_runtime::telemetry::metrics::lag::GroupSource;
 use goatq_runtime::telemetry::metrics::lag::history::PartitionKey;
 use goatq_runtime::telemetry::metrics::lag::remote::{ReadableOffsets, WatermarkSource};
 
@@ -50,7 +49,7 @@ fn remote_partitions(node: &Node) -> BTreeMap<i32, Partitions> {
     if any_blocked {
         return leaders;
     }
-    for (topic, index, _) in node.groups.groups(usize::MAX).into_iter().flat_map(|group| group.offsets) {
+    for (topic, index, _) in super::groups::snapshot(node).0.into_iter().flat_map(|group| group.offsets) {
         let partition = image.topics.by_name(&topic).and_then(|topic| topic.partition(index));
         if let Some(partition) = partition.filter(|partition| partition.has_leader() && partition.leader != node.id) {
             leaders.entry(partition.leader).or_default().entry(topic).or_default().insert(index);
