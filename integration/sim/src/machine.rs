@@ -185,6 +185,7 @@ impl Machine {
         Arc::new(Self {
             host: copy_host(&self.host),
             settings: self.settings.clone(),
+            memory: self.memory.load(Ordering::Relaxed).into(),
             network: Arc::new(CopyNetwork),
             skew: Arc::default(),
             stop: Notify::new(),

@@ -99,7 +99,7 @@ impl Scarcity {
             format!("{}:{}KiB", resource.name(), rng.random_range(least..=4 * least))
         };
         let limits = LEAST_KIB.map(limit).into_iter().zip(LEAST_KIB);
-        let memory = seed.is_multiple_of(3).then_some(6 << 20);
+        let memory = seed.is_multiple_of(3).then_some(16 << 20);
         let limits = limits.filter(|(_, (resource, _))| memory.is_none() || !resource.is_state());
         let mut limits = limits.map(|(limit, _)| limit).collect::<Vec<_>>().join(",");
         let slots = [0, 2, 8, 1_000][rng.random_range(0..4)];

@@ -64,6 +64,16 @@ fn duplicates_keep_their_offsets_and_sequence_numbers() {
 }
 
 #[test]
+fn a_new_job_under_the_sequence_of_an_emptied_batch_is_stored() {
+    let nodes = start("queue.enable=true");
+    for (base_sequence, record, offset) in [(0, A, 0), (1, A, 1), (1, A, 1), (1, B, 2), (1, B, 2)] {
+        let options = BatchOptions { producer_id: 7, producer_epoch: 0, base_sequence, ..Default::default() };
+        assert_eq!(produce_with(&nodes, options, &[record]), offset);
+    }
+    assert_eq!(values(&nodes), "ab");
+}
+
+#[test]
 fn copies_do_not_extend_the_window() {
     let nodes = start("queue.enable=true queue.deduplication.window.ms=500");
     let started = std::time::Instant::now();

@@ -147,6 +147,17 @@ impl Partition {
         }
     }
 
+    /// Returns whether this is a deduplicating queue, and a record of the batch has no message id that it knows.
+    pub(super) fn survives_deduplication(&self, batch: &Batch) -> Result<bool, AppendError> {
+        let queue = self.queue_config().filter(|queue| queue.deduplication_window_ms > 0 && !self.config().compact);
+        let Some(queue) = queue else { return Ok(false) };
+        let mut ids = Vec::new();
+        check_headers(batch, &self.config(), &queue, |_, id| ids.push(MessageId::new(id)))?;
+        let state = self.queue.deduplication.lock();
+        let has_new_id = state.loaded.as_ref().is_some_and(|(_, known)| ids.iter().any(|id| !known.contains(id)));
+        Ok(has_new_id || i32::try_from(ids.len()) != Ok(batch.header().record_count))
+    }
+
     /// Appends a transaction marker with `append`, and applies it to the message ids.
     pub(super) fn track_marker(
         &self,

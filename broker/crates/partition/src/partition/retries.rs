@@ -139,6 +139,10 @@ impl Partition {
         if is_inline || !can_decode(&stored) || !can_decode(batch) {
             return Err(needs_offload());
         }
+        // An emptied batch has nothing to compare, but deduplication would empty its retry too.
+        if stored.header().record_count == 0 && !batch.header().is_transactional() {
+            return Ok(!(self.is_last_batch(batch.header(), original) && self.survives_deduplication(batch)?));
+        }
         let mut sent = self.decode(batch).map_while(Result::ok);
         for record in self.decode(&stored) {
             let record = record.map_err(io_error)?;

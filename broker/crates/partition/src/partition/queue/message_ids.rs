@@ -61,6 +61,10 @@ impl MessageIds {
         }
     }
 
+    pub(super) fn contains(&self, id: &MessageId) -> bool {
+        self.first_copies.contains_key(id)
+    }
+
     /// Takes the offset deltas and ids of a batch, and returns the deltas of the duplicates. `transaction` is the
     /// producer of a transactional batch.
     pub(super) fn duplicates(

@@ -15,9 +15,12 @@ use super::Resource;
 /// The cap of a pool that has none.
 pub(super) const NO_CAP: usize = usize::MAX;
 
-/// Returns the budget of a node without replicas. The last third is for the program, its metadata and its caches.
+/// The program and the buffers that do not shrink with the memory, such as the cleaner's map and the journal's.
+const PROGRAM_BYTES: usize = 192 << 20;
+
+/// Returns the budget of a node without replicas. The rest is for the program, its metadata and its caches.
 pub fn budget_bytes(memory: usize) -> usize {
-    memory / 3 * 2
+    memory.saturating_sub(PROGRAM_BYTES).max(memory / 4).min(memory / 3 * 2)
 }
 
 /// What one pool may hold at this moment.

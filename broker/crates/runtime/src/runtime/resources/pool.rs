@@ -37,7 +37,7 @@ impl Shortage {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the broker's memory for {name} ({limit} bytes) has no room for {wanted} more bytes of this client; retry later, \
-     add memory, or raise {name} in memory.limits",
+     add memory, or raise {name} in memory.limits if it has a cap",
     name = resource.name()
 )]
 pub struct Exhausted {

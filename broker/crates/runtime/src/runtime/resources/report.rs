@@ -16,6 +16,8 @@ pub struct ShortageReport {
     refused: u64,
     had_waiters: bool,
     last_shortage: Duration,
+    /// How grave the text is; 0 is a refusal.
+    rank: usize,
     /// With the time at which it was written.
     text: Option<(String, Duration)>,
 }
@@ -36,10 +38,11 @@ impl ShortageReport {
             ),
             (may_refuse && pool.used() > pool.limit() / 100 * WARNING_PERCENT, "is running low"),
         ];
-        if let Some((_, action)) = actions.into_iter().find(|(has_happened, _)| *has_happened) {
+        if let Some(rank) = actions.iter().position(|(has_happened, _)| *has_happened) {
             self.last_shortage = now;
-            if self.text.as_ref().is_none_or(|(_, written)| now >= *written + LIFETIME) {
-                self.text = Some((describe(pool, action), now));
+            if rank < self.rank || self.text.as_ref().is_none_or(|(_, written)| now >= *written + LIFETIME) {
+                self.rank = rank;
+                self.text = Some((describe(pool, actions[rank].1), now));
             }
         } else if now >= self.last_shortage + LIFETIME {
             self.text = None;
@@ -73,6 +76,6 @@ fn describe(pool: &Pool, action: &str) -> String {
     };
     format!(
         "the memory for {name} ({limit} bytes) {action}{holder}. Correct the client that \
-         causes it, add memory, or raise {name} in memory.limits"
+         causes it, add memory, or raise {name} in memory.limits if it has a cap"
     )
 }

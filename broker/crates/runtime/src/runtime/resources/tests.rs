@@ -158,6 +158,8 @@ fn a_shortage_is_reported_with_its_holder_for_a_minute() {
     assert_eq!((sample(61), sample(62)), (Some(text), None));
     let _more = pool.force(&client("c"), 101);
     assert!(sample(63).unwrap().contains("is running low"));
+    pool.refuse(1);
+    assert!(sample(64).unwrap().contains("refuses more"));
 }
 
 #[test]
