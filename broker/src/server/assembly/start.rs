@@ -253,7 +253,6 @@ async fn start_all(options: NodeOptions, mut starting: StartupContext) -> Result
     starting.certificates.reload(starting.offload).await;
     let node = node(&mut starting, directories, controller, partitions, applied, options.loggers);
     start_background_tasks(&starting, &node, &dirs);
-    super::resources::follow_usage(&starting, node.clone());
     super::disks::start_resigner(&disk_watch, &node);
     let repairer = replication::start(&starting, &node, &workers, (receivers.proposals, receivers.corruptions));
     replication::start_moves(&mut starting, &node, receivers.misplaced_tx);
@@ -576,6 +575,7 @@ fn start_background_tasks(starting: &StartupContext, node: &Arc<Node>, dirs: &Op
     super::descriptors::watch(starting);
     node.metrics.collect_from(StateCollector::new(Arc::downgrade(node)));
     starting.tracker.spawn(watch_controller(node.controller.clone(), starting.health.clone(), starting.cancel.clone()));
+    super::resources::follow_usage(starting, node.clone());
 }
 
 /// Marks the node as failed if the controller hits a fatal error or the quorum rejects it.
