@@ -85,7 +85,7 @@ fn the_journal_is_created_on_demand() {
     assert_eq!((names(&disk), journal.should_stage(500), replayed), (vec![], false, Replayed::default()));
     journal.missed();
     journal.prepare().unwrap();
-    assert_eq!(names(&disk), [".goatq-journal", ".goatq-journal-0"]);
+    assert_eq!(names(&disk), [".goatq-has-journal", ".goatq-journal", ".goatq-journal-0"]);
     assert!(journal.should_stage(500) && journal.should_stage(2000) && !journal.should_stage(2001));
 }
 

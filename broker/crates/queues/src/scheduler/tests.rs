@@ -339,8 +339,8 @@ fn an_unconfirmed_clock_expires_nothing() {
     queue.now.may_expire = false;
     assert!(!queue.scheduler.has_doubtful_expiry(queue.now));
     queue.advance(20);
-    assert!(queue.scheduler.has_doubtful_expiry(queue.now));
     assert_eq!(queue.fetch("a", 1), [0]);
+    assert!(queue.scheduler.has_doubtful_expiry(queue.now));
     queue.now.may_expire = true;
     assert_eq!(queue.fetch("a", 1), NONE);
     assert_eq!(queue.ack("a", &[0], ACCEPT), Ok(()));
