@@ -23,7 +23,9 @@ def kafka_jars() -> Path:
 def maven(*arguments: str, cwd: Path | None = None) -> None:
     """Runs Maven under the lock of kafka.sh, because concurrent runs can damage the local repository."""
     env = {"MAVEN_OPTS": " ".join(SMALL), **os.environ}
-    subprocess.run(["flock", f"{kafka_jars()}.lock", "mvn", "-q", "-B", *arguments], cwd=cwd, env=env, check=True)
+    command = ["flock", f"{kafka_jars()}.lock", "mvn", "-q", "-B", *arguments]
+    # Even a quiet Maven prints escape codes, and the caller's output may be a list of paths.
+    subprocess.run(command, cwd=cwd, env=env, check=True, stdout=2)
 
 
 def compile_java(classes: Path, jars: list[Path], *sources: Path) -> str:
