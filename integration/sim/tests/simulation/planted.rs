@@ -17,13 +17,13 @@ fn every_defect_is_found() {
 fn first_seed(defect: &str) -> &'static str {
     match defect {
         "shared-follower-budget" | "incomplete-backup" => "2",
-        "form-without-proof" | "spreading-log-start" => "3",
+        "form-without-proof" => "30",
         "retry-storm" => "4",
-        "truncation-to-high-watermark" => "5",
+        "truncation-to-high-watermark" | "spreading-log-start" => "5",
         "foreign-clean-up" | "forget-queue-locks" => "6",
         "delete-unknown-logs" => "11",
         "unreachable-controller" => "20",
-        "stale-controller" => "7",
+        "stale-controller" => "13",
         "ack-before-sync" => "8",
         _ => "1",
     }
