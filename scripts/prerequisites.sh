@@ -70,7 +70,7 @@ require_build_tools() {
 require_test_tools() {
   [ "$(uname)" = Linux ] || fail "the tests need Linux"
   require_rust
-  require cc:build-essential c++:g++ make python3 ps:procps openssl script:bsdutils curl
+  require cc:build-essential c++:g++ make python3 ps:procps openssl script:bsdutils curl git
 }
 
 # What the fault and crash-image tests run, as root.
@@ -85,6 +85,23 @@ install_prebuilt() {
 }
 
 require_java() { require javac:default-jdk-headless mvn:maven; }
+
+# Playwright and ESLint refuse the Node.js 18 of Debian 12.
+require_node() {
+  local minimum=v20.19 prefix=$HOME/.cache/goatq-ci/node
+  has_node() { has node && has npm && version_at_least "$(node --version)" $minimum; }
+  has_node || PATH=$prefix/path:$PATH
+  if has_node; then return; fi
+  if install_prebuilt "$prefix" nodejs=22; then
+    # Only these go on the PATH, because the package brings an openssl too.
+    mkdir -p "$prefix/path"
+    ln -sf ../bin/{node,npm} "$prefix/path"
+    hash -r
+  else
+    require node:nodejs npm
+  fi
+  has_node || fail "Node.js $minimum or later is required, found $(node --version); put it or micromamba on the PATH"
+}
 
 # Go 1.21 and later download the toolchain that go.mod names.
 require_go() {
