@@ -12,6 +12,9 @@ cannot_run() {
   exit 77
 }
 
+# Prints the tag that a release of this tree would have.
+release_tag() { sed -n 's/^version = "\(.*\)"/v\1/p' Cargo.toml; }
+
 # run_step NAME: runs the function step_NAME, and sets step_status and step_seconds.
 # shellcheck disable=SC2034
 run_step() {
@@ -112,6 +115,14 @@ require_go() {
     fail "Go 1.21 or later is required; on Debian 12, install golang-go from bookworm-backports"
 }
 
+require_helm() {
+  local version=3.19.0
+  local prefix=${CHART_TOOLS:-$HOME/.cache/goatq-chart}/helm-$version
+  PATH=$prefix/bin:$PATH
+  has helm || install_prebuilt "$prefix" "kubernetes-helm=$version" ||
+    fail "Helm is required; put helm or micromamba on the PATH"
+}
+
 # An S3 server, and the tools that give it a network namespace.
 require_seaweedfs() {
   local prefix=$HOME/.cache/goatq-ci/seaweedfs
@@ -164,6 +175,13 @@ find_nextest() {
   local prefix=$HOME/.cache/goatq-ci/cargo-nextest-$version
   [ -x "$prefix/bin/cargo-nextest" ] || has cargo-nextest || install_prebuilt "$prefix" "cargo-nextest=$version" || return
   PATH=$PATH:$prefix/bin
+}
+
+require_actionlint() {
+  local prefix=$HOME/.cache/goatq-ci/actionlint
+  PATH=$PATH:$prefix/bin
+  has actionlint || install_prebuilt "$prefix" actionlint=1.7.12 ||
+    fail "actionlint is required; put it or micromamba on the PATH"
 }
 
 require_cargo_deny() {

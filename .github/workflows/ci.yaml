@@ -11,11 +11,11 @@ permissions:
 jobs:
   ci:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
-    # The fault and crash-image tests need root, namespaces and loop devices.
+    timeout-minutes: 180
+    # The fault and crash-image tests need root, namespaces and loop devices. One test needs IPv6 on loopback.
     container:
       image: rust:1.95-bookworm
-      options: --privileged --init --volume /dev:/dev
+      options: --privileged --init --volume /dev:/dev --sysctl net.ipv6.conf.all.disable_ipv6=0
     steps:
       - uses: actions/checkout@v4
       - run: git config --global --add safe.directory "$PWD"
