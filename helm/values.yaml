@@ -277,6 +277,9 @@ serviceAccount:
   name: ""
   annotations: {}
 
+# Leaves runAsUser, runAsGroup and fsGroup out of podSecurityContext, so that OpenShift assigns them.
+openShift: false
+
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 65532

@@ -4,7 +4,9 @@
 serviceAccountName: {{ include "goatq.serviceAccount" (first .) }}
 automountServiceAccountToken: false
 enableServiceLinks: false
-securityContext: {{- toYaml $values.podSecurityContext | nindent 2 }}
+{{- $context := $values.podSecurityContext }}
+{{- if $values.openShift }}{{ $context = omit ($context | default dict) "runAsUser" "runAsGroup" "fsGroup" }}{{ end }}
+securityContext: {{- toYaml $context | nindent 2 }}
 {{- with $values.image.pullSecrets }}
 imagePullSecrets:
   {{- range . }}

@@ -231,6 +231,20 @@ def test_provisioned_names_stay_text():
     assert [expand(word, {"PASSWORD_NODE": "secret"}) for word in args[-2:]] == ["--", name]
 
 
+def test_openshift_assigns_the_ids_of_every_pod():
+    def contexts(*arguments):
+        objects = render("-f", VALUES / "load-balancers.yaml", *arguments).values()
+        specs = [item["spec"].get("jobTemplate", item)["spec"] for item in objects if "spec" in item]
+        pods = [spec.get("template", {"spec": spec})["spec"] for spec in specs]
+        return [pod["securityContext"] for pod in pods if "containers" in pod]
+
+    rest = {"runAsNonRoot": True, "fsGroupChangePolicy": "OnRootMismatch", "seccompProfile": {"type": "RuntimeDefault"}}
+    fixed = contexts()
+    assert len(fixed) >= 3
+    assert fixed == [rest | {"runAsUser": 65532, "runAsGroup": 65532, "fsGroup": 65532}] * len(fixed)
+    assert contexts("--set=openShift=true") == [rest] * len(fixed)
+
+
 def test_backups_are_pruned_only_after_a_new_one():
     job = render("-f", VALUES / "load-balancers.yaml")["CronJob/goatq-backup"]["spec"]["jobTemplate"]
     pod = job["spec"]["template"]["spec"]
