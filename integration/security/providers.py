@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from typing import Any
 
 import jwt
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
@@ -68,9 +69,15 @@ class IdentityProvider:
         return {"keys": [algorithm.to_jwk(key, as_dict=True) | {"kid": name} for name, algorithm, key in keys]}
 
     @contextmanager
-    def serve(self, key_and_certificate: Path | None = None, port: int = 0) -> Iterator[str]:
+    def serve(
+        self, key_and_certificate: Path | None = None, port: int = 0, client_ca: Path | None = None, only_from: str = ""
+    ) -> Iterator[str]:
         """Yields the URL, which answers GET with the JWKS and POST with a token."""
         provider = self
+
+        class Server(ThreadingHTTPServer):
+            def verify_request(self, request: object, client_address: Any) -> bool:
+                return only_from in ("", client_address[0])
 
         class Handler(BaseHTTPRequestHandler):
             def do_GET(self) -> None:
@@ -92,10 +99,13 @@ class IdentityProvider:
                 self.end_headers()
                 self.wfile.write(body)
 
-        with ThreadingHTTPServer(("127.0.0.1", port), Handler) as server:
+        with Server(("127.0.0.1", port), Handler) as server:
             if key_and_certificate:
                 context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
                 context.load_cert_chain(key_and_certificate)
+                if client_ca:
+                    context.load_verify_locations(client_ca)
+                    context.verify_mode = ssl.CERT_REQUIRED
                 server.socket = context.wrap_socket(server.socket, server_side=True)
             threading.Thread(target=server.serve_forever, args=[0.05]).start()
             try:

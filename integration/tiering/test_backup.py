@@ -17,8 +17,8 @@ import pytest
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Producer, TopicPartition
 
 from expect import report, until
-from launcher import REPLICATED, TIMEOUT_S, Cluster, check, environment, goatq_binary
-from tiering.store import BUCKET, VARIABLES, Store
+from launcher import REPLICATED, TIMEOUT_S, Cluster, Node, Process, check, environment, goatq_binary, reserve_address
+from tiering.store import BUCKET, ENDPOINT, VARIABLES, Store
 
 LOCATION = f"s3://{BUCKET}/backups"
 PARTITIONS = range(3)
@@ -233,3 +233,33 @@ def test_a_wiped_cluster_is_restored(folder: Path, pytestconfig: pytest.Config) 
             # Creates __consumer_offsets while all nodes run.
             committed(cluster, "unused", "events")
             scenario.restore(cluster)
+
+
+def test_a_store_with_a_private_certificate(tmp_path: Path) -> None:
+    request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=store"
+    request += " -addext subjectAltName=IP:127.0.0.1 -keyout both.pem -out both.pem"
+    subprocess.run(request.split(), cwd=tmp_path, check=True, capture_output=True)
+    pem, config, tls, mutual = tmp_path / "both.pem", tmp_path / "haproxy.cfg", reserve_address(), reserve_address()
+    config.write_text(
+        f"listen s3\n bind {tls} ssl crt {pem}\n bind {mutual} ssl crt {pem} ca-file {pem} verify required\n"
+        f" server store {ENDPOINT.removeprefix('http://')}\n"
+    )
+    with Store(tmp_path), Process(["haproxy", "-f", config], tmp_path / "haproxy.log"), Node(tmp_path, {}) as node:
+
+        def backup(address: str, *options: str, **variables: str) -> str:
+            command = [goatq_binary(), "backup", "create", LOCATION, "-b", node.address, "--wait=1s"]
+            command += [f"-o{option}" for option in [f"endpoint=https://{address}", *options]]
+            env = environment() | VARIABLES | variables
+            done = subprocess.run(command, env=env, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
+            return done.stderr if done.returncode else "ok"
+
+        trust = f"ssl.truststore.location={pem}"
+        until("a backup with the truststore succeeds", lambda: backup(tls, trust) == "ok")
+        assert "certificate" in backup(tls)
+        assert backup(tls, AWS_CA_BUNDLE=str(pem)) == backup(tls, SSL_CERT_FILE=str(pem)) == "ok"
+        assert backup(tls, "allow_invalid_certificates=true", AWS_CA_BUNDLE="missing.pem") == "ok"
+        assert backup(mutual, trust) != "ok"
+        assert backup(mutual, trust, f"ssl.keystore.location={pem}") == "ok"
+        assert "ssl.truststore.location: missing.pem cannot be read" in backup(
+            tls, "ssl.truststore.location=missing.pem"
+        )

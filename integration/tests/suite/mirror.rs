@@ -242,6 +242,7 @@ fn a_mirror_uses_only_the_files_and_urls_that_the_broker_allows() {
         (format!("sasl.oauthbearer.token.endpoint.url=file:{unlisted}"), refused),
         (format!("sasl.oauthbearer.token.endpoint.url=http://{}/", node.http()), refused),
         (format!("sasl.jaas.config=Krb5LoginModule required keyTab=\"{unlisted}\";"), "keyTab must be listed"),
+        (format!("sasl.jaas.config=OAuthBearerLoginModule required ssl.keystore.location=\"{unlisted}\";"), refused),
         ("sasl.mechanism=gssapi".to_owned(), refused),
         (format!("ssl.keystore.location={unlisted}"), refused),
         (format!("ssl.keystore.location={listed}"), "cannot use the source's settings"),

@@ -20,12 +20,32 @@ mod store;
 mod tests;
 mod trust;
 
+#[doc(hidden)]
+pub use client::https_config;
 pub use client::{ClientTls, trusted_certificates};
 pub use principal_rules::PrincipalRules;
 pub use server::ServerTls;
 
 /// Groups of settings that are alternative sources of the key, the certificate chain and the trusted certificates.
 pub const STORE_SOURCES: [&[&str]; 3] = [inputs::KEY, inputs::CHAIN, inputs::TRUST];
+
+/// Returns whether the client side of TLS reads or deliberately ignores a setting.
+#[doc(hidden)]
+pub fn is_client_setting(name: &str) -> bool {
+    const OTHERS: [&str; 10] = [
+        "ssl.key.password",
+        "ssl.keystore.password",
+        "ssl.keystore.type",
+        "ssl.truststore.password",
+        "ssl.truststore.type",
+        "ssl.protocol",
+        protocols::PROTOCOLS,
+        protocols::CIPHER_SUITES,
+        "ssl.endpoint.identification.algorithm",
+        "enable.ssl.certificate.verification",
+    ];
+    OTHERS.contains(&name) || STORE_SOURCES.iter().any(|names| names.contains(&name))
+}
 
 /// A TLS setting that cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

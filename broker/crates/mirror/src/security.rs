@@ -122,7 +122,7 @@ fn restricted(properties: &Properties) -> Vec<(String, String)> {
     // Text that does not parse is rejected when the credentials are loaded.
     for module in properties.get("sasl.jaas.config").and_then(|text| jaas::parse(text.trim()).ok()).unwrap_or_default()
     {
-        for option in ["keyTab", "ticketCache"] {
+        for option in ["keyTab", "ticketCache", "ssl.keystore.location", "ssl.key.location"] {
             found.extend(module.option(option).map(|path| (format!("the value of {option}"), path.to_owned())));
         }
         found.extend(module.mechanisms().contains(&KERBEROS).then(kerberos));

@@ -12,6 +12,7 @@ mod bucket;
 mod directory;
 mod document;
 mod footer;
+mod http;
 mod layout;
 mod options;
 mod reader;

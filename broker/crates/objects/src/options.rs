@@ -75,9 +75,24 @@ impl Cloud {
     }
 }
 
+/// Returns the Kafka name of a TLS option, which may be written like the client's own options.
+pub(super) fn tls_option(name: &str) -> Option<String> {
+    let name = name.trim().to_ascii_lowercase().replace(['_', '-'], ".");
+    goatq_security::tls::is_client_setting(&name).then_some(name)
+}
+
+/// Reads a boolean as the client does.
+pub(super) fn parse_flag(value: &str) -> Option<bool> {
+    match value.to_ascii_lowercase().as_str() {
+        "true" | "on" | "yes" | "y" | "1" => Some(true),
+        "false" | "off" | "no" | "n" | "0" => Some(false),
+        _ => None,
+    }
+}
+
 /// Adds the environment's options to the explicit ones, except those that would override an explicit one.
 pub(super) fn merge(explicit: &Options, mut environment: Options) -> Options {
-    let is_on = |value: &String| !["false", "off", "no", "n", "0"].contains(&value.to_ascii_lowercase().as_str());
+    let is_on = |value: &String| parse_flag(value) != Some(false);
     let is_explicit = |name: &&str| explicit.get(*name).is_some_and(is_on);
     let is_set = |name: &&str| explicit.contains_key(*name) || environment.contains_key(*name);
     let (chosen, others): (Vec<&[&str]>, Vec<_>) =

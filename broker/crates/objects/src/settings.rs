@@ -10,6 +10,7 @@ use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::prefix::PrefixStore;
 use object_store::{BackoffConfig, ObjectStore, RetryConfig};
 
+use super::http::Connector;
 use super::options::{self, Cloud, Options, is_endpoint, is_name};
 use super::{Bucket, Key, ObjectError, Result, directory};
 
@@ -38,6 +39,8 @@ pub struct StoreSettings {
     url: String,
     location: Location,
     options: Options,
+    /// The TLS options, by their Kafka names.
+    ssl: Options,
     retry: Duration,
 }
 
@@ -47,14 +50,19 @@ impl StoreSettings {
         let url = url.trim();
         let location = parse_location(url)?;
         let mut explicit = Options::new();
+        let mut ssl = Options::new();
         for (name, value) in options.into_iter().filter(|(_, value)| !value.trim().is_empty()) {
             let unknown = || ObjectError::settings(format!("{url} has no option \"{name:.100}\""));
             let Location::Cloud { cloud, bucket, .. } = &location else { return Err(unknown()) };
+            if let Some(name) = options::tls_option(&name) {
+                ssl.insert(name, value);
+                continue;
+            }
             let name = cloud.option(&name).ok_or_else(unknown)?;
             options::check_explicit(&name, value.trim(), bucket)?;
             explicit.insert(name, value.trim().to_owned());
         }
-        Ok(Self { url: url.to_owned(), location, options: explicit, retry: NODE_RETRY })
+        Ok(Self { url: url.to_owned(), location, options: explicit, ssl, retry: NODE_RETRY })
     }
 
     /// Sets how long the client repeats a request while a server is busy or unreachable.
@@ -90,10 +98,13 @@ impl StoreSettings {
         let backoff = BackoffConfig { max_backoff: MAX_BACKOFF, ..BackoffConfig::default() };
         // The default of 10 retries would end after about 3 seconds.
         let retry = RetryConfig { backoff, max_retries: usize::MAX, retry_timeout: self.retry };
+        let ca_bundle = std::env::var("AWS_CA_BUNDLE").ok().filter(|path| cloud == Cloud::S3 && !path.is_empty());
+        let connector = Connector { ssl: self.ssl.clone(), ca_bundle };
         // The builders have the same methods but share no trait.
         macro_rules! build {
             ($builder:ty) => {{
-                let mut builder = <$builder>::new().with_url(&self.url).with_retry(retry);
+                let mut builder =
+                    <$builder>::new().with_url(&self.url).with_retry(retry).with_http_connector(connector);
                 for (name, value) in options {
                     builder = builder.with_config(name.parse().map_err(failed)?, value);
                 }

@@ -4,14 +4,16 @@ use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
-use rustls::sign::SingleCertAndKey;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::TLS12;
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 
 use super::distinguished_name::{self, has_dns_name};
 use super::inputs::{Inputs, Reloadable};
+use super::store::Certificates;
 use super::trust::{Trust, is_unconstrained, parse};
 use super::{Expiry, TlsError, protocols, store};
 use crate::Properties;
@@ -79,7 +81,36 @@ fn system_certificates() -> Vec<CertificateDer<'static>> {
     rustls_native_certs::load_native_certs().certs
 }
 
+/// Returns the configuration of HTTPS connections that trust `trusted`. The other `ssl.*` settings apply as they do to
+/// a [`ClientTls`]. Blocks.
+///
+/// # Errors
+/// Names the setting that is wrong.
+#[doc(hidden)]
+pub fn https_config(properties: &Properties, trusted: Certificates) -> Result<ClientConfig, TlsError> {
+    let inputs = Inputs::read(properties)?;
+    configure(&inputs, store::identity(&inputs)?, |provider| Trust::with_any_issuer(trusted, provider))
+}
+
 fn build(inputs: &Inputs) -> Result<Context, TlsError> {
+    let (identity, trusted) = (store::identity(inputs)?, store::trusted(inputs)?);
+    let chain = identity.as_ref().map_or(&[][..], |identity| &identity.cert);
+    let subject = chain.first().and_then(|der| distinguished_name::subject(der));
+    let expiry =
+        Expiry { key_store: store::first_expiry(chain), trust_store: trusted.as_deref().and_then(store::first_expiry) };
+    let trusted = trusted.unwrap_or_else(system_certificates);
+    if trusted.is_empty() && checks(inputs)? != Checks::Nothing {
+        return Err(TlsError::new("ssl.truststore.location", "must be set, because the system has no CA certificates"));
+    }
+    let config = configure(inputs, identity, |provider| Trust::new(trusted, provider))?;
+    Ok(Context { config: Arc::new(config), expiry, subject })
+}
+
+fn configure(
+    inputs: &Inputs,
+    identity: Option<Arc<CertifiedKey>>,
+    trust: impl FnOnce(&CryptoProvider) -> Trust,
+) -> Result<ClientConfig, TlsError> {
     if inputs.get("ssl.crl.location").is_some() {
         return Err(TlsError::new("ssl.crl.location", "revocation lists are not supported; remove the setting"));
     }
@@ -88,16 +119,7 @@ fn build(inputs: &Inputs) -> Result<Context, TlsError> {
         versions = vec![&TLS12];
     }
     let provider = protocols::provider(inputs, &mut versions)?;
-    let (identity, trusted) = (store::identity(inputs)?, store::trusted(inputs)?);
-    let chain = identity.as_ref().map_or(&[][..], |identity| &identity.cert);
-    let subject = chain.first().and_then(|der| distinguished_name::subject(der));
-    let expiry =
-        Expiry { key_store: store::first_expiry(chain), trust_store: trusted.as_deref().and_then(store::first_expiry) };
-    let (checks, trusted) = (checks(inputs)?, trusted.unwrap_or_else(system_certificates));
-    if trusted.is_empty() && checks != Checks::Nothing {
-        return Err(TlsError::new("ssl.truststore.location", "must be set, because the system has no CA certificates"));
-    }
-    let verifier = Arc::new(Verifier { trust: Trust::new(trusted, &provider), checks });
+    let verifier = Arc::new(Verifier { trust: trust(&provider), checks: checks(inputs)? });
     let builder = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&versions)
         .map_err(|error| TlsError::new(protocols::PROTOCOLS, error))?
@@ -109,7 +131,7 @@ fn build(inputs: &Inputs) -> Result<Context, TlsError> {
     };
     // A resumed session would outlive the server's certificate.
     config.resumption = Resumption::disabled();
-    Ok(Context { config: Arc::new(config), expiry, subject })
+    Ok(config)
 }
 
 /// What the client verifies about the server's certificate.

@@ -84,6 +84,13 @@ impl Trust {
         Self { certificates, roots: Arc::new(roots), algorithms }
     }
 
+    /// Lets every trusted certificate issue others, even without a CA's extensions. Released HTTPS clients do so.
+    pub(super) fn with_any_issuer(certificates: Certificates, provider: &CryptoProvider) -> Self {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(certificates.iter().cloned());
+        Self { roots: Arc::new(roots), ..Self::new(certificates, provider) }
+    }
+
     fn parsed(&self) -> impl Iterator<Item = X509Certificate<'_>> {
         self.certificates.iter().filter_map(|der| store::parse(der))
     }

@@ -1,18 +1,20 @@
 //! A JWKS or token endpoint: an HTTP URL or a file.
 
+mod routes;
+
 use std::error::Error;
-use std::sync::Arc;
 use std::time::Duration;
 
+use hyper_util::client::proxy::matcher::Matcher;
 use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue, LOCATION};
-use reqwest::redirect::Policy;
-use reqwest::{Client, RequestBuilder, StatusCode};
-use rustls::{ClientConfig, RootCertStore};
+use reqwest::{RequestBuilder, StatusCode};
 
+use self::routes::Routes;
 use super::excerpt;
 use crate::Properties;
 use crate::sasl::jaas::LoginModule;
 use crate::sasl::{MAX_DOCUMENT_BYTES, SaslError, parsed, read_text, setting};
+use crate::tls::{https_config, trusted_certificates};
 
 /// The default for connecting and for reading. Together they fit into a connection's ten seconds to authenticate.
 const TIMEOUT_MS: u32 = 4_000;
@@ -20,40 +22,47 @@ const MAX_REDIRECTS: usize = 10;
 
 pub(super) enum Endpoint {
     File(String),
-    Http { key: &'static str, url: String, client: Client, timeout: Duration },
+    Http { key: &'static str, url: String, routes: Box<Routes>, timeout: Duration },
 }
 
 impl Endpoint {
-    /// Reads the URL in the setting `key`. As in Kafka, the trust store is in the options of the login module.
+    /// Reads the URL in the setting `key`. As in Kafka, the TLS settings are options of the login module.
     pub(super) fn new(properties: &Properties, key: &'static str, module: &LoginModule) -> Result<Self, SaslError> {
+        Self::with_proxies(properties, key, module, Matcher::from_env())
+    }
+
+    fn with_proxies(
+        properties: &Properties,
+        key: &'static str,
+        module: &LoginModule,
+        proxies: Matcher,
+    ) -> Result<Self, SaslError> {
         let url = setting(properties, key).unwrap_or_default();
-        // Each request has its own runtime, which its connection cannot outlive.
-        let mut client =
-            Client::builder().no_proxy().pool_max_idle_per_host(0).user_agent("goatq").redirect(Policy::none());
-        match url.split_once(':') {
+        let is_https = match url.split_once(':') {
             Some(("file", path)) => return Ok(Self::File(path.strip_prefix("//").unwrap_or(path).replace("%20", " "))),
-            Some(("https", _)) => client = client.https_only(true),
-            Some(("http", _)) => {}
+            Some(("https", _)) => true,
+            Some(("http", _)) => false,
             _ => return Err(SaslError::Config(format!("OAUTHBEARER needs an https:, http: or file: URL in {key}"))),
-        }
-        let mut trust = module.options.clone();
+        };
+        let mut ssl = module.options.clone();
         if let Some(path) = setting(properties, "https.ca.location") {
-            trust.insert("ssl.truststore.location".to_owned(), path.to_owned());
+            ssl.remove("ssl.truststore.location");
+            ssl.remove("ssl.truststore.certificates");
+            ssl.insert("ssl.ca.location".to_owned(), path.to_owned());
+        } else if let Some(pem) = setting(properties, "https.ca.pem") {
+            ssl.insert("ssl.ca.pem".to_owned(), pem.to_owned());
         }
         let invalid = |error: &dyn Error| SaslError::Config(format!("{key}: {error}"));
-        let mut roots = RootCertStore::empty();
-        match crate::tls::trusted_certificates(&trust) {
-            Ok(certificates) => _ = roots.add_parsable_certificates(certificates),
-            Err(error) if url.starts_with("https") => return Err(invalid(&error)),
-            Err(_) => {}
-        }
-        let tls = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
-        let tls = tls.with_safe_default_protocol_versions().map_err(|error| invalid(&error))?;
-        let client = client.tls_backend_preconfigured(tls.with_root_certificates(roots).with_no_client_auth());
+        let tls = match trusted_certificates(&ssl).and_then(|trusted| https_config(&ssl, trusted)) {
+            // Only a redirect would need these settings.
+            Err(_) if !is_https => https_config(&Properties::new(), Vec::new()),
+            tls => tls,
+        };
+        let tls = tls.map_err(|error| invalid(&error))?;
         let timeout = |key| parsed(properties, key, TIMEOUT_MS).map(|ms| Duration::from_millis(ms.into()));
         let (connect, read) = (timeout("sasl.login.connect.timeout.ms")?, timeout("sasl.login.read.timeout.ms")?);
-        let client = client.connect_timeout(connect).build().map_err(|error| invalid(&error))?;
-        Ok(Self::Http { key, url: url.to_owned(), client, timeout: connect + read })
+        let routes = Routes::new(tls, is_https, connect, proxies).map_err(|error| invalid(&error))?;
+        Ok(Self::Http { key, url: url.to_owned(), routes: Box::new(routes), timeout: connect + read })
     }
 
     pub(super) fn is_file(&self) -> bool {
@@ -62,10 +71,11 @@ impl Endpoint {
 
     /// Returns the file or the response body. The request is a GET, or a POST of `form`. Blocks.
     pub(super) fn read(&self, form: Option<&Form>) -> Result<String, SaslError> {
-        let (key, url, client, timeout) = match self {
+        let (key, url, routes, timeout) = match self {
             Self::File(path) => return read_text(path),
-            Self::Http { key, url, client, timeout } => (key, url, client, *timeout),
+            Self::Http { key, url, routes, timeout } => (key, url, routes, *timeout),
         };
+        let client = routes.direct();
         let request = match form {
             Some(form) => {
                 let credentials = HeaderValue::from_str(&form.authorization);
@@ -76,11 +86,8 @@ impl Endpoint {
             }
             None => client.get(url),
         };
-        let (status, body) = send_blocking(request, timeout).map_err(|error| {
-            let causes = std::iter::successors(Some::<&dyn Error>(&*error), |&error| error.source());
-            let causes = Vec::from_iter(causes.map(ToString::to_string)).join(": ");
-            SaslError::Unavailable(format!("the request to {key} failed: {causes}"))
-        })?;
+        let (status, body) = send_blocking(routes, request, timeout)
+            .map_err(|error| SaslError::Unavailable(format!("the request to {key} failed: {}", describe(&*error))))?;
         if status.is_success() {
             return Ok(body);
         }
@@ -94,28 +101,36 @@ impl Endpoint {
     }
 }
 
-type Response = Result<(StatusCode, String), Box<dyn Error + Send + Sync>>;
+type Failure = Box<dyn Error + Send + Sync>;
+type Response = Result<(StatusCode, String), Failure>;
+
+fn describe(error: &(dyn Error + 'static)) -> String {
+    let causes = std::iter::successors(Some(error), |&error| error.source());
+    Vec::from_iter(causes.map(ToString::to_string)).join(": ")
+}
 
 /// Sends a request from a new thread, because the caller's thread may already run a runtime.
-fn send_blocking(request: RequestBuilder, timeout: Duration) -> Response {
-    let thread = std::thread::Builder::new().name("oauth".into()).spawn(move || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let response = runtime.block_on(async { tokio::time::timeout(timeout, send(request)).await });
-        // A DNS lookup that hangs must not extend the timeout.
-        runtime.shutdown_background();
-        response.map_err(|_| format!("timeout after {} ms", timeout.as_millis()))?
-    })?;
-    thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+fn send_blocking(routes: &Routes, request: RequestBuilder, timeout: Duration) -> Response {
+    std::thread::scope(|scope| {
+        let thread = std::thread::Builder::new().name("oauth".into()).spawn_scoped(scope, || {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+            let response = runtime.block_on(async { tokio::time::timeout(timeout, send(routes, request)).await });
+            // A DNS lookup that hangs must not extend the timeout.
+            runtime.shutdown_background();
+            response.map_err(|_| format!("timeout after {} ms", timeout.as_millis()))?
+        })?;
+        thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    })
 }
 
 /// Follows redirects with plain GET requests, so that credentials reach only the configured URL. Errors leave out the
 /// URL, which may hold a secret.
-async fn send(request: RequestBuilder) -> Response {
+async fn send(routes: &Routes, request: RequestBuilder) -> Response {
     let (client, request) = request.build_split();
     let mut request = request.map_err(reqwest::Error::without_url)?;
     for _ in 0..=MAX_REDIRECTS {
         let is_get = request.method() == reqwest::Method::GET;
-        let response = client.execute(request).await.map_err(reqwest::Error::without_url)?;
+        let response = routes.execute(request).await?;
         let is_followed = match response.status().as_u16() {
             301..=303 => true,
             307 | 308 => is_get,
