@@ -36,6 +36,7 @@ COPY helm/image/kafka /opt/goatq
 RUN /opt/goatq/install /
 COPY --from=build /out/directories/ /
 COPY --from=build /out/goatq /usr/local/bin/goatq
+ENV BASH_ENV=/opt/goatq/bash_env.sh
 USER 1000:1000
 VOLUME /var/lib/goatq
 EXPOSE 9092
