@@ -1,4 +1,4 @@
-// Reads a topic page by page, or follows its end.
+// Reads or searches a topic page by page, or follows its end.
 import { useEffect, useState } from "preact/hooks";
 import { call, toFailure, url } from "./api";
 import type { Failure, KafkaRecord, Payload, Position, RecordPage } from "./types";
@@ -8,20 +8,29 @@ const MAX_KEPT_RECORDS = 2000;
 const MAX_KEPT_CHARACTERS = 32 << 20;
 /** Large records or many matches spread the latest records over several pages. */
 const MAX_LOOKBACK_PAGES = 10;
+const MAX_NAMED_UNCHECKED = 10;
 const TAIL_INTERVAL_MS = 500;
+const MAX_RETRY_MS = 8000;
 
 export interface Search {
   partitions: number[];
   position: Position;
+  until?: Position;
+  backward?: boolean;
   filter: string;
+  where: string;
   read_committed: boolean;
 }
+
+/** The pages so far. `found` includes the records that were dropped. */
+export type Results = RecordPage & { found: number };
 
 /** A read that starts anew, or continues after `earlier`. */
 export interface Read {
   search: Search;
-  earlier?: RecordPage;
-  mode: "page" | "tail" | "paused";
+  earlier?: Results;
+  /** A tail is paused, and a search is stopped. */
+  mode: "page" | "tail" | "paused" | "stopped";
 }
 
 /** Returns how far before the end of each partition a search starts, or 0 if it starts elsewhere. */
@@ -36,41 +45,81 @@ function size({ key, value, headers, decoded_key, decoded_value }: KafkaRecord) 
 }
 
 /** Joins two pages, dropping the earliest records beyond the limits. */
-function append(earlier: RecordPage | undefined, page: RecordPage): RecordPage {
-  if (!earlier) return page;
+function append(earlier: Results | undefined, page: RecordPage): Results {
+  if (!earlier) return { ...page, found: page.records.length };
   const records = [...earlier.records, ...page.records].slice(-MAX_KEPT_RECORDS);
   let kept = 0;
   const lastDropped = records.findLastIndex((record) => (kept += size(record)) > MAX_KEPT_CHARACTERS);
-  return { ...page, records: records.slice(lastDropped + 1), scanned: earlier.scanned + page.scanned };
+  return {
+    ...page,
+    records: records.slice(lastDropped + 1),
+    found: earlier.found + page.records.length,
+    scanned: earlier.scanned + page.scanned,
+    unchecked: earlier.unchecked + page.unchecked,
+    first_unchecked: [...earlier.first_unchecked, ...page.first_unchecked].slice(0, MAX_NAMED_UNCHECKED),
+  };
+}
+
+/** Returns where a tail continues. One that cannot keep up skips to the end. */
+function tailStart(page?: Results) {
+  if (!page?.at_end) return { position: "end", until: undefined, backward: undefined };
+  const { range, ...cursor } = page.cursor;
+  return { cursor: { ...cursor, next: range?.end ?? cursor.next } };
+}
+
+function fetchPage(topic: string, { search, mode }: Read, earlier: Results | undefined, signal: AbortSignal) {
+  const start = mode === "tail" ? tailStart(earlier) : { cursor: earlier?.cursor };
+  const route = search.filter || search.where ? "records/search" : "records/read";
+  const body = { ...search, ...start, limit: PAGE_RECORDS, decode: true };
+  return call<RecordPage>("POST", url(route, { topic }), body, signal);
+}
+
+/** Whether a read continues without being asked, after `pages` that end with `last`. */
+function continues({ search, mode }: Read, pages: RecordPage[], results: Results) {
+  const last = pages.at(-1);
+  if (mode !== "page" || !last || last.at_end) return false;
+  if (!last.progress) {
+    const wanted = lookback(search) * Object.keys(last.cursor.next).length;
+    return pages.length < MAX_LOOKBACK_PAGES && results.scanned < wanted;
+  }
+  // A search pauses before it would drop matches that the user has not seen.
+  const records = pages.flatMap((page) => page.records);
+  const hasRoom = records.reduce((total, record) => total + size(record), 0) < MAX_KEPT_CHARACTERS / 2;
+  // After a full page, a backward search may have later matches in the same window.
+  const hasLater = search.backward && last.records.length === PAGE_RECORDS;
+  return hasRoom && records.length < (hasLater ? MAX_KEPT_RECORDS - PAGE_RECORDS : PAGE_RECORDS);
 }
 
 export function useRecords(topic: string, read: Read) {
-  const [state, setState] = useState<{ page?: RecordPage; error?: Failure; busy?: boolean }>({});
+  const [state, setState] = useState<{ page?: Results; error?: Failure; busy?: boolean }>({});
   useEffect(() => {
     let page = read.earlier;
+    let pages: RecordPage[] = [];
+    let failures = 0;
     let timer: number | undefined;
     const request = new AbortController();
-    let pagesLeft = read.mode === "page" ? MAX_LOOKBACK_PAGES : 0;
     const next = async (): Promise<void> => {
       try {
-        // A tail that cannot keep up skips to the end.
-        const start = read.mode === "tail" && !page?.at_end ? { position: "end" } : { cursor: page?.cursor };
-        const body = { ...read.search, ...start, limit: PAGE_RECORDS, decode: true };
-        page = append(page, await call<RecordPage>("POST", url("records/read", { topic }), body, request.signal));
-        const wanted = lookback(read.search) * Object.keys(page.cursor.next).length;
-        const busy = --pagesLeft > 0 && !page.at_end && page.scanned < wanted;
+        const last = await fetchPage(topic, read, page, request.signal);
+        page = append(page, last);
+        pages = read.mode === "tail" ? [] : [...pages.filter((it) => it.records.length || !it.progress), last];
+        failures = 0;
+        const busy = continues(read, pages, page);
         setState({ page, busy });
-        if (busy) return next();
+        if (busy) return void next();
       } catch (thrown) {
         if (request.signal.aborted) return;
         const error = toFailure(thrown);
-        setState({ page, error });
-        if (error.kind !== "unreachable" && error.kind !== "throttled") return;
+        const mayPass = error.kind === "unreachable" || error.kind === "throttled";
+        const busy = mayPass && read.mode === "page" && read.search.until !== undefined;
+        setState({ page, error, busy });
+        if (busy) timer = setTimeout(next, Math.min(TAIL_INTERVAL_MS * 2 ** failures++, MAX_RETRY_MS));
+        if (!mayPass) return;
       }
       if (read.mode === "tail") timer = setTimeout(next, TAIL_INTERVAL_MS);
     };
     setState({ page, busy: read.mode === "page" });
-    if (read.mode !== "paused") void next();
+    if (read.mode === "page" || read.mode === "tail") void next();
     return () => {
       clearTimeout(timer);
       request.abort();

@@ -140,8 +140,13 @@ export interface KafkaRecord {
 export interface RecordPage {
   records: KafkaRecord[];
   scanned: number;
+  /** How many of the scanned records the filter could not check. */
+  unchecked: number;
+  first_unchecked: { partition: number; offset: number; reason: string }[];
   at_end: boolean;
-  cursor: { next: Record<number, number> };
+  /** In offsets. Only a read with an end has it. */
+  progress?: { remaining: number; total: number };
+  cursor: { next: Record<number, number>; range?: { end: Record<number, number> } };
 }
 
 interface GroupListing {

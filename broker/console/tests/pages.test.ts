@@ -142,8 +142,8 @@ test("the message browser seeks, pages, filters and tails", async () => {
   await search("Offset", { Offset: "123" }, "click 123.");
   const inTokyo = new Date(start + (200 + 9 * 60) * MINUTE).toISOString().slice(0, 16);
   await search("Time", { "Local time": inTokyo }, "click 200.");
-  await search("Latest", { Filter: "click" }, "click 599.");
-  await search("Latest", { Filter: "CLICK 7." }, "click 7.");
+  await search("Latest", { Contains: "click" }, "click 599.");
+  await search("Latest", { Contains: "CLICK 7." }, "click 7.");
   await tab.see("1 record of 600 read");
   await tab.press("Live tail");
   await node.call("POST", "records?topic=clicks", [{ value: "click 7. again" }, { value: "other" }]);

@@ -71,7 +71,7 @@ test("the produce form encodes, and the message browser decodes and links to the
   await tab.fill({ Value: `{"customer": "bob", "total": {"cents": 9007199254740993}}` });
   await tab.press("Produce");
   await tab.row("plain").waitFor();
-  await tab.fill({ Filter: `"cents":9007199254740993` });
+  await tab.fill({ Contains: `"cents":9007199254740993` });
   await tab.press("Search");
   await tab.see("1 record of 2 read");
   await tab.row("plain").getByRole("button").click();

@@ -6,6 +6,7 @@ mod call;
 mod connector;
 mod produce;
 mod queues;
+mod range;
 mod records;
 mod routes;
 mod schemas;
@@ -40,6 +41,11 @@ const CLIENT_ID: &str = "goatq-console";
 const MAX_BODY_BYTES: usize = 4 << 20;
 /// Further calls wait. The limit on HTTP connections bounds their number.
 const MAX_CONCURRENT_CALLS: usize = 8;
+const SEARCH_ROUTE: &str = "records/search";
+/// Each search keeps a core busy. Further ones take turns, call by call.
+const MAX_CONCURRENT_SEARCHES: usize = 2;
+/// Includes those that wait. The node refuses more, because they would hold the connections that probes need.
+const MAX_ADMITTED_SEARCHES: usize = 8;
 const CALL_TIMEOUT: Duration = Duration::from_secs(40);
 /// How long a call retries transient failures, such as a change of leader.
 const RETRY_TIME: Duration = Duration::from_secs(5);
@@ -68,6 +74,8 @@ pub(super) struct Console {
     allowed_hosts: Vec<String>,
     relay: Arc<Relay>,
     calls: Arc<Semaphore>,
+    searches: Arc<Semaphore>,
+    admitted_searches: Semaphore,
     shutdown: CancellationToken,
 }
 
@@ -77,6 +85,8 @@ impl Console {
             allowed_hosts: config.allowed_hosts.clone(),
             relay: Arc::new(Relay::new(brokers, config.login_listener.name.clone())),
             calls: Arc::new(Semaphore::new(MAX_CONCURRENT_CALLS)),
+            searches: Arc::new(Semaphore::new(MAX_CONCURRENT_SEARCHES)),
+            admitted_searches: Semaphore::new(MAX_ADMITTED_SEARCHES),
             shutdown,
         }
     }
@@ -125,11 +135,15 @@ impl Console {
     /// Runs a call on a blocking thread, because the HTTP server shares its thread with group commit and the
     /// coordinators. A query ends when its client leaves; a change runs to its end.
     async fn run(&self, method: Method, route: String, call: Call) -> Result<Response> {
+        let is_search = route == SEARCH_ROUTE;
+        let busy = |_| HttpError::new(ErrorKind::Unreachable, "this node is busy with other searches; try again");
+        let _admission = is_search.then(|| self.admitted_searches.try_acquire()).transpose().map_err(busy)?;
+        let turn = if is_search { Some(self.searches.clone().acquire_owned().await) } else { None };
         let permit = self.calls.clone().acquire_owned().await;
         let cancel = self.shutdown.child_token();
-        let _abandon = (method == Method::GET).then(|| cancel.clone().drop_guard());
+        let _abandon = (method == Method::GET || is_search).then(|| cancel.clone().drop_guard());
         let finished = tokio::task::spawn_blocking(move || {
-            let _permit = permit;
+            let _permits = (turn, permit);
             let dispatch = Box::pin(routes::dispatch(method.as_str(), &route, &call));
             Handle::current().block_on(cancel.run_until_cancelled(dispatch))
         });

@@ -39,6 +39,8 @@ export function PositionFields({ label, kinds }: { label: string; kinds: (keyof 
   );
 }
 
+export const timePosition = (local: string): Position => ({ timestamp: Math.max(0, new Date(local).getTime()) });
+
 export function positionOf(field: Fields): Position {
   switch (field("position")) {
     case "offset":
@@ -46,7 +48,7 @@ export function positionOf(field: Fields): Position {
     case "shift":
       return { shift: Number(field("at")) };
     case "timestamp":
-      return { timestamp: Math.max(0, new Date(field("at")).getTime()) };
+      return timePosition(field("at"));
     case "start":
       return "start";
     default:

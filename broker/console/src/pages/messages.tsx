@@ -2,34 +2,65 @@
 import { useEffect, useState } from "preact/hooks";
 import { Field, type Fields, fieldsOf } from "../components/forms";
 import { Alert, Badge, Card, Empty, ErrorState, Loading } from "../components/layout";
-import { PositionFields, positionOf } from "../components/position";
+import { PositionFields, positionOf, timePosition } from "../components/position";
 import { Table, text } from "../components/table";
 import { count, dateTime, plural } from "../format";
 import type { Format } from "../payload";
-import { lookback, PAGE_RECORDS, type Read, type Search, useRecords } from "../reader";
-import type { KafkaRecord, RecordPage } from "../types";
+import { lookback, PAGE_RECORDS, type Read, type Results, type Search, useRecords } from "../reader";
+import type { KafkaRecord } from "../types";
 import { FormatPicker, Preview, RecordDialog } from "./record";
-
-/** How many of the latest records a filter searches. */
-const FILTER_WINDOW = 20_000;
 
 function searchOf(field: Fields, partitionCount: number): Search {
   const partitions = field("partition") ? [Number(field("partition"))] : [];
-  const [position, filter] = [positionOf(field), field("filter")];
-  const each = Math.max(1, Math.floor((filter ? FILTER_WINDOW : PAGE_RECORDS) / (partitions.length || partitionCount)));
-  return {
-    partitions,
-    filter,
-    position: position === "end" ? { shift: -each } : position,
-    read_committed: field("isolation") === "committed",
-  };
+  const [position, filter, where] = [positionOf(field), field("filter"), field("where").trim()];
+  const search = { partitions, position, filter, where, read_committed: field("isolation") === "committed" };
+  if (filter || where || field("until")) {
+    const until = field("until") ? timePosition(field("until")) : "end";
+    return position === "end" ? { ...search, position: "start", until, backward: true } : { ...search, until };
+  }
+  const each = Math.max(1, Math.floor(PAGE_RECORDS / (partitions.length || partitionCount)));
+  return position === "end" ? { ...search, position: { shift: -each } } : search;
 }
 
-function progress({ search, mode }: Read, { records, scanned, at_end }: RecordPage): string {
-  const found = plural(records.length, "record") + (scanned > records.length ? ` of ${count(scanned)} read` : "");
-  if (mode !== "page") return `${found}. The tail skips ahead when it cannot keep up.`;
-  if (!at_end) return `${found}. Newer records follow.`;
-  return lookback(search) ? `${found} from the last ${plural(lookback(search), "offset")} of each partition` : found;
+function summary({ search, mode }: Read, { records, found, scanned, at_end, progress }: Results): string {
+  const shown = progress ? found : records.length;
+  const result = plural(shown, "record") + (scanned > shown ? ` of ${count(scanned)} read` : "");
+  if (progress) {
+    const dropped = found > records.length ? ` The list has the last ${count(records.length)} found.` : "";
+    return `${result}.${at_end ? " The search is complete." : ""}${dropped}`;
+  }
+  if (mode !== "page") return `${result}. The tail skips ahead when it cannot keep up.`;
+  if (!at_end) return `${result}. Newer records follow.`;
+  return lookback(search) ? `${result} from the last ${plural(lookback(search), "offset")} of each partition` : result;
+}
+
+function Progress({ page, busy }: { page?: Results; busy?: boolean }) {
+  const { remaining, total } = page?.progress ?? { remaining: 1, total: 1 };
+  const percent = Math.floor((100 * (total - remaining)) / total);
+  return (
+    <span>
+      <span class="meter" role="progressbar" aria-label="Searched" aria-valuenow={percent}>
+        <i style={{ width: `${percent}%` }} />
+      </span>
+      {busy ? "Searching:" : "Stopped at"} {percent}%.
+    </span>
+  );
+}
+
+function Unchecked({ page: { unchecked, first_unchecked } }: { page: Results }) {
+  return (
+    <details class="notice warn">
+      <summary>The filter could not check {plural(unchecked, "record")}, which may match.</summary>
+      <ul>
+        {first_unchecked.map(({ partition, offset, reason }) => (
+          <li key={`${partition} ${offset}`}>
+            Partition {partition}, offset {offset}: {reason}
+          </li>
+        ))}
+        {unchecked > first_unchecked.length && <li>and {count(unchecked - first_unchecked.length)} more</li>}
+      </ul>
+    </details>
+  );
 }
 
 function RecordTable({
@@ -83,6 +114,8 @@ export function Messages({ topic, partitions }: { topic: string; partitions: num
   const [selected, select] = useState<KafkaRecord>();
   const { page, error, busy } = useRecords(topic, read);
   const isLive = read.mode === "tail";
+  const hasBegun = read.search.until !== undefined && (busy || read.mode === "stopped");
+  const isUnfinished = !isLive && (page ? page.progress !== undefined && !page.at_end : hasBegun);
   useEffect(() => {
     const reload = () =>
       setRead((current) => (current.mode === "tail" ? current : { search: current.search, mode: "page" }));
@@ -110,6 +143,9 @@ export function Messages({ topic, partitions }: { topic: string; partitions: num
         }}
       >
         <PositionFields label="Start at" kinds={["end", "start", "offset", "timestamp"]} />
+        <Field label="End before">
+          <input name="until" type="datetime-local" step={1} />
+        </Field>
         <Field label="Partition">
           <input name="partition" type="number" min={0} max={partitions - 1} placeholder="All" />
         </Field>
@@ -119,23 +155,43 @@ export function Messages({ topic, partitions }: { topic: string; partitions: num
             <option value="committed">Committed</option>
           </select>
         </Field>
-        <Field label="Filter">
-          <input name="filter" type="search" placeholder="Text in the key, value or headers" />
-        </Field>
-        <button>Search</button>
-        <button type="button" aria-pressed={isLive} onClick={(event) => toggleTail(event.currentTarget.form)}>
-          Live tail
-        </button>
+        <div class="row filters">
+          <Field label="Contains">
+            <input name="filter" type="search" placeholder="Text in the key, value or headers" />
+          </Field>
+          <Field label="Where (JSONPath)">
+            <input
+              name="where"
+              type="search"
+              spellcheck={false}
+              placeholder="@.key == 'a' && @.headers.source == 'web' && @.value.total > 10"
+            />
+          </Field>
+          <button>Search</button>
+          <button type="button" aria-pressed={isLive} onClick={(event) => toggleTail(event.currentTarget.form)}>
+            Live tail
+          </button>
+        </div>
       </form>
-      {!page && (error ? <ErrorState error={error} retry={() => setRead({ ...read })} /> : <Loading />)}
-      {page && (
+      {!page &&
+        !isUnfinished &&
+        (error ? <ErrorState error={error} retry={() => setRead({ ...read })} /> : <Loading />)}
+      {(page || isUnfinished) && (
         <>
           <Alert error={error} />
           <div class="toolbar">
             <div class="row muted">
               {isLive && !error && <Badge tone="good">Live</Badge>}
-              {progress(read, page)}
-              {!isLive && !page.at_end && (
+              {isUnfinished && (
+                <>
+                  <button onClick={() => setRead({ ...read, earlier: page, mode: busy ? "stopped" : "page" })}>
+                    {busy ? "Stop" : "Continue"}
+                  </button>
+                  <Progress page={page} busy={busy} />
+                </>
+              )}
+              {page && summary(read, page)}
+              {page && !isLive && !isUnfinished && !page.at_end && (
                 <button aria-disabled={busy} onClick={() => setRead({ ...read, earlier: page, mode: "page" })}>
                   Read more
                 </button>
@@ -143,13 +199,16 @@ export function Messages({ topic, partitions }: { topic: string; partitions: num
             </div>
             <FormatPicker format={format} set={setFormat} />
           </div>
-          <RecordTable
-            records={page.records}
-            format={format}
-            newestFirst={read.mode !== "page" || lookback(read.search) > 0}
-            open={select}
-          />
         </>
+      )}
+      {page && page.unchecked > 0 && <Unchecked page={page} />}
+      {page && (page.records.length > 0 || !isUnfinished) && (
+        <RecordTable
+          records={page.records}
+          format={format}
+          newestFirst={isLive || read.mode === "paused" || !!read.search.backward || lookback(read.search) > 0}
+          open={select}
+        />
       )}
       {selected && (
         <RecordDialog topic={topic} record={selected} initialFormat={format} onClose={() => select(undefined)} />

@@ -49,9 +49,15 @@ function health({ offline, under_replicated }: TopicSummary) {
 
 export function Topics() {
   const query = useQuery<TopicSummary[]>("topics");
+  // The counts need every leader, so the list does not wait for them.
+  const counts = new Map(Object.entries(useQuery<Record<string, number | null>>("record-counts").data ?? {}));
   const [showsInternal, setShowsInternal] = useState(false);
   return (
-    <Page title="Topics" actions={<CreateTopic />}>
+    <Page
+      title="Topics"
+      note="Records are counted by their offsets, so compacted and transactional topics have fewer than shown."
+      actions={<CreateTopic />}
+    >
       <Card>
         <Loaded query={query}>
           {(topics) => (
@@ -78,6 +84,7 @@ export function Topics() {
                 ),
                 number("Partitions", (topic) => topic.partitions),
                 number("Replication factor", (topic) => topic.replication_factor),
+                number("Records", (topic) => counts.get(topic.name) ?? null),
                 number("Size", (topic) => topic.bytes, bytes),
               ]}
             />

@@ -19,6 +19,7 @@ pub mod dead_letters;
 pub mod doctor;
 pub mod elections;
 mod error;
+pub mod filter;
 mod format;
 pub mod groups;
 pub mod membership;

@@ -217,6 +217,21 @@ impl Admin {
         Ok(topics?.iter().map(summary).collect())
     }
 
+    /// Returns the offsets from start to end by topic, or `None` if a leader does not respond. That is more than the
+    /// records where compaction has left gaps, or transactions their markers and aborted records.
+    pub async fn record_counts(&self) -> Result<BTreeMap<String, Option<i64>>> {
+        let topics = self.topics(None).await?;
+        let (starts, ends) = self.log_bounds(&topics, false).await;
+        let count = |Topic { name, partitions, .. }: Topic| {
+            let add = |sum: i64, &Partition { partition, .. }: &Partition| {
+                Some(sum.saturating_add((ends.get(&name, partition)? - starts.get(&name, partition)?).max(0)))
+            };
+            let count = partitions.iter().try_fold(0, add);
+            (name, count)
+        };
+        Ok(topics.into_iter().map(count).collect())
+    }
+
     pub async fn describe_topic(&self, name: &str) -> Result<TopicDetail> {
         let topic = self.topic(name).await?;
         let resource = Resource::Topic(name.to_owned());

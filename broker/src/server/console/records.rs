@@ -1,16 +1,18 @@
-//! Reads, decodes and filters records.
+//! Reads, decodes and filters records. A call does a bounded part of the work, and returns a cursor for the rest.
 
 use std::time::Duration;
 
 use axum::response::Response;
 use bytes::Bytes;
+use goatq_admin::Admin;
 use goatq_admin::consume::{ConsumedRecord, Cursor, FetchLimits};
+use goatq_admin::filter::{self, Filter, Verdict};
 use goatq_admin::offsets::Position;
 use goatq_admin::schemas::codec::{Decoded, Decoder, Part};
-use regex::bytes::{Regex, RegexBuilder};
 use serde::{Deserialize, Serialize};
 
 use super::call::{Call, invalid, json};
+use super::range::{Offsets, Progress, Range};
 use crate::server::http::error::Result;
 
 const DEFAULT_RECORDS: usize = 100;
@@ -18,25 +20,110 @@ const DEFAULT_RECORDS: usize = 100;
 pub(super) const MAX_RECORDS: usize = 1000;
 /// The last record of a page may exceed this.
 const MAX_PAGE_BYTES: usize = 4 << 20;
-const MAX_FILTER_BYTES: usize = 1000;
+/// A page counts all unchecked records, and names this many.
+const MAX_NAMED_UNCHECKED: usize = 10;
 /// The records per fetch when a filter may discard most of them.
-const SCAN_RECORDS: usize = 20_000;
+const SCAN_RECORDS: usize = 100_000;
 /// A call starts no further fetch after this time.
 const SCAN_TIME: Duration = Duration::from_secs(1);
-/// A call that decodes records ends its page after this time, even within a fetch.
-const DECODE_TIME: Duration = Duration::from_secs(5);
+/// A call ends its page within a fetch once it has worked this long on the fetched records.
+const FILTER_TIME: Duration = Duration::from_secs(2);
+/// How long a fetch within a range waits for records that the broker must load from remote storage.
+const LOAD_WAIT: Duration = Duration::from_millis(500);
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct ReadRequest {
     partitions: Vec<i32>,
     position: Option<Position>,
+    until: Option<Position>,
+    backward: bool,
     read_committed: bool,
     /// Replaces the fields above.
-    cursor: Option<Cursor>,
+    cursor: Option<PageCursor>,
+    /// Plain text.
     filter: String,
+    #[serde(rename = "where")]
+    expression: String,
     limit: Option<usize>,
     decode: bool,
+}
+
+/// A [`Cursor`], and the range of a search that has an end.
+#[derive(Serialize, Deserialize)]
+struct PageCursor {
+    topic: String,
+    read_committed: bool,
+    next: Offsets,
+    end: Offsets,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    range: Option<Range>,
+}
+
+impl PageCursor {
+    async fn seek(admin: &Admin, topic: &str, request: &ReadRequest, limit: usize) -> Result<Self> {
+        let seek = |position| admin.seek(topic, &request.partitions, position, request.read_committed);
+        let Cursor { topic, read_committed, next, end, .. } = seek(request.position.unwrap_or(Position::Start)).await?;
+        let Some(until) = request.until.or(request.backward.then_some(Position::End)) else {
+            return Ok(Self { topic, read_committed, next, end, range: None });
+        };
+        let first_window = request.backward.then(|| (limit / next.len().max(1)).max(1) as i64);
+        let range = Range::new(next, seek(until).await?.next, first_window);
+        Ok(Self { topic, read_committed, next: range.window_starts(), end, range: Some(range) })
+    }
+
+    fn progress(&self) -> Option<Progress> {
+        Some(self.range.as_ref()?.progress(&self.next))
+    }
+
+    fn at_end(&self) -> bool {
+        match self.progress() {
+            Some(progress) => progress.remaining == 0,
+            None => self.next.iter().all(|(partition, next)| self.end.get(partition).is_none_or(|end| next >= end)),
+        }
+    }
+
+    fn at_window_end(&self) -> bool {
+        self.range.as_ref().is_some_and(|range| range.left_in_window(&self.next) == 0)
+    }
+
+    async fn fetch(&mut self, admin: &Admin, max_records: usize) -> goatq_admin::Result<Vec<ConsumedRecord>> {
+        let mut limits = FetchLimits { max_records, max_bytes: MAX_PAGE_BYTES, wait: Duration::ZERO };
+        let mut cursor = Cursor {
+            topic: self.topic.clone(),
+            topic_id: None,
+            read_committed: self.read_committed,
+            next: self.next.clone(),
+            end: self.end.clone(),
+        };
+        let Some(range) = &mut self.range else {
+            let records = admin.fetch(&mut cursor, limits).await?;
+            (self.next, self.end) = (cursor.next, cursor.end);
+            return Ok(records);
+        };
+        if range.progress(&self.next).remaining == 0 {
+            return Ok(Vec::new());
+        }
+        if range.left_in_window(&self.next) == 0 {
+            self.next = range.step_back();
+            cursor.next.clone_from(&self.next);
+        }
+        cursor.next.retain(|partition, next| *next < range.window_end(*partition));
+        // The broker waits only for a cursor without known ends.
+        cursor.end.clear();
+        limits.wait = LOAD_WAIT;
+        limits.max_records = max_records.min(range.left_in_window(&self.next).try_into().unwrap_or(usize::MAX));
+        let mut records = admin.fetch(&mut cursor, limits).await?;
+        records.retain(|record| record.offset < range.window_end(record.partition));
+        for (partition, next) in cursor.next {
+            // A log that was truncated may end within the window.
+            let is_exhausted = cursor.end.get(&partition).is_some_and(|end| next >= *end);
+            let window_end = range.window_end(partition);
+            self.next.insert(partition, if is_exhausted { window_end } else { next.min(window_end) });
+        }
+        self.end.extend(cursor.end);
+        Ok(records)
+    }
 }
 
 #[derive(Serialize)]
@@ -50,54 +137,56 @@ struct ShownRecord {
 }
 
 impl ShownRecord {
-    /// Returns everything that a filter searches.
-    fn fields(&self) -> impl Iterator<Item = &[u8]> {
+    fn size(&self) -> usize {
         let Self { record, decoded_key, decoded_value } = self;
         let headers = record.headers.iter().flat_map(|(key, value)| [Some(key.as_bytes()), value.as_deref()]);
         let decoded = decoded_key.iter().chain(decoded_value).map(|part| part.json.as_deref().map(str::as_bytes));
-        [record.key.as_deref(), record.value.as_deref()].into_iter().chain(headers).chain(decoded).flatten()
+        let fields = [record.key.as_deref(), record.value.as_deref()].into_iter().chain(headers).chain(decoded);
+        fields.flatten().map(|field| size_of::<Bytes>() + field.len()).sum()
     }
+}
+
+/// A record for which the filter has no result.
+#[derive(Serialize)]
+struct UncheckedRecord {
+    partition: i32,
+    offset: i64,
+    reason: String,
 }
 
 /// What one call does with the records that it fetches.
 struct Scan<'a> {
-    filter: Option<Regex>,
+    filter: Filter,
     limit: usize,
     /// `None` unless the caller wants records decoded and the broker has a registry.
     decoder: Option<Decoder<'a>>,
-}
-
-impl Scan<'_> {
-    /// Returns the record if it matches the filter.
-    async fn select(&mut self, record: ConsumedRecord) -> Option<ShownRecord> {
-        let decoded_key = self.decode(&record, Part::Key).await;
-        let decoded_value = self.decode(&record, Part::Value).await;
-        let shown = ShownRecord { record, decoded_key, decoded_value };
-        let matches = self.filter.as_ref().is_none_or(|filter| shown.fields().any(|field| filter.is_match(field)));
-        matches.then_some(shown)
-    }
-
-    async fn decode(&mut self, record: &ConsumedRecord, part: Part) -> Option<Decoded> {
-        let decoded = self.decoder.as_mut()?.decode(record, part).await?;
-        if decoded.lacks_registry() {
-            self.decoder = None;
-            return None;
-        }
-        Some(decoded)
-    }
 }
 
 #[derive(Serialize)]
 struct Page {
     records: Vec<ShownRecord>,
     scanned: usize,
+    unchecked: usize,
+    first_unchecked: Vec<UncheckedRecord>,
     at_end: bool,
-    cursor: Cursor,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    progress: Option<Progress>,
+    cursor: PageCursor,
     #[serde(skip)]
     bytes: usize,
 }
 
 impl Page {
+    fn new(cursor: PageCursor) -> Self {
+        let (records, first_unchecked) = Default::default();
+        Self { records, scanned: 0, unchecked: 0, first_unchecked, at_end: false, progress: None, cursor, bytes: 0 }
+    }
+
+    /// A backward search also ends its page with a window that has matches, so that the page has the latest ones.
+    fn is_complete(&self, limit: usize) -> bool {
+        self.at_end || self.is_full(limit) || (self.cursor.at_window_end() && !self.records.is_empty())
+    }
+
     fn is_full(&self, limit: usize) -> bool {
         self.records.len() >= limit || self.bytes >= MAX_PAGE_BYTES
     }
@@ -106,54 +195,75 @@ impl Page {
     async fn extend(&mut self, fetched: Vec<ConsumedRecord>, scan: &mut Scan<'_>, is_late: impl Fn() -> bool) {
         let mut is_closed = false;
         for record in fetched {
-            is_closed =
-                is_closed || self.is_full(scan.limit) || (self.scanned > 0 && scan.decoder.is_some() && is_late());
+            is_closed = is_closed || self.is_full(scan.limit) || (self.scanned > 0 && is_late());
             if is_closed {
                 self.cursor.next.entry(record.partition).and_modify(|next| *next = record.offset.min(*next));
-                continue;
-            }
-            self.scanned += 1;
-            if let Some(shown) = scan.select(record).await {
-                self.bytes += shown.fields().map(|field| size_of::<Bytes>() + field.len()).sum::<usize>();
-                self.records.push(shown);
+            } else {
+                self.add(record, scan).await;
             }
         }
-        self.at_end = self.cursor.at_end();
+        (self.at_end, self.progress) = (self.cursor.at_end(), self.cursor.progress());
     }
-}
 
-fn compile(filter: &str) -> Result<Option<Regex>> {
-    if filter.len() > MAX_FILTER_BYTES {
-        return Err(invalid(format!("the filter has {} bytes; the limit is {MAX_FILTER_BYTES}", filter.len())));
+    async fn add(&mut self, record: ConsumedRecord, Scan { filter, decoder, .. }: &mut Scan<'_>) {
+        self.scanned += 1;
+        match filter.judge(&record, decoder).await {
+            Verdict::NoMatch => {}
+            Verdict::Match => {
+                let decoded_key = filter::decode(decoder, &record, Part::Key).await;
+                let decoded_value = filter::decode(decoder, &record, Part::Value).await;
+                let shown = ShownRecord { record, decoded_key, decoded_value };
+                self.bytes += shown.size();
+                self.records.push(shown);
+            }
+            Verdict::Unchecked(error) => {
+                self.unchecked += 1;
+                if self.first_unchecked.len() < MAX_NAMED_UNCHECKED {
+                    let ConsumedRecord { partition, offset, .. } = record;
+                    self.first_unchecked.push(UncheckedRecord { partition, offset, reason: error.message });
+                }
+            }
+        }
     }
-    let build = || RegexBuilder::new(&regex::escape(filter)).case_insensitive(true).build();
-    (!filter.is_empty()).then(build).transpose().map_err(|error| invalid(format!("invalid filter: {error}")))
 }
 
 pub(super) async fn read(call: &Call) -> Result<Response> {
-    let (topic, request) = (call.parameter("topic")?, call.body::<ReadRequest>()?);
-    let (filter, limit) = (compile(&request.filter)?, request.limit.unwrap_or(DEFAULT_RECORDS).clamp(1, MAX_RECORDS));
-    let position = request.position.unwrap_or(Position::Start);
-    let cursor = match request.cursor {
+    let request = call.body::<ReadRequest>()?;
+    if !request.expression.is_empty() {
+        return Err(invalid("send a filter in `where` to the route records/search"));
+    }
+    scan(call, request).await
+}
+
+/// A read that may have an expression. It has a route of its own, because few searches run at a time.
+pub(super) async fn search(call: &Call) -> Result<Response> {
+    scan(call, call.body()?).await
+}
+
+async fn scan(call: &Call, mut request: ReadRequest) -> Result<Response> {
+    let (admin, topic) = (&call.admin, call.parameter("topic")?);
+    let filter = Filter::new(&request.filter, &request.expression)?;
+    let limit = request.limit.unwrap_or(DEFAULT_RECORDS).clamp(1, MAX_RECORDS);
+    let mut page = Page::new(match request.cursor.take() {
         Some(cursor) if cursor.topic != topic => return Err(invalid("the cursor belongs to another topic")),
         Some(cursor) => cursor,
-        None => call.admin.seek(topic, &request.partitions, position, request.read_committed).await?,
-    };
-    let max_records = if filter.is_some() { SCAN_RECORDS } else { limit };
-    let limits = FetchLimits { max_records, max_bytes: MAX_PAGE_BYTES, wait: Duration::ZERO };
-    let mut scan = Scan { filter, limit, decoder: request.decode.then(|| Decoder::new(&call.admin, topic)) };
+        None => PageCursor::seek(admin, topic, &request, limit).await?,
+    });
+    let max_records = if filter.is_empty() { limit } else { SCAN_RECORDS };
+    let mut scan = Scan { filter, limit, decoder: request.decode.then(|| Decoder::new(admin, topic)) };
     let clock = &call.user.node.clock;
-    let started = clock.monotonic();
-    let has_spent = |time: Duration| clock.monotonic() >= started + time;
-    let mut page = Page { records: Vec::new(), scanned: 0, at_end: false, cursor, bytes: 0 };
+    let deadline = clock.monotonic() + SCAN_TIME;
     loop {
-        match call.admin.fetch(&mut page.cursor, limits).await {
-            Ok(fetched) => page.extend(fetched, &mut scan, || has_spent(DECODE_TIME)).await,
+        match page.cursor.fetch(admin, max_records).await {
+            Ok(fetched) => {
+                let deadline = clock.monotonic() + FILTER_TIME;
+                page.extend(fetched, &mut scan, || clock.monotonic() >= deadline).await;
+            }
             Err(error) if page.records.is_empty() => return Err(error.into()),
             // The next call reports the failure.
             Err(_) => break,
         }
-        if page.at_end || page.is_full(limit) || has_spent(SCAN_TIME) || !call.user.throttle_time().is_zero() {
+        if page.is_complete(limit) || clock.monotonic() >= deadline || !call.user.throttle_time().is_zero() {
             break;
         }
     }

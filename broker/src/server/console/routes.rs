@@ -11,7 +11,7 @@ use goatq_protocol::Uuid;
 use serde::Deserialize;
 
 use super::call::{Call, invalid, json};
-use super::{API_PREFIX, produce, queues, records, schemas, summaries};
+use super::{API_PREFIX, SEARCH_ROUTE, produce, queues, records, schemas, summaries};
 use crate::server::http::error::{HttpError, Result};
 
 /// The iteration counts that brokers accept. They are checked here because this node does the hashing.
@@ -68,6 +68,7 @@ pub(super) async fn dispatch(method: &str, route: &str, call: &Call) -> Result<R
         ("GET", "configs") => json(admin.configs(&resource(call)?).await),
         ("PATCH", "configs") => json(admin.alter_configs(&resource(call)?, &call.body()?).await),
         ("GET", "topics") => json(admin.list_topics().await),
+        ("GET", "record-counts") => json(admin.record_counts().await),
         ("POST", "topics") => json(admin.create_topic(&call.body()?).await),
         ("GET", "topic") => json(admin.describe_topic(name()?).await),
         ("PATCH", "topic") => json(admin.add_partitions(name()?, call.body::<PartitionCount>()?.partitions).await),
@@ -80,6 +81,7 @@ pub(super) async fn dispatch(method: &str, route: &str, call: &Call) -> Result<R
         ("DELETE", "deleted-topic") => json(admin.purge_topic(topic_id(call)?).await),
         ("POST", "records") => produce::produce(call).await,
         ("POST", "records/read") => records::read(call).await,
+        ("POST", SEARCH_ROUTE) => records::search(call).await,
         ("GET", "subjects") => json(admin.subjects(false).await),
         ("GET", "subject") => schemas::subject(call).await,
         ("POST", "subject") => schemas::register(call).await,

@@ -1,0 +1,86 @@
+//! Turns a record into the JSON object that an expression sees.
+
+use serde_json::{Map, Value};
+
+use super::syntax::{Expression, blank_strings};
+use super::{Candidate, invalid};
+use crate::Result;
+use crate::schemas::codec::Part;
+
+pub(super) const FIELDS: [&str; 6] = ["key", "value", "headers", "partition", "offset", "timestamp"];
+const MAX_PART_BYTES: usize = 16 << 20;
+/// Limits the values in a part, and the headers. A parsed value takes up to 700 bytes.
+const MAX_VALUES: usize = 100_000;
+const MAX_DEPTH: usize = 100;
+
+/// Leaves out what the expression does not read. Fails if a part that it reads has no JSON form within the limits.
+pub(super) fn build(candidate: &Candidate, expression: &Expression) -> Result<Value> {
+    let record = candidate.record;
+    let content = |part: Part| match part.of(record) {
+        None => Ok(Value::Null),
+        Some(_) if !expression.reads(part) => Ok(Value::Bool(true)),
+        Some(bytes) => content(candidate, part, bytes).map_err(|error| error.about(part)),
+    };
+    let values = [
+        content(Part::Key)?,
+        content(Part::Value)?,
+        if expression.reads_field("headers") { headers(candidate)? } else { Value::Null },
+        record.partition.into(),
+        record.offset.into(),
+        record.timestamp.into(),
+    ];
+    Ok(Value::Object(FIELDS.into_iter().map(str::to_owned).zip(values).collect()))
+}
+
+/// The last header of a name counts.
+fn headers(Candidate { record, .. }: &Candidate) -> Result<Value> {
+    if record.headers.len() > MAX_VALUES {
+        return Err(invalid(format!("it has more than {MAX_VALUES} headers")));
+    }
+    let mut headers = Map::new();
+    for (name, value) in &record.headers {
+        headers.insert(name.clone(), value.as_deref().map(String::from_utf8_lossy).into());
+    }
+    Ok(headers.into())
+}
+
+fn content(candidate: &Candidate, part: Part, bytes: &[u8]) -> Result<Value> {
+    let decoded = candidate.decoded.iter().find(|(found, _)| *found == part).map(|(_, decoded)| decoded);
+    if let Some(error) = decoded.and_then(|decoded| decoded.error.clone()) {
+        return Err(error);
+    }
+    let json = decoded.and_then(|decoded| decoded.json.as_deref());
+    let text = json.or_else(|| str::from_utf8(bytes).ok().filter(|text| !text.starts_with('\0')));
+    let text = text.ok_or_else(|| invalid("it is binary, and names no schema of this cluster's registry"))?;
+    if text.len() > MAX_PART_BYTES {
+        return Err(invalid(format!("it has {} bytes; a filter reads up to {MAX_PART_BYTES}", text.len())));
+    }
+    let trimmed = text.trim_start_matches('\u{feff}').trim_start();
+    // A key such as 123 stays text, which a filter can compare both with '123' and with 123.
+    if json.is_none() && !trimmed.starts_with(['{', '[', '"']) {
+        return Ok(text.into());
+    }
+    check_size(trimmed)?;
+    let is_object = trimmed.strip_prefix('{').is_some_and(|rest| rest.trim_start().starts_with('"'));
+    match serde_json::from_str(trimmed) {
+        Ok(value) => Ok(value),
+        Err(error) if is_object || json.is_some() => Err(invalid(format!("invalid JSON: {error}"))),
+        Err(_) => Ok(text.into()),
+    }
+}
+
+fn check_size(json: &str) -> Result<()> {
+    let (mut values, mut depth) = (0, 0_usize);
+    for byte in blank_strings(json, b"\"") {
+        match byte {
+            b',' => values += 1,
+            b'[' | b'{' => (values, depth) = (values + 1, depth + 1),
+            b']' | b'}' => depth = depth.saturating_sub(1),
+            _ => continue,
+        }
+        if values > MAX_VALUES || depth > MAX_DEPTH {
+            return Err(invalid(format!("a filter reads JSON of up to {MAX_VALUES} values and {MAX_DEPTH} levels")));
+        }
+    }
+    Ok(())
+}

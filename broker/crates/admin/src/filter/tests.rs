@@ -1,0 +1,131 @@
+use bytes::Bytes;
+use futures_util::FutureExt;
+
+use super::*;
+
+const ORDER: &str = r#"{"id": 9007199254740993, "price": "12.50", "customer": {"name": "M\u00fcller"}, "größe": 3,
+    "items": [{"sku": "A-1", "count": 2}, {"sku": "it's \"B\"", "count": 7}]}"#;
+
+fn record(key: &str, value: impl AsRef<[u8]>) -> ConsumedRecord {
+    let headers = [("source", "app"), ("source", "web"), ("retry-count", "4")];
+    ConsumedRecord {
+        partition: 2,
+        offset: 10,
+        timestamp: 1000,
+        key: Some(key.to_owned().into()),
+        value: Some(Bytes::copy_from_slice(value.as_ref())),
+        headers: headers.map(|(name, value)| (name.to_owned(), Some(value.into()))).into(),
+    }
+}
+
+#[track_caller]
+fn judge(text: &str, expression: &str, record: &ConsumedRecord) -> Verdict {
+    Filter::new(text, expression).unwrap().judge(record, &mut None).now_or_never().unwrap()
+}
+
+#[test]
+fn text_is_found_behind_escapes() {
+    for (text, value) in [
+        ("MÜLLER", r#"{"name": "M\u00fcller"}"#),
+        (r#""name": "Müller""#, r#"{"name": "M\u00FCller"}"#),
+        ("Müller", r#"{"body": "{\"name\": \"M\\u00fcller\"}"}"#),
+        ("🐐 https://a/b", r#""\ud83d\udc10 https:\/\/a\/b""#),
+        (r"C:\new", r"C:\new"),
+        (r"C:\new", r#""C:\\new""#),
+        ("ü", r"\ud83d \uzzzz \u00fc \"),
+        ("retry-count", ""),
+    ] {
+        assert_eq!(judge(text, "", &record("k", value)), Verdict::Match, "{text} in {value}");
+        assert_eq!(judge("Möller", "", &record("k", value)), Verdict::NoMatch);
+    }
+}
+
+#[test]
+fn expressions_select_by_key_header_and_field() {
+    let order = record("123", ORDER);
+    for (expression, holds) in [
+        ("@.value.customer.name == 'Müller' && @.headers.source == \"web\"", true),
+        ("@.headers.source == 'app'", false),
+        ("@.key == '123' && @.key == 123 && 100 < @.key && @.headers['retry-count'] >= 4", true),
+        ("@.value.id == 9007199254740993 && @.value.id > 9007199254740992", true),
+        ("@.value.id == 9007199254740992", false),
+        ("@.value.price > 12.4 && @.value.größe == 3.0 && @.value.absent != 1", true),
+        ("@.value.absent < 1 || @.value.customer.name > 1", false),
+        ("@.partition == 2 && @.offset == 10 && @.timestamp <= 1e3", true),
+        ("@.value.items[?@.sku == 'A-1' && @.count > 5]", false),
+        ("@.value.items[?@.count > 5] && length(@.value.items) == 2 && count(@..sku) == 2", true),
+        ("value(@.value.items[-1:].count) == 7 && @.value.items[0].count == 2", true),
+        ("@..[?@ == 'Müller'] && !@.value.absent", true),
+        ("$.value.customer.name == 'Müller' && $.key == 123", true),
+        ("$[?(@['value'].customer.name == 'Müller')]", true),
+        (r"search(@.value.customer.name, '(?i)^mü') && match(@.key, '\\d+')", true),
+        ("search(@.key, '2') && match(@.key, '2')", false),
+        (r#"match(@.value.items[1].sku, 'it\'s "B"')"#, true),
+        ("@.key == '$, ..[-1] .. @.x == 1'", false),
+    ] {
+        assert_eq!(
+            judge("", expression, &order),
+            if holds { Verdict::Match } else { Verdict::NoMatch },
+            "{expression}"
+        );
+    }
+    assert_eq!(judge("absent", "@.key == 123", &order), Verdict::NoMatch);
+    assert_eq!(judge("", "@.key == '{a}:1' && @.value == '[x] y'", &record("{a}:1", "[x] y")), Verdict::Match);
+    assert_eq!(judge("", "@.value == null", &ConsumedRecord { value: None, ..order }), Verdict::Match);
+}
+
+#[test]
+fn a_bad_expression_gets_its_cause_and_an_example() {
+    for (expression, cause) in [
+        ("@.key = 'a'", "cannot read `= 'a'`; compare with =="),
+        ("@.key == 'a' AND @.offset > 1", "join conditions with &&"),
+        ("@.key == a", "put text in straight quotes"),
+        ("key == 'a'", "start each path with @"),
+        ("Müller", "start each path with @"),
+        ("@.key == 'ü", "invalid filter"),
+        ("@.headers.trace-id == 'a'", "['trace-id']"),
+        ("@.value.items[*].sku == 'a'", "each element"),
+        ("@.customer == 'a'", "write @.value.customer"),
+        ("contains(@.key, 'a')", "the functions are"),
+        ("@.value[-1] == 1", "cannot be negative"),
+        ("@.key][?@.key", "closes nothing"),
+        ("@.value[*,*][*,*]", "a comma"),
+        ("@..[?@..a]", "only one `..`"),
+        ("@.value[?$..a]", "cannot use $"),
+        (format!("{}@.key{}", "(".repeat(400), ")".repeat(400)).as_str(), "more than 8 brackets"),
+        ("search(@.key, @.value)", "must be a string"),
+        ("search(@.key, '(')", "unclosed group"),
+        (r"search(@.key, '\d')", "for a backslash"),
+        ("search(@.key, '(a{1000}){1000}')", "size limit"),
+        (["search(@.key, 'a')"; 9].join("||").as_str(), "more than 8 patterns"),
+    ] {
+        let message = Filter::new("", expression).err().unwrap().message;
+        assert!(message.contains(cause) && message.contains("An example"), "{expression}: {message}");
+    }
+    assert!(Filter::new("", &"a".repeat(1001)).err().unwrap().message.contains("the limit is 1000"));
+}
+
+#[test]
+fn a_record_beyond_the_limits_is_unchecked() {
+    let wide = format!("[{}0]", "0,".repeat(100_000));
+    for (expression, value, reason) in [
+        ("@.value.a != 1", &b"\xff"[..], "value: it is binary"),
+        ("@.value.a", b"\0\0\0\0\x01a", "value: it is binary"),
+        ("@.value.a", br#"{"a": 1"#, "value: invalid JSON"),
+        ("@.value.a", wide.as_bytes(), "100000 values"),
+        ("@.value.a", &[b'['; 101], "100 levels"),
+        ("@.value.a", &vec![b'a'; 17 << 20], "a filter reads up to"),
+        ("search(@.value, 'a[ab]{1000}c')", &vec![b'a'; 1 << 20], "too long for the filter's patterns"),
+    ] {
+        let record = record("k", value);
+        let verdict = judge("", expression, &record);
+        assert!(matches!(&verdict, Verdict::Unchecked(error) if error.message.contains(reason)), "{verdict:?}");
+        assert_eq!(judge("", "@.key == 'k' && @.value != null", &record), Verdict::Match);
+    }
+}
+
+#[test]
+fn the_deepest_expression_reads_the_deepest_record() {
+    let expression = format!("@..*{}{}", "[?@.*".repeat(8), "]".repeat(8));
+    assert_eq!(judge("", &expression, &record("k", "[".repeat(100) + &"]".repeat(100))), Verdict::Match);
+}

@@ -1,0 +1,86 @@
+//! Finds plain text in a record, ignoring case and JSON's escapes.
+
+use std::borrow::Cow;
+
+use regex::bytes::{Regex, RegexBuilder};
+
+use super::{Candidate, invalid};
+use crate::schemas::codec::Part;
+use crate::{ErrorKind, Result};
+
+/// An envelope often holds JSON in a JSON string, which escapes the escapes.
+const MAX_ESCAPE_LEVELS: usize = 3;
+
+pub(super) struct Text(Regex);
+
+impl Text {
+    pub(super) fn new(text: &str) -> Result<Self> {
+        let built = RegexBuilder::new(&regex::escape(text)).case_insensitive(true).build();
+        built.map(Self).map_err(|error| invalid(format!("invalid filter: {error}")))
+    }
+
+    /// Fails if the text may be in a part that did not decode.
+    pub(super) fn is_in(&self, Candidate { record, decoded }: &Candidate) -> Result<bool> {
+        let headers = record.raw_headers().flat_map(|(name, value)| [Some(name), value]);
+        let json = decoded.iter().map(|(_, decoded)| decoded.json.as_deref().map(str::as_bytes));
+        let mut fields = [record.key.as_deref(), record.value.as_deref()].into_iter().chain(headers).chain(json);
+        if fields.any(|field| field.is_some_and(|field| self.is_in_field(field))) {
+            return Ok(true);
+        }
+        for (part, decoded) in decoded {
+            // A key that is a binary number often seems to name a schema.
+            let is_number = |kind| *part == Part::Key && kind == ErrorKind::NotFound;
+            if let Some(error) = decoded.error.as_ref().filter(|error| !is_number(error.kind)) {
+                return Err(error.clone().about(part));
+            }
+        }
+        Ok(false)
+    }
+
+    fn is_in_field(&self, field: &[u8]) -> bool {
+        let mut field = Cow::Borrowed(field);
+        for _ in 0..MAX_ESCAPE_LEVELS {
+            if self.0.is_match(&field) {
+                return true;
+            }
+            if !field.contains(&b'\\') {
+                return false;
+            }
+            field = unescape(&field).into();
+        }
+        self.0.is_match(&field)
+    }
+}
+
+/// Replaces each of JSON's escapes by its character. The bytes need not be JSON.
+fn unescape(mut rest: &[u8]) -> Vec<u8> {
+    let mut plain = Vec::with_capacity(rest.len());
+    while let Some(at) = rest.iter().position(|byte| *byte == b'\\') {
+        plain.extend_from_slice(&rest[..at]);
+        rest = &rest[at..];
+        // An escape has two bytes, or six, or twelve for a surrogate pair.
+        let mut escapes = [2, 6, 12].into_iter().filter_map(|length| Some((character(rest.get(..length)?)?, length)));
+        let (character, length) = escapes.next().unwrap_or(('\\', 1));
+        plain.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
+        rest = &rest[length..];
+    }
+    plain.extend_from_slice(rest);
+    plain
+}
+
+fn character(escape: &[u8]) -> Option<char> {
+    let unit = |digits: &[u8]| u16::from_str_radix(str::from_utf8(digits).ok()?, 16).ok();
+    match escape {
+        [_, byte @ (b'"' | b'\\' | b'/')] => Some(char::from(*byte)),
+        [_, b'b'] => Some('\u{8}'),
+        [_, b'f'] => Some('\u{c}'),
+        [_, b'n'] => Some('\n'),
+        [_, b'r'] => Some('\r'),
+        [_, b't'] => Some('\t'),
+        [_, b'u', _, _, _, _] => char::from_u32(unit(&escape[2..])?.into()),
+        [_, b'u', _, _, _, _, b'\\', b'u', _, _, _, _] => {
+            char::decode_utf16([unit(&escape[2..6])?, unit(&escape[8..])?]).next()?.ok()
+        }
+        _ => None,
+    }
+}
