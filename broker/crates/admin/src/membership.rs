@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use bytestring::ByteString;
 use goatq_protocol::message::consumer_group_heartbeat::{HeldPartitions, MemberAssignment};
-use goatq_protocol::message::{ConsumerGroupHeartbeatRequest, OffsetCommitRequest, ShareGroupHeartbeatRequest};
+use goatq_protocol::message::{
+    ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, OffsetCommitRequest, ShareGroupHeartbeatRequest,
+};
 use goatq_protocol::{ErrorCode, Uuid};
 use tokio::time::{Instant, timeout};
 
@@ -13,7 +15,7 @@ use crate::client::PROBE_TIMEOUT;
 use crate::error::check_partition;
 use crate::groups::GroupType;
 use crate::reset::{OffsetChange, commit_request};
-use crate::{Admin, AdminError, ErrorKind, Result, check};
+use crate::{Admin, AdminError, ErrorKind, Result, check, single};
 
 const JOIN_EPOCH: i32 = 0;
 const LEAVE_EPOCH: i32 = -1;
@@ -92,6 +94,29 @@ impl Membership {
         }
         self.next_heartbeat = Instant::now() + self.delay;
         Ok(())
+    }
+
+    /// Returns whether the member has lost its partitions since the last call of [`Self::take_fenced`].
+    pub fn was_fenced(&self) -> bool {
+        self.was_fenced
+    }
+
+    /// Returns whether this member of a consumer group has its whole share. Heartbeats do not tell that it still waits
+    /// for partitions of other members.
+    pub async fn is_settled(&self, admin: &Admin) -> Result<bool> {
+        let request = ConsumerGroupDescribeRequest { group_ids: vec![self.group.clone()], ..Default::default() };
+        let describe = || async {
+            let group = single(admin.send(admin.coordinator(&self.group).await?, &request, 0).await?.groups)?;
+            check(group.error_code, group.error_message.as_deref()).map(|()| group)
+        };
+        let group =
+            admin.retrying(describe).await.map_err(|error| error.about(format_args!("group {}", self.group)))?;
+        let Some(own) = group.members.into_iter().find(|member| member.member_id == self.member_id) else {
+            return Ok(false);
+        };
+        let topics = own.target_assignment.topic_partitions.into_iter().filter(|topic| !topic.partitions.is_empty());
+        let target: Assignment = topics.map(|topic| (topic.topic_id, topic.partitions.into_iter().collect())).collect();
+        Ok(group.assignment_epoch == group.group_epoch && target == self.assignment)
     }
 
     /// Returns, once, that other members may have read the partitions since the last commit.

@@ -4,8 +4,11 @@
 //! When the reader closes the pipe, as `head` does, the command discards its output, finishes its work and keeps its
 //! exit status. Any other error on standard output fails the command when it ends.
 
+pub(crate) mod spool;
+
 use std::fmt::Arguments;
 use std::io::{self, Write};
+use std::os::fd::AsFd;
 use std::sync::OnceLock;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -64,8 +67,12 @@ pub fn check() -> anyhow::Result<()> {
 
 /// Whether the reader has closed the pipe. A command that has nothing to write would not notice otherwise.
 pub(crate) fn is_reader_gone() -> bool {
-    let stdout = io::stdout();
-    let mut polled = [PollFd::new(&stdout, PollFlags::OUT)];
+    is_closed(io::stdout())
+}
+
+/// Whether a pipe, socket or terminal has lost its other end.
+pub(crate) fn is_closed(output: impl AsFd) -> bool {
+    let mut polled = [PollFd::new(&output, PollFlags::OUT)];
     poll(&mut polled, Some(&Timespec::default())).is_ok()
         && polled[0].revents().intersects(PollFlags::ERR | PollFlags::HUP)
 }

@@ -1,5 +1,8 @@
 //! `goatq topic consume` of several topics, a range or as a member, and `produce` from its JSON.
 
+use std::io::{BufRead, BufReader};
+use std::process::{ChildStdout, Stdio};
+
 use super::security::Secured;
 use super::*;
 
@@ -66,6 +69,58 @@ fn members_share_partitions_and_print_each_record_once() {
         assert_eq!(member.ends_with(0), all);
     }
     assert_eq!(cli.ok("topic consume t -g g -e"), "");
+}
+
+/// Starts a command, and reads the first line of its output. The rest waits in the pipe.
+pub(super) fn paused(cli: &Cli, line: &str) -> (Running, BufReader<ChildStdout>, String) {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let mut process = cli.command(line).stdout(Stdio::piped()).stderr(file.reopen().unwrap()).spawn().unwrap();
+    let (mut pipe, mut first) = (BufReader::new(process.stdout.take().unwrap()), String::new());
+    pipe.read_line(&mut first).unwrap();
+    (Running { process, file }, pipe, first)
+}
+
+/// Returns lines of 200 bytes. A pipe holds about 300 of them.
+fn long_lines(range: std::ops::Range<i32>) -> String {
+    range.map(|number| format!("{number:0199}\n")).collect()
+}
+
+#[test]
+fn a_paused_reader_stays_a_member_and_hands_over_what_it_has_not_written() {
+    let heartbeats = ["group.consumer.min.heartbeat.interval.ms=200", "group.consumer.heartbeat.interval.ms=200"];
+    let node = Node::start(&[&SMALL[..], &heartbeats].concat()).unwrap();
+    let cli = Cli::of(&node);
+    cli.ok("topic create t -p 2 --wait 1m");
+    cli.pipe("topic produce t -p 0", long_lines(0..2000));
+    cli.pipe("topic produce t -p 1", long_lines(2000..4000));
+    let (slow, pipe, first) = paused(&cli, "topic consume t -g g --join --exit");
+    // The second member waits for its partition, which the first gives up while it is blocked.
+    let second = cli.spawn("topic consume t -g g --join --exit", &[]).ends_with(0);
+    assert!((1000..=2000).contains(&second.lines().count()), "{}", second.lines().count());
+    let all = first + &std::io::read_to_string(pipe).unwrap() + &second;
+    assert_eq!(slow.ends_with(0), "");
+    let mut lines = Vec::from_iter(all.lines());
+    lines.sort_unstable();
+    assert!(lines.iter().copied().eq(long_lines(0..4000).lines()), "{} lines", lines.len());
+    assert_eq!(cli.ok("topic consume t -g g --join --exit"), "");
+}
+
+#[test]
+fn a_closed_pipe_or_a_signal_skips_no_record() {
+    let (_node, cli) = start();
+    let all = long_lines(0..2000);
+    cli.pipe("topic produce t", &all);
+    for flags in ["-g alone", "-g joined --join"] {
+        let (reader, pipe, _) = paused(&cli, &format!("topic consume t {flags}"));
+        drop(pipe);
+        reader.ends_with(0);
+        assert!(cli.ok(&format!("topic consume t -e {flags}")) == all, "{flags}");
+    }
+    let (reader, pipe, _) = paused(&cli, "topic consume t -g signalled --join");
+    reader.interrupt();
+    reader.ends_with(0);
+    let (taken, rest) = (200 + pipe.buffer().len(), cli.ok("topic consume t -g signalled -e"));
+    assert!(rest == all[taken / 200 * 200..], "{taken} bytes were read, and {} remain", rest.len());
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal};
+use std::pin::pin;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -18,6 +19,7 @@ use super::decode::Decoding;
 use super::format::Format;
 use super::sources::{Selection, Sources};
 use crate::connect::ClientArgs;
+use crate::output::spool::{Spool, stopped};
 use crate::table::count;
 use crate::{output, parse, signals};
 
@@ -56,7 +58,7 @@ pub struct Consume {
     #[arg(long, short)]
     group: Option<String>,
     /// Join the group, and share the partitions with its other members.
-    #[arg(long, requires = "group", conflicts_with_all = ["exit", "until", "partitions"])]
+    #[arg(long, requires = "group", conflicts_with_all = ["until", "partitions"])]
     join: bool,
     /// Skip aborted transactions, and stop before open ones.
     #[arg(long)]
@@ -76,6 +78,17 @@ struct Printer<'a> {
     /// By topic.
     decodings: BTreeMap<String, Decoding<'a>>,
     may_hint: bool,
+    spool: Spool,
+}
+
+/// Why the printing of a fetch has ended.
+enum Printed {
+    All,
+    /// Standard output is closed.
+    Closed,
+    Reassigned,
+    /// A signal has arrived.
+    Stopped,
 }
 
 impl Consume {
@@ -95,9 +108,17 @@ impl Consume {
         };
         let mut sources = Sources::open(admin, selection).await?;
         let may_hint = self.decode.is_none() && io::stdout().is_terminal() && io::stderr().is_terminal();
-        let mut printer = Printer { command: self, admin, json: args.json, decodings: BTreeMap::new(), may_hint };
+        let mut printer = Printer {
+            command: self,
+            admin,
+            json: args.json,
+            decodings: BTreeMap::new(),
+            may_hint,
+            spool: Spool::default(),
+        };
         let result = self.read(&mut sources, &mut printer, &stop).await;
         sources.close().await;
+        printer.spool.finish(&stop).await;
         result?;
         printer.decodings.values().try_for_each(Decoding::finish)?;
         Ok(ExitCode::SUCCESS)
@@ -111,29 +132,29 @@ impl Consume {
     ) -> anyhow::Result<()> {
         let (limit, mut printed, mut last_record) = (self.count.unwrap_or(usize::MAX), 0, Instant::now());
         while printed < limit && !sources.is_finished() && !stop.is_cancelled() {
-            let (topics, before, began) = (sources.next_round().await?, printed, Instant::now());
+            let (topics, began, mut is_idle) = (sources.next_round().await?, Instant::now(), true);
             // An idle topic must not delay the others, so only a single topic waits at the broker.
             let wait = if topics.len() == 1 && !sources.stops_at_end() { FETCH_WAIT } else { Duration::ZERO };
             for topic in &topics {
                 let limits = FetchLimits { max_records: limit - printed, max_bytes: usize::MAX, wait };
                 let records = sources.fetch(topic, limits).await?;
-                if !printer.print(topic, &records).await? {
-                    return Ok(());
-                }
-                printed += records.len();
+                let Some(done) = printer.deliver(sources, topic, &records, stop).await? else { return Ok(()) };
+                is_idle &= records.is_empty();
+                printed += done;
+                sources.put_back(topic, &records[done..]);
                 sources.commit(topic).await?;
                 if printed == limit || stop.is_cancelled() {
                     return Ok(());
                 }
             }
-            if printed > before {
+            if !is_idle {
                 last_record = Instant::now();
             } else if self.idle_timeout.is_some_and(|timeout| last_record.elapsed() >= timeout) {
                 ensure!(self.count.is_none(), "timed out after {printed} of {}", count(limit, "record"));
                 break;
-            } else if output::is_reader_gone() {
+            } else if sources.is_finished() || output::is_reader_gone() {
                 break;
-            } else if topics.len() != 1 && !sources.stops_at_end() {
+            } else if topics.is_empty() || (topics.len() > 1 && !sources.stops_at_end()) {
                 sleep(began.elapsed().clamp(FETCH_WAIT / 2, 4 * FETCH_WAIT)).await;
             }
         }
@@ -142,6 +163,40 @@ impl Consume {
 }
 
 impl Printer<'_> {
+    /// Prints a fetch, and sends heartbeats while the reader is slow. Returns how many of its records are done, or
+    /// `None` if standard output is closed: a reader such as `head` has then discarded an unknown number.
+    async fn deliver(
+        &mut self,
+        sources: &mut Sources<'_>,
+        topic: &str,
+        records: &[ConsumedRecord],
+        stop: &CancellationToken,
+    ) -> anyhow::Result<Option<usize>> {
+        self.spool.begin_batch();
+        let printed = async {
+            let (mut print, mut stopped) = (pin!(self.print(topic, records)), pin!(stopped(stop)));
+            loop {
+                tokio::select! {
+                    biased;
+                    is_open = &mut print => return anyhow::Ok(if is_open? { Printed::All } else { Printed::Closed }),
+                    () = &mut stopped => return Ok(Printed::Stopped),
+                    () = sources.heartbeat_due() => {}
+                }
+                if sources.heartbeat().await? {
+                    return Ok(Printed::Reassigned);
+                }
+            }
+        };
+        let printed = printed.await;
+        self.spool.interrupt().await;
+        Ok(match printed? {
+            Printed::All => Some(records.len()),
+            Printed::Closed => None,
+            Printed::Reassigned => (!output::is_reader_gone()).then(|| self.spool.written()),
+            Printed::Stopped => Some(self.spool.taken()),
+        })
+    }
+
     /// Returns false if standard output is closed.
     async fn print(&mut self, topic: &str, records: &[ConsumedRecord]) -> anyhow::Result<bool> {
         let Consume { format, decode, topics, regex, .. } = self.command;
@@ -151,20 +206,21 @@ impl Printer<'_> {
         }
         let new = || Decoding::new(self.admin, topic, decode.as_deref(), self.json || format.has_key());
         let decoding = self.decodings.entry(topic.to_owned()).or_insert_with(new);
-        let (mut out, terminal) = (Vec::new(), io::stdout().is_terminal());
+        let (spool, terminal) = (&mut self.spool, io::stdout().is_terminal());
         decoding.forget_failures();
         for record in records {
             let decoded = decoding.decode(record).await?;
             if self.json {
-                decoded.write_json(record, (*regex || topics.len() > 1).then_some(topic), &mut out)?;
-                out.push(b'\n');
+                decoded.write_json(record, (*regex || topics.len() > 1).then_some(topic), &mut spool.buffer)?;
+                spool.buffer.push(b'\n');
             } else {
-                format.write(topic, record, &decoded, terminal, &mut out);
+                format.write(topic, record, &decoded, terminal, &mut spool.buffer);
             }
-            if out.len() >= OUTPUT_BUFFER_BYTES && !output::bytes_to_stdout(&std::mem::take(&mut out)) {
+            spool.end_record();
+            if spool.buffer.len() >= OUTPUT_BUFFER_BYTES && !spool.flush().await {
                 return Ok(false);
             }
         }
-        Ok(output::bytes_to_stdout(&out))
+        Ok(spool.flush().await)
     }
 }

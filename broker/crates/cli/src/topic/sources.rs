@@ -12,7 +12,7 @@ use goatq_admin::reset::{ResetPlan, TopicSelection};
 use goatq_admin::topics::Topic;
 use goatq_admin::{Admin, AdminError, ErrorKind};
 use regex::RegexSet;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 
 use crate::exit::usage;
 
@@ -56,6 +56,8 @@ pub(super) struct Sources<'a> {
     membership: Option<Membership>,
     /// The assignment that `open` reflects.
     assignment: Assignment,
+    /// Whether a member that stops at the end had read its whole share when the round began.
+    has_read_share: bool,
 }
 
 impl<'a> Sources<'a> {
@@ -76,6 +78,7 @@ impl<'a> Sources<'a> {
             open,
             membership,
             assignment,
+            has_read_share: false,
         };
         sources.discover(sources.selection.from).await?;
         sources.first_partitions = sources.topics.iter().map(|it| (it.id.clone(), it.partitions.len())).collect();
@@ -94,6 +97,10 @@ impl<'a> Sources<'a> {
     }
 
     pub(super) fn is_finished(&self) -> bool {
+        if self.membership.is_some() { self.has_read_share } else { self.is_at_end() }
+    }
+
+    fn is_at_end(&self) -> bool {
         self.stops_at_end() && self.open.values().all(|source| source.cursor.next.is_empty())
     }
 
@@ -103,6 +110,9 @@ impl<'a> Sources<'a> {
             self.discover(Position::Start).await?;
         }
         self.keep_membership().await?;
+        if let Some(membership) = self.membership.as_ref().filter(|_| self.is_at_end()) {
+            self.has_read_share = membership.is_settled(self.admin).await?;
+        }
         Ok(self
             .open
             .iter()
@@ -168,6 +178,30 @@ impl<'a> Sources<'a> {
         Ok(Source { cursor, ends, plan, committed: BTreeMap::new() })
     }
 
+    /// Ends when a heartbeat is due, which is never for a command that has not joined.
+    pub(super) async fn heartbeat_due(&self) {
+        match &self.membership {
+            Some(membership) => sleep_until(membership.next_heartbeat).await,
+            None => std::future::pending().await,
+        }
+    }
+
+    /// Sends a heartbeat while records wait to be printed. Returns whether the assignment has changed. The next
+    /// heartbeat confirms that, so the caller must first stop printing and commit.
+    pub(super) async fn heartbeat(&mut self) -> anyhow::Result<bool> {
+        let Some(membership) = &mut self.membership else { return Ok(false) };
+        let before = membership.assignment.clone();
+        membership.heartbeat(self.admin).await?;
+        Ok(membership.was_fenced() || membership.assignment != before)
+    }
+
+    /// Returns the last records of a fetch, which were not printed. They are neither committed nor skipped.
+    pub(super) fn put_back(&mut self, topic: &str, records: &[ConsumedRecord]) {
+        if let Some(source) = self.open.get_mut(topic) {
+            source.cursor.next.extend(records.iter().rev().map(|record| (record.partition, record.offset)));
+        }
+    }
+
     /// Sends a heartbeat if one is due, and follows the assignment. All that was printed must be committed.
     async fn keep_membership(&mut self) -> anyhow::Result<()> {
         let Some(membership) = &mut self.membership else { return Ok(()) };
@@ -198,10 +232,8 @@ impl<'a> Sources<'a> {
                 let start = if (*partition as usize) < first_count { *next } else { 0 };
                 *next = *own.get(partition).or(committed.get(&(topic.name.clone(), *partition))).unwrap_or(&start);
             }
-            self.open.insert(
-                topic.name.clone(),
-                Source { cursor, ends: BTreeMap::new(), plan: None, committed: BTreeMap::new() },
-            );
+            let ends = cursor.end.clone();
+            self.open.insert(topic.name.clone(), Source { cursor, ends, plan: None, committed: BTreeMap::new() });
             self.assignment.insert(*id, assigned.clone());
         }
         Ok(())
@@ -241,7 +273,8 @@ impl<'a> Sources<'a> {
                 self.admin.apply_reset(plan).await?;
             }
         }
-        if let Some(membership) = self.membership.as_mut().filter(|_| *committed != cursor.next)
+        // A member that was removed would overwrite the offsets of its successor.
+        if let Some(membership) = self.membership.as_mut().filter(|it| !it.was_fenced() && *committed != cursor.next)
             && membership.commit(self.admin, topic, &cursor.next).await?
         {
             committed.clone_from(&cursor.next);
