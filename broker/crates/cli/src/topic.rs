@@ -3,6 +3,7 @@
 mod change;
 mod consume;
 mod decode;
+mod edits;
 mod encode;
 pub(crate) mod format;
 mod json_input;
@@ -15,6 +16,7 @@ use std::fmt::Display;
 use std::process::ExitCode;
 
 use clap::Subcommand;
+use serde::Serialize;
 
 use super::connect::ClientArgs;
 use super::table::{self, Table, list, optional, size};
@@ -29,6 +31,9 @@ pub enum TopicCommand {
         /// Include internal topics.
         #[arg(long, short)]
         internal: bool,
+        /// Count each topic's records by their offsets. Compacted and transactional topics have fewer.
+        #[arg(long)]
+        records: bool,
     },
     /// Create topics.
     Create(change::Create),
@@ -59,10 +64,16 @@ pub enum TopicCommand {
 
 pub async fn run(admin: &Admin, args: &ClientArgs, command: &TopicCommand) -> anyhow::Result<ExitCode> {
     match command {
-        TopicCommand::List { internal } => {
+        TopicCommand::List { internal, records } => {
             let mut topics = admin.list_topics().await?;
             topics.retain(|topic| *internal || !topic.internal);
-            args.finish(&topics, || summaries(&topics))
+            let counts = if *records { Some(admin.record_counts().await?) } else { None };
+            let listed = |summary: TopicSummary| ListedTopic {
+                records: counts.as_ref().map(|counts| counts.get(&summary.name).copied().flatten()),
+                summary,
+            };
+            let topics: Vec<_> = topics.into_iter().map(listed).collect();
+            args.finish(&topics, || summaries(&topics, *records))
         }
         TopicCommand::Describe { topic, all } => {
             let topic = admin.describe_topic(topic).await?;
@@ -79,21 +90,34 @@ pub async fn run(admin: &Admin, args: &ClientArgs, command: &TopicCommand) -> an
     }
 }
 
-fn summaries(topics: &[TopicSummary]) -> String {
-    let mut table = Table::new(&["TOPIC", "PARTITIONS", "REPLICAS", "SIZE", "HEALTH"]);
-    for topic in topics {
+#[derive(Serialize)]
+struct ListedTopic {
+    #[serde(flatten)]
+    summary: TopicSummary,
+    /// Absent without `--records`, and null if a leader does not respond.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    records: Option<Option<i64>>,
+}
+
+fn summaries(topics: &[ListedTopic], has_records: bool) -> String {
+    let header = ["TOPIC", "PARTITIONS", "REPLICAS", "SIZE", "HEALTH", "RECORDS"];
+    let columns = header.len() - usize::from(!has_records);
+    let mut table = Table::new(&header[..columns]);
+    for ListedTopic { summary: topic, records } in topics {
         let health = match (topic.offline, topic.under_replicated) {
             (0, 0) => "ok".to_owned(),
             (0, behind) => format!("{behind} under-replicated"),
             (offline, _) => format!("{offline} offline"),
         };
-        table.row(&[
+        let cells: [&dyn Display; 6] = [
             &topic.name,
             &topic.partitions,
             &topic.replication_factor,
             &optional(topic.bytes.map(size)),
             &health,
-        ]);
+            &optional(records.flatten()),
+        ];
+        table.row(&cells[..columns]);
     }
     table.or("No topics. Create one with `goatq topic create NAME`.")
 }

@@ -137,6 +137,37 @@ fn records_of_each_type_are_encoded_and_decoded() {
 }
 
 #[test]
+fn a_copy_refuses_an_edit_that_it_would_lose() {
+    let (_node, cli) = start_registry();
+    cli.pipe("schema register t-value - -t avro", ORDER);
+    cli.pipe("schema register t-key - -t avro", r#""int""#);
+    cli.pipe("topic produce t --encode=key,value -K |", r#"7|{"sku":"a","count":9007199254740993}"#);
+    let (line, original) = (cli.ok("topic consume t -e --decode --json"), cli.ok("topic consume t -e --json"));
+    for (old, new, message) in [
+        (r#""sku":"a""#, r#""sku":"b""#, "value_json differs"),
+        (r#""key_json":7"#, r#""key_json":8"#, "key_json differs"),
+        (r#""value_schema_id":1"#, r#""value_schema_id":2"#, "the value has schema 1"),
+    ] {
+        let output = cli.output("topic produce copy --from-json", line.replace(old, new).as_bytes());
+        assert!(!output.status.success() && String::from_utf8_lossy(&output.stderr).contains(message), "{output:?}");
+    }
+    // Older versions of jq round the number.
+    cli.pipe("topic produce copy --from-json", line.replace("740993", "740992"));
+    assert_eq!(cli.ok("topic consume copy -e --json"), original);
+
+    let mut edited: Value = serde_json::from_str(&line).unwrap();
+    edited["value_json"]["sku"] = json!("b");
+    edited["value"] = json!(edited["value_json"].to_string());
+    cli.pipe("topic produce edited --from-json --subject t-value", edited.to_string());
+    assert_eq!(cli.json("topic consume edited -e --decode")["value_json"], edited["value_json"]);
+
+    let (_other, without_registry) = start();
+    let output = without_registry.output("topic produce t --from-json", line.as_bytes());
+    assert!(String::from_utf8_lossy(&output.stderr).contains("an edit of value_json has no effect"), "{output:?}");
+    assert_eq!(without_registry.ok("topic consume t -e --json"), original);
+}
+
+#[test]
 fn a_header_names_the_schema_by_its_guid() {
     let (node, cli) = start_registry();
     cli.ok("topic create t");

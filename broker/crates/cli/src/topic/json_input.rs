@@ -9,17 +9,10 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 
 /// What `consume` and `queue receive` print besides the record itself.
-const IGNORED_FIELDS: [&str; 9] = [
-    "topic",
-    "offset",
-    "delivery_count",
-    "key_schema_id",
-    "key_json",
-    "key_error",
-    "value_schema_id",
-    "value_json",
-    "value_error",
-];
+const IGNORED_FIELDS: [&str; 3] = ["topic", "offset", "delivery_count"];
+/// What `consume --decode` adds.
+const DECODED_FIELDS: [&str; 6] =
+    ["key_schema_id", "key_json", "key_error", "value_schema_id", "value_json", "value_error"];
 
 #[derive(Deserialize)]
 #[serde(untagged, deny_unknown_fields, expecting = r#"a key or value must be null, a string or {"base64": "..."}"#)]
@@ -36,11 +29,12 @@ fn bytes(payload: Option<Payload>) -> anyhow::Result<Option<Bytes>> {
     })
 }
 
-/// Parses one line. A record without a timestamp gets `now_ms`.
-pub(super) fn parse(line: &[u8], now_ms: i64) -> anyhow::Result<NewRecord> {
+/// Parses one line into its record and its decoded fields. A record without a timestamp gets `now_ms`.
+pub(super) fn parse(line: &[u8], now_ms: i64) -> anyhow::Result<(NewRecord, Map<String, Value>)> {
     let mut fields: Map<String, Value> =
         serde_json::from_slice(line).context("expected one JSON object per line, as `consume --json` prints")?;
     fields.retain(|name, _| !IGNORED_FIELDS.contains(&name.as_str()));
+    let decoded = DECODED_FIELDS.iter().filter_map(|name| fields.remove_entry(*name)).collect();
     // Other JSON would become a record without a value, which deletes its key from a compacted topic.
     ensure!(
         fields.contains_key("value"),
@@ -53,11 +47,6 @@ pub(super) fn parse(line: &[u8], now_ms: i64) -> anyhow::Result<NewRecord> {
         Some(timestamp) => timestamp,
     };
     let headers = headers.into_iter().map(|header| Ok((header.key, bytes(header.value)?)));
-    Ok(NewRecord {
-        partition,
-        timestamp,
-        key: bytes(key)?,
-        value: bytes(value)?,
-        headers: headers.collect::<anyhow::Result<_>>()?,
-    })
+    let headers = headers.collect::<anyhow::Result<_>>()?;
+    Ok((NewRecord { partition, timestamp, key: bytes(key)?, value: bytes(value)?, headers }, decoded))
 }

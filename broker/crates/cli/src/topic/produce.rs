@@ -10,6 +10,7 @@ use clap::builder::NonEmptyStringValueParser;
 use goatq_protocol::record::Compression;
 use goatq_runtime::clock::{Clock, SystemClock};
 
+use super::edits::EditCheck;
 use super::encode::{EncodeArgs, Encoding};
 use super::json_input;
 use super::lines::Lines;
@@ -67,9 +68,10 @@ pub(crate) struct Input {
     schemas: EncodeArgs,
 }
 
-struct Encodings {
+struct Encodings<'a> {
     key: Encoding,
     value: Encoding,
+    edits: EditCheck<'a>,
 }
 
 /// The records for the lines that arrived together.
@@ -128,14 +130,15 @@ impl Input {
         Destination { topic, auto_create, whole }: Destination<'_>,
         report: impl FnOnce(usize) -> String,
     ) -> anyhow::Result<ExitCode> {
-        let encodings = Encodings {
+        let mut encodings = Encodings {
             key: self.schemas.encoding(admin, topic, Part::Key).await?,
             value: self.schemas.encoding(admin, topic, Part::Value).await?,
+            edits: EditCheck::new(admin, topic),
         };
         let (mut producer, mut total) = (admin.producer(topic, auto_create).await?, 0);
         producer.compression = self.compression;
         let values = self.value.iter().cloned().map(Bytes::from).chain(whole).collect();
-        let sent = self.send_input(&mut producer, values, &encodings, args, &mut total).await;
+        let sent = self.send_input(&mut producer, values, &mut encodings, args, &mut total).await;
         if !args.json && (sent.is_ok() || total > 0) {
             println!("{}", escape(&report(total)));
         }
@@ -147,7 +150,7 @@ impl Input {
         &self,
         producer: &mut Producer<'_>,
         mut values: Vec<Bytes>,
-        encodings: &Encodings,
+        encodings: &mut Encodings<'_>,
         args: &ClientArgs,
         total: &mut usize,
     ) -> anyhow::Result<()> {
@@ -170,7 +173,7 @@ impl Input {
             if lines.is_empty() {
                 return Ok(());
             }
-            let chunk = self.chunk(&lines, lines_read + 1, encodings);
+            let chunk = self.chunk(&lines, lines_read + 1, encodings).await;
             lines_read += lines.len();
             let sent = producer.send(&chunk.records).await;
             for produced in sent.map_err(|error| chunk.blame(producer, error))? {
@@ -191,7 +194,7 @@ impl Input {
     }
 
     /// Converts the lines up to the first invalid one.
-    fn chunk(&self, lines: &[Bytes], first_number: usize, encodings: &Encodings) -> Chunk {
+    async fn chunk(&self, lines: &[Bytes], first_number: usize, encodings: &mut Encodings<'_>) -> Chunk {
         let (mut chunk, now) = (Chunk::default(), SystemClock::new().wall_ms());
         // A blank line is no JSON value.
         let skips_blank_lines = self.from_json || encodings.value.is_on() && !self.tombstone;
@@ -199,7 +202,7 @@ impl Input {
             if skips_blank_lines && line.trim_ascii().is_empty() {
                 continue;
             }
-            match self.record(line.clone(), number, now, encodings) {
+            match self.record(line.clone(), number, now, encodings).await {
                 Ok(record) => chunk.records.push(record),
                 Err(error) => return Chunk { error: Some(error), ..chunk },
             }
@@ -208,9 +211,20 @@ impl Input {
         chunk
     }
 
-    fn record(&self, line: Bytes, number: usize, timestamp: i64, encodings: &Encodings) -> anyhow::Result<NewRecord> {
+    async fn record(
+        &self,
+        line: Bytes,
+        number: usize,
+        timestamp: i64,
+        encodings: &mut Encodings<'_>,
+    ) -> anyhow::Result<NewRecord> {
         let mut record = match self.from_json {
-            true => json_input::parse(&line, timestamp).with_context(|| format!("line {number}"))?,
+            true => {
+                let (record, decoded) =
+                    json_input::parse(&line, timestamp).with_context(|| format!("line {number}"))?;
+                encodings.edits.check(&record, &decoded).await.with_context(|| format!("line {number}"))?;
+                record
+            }
             false => self.split(line, number, timestamp)?,
         };
         record.partition = self.partition.or(record.partition.filter(|_| self.keep_partitions));
