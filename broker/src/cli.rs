@@ -54,6 +54,8 @@ enum Command {
     Dev(dev::Dev),
     #[command(hide = true)]
     DevNode(SettingsArgs),
+    #[command(hide = true)]
+    JobGuard,
     /// Manage topics, and produce and consume records.
     #[command(alias = "topics")]
     Topic(connect::Remote<topic::TopicCommand>),
@@ -185,6 +187,7 @@ pub fn main() -> ExitCode {
         }
         Some(Command::Dev(arguments)) => dev::run(&arguments),
         Some(Command::DevNode(settings)) => dev::run_node(&settings),
+        Some(Command::JobGuard) => queue::guard::run(),
         Some(Command::Topic(remote)) => remote.run(topic::run),
         Some(Command::Group(remote)) => remote.run(group::run),
         Some(Command::Queue(remote)) => remote.run(queue::run),

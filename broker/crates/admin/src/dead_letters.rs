@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use goatq_config::queue::DEAD_LETTER_TOPIC;
 use goatq_config::queue::headers::{DLQ_DELIVERY_COUNT, DLQ_MESSAGE, DLQ_OFFSET, DLQ_PARTITION};
+use goatq_rpc::queue_messages::EXIT_HEADER;
 use serde::{Deserialize, Serialize};
 
 use crate::configs::{Resource, value_of};
@@ -25,20 +26,20 @@ const LIMITS: FetchLimits =
 #[derive(Debug, Serialize)]
 pub struct DeadLetterPage {
     /// Newest first.
-    letters: Vec<DeadLetter>,
+    pub letters: Vec<DeadLetter>,
     /// The value of `before` for the next page, if there is one.
-    older: Option<i64>,
+    pub older: Option<i64>,
 }
 
 #[derive(Debug, Serialize)]
-struct DeadLetter {
+pub struct DeadLetter {
     /// Without headers, and with the start of its key and value.
     #[serde(flatten)]
-    record: ConsumedRecord,
-    reason: Option<String>,
-    deliveries: Option<i64>,
+    pub record: ConsumedRecord,
+    pub reason: Option<String>,
+    pub deliveries: Option<i64>,
     /// Unknown to a user who may not read the progress topic.
-    redriven: Option<bool>,
+    pub redriven: Option<bool>,
 }
 
 /// A place in the dead-letter topic.
@@ -54,6 +55,15 @@ fn preview(bytes: &[u8]) -> bytes::Bytes {
     let length =
         str::from_utf8(bytes).map_or(PREVIEW_BYTES.min(bytes.len()), |text| text.floor_char_boundary(PREVIEW_BYTES));
     bytes[..length].to_vec().into()
+}
+
+/// Returns the broker's message, and how the command of `goatq queue work` has ended.
+fn reason(letter: &ConsumedRecord) -> Option<String> {
+    let message: String = letter.header(DLQ_MESSAGE)?;
+    Some(match letter.header::<String>(EXIT_HEADER) {
+        Some(exit) => format!("{} ({exit}).", message.trim_end_matches('.')),
+        None => message,
+    })
 }
 
 impl Admin {
@@ -86,7 +96,7 @@ impl Admin {
             for record in self.fetch(&mut cursor, LIMITS).await? {
                 if record.offset < top && Origin::of(&record, queue).is_some() {
                     letters.push(DeadLetter {
-                        reason: record.header(DLQ_MESSAGE),
+                        reason: reason(&record),
                         deliveries: record.header(DLQ_DELIVERY_COUNT),
                         redriven: history.as_ref().map(|history| !history.is_pending(&record)),
                         record: ConsumedRecord {

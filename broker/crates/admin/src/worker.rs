@@ -3,6 +3,8 @@
 //! It asks one leader at a time, so it never holds more jobs than its caller wants. Each worker has connections of its
 //! own, because a share session ends with the connection that opened it.
 
+mod private;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::time::Duration;
@@ -13,6 +15,7 @@ use goatq_protocol::message::share_fetch::{ShareFetchPartition, ShareFetchTopic,
 use goatq_protocol::message::{ShareAcknowledgeRequest, ShareFetchRequest, ShareFetchResponse};
 use goatq_protocol::wire::Request;
 use goatq_protocol::{ErrorCode, Uuid};
+pub use goatq_rpc::queue_messages::JobExit;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -65,6 +68,8 @@ impl Job {
 /// What a worker shares with its heartbeats.
 struct Shared {
     admin: Admin,
+    /// For [`private`] requests. A broker that does not know them closes the connection, which would end a session.
+    private_client: Admin,
     group: ByteString,
     member_id: ByteString,
     assignment: Mutex<Assignment>,
@@ -100,6 +105,7 @@ impl Admin {
         let mut membership = Membership::new(queue, GroupType::Share, topics.clone())?;
         let shared = Shared {
             admin: self.for_worker(),
+            private_client: self.for_worker(),
             group: membership.group.clone(),
             member_id: membership.member_id.clone(),
             assignment: Mutex::default(),

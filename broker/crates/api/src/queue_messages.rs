@@ -19,8 +19,8 @@ use goatq_queues::queue::Queue;
 use goatq_queues::scheduler::receipts::{Change, ChangeError, Receive};
 use goatq_queues::scheduler::{Allowance, Holder};
 use goatq_rpc::queue_messages::{
-    APPLIED, CHANGE, COUNT, DeliveredRecord, HELD_BY_OTHER, LockAction, LockChange, MAX_RECORDS, NOT_LOCKED, PURGE,
-    QueueMessagesRequest, QueueMessagesResponse as Response, RECEIVE, ReceiveTerms, VERSION, WAIT,
+    APPLIED, CHANGE, COUNT, DeliveredRecord, HELD_BY_OTHER, JobExit, LockAction, LockChange, MAX_RECORDS, NOT_LOCKED,
+    NOTE_EXIT, PURGE, QueueMessagesRequest, QueueMessagesResponse as Response, RECEIVE, ReceiveTerms, VERSION, WAIT,
 };
 use goatq_runtime::purgatory::Signal;
 use tokio::time::timeout;
@@ -54,7 +54,7 @@ pub(super) async fn handle(cx: RequestContext, body: Bytes) -> Outcome {
 }
 
 async fn respond(cx: &RequestContext, request: QueueMessagesRequest) -> Result<Response, WireError> {
-    let QueueMessagesRequest { operation, group, topic_id, partitions, terms, changes } = request;
+    let QueueMessagesRequest { operation, group, topic_id, partitions, terms, changes, exit } = request;
     let image = cx.node.image();
     let topic = image.topics.by_id(&topic_id).ok_or_else(|| refusal(ErrorCode::UnknownTopicId))?.clone();
     let right = if operation == COUNT { AclOperation::Describe } else { AclOperation::Read };
@@ -74,6 +74,7 @@ async fn respond(cx: &RequestContext, request: QueueMessagesRequest) -> Result<R
         (RECEIVE, _) => target.receive(&partitions, &terms).await,
         (WAIT, _) => target.wait(&partitions).await,
         (CHANGE, &[partition]) if changes.len() <= MAX_RECORDS => target.change(partition, &changes).await,
+        (NOTE_EXIT, &[partition]) => target.note_exit(partition, &changes, exit).await,
         (COUNT, _) => target.count(&partitions).await,
         (PURGE, _) => target.purge(&partitions).await,
         _ => Err((ErrorCode::InvalidRequest, format!("Operation {operation} is unknown or malformed.").into())),
@@ -213,6 +214,15 @@ impl Target<'_> {
             Err(ChangeError::HeldByOther) => HELD_BY_OTHER,
         };
         Ok(Response { outcomes: results.into_iter().map(outcome).collect(), ..Default::default() })
+    }
+
+    async fn note_exit(&self, index: i32, changes: &[LockChange], exit: i16) -> Result<Response, WireError> {
+        let ([change], Some(exit)) = (changes, JobExit::from_code(exit)) else {
+            return Err((ErrorCode::InvalidRequest, "A note needs one record and a known exit.".into()));
+        };
+        let (_, queue) = self.open(index).await?;
+        queue.note_exit(change.offset, Holder::from(change.holder), exit);
+        Ok(Response::default())
     }
 
     async fn count(&self, partitions: &[i32]) -> Result<Response, WireError> {

@@ -2,6 +2,8 @@
 
 mod alter;
 mod create;
+mod dead_letters;
+pub mod guard;
 mod receive;
 mod redrive;
 mod remove;
@@ -43,6 +45,8 @@ pub enum QueueCommand {
     Receive(receive::Receive),
     /// Run a command for each job, which it reads from standard input. Its exit status settles the job.
     Work(work::Work),
+    /// List the latest dead letters, and why each job failed.
+    DeadLetters(dead_letters::DeadLetters),
     /// Send dead letters back to their queue, except those that an earlier redrive sent.
     Redrive(redrive::Redrive),
     /// Discard a queue's waiting records. Its workers can keep running.
@@ -71,6 +75,7 @@ pub async fn run(admin: &Admin, args: &ClientArgs, command: &QueueCommand) -> an
         QueueCommand::Peek(command) => command.run(admin, args).await,
         QueueCommand::Receive(command) => command.run(admin, args).await,
         QueueCommand::Work(command) => command.run(admin, args).await,
+        QueueCommand::DeadLetters(command) => command.run(admin, args).await,
         QueueCommand::Redrive(command) => command.run(admin, args).await,
         QueueCommand::Purge(command) => command.run(admin, args).await,
         QueueCommand::Delete(command) => command.run(admin, args).await,

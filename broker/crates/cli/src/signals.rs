@@ -4,19 +4,16 @@
 //! its own handles the signals, so that they work whatever the command is waiting for.
 
 use std::io;
-use std::process::Child;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 /// A shell reports a process that a signal has ended with this plus the signal's number.
 const SIGNALLED: i32 = 128;
 
-static STATE: Mutex<State> =
-    Mutex::new(State { is_listening: false, graceful: None, limit: None, is_finished: false, children: Vec::new() });
+static STATE: Mutex<State> = Mutex::new(State { is_listening: false, graceful: None, limit: None, is_finished: false });
 
 struct State {
     is_listening: bool,
@@ -24,29 +21,6 @@ struct State {
     graceful: Option<CancellationToken>,
     limit: Option<Duration>,
     is_finished: bool,
-    children: Vec<Pid>,
-}
-
-/// A child's process group. A signal that ends this process kills it, as long as this value lives.
-pub(crate) struct ChildGroup(Pid);
-
-impl ChildGroup {
-    pub(crate) fn of(child: &Child) -> Self {
-        let leader = Pid::from_child(child);
-        STATE.lock().children.push(leader);
-        Self(leader)
-    }
-
-    pub(crate) fn signal(&self, signal: Signal) {
-        // This fails only if the group is empty.
-        let _ = kill_process_group(self.0, signal);
-    }
-}
-
-impl Drop for ChildGroup {
-    fn drop(&mut self) {
-        STATE.lock().children.retain(|leader| *leader != self.0);
-    }
 }
 
 /// Makes the signals end process 1 as they end any other process.
@@ -101,10 +75,7 @@ fn listen() -> io::Result<()> {
     #[expect(clippy::disallowed_methods, reason = "the main thread may be waiting for a disk or a terminal")]
     let run = move || {
         let exit_code = runtime.block_on(wait);
-        // The lock stays, so that no job starts or is settled any more.
-        let state = STATE.lock();
-        state.children.iter().for_each(|leader| _ = kill_process_group(*leader, Signal::KILL));
-        std::process::exit(if state.is_finished { 0 } else { exit_code })
+        std::process::exit(if STATE.lock().is_finished { 0 } else { exit_code })
     };
     std::thread::Builder::new().name("signals".into()).spawn::<_, ()>(run).map(drop)
 }

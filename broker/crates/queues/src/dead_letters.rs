@@ -22,6 +22,7 @@ use goatq_controller::image::{ConfigResource, MetadataImage};
 use goatq_partition::validate::ValidationMode;
 use goatq_partition::{AppendError, ClientAppend, CommitError, Partition, PartitionReadError, PartitionRegistry};
 use goatq_protocol::Uuid;
+use goatq_rpc::queue_messages::JobExit;
 use goatq_rpc::write_dead_letters::{VERSION as WRITE_DEAD_LETTERS, WriteDeadLettersRequest};
 use goatq_runtime::backoff::exponential_delay;
 use goatq_runtime::clock::Clock;
@@ -60,6 +61,7 @@ pub struct DeadLetter {
     pub offset: i64,
     pub deliveries: i16,
     pub cause: Cause,
+    pub exit: Option<JobExit>,
 }
 
 /// Why dead letters were not written.

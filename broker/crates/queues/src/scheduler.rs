@@ -37,6 +37,7 @@ use std::time::Duration;
 use goatq_config::group::{ShareRules, ShareStart};
 use goatq_config::queue::{GroupQueue, TopicQueue};
 use goatq_coordinator::runtime::machine::Now;
+use goatq_rpc::queue_messages::JobExit;
 use goatq_rpc::queue_state::QueueChange;
 use rand::RngExt;
 use rand::rngs::StdRng;
@@ -138,6 +139,8 @@ pub(crate) struct Scheduler {
     /// Set by a purge, which cannot restart a scan that is in flight.
     must_rebuild: bool,
     archiving: BTreeSet<i64>,
+    /// What workers have noted about records that are locked or archiving. A new leader does not know it.
+    exits: BTreeMap<i64, JobExit>,
     /// At most `share.partition.max.record.locks`.
     locks: BTreeMap<i64, Lock>,
     /// The locks whose holders get their records again.
@@ -175,6 +178,7 @@ impl Scheduler {
             stale_entries: 0,
             must_rebuild: false,
             archiving: BTreeSet::new(),
+            exits: BTreeMap::new(),
             locks: BTreeMap::new(),
             returns: BTreeSet::new(),
             lapsed: BTreeMap::new(),
@@ -346,7 +350,7 @@ impl Scheduler {
     pub(crate) fn dead_letters(&self, max: usize) -> Vec<DeadLetter> {
         let letter = |&offset: &i64| match *self.ledger.attempts().get(&offset)? {
             Attempt { deliveries, phase: Phase::Archiving(cause), .. } => {
-                Some(DeadLetter { offset, deliveries, cause })
+                Some(DeadLetter { offset, deliveries, cause, exit: self.exits.get(&offset).copied() })
             }
             _ => None,
         };
@@ -365,7 +369,8 @@ impl Scheduler {
     /// Handles the unwritten dead letters of a queue that no longer has a dead-letter topic. Those that `limit` allows
     /// another delivery wait again.
     pub(crate) fn on_dead_letter_topic_removed(&mut self, limit: i16, now: Now) {
-        for DeadLetter { offset, deliveries, cause } in self.dead_letters(usize::MAX) {
+        for DeadLetter { offset, deliveries, cause, .. } in self.dead_letters(usize::MAX) {
+            self.exits.remove(&offset);
             if cause == Cause::DeliveryLimit && deliveries < limit {
                 self.archiving.remove(&offset);
                 self.ledger.set(offset, Attempt::new(deliveries, Phase::Retry(i64::MIN)));
@@ -491,6 +496,7 @@ impl Scheduler {
         self.archiving.remove(&offset);
         self.lapsed.remove(&offset);
         self.first_received.remove(&offset);
+        self.exits.remove(&offset);
         self.fair_scan.forget(offset);
         self.ledger.finish(offset);
     }

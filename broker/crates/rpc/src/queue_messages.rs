@@ -1,7 +1,9 @@
 //! QueueMessages: takes and settles a queue's records on their leader, without a session. Format level 3.
 //!
-//! The broker that serves an SQS request sends it for that request's user.
+//! The broker that serves an SQS request sends it for that request's user. `goatq queue` sends it for what
+//! ShareAcknowledge cannot say.
 
+use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -22,6 +24,49 @@ pub const CHANGE: i8 = 2;
 pub const COUNT: i8 = 3;
 /// Finishes all records, also those that workers hold.
 pub const PURGE: i8 = 4;
+/// Notes `exit` for the dead letter that a locked record may become. The one change names the record and its holder.
+/// Release 0.4 refuses it.
+pub const NOTE_EXIT: i8 = 5;
+
+/// How the command of a failed job has ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum JobExit {
+    Status(u8),
+    Signal(u8),
+    TimedOut,
+}
+
+impl JobExit {
+    pub fn from_code(code: i16) -> Option<Self> {
+        match code.to_be_bytes() {
+            [1, status] => Some(Self::Status(status)),
+            [2, signal] => Some(Self::Signal(signal)),
+            [3, 0] => Some(Self::TimedOut),
+            _ => None,
+        }
+    }
+
+    pub fn code(self) -> i16 {
+        i16::from_be_bytes(match self {
+            Self::Status(status) => [1, status],
+            Self::Signal(signal) => [2, signal],
+            Self::TimedOut => [3, 0],
+        })
+    }
+}
+
+impl fmt::Display for JobExit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Status(status) => write!(f, "exit status: {status}"),
+            Self::Signal(signal) => write!(f, "signal: {signal}"),
+            Self::TimedOut => f.write_str("timed out"),
+        }
+    }
+}
+
+/// The header of a dead letter that has its [`JobExit`].
+pub const EXIT_HEADER: &str = "__dlq.errors.exit";
 
 /// What a [`LockChange`] does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -93,6 +138,9 @@ pub struct QueueMessagesRequest {
     pub partitions: Vec<i32>,
     pub terms: ReceiveTerms,
     pub changes: Vec<LockChange>,
+    /// A [`JobExit`].
+    #[field(tag = 0, default = "0")]
+    pub exit: i16,
 }
 
 #[derive(Debug, Clone, PartialEq, Message)]

@@ -1,8 +1,14 @@
 //! `goatq queue send`, `peek`, `receive` and `work`.
 
+use std::io::Read;
+use std::os::unix::fs::PermissionsExt;
+use std::process::Stdio;
+
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 
 use super::cluster::start_cluster;
+use super::records::paused;
 use super::security::Secured;
 use super::*;
 
@@ -62,7 +68,16 @@ fn the_exit_status_settles_a_job_and_its_content_stays_data() {
         assert!(text.contains(line), "{line}: {text}");
     }
     assert!(!folder.path().join("ran").exists());
-    assert_eq!(cli.ok("topic consume dlq.jobs -n 2"), "invalid\nslow\n");
+    cli.ok("queue send jobs killed");
+    cli.spawn("queue work jobs -n 2", &["sh", "-c", "kill -9 $$"]).ends_with(0);
+    assert_eq!(cli.ok("topic consume dlq.jobs -n 3"), "invalid\nslow\nkilled\n");
+    for row in [
+        "0 0 1 no Offset rejected by client (exit status: 65). invalid",
+        "0 1 2 no Offset delivery count exceeded the threshold (timed out). slow",
+        "0 2 2 no Offset delivery count exceeded the threshold (signal: 9). killed",
+    ] {
+        cli.shows("queue dead-letters jobs", row);
+    }
 
     cli.ok("queue send jobs kept");
     assert!(cli.spawn("queue work jobs", &["/missing"]).ends_with(1).contains("cannot run /missing"));
@@ -100,7 +115,7 @@ fn a_job_keeps_its_lock_when_its_leader_freezes() {
     cli.ok("queue send jobs long");
     let worker = cli.spawn("queue work jobs -n 1", &["sh", "-c", "echo began; sleep 20"]);
     worker.prints("began");
-    cluster.node(1).signal(rustix::process::Signal::STOP).unwrap();
+    cluster.node(1).signal(Signal::STOP).unwrap();
     wait_until("a new leader", || {
         let leader = goatq_integration::cluster::partition(&cluster.nodes[1], "jobs", 0)?.map(|found| found.leader_id);
         Ok(leader.filter(|id| *id > 1))
@@ -111,11 +126,62 @@ fn a_job_keeps_its_lock_when_its_leader_freezes() {
 }
 
 #[test]
-fn a_command_that_outlives_its_worker_reads_the_whole_job() {
+fn a_command_and_its_children_end_with_their_worker() {
     let (_node, cli) = start();
-    cli.ok("queue create jobs");
-    cli.pipe("queue send jobs --file -", "x".repeat(900_000));
-    cli.spawn("queue work jobs", &["sh", "-c", "kill -9 $PPID; wc -c"]).prints("900000");
+    cli.ok("queue create jobs --lock-duration 1s");
+    for (signal, ending) in [(Signal::HUP, "wait"), (Signal::KILL, "wait"), (Signal::TERM, "exit")] {
+        cli.ok("queue send jobs a");
+        // The worker tells its guard just after the command has started.
+        let script = format!("sleep 600 & sleep 0.3; echo began; {ending}");
+        let mut worker = Command::new("env");
+        worker.arg("--default-signal=HUP").arg(binary().unwrap()).args(["queue", "work", "jobs"]);
+        worker.args(cli.flags.split(' ')).args(["--", "sh", "-c", &script]);
+        let mut worker = worker.stdout(Stdio::piped()).spawn().unwrap();
+        let mut pipe = worker.stdout.take().unwrap();
+        pipe.read_exact(&mut [0; 6]).unwrap();
+        kill_process(Pid::from_child(&worker), signal).unwrap();
+        // The pipe ends when no process has it any more.
+        let reader = std::thread::Builder::new().spawn(move || pipe.read_to_end(&mut Vec::new())).unwrap();
+        wait_until("the command and its child end", || Ok(reader.is_finished().then_some(()))).unwrap();
+        worker.wait().unwrap();
+    }
+}
+
+#[test]
+fn a_fault_of_the_worker_counts_no_delivery() {
+    let (_node, cli) = start();
+    let folder = tempfile::tempdir().unwrap();
+    let script = folder.path().join("script");
+    cli.ok("queue create jobs --backoff 0 --max-deliveries 1");
+    cli.ok("queue send jobs a");
+    for (text, message) in [("#!/missing\n", "returns to the queue"), ("#!/usr/bin/env missing\n", "first line")] {
+        std::fs::write(&script, text).unwrap();
+        std::fs::set_permissions(&script, PermissionsExt::from_mode(0o755)).unwrap();
+        for _ in 0..2 {
+            let text = cli.spawn("queue work jobs", &[script.to_str().unwrap()]).ends_with(1);
+            assert!(text.contains(message), "{text}");
+        }
+    }
+    for _ in 0..2 {
+        let closed = || std::io::pipe().unwrap().1;
+        let output = cli.command("queue work jobs").args(["--", "/bin/cat"]).stdout(closed()).output().unwrap();
+        assert!(String::from_utf8_lossy(&output.stderr).contains("output is closed"), "{output:?}");
+        assert_eq!(cli.command("queue receive jobs").stdout(closed()).output().unwrap().status.code(), Some(5));
+    }
+    assert_eq!(cli.json("queue receive jobs")["delivery_count"], 1);
+}
+
+#[test]
+fn a_paused_reader_keeps_its_jobs() {
+    let (_node, cli) = start();
+    cli.ok("queue create jobs --backoff 0 --lock-duration 2s");
+    let all: String = (0..50).map(|number| format!("{number:03000}\n")).collect();
+    cli.pipe("queue send jobs", &all);
+    let (slow, pipe, first) = paused(&cli, "queue receive jobs -n 50");
+    cli.fails("queue receive jobs --idle-timeout 3s", 5, "delivered no job");
+    assert!(first + &std::io::read_to_string(pipe).unwrap() == all);
+    assert_eq!(slow.ends_with(0), "");
+    assert_eq!(cli.ok("queue peek jobs"), "");
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! `goatq queue peek` and `receive`.
 
+use std::pin::pin;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -9,12 +10,13 @@ use goatq_admin::consume::ConsumedRecord;
 use goatq_admin::worker::{Acknowledgement, Job, Worker};
 use goatq_admin::{Admin, AdminError, ErrorKind};
 use serde::Serialize;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::topics_of;
 use crate::connect::ClientArgs;
-use crate::table::count;
+use crate::output::spool::{Spool, stopped};
+use crate::table::{count, escape};
 use crate::topic::format::Format;
 use crate::{output, parse, signals};
 
@@ -22,6 +24,7 @@ use crate::{output, parse, signals};
 const MAX_JOBS: u64 = 100;
 /// The least time for which a worker waits for the group to give it partitions.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
+const MIN_RENEWAL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Args)]
 struct Output {
@@ -46,16 +49,14 @@ impl<'a> From<&'a Job> for JsonJob<'a> {
 }
 
 impl Output {
-    /// Returns false if standard output is closed.
-    fn print(&self, args: &ClientArgs, job: &JsonJob<'_>) -> anyhow::Result<bool> {
-        let mut out = Vec::new();
+    fn write(&self, args: &ClientArgs, job: &JsonJob<'_>, out: &mut Vec<u8>) -> anyhow::Result<()> {
         if args.json {
-            serde_json::to_writer(&mut out, job)?;
+            serde_json::to_writer(&mut *out, job)?;
             out.push(b'\n');
         } else {
-            self.format.write_raw(job.topic, job.record, &mut out);
+            self.format.write_raw(job.topic, job.record, out);
         }
-        Ok(output::bytes_to_stdout(&out))
+        Ok(())
     }
 }
 
@@ -79,7 +80,9 @@ impl Peek {
                 for record in &records {
                     printed += 1;
                     let job = JsonJob { topic: &topic, record, delivery_count: None };
-                    if !self.output.print(args, &job)? || printed == self.count {
+                    let mut out = Vec::new();
+                    self.output.write(args, &job, &mut out)?;
+                    if !output::bytes_to_stdout(&out) || printed == self.count {
                         return Ok(ExitCode::SUCCESS);
                     }
                 }
@@ -117,6 +120,11 @@ pub struct Receive {
     outcome: Outcome,
     #[command(flatten)]
     output: Output,
+}
+
+/// A worker renews its locks three times per duration.
+pub(super) fn renewal_interval(worker: &Worker<'_>) -> Duration {
+    (worker.lock_duration() / 3).max(MIN_RENEWAL_INTERVAL)
 }
 
 /// Waits for jobs. Returns none after a signal, or once the queue has had none for `idle_timeout`.
@@ -176,12 +184,14 @@ impl Receive {
                 break;
             }
             let mut jobs = next_jobs(worker, max_jobs, Some(self.idle_timeout.min(left)), stop).await?;
-            let mut printed = 0;
-            while printed < jobs.len().min(max_jobs) && self.output.print(args, &(&jobs[printed]).into())? {
-                printed += 1;
+            let mut spool = Spool::default();
+            for job in jobs.iter().take(max_jobs) {
+                self.output.write(args, &job.into(), &mut spool.buffer)?;
+                spool.end_record();
             }
+            let printed = print(worker, &mut spool, [&jobs, &held], stop).await;
             let is_last = jobs.is_empty() || printed < jobs.len();
-            jobs.truncate(printed);
+            worker.give_back(&jobs.split_off(printed)).await;
             received += printed as u64;
             if self.outcome == Outcome::Release {
                 // A released job would come back at once, so all are released at the end.
@@ -196,6 +206,34 @@ impl Receive {
         }
         settle(worker, &held, acknowledgement).await?;
         Ok(received)
+    }
+}
+
+/// Writes the spool's jobs, and renews the locks while the reader is slow. Returns how many are done.
+async fn print(worker: &mut Worker<'_>, spool: &mut Spool, locked: [&[Job]; 2], stop: &CancellationToken) -> usize {
+    let is_whole = {
+        let (mut flush, mut stopped, mut renews) = (pin!(spool.flush()), pin!(stopped(stop)), true);
+        loop {
+            tokio::select! {
+                biased;
+                is_open = &mut flush => break is_open,
+                () = &mut stopped => break false,
+                () = sleep(renewal_interval(worker)), if renews => {}
+            }
+            for jobs in locked {
+                if let Err(error) = worker.acknowledge(jobs, Acknowledgement::Renew).await {
+                    eprintln!("warning: cannot renew the locks, so jobs may repeat: {}", escape(&error.to_string()));
+                    renews = error.is_transient();
+                }
+            }
+        }
+    };
+    spool.interrupt().await;
+    match is_whole {
+        true => spool.written(),
+        // A reader such as `head` has discarded an unknown number of jobs.
+        false if output::is_reader_gone() => 0,
+        false => spool.taken(),
     }
 }
 

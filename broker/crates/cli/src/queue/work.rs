@@ -6,37 +6,38 @@ use std::cell::Cell;
 use std::ffi::{OsStr, OsString};
 use std::fmt::Display;
 use std::fs::File;
-use std::io::{self, Seek, Write};
+use std::io::{self, Read, Seek, Write};
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::process::CommandExt;
-use std::path::Path;
+use std::os::unix::process::ExitStatusExt;
+use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, ExitStatus};
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail};
 use clap::{Args, value_parser};
 use futures_util::future::join_all;
-use goatq_admin::worker::{Acknowledgement, Job, Worker};
+use goatq_admin::worker::{Acknowledgement, Job, JobExit, Worker};
 use goatq_admin::{Admin, ErrorKind};
 use rustix::fs::{Access, access};
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal};
 use serde_json::json;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::receive::{JsonJob, next_jobs};
+use super::guard::{Guard, signal_group};
+use super::receive::{JsonJob, next_jobs, renewal_interval};
 use super::topics_of;
 use crate::connect::ClientArgs;
-use crate::parse;
-use crate::signals::{self, ChildGroup};
 use crate::table::escape;
+use crate::{output, parse, signals};
 
 /// `EX_DATAERR` of sysexits.h.
 const DEFAULT_REJECT_STATUS: u8 = 65;
 /// Linux refuses to start a program with a much longer variable.
 const MAX_VARIABLE_BYTES: usize = 32 << 10;
-const MIN_RENEWAL_INTERVAL: Duration = Duration::from_millis(100);
+/// Linux reads this much of a script's first line.
+const MAX_SHEBANG_BYTES: u64 = 256;
 /// The time from SIGTERM to SIGKILL.
 const KILL_DELAY: Duration = Duration::from_secs(5);
 /// The pause of a worker whose cluster is unreachable, after the client's own retries.
@@ -76,6 +77,7 @@ struct Run<'a> {
     flags: &'a Work,
     args: &'a ClientArgs,
     stop: CancellationToken,
+    guard: Guard,
     /// The jobs that may still be asked for.
     remaining: Cell<u64>,
     running: Cell<u16>,
@@ -92,7 +94,7 @@ fn report(line: impl Display) {
     let _ = io::stderr().write_all(format!("{line}\n").as_bytes());
 }
 
-/// Returns a nameless file. From a pipe, a command that outlives the worker would read a part of its job.
+/// Returns a nameless file. From a pipe, the command would read a part of its job if the worker ended.
 fn input_file(content: &[u8]) -> io::Result<File> {
     #[cfg(target_os = "linux")]
     let mut file = File::from(rustix::fs::memfd_create("job", rustix::fs::MemfdFlags::CLOEXEC)?);
@@ -103,25 +105,41 @@ fn input_file(content: &[u8]) -> io::Result<File> {
     Ok(file)
 }
 
-fn is_runnable(program: &OsStr) -> bool {
-    let is_executable = |path: &Path| path.is_file() && access(path, Access::EXEC_OK).is_ok();
-    if program.as_bytes().contains(&b'/') {
-        return is_executable(program.as_ref());
-    }
-    let folders = std::env::var_os("PATH");
-    folders.is_none_or(|folders| std::env::split_paths(&folders).any(|folder| is_executable(&folder.join(program))))
+/// Fails unless a program can be found and executed, and returns its path. Without `PATH`, only a start can tell.
+fn find(program: &OsStr) -> anyhow::Result<PathBuf> {
+    let candidates = match std::env::var_os("PATH") {
+        _ if program.as_bytes().contains(&b'/') => vec![program.into()],
+        Some(folders) => std::env::split_paths(&folders).map(|folder| folder.join(program)).collect(),
+        None => return Ok(PathBuf::new()),
+    };
+    let found = candidates.into_iter().find(|path| path.is_file() && access(path, Access::EXEC_OK).is_ok());
+    found.with_context(|| format!("cannot run {}: it is not found, or not executable", program.display()))
+}
+
+/// Returns NAME of a script that begins with `#!/usr/bin/env NAME`. Without NAME, the script would start and fail.
+#[expect(clippy::disallowed_methods, reason = "the user's script is on no data disk")]
+fn interpreter_of(script: &Path) -> Option<String> {
+    let mut start = Vec::new();
+    File::open(script).ok()?.take(MAX_SHEBANG_BYTES).read_to_end(&mut start).ok()?;
+    let start = String::from_utf8_lossy(&start);
+    let (env, name) = start.strip_prefix("#!")?.split_once('\n')?.0.trim_matches(' ').split_once(' ')?;
+    let name = name.trim_matches([' ', '\t']);
+    (env.ends_with("/env") && !name.starts_with('-') && !name.contains([' ', '='])).then(|| name.to_owned())
 }
 
 impl Work {
     pub(super) async fn run(&self, admin: &Admin, args: &ClientArgs) -> anyhow::Result<ExitCode> {
-        // A worker that is restarted with a mistyped program must not use up the deliveries of jobs.
-        let program = &self.command[0];
-        ensure!(is_runnable(program), "cannot run {}: it is not found, or not executable", program.display());
+        // A worker that is restarted with a mistyped program must not even take jobs.
+        if let Some(interpreter) = interpreter_of(&find(&self.command[0])?) {
+            find(interpreter.as_ref()).with_context(|| format!("the first line of {}", self.command[0].display()))?;
+        }
+        let guard = Guard::start().context("cannot start the process that ends the commands with the worker")?;
         let topics = topics_of(admin, &self.queue).await?;
         // A failed worker stops the others, which must not count as the first signal.
         let stop = signals::graceful()?.child_token();
         let remaining = Cell::new(self.count.unwrap_or(u64::MAX));
-        let run = Run { flags: self, args, stop, remaining, running: Cell::new(0), last_finished: Cell::new(None) };
+        let run =
+            Run { flags: self, args, stop, guard, remaining, running: Cell::new(0), last_finished: Cell::new(None) };
         let workers = (0..self.concurrency).map(async |_| {
             let result = admin.with_worker(&self.queue, &topics, async |worker| run.work(worker).await).await;
             result.inspect_err(|_| run.stop.cancel())
@@ -131,10 +149,10 @@ impl Work {
     }
 
     /// Starts the command in a process group of its own, so that Ctrl-C lets it finish.
-    fn start(&self, job: &Job) -> anyhow::Result<(ChildGroup, Exit)> {
+    fn start(&self, job: &Job, guard: &Guard) -> anyhow::Result<(Pid, Exit)> {
         let (program, record) = (&self.command[0], &job.record);
         let mut command = Command::new(program);
-        command.args(&self.command[1..]).process_group(0);
+        command.args(&self.command[1..]);
         command.env("GOATQ_JOB_QUEUE", &self.queue).env("GOATQ_JOB_TOPIC", &job.topic);
         command
             .env("GOATQ_JOB_PARTITION", record.partition.to_string())
@@ -148,10 +166,11 @@ impl Work {
             false => record.value.clone().unwrap_or_default(),
         };
         command.stdin(input_file(&input).context("cannot store the job for the command")?);
-        let mut child = command.spawn().with_context(|| format!("cannot run {}", program.display()))?;
-        let group = ChildGroup::of(&child);
+        let mut child = guard.spawn(&mut command).with_context(|| format!("cannot run {}", program.display()))?;
+        let group = Pid::from_child(&child);
         let (exited, exit) = oneshot::channel();
-        std::thread::Builder::new().name("job".into()).spawn(move || exited.send(child.wait()))?;
+        let thread = std::thread::Builder::new().name("job".into()).spawn(move || exited.send(child.wait()));
+        thread.inspect_err(|_| signal_group(group, Signal::KILL)).context("cannot start a thread for the command")?;
         Ok((group, exit))
     }
 }
@@ -192,21 +211,43 @@ impl Run<'_> {
         Ok(())
     }
 
-    async fn run_job(&self, worker: &mut Worker<'_>, job: Job) -> anyhow::Result<()> {
-        let (group, exit) = self.flags.start(&job)?;
+    /// Returns how the command has ended, as [`wait_for_exit`] does. An error is a fault of the worker, not of the job.
+    async fn attempt(&self, worker: &mut Worker<'_>, job: &Job) -> anyhow::Result<Option<ExitStatus>> {
+        let (group, exit) = self.flags.start(job, &self.guard)?;
         let finished = CancellationToken::new();
         let wait = async {
             let _finish = finished.drop_guard_ref();
-            wait_for_exit(&group, exit, self.flags.timeout).await
+            wait_for_exit(group, exit, self.flags.timeout).await
         };
-        let (status, ()) = tokio::join!(wait, renew(worker, &job, &finished));
-        let status = status?;
-        drop(group);
+        let (status, ()) = tokio::join!(wait, renew(worker, job, &finished));
+        let status = status.inspect_err(|_| signal_group(group, Signal::KILL))?;
+        let has_failed =
+            |status: &ExitStatus| !status.success() && status.code() != Some(self.flags.reject_status.into());
+        if let Some(status) = status.filter(has_failed)
+            && (output::is_reader_gone() || output::is_closed(io::stderr()))
+        {
+            bail!("the command failed ({status}) while the worker's output is closed; restart the worker");
+        }
+        Ok(status)
+    }
+
+    async fn run_job(&self, worker: &mut Worker<'_>, job: Job) -> anyhow::Result<()> {
+        let status = match self.attempt(worker, &job).await {
+            Ok(status) => status,
+            Err(fault) => {
+                self.stop.cancel();
+                worker.give_back(std::slice::from_ref(&job)).await;
+                return Err(fault.context(format!("{} returns to the queue", name_of(&job))));
+            }
+        };
         let (acknowledgement, outcome) = match status.and_then(|status| status.code()) {
             Some(0) => (Acknowledgement::Accept, "accepted"),
             Some(code) if code == i32::from(self.flags.reject_status) => (Acknowledgement::Reject, "rejected"),
             _ => (Acknowledgement::Release, "released"),
         };
+        if acknowledgement != Acknowledgement::Accept {
+            worker.note_exit(&job, exit_of(status)).await;
+        }
         let cause = status.map_or("timed out".to_owned(), |status| status.to_string());
         let error = match worker.acknowledge(std::slice::from_ref(&job), acknowledgement).await {
             Err(error) if !error.is_transient() && error.kind != ErrorKind::Conflict => return Err(error.into()),
@@ -232,26 +273,29 @@ impl Run<'_> {
     }
 }
 
+fn exit_of(status: Option<ExitStatus>) -> JobExit {
+    match status.map(|status| (status.code(), status.signal())) {
+        Some((Some(code), _)) => JobExit::Status(code as u8),
+        Some((None, signal)) => JobExit::Signal(signal.unwrap_or(0) as u8),
+        None => JobExit::TimedOut,
+    }
+}
+
 /// Returns `None` if the command had to be ended.
-async fn wait_for_exit(
-    group: &ChildGroup,
-    mut exit: Exit,
-    limit: Option<Duration>,
-) -> anyhow::Result<Option<ExitStatus>> {
+async fn wait_for_exit(group: Pid, mut exit: Exit, limit: Option<Duration>) -> anyhow::Result<Option<ExitStatus>> {
     if let Ok(status) = timeout(limit.unwrap_or(Duration::MAX), &mut exit).await {
         return Ok(Some(status??));
     }
-    group.signal(Signal::TERM);
+    signal_group(group, Signal::TERM);
     let _ = timeout(KILL_DELAY, &mut exit).await;
     // The command's own children may have ignored SIGTERM too.
-    group.signal(Signal::KILL);
+    signal_group(group, Signal::KILL);
     Ok(None)
 }
 
-/// Renews a job's lock three times per duration. A request in flight is completed, so that the session stays intact.
+/// Renews a job's lock. A request in flight is completed, so that the session stays intact.
 async fn renew(worker: &mut Worker<'_>, job: &Job, finished: &CancellationToken) {
-    let interval = |worker: &Worker<'_>| (worker.lock_duration() / 3).max(MIN_RENEWAL_INTERVAL);
-    while finished.run_until_cancelled(sleep(interval(worker))).await.is_some() {
+    while finished.run_until_cancelled(sleep(renewal_interval(worker))).await.is_some() {
         let Err(error) = worker.acknowledge(std::slice::from_ref(job), Acknowledgement::Renew).await else { continue };
         let reason = escape(&error.to_string());
         report(format_args!(

@@ -9,6 +9,7 @@ use goatq_config::queue::headers::{
 };
 use goatq_partition::Partition;
 use goatq_protocol::record::{BatchBuilder, BatchOptions, BuildError, NewRecord, RecordHeader, RecordView, split};
+use goatq_rpc::queue_messages::EXIT_HEADER;
 
 use super::{Cause, DeadLetter};
 
@@ -80,8 +81,12 @@ impl LetterBatch {
     fn add(&mut self, record: Option<RecordView>) -> Result<(), BuildError> {
         let (letter, is_copy) = (self.letters[self.builder.record_count()], record.is_some());
         let (key, value) = record.as_ref().map_or((None, None), |it| (it.key.as_deref(), it.value.as_deref()));
-        let context = Vec::from_iter(self.context(letter).into_iter().chain(record.iter().flat_map(sqs_headers)));
-        let copied = record.iter().flat_map(RecordView::headers);
+        let exit =
+            letter.exit.map(|exit| RecordHeader { key: EXIT_HEADER.into(), value: Some(exit.to_string().into()) });
+        let context = self.context(letter).into_iter().chain(exit);
+        let context = Vec::from_iter(context.chain(record.iter().flat_map(sqs_headers)));
+        // The exit of an earlier queue's command is not this letter's.
+        let copied = record.iter().flat_map(RecordView::headers).filter(|(name, _)| *name != EXIT_HEADER.as_bytes());
         let copied = copied.filter(|(name, _)| context.iter().all(|own| own.key != name));
         let headers = copied.chain(context.iter().map(|own| (&own.key[..], own.value.as_deref())));
         let len = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);

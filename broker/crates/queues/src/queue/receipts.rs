@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use goatq_coordinator::share::error::ShareStateError;
+use goatq_rpc::queue_messages::JobExit;
 use tokio::time::{Instant, timeout_at};
 
 use super::{Acquisition, Queue};
@@ -59,6 +60,11 @@ impl Queue {
 
     pub fn first_received_ms(&self, offset: i64) -> Option<i64> {
         self.scheduler.lock().first_received_ms(offset)
+    }
+
+    /// Notes how the holder's command has ended, for the dead letter that its acknowledgement may cause.
+    pub fn note_exit(&self, offset: i64, holder: Holder, exit: JobExit) {
+        self.scheduler.lock().note_exit(offset, holder, exit);
     }
 
     /// Applies changes by offset and holder, and waits until they are persisted. They may take effect despite an error.

@@ -8,6 +8,7 @@ use goatq_config::queue::registry::NO_DELIVERY_LIMIT;
 use goatq_coordinator::runtime::machine::Now;
 use goatq_coordinator::share::runs::Run;
 use goatq_coordinator::share::state::DeliveryState;
+use goatq_rpc::queue_messages::JobExit;
 
 use super::Scheduler;
 use super::attempt::{Attempt, Holder, Phase, Terms};
@@ -177,6 +178,12 @@ impl Scheduler {
     pub(crate) fn holds(&self, holder: Holder, grant: &Grant) -> bool {
         let lock = self.locks.get(&grant.offset);
         lock.is_some_and(|lock| lock.holder == Some(holder) && lock.deliveries == grant.deliveries)
+    }
+
+    pub(crate) fn note_exit(&mut self, offset: i64, holder: Holder, exit: JobExit) {
+        if self.locks.get(&offset).is_some_and(|lock| lock.holder == Some(holder)) {
+            self.exits.insert(offset, exit);
+        }
     }
 
     /// Takes back records that were never sent. Their deliveries do not count.
@@ -372,6 +379,7 @@ impl Scheduler {
     }
 
     fn retry(&mut self, offset: i64, deliveries: i16, retry_ms: i64, is_suspect: bool, now: Now) {
+        self.exits.remove(&offset);
         self.ledger.set(offset, Attempt { deliveries, is_suspect, phase: Phase::Retry(retry_ms) });
         self.events.must_write = true;
         // During a rebuild, the scan may not have reached the record yet.

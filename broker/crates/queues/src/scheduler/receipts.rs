@@ -185,6 +185,7 @@ impl Scheduler {
         self.locks.clear();
         self.returns.clear();
         self.archiving.clear();
+        self.exits.clear();
         self.purge(end)
     }
 }

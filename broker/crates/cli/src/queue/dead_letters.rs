@@ -1,0 +1,46 @@
+//! `goatq queue dead-letters`.
+
+use std::process::ExitCode;
+
+use clap::Args;
+use goatq_admin::Admin;
+use goatq_admin::dead_letters::{DeadLetter, DeadLetterPage};
+
+use crate::connect::ClientArgs;
+use crate::table::{Table, optional};
+
+/// The most characters of a value in the table.
+const VALUE_WIDTH: usize = 40;
+
+#[derive(Debug, Args)]
+pub struct DeadLetters {
+    /// Name of the queue.
+    queue: String,
+    /// List those below this offset of the dead-letter topic [default: its end]
+    #[arg(long, value_name = "OFFSET")]
+    before: Option<i64>,
+}
+
+impl DeadLetters {
+    pub(super) async fn run(&self, admin: &Admin, args: &ClientArgs) -> anyhow::Result<ExitCode> {
+        let page = admin.dead_letters(&self.queue, self.before).await?;
+        args.finish(&page, || table(&page))
+    }
+}
+
+fn table(page: &DeadLetterPage) -> String {
+    let mut table = Table::new(&["PARTITION", "OFFSET", "DELIVERIES", "REDRIVEN", "REASON", "VALUE"]);
+    for DeadLetter { record, reason, deliveries, redriven } in &page.letters {
+        let value = record.value.as_deref().map(String::from_utf8_lossy);
+        table.row(&[
+            &record.partition,
+            &record.offset,
+            &optional(*deliveries),
+            &optional(redriven.map(|redriven| if redriven { "yes" } else { "no" })),
+            &optional(reason.as_ref()),
+            &optional(value.map(|value| value.chars().take(VALUE_WIDTH).collect::<String>())),
+        ]);
+    }
+    let older = page.older.map(|offset| format!("For older ones, pass --before {offset}.\n"));
+    table.or("No dead letters.") + &older.unwrap_or_default()
+}
