@@ -392,7 +392,7 @@ impl<D: Driver> DiskFile for OsFile<D> {
         };
         let page = rustix::param::page_size() as u64;
         let pages = last / page - offset / page + 1;
-        if !syscall::cachestat(self.file.as_fd(), offset, len).is_ok_and(|stat| stat.cached >= pages) {
+        if !self.file.cachestat(offset, len).is_ok_and(|stat| stat.cached >= pages) {
             return false;
         }
         // The count includes pages that are still being read. They arrive in order, so probing the last one is enough.
@@ -401,7 +401,7 @@ impl<D: Driver> DiskFile for OsFile<D> {
     }
 
     fn seems_cached(&self, offset: u64, len: u64) -> bool {
-        match syscall::cachestat(self.file.as_fd(), offset, 1) {
+        match self.file.cachestat(offset, 1) {
             Ok(_) => self.is_cached(offset, len),
             // A lookup may just have read both ends.
             Err(_) => self.read_cached(&mut Vec::new(), offset + len / 2, 1).is_ok_and(|read| read == 1),
@@ -409,7 +409,7 @@ impl<D: Driver> DiskFile for OsFile<D> {
     }
 
     fn may_be_dirty(&self, offset: u64, len: u64) -> bool {
-        !syscall::cachestat(self.file.as_fd(), offset, len).is_ok_and(|stat| stat.dirty == 0)
+        !self.file.cachestat(offset, len).is_ok_and(|stat| stat.dirty == 0)
     }
 
     fn no_read_ahead(&self) {

@@ -14,7 +14,7 @@ pub(super) use pages::Pages;
 #[cfg(not(target_os = "linux"))]
 pub use portable::give_huge_pages_on_request;
 #[cfg(not(target_os = "linux"))]
-pub(super) use portable::{append_cached, cachestat, write_back};
+pub(super) use portable::{append_cached, cachestat, is_on_overlayfs, write_back};
 
 /// The syscall number of `cachestat` (Linux 6.5). It is the same on all Rust targets that use the unified syscall
 /// table.
@@ -55,6 +55,13 @@ pub(super) fn cachestat(file: BorrowedFd<'_>, offset: u64, len: u64) -> io::Resu
     // descriptor stays open while it is borrowed.
     let result = unsafe { libc::syscall(CACHESTAT, file.as_raw_fd(), &raw const range, &raw mut stat, flags) };
     if result == 0 { Ok(stat) } else { Err(io::Error::last_os_error()) }
+}
+
+/// Returns whether a file is on overlayfs, as a container's files outside its volumes are.
+#[cfg(target_os = "linux")]
+pub(super) fn is_on_overlayfs(file: BorrowedFd<'_>) -> bool {
+    const OVERLAYFS_SUPER_MAGIC: rustix::fs::FsWord = 0x794c_7630;
+    rustix::fs::fstatfs(file).is_ok_and(|stat| stat.f_type == OVERLAYFS_SUPER_MAGIC)
 }
 
 /// Appends up to `len` bytes of a file to `buffer`, from the page cache only (`RWF_NOWAIT`). Returns the number of
@@ -125,8 +132,11 @@ mod tests {
             Ok(read) => assert_eq!(buffer, [b"before", &content[1_000..1_000 + read]].concat()),
             Err(error) => assert_eq!(error.raw_os_error(), Some(libc::EOPNOTSUPP)),
         }
-        if let Ok(stat) = cachestat(file.as_fd(), 0, 100_000) {
-            assert_eq!(stat.cached, 100_000_u64.div_ceil(rustix::param::page_size() as u64));
+        match cachestat(file.as_fd(), 0, 100_000) {
+            Ok(stat) if stat.cached == 0 => assert!(is_on_overlayfs(file.as_fd()), "only overlayfs hides its pages"),
+            Ok(stat) => assert_eq!(stat.cached, 100_000_u64.div_ceil(rustix::param::page_size() as u64)),
+            // A kernel before 6.5, or a container that forbids the call.
+            Err(error) => assert!(matches!(error.raw_os_error(), Some(libc::ENOSYS | libc::EPERM)), "{error}"),
         }
     }
 }

@@ -9,13 +9,15 @@ use std::{
     fs::File,
     io,
     ops::Deref,
-    os::fd::AsRawFd,
-    sync::{Arc, mpsc},
+    os::fd::{AsFd, AsRawFd},
+    sync::{Arc, OnceLock, mpsc},
     thread::{self, JoinHandle},
 };
 
 use parking_lot::Mutex;
 use rustix::fs::{Mode, OFlags};
+
+use crate::io::syscall::{self, Cachestat};
 
 /// Closes files on a background thread. Dropping it waits until all are closed. The descriptor limit bounds its queue.
 #[derive(Debug, Default)]
@@ -65,6 +67,7 @@ pub struct OpenFile {
     /// `Some` until dropped.
     file: Option<File>,
     closer: Arc<Closer>,
+    is_on_overlayfs: OnceLock<bool>,
 }
 
 impl OpenFile {
@@ -74,7 +77,16 @@ impl OpenFile {
     }
 
     pub(super) fn new(file: File, closer: &Arc<Closer>) -> Arc<OpenFile> {
-        Arc::new(OpenFile { file: Some(file), closer: closer.clone() })
+        Arc::new(OpenFile { file: Some(file), closer: closer.clone(), is_on_overlayfs: OnceLock::new() })
+    }
+
+    /// Returns page cache statistics for a range. Fails on overlayfs, where the kernel reports no pages at all.
+    pub(super) fn cachestat(&self, offset: u64, len: u64) -> io::Result<Cachestat> {
+        let stat = syscall::cachestat(self.as_fd(), offset, len)?;
+        if stat.cached == 0 && *self.is_on_overlayfs.get_or_init(|| syscall::is_on_overlayfs(self.as_fd())) {
+            return Err(io::ErrorKind::Unsupported.into());
+        }
+        Ok(stat)
     }
 
     /// Reopens the file read-only, as a new descriptor with its own flags.

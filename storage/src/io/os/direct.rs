@@ -1,13 +1,13 @@
 //! Direct I/O with `O_DIRECT`. On file systems without it, or with sectors above 4 KiB, writes are buffered and direct
 //! reads are rejected.
 
-use std::{fs::File, io, os::fd::AsFd, os::unix::fs::OpenOptionsExt, path::Path, sync::Arc, time::Duration};
+use std::{fs::File, io, os::unix::fs::OpenOptionsExt, path::Path, sync::Arc, time::Duration};
 
 use parking_lot::{Condvar, Mutex};
 use rustix::{fs::OFlags, io::Errno};
 
 use super::{DirectRead, DirectWrite, Driver, MAX_IO_BYTES, OpenFile, OsDisk, SyncKind, options, retry, sync_file};
-use crate::io::{AlignedBuffer, DirectFile, DirectMode, IoFuture, OpenMode, syscall};
+use crate::io::{AlignedBuffer, DirectFile, DirectMode, IoFuture, OpenMode};
 
 /// A write that takes longer than this is considered hung.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -125,7 +125,7 @@ impl<D: Driver> DirectFile for OsDirect<D> {
 /// Reopens a file for direct reads if the range is cold: most of it is uncached, and none of it is dirty. The kernel
 /// would write dirty pages back first, blocking appends to the file.
 pub(super) fn open_cold(file: &OpenFile, offset: u64, len: usize) -> io::Result<Arc<OpenFile>> {
-    let stat = syscall::cachestat(file.as_fd(), offset, (len as u64).max(1));
+    let stat = file.cachestat(offset, (len as u64).max(1));
     let pages = len / rustix::param::page_size();
     let is_cold = stat.is_ok_and(|stat| stat.dirty == 0 && stat.writeback == 0 && stat.cached <= pages as u64 / 2);
     if is_cold { file.reopen(DIRECT) } else { Err(io::ErrorKind::Unsupported.into()) }

@@ -101,15 +101,8 @@ fn thread_pool_runs_operations_and_stops_on_drop() {
 }
 
 #[test]
-fn io_uring_runs_operations_and_stops_on_drop() {
-    match UringDisk::open() {
-        Ok(disk) => suite(disk),
-        // Without io_uring the broker falls back to threads, which are always tested.
-        Err(error) => assert!(
-            [Errno::PERM, Errno::NOSYS].iter().any(|errno| error.raw_os_error() == Some(errno.raw_os_error())),
-            "unexpected io_uring setup error: {error}"
-        ),
-    }
+fn uring_disk_runs_operations_and_stops_on_drop() {
+    suite(UringDisk::open().expect("io_uring is not available; allow it, or use `-- --skip uring_disk`"));
 }
 
 #[test]

@@ -12,6 +12,11 @@ pub(in crate::io) fn cachestat(_file: BorrowedFd<'_>, _offset: u64, _len: u64) -
     Err(Errno::NOSYS.into())
 }
 
+/// Only Linux has overlayfs.
+pub(in crate::io) fn is_on_overlayfs(_file: BorrowedFd<'_>) -> bool {
+    false
+}
+
 /// The caller reads on a disk thread instead.
 pub(in crate::io) fn append_cached(
     _file: BorrowedFd<'_>,
