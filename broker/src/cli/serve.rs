@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::Context;
 use goatq_cli::signals;
 use goatq_config::listener::SecurityProtocol;
-use goatq_config::machine::Machine;
+use goatq_config::machine::{Machine, raise_open_files};
 use goatq_config::{LiveConfig, Settings};
 use goatq_net::Transport;
 use goatq_runtime::clock::SystemClock;
@@ -108,16 +108,6 @@ async fn serve(node: RunningNode, stop: &CancellationToken) -> ExitCode {
     }
     tracing::info!("stopped");
     if failure.is_none() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
-}
-
-/// Raises the open file limit to the hard limit, since both connections and segments need descriptors.
-fn raise_open_files() {
-    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-    let limit = getrlimit(Resource::Nofile);
-    if limit.current < limit.maximum {
-        // This fails only in unusual sandboxes, and the node still works with the lower limit.
-        let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, maximum: limit.maximum });
-    }
 }
 
 /// Returns the client flags needed for a listener's security protocol.

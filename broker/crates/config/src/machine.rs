@@ -2,6 +2,12 @@
 
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+/// The open file limit that macOS always grants.
+const MACOS_OPEN_MAX: u64 = 10_240;
 
 /// Host properties that some defaults depend on.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,7 +32,7 @@ impl Default for Machine {
 impl Machine {
     /// Detects the properties of the current host.
     pub fn detect() -> Self {
-        let open_files = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
+        let open_files = least_limit(getrlimit(Resource::Nofile).current, kernel_file_limit());
         let uname = rustix::system::uname();
         Self {
             cores: std::thread::available_parallelism().map_or(1, NonZeroUsize::get),
@@ -50,9 +56,39 @@ impl Machine {
     }
 }
 
+/// Raises the open file limit as far as the system allows, since both connections and segments need descriptors.
+pub fn raise_open_files() {
+    if let Some(limit) = raised(getrlimit(Resource::Nofile), kernel_file_limit()) {
+        // This fails only in unusual sandboxes, and the node still works with the lower limit.
+        let _ = setrlimit(Resource::Nofile, limit);
+    }
+}
+
+/// Returns `limit` with the highest usable soft limit, or `None` if that is no higher than the current one.
+fn raised(limit: Rlimit, kernel_limit: Option<u64>) -> Option<Rlimit> {
+    let highest = least_limit(limit.maximum, kernel_limit);
+    (limit.current? < highest.unwrap_or(u64::MAX)).then_some(Rlimit { current: highest, ..limit })
+}
+
+/// Returns the lower of two limits, where `None` is no limit.
+fn least_limit(first: Option<u64>, second: Option<u64>) -> Option<u64> {
+    first.into_iter().chain(second).min()
+}
+
+/// Returns how many files macOS lets a process open. Its hard limit is infinite by default, and does not tell.
+fn kernel_file_limit() -> Option<u64> {
+    cfg!(target_os = "macos").then(|| macos_sysctl("kern.maxfilesperproc").unwrap_or(MACOS_OPEN_MAX))
+}
+
+/// Reads a number from the kernel. It runs a program, because the C function has no safe wrapper.
+fn macos_sysctl(name: &str) -> Option<u64> {
+    let output = Command::new("/usr/sbin/sysctl").args(["-n", name]).output().ok()?;
+    str::from_utf8(&output.stdout).ok()?.trim().parse().ok()
+}
+
 /// Returns the minimum of the host's memory and all applicable cgroup limits.
 fn memory() -> Option<u64> {
-    least_memory("MemTotal:", read_number)
+    if cfg!(target_os = "macos") { macos_sysctl("hw.memsize") } else { least_memory("MemTotal:", read_number) }
 }
 
 /// Returns the minimum of one line of `/proc/meminfo` and of what `of_cgroup` finds for each limit file.
@@ -114,6 +150,22 @@ fn meminfo_bytes(meminfo: &str, label: &str) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn raises_the_file_limit_to_the_lower_of_the_hard_limit_and_the_kernels() {
+        for (current, maximum, kernel, expected) in [
+            (Some(1_024), Some(524_288), None, Some(524_288)),
+            (Some(1_024), Some(1_024), None, None),
+            // The defaults of macOS.
+            (Some(256), None, Some(61_440), Some(61_440)),
+            (Some(256), Some(4_096), Some(61_440), Some(4_096)),
+            (Some(100_000), None, Some(61_440), None),
+            (None, None, Some(61_440), None),
+        ] {
+            let expected = expected.map(|soft| Rlimit { current: Some(soft), maximum });
+            assert_eq!(raised(Rlimit { current, maximum }, kernel), expected);
+        }
+    }
 
     #[test]
     fn parses_total_memory_from_meminfo() {
