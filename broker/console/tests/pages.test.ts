@@ -370,7 +370,7 @@ test("the keyboard reaches search, links and dialogs", async () => {
   await tab.page.locator("dialog [name=name]:focus").waitFor();
   await keys("Escape");
   await tab.page.locator("button:focus", { hasText: "Create topic" }).waitFor();
-  await keys("/", ..."order", ...Array(7).fill("Tab"), "Enter");
+  await keys("/", ..."order", ...Array(8).fill("Tab"), "Enter");
   await tab.see(`"status":"paid"`);
   await tab.screenshot("messages");
   await tab.follow("Partitions");
