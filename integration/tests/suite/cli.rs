@@ -16,6 +16,7 @@ mod registry;
 mod released;
 mod safeguards;
 mod schemas;
+mod search;
 mod security;
 mod support;
 mod terminal;

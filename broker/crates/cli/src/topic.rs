@@ -8,6 +8,7 @@ mod encode;
 pub(crate) mod format;
 mod json_input;
 pub(crate) mod lines;
+mod matching;
 pub(crate) mod produce;
 mod sources;
 mod undelete;

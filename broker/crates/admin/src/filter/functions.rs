@@ -14,8 +14,9 @@ use serde_json_path::functions::{LogicalType, ValueType};
 use super::invalid;
 use crate::Result;
 
-/// Limits a compiled pattern, and its cache.
-const MAX_PATTERN_BYTES: usize = 1 << 20;
+/// Limits a compiled pattern. A class such as `\w` takes about 50 KB for each repetition.
+const MAX_PATTERN_BYTES: usize = 4 << 20;
+const MAX_CACHE_BYTES: usize = 1 << 20;
 /// The work that patterns may do on one record. At worst, a pattern takes a step per byte and position.
 const MAX_STEPS: usize = 32 << 20;
 
@@ -35,8 +36,9 @@ impl Pattern {
             error => error.to_string(),
         })?;
         let mut builder = RegexBuilder::new(&if is_whole { format!("^(?:{source})$") } else { source.clone() });
-        let built = builder.size_limit(MAX_PATTERN_BYTES).dfa_size_limit(MAX_PATTERN_BYTES).build();
-        Ok(Self { regex: built.map_err(|error| error.to_string())?, positions: positions(&syntax), source, is_whole })
+        let built = builder.size_limit(MAX_PATTERN_BYTES).dfa_size_limit(MAX_CACHE_BYTES).build();
+        let regex = built.map_err(|error| error.to_string().trim_end_matches('.').to_owned())?;
+        Ok(Self { regex, positions: positions(&syntax), source, is_whole })
     }
 }
 

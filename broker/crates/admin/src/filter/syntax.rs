@@ -21,7 +21,7 @@ const EXAMPLE: &str = "@.value.customer.name == 'Müller' && @.headers.source ==
 /// The query selects the record from an array that holds only the record.
 const PREFIX: &str = "$[?";
 /// The parser's time doubles with each level of brackets.
-const MAX_NESTING: usize = 8;
+const MAX_NESTING: usize = 6;
 const MAX_PATTERNS: usize = 8;
 
 /// Two paths or numbers with an operator between them.

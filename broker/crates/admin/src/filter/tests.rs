@@ -58,7 +58,7 @@ fn expressions_select_by_key_header_and_field() {
         ("@..[?@ == 'Müller'] && !@.value.absent", true),
         ("$.value.customer.name == 'Müller' && $.key == 123", true),
         ("$[?(@['value'].customer.name == 'Müller')]", true),
-        (r"search(@.value.customer.name, '(?i)^mü') && match(@.key, '\\d+')", true),
+        (r"search(@.value.customer.name, '(?i)^mü') && match(@.key, '\\w{3,20}')", true),
         ("search(@.key, '2') && match(@.key, '2')", false),
         (r#"match(@.value.items[1].sku, 'it\'s "B"')"#, true),
         ("@.key == '$, ..[-1] .. @.x == 1'", false),
@@ -92,7 +92,7 @@ fn a_bad_expression_gets_its_cause_and_an_example() {
         ("@.value[*,*][*,*]", "a comma"),
         ("@..[?@..a]", "only one `..`"),
         ("@.value[?$..a]", "cannot use $"),
-        (format!("{}@.key{}", "(".repeat(400), ")".repeat(400)).as_str(), "more than 8 brackets"),
+        (format!("{}@.key{}", "(".repeat(400), ")".repeat(400)).as_str(), "more than 6 brackets"),
         ("search(@.key, @.value)", "must be a string"),
         ("search(@.key, '(')", "unclosed group"),
         (r"search(@.key, '\d')", "for a backslash"),
@@ -126,6 +126,6 @@ fn a_record_beyond_the_limits_is_unchecked() {
 
 #[test]
 fn the_deepest_expression_reads_the_deepest_record() {
-    let expression = format!("@..*{}{}", "[?@.*".repeat(8), "]".repeat(8));
+    let expression = format!("@..*{}{}", "[?@.*".repeat(6), "]".repeat(6));
     assert_eq!(judge("", &expression, &record("k", "[".repeat(100) + &"]".repeat(100))), Verdict::Match);
 }

@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::decode::Decoding;
 use super::format::Format;
+use super::matching::{FilterArgs, Matching};
 use super::sources::{Selection, Sources};
 use crate::connect::ClientArgs;
 use crate::output::spool::{Spool, stopped};
@@ -45,7 +46,9 @@ pub struct Consume {
     /// Comma-separated partitions [default: all]
     #[arg(long, short, alias = "partition", value_name = "N", value_delimiter = ',')]
     partitions: Vec<i32>,
-    /// Stop after this many records.
+    #[command(flatten)]
+    filter: FilterArgs,
+    /// Stop after printing this many records.
     #[arg(long, short = 'n', aliases = ["num", "max-messages"], value_name = "N")]
     count: Option<usize>,
     /// Stop at the end of the topic instead of waiting for new records.
@@ -77,6 +80,9 @@ struct Printer<'a> {
     json: bool,
     /// By topic.
     decodings: BTreeMap<String, Decoding<'a>>,
+    matching: Matching<'a>,
+    /// Whether the filter has selected each record of the fetch, as far as the printing has come.
+    selected: Vec<bool>,
     may_hint: bool,
     spool: Spool,
 }
@@ -106,6 +112,7 @@ impl Consume {
             group: self.group.as_deref(),
             joins: self.join,
         };
+        let matching = Matching::new(admin, &self.filter)?;
         let mut sources = Sources::open(admin, selection).await?;
         let may_hint = self.decode.is_none() && io::stdout().is_terminal() && io::stderr().is_terminal();
         let mut printer = Printer {
@@ -113,6 +120,8 @@ impl Consume {
             admin,
             json: args.json,
             decodings: BTreeMap::new(),
+            matching,
+            selected: Vec::new(),
             may_hint,
             spool: Spool::default(),
         };
@@ -120,6 +129,7 @@ impl Consume {
         sources.close().await;
         printer.spool.finish(&stop).await;
         result?;
+        printer.matching.finish()?;
         printer.decodings.values().try_for_each(Decoding::finish)?;
         Ok(ExitCode::SUCCESS)
     }
@@ -136,14 +146,16 @@ impl Consume {
             // An idle topic must not delay the others, so only a single topic waits at the broker.
             let wait = if topics.len() == 1 && !sources.stops_at_end() { FETCH_WAIT } else { Duration::ZERO };
             for topic in &topics {
-                let limits = FetchLimits { max_records: limit - printed, max_bytes: usize::MAX, wait };
+                let wanted = limit - printed;
+                let max_records = if printer.matching.selects_all() { wanted } else { usize::MAX };
+                let limits = FetchLimits { max_records, max_bytes: usize::MAX, wait };
                 let records = sources.fetch(topic, limits).await?;
-                let Some(done) = printer.deliver(sources, topic, &records, stop).await? else { return Ok(()) };
+                let Some(done) = printer.deliver(sources, topic, &records, wanted, stop).await? else { return Ok(()) };
                 is_idle &= records.is_empty();
-                printed += done;
+                printed += printer.selected.iter().take(done).filter(|is_selected| **is_selected).count();
                 sources.put_back(topic, &records[done..]);
                 sources.commit(topic).await?;
-                if printed == limit || stop.is_cancelled() {
+                if printed == limit || stop.is_cancelled() || output::is_reader_gone() {
                     return Ok(());
                 }
             }
@@ -170,11 +182,12 @@ impl Printer<'_> {
         sources: &mut Sources<'_>,
         topic: &str,
         records: &[ConsumedRecord],
+        wanted: usize,
         stop: &CancellationToken,
     ) -> anyhow::Result<Option<usize>> {
         self.spool.begin_batch();
         let printed = async {
-            let (mut print, mut stopped) = (pin!(self.print(topic, records)), pin!(stopped(stop)));
+            let (mut print, mut stopped) = (pin!(self.print(topic, records, wanted)), pin!(stopped(stop)));
             loop {
                 tokio::select! {
                     biased;
@@ -190,15 +203,15 @@ impl Printer<'_> {
         let printed = printed.await;
         self.spool.interrupt().await;
         Ok(match printed? {
-            Printed::All => Some(records.len()),
+            Printed::All => Some(self.selected.len()),
             Printed::Closed => None,
             Printed::Reassigned => (!output::is_reader_gone()).then(|| self.spool.written()),
             Printed::Stopped => Some(self.spool.taken()),
         })
     }
 
-    /// Returns false if standard output is closed.
-    async fn print(&mut self, topic: &str, records: &[ConsumedRecord]) -> anyhow::Result<bool> {
+    /// Prints the first `wanted` records that the filter selects. Returns false if standard output is closed.
+    async fn print(&mut self, topic: &str, records: &[ConsumedRecord], mut wanted: usize) -> anyhow::Result<bool> {
         let Consume { format, decode, topics, regex, .. } = self.command;
         if self.may_hint && records.iter().any(|record| Part::Value.framed(record).is_some()) {
             eprintln!("These values seem to have schemas. Pass --decode to see them as JSON.");
@@ -208,7 +221,19 @@ impl Printer<'_> {
         let decoding = self.decodings.entry(topic.to_owned()).or_insert_with(new);
         let (spool, terminal) = (&mut self.spool, io::stdout().is_terminal());
         decoding.forget_failures();
+        self.matching.forget_failures(topic);
+        self.selected.clear();
         for record in records {
+            if wanted == 0 {
+                break;
+            }
+            let is_selected = self.matching.selects(topic, record).await?;
+            self.selected.push(is_selected);
+            if !is_selected {
+                spool.end_record();
+                continue;
+            }
+            wanted -= 1;
             let decoded = decoding.decode(record).await?;
             if self.json {
                 decoded.write_json(record, (*regex || topics.len() > 1).then_some(topic), &mut spool.buffer)?;
