@@ -23,8 +23,8 @@ pub mod crash_image;
 pub mod faults;
 pub mod ledger;
 pub mod node;
-pub mod peer;
 pub mod privileged;
 pub mod workload;
 
+pub use goatq_launcher::peer;
 pub use goatq_traffic as traffic;

@@ -1,14 +1,13 @@
 //! A server under test and blocking connections to it.
 
 use std::collections::BTreeMap;
-use std::io::{self, ErrorKind, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
+use goatq_launcher::peer::Peer;
 use goatq_protocol::ApiKey;
-use goatq_protocol::client::response_length;
 use goatq_protocol::header::{RequestHeader, decode_response_header};
 use goatq_protocol::message::{ApiVersionsRequest, SaslAuthenticateRequest, SaslHandshakeRequest};
 use goatq_protocol::wire::{Request, VersionRange, Versioned, Writer};
@@ -17,7 +16,6 @@ use goatq_protocol::wire::{Request, VersionRange, Versioned, Writer};
 pub const PASSWORD: &str = "secret";
 /// How long a server may take to respond, or to reach a state that is polled for.
 const TIMEOUT: Duration = Duration::from_secs(30);
-const MAX_RESPONSE_BYTES: usize = 128 << 20;
 
 /// Calls `is_done` with backoff until it returns true. Fails after 30 seconds.
 pub fn poll(what: &str, is_done: impl FnMut() -> Result<bool>) -> Result<()> {
@@ -59,11 +57,9 @@ impl Server {
     /// Opens a connection that has not authenticated.
     pub fn connect(&self) -> Result<Connection> {
         let Self { name, address, .. } = self;
-        let stream = TcpStream::connect(address).with_context(|| format!("cannot connect to {name} at {address}"))?;
-        stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(TIMEOUT))?;
-        stream.set_write_timeout(Some(TIMEOUT))?;
-        Ok(Connection { server: name, stream, sent: Vec::new() })
+        let peer = Peer::connect_with_timeout(*address, TIMEOUT);
+        let peer = peer.with_context(|| format!("cannot connect to {name} at {address}"))?;
+        Ok(Connection { server: name, peer, sent: Vec::new() })
     }
 
     /// Opens a connection as the super user.
@@ -75,11 +71,11 @@ impl Server {
     }
 }
 
-/// A connection to one server. It neither translates ids nor compares responses.
+/// A [`Peer`] that records what it sends. It neither translates ids nor compares responses.
 #[derive(Debug)]
 pub struct Connection {
     server: &'static str,
-    stream: TcpStream,
+    peer: Peer,
     /// The API and version of each request so far. The index is the correlation id.
     pub(crate) sent: Vec<(ApiKey, i16)>,
 }
@@ -98,27 +94,14 @@ impl Connection {
 
     /// Writes `payload` with a length prefix. If the server has closed the connection, the next read reports it.
     pub fn write_frame(&mut self, payload: &[u8]) -> Result<()> {
-        match self.stream.write_all(&[&u32::try_from(payload.len())?.to_be_bytes(), payload].concat()) {
-            Err(error) if is_disconnect(&error) => Ok(()),
-            result => result.with_context(|| format!("cannot write to {}", self.server)),
-        }
+        let frame = [&u32::try_from(payload.len())?.to_be_bytes(), payload].concat();
+        self.peer.write(&frame).with_context(|| format!("cannot write to {}", self.server))
     }
 
     /// Reads a length-prefixed frame, or returns `None` if the server closes the connection.
     pub fn read_frame(&mut self) -> Result<Option<Bytes>> {
-        let mut prefix = [0; 4];
-        match self.stream.read_exact(&mut prefix) {
-            Err(error) if is_disconnect(&error) => return Ok(None),
-            Err(error) if error.kind() == ErrorKind::WouldBlock => {
-                let request = self.sent.last().map_or("a frame", |(api, _)| api.name());
-                bail!("{} did not respond to {request} within {TIMEOUT:?}", self.server);
-            }
-            result => result.with_context(|| format!("cannot read from {}", self.server))?,
-        }
-        let length = response_length(prefix, MAX_RESPONSE_BYTES).context(self.server)?;
-        let mut frame = vec![0; length];
-        self.stream.read_exact(&mut frame).with_context(|| format!("{} sent a partial response", self.server))?;
-        Ok(Some(frame.into()))
+        let request = self.sent.last().map_or("a frame", |(api, _)| api.name());
+        self.peer.receive().with_context(|| format!("{} did not respond to {request}", self.server))
     }
 
     pub(crate) fn write_request(&mut self, api_key: ApiKey, api_version: i16, body: &[u8]) -> Result<()> {
@@ -144,8 +127,4 @@ impl Connection {
         ensure!(response.error_code == 0, "authentication with {} failed: {:?}", self.server, response.error_message);
         Ok(String::from_utf8(response.auth_bytes.into())?)
     }
-}
-
-fn is_disconnect(error: &io::Error) -> bool {
-    matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe)
 }

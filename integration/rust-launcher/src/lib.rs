@@ -1,10 +1,12 @@
-//! Starts the real nodes of every Rust test.
+//! Starts the real nodes of every Rust test, and connects to them.
 //!
 //! [`binary`] finds the `goatq` program, [`command`] configures it, and a [`Process`] runs it until it is dropped.
+//! A [`peer::Peer`] sends it requests.
 
 #![allow(clippy::disallowed_methods, reason = "a harness of real processes reads files and waits in real time")]
 
 mod binary;
+pub mod peer;
 mod ports;
 mod process;
 

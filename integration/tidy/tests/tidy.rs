@@ -40,7 +40,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("controller", &["goatq-protocol", "goatq-storage"]),
     ("integration", &["goatq-protocol", "goatq-security", "goatq-controller", "goatq-launcher", "goatq-traffic"]),
     ("integration/differential", &["goatq-protocol", "goatq-launcher"]),
-    ("integration/rust-launcher", &[]),
+    ("integration/rust-launcher", &["goatq-protocol"]),
     (
         "integration/sim",
         &["goatq-protocol", "goatq-storage", "goatq-controller", "goatq-broker", "goatq-runtime", "goatq-traffic"],

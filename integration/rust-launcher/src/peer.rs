@@ -28,11 +28,7 @@ impl Peer {
     /// # Errors
     /// Fails if it cannot connect.
     pub fn connect(address: SocketAddr) -> std::io::Result<Self> {
-        let stream = TcpStream::connect(address)?;
-        stream.set_read_timeout(Some(IO_TIMEOUT))?;
-        stream.set_write_timeout(Some(IO_TIMEOUT))?;
-        stream.set_nodelay(true)?;
-        Ok(Self { stream })
+        Self::connect_with_timeout(address, IO_TIMEOUT)
     }
 
     /// Opens a connection with a timeout on connecting, reads and writes.
@@ -136,5 +132,13 @@ impl Peer {
     pub fn request<R: Request>(&mut self, request: &R, version: i16) -> anyhow::Result<Option<R::Response>> {
         self.send(CORRELATION_ID, request, version)?;
         self.read_response(CORRELATION_ID, version)
+    }
+
+    /// Sends a request and returns its response.
+    ///
+    /// # Errors
+    /// Fails like [`Peer::request`], and if the connection closes.
+    pub fn call<R: Request>(&mut self, request: &R, version: i16) -> anyhow::Result<R::Response> {
+        self.request(request, version)?.with_context(|| format!("the server disconnected on {}", R::KEY))
     }
 }
