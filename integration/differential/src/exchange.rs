@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use goatq_protocol::wire::{Request, Versioned};
 use goatq_protocol::{ApiKey, ErrorCode};
@@ -63,6 +63,7 @@ impl Sequence<'_> {
             until: None,
             normalize: None,
             eventually: false,
+            expected: None,
         }
     }
 }
@@ -79,6 +80,7 @@ pub struct Exchange<'s, R: Request> {
     until: Option<Condition<'s, R::Response>>,
     normalize: Option<Normalizer<'s, R::Response>>,
     eventually: bool,
+    expected: Option<ErrorCode>,
 }
 
 impl<'s, R: Request> Exchange<'s, R> {
@@ -86,6 +88,12 @@ impl<'s, R: Request> Exchange<'s, R> {
     pub fn case(mut self, case: &'static str, applies: bool) -> Self {
         self.cases.extend(applies.then_some(case));
         self
+    }
+
+    /// Fails the scenario unless this is the first error in Kafka's response. A script so proves that it reached its
+    /// case.
+    pub fn expecting(self, error: ErrorCode) -> Self {
+        Self { expected: Some(error), ..self }
     }
 
     /// Sets the errors on which the request is sent again, only to the server that returned one. The default is
@@ -242,6 +250,16 @@ impl<'s, R: Request> Exchange<'s, R> {
         }
         if diverged && !self.is_read_only()? {
             bail!(Diverged);
+        }
+        if let Some(expected) = self.expected {
+            let first = codes.iter().copied().find(|&code| code != 0).unwrap_or(0);
+            ensure!(
+                responses[0].is_some() && first == expected.code(),
+                "expected {} for {}\n{}",
+                expected.name(),
+                self.describe_request(),
+                describe_responses(&responses),
+            );
         }
         if METADATA_WRITES.contains(&R::KEY) && codes.contains(&0) && !self.is_read_only()? {
             sequence.await_metadata()?;

@@ -3,6 +3,7 @@
 mod idempotence;
 mod inspect;
 mod producer;
+mod scripts;
 
 use std::time::UNIX_EPOCH;
 
@@ -15,9 +16,11 @@ use crate::{ADMIN, Client, Operation, Permission, Sequence, Topic};
 use producer::{Producer, Protocol};
 
 pub(super) const SCENARIOS: &[Scenario] = &[
+    ("transactions/fencing", scripts::fencing),
     ("transactions/idempotence", idempotence::run),
     ("transactions/lifecycle", lifecycle),
     ("transactions/permissions", permissions),
+    ("transactions/timeouts", scripts::timeouts),
 ];
 
 const PARTITIONS: i32 = 2;

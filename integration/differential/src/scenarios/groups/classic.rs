@@ -14,10 +14,9 @@ use goatq_protocol::message::{
 };
 
 use super::fixture::{Fixture, Identity};
+use super::script::LONG_MS;
+use super::timeouts::SHORT_MS;
 use crate::{ADMIN, Client, Sequence};
-
-/// No session or rebalance times out during a sequence.
-const TIMEOUT_MS: i32 = 300_000;
 
 struct Group<'a> {
     fixture: Fixture<'a>,
@@ -59,8 +58,8 @@ impl Fixture<'_> {
         let protocol = |name: &&str| JoinGroupRequestProtocol { name: (*name).into(), metadata: metadata.clone() };
         Ok(JoinGroupRequest {
             group_id: self.group.clone(),
-            session_timeout_ms: TIMEOUT_MS,
-            rebalance_timeout_ms: TIMEOUT_MS,
+            session_timeout_ms: LONG_MS,
+            rebalance_timeout_ms: LONG_MS,
             protocol_type: protocol_type.into(),
             protocols: ["range", "sticky"][..self.seq.range(1..=2)].iter().map(protocol).collect(),
             reason: self.seq.chance(50).then(|| "test".into()),
@@ -225,7 +224,7 @@ impl Group<'_> {
         }
         match seq.range(0..if self.members.is_empty() { 5 } else { 7 }) {
             0 => request.group_id = "".into(),
-            1 => request.session_timeout_ms = seq.pick(&[-1, 0, 5999, 1_800_001]),
+            1 => request.session_timeout_ms = seq.pick(&[-1, 0, SHORT_MS - 1, 1_800_001]),
             2 => request.member_id = "stranger".into(),
             3 => request.protocols.clear(),
             4 => request.protocol_type = "".into(),
