@@ -1,66 +1,43 @@
-//! Compares the group APIs, version by version, with transcripts of Kafka 4.3.1:
-//!
-//! - `testdata/groups-kafka-4.3.1.txt`: classic groups.
-//! - `testdata/groups-lapses-kafka-4.3.1.txt`: members that time out.
-//! - `testdata/groups-consumers-kafka-4.3.1.txt`: consumer groups (KIP-848).
-//! - `testdata/groups-mixed-kafka-4.3.1.txt`: migration between the two protocols.
-//!
-//! Each line has a request's label, the versions that gave the same response, and that response.
-//! `GOATQ_ORACLE=host:port cargo test -p goatq-integration --test suite groups::NAME` runs a test against another
-//! broker and rewrites its transcript. That broker needs `group.initial.rebalance.delay.ms=0` and
-//! `group.consumer.assignment.interval.ms=0`, and must be fresh each time.
+//! Groups on a real node. The differential test compares their APIs with Kafka's.
 
 mod authorization;
-mod consumers;
-mod lapses;
-mod mixed;
-mod requests;
+mod ids;
 mod scale;
 mod scheduling;
 pub(crate) mod shares;
-mod show;
-mod walk;
-mod wire;
 
-use std::path::Path;
-
+use goatq_integration::cluster::{create_topic, wait_until};
 use goatq_integration::node::Node;
+use goatq_integration::peer::Peer;
+use goatq_protocol::message::join_group::JoinGroupRequestProtocol;
+use goatq_protocol::message::{DescribeGroupsRequest, FindCoordinatorRequest, JoinGroupRequest};
 
-#[test]
-fn classic_groups_match_kafka() {
-    compare("testdata/groups-kafka-4.3.1.txt", walk::walk);
+/// A topic with two partitions.
+const TOPIC: &str = "orders";
+const GROUP: &str = "g";
+
+/// Starts a node with [`TOPIC`], and connects to it once its group coordinator has loaded.
+fn start(setting: &str) -> (Node, Peer) {
+    let node = Node::start(&["offsets.topic.num.partitions=1", setting]).unwrap();
+    assert_eq!(create_topic(&node, TOPIC, 2, 1).unwrap().0, 0);
+    let mut peer = Peer::connect(node.address()).unwrap();
+    let find = FindCoordinatorRequest { key: GROUP.into(), ..Default::default() };
+    let describe = DescribeGroupsRequest { groups: vec![GROUP.into()], ..Default::default() };
+    wait_until("the group coordinator has loaded", || {
+        let errors = [peer.call(&find, 2)?.error_code, peer.call(&describe, 5)?.groups[0].error_code];
+        Ok((errors == [0, 0]).then_some(()))
+    })
+    .unwrap();
+    (node, peer)
 }
 
-#[test]
-fn member_timeouts_match_kafka() {
-    compare("testdata/groups-lapses-kafka-4.3.1.txt", lapses::walk);
-}
-
-#[test]
-fn consumer_groups_match_kafka() {
-    compare("testdata/groups-consumers-kafka-4.3.1.txt", consumers::walk);
-}
-
-#[test]
-fn protocol_migration_matches_kafka() {
-    compare("testdata/groups-mixed-kafka-4.3.1.txt", mixed::walk);
-}
-
-fn compare(golden: &str, walk: fn(&str) -> String) {
-    let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join(golden);
-    if let Ok(oracle) = std::env::var("GOATQ_ORACLE") {
-        std::fs::write(golden, walk(&oracle)).unwrap();
-        return;
+fn classic_join() -> JoinGroupRequest {
+    JoinGroupRequest {
+        group_id: GROUP.into(),
+        session_timeout_ms: 30_000,
+        rebalance_timeout_ms: 30_000,
+        protocol_type: "consumer".into(),
+        protocols: vec![JoinGroupRequestProtocol { name: "range".into(), ..Default::default() }],
+        ..Default::default()
     }
-    let node = Node::start(&["group.initial.rebalance.delay.ms=0", "group.consumer.assignment.interval.ms=0"]).unwrap();
-    let (kafka, ours) = (std::fs::read_to_string(golden).unwrap(), walk(&node.bootstrap()));
-    let differences: Vec<_> = diff(&kafka, &ours).collect();
-    assert!(differences.is_empty(), "responses differ from Kafka's:\n{}", differences.join("\n"));
-}
-
-/// Returns the lines found only in `one`, prefixed with `-`, and only in `other`, prefixed with `+`.
-fn diff(one: &str, other: &str) -> impl Iterator<Item = String> {
-    let missing = one.lines().filter(|line| !other.lines().any(|found| found == *line)).map(|line| format!("-{line}"));
-    let added = other.lines().filter(|line| !one.lines().any(|found| found == *line)).map(|line| format!("+{line}"));
-    missing.chain(added).collect::<Vec<_>>().into_iter()
 }

@@ -18,13 +18,12 @@ use goatq_protocol::wire::Message;
 use goatq_protocol::{ErrorCode, Uuid};
 
 use super::shares::{GROUP, SMALL_INTERNAL_TOPICS, create_queue, rewind};
-use super::wire::Connection;
 
 const TOPIC_RESOURCE: i8 = 2;
 const GROUP_RESOURCE: i8 = 3;
 
 /// Starts a node and connects as a user who may read every group and no topic.
-fn start() -> (Node, Connection) {
+fn start() -> (Node, Peer) {
     let address = format!("127.0.0.1:{}", free_port().unwrap());
     let security = [
         "sasl.enabled.mechanisms=PLAIN",
@@ -36,9 +35,9 @@ fn start() -> (Node, Connection) {
     let settings = [&security[..], &SMALL_INTERNAL_TOPICS].concat();
     let node = Node::start_with_listener(Some(&format!("SASL_PLAINTEXT://{address}")), &settings).unwrap();
     allow_read(&node, GROUP_RESOURCE, "*");
-    let mut ada = Connection::open(&address);
-    ada.request(1, &SaslHandshakeRequest { mechanism: "PLAIN".into() });
-    assert_eq!(ada.request(2, &SaslAuthenticateRequest { auth_bytes: "\0ada\0secret".into() }).error_code, 0);
+    let mut ada = Peer::connect(address.parse().unwrap()).unwrap();
+    ada.call(&SaslHandshakeRequest { mechanism: "PLAIN".into() }, 1).unwrap();
+    assert_eq!(ada.call(&SaslAuthenticateRequest { auth_bytes: "\0ada\0secret".into() }, 2).unwrap().error_code, 0);
     (node, ada)
 }
 
@@ -69,12 +68,12 @@ fn consumer_groups_hide_unauthorized_topics() {
         topic_partitions: Some(Vec::new()),
         ..Default::default()
     };
-    let assigned = ada.request(1, &join("ada")).assignment.unwrap().topic_partitions;
+    let assigned = ada.call(&join("ada"), 1).unwrap().assignment.unwrap().topic_partitions;
     assert_eq!(assigned.iter().map(|topic| topic.topic_id).collect::<Vec<_>>(), [mine]);
 
     let mut describe = || {
         let request = ConsumerGroupDescribeRequest { group_ids: vec!["readers".into()], ..Default::default() };
-        let group = ada.request(1, &request).groups.remove(0);
+        let group = ada.call(&request, 1).unwrap().groups.remove(0);
         (group.error_code, group.members.len())
     };
     assert_eq!(describe(), (0, 1));
@@ -89,12 +88,12 @@ fn share_groups_hide_unauthorized_topics() {
     let (node, mut ada) = start();
     create_queue(&node, "hidden");
     let denied = ErrorCode::TopicAuthorizationFailed.code();
-    let altered = ada.request(0, &rewind("hidden")).responses.remove(0);
+    let altered = ada.call(&rewind("hidden"), 0).unwrap().responses.remove(0);
     assert_eq!((altered.topic_id, altered.partitions[0].error_code), (Uuid::ZERO, denied));
 
     let mut offsets = |topics| {
         let groups = vec![ShareOffsetsGroup { group_id: GROUP.into(), topics }];
-        ada.request(1, &DescribeShareGroupOffsetsRequest { groups }).groups.remove(0).topics
+        ada.call(&DescribeShareGroupOffsetsRequest { groups }, 1).unwrap().groups.remove(0).topics
     };
     assert_eq!(offsets(None), []);
     let described = offsets(Some(vec![ShareOffsetsTopic { topic_name: "hidden".into(), partitions: vec![0] }]));
@@ -108,7 +107,7 @@ fn share_groups_hide_unauthorized_topics() {
     };
     assert_eq!(send_request(&node, &join, 1).unwrap().error_code, 0);
     let groups =
-        ada.request(1, &ShareGroupDescribeRequest { group_ids: vec![GROUP.into()], ..Default::default() }).groups;
+        ada.call(&ShareGroupDescribeRequest { group_ids: vec![GROUP.into()], ..Default::default() }, 1).unwrap().groups;
     assert_eq!((groups[0].error_code, groups[0].members.len()), (denied, 0));
 }
 
@@ -133,9 +132,9 @@ fn streams_groups_act_with_the_permissions_of_the_client() {
     };
     let denied = ErrorCode::TopicAuthorizationFailed.code();
     allow_read(&node, TOPIC_RESOURCE, "input");
-    assert_eq!(ada.request(1, &join).error_code, denied);
+    assert_eq!(ada.call(&join, 1).unwrap().error_code, denied);
     allow_read(&node, TOPIC_RESOURCE, "store");
-    let joined = ada.request(1, &join);
+    let joined = ada.call(&join, 1).unwrap();
     assert!(format!("{:?}", joined.status).contains("store (needs the Create permission)"), "{joined:?}");
     assert!(joined.topology_description_required);
 
@@ -143,11 +142,11 @@ fn streams_groups_act_with_the_permissions_of_the_client() {
     let mut update = StreamsGroupTopologyDescriptionUpdateRequest { group_id, member_id, ..Default::default() };
     let nodes = vec![TopologyDescriptionNode { sink_topic: Some("output".into()), ..Default::default() }];
     update.topology_description.subtopologies.push(TopologyDescriptionSubtopology { nodes, ..Default::default() });
-    assert_eq!(ada.request(0, &update).error_code, 0);
+    assert_eq!(ada.call(&update, 0).unwrap().error_code, 0);
     let mut describe = |include_topology_description| {
         let group_ids = vec!["app".into()];
         let request = StreamsGroupDescribeRequest { group_ids, include_topology_description, ..Default::default() };
-        let group = ada.request(1, &request).groups.remove(0);
+        let group = ada.call(&request, 1).unwrap().groups.remove(0);
         (group.error_code, group.topology_description)
     };
     assert_eq!([describe(false), describe(true)], [(0, None), (denied, None)]);
@@ -175,7 +174,10 @@ struct QueueStateResponse {
 #[test]
 fn only_nodes_reach_queue_state() {
     let (node, mut ada) = start();
-    assert_eq!(ada.request(10_005, &QueueStateRequest {}).error_code, ErrorCode::ClusterAuthorizationFailed.code());
+    assert_eq!(
+        ada.call(&QueueStateRequest {}, 10_005).unwrap().error_code,
+        ErrorCode::ClusterAuthorizationFailed.code()
+    );
     let malformed = Peer::connect(node.address()).unwrap().request(&QueueStateRequest {}, 10_005);
     assert_eq!(malformed.unwrap(), None);
 }

@@ -3,15 +3,16 @@
 use std::net::SocketAddr;
 
 use goatq_controller::image::{AclOperation, ResourceType};
-use goatq_integration::cluster::{send_request, wait_until};
+use goatq_integration::cluster::{create_topic, send_request, wait_until};
 use goatq_integration::node::{Node, free_port};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::create_acls::AclCreation;
 use goatq_protocol::message::write_txn_markers::{WritableTxnMarker, WritableTxnMarkerTopic};
-use goatq_protocol::message::{AddPartitionsToTxnRequest, CreateAclsRequest, ProduceRequest, WriteTxnMarkersRequest};
+use goatq_protocol::message::{
+    AddPartitionsToTxnRequest, CreateAclsRequest, FindCoordinatorRequest, ProduceRequest, WriteTxnMarkersRequest,
+};
 
-use super::producer::{GROUP, Producer, TOPIC};
-use super::walk::{end_offsets, prepare};
+use super::producer::{GROUP, Producer, TOPIC, end_offsets};
 
 const ID_DENIED: &str = "TRANSACTIONAL_ID_AUTHORIZATION_FAILED";
 
@@ -27,7 +28,12 @@ fn start() -> (Node, Producer, Producer) {
         "offsets.topic.num.partitions=1",
     ];
     let node = Node::start_with_listener(Some(&format!("SASL_PLAINTEXT://{address}")), &settings).unwrap();
-    prepare(node.address());
+    assert_eq!(create_topic(&node, TOPIC, 2, 1).unwrap().0, 0);
+    for key_type in [0, 1] {
+        let request = FindCoordinatorRequest { key: "any".into(), key_type, ..Default::default() };
+        let is_found = || Ok((send_request(&node, &request, 3)?.error_code == 0).then_some(()));
+        wait_until("there is a coordinator", is_found).unwrap();
+    }
     let mut owner = Producer::new(node.address(), "owner");
     assert_eq!(owner.init(false), "NONE, epoch 0");
     let eve = Producer { address, user: Some("eve"), ..owner.clone() };

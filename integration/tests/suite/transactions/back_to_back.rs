@@ -6,8 +6,7 @@ use goatq_integration::cluster::{Cluster, create_topic, partition, send_request,
 use goatq_integration::node::Node;
 use goatq_protocol::message::FindCoordinatorRequest;
 
-use super::producer::{GROUP, Producer, TOPIC};
-use super::walk::end_offsets;
+use super::producer::{GROUP, Producer, TOPIC, end_offsets};
 
 const IDS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 const TRANSACTIONS: i32 = 40;

@@ -10,6 +10,7 @@ use goatq_protocol::message::add_partitions_to_txn::{AddPartitionsToTxnRequest, 
 use goatq_protocol::message::describe_transactions::DescribeTransactionsRequest;
 use goatq_protocol::message::end_txn::EndTxnRequest;
 use goatq_protocol::message::init_producer_id::InitProducerIdRequest;
+use goatq_protocol::message::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 use goatq_protocol::message::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use goatq_protocol::message::txn_offset_commit::{
     TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
@@ -29,16 +30,21 @@ pub(crate) struct Producer {
     pub(crate) id: &'static str,
     pub(crate) producer_id: i64,
     pub(crate) epoch: i16,
-    pub(crate) timeout_ms: i32,
     pub(crate) topic: &'static str,
     pub(crate) group: &'static str,
     /// The SASL/PLAIN user, whose password is `secret`.
     pub(crate) user: Option<&'static str>,
 }
 
-/// Sends a request on a new connection.
-pub(crate) fn send_request<R: Request>(address: SocketAddr, request: &R, version: i16) -> R::Response {
-    Peer::connect(address).unwrap().request(request, version).unwrap().expect("the broker responds")
+/// Returns the last stable offset and the high watermark of a partition of [`TOPIC`].
+pub(crate) fn end_offsets(address: SocketAddr, partition_index: i32) -> String {
+    let end = |isolation_level| {
+        let partition = ListOffsetsPartition { partition_index, timestamp: -1, ..ListOffsetsPartition::default() };
+        let topic = ListOffsetsTopic { name: TOPIC.into(), partitions: vec![partition] };
+        let request = ListOffsetsRequest { replica_id: -1, isolation_level, topics: vec![topic], ..Default::default() };
+        Peer::connect(address).unwrap().call(&request, 6).unwrap().topics[0].partitions[0].offset
+    };
+    format!("{} of {}", end(1), end(0))
 }
 
 /// Retries while the error is transient, such as a transaction still completing or a coordinator loading. Returns the
@@ -64,7 +70,7 @@ fn retry_transient(attempt: impl Fn() -> i16) -> String {
 
 impl Producer {
     pub(crate) fn new(address: SocketAddr, id: &'static str) -> Self {
-        Self { address, id, producer_id: -1, epoch: -1, timeout_ms: 60_000, topic: TOPIC, group: GROUP, user: None }
+        Self { address, id, producer_id: -1, epoch: -1, topic: TOPIC, group: GROUP, user: None }
     }
 
     /// Sends a request on a new connection, authenticated if the producer has a user.
@@ -74,7 +80,7 @@ impl Producer {
             peer.request(&SaslHandshakeRequest { mechanism: "PLAIN".into() }, 1).unwrap();
             peer.request(&SaslAuthenticateRequest { auth_bytes: format!("\0{user}\0secret").into() }, 2).unwrap();
         }
-        peer.request(request, version).unwrap().expect("a response")
+        peer.call(request, version).unwrap()
     }
 
     /// Sends InitProducerId, with the current id and epoch if `resume` is set. Returns the error name and the epoch.
@@ -82,7 +88,7 @@ impl Producer {
         let previous = if resume { (self.producer_id, self.epoch) } else { (-1, -1) };
         let request = InitProducerIdRequest {
             transactional_id: Some(self.id.into()),
-            transaction_timeout_ms: self.timeout_ms,
+            transaction_timeout_ms: 60_000,
             producer_id: previous.0,
             producer_epoch: previous.1,
             ..InitProducerIdRequest::default()
@@ -212,17 +218,6 @@ impl Producer {
                 return format!("{code}, {}, epoch {}, {partitions:?}", state.transaction_state, state.producer_epoch);
             }
             std::thread::sleep(Duration::from_millis(20));
-        }
-    }
-
-    /// Waits until the transaction times out and returns its final state.
-    pub(crate) fn time_out(&self) -> String {
-        loop {
-            let state = self.describe();
-            if !state.contains("Ongoing") {
-                return state;
-            }
-            std::thread::sleep(Duration::from_millis(100));
         }
     }
 }
