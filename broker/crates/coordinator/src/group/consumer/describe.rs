@@ -15,7 +15,8 @@ impl ConsumerGroup {
         DescribedConsumers {
             state: self.state(),
             epoch: self.epoch,
-            assignment_epoch: self.assignment_epoch,
+            // An empty group has nothing to assign (KAFKA-20442).
+            assignment_epoch: if self.members.is_empty() { self.epoch } else { self.assignment_epoch },
             assignor: self.assignor(rules).name(),
             members: members.collect(),
         }

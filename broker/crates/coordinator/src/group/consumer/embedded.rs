@@ -17,7 +17,7 @@ pub(in crate::group) const CONSUMER: &str = "consumer";
 
 /// Decodes the subscription from a member's JoinGroup metadata.
 pub(in crate::group) fn decode_subscription(metadata: &Bytes) -> Result<ConsumerProtocolSubscription, GroupError> {
-    decode_lenient(metadata.clone()).map(|(_, read)| read).map_err(|_| GroupError::Unexpected)
+    decode_lenient(metadata.clone()).map(|(_, read)| read).map_err(|_| GroupError::InconsistentProtocol)
 }
 
 /// Maps topic names to ids, omitting deleted topics.

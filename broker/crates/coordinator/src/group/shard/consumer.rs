@@ -92,7 +92,7 @@ impl GroupShard {
         let heartbeat = match group.as_heartbeat(request, &self.metadata) {
             Ok(heartbeat) => heartbeat,
             // Kafka returns an empty member id when it cannot parse the subscription.
-            Err(GroupError::Unexpected) => return cx.reject_join(call, GroupError::Unexpected, &ByteString::new()),
+            Err(error @ GroupError::InconsistentProtocol) => return cx.reject_join(call, error, &ByteString::new()),
             Err(error) => return cx.reject_join(call, error, &request.member),
         };
         let result = match self.process_heartbeat(cx, &heartbeat) {
