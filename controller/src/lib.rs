@@ -16,6 +16,8 @@
 //! openraft's generics compile once, in this crate.
 
 mod addresses;
+#[doc(hidden)]
+pub mod backoff;
 pub mod balance;
 #[doc(hidden)]
 pub mod capacity;
@@ -38,6 +40,8 @@ pub mod recovery;
 pub mod replay;
 pub mod service;
 mod silence;
+#[doc(hidden)]
+pub mod stall;
 mod stops;
 pub mod topic_name;
 

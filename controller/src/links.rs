@@ -10,7 +10,6 @@
 //! As in [`crate::silence`], a node counts its own ticks, so its own pause accuses no peer.
 
 mod brokers;
-mod stall;
 pub(crate) mod unfit;
 
 use core::net::IpAddr;
@@ -21,13 +20,20 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use stall::StallDetector;
+use crate::stall::{StallDetector, StallLimits};
 
 /// A peer counts as reached for this many timeouts after its last response. Voters probe observers once per timeout.
 const REACHED_FOR_TIMEOUTS: u32 = 2;
 /// A difference between two voters' links, or between two directions, counts after this many timeouts. Nodes need
 /// about as long to reconnect to a peer that has restarted.
 const SETTLE_TIMEOUTS: u32 = 3;
+/// A write to the metadata log that takes this many timeouts is a stall.
+const STALL_TIMEOUTS: u32 = 4;
+/// A stall that begins this soon after the last one shows a disk that is slow for good.
+const RELAPSE_TIMEOUTS: u32 = 8;
+/// Such a disk counts as stalled for this long after its last stall. Otherwise the entry that unfences its broker would
+/// stall it again at once.
+const PROBATION_TIMEOUTS: u32 = 24;
 
 /// What a node tells a peer about itself. A field that a release does not know takes its default.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -162,12 +168,18 @@ pub(crate) struct Links {
 
 impl Links {
     pub(crate) fn new(local_id: i32, timeout: Duration) -> Self {
-        Self { local_id, timeout, ..Self::default() }
+        let stall = StallDetector::new(StallLimits {
+            timeout: timeout.saturating_mul(STALL_TIMEOUTS),
+            probation: Duration::ZERO,
+            relapse_window: timeout.saturating_mul(RELAPSE_TIMEOUTS),
+            relapse_probation: timeout.saturating_mul(PROBATION_TIMEOUTS),
+        });
+        Self { local_id, timeout, stall, ..Self::default() }
     }
 
     /// Counts one beacon interval. Returns the peers that are due a beacon.
     pub(crate) fn tick(&mut self, interval: Duration, local: LocalState) -> Vec<i32> {
-        self.stall.tick(interval, self.timeout, local.oldest_write);
+        self.stall.tick(interval, local.oldest_write.is_some() && local.oldest_write == self.local.oldest_write);
         let watched = if local.voters.contains(&self.local_id) { &local.members } else { &local.voters };
         self.peers.retain(|id, _| watched.contains(id));
         let mut due = Vec::new();
@@ -214,13 +226,13 @@ impl Links {
         let linked_voters = self.linked().filter(|id| self.local.voters.contains(id)).count();
         let has_majority = linked_voters + 1 > self.local.voters.len() / 2;
         Report {
-            is_stalled: self.stall.is_stalled(),
+            is_stalled: self.stall.is_suspended(),
             is_on_probation: self.stall.is_on_probation(),
             is_disk_full: self.reports_full_disk(),
             broker_epoch: self.local.broker_epoch,
             unreachable_brokers: self.unreachable_brokers.clone(),
             links: self.linked().count(),
-            can_lead: has_majority && self.local.may_campaign && !self.stall.is_stalled(),
+            can_lead: has_majority && self.local.may_campaign && !self.stall.is_suspended(),
             suspects: self.suspects.clone(),
             addresses: BTreeMap::new(),
             verdict: None,
@@ -245,7 +257,7 @@ impl Links {
         let own_links = self.linked().count();
         let voters = self.peers.iter().filter(|(id, peer)| self.local.voters.contains(id) && peer.is_reached());
         let able = voters.filter_map(|(id, peer)| Some((peer.report.as_ref().filter(|it| it.can_lead)?.links, *id)));
-        able.max().filter(|(links, _)| *links > own_links || self.stall.is_stalled()).map(|(_, id)| id)
+        able.max().filter(|(links, _)| *links > own_links || self.stall.is_suspended()).map(|(_, id)| id)
     }
 
     /// Whether this node leads although another voter is fitter. It then fences no broker on its own evidence.
@@ -255,7 +267,7 @@ impl Links {
 
     /// Returns the voter to transfer the leadership to, once per settling time.
     pub(crate) fn take_successor(&mut self) -> Option<i32> {
-        let settling = if self.stall.is_stalled() { self.timeout } else { self.timeout * SETTLE_TIMEOUTS };
+        let settling = if self.stall.is_suspended() { self.timeout } else { self.timeout * SETTLE_TIMEOUTS };
         let successor = self.fitter_voter().filter(|_| self.outranked >= settling)?;
         self.outranked = Duration::ZERO;
         Some(successor)
@@ -288,7 +300,8 @@ impl Links {
         use NodeFault::{Absent, CannotConnect, CutOffController, FullDisk};
         let fences = |fault: &NodeFault| !matches!(fault, Absent | CannotConnect | CutOffController | FullDisk);
         // After a stall of shared storage, the others' reports of their recovery are still on the way.
-        let is_shared = |fault: &NodeFault| *fault == NodeFault::StalledDisk && self.stall.hung_within(self.timeout);
+        let is_shared =
+            |fault: &NodeFault| *fault == NodeFault::StalledDisk && self.stall.was_overdue_within(self.timeout);
         self.faults().into_iter().filter(|(_, fault)| fences(fault) && !is_shared(fault)).collect()
     }
 
@@ -300,7 +313,7 @@ impl Links {
 
     /// Whether this node should not wait for its metadata disk. On probation it does, unless a voter is fitter.
     pub(crate) fn distrusts_disk(&self) -> bool {
-        self.stall.is_stalled() && (!self.stall.is_on_probation() || self.fitter_voter().is_some())
+        self.stall.is_suspended() && (!self.stall.is_on_probation() || self.fitter_voter().is_some())
     }
 
     /// On the active controller, returns the nodes at fault.
@@ -318,7 +331,7 @@ impl Links {
         let absent = self.peers.iter().filter(|(_, peer)| peer.absent >= self.timeout * SETTLE_TIMEOUTS);
         faults.extend(absent.filter(|_| !self.is_outranked()).map(|(id, _)| (*id, NodeFault::Absent)));
         let stalled = self.current_reports().filter(|(_, report)| report.is_stalled).map(|(id, _)| id);
-        let stalled = stalled.chain(self.stall.is_stalled().then_some(self.local_id));
+        let stalled = stalled.chain(self.stall.is_suspended().then_some(self.local_id));
         faults.extend(stalled.map(|id| (id, NodeFault::StalledDisk)));
         let full = self.current_reports().filter(|(_, report)| report.is_disk_full).map(|(id, _)| id);
         faults
@@ -335,7 +348,7 @@ impl Links {
 
     /// Whether writes to this node's metadata log have stopped completing.
     pub(crate) fn is_stalled(&self) -> bool {
-        self.stall.is_stalled()
+        self.stall.is_suspended()
     }
 }
 

@@ -23,6 +23,7 @@ use super::{
     voters::{AddVoter, ForgetNode, RemoveVoter},
 };
 use crate::{
+    backoff::ExponentialBackoff,
     decide::{
         Command,
         acls::{CreateAcls, DeleteAcls},
@@ -56,9 +57,8 @@ use crate::{
     stops::RequestStop,
 };
 
-/// Backoff between attempts to find the leader. It doubles up to the maximum, and ends when the leader changes.
-const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
-const MAX_BACKOFF: Duration = Duration::from_millis(400);
+/// Backoff between attempts to find the leader. It ends when the leader changes.
+const BACKOFF: ExponentialBackoff = ExponentialBackoff::from_millis(50, 400);
 /// Timeout of a request to one node.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 /// A replaced leader that takes this long to respond to a probe is not expected to respond to a request either.
@@ -226,7 +226,7 @@ impl Controller {
 
     /// Handles a call locally or forwards it to the leader.
     pub(crate) async fn call<C: LeaderRequest>(&self, call: C) -> Result<C::Answer, SubmitError> {
-        let (mut body, mut backoff) = (None, INITIAL_BACKOFF);
+        let (mut body, mut backoff) = (None, BACKOFF);
         let deadline = Instant::now() + self.running.request_timeout;
         // One lost heartbeat must not cost the session, and a broker that gets no metadata must show that it runs.
         let heartbeat_limit = (C::NAME == BrokerHeartbeat::NAME).then_some(self.running.election_timeout * 2);
@@ -260,11 +260,11 @@ impl Controller {
                 }
                 SendOutcome::Response(CallResponse { result: Err(error), .. }) => return Err(error),
             }
-            if Instant::now() + backoff >= deadline {
+            let delay = backoff.next_delay();
+            if Instant::now() + delay >= deadline {
                 return Err(not_leader);
             }
-            self.back_off(backoff).await?;
-            backoff = (backoff * 2).min(MAX_BACKOFF);
+            self.back_off(delay).await?;
         }
     }
 

@@ -1,23 +1,20 @@
 //! How a starting node finds its quorum: it probes the other voters before it forms a cluster or votes.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
 use openraft::async_runtime::watch::WatchReceiver;
 
 use super::{Controller, QuorumNode, StartError, SubmitError, calls::LeaderRequest};
+use crate::backoff::ExponentialBackoff;
 use crate::raft::{
     LogId,
     guard::{LOG_DIVERGED, LogDiverged, NodeClient, PROBE_LOG, ProbeLog},
     history::{FormationBlocker, LogSummary, formation_blocker},
 };
 
-/// Pause between two rounds of probes. It doubles up to the maximum.
-const PROBE_BACKOFF: Duration = Duration::from_millis(100);
-const MAX_PROBE_BACKOFF: Duration = Duration::from_millis(400);
+/// Pause between two rounds of probes.
+const PROBE_BACKOFF: ExponentialBackoff = ExponentialBackoff::from_millis(100, 400);
 
 /// How far this process has got in joining the quorum.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -139,8 +136,7 @@ impl Controller {
         let probing = async {
             let mut backoff = PROBE_BACKOFF;
             while self.probe_round(&configured).await.is_some() {
-                tokio::time::sleep(backoff).await;
-                backoff = (backoff * 2).min(MAX_PROBE_BACKOFF);
+                tokio::time::sleep(backoff.next_delay()).await;
             }
         };
         tokio::select! {

@@ -12,14 +12,14 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{Controller, MetadataStorage};
+use crate::backoff::ExponentialBackoff;
 use crate::raft::{disk::blocking, log_store, quorum_state::StateSlots, salvage, snapshot::SnapshotStore};
 
 /// How long one attempt waits for Raft.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Pause after an attempt. It doubles up to the maximum while attempts fail.
-const BACKOFF: Duration = Duration::from_millis(250);
-const MAX_BACKOFF: Duration = Duration::from_secs(60);
+const BACKOFF: ExponentialBackoff = ExponentialBackoff::from_millis(250, 60_000);
 /// How often the node checks whether the operator has removed the damaged files.
 const LIST_INTERVAL: Duration = Duration::from_secs(5);
 /// The findings that are kept for the next [`Controller::verify_storage`].
@@ -98,10 +98,9 @@ impl Controller {
             }
             let mut backoff = BACKOFF;
             while !self.repair().await {
-                sleep(backoff).await;
-                backoff = (backoff * 2).min(MAX_BACKOFF);
+                sleep(backoff.next_delay()).await;
             }
-            sleep(BACKOFF).await;
+            sleep(BACKOFF.initial).await;
         }
     }
 

@@ -2,12 +2,13 @@
 //!
 //! Raft's replication sends the entries. This task only finds out when the node's limits may be lifted.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 use goatq_protocol::Uuid;
 use openraft::RaftLogReader;
 
 use super::{Controller, QuorumNode};
+use crate::backoff::ExponentialBackoff;
 use crate::raft::{
     LogId,
     history::LogSummary,
@@ -15,9 +16,8 @@ use crate::raft::{
     missing::{Limits, Missing},
 };
 
-/// Pause between two rounds of probes. It doubles up to the maximum.
-const BACKOFF: Duration = Duration::from_millis(100);
-const MAX_BACKOFF: Duration = Duration::from_secs(1);
+/// Pause between two rounds of probes.
+const BACKOFF: ExponentialBackoff = ExponentialBackoff::from_millis(100, 1_000);
 
 impl Controller {
     pub(super) fn limits(&self) -> Limits {
@@ -51,8 +51,7 @@ impl Controller {
     pub(super) async fn restore(self) {
         let mut backoff = BACKOFF;
         while !self.restore_step().await {
-            tokio::time::sleep(backoff).await;
-            backoff = (backoff * 2).min(MAX_BACKOFF);
+            tokio::time::sleep(backoff.next_delay()).await;
         }
         self.running.guard.elections.lock().limits = Limits::default();
         self.running.repairs.status.lock().restoring = None;

@@ -93,8 +93,10 @@ const PURE: &[&str] = &[
     "controller/src/recovery/plan.rs",
     "controller/src/record.rs",
     "controller/src/addresses.rs",
+    "controller/src/backoff.rs",
     "controller/src/readiness.rs",
     "controller/src/silence.rs",
+    "controller/src/stall.rs",
     "controller/src/stops.rs",
     "broker/crates/schema/src",
     "broker/crates/registry/src",
@@ -111,7 +113,6 @@ const PURE: &[&str] = &[
     "broker/crates/partition/src/partition/validate.rs",
     "broker/crates/partition/src/partition/queue/message_ids.rs",
     "broker/crates/cluster/src/cluster/probes/targets.rs",
-    "broker/crates/cluster/src/cluster/quorum/backoff.rs",
     "broker/crates/cluster/src/cluster/quorum/identity.rs",
     "broker/crates/cluster/src/cluster/restarts/returns.rs",
 ];

@@ -11,6 +11,7 @@ use futures_util::future::{BoxFuture, join_all, select_ok};
 use goatq_net::client::{Client, ClientError};
 use goatq_protocol::client::ClientCodec;
 use goatq_protocol::wire::Request;
+use goatq_runtime::backoff::ExponentialBackoff;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -28,8 +29,7 @@ pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a worker waits for one broker before it asks others about the cluster.
 pub(crate) const HEDGE_DELAY: Duration = Duration::from_secs(1);
 const MAX_HEDGES: usize = 3;
-const MIN_BACKOFF: Duration = Duration::from_millis(25);
-const MAX_BACKOFF: Duration = Duration::from_secs(1);
+const BACKOFF: ExponentialBackoff = ExponentialBackoff::from_millis(25, 1_000);
 const MAX_IDLE_PER_BROKER: usize = 4;
 pub(crate) const CONNECTION_CLOSED: &str = "the broker closed the connection";
 
@@ -180,7 +180,7 @@ impl Admin {
     }
 
     pub(crate) fn backoff(&self) -> Backoff {
-        Backoff { retry_for: self.retry_for, first_failure: None, delay: MIN_BACKOFF }
+        Backoff { retry_for: self.retry_for, first_failure: None, delays: BACKOFF }
     }
 
     pub(crate) fn remember_brokers(&self, brokers: impl Iterator<Item = Broker>) {
@@ -271,7 +271,7 @@ pub(crate) struct Backoff {
     retry_for: Duration,
     /// The period starts here, so that a request that timed out is retried too.
     first_failure: Option<Instant>,
-    delay: Duration,
+    delays: ExponentialBackoff,
 }
 
 impl Backoff {
@@ -280,8 +280,7 @@ impl Backoff {
         if !error.is_transient() || self.first_failure.get_or_insert_with(Instant::now).elapsed() >= self.retry_for {
             return Err(error);
         }
-        sleep(self.delay).await;
-        self.delay = (self.delay * 2).min(MAX_BACKOFF);
+        sleep(self.delays.next_delay()).await;
         Ok(())
     }
 }

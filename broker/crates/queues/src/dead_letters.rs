@@ -24,7 +24,7 @@ use goatq_partition::{AppendError, ClientAppend, CommitError, Partition, Partiti
 use goatq_protocol::Uuid;
 use goatq_rpc::queue_messages::JobExit;
 use goatq_rpc::write_dead_letters::{VERSION as WRITE_DEAD_LETTERS, WriteDeadLettersRequest};
-use goatq_runtime::backoff::exponential_delay;
+use goatq_runtime::backoff::ExponentialBackoff;
 use goatq_runtime::clock::Clock;
 use goatq_runtime::telemetry::metrics::queues::{Outcome, QueueOutcomes};
 use goatq_runtime::threads::offload::Offload;
@@ -39,8 +39,7 @@ pub const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_WRITES: usize = 16;
 const MAX_BATCH_LETTERS: usize = 2_000;
 const READ_BYTES: usize = 64 << 10;
-const MIN_BACKOFF: Duration = Duration::from_millis(50);
-const MAX_BACKOFF: Duration = Duration::from_secs(2);
+const BACKOFF: ExponentialBackoff = ExponentialBackoff::from_millis(50, 2_000);
 /// A failure that no retry has renewed for this long belongs to a share partition that has left this node.
 const FAILURE_TTL: Duration = Duration::from_secs(60);
 const PRODUCE_VERSION: i16 = 13;
@@ -167,7 +166,7 @@ impl DeadLetters {
                     "failed to write dead letters; the records stay in the queue and the broker retries");
             }
             *failure = Failure { count: failure.count.saturating_add(1), at: now, message: error, is_denial };
-            exponential_delay(MIN_BACKOFF, MAX_BACKOFF, failure.count - 1)
+            BACKOFF.delay_after(failure.count - 1)
         };
         tokio::time::sleep(backoff).await;
         0

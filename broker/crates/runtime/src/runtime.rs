@@ -1,6 +1,5 @@
 //! Threads, time, memory budgets and other building blocks that depend on no other part of the broker.
 
-pub mod backoff;
 pub mod budget;
 pub mod clock;
 pub mod connection_table;
@@ -10,3 +9,5 @@ pub mod resources;
 pub mod script_args;
 pub mod threads;
 pub mod throttle;
+
+pub use goatq_controller::backoff;

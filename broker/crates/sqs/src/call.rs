@@ -23,8 +23,6 @@ use crate::service::Sqs;
 const CLIENT_ID: &str = "goatq-sqs";
 /// How long a step retries. It outlasts the election of a new leader, and ends before the SDKs' timeouts.
 const RETRY_TIME: Duration = Duration::from_secs(15);
-const MIN_BACKOFF: Duration = Duration::from_millis(10);
-const MAX_BACKOFF: Duration = Duration::from_millis(500);
 
 #[derive(Clone)]
 pub(crate) struct Call {
@@ -55,10 +53,10 @@ pub(crate) fn name_in_arn(arn: &str) -> Option<&str> {
 
 /// Repeats an attempt while the cluster is unavailable, for a limited time.
 pub(crate) async fn retrying<T, F: Future<Output = Result<T>>>(attempt: impl Fn() -> F) -> Result<T> {
-    let (deadline, mut backoff) = (Instant::now() + RETRY_TIME, ExponentialBackoff::new(MIN_BACKOFF, MAX_BACKOFF));
+    let (deadline, mut backoff) = (Instant::now() + RETRY_TIME, ExponentialBackoff::CLIENT_REQUEST);
     loop {
         match timeout_at(deadline, attempt()).await {
-            Ok(Err(error)) if error.kind == UNAVAILABLE && Instant::now() + MAX_BACKOFF < deadline => {}
+            Ok(Err(error)) if error.kind == UNAVAILABLE && Instant::now() + backoff.max < deadline => {}
             Ok(result) => return result,
             Err(_) => return Err(UNAVAILABLE.because("A broker does not respond; see `goatq cluster doctor`.")),
         }

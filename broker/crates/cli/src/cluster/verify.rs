@@ -11,6 +11,7 @@ use anyhow::ensure;
 use clap::Args;
 use futures_util::future::join_all;
 use goatq_rpc::scrub::{Operation, ReplicaStatus, RunProgress, ScrubRequest};
+use goatq_runtime::backoff::ExponentialBackoff;
 use serde_json::json;
 use tokio::time::sleep;
 
@@ -143,15 +144,14 @@ async fn verify(admin: &Admin, brokers: &[i32], mut request: ScrubRequest) -> an
     request.run_id = RandomState::new().hash_one(std::process::id()).cast_signed();
     let progress = RefCell::new(BTreeMap::new());
     let follow = async |broker: i32| {
-        let mut delay = Duration::from_millis(20);
+        let mut backoff = ExponentialBackoff::new(Duration::from_millis(20), POLL_INTERVAL);
         loop {
             let status = admin.retrying(|| admin.scrub(broker, &request)).await?;
             progress.borrow_mut().insert(broker, status.run.clone().unwrap_or_default());
             if status.run.as_ref().is_some_and(|run| run.is_done) {
                 return Ok(status);
             }
-            sleep(delay).await;
-            delay = POLL_INTERVAL.min(delay * 2);
+            sleep(backoff.next_delay()).await;
         }
     };
     let text = || {

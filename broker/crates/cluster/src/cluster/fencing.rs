@@ -16,7 +16,6 @@ use super::peers::TcpPeers;
 const INTERVAL: Duration = Duration::from_millis(500);
 /// A broker without a quorum asks this many others whether it is fenced, with a backoff up to the maximum.
 const WITNESSES: usize = 3;
-const MAX_BACKOFF: Duration = Duration::from_secs(4);
 
 /// Whether the controller has fenced this broker, although its own metadata does not say so. Other brokers then lead
 /// its partitions, and records that it accepts would be truncated.
@@ -43,7 +42,7 @@ pub async fn report(node_id: i32, controller: Controller, applied: AppliedMetada
 
 /// While no controller reaches this broker, asks other brokers whether it is fenced. Runs until dropped.
 pub async fn ask_brokers(node_id: i32, controller: Controller, peers: TcpPeers) {
-    let mut backoff = ExponentialBackoff::new(INTERVAL, MAX_BACKOFF);
+    let mut backoff = ExponentialBackoff::BACKGROUND_REQUEST;
     loop {
         tokio::time::sleep(backoff.next_delay()).await;
         let image = controller.image();

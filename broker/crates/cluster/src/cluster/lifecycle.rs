@@ -22,9 +22,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::metadata::applied::AppliedMetadata;
 
-/// Backoff between attempts while the quorum is unreachable. It doubles up to the maximum.
-const RETRY_BACKOFF: Duration = Duration::from_millis(250);
-const MAX_RETRY_BACKOFF: Duration = Duration::from_secs(1);
+/// Backoff between attempts while the quorum is unreachable.
+const BACKOFF: ExponentialBackoff = ExponentialBackoff::from_millis(250, 1_000);
 /// Maximum replicas reported in one request.
 const MAX_REPLICAS_PER_REQUEST: usize = 1_000;
 /// Number of failed attempts per logged warning.
@@ -114,7 +113,7 @@ impl Registration {
             }
             // The request predates the latest registration, or the controller has not seen that registration yet.
             UnknownBroker::StaleEpoch { .. } => {
-                tokio::time::sleep(RETRY_BACKOFF).await;
+                tokio::time::sleep(BACKOFF.initial).await;
                 Ok(())
             }
         }
@@ -136,16 +135,12 @@ impl Registration {
     }
 }
 
-fn new_backoff() -> ExponentialBackoff {
-    ExponentialBackoff::new(RETRY_BACKOFF, MAX_RETRY_BACKOFF)
-}
-
 /// Registers the broker, retrying indefinitely. On success, the local metadata contains the registration.
 ///
 /// # Errors
 /// Returns [`RegisterFailure`] if retrying cannot help.
 pub async fn register(registration: &Registration) -> Result<(), RegisterFailure> {
-    let (mut attempts, mut backoff) = (0_u32, new_backoff());
+    let (mut attempts, mut backoff) = (0_u32, BACKOFF);
     let mut command = registration.command.clone();
     let known = registration.controller.image().brokers.get(command.id).map_or(-1, |broker| broker.epoch);
     command.replaces = Some(known);
@@ -178,7 +173,7 @@ pub async fn register(registration: &Registration) -> Result<(), RegisterFailure
 /// # Errors
 /// Returns [`RegisterFailure`] if retrying cannot help.
 pub async fn wait_unfenced(registration: &Registration) -> Result<(), RegisterFailure> {
-    let mut backoff = new_backoff();
+    let mut backoff = BACKOFF;
     let is_applied =
         || registration.controller.image().brokers.get(registration.command.id).is_some_and(|it| !it.fenced);
     loop {
@@ -193,7 +188,7 @@ pub async fn wait_unfenced(registration: &Registration) -> Result<(), RegisterFa
 
 /// Sends heartbeats until cancelled. Fails the node if another process registers with its id.
 pub async fn send_heartbeats(registration: Registration, health: Arc<Health>, cancel: CancellationToken) {
-    let (mut wait, mut backoff) = (registration.interval, new_backoff());
+    let (mut wait, mut backoff) = (registration.interval, BACKOFF);
     let mut requested = registration.controller.heartbeats_wanted();
     loop {
         tokio::select! {
@@ -254,7 +249,7 @@ pub async fn report_directories(
             () = cancel.cancelled() => return,
             received = misplaced.recv_many(&mut batch, MAX_REPLICAS_PER_REQUEST) => if received == 0 { return },
         }
-        let mut backoff = new_backoff();
+        let mut backoff = BACKOFF;
         loop {
             let (id, epoch, replicas) = (registration.command.id, registration.epoch(), batch.clone());
             let result = tokio::select! {
@@ -286,7 +281,7 @@ pub async fn report_losses(
     found: Vec<DetectedLoss>,
     offload: Offload,
 ) -> Result<(), RegisterFailure> {
-    let mut backoff = new_backoff();
+    let mut backoff = BACKOFF;
     for chunk in found.chunks(MAX_REPLICAS_PER_REQUEST) {
         loop {
             let (id, epoch) = (registration.command.id, registration.epoch());

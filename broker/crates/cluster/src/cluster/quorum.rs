@@ -7,7 +7,6 @@
 //! [poll](poller) for the requests that controllers would otherwise connect to send.
 
 pub mod access;
-pub(crate) mod backoff;
 pub mod frame;
 mod handler;
 pub mod identity;

@@ -14,9 +14,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 use returns::Returns;
 
-/// The pause between two questions to the quorum. It doubles up to the maximum.
-const BACKOFF: Duration = Duration::from_millis(50);
-const MAX_BACKOFF: Duration = Duration::from_millis(500);
+/// The pause between two questions to the quorum.
+const BACKOFF: ExponentialBackoff = ExponentialBackoff::from_millis(50, 500);
 /// A broker that gets no response for this long checks whether the quorum is lost.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -24,7 +23,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 pub fn hold_readiness(controller: Controller, auto_join: bool, health: Arc<Health>) -> impl Future<Output = ()> {
     health.set_awaited(Some("waiting for a metadata quorum".to_owned()));
     async move {
-        let mut backoff = ExponentialBackoff::new(BACKOFF, MAX_BACKOFF);
+        let mut backoff = BACKOFF;
         while let Some(awaited) = controller.readiness_blocker(auto_join).await {
             health.set_awaited(Some(awaited));
             sleep(backoff.next_delay()).await;
@@ -78,7 +77,7 @@ impl StopTurn {
     }
 
     async fn ask_until_granted(&self, id: i32, epoch: i64) -> Result<(), &'static str> {
-        let (mut backoff, mut logged) = (ExponentialBackoff::new(BACKOFF, MAX_BACKOFF), None);
+        let (mut backoff, mut logged) = (BACKOFF, None);
         let signalled = self.origin.elapsed();
         loop {
             self.observe();

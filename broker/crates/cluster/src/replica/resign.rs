@@ -21,9 +21,6 @@ use goatq_runtime::backoff::ExponentialBackoff;
 use goatq_runtime::telemetry::log_limiter::{SharedLogLimiter, log_limited};
 use tokio::time::{sleep, timeout};
 
-/// How often the directories are checked, and the first delay before a retry.
-const INTERVAL: Duration = Duration::from_millis(500);
-const MAX_BACKOFF: Duration = Duration::from_secs(4);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_PARTITIONS_PER_REQUEST: usize = 1_000;
 
@@ -39,8 +36,9 @@ pub struct Resigner {
 impl Resigner {
     /// Never returns.
     pub async fn run(self) {
-        let (mut backoff, log_limiter) = (ExponentialBackoff::new(INTERVAL, MAX_BACKOFF), SharedLogLimiter::default());
+        let (mut backoff, log_limiter) = (ExponentialBackoff::BACKGROUND_REQUEST, SharedLogLimiter::default());
         loop {
+            // The first delay is also how often the directories are checked.
             sleep(backoff.next_delay()).await;
             self.release_producers();
             let image = self.controller.image();

@@ -2,8 +2,8 @@
 //!
 //! Work that takes long proves nothing, because it may be large. It only starts a *probe*: a small write and its sync.
 //! A directory is *stalled* while a probe is overdue, and *suspended* until its probes have been on time for twice the
-//! timeout. Time is counted in samples, so a pause of the whole process counts as one sample. A suspended directory
-//! that works again keeps its leaderships and places in the ISR, and takes those that a partition needs it to.
+//! timeout; [`StallDetector`] has that rule. A suspended directory that works again keeps its leaderships and places in
+//! the ISR, and takes those that a partition needs it to.
 //!
 //! A write to a frozen file system can block a network thread before the stall is known. That thread's connections and
 //! fetchers then fail the partitions in every directory, so its connections are ended and all directories suspended.
@@ -12,6 +12,7 @@ use std::io::{self, IoSlice};
 use std::sync::Arc;
 use std::time::Duration;
 
+use goatq_controller::stall::{StallDetector, StallLimits};
 use goatq_runtime::threads::background::Background;
 use goatq_runtime::threads::offload::Offload;
 use goatq_runtime::threads::workers::Workers;
@@ -23,51 +24,28 @@ use tokio::runtime::Handle;
 pub const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 const PROBE_FILE: &str = ".goatq-probe";
 
-/// Decides when to probe, and whether the probed thing has stalled. Does no I/O.
-#[derive(Debug, Clone, Copy)]
-struct StallRule {
-    /// The samples that a probe may take. With 0, nothing is probed.
-    limit: u32,
-    /// The samples that the running probe has taken.
-    waited: u32,
-    /// The samples until the suspension ends.
-    suspension: u32,
-}
-
-impl StallRule {
-    fn new(timeout: Duration) -> Self {
-        let limit = u32::try_from(timeout.as_millis().div_ceil(SAMPLE_INTERVAL.as_millis())).unwrap_or(u32::MAX);
-        Self { limit, waited: 0, suspension: 0 }
-    }
-
-    /// Returns whether to start a probe.
-    fn on_sample(&mut self, is_probing: bool, has_old_work: bool) -> bool {
-        self.waited = if is_probing { self.waited.saturating_add(1) } else { 0 };
-        self.suspension =
-            if self.is_stalled() { self.limit.saturating_mul(2) } else { self.suspension.saturating_sub(1) };
-        self.limit > 0 && !is_probing && (has_old_work || self.is_suspended())
-    }
-
-    fn is_stalled(&self) -> bool {
-        self.waited >= self.limit.max(1)
-    }
-
-    fn is_suspended(&self) -> bool {
-        self.suspension > 0
-    }
-}
-
-/// A rule and its probe.
+/// A directory or a network thread.
 struct Probed {
-    rule: StallRule,
+    rule: StallDetector,
+    /// A timeout of 0 turns the probes off.
+    is_enabled: bool,
     /// A probe holds a clone for as long as it runs.
     running: Arc<()>,
 }
 
 impl Probed {
+    fn new(timeout: Duration) -> Self {
+        let samples = u32::try_from(timeout.as_millis().div_ceil(SAMPLE_INTERVAL.as_millis())).unwrap_or(u32::MAX);
+        let timeout = SAMPLE_INTERVAL * samples;
+        let rule = StallDetector::new(StallLimits { timeout, probation: timeout * 2, ..StallLimits::default() });
+        Self { rule, is_enabled: samples > 0, running: Arc::default() }
+    }
+
     /// Returns the token for a probe, if one is to start.
     fn sample(&mut self, has_old_work: bool) -> Option<Arc<()>> {
-        self.rule.on_sample(Arc::strong_count(&self.running) > 1, has_old_work).then(|| self.running.clone())
+        let is_probing = Arc::strong_count(&self.running) > 1;
+        self.rule.tick(SAMPLE_INTERVAL, is_probing);
+        (self.is_enabled && !is_probing && (has_old_work || self.rule.is_suspended())).then(|| self.running.clone())
     }
 }
 
@@ -90,9 +68,8 @@ impl StallWatch {
         workers: Arc<Workers>,
         (background, offload): (Background, Offload),
     ) -> Self {
-        let probed = || Probed { rule: StallRule::new(timeout), running: Arc::default() };
-        let dirs = dirs.into_iter().map(|dir| (dir, probed())).collect();
-        let threads = (0..workers.count()).map(|_| probed()).collect();
+        let dirs = dirs.into_iter().map(|dir| (dir, Probed::new(timeout))).collect();
+        let threads = (0..workers.count()).map(|_| Probed::new(timeout)).collect();
         Self { dirs, threads, workers, background, pool: (offload == Offload::Threads).then(Handle::current) }
     }
 
@@ -108,18 +85,18 @@ impl StallWatch {
                 self.background.spawn(async move { drop((probe.await, token)) });
             }
         }
-        let any_stalled = self.dirs.iter().any(|(_, probed)| probed.rule.is_stalled());
+        let any_stalled = self.dirs.iter().any(|(_, probed)| probed.rule.is_overdue());
         for (worker, probed) in self.threads.iter_mut().enumerate() {
             if let Some(token) = probed.sample(any_old_work && self.workers.are_threads()) {
                 self.workers.spawn_on(worker, async move { drop(token) });
             }
-            self.workers.sockets(worker).set_blocked(any_stalled && probed.rule.is_stalled());
+            self.workers.sockets(worker).set_blocked(any_stalled && probed.rule.is_overdue());
         }
         let suspends_all = self.blocks_network_threads();
-        let is_any_blocked = any_stalled && self.threads.iter().any(|probed| probed.rule.is_stalled());
+        let is_any_blocked = any_stalled && self.threads.iter().any(|probed| probed.rule.is_overdue());
         for (dir, Probed { rule, .. }) in &self.dirs {
-            dir.health().stall().set_resumed(!rule.is_stalled() && !is_any_blocked);
-            dir.health().stall().set_stalled(rule.is_stalled());
+            dir.health().stall().set_resumed(!rule.is_overdue() && !is_any_blocked);
+            dir.health().stall().set_stalled(rule.is_overdue());
             dir.health().stall().set_suspended(rule.is_suspended() || suspends_all);
         }
     }
@@ -162,13 +139,17 @@ mod tests {
     /// Samples a busy disk whose probes take these numbers of samples. Returns `S` for each sample at which it is
     /// stalled, `s` if it is only suspended, and `.` otherwise.
     fn states(timeout_ms: u64, probes: &[u32]) -> String {
-        let mut rule = StallRule::new(Duration::from_millis(timeout_ms));
+        let mut probed = Probed::new(Duration::from_millis(timeout_ms));
         let mut states = String::new();
+        let mut probe = None;
         for is_probing in probes.iter().flat_map(|samples| (0..=*samples).map(|sample| sample > 0)) {
-            assert_eq!(rule.on_sample(is_probing, true), !is_probing);
-            states.push(if rule.is_stalled() {
+            probe = probe.filter(|_| is_probing);
+            let started = probed.sample(true);
+            assert_eq!(started.is_some(), !is_probing);
+            probe = probe.or(started);
+            states.push(if probed.rule.is_overdue() {
                 'S'
-            } else if rule.is_suspended() {
+            } else if probed.rule.is_suspended() {
                 's'
             } else {
                 '.'
@@ -190,7 +171,7 @@ mod tests {
 
     #[test]
     fn an_idle_disk_is_not_probed_and_a_timeout_of_zero_probes_nothing() {
-        assert!(!StallRule::new(Duration::from_secs(5)).on_sample(false, false));
-        assert!(!StallRule::new(Duration::ZERO).on_sample(false, true));
+        assert!(Probed::new(Duration::from_secs(5)).sample(false).is_none());
+        assert!(Probed::new(Duration::ZERO).sample(true).is_none());
     }
 }

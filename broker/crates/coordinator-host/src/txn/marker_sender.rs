@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
@@ -23,9 +22,8 @@ use super::markers::MarkerError;
 
 /// WriteTxnMarkers version used between brokers.
 const VERSION: i16 = 2;
-/// Initial backoff before retrying markers. It doubles up to [`MAX_BACKOFF`].
-const INITIAL_BACKOFF: Duration = Duration::from_millis(5);
-const MAX_BACKOFF: Duration = Duration::from_secs(1);
+/// Backoff before retrying markers.
+const BACKOFF: ExponentialBackoff = ExponentialBackoff::from_millis(5, 1_000);
 /// Maximum transactions per shard with markers in flight.
 const MAX_IN_FLIGHT: usize = 10_000;
 
@@ -104,7 +102,7 @@ impl MarkerSender {
                 Ok(TxnResponse::Prepared(prepared)) if !prepared.is_empty() => return Ok(prepared),
                 Ok(_) | Err(CallError::NotCoordinator) => return Err(Resigned),
                 Err(CallError::Loading | CallError::Overloaded | CallError::Write(_)) => {
-                    tokio::time::sleep(INITIAL_BACKOFF).await;
+                    tokio::time::sleep(BACKOFF.initial).await;
                 }
             }
         }
@@ -115,7 +113,7 @@ impl MarkerSender {
         &self,
         PreparedTxn { number, id, end, started_ms, decided_ms, partitions }: PreparedTxn,
     ) -> Result<(), Resigned> {
-        let mut backoff = ExponentialBackoff::new(INITIAL_BACKOFF, MAX_BACKOFF);
+        let mut backoff = BACKOFF;
         let (mut written, log_limiter) = (BTreeSet::new(), SharedLogLimiter::default());
         loop {
             let pending: Vec<_> = self.destinations(&partitions, started_ms).difference(&written).cloned().collect();
@@ -137,7 +135,7 @@ impl MarkerSender {
                 written.remove(partition);
             }
             let delay = backoff.next_delay();
-            if delay >= MAX_BACKOFF {
+            if delay >= BACKOFF.max {
                 log_limited!(log_limiter, warn,
                     transactional_id = &*id,
                     partitions = ?remaining,
@@ -151,7 +149,7 @@ impl MarkerSender {
             match self.coordinator.runtime.call(self.partition, request).await {
                 Ok(_) => break,
                 Err(CallError::NotCoordinator) => return Err(Resigned),
-                Err(_) => tokio::time::sleep(MAX_BACKOFF).await,
+                Err(_) => tokio::time::sleep(BACKOFF.max).await,
             }
         }
         self.coordinator.completed.send_modify(|ended| *ended += 1);

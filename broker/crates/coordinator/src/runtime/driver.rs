@@ -2,7 +2,6 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::Duration;
 
 use goatq_runtime::backoff::ExponentialBackoff;
 use goatq_runtime::clock::Clock;
@@ -15,9 +14,8 @@ use super::machine::StateMachine;
 use super::shard::{LeadershipLost, ShardCore, ShardLimits, Wakeup};
 use super::{MakeMachine, Shard, now};
 
-/// Initial backoff after a failed log read. It doubles up to [`MAX_BACKOFF`].
-const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
-const MAX_BACKOFF: Duration = Duration::from_secs(30);
+/// Backoff after a failed log read.
+const BACKOFF: ExponentialBackoff = ExponentialBackoff::from_millis(1_000, 30_000);
 
 pub(super) struct Driver<M: StateMachine> {
     pub(super) name: &'static str,
@@ -69,7 +67,7 @@ impl<M: StateMachine> Driver<M> {
     /// Replays the log, retrying read errors because a corrupt segment may be repaired.
     async fn load(&self) -> Result<(M, Loaded), WriteError> {
         let (name, partition, epoch) = (self.name, self.shard.partition, self.shard.epoch);
-        let mut backoff = ExponentialBackoff::new(INITIAL_BACKOFF, MAX_BACKOFF);
+        let mut backoff = BACKOFF;
         loop {
             let empty = (self.make)(partition, epoch);
             match load::load(empty, &*self.log, self.limits.load_bytes).await {

@@ -84,7 +84,7 @@ impl Schemas {
             progress.wanted.notified().await;
         }
         let mut follower = Follower { working: Snapshot::default(), read_at: Instant::now() };
-        let mut backoff = ExponentialBackoff::new(Duration::from_millis(5), Duration::from_millis(500));
+        let mut backoff = ExponentialBackoff::from_millis(5, 500);
         loop {
             let round = progress.started.fetch_add(1, Ordering::SeqCst) + 1;
             let failure = self.catch_up(&mut follower).await.err();

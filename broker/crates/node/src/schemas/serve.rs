@@ -145,7 +145,7 @@ impl Schemas {
             created.map_err(|error| Unavailable::new(format_args!("cannot create {TOPIC}: {error}")))?;
         }
         let (started, mut unknown) = (tokio::time::Instant::now(), None);
-        let mut backoff = ExponentialBackoff::new(Duration::from_millis(10), Duration::from_millis(500));
+        let mut backoff = ExponentialBackoff::CLIENT_REQUEST;
         loop {
             let error = match self.attempt(call).await {
                 Ok(response) => return Ok(response),

@@ -7,7 +7,7 @@ use goatq_config::queue::headers::{self, DLQ_GROUP, DLQ_SENT};
 use goatq_controller::image::AclOperation;
 use goatq_protocol::record::RecordView;
 use goatq_rpc::queue_messages::{DeliveredRecord, MAX_RECORDS, QueueMessagesResponse, ReceiveTerms};
-use goatq_runtime::backoff::exponential_delay;
+use goatq_runtime::backoff::ExponentialBackoff;
 use goatq_runtime::resources::{Lease, Resource};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -29,8 +29,7 @@ const MAX_RESPONSE_BYTES: i32 = 4 << 20;
 /// A waiting poll, without its connection and the strings of its request.
 const POLL_BYTES: usize = 2 << 10;
 /// The backoff of a long poll that was woken, but found no message.
-const MIN_BACKOFF: Duration = Duration::from_millis(1);
-const MAX_BACKOFF: Duration = Duration::from_millis(100);
+const BACKOFF: ExponentialBackoff = ExponentialBackoff::from_millis(1, 100);
 
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -93,7 +92,7 @@ pub(super) async fn receive(call: &Call, request: Receive) -> Result<Vec<u8>> {
         }
         let waiting = async {
             if misses > 0 {
-                sleep(exponential_delay(MIN_BACKOFF, MAX_BACKOFF, misses - 1)).await;
+                sleep(BACKOFF.delay_after(misses - 1)).await;
             }
             call.wait_for_messages(&queue).await;
         };

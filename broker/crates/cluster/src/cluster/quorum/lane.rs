@@ -18,6 +18,7 @@ use goatq_controller::raft::wire::RequestKind;
 use goatq_controller::service::{QuorumNode, UNKNOWN_NODE};
 use goatq_net::transport::{ReadSide, Stream, WriteSide};
 use goatq_protocol::wire::Versioned;
+use goatq_runtime::backoff::ExponentialBackoff;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -25,7 +26,6 @@ use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
-use super::backoff::Backoff;
 use super::frame::{self, HelloRequest, HelloResponse, Key};
 use super::identity::{self, Identity};
 use super::mailbox::Mailboxes;
@@ -33,6 +33,8 @@ use crate::cluster::dialer::{CONNECT_TIMEOUT, NodeDialer, next_handshake_timeout
 
 /// Maximum queued requests, and maximum in-flight requests, per connection.
 pub(super) const QUEUE: usize = 64;
+/// The maximum is short, so that a restarted node rejoins the quorum quickly.
+const RECONNECT_BACKOFF: ExponentialBackoff = ExponentialBackoff::from_millis(50, 1_000);
 /// The interval and number of liveness probes after a node drops its connections.
 const PROBE_INTERVAL: Duration = Duration::from_millis(25);
 const PROBE_COUNT: usize = 8;
@@ -178,7 +180,7 @@ impl FailureLog {
 impl Lane {
     /// Runs until all senders are dropped.
     pub(super) async fn run(mut self) {
-        let mut backoff = Backoff::default();
+        let mut backoff = RECONNECT_BACKOFF;
         let (mut held, mut handshake_timeout): (Option<Outgoing>, _) = (None, CONNECT_TIMEOUT);
         loop {
             let first = match held.take() {
@@ -205,7 +207,7 @@ impl Lane {
                 }
             };
             let jitter = self.shared.jitter_rng.lock().next_u32();
-            self.back_off(backoff.failed(jitter), &reason).await;
+            self.back_off(backoff.next_delay_with_jitter(jitter), &reason).await;
         }
     }
 
@@ -294,7 +296,7 @@ impl Lane {
         mut stream: Stream,
         node: QuorumNode,
         first: Outgoing,
-        backoff: &mut Backoff,
+        backoff: &mut ExponentialBackoff,
     ) -> (Option<Outgoing>, Option<String>) {
         let renew_at = stream.sasl_session.as_ref().map(|session| session.renew_at);
         let (read, write) = stream.split();
@@ -335,7 +337,7 @@ impl Lane {
                         if let Err(fault) = pipeline.dispatch_responses(&mut received) {
                             break fault.to_string();
                         }
-                        backoff.succeeded();
+                        backoff.reset();
                         self.failure_log.on_connected(self.target);
                     }
                     Err(error) => {

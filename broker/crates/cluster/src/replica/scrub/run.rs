@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use goatq_rpc::scrub::{RunProgress, ScrubStatus};
+use goatq_runtime::backoff::ExponentialBackoff;
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
@@ -20,8 +21,7 @@ const MAX_RUNS: usize = 256;
 const LEASE: Duration = Duration::from_secs(30);
 /// How long a run retries a failing repair or comparison. It covers a leader change.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
-const MIN_BACKOFF: Duration = Duration::from_millis(100);
-const MAX_BACKOFF: Duration = Duration::from_secs(2);
+const BACKOFF: ExponentialBackoff = ExponentialBackoff::from_millis(100, 2_000);
 const METADATA_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(super) struct Run {
@@ -57,7 +57,7 @@ impl Scrubber {
         self.parts.background.spawn(async move {
             let expired = async || {
                 while scrubber.now() < *run.polled_at.lock() + LEASE {
-                    sleep(MAX_BACKOFF).await;
+                    sleep(BACKOFF.max).await;
                 }
             };
             tokio::select! {
@@ -129,11 +129,10 @@ impl Scrubber {
 
     /// Revisits findings until they are gone, need an operator, or have not moved for [`RETRY_TIMEOUT`].
     async fn resolve(&self, run: &Run, open: &mut BTreeMap<ReplicaId, Finding>) {
-        let (mut advanced_at, mut backoff) = (self.now(), MIN_BACKOFF);
+        let (mut advanced_at, mut backoff) = (self.now(), BACKOFF);
         let mut may_resolve = !open.is_empty();
         while may_resolve && self.now() < advanced_at + RETRY_TIMEOUT {
-            sleep(backoff).await;
-            backoff = MAX_BACKOFF.min(backoff * 2);
+            sleep(backoff.next_delay()).await;
             may_resolve = false;
             let mut scanner = Scanner::new(self, Some(run));
             for (id, finding) in std::mem::take(open) {
