@@ -9,6 +9,7 @@ use bytes::Bytes;
 use bytestring::ByteString;
 use futures_util::future::{BoxFuture, join_all, select_ok};
 use goatq_net::client::{Client, ClientError};
+use goatq_net::pool::{ConnectionPool, Resend};
 use goatq_protocol::client::ClientCodec;
 use goatq_protocol::wire::Request;
 use goatq_runtime::backoff::ExponentialBackoff;
@@ -72,7 +73,7 @@ pub struct Admin {
     brokers: Mutex<BTreeMap<i32, Broker>>,
     /// The broker that gets the requests for [`Target::Any`], until one of them fails.
     preferred: Mutex<Option<i32>>,
-    idle: Mutex<BTreeMap<Target, Vec<Box<dyn Connection>>>>,
+    pool: ConnectionPool<Target, Box<dyn Connection>>,
     /// See [`Self::look_up`].
     hedges: bool,
 }
@@ -80,8 +81,9 @@ pub struct Admin {
 impl Admin {
     /// Creates a client that connects on first use, and retries an operation's transient failures for `retry_for`.
     pub fn new(connector: Arc<dyn Connector>, client_id: &str, retry_for: Duration) -> Self {
-        let (brokers, preferred, idle) = Default::default();
-        Self { connector, client_id: client_id.into(), retry_for, brokers, preferred, idle, hedges: false }
+        let (brokers, preferred) = Default::default();
+        let pool = ConnectionPool::new(MAX_IDLE_PER_BROKER);
+        Self { connector, client_id: client_id.into(), retry_for, brokers, preferred, pool, hedges: false }
     }
 
     /// Returns a client of the same cluster with connections of its own, whose look-ups a frozen broker delays only once.
@@ -206,22 +208,15 @@ impl Admin {
                 Target::Any => None,
                 Target::Broker(id) => Some(self.broker(id).await?),
             };
-            let exchange = async {
-                let idle = self.idle.lock().get_mut(&target).and_then(Vec::pop);
-                let mut connection = match idle {
-                    Some(connection) => connection,
-                    None => self.connect(broker.as_ref()).await?,
-                };
-                let response = connection.exchange(request).await?;
-                let mut idle = self.idle.lock();
-                let idle = idle.entry(target).or_default();
-                idle.push(connection);
-                idle.truncate(MAX_IDLE_PER_BROKER);
-                Ok(response)
+            let request = &request;
+            let exchange = |mut connection: Box<dyn Connection>| async move {
+                let response = connection.exchange(request.clone()).await?;
+                Ok((response, connection))
             };
-            let result = timeout(REQUEST_TIMEOUT, exchange).await;
+            let response = self.pool.send(&target, Resend::Never, || self.connect(broker.as_ref()), exchange);
+            let result = timeout(REQUEST_TIMEOUT, response).await;
             result.unwrap_or_else(|_| Err(io::Error::other("the request timed out"))).map_err(|error| {
-                self.idle.lock().remove(&target);
+                self.pool.retain(|other| *other != target);
                 self.preferred.lock().take_if(|id| target == Target::Broker(*id));
                 connection_error(target, &error)
             })

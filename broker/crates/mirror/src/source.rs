@@ -9,6 +9,7 @@ use bytestring::ByteString;
 use goatq_config::LiveConfig;
 use goatq_controller::record::MirrorRecord;
 use goatq_net::client::{Client, ClientError};
+use goatq_net::pool::{ConnectionPool, Resend};
 use goatq_net::{Transport, dialer};
 use goatq_protocol::client::ClientCodec;
 use goatq_protocol::message::api_versions::ApiVersion;
@@ -171,7 +172,7 @@ pub(crate) struct Source {
     bootstrap: Vec<Address>,
     /// The brokers in the last metadata, in the order in which to try them next.
     known: Mutex<Vec<Address>>,
-    idle: Mutex<BTreeMap<Address, Vec<Connection>>>,
+    pool: ConnectionPool<Address, Connection>,
 }
 
 impl Source {
@@ -181,7 +182,8 @@ impl Source {
         let bootstrap =
             bootstrap.ok_or_else(|| MirrorError::invalid("The source must be a comma-separated list of host:port."))?;
         let (config, transport, offload) = (mirrors.config.clone(), mirrors.transport.clone(), mirrors.offload);
-        Ok(Self { mirror, config, transport, offload, bootstrap, known: Mutex::default(), idle: Mutex::default() })
+        let pool = ConnectionPool::new(MAX_IDLE_CONNECTIONS);
+        Ok(Self { mirror, config, transport, offload, bootstrap, known: Mutex::default(), pool })
     }
 
     /// Opens a connection. It reads the key and trust stores anew, so renewed certificates take effect.
@@ -208,17 +210,11 @@ impl Source {
         request: &R,
         max_version: i16,
     ) -> Result<R::Response, MirrorError> {
-        let idle = self.idle.lock().get_mut(address).and_then(Vec::pop);
-        if let Some(mut connection) = idle
-            && let Ok(response) = connection.send(request, max_version).await
-        {
-            self.keep(connection);
-            return Ok(response);
-        }
-        let mut connection = Box::pin(self.connect(address)).await?;
-        let response = connection.send(request, max_version).await?;
-        self.keep(connection);
-        Ok(response)
+        let exchange = |mut connection: Connection| async move {
+            let response = connection.send(request, max_version).await?;
+            Ok((response, connection))
+        };
+        self.pool.send(address, Resend::If(|_| true), || Box::pin(self.connect(address)), exchange).await
     }
 
     /// Lists the earliest or latest offsets of partitions, given by topic, index and leader epoch.
@@ -238,14 +234,11 @@ impl Source {
         request: &R,
         version: i16,
     ) -> Result<R::Response, MirrorError> {
-        let idle = self.idle.lock().get_mut(address).and_then(Vec::pop);
-        let mut connection = match idle {
-            Some(connection) => connection,
-            None => Box::pin(self.connect(address)).await?,
+        let exchange = |mut connection: Connection| async move {
+            let response = connection.client.call(request, version).await.map_err(|error| address.failure(error))?;
+            Ok((response, connection))
         };
-        let response = connection.client.call(request, version).await.map_err(|error| address.failure(error))?;
-        self.keep(connection);
-        Ok(response)
+        self.pool.send(address, Resend::Never, || Box::pin(self.connect(address)), exchange).await
     }
 
     pub(crate) async fn call<T: DeserializeOwned>(
@@ -261,13 +254,6 @@ impl Source {
         })
     }
 
-    fn keep(&self, connection: Connection) {
-        let mut idle = self.idle.lock();
-        let connections = idle.entry(connection.address.clone()).or_default();
-        connections.push(connection);
-        connections.truncate(MAX_IDLE_CONNECTIONS);
-    }
-
     /// Reads the metadata of all topics. Brokers take turns, so that one with stale metadata cannot mislead for long.
     pub(crate) async fn metadata(&self) -> Result<SourceMetadata, MirrorError> {
         let known = self.known.lock().clone();
@@ -279,7 +265,7 @@ impl Source {
                     let mut brokers: Vec<_> = metadata.brokers.values().cloned().collect();
                     let next = brokers.iter().position(|address| *address == metadata.origin).map_or(0, |at| at + 1);
                     brokers.rotate_left(next);
-                    self.idle.lock().retain(|address, _| *address == metadata.origin || brokers.contains(address));
+                    self.pool.retain(|address| *address == metadata.origin || brokers.contains(address));
                     *self.known.lock() = brokers;
                     return Ok(metadata);
                 }

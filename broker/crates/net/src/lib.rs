@@ -18,6 +18,7 @@ pub mod limits;
 mod memory;
 pub mod outbox;
 pub mod policy;
+pub mod pool;
 pub mod sasl;
 pub mod server;
 pub mod service;
