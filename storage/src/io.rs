@@ -40,6 +40,7 @@ pub mod conformance;
 pub mod direct;
 mod os;
 pub mod parallel;
+mod reservation;
 pub(crate) mod scheduler;
 pub mod sim;
 mod syscall;
@@ -52,6 +53,8 @@ pub type IoFuture<T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send + 'stat
 
 pub(crate) use buffers::BufferPool;
 pub use direct::{AlignedBuffer, DirectFile, DirectMode};
+#[doc(hidden)]
+pub use reservation::Reservation;
 #[doc(hidden)]
 pub use scheduler::IoClass;
 pub use syscall::give_huge_pages_on_request;

@@ -35,7 +35,7 @@ use std::{
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use crate::io::{AlignedBuffer, DirectFile, DirectMode, Disk, DiskFile, FileLock, IoFuture, parallel};
+use crate::io::{AlignedBuffer, DirectFile, DirectMode, Disk, DiskFile, FileLock, IoFuture, Reservation, parallel};
 
 mod choice;
 mod claim;
@@ -328,7 +328,7 @@ impl Journal {
         limits: JournalLimits,
         startup: Startup<'_>,
     ) -> io::Result<(Arc<Journal>, Replayed)> {
-        claim::release(&*disk, dir)?;
+        Reservation::JOURNAL.release(&*disk, dir)?;
         let mut synced = BTreeMap::new();
         let (head, replayed) = replay::recover(&*disk, dir, &limits, &startup, &mut synced)?;
         startup.link.iter().for_each(|link| link.report_leftovers(&*disk));
@@ -421,7 +421,7 @@ impl Journal {
     }
 
     fn thresholds(&self) -> Thresholds {
-        Thresholds { small: self.limits.small_bytes, large: self.limits.file_bytes }
+        Thresholds { small: self.limits.small_bytes, bypass: self.limits.file_bytes }
     }
 
     /// Returns whether frames can be written. Call it before collecting a round's data from the logs. Any history that

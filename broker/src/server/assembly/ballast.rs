@@ -1,7 +1,4 @@
 //! `.goatq-ballast`: disk space that a node holds for its next start, which writes before it can delete anything.
-//!
-//! The reserve binds only goatQ. The ballast is allocated, so other programs cannot take it. The file's length is 0,
-//! which keeps the space out of copies of the directory.
 
 use std::io;
 use std::path::Path;
@@ -11,34 +8,31 @@ use std::time::Duration;
 use goatq_config::BrokerConfig;
 use goatq_runtime::threads::offload::Offload;
 use goatq_storage::health::Reserve;
-use goatq_storage::io::{Disk, OpenMode, Space};
+use goatq_storage::io::{Disk, Reservation, Space};
 use goatq_storage::log_dir::LogDir;
 
-const FILE_NAME: &str = ".goatq-ballast";
-/// A journal claims space of its own if a replay may have to write more than this.
-const MAX_BYTES: u64 = 64 << 20;
+const FILE_NAME: &str = Reservation::BALLAST.file_name;
 /// A start on a full disk keeps the ballast divided by this, in case the disk is full again at the next one.
 const KEPT_DIVISOR: u64 = 4;
 /// How often a directory without its full ballast is checked for room.
 const RESTORE_INTERVAL: Duration = Duration::from_secs(10);
 
 fn size(config: &BrokerConfig, space: Space) -> u64 {
-    Reserve { bytes: config.log.reserve_bytes, percent: config.log.reserve_percent }.on(space).min(MAX_BYTES)
+    Reserve { bytes: config.log.reserve_bytes, percent: config.log.reserve_percent }
+        .on(space)
+        .min(Reservation::MAX_BALLAST_BYTES)
 }
 
 /// Frees most of the ballast if the disk has less free space than that. Blocks.
 pub(super) fn release_if_full(disk: &dyn Disk, dir: &Path, config: &BrokerConfig) {
     let release = || -> io::Result<()> {
         let before = disk.space(dir)?;
-        if before.available >= size(config, before) {
+        if before.available >= size(config, before) || !Reservation::BALLAST.release(disk, dir)? {
             return Ok(());
         }
-        let file = disk.open(&dir.join(FILE_NAME), OpenMode::Write)?;
-        file.truncate(0)?;
-        file.sync_now()?;
-        let freed = disk.space(dir)?.available.saturating_sub(before.available).min(MAX_BYTES);
+        let freed = disk.space(dir)?.available.saturating_sub(before.available).min(Reservation::MAX_BALLAST_BYTES);
         tracing::warn!(dir = %dir.display(), freed, "the disk is full; starting with the space of {FILE_NAME}");
-        file.preallocate(freed / KEPT_DIVISOR)
+        Reservation::BALLAST.allocate(disk, dir, freed / KEPT_DIVISOR)
     };
     if let Some(error) = release().err().filter(|error| error.kind() != io::ErrorKind::NotFound) {
         tracing::warn!(dir = %dir.display(), %error, "failed to free the space of {FILE_NAME}");
@@ -53,7 +47,7 @@ pub(super) async fn restore(dir: Arc<LogDir>, config: Arc<BrokerConfig>, offload
         let allocate = move || -> io::Result<bool> {
             let fits = target.health().has_space_for(bytes);
             if fits {
-                target.disk().open(&target.path().join(FILE_NAME), OpenMode::Create)?.preallocate(bytes)?;
+                Reservation::BALLAST.allocate(&**target.disk(), target.path(), bytes)?;
             }
             Ok(fits)
         };
@@ -70,6 +64,7 @@ pub(super) async fn restore(dir: Arc<LogDir>, config: Arc<BrokerConfig>, offload
 
 #[cfg(test)]
 mod tests {
+    use goatq_storage::io::OpenMode;
     use goatq_storage::io::sim::SimDisk;
 
     use super::*;
@@ -81,7 +76,7 @@ mod tests {
         let settings = [("log.dirs", "/data"), ("listeners", "PLAINTEXT://127.0.0.1:0")];
         let mut node = started(&settings, Arc::new(disk.clone())).await;
         let allocated = async {
-            while disk.used() < MAX_BYTES {
+            while disk.used() < Reservation::MAX_BALLAST_BYTES {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };

@@ -45,11 +45,11 @@ impl Drop for WriteGuard<'_> {
 impl GroupCommit {
     /// Schedules a deferred write for each log of a frame that has accumulated enough journaled data.
     pub(super) fn schedule_due_writes(&self, logs: &[DirtyLog], journal: &Journal) {
-        let threshold = journal.limits().late_bytes;
+        let write_back_bytes = journal.limits().late_bytes;
         for DirtyLog { slot, log, batch } in logs {
             let added = batch.staged.iter().map(|write| write.len() as u64).sum();
             slot.journaled_since_pass.fetch_add(added, Ordering::Relaxed);
-            if log.journaled_bytes() >= threshold {
+            if log.journaled_bytes() >= write_back_bytes {
                 self.shared.schedule_write(slot);
             }
         }

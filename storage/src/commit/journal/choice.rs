@@ -13,7 +13,7 @@ pub(crate) struct Thresholds {
     /// Data up to this size is journaled even when the journal is nearly full.
     pub(crate) small: usize,
     /// Data of at least this size justifies a sync of its own file.
-    pub(crate) large: usize,
+    pub(crate) bypass: usize,
 }
 
 /// The journal's current capacity.
@@ -43,7 +43,7 @@ pub(crate) fn choose(offers: impl Iterator<Item = usize>, thresholds: Thresholds
     let mut left = capacity.frame;
     offers
         .map(|bytes| {
-            if bytes >= thresholds.large
+            if bytes >= thresholds.bypass
                 || bytes > capacity.max_frame
                 || (capacity.nearly_full && bytes > thresholds.small)
             {
@@ -62,7 +62,7 @@ pub(crate) fn choose(offers: impl Iterator<Item = usize>, thresholds: Thresholds
 mod tests {
     use super::*;
 
-    const THRESHOLDS: Thresholds = Thresholds { small: 4_000, large: 50_000 };
+    const THRESHOLDS: Thresholds = Thresholds { small: 4_000, bypass: 50_000 };
     const CAPACITY: Capacity = Capacity { frame: 150_000, max_frame: 200_000, nearly_full: false };
 
     fn chosen(offers: &[usize], capacity: Capacity) -> Vec<Route> {

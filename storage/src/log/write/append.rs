@@ -265,9 +265,9 @@ impl Log {
         Self::schedule_startup_sync(state, now_ms)?;
         // Write out staged data if possible, but do not wait for an in-flight write.
         let is_append = summary.bytes > 0;
-        let max_bytes =
+        let write_back_bytes =
             self.mark.journal().filter(|_| is_append).map_or(u64::MAX, |journal| journal.limits().late_bytes);
-        self.write_or_schedule(state, max_bytes).map_err(to_append_error)?;
+        self.write_or_schedule(state, write_back_bytes).map_err(to_append_error)?;
         let mut base_offset = state.end;
         if relative(base_offset, summary.last_offset).is_none() {
             base_offset = summary.base_offset;
