@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use goatq_controller::decide::MAX_PARTITIONS_PER_REQUEST;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::describe_topic_partitions::{DescribeTopicPartitionsRequest, TopicRequest};
 use goatq_protocol::message::elect_leaders::TopicPartitions;
@@ -46,10 +47,16 @@ pub struct Candidate {
 }
 
 impl Admin {
+    /// Sends as many requests as the controller's limit per request makes necessary.
     pub async fn elect_leaders(&self, kind: ElectionType, partitions: &[(&str, i32)]) -> Result<Vec<Election>> {
-        if partitions.is_empty() {
-            return Ok(Vec::new());
+        let mut elections = Vec::new();
+        for chunk in partitions.chunks(MAX_PARTITIONS_PER_REQUEST) {
+            elections.extend(self.elect_chunk(kind, chunk).await?);
         }
+        Ok(elections)
+    }
+
+    async fn elect_chunk(&self, kind: ElectionType, partitions: &[(&str, i32)]) -> Result<Vec<Election>> {
         let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
         partitions.iter().for_each(|(topic, partition)| topics.entry(topic).or_default().push(*partition));
         let topics = topics.into_iter().map(|(topic, partitions)| TopicPartitions { topic: topic.into(), partitions });

@@ -9,7 +9,6 @@ use goatq_admin::configs::value_of;
 use goatq_admin::elections::ElectionType;
 use goatq_admin::topics::Partition;
 use goatq_admin::{Admin, AdminError, ErrorKind};
-use goatq_controller::decide::MAX_PARTITIONS_PER_REQUEST;
 use serde_json::json;
 
 use super::DEFAULT_WAIT;
@@ -152,12 +151,10 @@ impl Maintenance {
 
     async fn elect_preferred(&self, admin: &Admin, ids: &[i32]) -> anyhow::Result<()> {
         let is_away = |it: &Partition| it.replicas.first().is_some_and(|id| ids.contains(id) && it.leader != Some(*id));
-        let mut elected = 0;
-        for chunk in partitions(admin, is_away).await?.chunks(MAX_PARTITIONS_PER_REQUEST) {
-            let chunk = Vec::from_iter(chunk.iter().map(|(topic, index)| (topic.as_str(), *index)));
-            let elections = admin.elect_leaders(ElectionType::Preferred, &chunk).await?;
-            elected += elections.iter().filter(|election| election.elected).count();
-        }
+        let away = partitions(admin, is_away).await?;
+        let away = Vec::from_iter(away.iter().map(|(topic, index)| (topic.as_str(), *index)));
+        let elections = admin.elect_leaders(ElectionType::Preferred, &away).await?;
+        let elected = elections.iter().filter(|election| election.elected).count();
         self.args.note(format!("Returned {}.", count(elected, "leadership")));
         Ok(())
     }

@@ -15,7 +15,6 @@ use crate::progress::Progress;
 use crate::table::{count, escape, size};
 use goatq_admin::Admin;
 use goatq_admin::elections::ElectionType;
-use goatq_controller::decide::MAX_PARTITIONS_PER_REQUEST;
 
 /// Interval between rounds of planning.
 const PLAN_INTERVAL: Duration = Duration::from_millis(500);
@@ -90,11 +89,8 @@ async fn restore_leaders(admin: &Admin, args: &ClientArgs, dry_run: bool) -> any
         args.note(format!("would try to elect {leaders}"));
     } else {
         // A broker in maintenance is not elected, which is no failure.
-        let mut elected = 0;
-        for chunk in misplaced.chunks(MAX_PARTITIONS_PER_REQUEST) {
-            elected +=
-                admin.elect_leaders(ElectionType::Preferred, chunk).await?.iter().filter(|it| it.elected).count();
-        }
+        let elections = admin.elect_leaders(ElectionType::Preferred, &misplaced).await?;
+        let elected = elections.iter().filter(|election| election.elected).count();
         args.note(format!("elected {elected} of {leaders}"));
     }
     Ok(())
