@@ -73,6 +73,14 @@ pub(crate) struct Client {
     deadline: Mutex<Instant>,
 }
 
+impl Client {
+    fn new(sqs: Arc<Sqs>, port: Arc<Port>, peer: SocketAddr, slot: Slot) -> Self {
+        let holder = Mutex::new(slot.holder.clone());
+        let deadline = Mutex::new(Instant::now());
+        Self { sqs, port, peer, slot, holder, audited_key: Mutex::default(), waits: Arc::default(), deadline }
+    }
+}
+
 impl Sqs {
     pub fn serve(self: &Arc<Self>, listener: Listener, port: Port) {
         let accepting = accept(self.clone(), listener, Arc::new(port));
@@ -92,12 +100,10 @@ async fn accept(sqs: Arc<Sqs>, listener: Listener, port: Arc<Port>) {
                 continue;
             }
         };
-        let (peer, deadline, (audited_key, waits)) = (incoming.peer, Mutex::new(Instant::now()), Default::default());
+        let peer = incoming.peer;
         let slot = table.admit(peer.ip().to_canonical());
         let has_interrupted = slot.has_interrupted;
-        let holder = Mutex::new(slot.holder.clone());
-        let client =
-            Arc::new(Client { sqs: sqs.clone(), port: port.clone(), peer, slot, holder, audited_key, waits, deadline });
+        let client = Arc::new(Client::new(sqs.clone(), port.clone(), peer, slot));
         let connection = async move {
             let _counted = Counted::new(&client.sqs.metrics.connections);
             let serving = client.slot.evicted.run_until_cancelled(Box::pin(serve(&client, incoming)));
@@ -135,7 +141,8 @@ async fn serve_requests(
     stream: Box<dyn ByteStream>,
 ) -> io::Result<Option<(Box<dyn ByteStream>, Parked)>> {
     *client.deadline.lock() = Instant::now() + IDLE_TIMEOUT;
-    let (own, (parking, mut parked)) = (client.clone(), mpsc::channel(1));
+    let own = client.clone();
+    let (parking, mut parked) = mpsc::channel(1);
     let service = service_fn(move |request| respond(own.clone(), request, parking.clone()).boxed());
     let mut builder = http1::Builder::new();
     // The date comes from the node's clock.
