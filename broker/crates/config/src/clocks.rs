@@ -7,7 +7,7 @@ impl LiveConfig {
     #[doc(hidden)]
     pub fn max_clock_skew_ms(&self) -> Option<u64> {
         let config = self.current();
-        let max_skew_ms = self.setting("node.clock.skew.max.ms").ok()?;
+        let max_skew_ms: u64 = self.setting_or_default("node.clock.skew.max.ms");
         (max_skew_ms > 0 && !config.quorum.is_standalone(config.identity.node_id)).then_some(max_skew_ms)
     }
 }

@@ -149,7 +149,7 @@ impl LiveConfig {
     /// Returns `log.tail.cache.bytes`.
     #[doc(hidden)]
     pub fn tail_cache_bytes(&self) -> u64 {
-        self.setting("log.tail.cache.bytes").unwrap_or(0)
+        self.setting_or_default("log.tail.cache.bytes")
     }
 
     /// Returns `log.journal.dir`.
@@ -167,13 +167,13 @@ impl LiveConfig {
     /// Returns `num.replica.fetchers`.
     #[doc(hidden)]
     pub fn replica_fetchers(&self) -> u32 {
-        self.setting("num.replica.fetchers").unwrap_or(1).max(1)
+        self.setting_or_default::<u32>("num.replica.fetchers").max(1)
     }
 
     /// Returns `log.dir.stall.timeout.ms`.
     #[doc(hidden)]
     pub fn stall_timeout(&self) -> std::time::Duration {
-        std::time::Duration::from_millis(self.setting("log.dir.stall.timeout.ms").unwrap_or(0))
+        std::time::Duration::from_millis(self.setting_or_default("log.dir.stall.timeout.ms"))
     }
 
     /// Returns `secrets.encryption.keys`.
@@ -233,6 +233,14 @@ impl LiveConfig {
     pub fn setting<T: std::str::FromStr>(&self, key: &'static str) -> Result<T, crate::check::InvalidValue> {
         debug_assert!(crate::table::broker_key(key).is_some(), "{key} is not a broker key");
         self.with_layers(|layers| layers.get(key))
+    }
+
+    /// Like [`Self::setting`], for a key with a default. The default also replaces an unreadable value.
+    #[doc(hidden)]
+    pub fn setting_or_default<T: std::str::FromStr + Default>(&self, key: &'static str) -> T {
+        let default = || self.settings.default_of(key)?.parse().ok();
+        debug_assert!(default().is_some(), "{key} has no default of this type");
+        self.setting(key).ok().or_else(default).unwrap_or_default()
     }
 
     /// Returns the effective configuration of a group with these overrides.

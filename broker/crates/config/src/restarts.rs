@@ -22,6 +22,6 @@ impl LiveConfig {
     }
 
     fn duration_of(&self, key: &'static str) -> Duration {
-        Duration::from_millis(self.setting(key).unwrap_or(0))
+        Duration::from_millis(self.setting_or_default(key))
     }
 }

@@ -13,7 +13,7 @@ impl LiveConfig {
     /// Returns `log.scrub.bytes.per.second`. 0 means that the scrubber is off.
     #[doc(hidden)]
     pub fn scrub_rate(&self) -> u64 {
-        self.setting(RATE).unwrap_or(0)
+        self.setting_or_default(RATE)
     }
 
     /// Returns the rate of a broker that stores this much. Only the default depends on that.
@@ -26,7 +26,7 @@ impl LiveConfig {
     /// Returns `log.scrub.interval.ms`.
     #[doc(hidden)]
     pub fn scrub_interval(&self) -> Duration {
-        self.setting("log.scrub.interval.ms").map_or(Duration::MAX, Duration::from_millis)
+        Duration::from_millis(self.setting_or_default("log.scrub.interval.ms"))
     }
 }
 
@@ -34,6 +34,7 @@ impl LiveConfig {
 mod tests {
     use super::*;
     use crate::Settings;
+    use crate::layers::Dynamic;
     use crate::machine::Machine;
     use crate::settings::{Entry, Origin};
 
@@ -45,5 +46,12 @@ mod tests {
             [1 << 30, 10 << 40].map(|stored| live.scrub_rate_for(stored) >> 20)
         };
         assert_eq!([None, Some("4194304"), Some("0")].map(rates), [[4, 17], [4, 4], [0, 0]]);
+    }
+
+    #[test]
+    fn an_unreadable_rate_leaves_the_scrubber_on() {
+        let live = LiveConfig::new(Settings::new(None).unwrap(), Machine::default()).unwrap();
+        live.apply(Dynamic { cluster: [(RATE.into(), "fast".into())].into(), ..Dynamic::default() }).unwrap();
+        assert_eq!(live.scrub_rate(), 4 << 20);
     }
 }

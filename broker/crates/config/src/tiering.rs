@@ -135,11 +135,11 @@ impl LiveConfig {
     }
 
     pub fn remote_fetch_max_wait(&self) -> Duration {
-        Duration::from_millis(self.setting("remote.fetch.max.wait.ms").unwrap_or(0))
+        Duration::from_millis(self.setting_or_default("remote.fetch.max.wait.ms"))
     }
 
     pub fn remote_list_offsets_timeout(&self) -> Duration {
-        Duration::from_millis(self.setting("remote.list.offsets.request.timeout.ms").unwrap_or(0))
+        Duration::from_millis(self.setting_or_default("remote.list.offsets.request.timeout.ms"))
     }
 }
 

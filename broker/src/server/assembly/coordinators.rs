@@ -51,14 +51,14 @@ pub(super) fn start(
     let config = starting.config.current();
     let node_id = config.identity.node_id;
     let streams = starting.config.with_layers(|layers| StreamsSettings::build(None, layers));
-    let threads = starting.config.setting("group.coordinator.background.threads");
+    let threads = starting.config.setting_or_default("group.coordinator.background.threads");
     let groups = Arc::new(GroupCoordinator::new(GroupParts {
         node_id,
         groups: config.groups.clone(),
         streams_session_timeout: streams.timeouts.session_timeout,
         offsets: config.offsets.clone(),
         memory: starting.metrics.resources.pool(Resource::Groups).clone(),
-        background: Background::new(starting.offload, threads.unwrap_or(1)),
+        background: Background::new(starting.offload, threads),
         clock: starting.clock.clone(),
         metrics: starting.metrics.groups.clone(),
         images: applied.watch(),

@@ -27,10 +27,10 @@ fn tune(config: &LiveConfig, workers: &Workers) {
     for (key, setting) in
         [("network.thread.linger.us", &tuning.linger_us), ("fetch.catchup.max.bytes.per.second", &tuning.catch_up_rate)]
     {
-        setting.store(config.setting(key).unwrap_or(0), Ordering::Relaxed);
+        setting.store(config.setting_or_default(key), Ordering::Relaxed);
     }
     if workers.are_threads() {
-        let slice_us = config.setting("network.thread.time.slice.us").unwrap_or(0);
+        let slice_us = config.setting_or_default("network.thread.time.slice.us");
         (0..workers.count()).for_each(|worker| workers.activity(worker).turns.set_slice_us(slice_us));
     }
     let interval: Option<u64> = config.setting("log.group.commit.interval.us").ok();

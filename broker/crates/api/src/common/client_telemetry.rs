@@ -19,7 +19,7 @@ pub(crate) fn client(cx: &RequestContext, instance_id: Uuid) -> Client {
 
 /// Returns `telemetry.max.bytes`.
 pub(crate) fn max_bytes(cx: &RequestContext) -> i32 {
-    cx.node.config.setting("telemetry.max.bytes").unwrap_or_default()
+    cx.node.config.setting_or_default("telemetry.max.bytes")
 }
 
 pub(crate) fn error_code(error: TelemetryError) -> ErrorCode {

@@ -149,7 +149,7 @@ impl LeaderFetcher {
         let is_set = live.settings().get(key).is_some() || live.setting(key).ok() != Some(parts.config.partition_bytes);
         let spare_bytes = match is_set {
             true => 0,
-            false => live.machine().memory / 32 / live.setting::<u64>("num.replica.fetchers").unwrap_or(1).max(1),
+            false => live.machine().memory / 32 / u64::from(live.replica_fetchers()),
         };
         Self {
             parts,
