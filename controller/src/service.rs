@@ -150,6 +150,16 @@ pub struct LocalNode {
     pub has_partitions: bool,
 }
 
+/// A [`LocalNode`] with both roles. The released struct cannot grow.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct HostNode {
+    /// Whether `process.roles` includes `broker`. If not, the active controller fences the broker with its own id.
+    pub is_broker: bool,
+    pub is_controller: bool,
+    pub has_partitions: bool,
+}
+
 /// Quorum timeouts and intervals. The timeouts matter only with several voters; a single voter elects itself
 /// immediately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -327,7 +337,7 @@ struct Running {
     clocks: Mutex<Option<(u64, crate::clocks::Readings)>>,
     /// Held while the membership changes.
     membership_lock: tokio::sync::Mutex<()>,
-    local: LocalNode,
+    local: HostNode,
     directory_id: Uuid,
     configured_voters: BTreeSet<u64>,
     guard: Arc<HistoryGuard>,
@@ -411,7 +421,21 @@ impl Controller {
         validator: Arc<dyn ConfigValidator>,
         transport: Arc<dyn QuorumTransport>,
     ) -> Result<Controller, StartError> {
-        start::start(config, local, storage, validator, transport).await
+        let LocalNode { is_controller, has_partitions } = local;
+        let host = HostNode { is_broker: true, is_controller, has_partitions };
+        Controller::start_on_host(config, host, storage, validator, transport).await
+    }
+
+    /// As [`Controller::start_on_node`], which assumes that a broker with this node's id runs in this process.
+    #[doc(hidden)]
+    pub async fn start_on_host(
+        config: ClusterConfig,
+        host: HostNode,
+        storage: MetadataStorage,
+        validator: Arc<dyn ConfigValidator>,
+        transport: Arc<dyn QuorumTransport>,
+    ) -> Result<Controller, StartError> {
+        start::start(config, host, storage, validator, transport).await
     }
 
     /// Returns the latest applied image.

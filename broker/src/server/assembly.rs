@@ -10,7 +10,6 @@ mod disks;
 pub(crate) mod dry_run;
 pub mod error;
 mod format_marker;
-mod former_broker;
 mod http;
 mod listeners;
 mod mirrors;

@@ -91,6 +91,7 @@ impl Controller {
         let silent = self.silent_brokers_to_fence(&image).into_iter();
         fencings.extend(silent.map(|broker| (broker, "it was silent for node.silence.timeout.ms")));
         fencings.extend(self.unfit_brokers_to_fence(&image));
+        fencings.extend(self.former_local_broker(&image));
         let unconfirmed = disconnected.into_iter().filter(|broker| fencings.iter().all(|(other, _)| other != broker));
         let confirm = |broker: (i32, i64)| async move { self.confirm_loss(broker.0).await.then_some(broker) };
         let confirmed = join_all(unconfirmed.map(confirm)).await.into_iter().flatten();
@@ -110,6 +111,13 @@ impl Controller {
         } else {
             Some(Instant::now() + RETRY_BACKOFF)
         }
+    }
+
+    /// Returns this node's broker if the node has restarted without that role. It has no session that could expire.
+    fn former_local_broker(&self, image: &MetadataImage) -> Option<Fencing> {
+        let id = i32::try_from(*self.running.raft.node_id()).ok()?;
+        let broker = image.brokers.get(id).filter(|broker| !broker.fenced && !self.running.local.is_broker)?;
+        Some(((id, broker.epoch), "its node no longer has the broker role"))
     }
 
     /// Updates the sessions, and probes the brokers that have just disconnected.

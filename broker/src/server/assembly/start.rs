@@ -64,7 +64,7 @@ use super::http::start_http;
 use super::listeners::{Addresses, bind, serve};
 use super::network::client_quotas;
 use super::storage::{OpenDirs, configured_or_known_cluster, open_dirs};
-use super::{RunningNode, format_marker, former_broker, preflight, replication, restarts, sasl};
+use super::{RunningNode, format_marker, preflight, replication, restarts, sasl};
 use crate::server::report;
 use crate::server::scrape::StateCollector;
 
@@ -373,9 +373,6 @@ async fn enter_cluster(
         let Some(joined) = stop.run_until_cancelled(joining).await else { return Ok(Entered::Interrupted) };
         registration = Some(joined?);
         clear_loss_markers(lost, starting.offload).await;
-    } else if controller.image().brokers.get(config.identity.node_id).is_some() {
-        let fence = former_broker::fence(controller.clone(), config.identity.node_id);
-        starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(fence));
     }
     if !sole_voter {
         starting.enter("partitions");
