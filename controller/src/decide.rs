@@ -15,7 +15,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 #[doc(hidden)]
-pub use self::unreadable::unreadable_annotations;
+pub use self::subjects::unreadable_annotations;
 use crate::{
     balance::{LEADER_RACK, drained, in_maintenance},
     capacity::Capacity,
@@ -47,10 +47,10 @@ pub mod producer_ids;
 pub mod reassign;
 pub mod remote;
 pub mod sqs;
+pub(crate) mod subjects;
 pub mod tokens;
 pub mod topics;
 pub mod undelete;
-mod unreadable;
 
 /// Maximum partitions created by one request, as in Kafka. Larger requests are rejected before any work is done.
 pub const MAX_PARTITIONS_PER_REQUEST: usize = 10_000;

@@ -3,12 +3,10 @@
 use goatq_protocol::Uuid;
 use serde::{Deserialize, Serialize};
 
+use super::subjects::BACKUPS;
 use super::{Command, Context, Decision};
-use crate::format::Gate;
 use crate::image::MetadataImage;
-use crate::record::annotation;
 
-pub(super) const SUBJECT: &str = "backup";
 /// Beyond this, the cluster forgets the series that has gone longest without a backup.
 const MAX_SERIES: usize = 64;
 const MAX_LOCATION_CHARS: usize = 200;
@@ -27,8 +25,7 @@ pub struct BackupSeries {
 
 /// Iterates over the series of a cluster, with their ids.
 pub fn backup_series(image: &MetadataImage) -> impl Iterator<Item = (Uuid, BackupSeries)> + '_ {
-    let all = image.annotations().of(SUBJECT);
-    all.filter_map(|(id, value)| Some((id.parse().ok()?, serde_json::from_str(value).ok()?)))
+    BACKUPS.readable(image)
 }
 
 /// Records a backup, before and after its manifest is written. Has no effect below format level 3.
@@ -48,7 +45,7 @@ impl Command for RecordBackup {
     type Response = ();
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<()> {
-        if !cx.image.features.allows(Gate::Annotations) {
+        if !BACKUPS.is_allowed(cx.image) {
             return Decision::unchanged(());
         }
         let (own, others): (Vec<_>, Vec<_>) = backup_series(cx.image).partition(|(id, _)| *id == self.series);
@@ -59,8 +56,8 @@ impl Command for RecordBackup {
             completed_ms: if self.is_complete { Some(self.time_ms) } else { before.completed_ms },
         };
         let oldest = others.iter().min_by_key(|(_, series)| series.announced_ms).filter(|_| others.len() >= MAX_SERIES);
-        let mut records = Vec::from_iter(oldest.map(|(id, _)| annotation(SUBJECT, &id.to_string(), None)));
-        records.push(annotation(SUBJECT, &self.series.to_string(), serde_json::to_string(&after).ok().as_deref()));
+        let mut records = Vec::from_iter(oldest.map(|(id, _)| BACKUPS.set(id, None)));
+        records.push(BACKUPS.set(&self.series, Some(&after)));
         Decision { records, response: () }
     }
 }

@@ -6,12 +6,10 @@
 use goatq_protocol::Uuid;
 use serde::{Deserialize, Serialize};
 
+use super::subjects::LOG_STARTS;
 use super::{Command, Context, Decision};
-use crate::format::Gate;
 use crate::image::MetadataImage;
-use crate::record::annotation;
 
-pub(super) const SUBJECT: &str = "log-start";
 /// The most entries of deleted topics that one command removes.
 const MAX_REMOVALS: usize = 1000;
 
@@ -27,20 +25,17 @@ pub struct LogStart {
 impl LogStart {
     /// Returns a partition's entry, unless an unclean election may have given its offsets to other records.
     pub fn of(image: &MetadataImage, topic_id: Uuid, partition: i32) -> Option<Self> {
-        let start: Self = serde_json::from_str(image.annotations().get(SUBJECT, &key(topic_id, partition))?).ok()?;
+        // An unreadable entry deletes no records, and the next deletion replaces it.
+        let start = LOG_STARTS.read(image, &(topic_id, partition)).unwrap_or(None)?;
         let assigned = image.topics.any_by_id(&topic_id)?.partition(partition)?;
         (assigned.unclean_epoch <= start.leader_epoch).then_some(start)
     }
 
     /// Returns whether the metadata can hold this deletion, and lacks it.
     pub fn is_unrecorded(self, image: &MetadataImage, topic_id: Uuid, partition: i32) -> bool {
-        image.features.allows(Gate::LogStarts)
+        LOG_STARTS.is_allowed(image)
             && self.offset > Self::of(image, topic_id, partition).map_or(0, |known| known.offset)
     }
-}
-
-fn key(topic_id: Uuid, partition: i32) -> String {
-    format!("{topic_id}/{partition}")
 }
 
 /// Records deletions by topic id and partition. Skips those of deposed leaders, whose successors would miss them.
@@ -61,15 +56,10 @@ impl Command for RecordLogStarts {
         self.0.sort_by_key(|(_, _, start)| start.offset);
         let mut records = Vec::new();
         if self.0.iter().any(|(topic_id, partition, _)| LogStart::of(image, *topic_id, *partition).is_none()) {
-            let obsolete = image.annotations().of(SUBJECT).filter(|(key, _)| {
-                let topic_id = key.rsplit_once('/').and_then(|(id, _)| id.parse().ok());
-                topic_id.is_none_or(|id| image.topics.any_by_id(&id).is_none())
-            });
-            records.extend(obsolete.take(MAX_REMOVALS).map(|(key, _)| annotation(SUBJECT, key, None)));
+            records = LOG_STARTS.remove_if(image, |(topic_id, _)| image.topics.any_by_id(&topic_id).is_none());
+            records.truncate(MAX_REMOVALS);
         }
-        records.extend(self.0.iter().map(|(topic_id, partition, start)| {
-            annotation(SUBJECT, &key(*topic_id, *partition), serde_json::to_string(start).ok().as_deref())
-        }));
+        records.extend(self.0.iter().map(|(id, partition, start)| LOG_STARTS.set(&(*id, *partition), Some(start))));
         Decision { records, response: () }
     }
 }

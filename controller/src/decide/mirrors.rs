@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::configs::{ConfigChange, IncrementalAlterConfigs};
 use super::partitions::{CreatePartitions, MorePartitions};
+use super::subjects::{MIRROR_GAPS, MIRROR_SETTINGS, ORIGINS};
 use super::topics::{CreateTopics, NewTopic};
 use super::{Command, Context, Decision};
 use crate::format::Gate;
@@ -212,9 +213,10 @@ fn change(mirror_id: Uuid, change: MirrorChange, cx: &mut Context<'_>) -> Change
     let follows = |name: &str| image.topics.id_of(name).and_then(|id| read_only(image, mirror_id, id)).is_some();
     let records = match change {
         MirrorChange::Delete { topics } => delete(image, mirror, topics, |_| true)?,
-        MirrorChange::Settings(_) | MirrorChange::Discard { .. } | MirrorChange::Gaps(_) if !has_annotations(image) => {
+        MirrorChange::Settings(_) | MirrorChange::Discard { .. } if !MIRROR_SETTINGS.is_allowed(image) => {
             return Err(MirrorChangeError::NeedsAnnotations);
         }
+        MirrorChange::Gaps(_) if !MIRROR_GAPS.is_allowed(image) => return Err(MirrorChangeError::NeedsAnnotations),
         MirrorChange::Discard { topics, kept, settings } => {
             let kept = BTreeSet::from_iter(kept);
             let deleted = delete(image, mirror, topics, |acl| kept.contains(acl))?;
@@ -239,9 +241,7 @@ fn change(mirror_id: Uuid, change: MirrorChange, cx: &mut Context<'_>) -> Change
             return Ok(Decision { records, response: failures(results) });
         }
         MirrorChange::Adopt { topic_id, source_topic_id } => vec![adopt(image, mirror_id, topic_id, source_topic_id)?],
-        MirrorChange::PromoteReversibly { .. } | MirrorChange::Reclaim(_)
-            if !image.features.allows(Gate::MirrorReversal) =>
-        {
+        MirrorChange::PromoteReversibly { .. } | MirrorChange::Reclaim(_) if !ORIGINS.is_allowed(image) => {
             return Err(MirrorChangeError::NeedsReversal);
         }
         MirrorChange::PromoteReversibly { topics, whole, circumstances } => {
@@ -291,10 +291,6 @@ fn in_new_epochs(
     let leader_epochs = topic.partitions.iter().map(|it| it.leader_epoch.saturating_add(1)).collect();
     let name = topic.name.clone();
     Ok(MirrorTopicRecord { mirror_id, topic_id, name, source_topic_id, leader_epochs, ..Default::default() }.into())
-}
-
-fn has_annotations(image: &MetadataImage) -> bool {
-    image.features.allows(Gate::Annotations)
 }
 
 fn read_only(image: &MetadataImage, mirror_id: Uuid, topic_id: Uuid) -> Option<&MirrorTopicRecord> {

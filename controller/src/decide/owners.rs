@@ -7,15 +7,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::configs::{AlterConfigs, AlterConfigsResponse, IncrementalAlterConfigs};
+use super::subjects::{DEAD_LETTER_OWNER, MIRROR_OWNER};
 use super::{Command, Context, Decision};
-use crate::format::Gate;
 use crate::image::ConfigKind;
-use crate::record::{MetadataRecord, annotation};
+use crate::record::MetadataRecord;
 
 /// The subject of the owners of dead letters, by group. Only a group with a dead-letter topic has one.
-pub const DEAD_LETTER_OWNERS: &str = "dead-letter-owner";
+pub const DEAD_LETTER_OWNERS: &str = DEAD_LETTER_OWNER.row.name;
 /// The subject of the owners of mirrors, by mirror id.
-pub const MIRROR_OWNERS: &str = "mirror-owner";
+pub const MIRROR_OWNERS: &str = MIRROR_OWNER.row.name;
 /// The group config that names the dead-letter topic.
 pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 
@@ -48,7 +48,7 @@ impl Command for ConfigureWithOwner {
             ConfigUpdate::Replace(command) => (command.validate_only, command.decide(cx)),
             ConfigUpdate::Change(command) => (command.validate_only, command.decide(cx)),
         };
-        if validate_only || !cx.image.features.allows(Gate::Annotations) {
+        if validate_only || !DEAD_LETTER_OWNER.is_allowed(cx.image) {
             return decision;
         }
         let mut new_topics = BTreeMap::new();
@@ -64,11 +64,11 @@ impl Command for ConfigureWithOwner {
         for (group, _) in changed {
             let old_topic = cx.image.configs.value(group, DEAD_LETTER_TOPIC);
             let topic = new_topics.get(&group.name).map_or(old_topic, Option::as_deref);
-            let old = cx.image.annotations().get(DEAD_LETTER_OWNERS, &group.name);
+            let old = DEAD_LETTER_OWNER.text(cx.image, &group.name);
             let new = if self.claimed.contains(&group.name) { self.owner.as_deref() } else { old };
             let new = new.filter(|_| topic.is_some_and(|topic| !topic.trim().is_empty()));
             if new != old {
-                decision.records.push(annotation(DEAD_LETTER_OWNERS, &group.name, new));
+                decision.records.push(DEAD_LETTER_OWNER.set(&group.name, new.map(str::to_owned).as_ref()));
             }
         }
         decision
@@ -88,15 +88,14 @@ impl Command for SetMirrorOwner {
     type Response = ();
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<()> {
-        if !cx.image.features.allows(Gate::Annotations) {
+        if !MIRROR_OWNER.is_allowed(cx.image) {
             return Decision::unchanged(());
         }
-        let (mirrors, owners) = (cx.image.topics.mirrors(), cx.image.annotations());
-        let obsolete = owners.of(MIRROR_OWNERS).filter(|(id, _)| mirrors.iter().all(|it| it.id.to_string() != *id));
-        let mut records: Vec<_> = obsolete.map(|(id, _)| annotation(MIRROR_OWNERS, id, None)).collect();
-        let id = mirrors.by_name(&self.name).map(|mirror| mirror.id.to_string());
-        if let Some(id) = id.filter(|id| owners.get(MIRROR_OWNERS, id) != self.owner.as_deref()) {
-            records.push(annotation(MIRROR_OWNERS, &id, self.owner.as_deref()));
+        let mirrors = cx.image.topics.mirrors();
+        let mut records = MIRROR_OWNER.remove_if(cx.image, |id| mirrors.iter().all(|mirror| mirror.id != id));
+        let id = mirrors.by_name(&self.name).map(|mirror| mirror.id);
+        if let Some(id) = id.filter(|id| MIRROR_OWNER.text(cx.image, id) != self.owner.as_deref()) {
+            records.push(MIRROR_OWNER.set(&id, self.owner.as_ref()));
         }
         Decision { records, response: () }
     }

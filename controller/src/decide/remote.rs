@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 use goatq_protocol::Uuid;
 use serde::{Deserialize, Serialize};
 
+use super::subjects::TIERED_STORE;
 use super::{Command, Context, Decision, InvalidConfig};
-use crate::format::Gate;
 use crate::image::{ConfigKind, ConfigResource, MetadataImage};
-use crate::record::{MetadataRecord, RemoteEntry, RemoteEpoch, RemoteLogRecord, RemoveRemoteLogsRecord, annotation};
+use crate::record::{MetadataRecord, RemoteEntry, RemoteEpoch, RemoteLogRecord, RemoveRemoteLogsRecord};
 
 /// The subject of the annotations that identify the object store and its writer.
-pub const STORE_SUBJECT: &str = "tiered-store";
+pub const STORE_SUBJECT: &str = TIERED_STORE.row.name;
 const DISK_PREFIX: &str = "disk.";
 
 const ENABLE: &str = "remote.storage.enable";
@@ -181,17 +181,15 @@ impl Command for SwapStoreAnnotation {
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<Swapped> {
         let (image, based_on) = (cx.image, cx.image.applied_index);
-        let current = image.annotations().get(STORE_SUBJECT, &self.key).map(str::to_owned);
-        if current != self.expected || current == self.value || !image.features.allows(Gate::Annotations) {
+        let current = TIERED_STORE.text(image, &self.key).map(str::to_owned);
+        if current != self.expected || current == self.value || !TIERED_STORE.is_allowed(image) {
             return Decision::unchanged(Swapped { value: current, based_on });
         }
-        let is_obsolete = |key: &str| {
+        let mut records = TIERED_STORE.remove_if(image, |key| {
             let broker = key.strip_prefix(DISK_PREFIX).and_then(|id| id.parse().ok());
             broker.is_some_and(|id| image.brokers.get(id).is_none())
-        };
-        let obsolete = image.annotations().of(STORE_SUBJECT).filter(|(key, _)| is_obsolete(key));
-        let mut records: Vec<_> = obsolete.map(|(key, _)| annotation(STORE_SUBJECT, key, None)).collect();
-        records.push(annotation(STORE_SUBJECT, &self.key, self.value.as_deref()));
+        });
+        records.push(TIERED_STORE.set(&self.key, self.value.as_ref()));
         Decision { records, response: Swapped { value: self.value, based_on } }
     }
 }

@@ -1,7 +1,9 @@
 //! What the SQS API keeps in the metadata. The values are annotations that only brokers interpret.
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::subjects::{ACCESS_KEYS, COPIED_KEYS, MOVE_TASKS, RECEIPT_KEY, Row};
 use super::{Command, Context, Decision};
 use crate::format::Gate;
 use crate::image::MetadataImage;
@@ -26,29 +28,30 @@ pub enum SqsSubject {
 }
 
 impl SqsSubject {
-    fn name(self) -> &'static str {
+    fn row(self) -> Row {
         match self {
-            Self::AccessKeys => "access-key",
-            Self::ReceiptKey => "sqs-receipt-key",
-            Self::MoveTasks => "sqs-move-tasks",
-            Self::CopiedKeys => "copied-access-key",
+            Self::AccessKeys => ACCESS_KEYS.row,
+            Self::ReceiptKey => RECEIPT_KEY.row,
+            Self::MoveTasks => MOVE_TASKS.row,
+            Self::CopiedKeys => COPIED_KEYS.row,
         }
     }
 
     /// Returns one value.
     pub fn get<'a>(self, image: &'a MetadataImage, key: &str) -> Option<&'a str> {
-        image.annotations().get(self.name(), key)
+        image.annotations().get(self.row().name, key)
     }
 
     /// Iterates over the keys and values.
     pub fn all(self, image: &MetadataImage) -> impl Iterator<Item = (&str, &str)> {
-        image.annotations().of(self.name())
+        image.annotations().of(self.row().name)
     }
-}
 
-/// Returns whether the annotations of a subject are secrets.
-pub(crate) fn holds_secrets(subject: &str) -> bool {
-    [SqsSubject::AccessKeys, SqsSubject::ReceiptKey].iter().any(|secret| secret.name() == subject)
+    /// Returns `SUBJECT/KEY` for each value that is not the JSON of a `T`.
+    #[doc(hidden)]
+    pub fn unreadable<T: DeserializeOwned>(self, image: &MetadataImage) -> Vec<String> {
+        image.annotations().unreadable::<T>(self.row().name)
+    }
 }
 
 /// Why a value stays as it is.
@@ -84,21 +87,20 @@ impl Command for SwapSqsValue {
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<Self::Response> {
         let (image, subject) = (cx.image, self.subject);
-        if !image.features.allows(Gate::Annotations) {
+        if !image.features.allows(subject.row().gate) {
             return Decision::unchanged(Err(SwapError::FormatLevel));
         }
         if subject.get(image, &self.key) != self.expected.as_deref() {
             return Decision::unchanged(Err(SwapError::Changed));
         }
-        let is_obsolete = |key: &&str| {
-            subject == SqsSubject::MoveTasks && key.parse().is_ok_and(|id| image.topics.any_by_id(&id).is_none())
+        let mut records = match subject {
+            SqsSubject::MoveTasks => MOVE_TASKS.remove_if(image, |id| image.topics.any_by_id(&id).is_none()),
+            _ => Vec::new(),
         };
-        let (obsolete, kept): (Vec<_>, Vec<_>) = subject.all(image).map(|(key, _)| key).partition(is_obsolete);
-        if self.expected.is_none() && kept.len() >= MAX_KEYS {
+        if self.expected.is_none() && subject.all(image).count() - records.len() >= MAX_KEYS {
             return Decision::unchanged(Err(SwapError::Full));
         }
-        let mut records: Vec<_> = obsolete.into_iter().map(|key| annotation(subject.name(), key, None)).collect();
-        records.push(annotation(subject.name(), &self.key, self.value.as_deref()));
+        records.push(annotation(subject.row().name, &self.key, self.value.as_deref()));
         Decision { records, response: Ok(()) }
     }
 }

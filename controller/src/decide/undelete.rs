@@ -10,17 +10,16 @@ use bytestring::ByteString;
 use goatq_protocol::Uuid;
 use serde::{Deserialize, Serialize};
 
+use super::subjects::UNDELETE_GRACE;
 use super::topics::{CreateTopicError, DeleteTopics, DeleteTopicsResponse, NewTopic, check_name};
 use super::{Command, Context, Decision};
 use crate::format::Gate;
 use crate::image::{MetadataImage, TopicImage};
-use crate::record::{MetadataRecord, RemoveTopicRecord, TopicDeletionRecord, annotation};
+use crate::record::{MetadataRecord, RemoveTopicRecord, TopicDeletionRecord};
 use crate::topic_name;
 
 /// The format level from which on topics can be recoverable.
 pub const FORMAT_LEVEL: i16 = Gate::Undelete.level();
-/// The subject of the annotations that say until when an undeleted topic ignores `retention.ms`.
-pub(super) const GRACE_SUBJECT: &str = "undelete-grace";
 /// Former names that a topic keeps.
 const MAX_FORMER_NAMES: usize = 8;
 /// The coordinators' topics, which brokers recreate at once.
@@ -168,17 +167,12 @@ impl Command for UndeleteWithGrace {
     type Response = Result<(), UndeleteError>;
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<Self::Response> {
-        let (image, key) = (cx.image, self.undelete.deletion.topic_id.to_string());
+        let (image, topic_id) = (cx.image, self.undelete.deletion.topic_id);
         let mut decision = self.undelete.decide(cx);
-        if !decision.records.is_empty() && image.features.allows(Gate::Annotations) {
-            let is_over = |id: &str, until: &str| {
-                until.parse::<i64>().is_ok_and(|until_ms| until_ms <= self.now_ms)
-                    || id.parse().is_ok_and(|id| image.topics.any_by_id(&id).is_none())
-            };
-            let over = image.annotations().of(GRACE_SUBJECT).filter(|(id, until)| is_over(id, until));
-            decision.records.extend(over.map(|(id, _)| annotation(GRACE_SUBJECT, id, None)));
-            let until_ms = self.now_ms.saturating_add(self.grace_ms).to_string();
-            decision.records.push(annotation(GRACE_SUBJECT, &key, Some(&until_ms)));
+        if !decision.records.is_empty() && UNDELETE_GRACE.is_allowed(image) {
+            let is_over = |id| grace_end(image, id) <= self.now_ms || image.topics.any_by_id(&id).is_none();
+            decision.records.extend(UNDELETE_GRACE.remove_if(image, is_over));
+            decision.records.push(UNDELETE_GRACE.set(&topic_id, Some(&self.now_ms.saturating_add(self.grace_ms))));
         }
         decision
     }
@@ -188,11 +182,15 @@ impl Command for UndeleteWithGrace {
 /// time of the undelete, so that lasts until the topic would have been purged.
 pub fn is_in_grace(image: &MetadataImage, topic_id: Uuid, now_ms: i64) -> bool {
     let Some(deletion) = image.topics.deletions().get(topic_id) else { return false };
-    if !image.features.allows(Gate::Annotations) {
+    if !UNDELETE_GRACE.is_allowed(image) {
         return now_ms < deletion.expires_ms;
     }
-    let until = image.annotations().read::<i64>(GRACE_SUBJECT, &topic_id.to_string());
-    until.unwrap_or(Some(i64::MAX)).is_some_and(|until_ms| now_ms < until_ms)
+    now_ms < grace_end(image, topic_id)
+}
+
+/// An unreadable grace period does not end.
+fn grace_end(image: &MetadataImage, topic_id: Uuid) -> i64 {
+    UNDELETE_GRACE.read(image, &topic_id).map_or(i64::MAX, |until_ms| until_ms.unwrap_or(i64::MIN))
 }
 
 /// Removes recoverable topics for good. Skips topics that have been undeleted or purged meanwhile.

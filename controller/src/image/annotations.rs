@@ -1,7 +1,6 @@
 //! Annotations: small facts that features keep in the metadata, each under a subject and a key.
 //!
-//! docs/internals/controller.md lists the subjects. The feature that owns a subject bounds its keys and removes
-//! obsolete ones.
+//! `decide/subjects.rs` has the table of subjects, through which the controller reads and writes them.
 
 use serde::de::DeserializeOwned;
 
@@ -19,7 +18,7 @@ impl AnnotationsImage {
         self.by_subject.get(subject)?.get(key).map(String::as_str)
     }
 
-    /// Parses one value. An unreadable one is an error, so that it cannot pass for absent.
+    /// Parses a value whose type only brokers know. An unreadable one is an error, so that it cannot pass for absent.
     #[doc(hidden)]
     pub fn read<T: DeserializeOwned>(&self, subject: &str, key: &str) -> serde_json::Result<Option<T>> {
         self.get(subject, key).map(serde_json::from_str).transpose()

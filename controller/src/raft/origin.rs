@@ -6,12 +6,8 @@
 use goatq_protocol::Uuid;
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    image::MetadataImage,
-    record::{MetadataRecord, annotation},
-};
+use crate::{decide::subjects::HISTORY, image::MetadataImage, record::MetadataRecord};
 
-pub(crate) const SUBJECT: &str = "history";
 const KEY: &str = "origin";
 
 /// When and where a cluster was formed. A cluster that release 0.3 or an earlier one has formed has none.
@@ -24,12 +20,13 @@ pub(crate) struct Origin {
 }
 
 impl Origin {
+    /// A cluster whose origin is unreadable counts as one of an earlier release, which no other cluster stops.
     pub(crate) fn of(image: &MetadataImage) -> Option<Self> {
-        serde_json::from_str(image.annotations().get(SUBJECT, KEY)?).ok()
+        HISTORY.read(image, &KEY.into()).unwrap_or(None)
     }
 
     pub(crate) fn record(&self) -> MetadataRecord {
-        annotation(SUBJECT, KEY, serde_json::to_string(self).ok().as_deref())
+        HISTORY.set(&KEY.into(), Some(self))
     }
 }
 

@@ -9,12 +9,12 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
 use super::{Controller, QuorumNode, SubmitError, calls::LeaderRequest};
-use crate::format::Gate;
 use crate::{
     decide::{
         Command, Context, Decision,
         cluster::FormCluster,
         features::{FeatureRefusal, UpdateFeatures, UpdateFeaturesError, raise_format_level},
+        subjects::HISTORY,
     },
     format::{BASE_FORMAT_LEVEL, FORMAT_FEATURE, LATEST_FORMAT_LEVEL},
     raft::{guard::NodeClient, origin::Origin},
@@ -95,7 +95,7 @@ impl Command for FormAtLevel {
         let mut decision = self.form.decide(cx);
         if cx.image.cluster_id.is_empty() && level > BASE_FORMAT_LEVEL {
             decision.records.extend(raise_format_level(cx, level));
-            decision.records.extend((level >= Gate::Annotations.level()).then(|| self.origin.record()));
+            decision.records.extend((level >= HISTORY.row.gate.level()).then(|| self.origin.record()));
         }
         decision
     }

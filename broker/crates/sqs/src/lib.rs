@@ -42,4 +42,5 @@ mod waiting;
 mod xml;
 
 pub use listener::Port;
+pub use move_task::unreadable_move_tasks;
 pub use service::{Sqs, SqsParts};

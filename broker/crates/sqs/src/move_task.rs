@@ -54,6 +54,11 @@ fn parse(json: Option<&str>) -> Vec<MoveTask> {
     json.and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default()
 }
 
+/// Names the annotations that hold no valid list of tasks. The next task of that source replaces such a list.
+pub fn unreadable_move_tasks(image: &MetadataImage) -> Vec<String> {
+    SqsSubject::MoveTasks.unreadable::<Vec<MoveTask>>(image)
+}
+
 /// Returns the tasks whose source has this topic, the newest first.
 pub(crate) fn tasks_of(image: &MetadataImage, topic_id: Uuid) -> Vec<MoveTask> {
     parse(SqsSubject::MoveTasks.get(image, &topic_id.to_string()))

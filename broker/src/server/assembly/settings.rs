@@ -12,6 +12,7 @@ use goatq_controller::decide::unreadable_annotations;
 use goatq_controller::format::Gate;
 use goatq_controller::image::{ConfigResource, MetadataImage};
 use goatq_runtime::telemetry::health::Problem;
+use goatq_sqs::unreadable_move_tasks;
 
 use super::start::StartupContext;
 
@@ -61,7 +62,7 @@ fn problems(config: &LiveConfig, image: &MetadataImage) -> Vec<Problem> {
         &format!("Add the key that encrypted them to {KEYS}, or revoke them"),
     ));
     texts.extend(counted(
-        &[unreadable_annotations(image), Owner::unreadable(image)].concat(),
+        &[unreadable_annotations(image), Owner::unreadable(image), unreadable_move_tasks(image)].concat(),
         "annotation(s) in the metadata cannot be read",
         "Run the release that wrote them; see docs/internals/controller.md",
     ));

@@ -8,14 +8,14 @@ use std::collections::BTreeSet;
 use bytestring::ByteString;
 use goatq_protocol::Uuid;
 
-use super::has_annotations;
 use crate::decide::acls::{acl_body, acl_record};
+use crate::decide::subjects::MIRROR_ACLS;
 use crate::image::{Acl, MetadataImage, PatternType, ResourceType};
-use crate::record::{MetadataRecord, MirrorAclRecord, MirrorRecord, annotation};
+use crate::record::{MetadataRecord, MirrorAclRecord, MirrorRecord};
 
 /// Returns the ACLs that a mirror owns or claims.
 pub fn copied_acls(image: &MetadataImage, mirror_id: Uuid) -> BTreeSet<Acl> {
-    let claims = image.annotations().of(&subject(mirror_id)).filter_map(|(key, _)| serde_json::from_str(key).ok());
+    let claims = MIRROR_ACLS.of_mirror(mirror_id).readable(image).map(|(acl, _)| acl);
     image.topics.mirrors().acls_of(mirror_id).cloned().chain(claims).collect()
 }
 
@@ -43,16 +43,8 @@ pub fn is_shared_acl(image: &MetadataImage, mirror_id: Uuid, acl: &Acl) -> bool 
     image.topics.mirrors().owner_of(acl) != Some(mirror_id) || claimant(image, mirror_id, acl).is_some()
 }
 
-fn subject(mirror_id: Uuid) -> String {
-    format!("mirror-acls/{mirror_id}")
-}
-
-fn key(acl: &Acl) -> String {
-    serde_json::to_string(acl).unwrap_or_default()
-}
-
 fn claims(image: &MetadataImage, mirror_id: Uuid, acl: &Acl) -> bool {
-    image.annotations().get(&subject(mirror_id), &key(acl)).is_some()
+    MIRROR_ACLS.of_mirror(mirror_id).text(image, acl).is_some()
 }
 
 fn claimant(image: &MetadataImage, owner: Uuid, acl: &Acl) -> Option<Uuid> {
@@ -60,7 +52,7 @@ fn claimant(image: &MetadataImage, owner: Uuid, acl: &Acl) -> Option<Uuid> {
 }
 
 fn drop_claim(image: &MetadataImage, mirror_id: Uuid, acl: &Acl) -> Option<MetadataRecord> {
-    claims(image, mirror_id, acl).then(|| annotation(&subject(mirror_id), &key(acl), None))
+    claims(image, mirror_id, acl).then(|| MIRROR_ACLS.of_mirror(mirror_id).set(acl, None))
 }
 
 /// Makes a mirror the owner of an ACL, which it creates if necessary.
@@ -97,8 +89,10 @@ pub(super) fn change(image: &MetadataImage, mirror: &MirrorRecord, changes: &[(A
             }
         } else if !image.acls.contains(acl) {
             records.extend(on_promoted.next().map_or_else(|| own(image, mirror.id, acl), |_| Vec::new()));
-        } else if has_annotations(image) && image.topics.mirrors().owner_of(acl).is_some_and(|id| id != mirror.id) {
-            records.push(annotation(&subject(mirror.id), &key(acl), Some("")));
+        } else if MIRROR_ACLS.is_allowed(image)
+            && image.topics.mirrors().owner_of(acl).is_some_and(|id| id != mirror.id)
+        {
+            records.push(MIRROR_ACLS.of_mirror(mirror.id).set(acl, Some(&String::new())));
         }
     }
     records

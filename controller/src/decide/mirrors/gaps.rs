@@ -7,8 +7,9 @@ use goatq_protocol::Uuid;
 use serde::{Deserialize, Serialize};
 
 use super::read_only;
+use crate::decide::subjects::MIRROR_GAPS;
 use crate::image::MetadataImage;
-use crate::record::{MetadataRecord, annotation};
+use crate::record::MetadataRecord;
 
 /// Most ranges of one partition. Beyond that, the oldest two become one.
 const MAX_RANGES: usize = 8;
@@ -30,7 +31,7 @@ pub struct Gaps {
 impl Gaps {
     /// Returns what the metadata holds for a partition. An entry without ranges says that the copy has begun.
     pub fn recorded(image: &MetadataImage, mirror_id: Uuid, topic_id: Uuid, partition: i32) -> Option<Self> {
-        let recorded = image.annotations().read(&subject(mirror_id), &key(topic_id, partition));
+        let recorded = MIRROR_GAPS.of_mirror(mirror_id).read(image, &(topic_id, partition));
         recorded.unwrap_or_else(|_| Some(Self { compacted: Some(UNKNOWN), ..Self::default() }))
     }
 
@@ -121,14 +122,6 @@ pub enum GapChange {
     RemoveUpTo(i64),
 }
 
-fn subject(mirror_id: Uuid) -> String {
-    format!("mirror-gaps/{mirror_id}")
-}
-
-fn key(topic_id: Uuid, partition: i32) -> String {
-    format!("{topic_id}/{partition}")
-}
-
 /// Returns the records for at most one change per partition.
 pub(super) fn change(
     image: &MetadataImage,
@@ -143,8 +136,8 @@ pub(super) fn change(
             GapChange::Add(more) => gaps.merge(more),
             GapChange::RemoveUpTo(offset) => gaps.remove_up_to(*offset),
         }
-        let value = serde_json::to_string(&gaps).ok().filter(|_| before != Some(gaps))?;
-        Some(annotation(&subject(mirror_id), &key(*topic_id, *partition), Some(&value)))
+        (before.as_ref() != Some(&gaps))
+            .then(|| MIRROR_GAPS.of_mirror(mirror_id).set(&(*topic_id, *partition), Some(&gaps)))
     });
     records.collect()
 }
@@ -153,15 +146,10 @@ pub(super) fn change(
 pub(super) fn begin(mirror_id: Uuid, topic_id: Uuid, partition: i32, time_ms: i64) -> MetadataRecord {
     let mut gaps = Gaps::default();
     gaps.begin(time_ms);
-    annotation(&subject(mirror_id), &key(topic_id, partition), serde_json::to_string(&gaps).ok().as_deref())
+    MIRROR_GAPS.of_mirror(mirror_id).set(&(topic_id, partition), Some(&gaps))
 }
 
 /// Removes the entries of the topics that have been deleted or for which `ends` is true.
 pub(super) fn remove(image: &MetadataImage, mirror_id: Uuid, ends: impl Fn(Uuid) -> bool) -> Vec<MetadataRecord> {
-    let subject = subject(mirror_id);
-    let obsolete = image.annotations().of(&subject).filter(|(key, _)| {
-        let topic_id = key.rsplit_once('/').and_then(|(id, _)| id.parse().ok());
-        topic_id.is_none_or(|id| ends(id) || read_only(image, mirror_id, id).is_none())
-    });
-    obsolete.map(|(key, _)| annotation(&subject, key, None)).collect()
+    MIRROR_GAPS.of_mirror(mirror_id).remove_if(image, |(id, _)| ends(id) || read_only(image, mirror_id, id).is_none())
 }

@@ -11,15 +11,12 @@ use goatq_protocol::Uuid;
 use serde::{Deserialize, Serialize};
 
 use super::{MirrorChangeError, adopt, gaps, in_new_epochs, read_only};
+use crate::decide::subjects::{ORIGINS, PROMOTED, REWINDS, SCHEMA_IDS, Stored, unreadable_annotations};
 use crate::image::MetadataImage;
-use crate::record::{MetadataRecord, MirrorRecord, PartitionChangeRecord, annotation};
+use crate::record::{MetadataRecord, MirrorRecord, PartitionChangeRecord};
 
 /// The property of a mirror whose reversal has not ended.
 pub const UNFINISHED: &str = "goatq.reverses.unfinished";
-const PROMOTED: &str = "promoted-mirror";
-const ORIGINS: &str = "mirror-origin";
-pub(crate) const REWINDS: &str = "mirror-rewind";
-pub(crate) const SCHEMA_IDS: &str = "schema-ids";
 const FLOOR: &str = "floor";
 /// Keeps an origin's annotation below [`MAX_VALUE_BYTES`].
 const FORKS_PER_VALUE: usize = 400;
@@ -51,7 +48,7 @@ pub struct Origin {
 
 impl Origin {
     pub fn of(image: &MetadataImage, topic_id: Uuid) -> Option<Self> {
-        let part = |number| serde_json::from_str(image.annotations().get(ORIGINS, &key(topic_id, number))?).ok();
+        let part = |number| ORIGINS.read(image, &(topic_id, number)).unwrap_or(None);
         (0..).map_while(part).reduce(|mut whole: Self, part| {
             whole.forks.extend(part.forks);
             whole
@@ -60,7 +57,7 @@ impl Origin {
 
     /// Returns the origins by topic id. Some of the topics may have been deleted.
     pub fn all(image: &MetadataImage) -> BTreeMap<Uuid, Self> {
-        let ids: BTreeSet<_> = image.annotations().of(ORIGINS).filter_map(|(key, _)| topic_of(key)).collect();
+        let ids: BTreeSet<_> = ORIGINS.readable(image).map(|((topic_id, _), _)| topic_id).collect();
         ids.into_iter().filter_map(|id| Some((id, Self::of(image, id)?))).collect()
     }
 
@@ -99,48 +96,31 @@ pub struct Rewind {
 }
 
 impl Rewind {
+    /// An unreadable rewind deletes no records.
     pub fn of(image: &MetadataImage, topic_id: Uuid, partition: i32) -> Option<Self> {
-        serde_json::from_str(image.annotations().get(REWINDS, &key(topic_id, partition))?).ok()
+        REWINDS.read(image, &(topic_id, partition)).unwrap_or(None)
     }
 }
 
 /// Iterates over the mirrors that have promoted topics, the last one of each name, without their credentials.
 pub fn promoted_mirrors(image: &MetadataImage) -> impl Iterator<Item = MirrorRecord> {
-    image.annotations().of(PROMOTED).filter_map(|(_, json)| serde_json::from_str(json).ok())
+    PROMOTED.readable(image).map(|(_, mirror)| mirror)
 }
 
 /// Names the annotations that [`promoted_mirrors`] and [`Origin::all`] skip.
 pub fn unreadable_promotions(image: &MetadataImage) -> Vec<String> {
-    let all = image.annotations();
-    [all.unreadable::<MirrorRecord>(PROMOTED), all.unreadable::<Origin>(ORIGINS)].concat()
+    let is_promotion = |name: &String| name.starts_with(PROMOTED.row.name) || name.starts_with(ORIGINS.row.name);
+    unreadable_annotations(image).into_iter().filter(is_promotion).collect()
 }
 
 /// Returns the id above which the schema registry must continue.
 pub fn schema_id_floor(image: &MetadataImage) -> Option<i32> {
-    image.annotations().get(SCHEMA_IDS, FLOOR)?.parse().ok()
+    SCHEMA_IDS.read(image, &FLOOR.into()).unwrap_or(None)
 }
 
 /// Returns whether there is a floor that [`schema_id_floor`] cannot read.
 pub fn has_unreadable_id_floor(image: &MetadataImage) -> bool {
-    image.annotations().read::<i32>(SCHEMA_IDS, FLOOR).is_err()
-}
-
-fn key(topic_id: Uuid, number: i32) -> String {
-    format!("{topic_id}/{number}")
-}
-
-fn topic_of(key: &str) -> Option<Uuid> {
-    key.rsplit_once('/')?.0.parse().ok()
-}
-
-/// A value that is too long is left out. That prevents a reversal, but not the promotion.
-fn set(subject: &str, key: &str, value: &impl Serialize) -> MetadataRecord {
-    annotation(subject, key, serde_json::to_string(value).ok().filter(|json| json.len() <= MAX_VALUE_BYTES).as_deref())
-}
-
-fn remove(image: &MetadataImage, subject: &str, is_obsolete: impl Fn(Uuid) -> bool) -> Vec<MetadataRecord> {
-    let obsolete = image.annotations().of(subject).filter(|(key, _)| topic_of(key).is_none_or(&is_obsolete));
-    obsolete.map(|(key, _)| annotation(subject, key, None)).collect()
+    SCHEMA_IDS.read(image, &FLOOR.into()).is_err()
 }
 
 /// Records the origins of the topics that `promotion` promotes.
@@ -153,8 +133,10 @@ pub(super) fn record_origins(
     let mut records = forget_obsolete(image, mirror);
     let mut settings = mirror.clone();
     settings.properties.retain(|property| property.key.starts_with(OWN_PROPERTY_PREFIX));
-    records.push(set(PROMOTED, &mirror.name, &settings));
-    records.extend(circumstances.schema_id_floor.map(|floor| set(SCHEMA_IDS, FLOOR, &floor)));
+    // Settings that are too long are left out. That prevents a reversal, but not the promotion.
+    let fits = Stored::encode(&settings).len() <= MAX_VALUE_BYTES;
+    records.push(PROMOTED.set(&mirror.name.to_string(), fits.then_some(&settings)));
+    records.extend(circumstances.schema_id_floor.map(|floor| SCHEMA_IDS.set(&FLOOR.into(), Some(&floor))));
     for record in promotion {
         let MetadataRecord::MirrorTopic(topic) = record else { continue };
         let copied = circumstances.copied.get(&topic.topic_id).into_iter().flatten();
@@ -170,7 +152,7 @@ pub(super) fn record_origins(
                 is_forced: circumstances.is_forced,
                 forks: forks.to_vec(),
             };
-            records.push(set(ORIGINS, &key(topic.topic_id, number), &origin));
+            records.push(ORIGINS.set(&(topic.topic_id, number), Some(&origin)));
         }
     }
     records
@@ -181,11 +163,11 @@ fn forget_obsolete(image: &MetadataImage, current: &MirrorRecord) -> Vec<Metadat
     let origins = Origin::all(image);
     let left = origins.iter().filter(|(id, _)| image.topics.any_by_id(id).is_some());
     let needed: BTreeSet<_> = left.map(|(_, origin)| origin.mirror_id).chain([current.id]).collect();
-    let mut records = remove(image, ORIGINS, |id| {
+    let mut records = ORIGINS.remove_if(image, |(id, _)| {
         image.topics.any_by_id(&id).is_none() && origins.get(&id).is_none_or(|it| !needed.contains(&it.mirror_id))
     });
     let obsolete = promoted_mirrors(image).filter(|mirror| !needed.contains(&mirror.id));
-    records.extend(obsolete.map(|mirror| annotation(PROMOTED, &mirror.name, None)));
+    records.extend(obsolete.map(|mirror| PROMOTED.set(&mirror.name.to_string(), None)));
     records
 }
 
@@ -199,7 +181,7 @@ pub(super) fn reclaim(
     mirror_id: Uuid,
     topics: &[Reclaimed],
 ) -> Result<Vec<MetadataRecord>, MirrorChangeError> {
-    let mut records = remove(image, REWINDS, |id| image.topics.any_by_id(&id).is_none());
+    let mut records = REWINDS.remove_if(image, |(id, _)| image.topics.any_by_id(&id).is_none());
     for &Reclaimed { topic_id, source_topic_id, ref rewinds, behind_since_ms } in topics {
         records.push(match read_only(image, mirror_id, topic_id) {
             // A producer wrote to it before it became read-only. Once the mirror copies, a rewind would be stale.
@@ -219,7 +201,7 @@ pub(super) fn reclaim(
                 PartitionChangeRecord { topic_id, partition_id, leader, unclean: true, ..Default::default() }.into(),
             );
             let rewind = Rewind { leader_epoch: partition.leader_epoch.saturating_add(1), offset };
-            records.push(set(REWINDS, &key(topic_id, partition_id), &rewind));
+            records.push(REWINDS.set(&(topic_id, partition_id), Some(&rewind)));
         }
     }
     Ok(records)

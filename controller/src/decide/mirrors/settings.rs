@@ -10,9 +10,10 @@ use goatq_protocol::Uuid;
 use serde::{Deserialize, Serialize};
 
 use crate::decide::configs::{ConfigChange, ConfigOperation, IncrementalAlterConfigs};
+use crate::decide::subjects::{MIRROR_SETTINGS, Stored};
 use crate::decide::{Command, Context, Decision};
 use crate::image::{ConfigResource, MetadataImage};
-use crate::record::{MetadataRecord, annotation};
+use crate::record::MetadataRecord;
 
 type Values = BTreeMap<String, String>;
 
@@ -56,16 +57,8 @@ impl fmt::Debug for SettingChange {
 
 /// Returns the mark of each resource that a mirror has copied.
 pub fn copied_settings(image: &MetadataImage, mirror_id: Uuid) -> BTreeMap<ConfigResource, &str> {
-    let marks = image.annotations().of(&subject(mirror_id));
-    marks.filter_map(|(key, mark)| Some((serde_json::from_str(key).ok()?, mark))).collect()
-}
-
-fn subject(mirror_id: Uuid) -> String {
-    format!("mirror-settings/{mirror_id}")
-}
-
-fn mark(mirror_id: Uuid, resource: &ConfigResource, value: Option<&str>) -> MetadataRecord {
-    annotation(&subject(mirror_id), &serde_json::to_string(resource).unwrap_or_default(), value)
+    let marks = image.annotations().of(&MIRROR_SETTINGS.of_mirror(mirror_id).name());
+    marks.filter_map(|(key, mark)| Some((ConfigResource::decode(key)?, mark))).collect()
 }
 
 /// The response has a message for each resource whose values this cluster refuses.
@@ -77,11 +70,12 @@ pub(super) fn change(mirror_id: Uuid, mut changes: Vec<SettingChange>, cx: &mut 
     let refused: BTreeMap<_, _> =
         response.resources.into_iter().filter_map(|(resource, result)| Some((resource, result.err()?))).collect();
     let applied = changes.iter().filter(|change| !refused.contains_key(&change.resource));
-    records.extend(applied.map(|change| mark(mirror_id, &change.resource, change.mark.as_deref())));
+    let marks = MIRROR_SETTINGS.of_mirror(mirror_id);
+    records.extend(applied.map(|change| marks.set(&change.resource, change.mark.as_ref())));
     Decision { records, response: refused.iter().map(|(resource, error)| format!("{resource}: {error}")).collect() }
 }
 
 /// Removes all marks of a mirror.
 pub(super) fn release(image: &MetadataImage, mirror_id: Uuid) -> Vec<MetadataRecord> {
-    copied_settings(image, mirror_id).keys().map(|resource| mark(mirror_id, resource, None)).collect()
+    MIRROR_SETTINGS.of_mirror(mirror_id).remove_if(image, |_| true)
 }

@@ -194,8 +194,9 @@ fn an_unreadable_annotation_does_not_look_absent() {
     }
     assert_eq!(
         crate::decide::unreadable_annotations(&cluster.image),
-        [format!("log-start/{key}"), format!("mirror-origin/{key}")]
+        [format!("log-start/{key}"), format!("mirror-gaps/{mirror_id}/{key}"), format!("mirror-origin/{key}")]
     );
+    assert_eq!(reversal::unreadable_promotions(&cluster.image), [format!("mirror-origin/{key}")]);
     let gaps = Gaps::recorded(&cluster.image, mirror_id, topic_id, 0).unwrap();
     assert!(gaps.to_string().contains("unreadable"));
     cluster.change(MirrorChange::Gaps(vec![(topic_id, 0, GapChange::RemoveUpTo(gaps.end().unwrap()))])).unwrap();

@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 
 use super::{EntryData, decode_data, encode_data};
-use crate::decide::sqs::holds_secrets;
+use crate::decide::subjects::holds_secrets;
 use crate::image::ConfigKind;
 use crate::record::MetadataRecord;
 
