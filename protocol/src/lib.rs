@@ -17,6 +17,10 @@ pub mod text;
 mod uuid;
 pub mod wire;
 
+#[doc(hidden)]
+pub use api_key::KafkaApi;
 pub use api_key::{ApiKey, ListenerScope};
 pub use error_code::ErrorCode;
+#[doc(hidden)]
+pub use error_code::KafkaError;
 pub use uuid::{ParseUuidError, Uuid};

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use goatq_net::{CloseReason, Outcome};
-use goatq_protocol::ApiKey;
+use goatq_protocol::KafkaApi;
 use goatq_protocol::message::fetch::FetchRequest;
 use goatq_protocol::wire::Versioned;
 use goatq_rpc::fetch_ahead::{FETCH_VERSION, FetchAheadRequest, VERSION};
@@ -15,7 +15,7 @@ pub(super) async fn handle(cx: RequestContext, body: Bytes) -> Outcome {
         .and_then(|request| Ok((FetchRequest::from_bytes(request.fetch, FETCH_VERSION)?, request.syncing)));
     match decoded {
         Ok((request, syncing)) if request.replica_state.replica_id >= 0 => {
-            Stopwatch::start(&cx, ApiKey::Fetch).run(fetch::serve(&cx, request, &syncing)).await
+            Stopwatch::start(&cx, KafkaApi::Fetch).run(fetch::serve(&cx, request, &syncing)).await
         }
         Ok(_) => Outcome::Close(CloseReason::InvalidRequest("only followers may send FetchAhead".to_owned())),
         Err(error) => Outcome::Close(CloseReason::InvalidRequest(error.to_string())),

@@ -13,9 +13,9 @@ use goatq_controller::image::AclOperation;
 use goatq_net::{Chunk, CloseReason, ConnectionInfo, Outcome, Service, Started};
 use goatq_node::Node;
 use goatq_protocol::frame::PREFIX_LEN;
-use goatq_protocol::header::RequestHeader;
+use goatq_protocol::header::Header;
 use goatq_protocol::wire::Versioned;
-use goatq_protocol::{ApiKey, ErrorCode};
+use goatq_protocol::{ErrorCode, KafkaApi};
 use goatq_rpc::access_keys;
 use goatq_rpc::forward::{ForwardRequest, ForwardResponse, VERSION};
 
@@ -39,9 +39,9 @@ pub(super) async fn handle(cx: RequestContext, body: Bytes) -> Outcome {
 
 /// Runs the user's request on this broker.
 pub(super) async fn dispatch(node: &Arc<Node>, request: ForwardRequest) -> io::Result<ForwardResponse> {
-    let (header, _) = RequestHeader::decode(request.frame.clone()).map_err(io::Error::other)?;
+    let (header, _) = Header::decode(request.frame.clone()).map_err(io::Error::other)?;
     if !is_forwardable(&header) {
-        return Err(io::Error::other(format!("{} cannot be forwarded", header.api_key)));
+        return Err(io::Error::other(format!("{} cannot be forwarded", header.api)));
     }
     let peer = request.peer.parse().map_err(io::Error::other)?;
     let connection = connection(node, &request.principal, peer, &request.listener);
@@ -80,16 +80,16 @@ pub(super) fn context(node: Arc<Node>, principal: &str, peer: SocketAddr, listen
 }
 
 /// Excludes nesting, APIs that belong to a connection, and APIs that would hand the user's credentials to the sender.
-fn is_forwardable(header: &RequestHeader) -> bool {
-    match header.api_key {
-        ApiKey::Envelope => ![VERSION, access_keys::VERSION].contains(&header.api_version),
-        ApiKey::SaslHandshake
-        | ApiKey::SaslAuthenticate
-        | ApiKey::ShareFetch
-        | ApiKey::CreateDelegationToken
-        | ApiKey::RenewDelegationToken
-        | ApiKey::ExpireDelegationToken
-        | ApiKey::DescribeDelegationToken => false,
+fn is_forwardable(header: &Header) -> bool {
+    match header.api {
+        KafkaApi::Envelope => ![VERSION, access_keys::VERSION].contains(&header.api_version),
+        KafkaApi::SaslHandshake
+        | KafkaApi::SaslAuthenticate
+        | KafkaApi::ShareFetch
+        | KafkaApi::CreateDelegationToken
+        | KafkaApi::RenewDelegationToken
+        | KafkaApi::ExpireDelegationToken
+        | KafkaApi::DescribeDelegationToken => false,
         _ => true,
     }
 }

@@ -117,9 +117,9 @@ use goatq_auth::quotas::QuotaType;
 use goatq_net::service::Peer;
 use goatq_net::{Chunk, CloseReason, ConnectionInfo, Outcome, Reply, Service, Started};
 use goatq_node::Node;
-use goatq_protocol::ApiKey;
+use goatq_protocol::KafkaApi;
 use goatq_protocol::frame::encode_response_parts;
-use goatq_protocol::header::{HeaderError, RequestHeader};
+use goatq_protocol::header::{Header, HeaderError};
 use goatq_protocol::wire::{DECODED_FACTOR, EncodeError, Part, Response};
 use goatq_rpc::PrivateApi;
 use goatq_runtime::budget::Charge;
@@ -210,16 +210,18 @@ impl RequestContext {
         let parts = encode_response_parts(self.correlation_id, response, self.api_version);
         match parts.and_then(|parts| parts.into_iter().map(chunk).collect()) {
             Ok(chunks) => Outcome::Reply(Reply { chunks, charge, cold: false }),
-            Err(error) => Outcome::Close(CloseReason::Encode(format!("{}: {error}", R::KEY))),
+            Err(error) => Outcome::Close(CloseReason::Encode(format!("{}: {error}", R::API))),
         }
     }
 }
 
 /// Whether a broker that is fenced but gets no metadata still handles a request. Clients need these to find the other
 /// brokers, and operators to find the fault.
-fn is_served_while_fenced(api_key: ApiKey, version: i16) -> bool {
-    use ApiKey::{ApiVersions, DescribeCluster, DescribeConfigs, DescribeLogDirs, DescribeQuorum, Envelope, Metadata};
-    matches!(api_key, ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate | Metadata)
+fn is_served_while_fenced(api_key: KafkaApi, version: i16) -> bool {
+    use KafkaApi::{
+        ApiVersions, DescribeCluster, DescribeConfigs, DescribeLogDirs, DescribeQuorum, Envelope, Metadata,
+    };
+    matches!(api_key, ApiVersions | KafkaApi::SaslHandshake | KafkaApi::SaslAuthenticate | Metadata)
         || (api_key == Envelope && !PrivateApi::from_version(version).is_some_and(PrivateApi::acts_on_partitions))
         || matches!(api_key, DescribeCluster | DescribeConfigs | DescribeLogDirs | DescribeQuorum)
 }
@@ -244,12 +246,12 @@ impl Dispatcher {
     }
 
     /// Refuses a request that could outgrow the whole request pool when it is decoded. Records are not decoded.
-    fn check_decoded_size(&self, api_key: ApiKey, size: usize) -> Result<(), CloseReason> {
+    fn check_decoded_size(&self, api_key: KafkaApi, size: usize) -> Result<(), CloseReason> {
         const ALWAYS_ALLOWED: usize = 8 << 20;
         let pool = self.node.metrics.resources.pool(Resource::Requests);
         let decoded = size.saturating_mul(DECODED_FACTOR);
         if size <= ALWAYS_ALLOWED
-            || matches!(api_key, ApiKey::Produce | ApiKey::Envelope)
+            || matches!(api_key, KafkaApi::Produce | KafkaApi::Envelope)
             || decoded <= pool.limits().hard
         {
             return Ok(());
@@ -263,11 +265,11 @@ impl Dispatcher {
             return Ok(Started::Alone(Box::pin(step)));
         }
         let size = frame.len() as u64;
-        let (header, body) = RequestHeader::decode(frame).map_err(|error| match error {
+        let (header, body) = Header::decode(frame).map_err(|error| match error {
             HeaderError::UnknownApiKey(key) => CloseReason::UnknownApi(key),
             HeaderError::Malformed(error) => CloseReason::InvalidRequest(error.to_string()),
         })?;
-        let RequestHeader { api_key, api_version, correlation_id, client_id } = header;
+        let Header { api: api_key, api_version, correlation_id, client_id } = header;
         self.node.sasl.admit(connection, api_key)?;
         self.check_decoded_size(api_key, body.len())?;
         if !self.of_controller && self.node.is_fenced_unaware() && !is_served_while_fenced(api_key, api_version) {
@@ -276,7 +278,7 @@ impl Dispatcher {
         }
         let (node, connection) = (Arc::clone(&self.node), Arc::clone(connection));
         let mut cx = RequestContext { node, connection, api_version, correlation_id, client_id, size };
-        if api_key == ApiKey::Envelope && !self.of_controller {
+        if api_key == KafkaApi::Envelope && !self.of_controller {
             let api = PrivateApi::from_version(api_version).ok_or(CloseReason::UnknownApi(api_key.code()))?;
             return Ok(common::request_quota::start_private(table::private(api), cx, body));
         }
@@ -285,7 +287,7 @@ impl Dispatcher {
         if api.versions.contains(api_version) {
             return Ok(common::request_quota::start(api, cx, body));
         }
-        if api_key == ApiKey::ApiVersions {
+        if api_key == KafkaApi::ApiVersions {
             // The client cannot know the supported versions yet, so respond with version 0 (KIP-511).
             cx.api_version = 0;
             return Ok(Started::Done(cx.reply(&api_versions::unsupported())));
@@ -326,13 +328,13 @@ pub(crate) enum Stage<F> {
 /// Times a request. Time before it first waits counts as processing time, the remainder as wait time.
 struct Stopwatch {
     node: Arc<Node>,
-    key: ApiKey,
+    key: KafkaApi,
     version: i16,
     started_at: Duration,
 }
 
 impl Stopwatch {
-    fn start(cx: &RequestContext, key: ApiKey) -> Self {
+    fn start(cx: &RequestContext, key: KafkaApi) -> Self {
         Self { node: Arc::clone(&cx.node), key, version: cx.api_version, started_at: cx.node.clock.monotonic() }
     }
 
@@ -342,7 +344,7 @@ impl Stopwatch {
 
     /// Records a request that completed without waiting.
     fn record_completed(&self) {
-        self.node.metrics.requests.record_completed(self.key, self.version, self.worked(), Duration::ZERO);
+        self.node.metrics.requests.record_times(self.key, self.version, self.worked(), Duration::ZERO);
     }
 
     /// Records the time so far as processing time and the time spent in `remaining` as wait time.
@@ -350,7 +352,7 @@ impl Stopwatch {
         let worked = self.worked();
         let outcome = remaining.await;
         let waited = self.worked().saturating_sub(worked);
-        self.node.metrics.requests.record_completed(self.key, self.version, worked, waited);
+        self.node.metrics.requests.record_times(self.key, self.version, worked, waited);
         outcome
     }
 
@@ -368,7 +370,7 @@ impl Stopwatch {
         .await;
         let total = self.worked();
         let worked = worked.unwrap_or(total);
-        self.node.metrics.requests.record_completed(self.key, self.version, worked, total.saturating_sub(worked));
+        self.node.metrics.requests.record_times(self.key, self.version, worked, total.saturating_sub(worked));
         outcome
     }
 }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use futures_util::FutureExt;
 use goatq_net::{CloseReason, Outcome, Started};
-use goatq_protocol::ApiKey;
+use goatq_protocol::KafkaApi;
 use goatq_protocol::wire::{VersionRange, Versioned};
 use goatq_rpc::PrivateApi;
 
@@ -16,7 +16,7 @@ pub(crate) type Handler = fn(RequestContext, Bytes) -> Started;
 /// One API.
 pub(crate) struct Api {
     /// The API key.
-    pub(crate) key: ApiKey,
+    pub(crate) key: KafkaApi,
     /// Supported versions.
     pub(crate) versions: VersionRange,
     /// Whether a request may start while earlier ones on the connection are still in flight.
@@ -28,13 +28,13 @@ impl Api {
     /// Returns whether controller listeners also serve this API. Kafka replicates its metadata with Fetch; goatQ does
     /// not.
     pub(crate) fn is_on_controllers(&self) -> bool {
-        self.key.scope().on_controller() && self.key != ApiKey::Fetch
+        self.key.scope().on_controller() && self.key != KafkaApi::Fetch
     }
 
     /// Returns the versions that ApiVersions advertises. Produce starts at 0 although 0 to 2 were removed: otherwise
     /// librdkafka before 2.8 assumes a broker older than 0.8 and gives up (KAFKA-18659).
     pub(crate) fn advertised(&self) -> VersionRange {
-        let min = if self.key == ApiKey::Produce { 0 } else { self.versions.min };
+        let min = if self.key == KafkaApi::Produce { 0 } else { self.versions.min };
         VersionRange::new(min, self.versions.max)
     }
 }
@@ -51,6 +51,8 @@ fn decode<M: Versioned>(body: Bytes, version: i16) -> Result<M, Outcome> {
 /// - `whole`: `handle` builds the [`Outcome`] itself, because it may have memory to account for.
 /// - `staged`: the module exports `start(RequestContext, XRequest) -> Stage`, which creates a future only if the
 ///   request has to wait.
+///
+/// `request = TYPE` names the successor of a released request, whose versions the API then has.
 macro_rules! apis {
     (@reply plain $key:ident $module:ident $cx:ident $request:ident) => {
         $cx.throttled_reply(super::$module::handle(&$cx, $request).await)
@@ -60,13 +62,13 @@ macro_rules! apis {
         let offloaded = Listing::is_large(&$request, &$cx).then(|| $cx.clone());
         let handler = async move { apis!(@reply plain $key $module $cx $request) }.boxed();
         match offloaded {
-            Some(cx) => listings::offload(cx, ApiKey::$key, handler).await,
+            Some(cx) => listings::offload(cx, KafkaApi::$key, handler).await,
             None => handler.await,
         }
     }};
     (@handle $key:ident $module:ident staged) => {
         |cx, body| {
-            let watch = Stopwatch::start(&cx, ApiKey::$key);
+            let watch = Stopwatch::start(&cx, KafkaApi::$key);
             let stage = match decode(body, cx.api_version) {
                 Ok(request) => super::$module::start(cx, request),
                 Err(close) => return Started::Done(close),
@@ -83,7 +85,7 @@ macro_rules! apis {
     };
     (@handle $key:ident $module:ident $kind:ident) => {
         |cx, body| {
-            let watch = Stopwatch::start(&cx, ApiKey::$key);
+            let watch = Stopwatch::start(&cx, KafkaApi::$key);
             let handler_future = async move {
                 let request = match decode(body, cx.api_version) {
                     Ok(request) => request,
@@ -94,10 +96,12 @@ macro_rules! apis {
             Started::Running(watch.run(handler_future).boxed())
         }
     };
-    ($($key:ident => $module:ident $kind:ident $(, pipelined = $pipelined:literal)?;)*) => {
+    (@versions $key:ident) => { KafkaApi::$key.stable_versions() };
+    (@versions $key:ident $request:ty) => { <$request as Versioned>::VERSIONS };
+    ($($key:ident => $module:ident $kind:ident $(, pipelined = $pipelined:literal)? $(, request = $request:ty)?;)*) => {
         static APIS: &[Api] = &[$(Api {
-            key: ApiKey::$key,
-            versions: ApiKey::$key.stable_versions(),
+            key: KafkaApi::$key,
+            versions: apis!(@versions $key $($request)?),
             pipelined: false $(|| $pipelined)?,
             handle: apis!(@handle $key $module $kind),
         },)*];
@@ -234,6 +238,6 @@ mod tests {
     fn table_is_sorted_and_matches_api_scopes() {
         assert!(APIS.is_sorted_by(|a, b| a.key < b.key));
         assert!(APIS.iter().all(|api| api.key.scope().on_broker()));
-        assert!(APIS.iter().all(|api| api.pipelined == (api.key == ApiKey::Produce)));
+        assert!(APIS.iter().all(|api| api.pipelined == (api.key == KafkaApi::Produce)));
     }
 }

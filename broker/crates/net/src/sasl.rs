@@ -17,7 +17,7 @@ use goatq_protocol::message::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
 use goatq_protocol::wire::{DecodeError, Versioned};
-use goatq_protocol::{ApiKey, ErrorCode};
+use goatq_protocol::{ApiKey, ErrorCode, KafkaApi};
 use goatq_runtime::clock::Clock;
 use goatq_runtime::telemetry::log_limiter::LogLimiter;
 use goatq_runtime::telemetry::metrics::Metrics;
@@ -64,12 +64,13 @@ impl SaslServer {
     }
 
     /// Checks that the connection's authentication state allows a request.
-    pub fn admit(&self, connection: &ConnectionInfo, key: ApiKey) -> Result<(), CloseReason> {
+    pub fn admit(&self, connection: &ConnectionInfo, api: KafkaApi) -> Result<(), CloseReason> {
+        let key = api.released_key();
         if self.has_session(connection) || connection.login.admits_without_session(key) {
             Ok(())
         } else if connection.login.is_done() {
             Err(CloseReason::InvalidRequest(format!(
-                "{key} after the SASL session expired; the client must log in again"
+                "{api} after the SASL session expired; the client must log in again"
             )))
         } else {
             Err(CloseReason::NotProved(key))
@@ -90,7 +91,7 @@ impl SaslServer {
         }
         let (server, connection) = (self.clone(), connection.clone());
         let respond = async move {
-            server.admit(&connection, api_key)?;
+            server.admit(&connection, api_key.into())?;
             let invalid = |error: DecodeError| CloseReason::InvalidRequest(error.to_string());
             let encoded = if api_key == ApiKey::SaslHandshake {
                 let request = SaslHandshakeRequest::from_bytes(body, version).map_err(invalid)?;

@@ -5,9 +5,8 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use goatq_protocol::ApiKey;
-use goatq_protocol::ErrorCode;
 use goatq_protocol::wire::Response;
+use goatq_protocol::{ApiKey, ErrorCode, KafkaApi, KafkaError};
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
@@ -15,12 +14,11 @@ use prometheus_client::encoding::DescriptorEncoder;
 use super::encode::Metric;
 use super::histogram::{Histogram, Snapshot};
 
-/// API keys have gaps, but none is above this.
-const KEYS: usize = 128;
+const KEYS: usize = KafkaApi::ALL[KafkaApi::ALL.len() - 1].code() as usize + 1;
 /// No API has more versions than this.
 const VERSIONS: usize = 32;
-/// Error codes run from -1 to 136.
-const ERRORS: usize = 144;
+/// Error codes start at -1. The highest comes just before `NONE` in the list.
+const ERRORS: usize = KafkaError::ALL[KafkaError::ALL.len() - 2].code() as usize + 2;
 /// The quantiles reported for each histogram, matching Kafka's reporters.
 const QUANTILES: [(f64, &str); 6] =
     [(0.5, "0.50"), (0.75, "0.75"), (0.95, "0.95"), (0.98, "0.98"), (0.99, "0.99"), (0.999, "0.999")];
@@ -88,7 +86,7 @@ impl Default for RequestMetrics {
 }
 
 impl RequestMetrics {
-    fn api(&self, key: ApiKey) -> Option<&ApiMetrics> {
+    fn api(&self, key: KafkaApi) -> Option<&ApiMetrics> {
         let slot = self.apis.get(usize::try_from(key as i16).ok()?)?;
         Some(slot.get_or_init(Box::default))
     }
@@ -96,6 +94,12 @@ impl RequestMetrics {
     /// Records a completed request. `local` is the processing time; `remote` is the time spent waiting for durability,
     /// other replicas, fetch data or a rebalance.
     pub fn record_completed(&self, key: ApiKey, version: i16, local: Duration, remote: Duration) {
+        self.record_times(key.into(), version, local, remote);
+    }
+
+    /// Like [`Self::record_completed`], for any API.
+    #[doc(hidden)]
+    pub fn record_times(&self, key: KafkaApi, version: i16, local: Duration, remote: Duration) {
         let Some(api) = self.api(key) else { return };
         if let Some(count) = usize::try_from(version).ok().and_then(|v| api.by_version.get(v)) {
             count.fetch_add(1, Ordering::Relaxed);
@@ -109,20 +113,24 @@ impl RequestMetrics {
     #[doc(hidden)]
     pub fn record_error_codes<R: Response>(&self, response: &R, version: i16) {
         // Envelope carries goatQ's private requests, which have no request metrics.
-        if R::KEY == ApiKey::Envelope {
+        if R::API == KafkaApi::Envelope {
             return;
         }
         let mut successes = 0;
-        response.visit_error_codes(version, &mut |code| match ErrorCode::from_code(code) {
-            Some(ErrorCode::None) => successes += 1,
-            error => self.errors(R::KEY, error.unwrap_or(ErrorCode::UnknownServerError), 1),
+        response.visit_error_codes(version, &mut |code| match KafkaError::from_code(code) {
+            Some(KafkaError::None) => successes += 1,
+            error => self.count_errors(R::API, error.unwrap_or(KafkaError::UnknownServerError).code(), 1),
         });
-        self.errors(R::KEY, ErrorCode::None, successes);
+        self.count_errors(R::API, KafkaError::None.code(), successes);
     }
 
     /// Records `count` response entries with `error` (Kafka counts NONE too).
     pub fn errors(&self, key: ApiKey, error: ErrorCode, count: u64) {
-        let slot = usize::try_from(i32::from(error.code()) + 1).ok();
+        self.count_errors(key.into(), error.code(), count);
+    }
+
+    fn count_errors(&self, key: KafkaApi, code: i16, count: u64) {
+        let slot = usize::try_from(i32::from(code) + 1).ok();
         if let Some(slot) = self.api(key).zip(slot).and_then(|(api, slot)| api.by_error.get(slot)) {
             slot.fetch_add(count, Ordering::Relaxed);
         }
@@ -148,7 +156,7 @@ impl RequestMetrics {
     }
 
     fn used(&self) -> impl Iterator<Item = (&'static str, &ApiMetrics)> {
-        let name = |key: usize| i16::try_from(key).ok().and_then(ApiKey::from_code).map(|key| key.name());
+        let name = |key: usize| i16::try_from(key).ok().and_then(KafkaApi::from_code).map(|key| key.name());
         self.apis.iter().enumerate().filter_map(move |(key, slot)| Some((name(key)?, slot.get()?.as_ref())))
     }
 
@@ -175,7 +183,7 @@ impl RequestMetrics {
             for (slot, count) in api.by_error.iter().enumerate() {
                 let count = count.load(Ordering::Relaxed);
                 if count > 0 {
-                    let error = ErrorCode::from_code(slot as i16 - 1).map_or("UNKNOWN", |error| error.name());
+                    let error = KafkaError::from_code(slot as i16 - 1).map_or("UNKNOWN", |error| error.name());
                     errors.count(&[("request", name), ("error", error)], count)?;
                 }
             }
