@@ -23,4 +23,6 @@ pub use api_key::{ApiKey, ListenerScope};
 pub use error_code::ErrorCode;
 #[doc(hidden)]
 pub use error_code::KafkaError;
+#[doc(hidden)]
+pub use uuid::PartitionId;
 pub use uuid::{ParseUuidError, Uuid};

@@ -20,6 +20,9 @@ pub struct Uuid(pub [u8; 16]);
 #[error("an id must be 22 characters of URL-safe base64")]
 pub struct ParseUuidError;
 
+/// A topic id and a partition index.
+pub type PartitionId = (Uuid, i32);
+
 impl Uuid {
     /// No id.
     pub const ZERO: Self = Self([0; 16]);

@@ -17,7 +17,7 @@ use goatq_controller::record::MirrorTopicRecord;
 use goatq_partition::Partition;
 use goatq_protocol::message::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic, PartitionData};
 use goatq_protocol::message::list_offsets::{EARLIEST_TIMESTAMP, LATEST_TIMESTAMP};
-use goatq_protocol::{ErrorCode, Uuid};
+use goatq_protocol::{ErrorCode, PartitionId, Uuid};
 use goatq_rpc::mirror::{MirrorError, MirrorState};
 use goatq_runtime::backoff::{ExponentialBackoff, exponential_delay};
 use tokio::sync::watch;
@@ -26,7 +26,7 @@ use tokio::time::{Instant, sleep};
 use super::cursor::{Cursor, Fault, Fetched, LocalLog, OpenTxn};
 use super::link::{Link, Progress};
 use super::source::{Address, Connection, READ_TIMEOUT, check};
-use super::{Mirrors, PartitionId, RETRY_BACKOFF, SYNC_INTERVAL, spread};
+use super::{Mirrors, RETRY_BACKOFF, SYNC_INTERVAL, spread};
 
 /// A fetch lists every partition, so it waits for this much data, up to [`MAX_WAIT_MS`], rather than for one record.
 const MIN_BYTES: i32 = 16 << 10;

@@ -14,13 +14,13 @@ use std::ops::Range;
 use goatq_controller::decide::mirrors::{GapChange, Gaps, MirrorChange};
 use goatq_controller::format::Gate;
 use goatq_controller::image::MetadataImage;
-use goatq_protocol::Uuid;
 use goatq_protocol::record::Batch;
+use goatq_protocol::{PartitionId, Uuid};
 use goatq_rpc::mirror::{MirrorError, PartitionReport};
 use tokio::time::{sleep, timeout};
 
 use super::link::{Link, pattern};
-use super::{Mirrors, PartitionId, SYNC_INTERVAL};
+use super::{Mirrors, SYNC_INTERVAL};
 
 const PARTITIONS_PER_REQUEST: usize = 1_000;
 

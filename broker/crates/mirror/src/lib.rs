@@ -73,7 +73,7 @@ use goatq_controller::record::MirrorRecord;
 use goatq_net::Transport;
 use goatq_partition::PartitionRegistry;
 use goatq_partition::directories::Directories;
-use goatq_protocol::{ErrorCode, Uuid};
+use goatq_protocol::{ErrorCode, PartitionId, Uuid};
 use goatq_runtime::clock::Clock;
 use goatq_runtime::threads::offload::Offload;
 use parking_lot::Mutex;
@@ -94,9 +94,6 @@ const SYNC_INTERVAL: Duration = Duration::from_secs(5);
 const RETRY_BACKOFF: Duration = Duration::from_millis(250);
 /// How long a broker may work on another broker's call.
 pub const PEER_WAIT: Duration = Duration::from_secs(20);
-
-/// A local topic id and a partition index.
-type PartitionId = (Uuid, i32);
 
 /// A mirror and its task.
 type RunningLink = (Arc<Link>, AbortOnDropHandle<()>);

@@ -8,7 +8,7 @@ use goatq_config::internal_topic::InternalTopic;
 use goatq_controller::decide::mirrors::{Gaps, MirrorChange};
 use goatq_controller::image::MetadataImage;
 use goatq_controller::record::{MirrorRecord, MirrorTopicRecord, StoppedPartition};
-use goatq_protocol::Uuid;
+use goatq_protocol::{PartitionId, Uuid};
 use goatq_rpc::mirror::{Exported, MirrorError, MirrorState};
 use goatq_runtime::backoff::ExponentialBackoff;
 use goatq_runtime::re2::{Alphabet, Pattern};
@@ -20,7 +20,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::access::Copied;
 use super::fetcher::{Assigned, Assignment, Fetcher};
 use super::source::{Address, Source, SourceMetadata};
-use super::{Mirrors, PartitionId, RETRY_BACKOFF, SYNC_INTERVAL, gaps, reverse, spread};
+use super::{Mirrors, RETRY_BACKOFF, SYNC_INTERVAL, gaps, reverse, spread};
 
 /// Most messages in one list of problems.
 const MAX_MESSAGES: usize = 100;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::PartitionId;
+use goatq_protocol::PartitionId;
 
 /// The most fetchers per source broker.
 pub(crate) const FETCHERS: u8 = 4;

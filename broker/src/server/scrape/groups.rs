@@ -9,9 +9,10 @@ use std::ops::Range;
 use std::time::Duration;
 
 use goatq_node::Node;
+use goatq_protocol::PartitionId;
 use goatq_runtime::telemetry::metrics::encode::Metric;
 use goatq_runtime::telemetry::metrics::lag::GroupSnapshot;
-use goatq_runtime::telemetry::metrics::lag::history::{LagHistory, PartitionKey};
+use goatq_runtime::telemetry::metrics::lag::history::LagHistory;
 use prometheus_client::encoding::DescriptorEncoder;
 
 use super::{View, count, gauges};
@@ -243,7 +244,7 @@ impl View {
     }
 
     /// The leader's readable offsets or, if the leader did not report them, those of an in-sync replica on this node.
-    fn readable(&self, topic: &str, index: i32) -> Option<(PartitionKey, Range<i64>)> {
+    fn readable(&self, topic: &str, index: i32) -> Option<(PartitionId, Range<i64>)> {
         let topic = self.image.topics.by_name(topic)?;
         let (key, in_sync) = ((topic.id, index), topic.partition(index)?.isr.contains(&self.node.id));
         let local = || {

@@ -8,10 +8,10 @@ use futures_util::future::{BoxFuture, join, join_all};
 use goatq_controller::image::MetadataImage;
 use goatq_node::Node;
 use goatq_protocol::ErrorCode;
+use goatq_protocol::PartitionId;
 use goatq_protocol::message::list_offsets::{
     EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
 };
-use goatq_runtime::telemetry::metrics::lag::history::PartitionKey;
 use goatq_runtime::telemetry::metrics::lag::remote::{ReadableOffsets, WatermarkSource};
 
 /// How long a scrape waits for leaders; well below Prometheus's default scrape timeout of 10 s.
@@ -76,7 +76,7 @@ async fn list_offsets(
     leader: i32,
     partitions: &Partitions,
     timestamp: i64,
-) -> Option<BTreeMap<PartitionKey, i64>> {
+) -> Option<BTreeMap<PartitionId, i64>> {
     let lookup = |partition_index| ListOffsetsPartition { partition_index, timestamp, ..Default::default() };
     let topics = partitions.iter().map(|(name, indexes)| ListOffsetsTopic {
         name: name.as_str().into(),

@@ -6,14 +6,14 @@ use bytes::Bytes;
 use goatq_objects::{SegmentName, SegmentState, SegmentWriter};
 use goatq_protocol::message::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use goatq_protocol::record::{BatchError, BatchHeader, NO_LEADER_EPOCH, split};
-use goatq_protocol::{ErrorCode, Uuid};
+use goatq_protocol::{ErrorCode, PartitionId, Uuid};
 use goatq_rpc::backup::BackupCall;
 
 use super::calls::{Leaders, is_unknown_call};
 use super::cut::Transactions;
 use super::draft::Draft;
 use super::hold::Hold;
-use super::manifest::{Manifest, PartitionCopy, PartitionId, SEGMENT_BYTES, Segment};
+use super::manifest::{Manifest, PartitionCopy, SEGMENT_BYTES, Segment};
 use super::repository::{Repository, if_intact};
 use super::{Meter, failed, new_id, transient};
 use crate::error::check_fetched;

@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use goatq_objects::Key;
-use goatq_protocol::Uuid;
+use goatq_protocol::{PartitionId, Uuid};
 use serde::Serialize;
 
 use super::copy::Job;
 use super::history::loss;
 use super::index::{Catalog, Copies, Root, index_key, shard_of, undated};
 use super::inherit::Previous;
-use super::manifest::{Manifest, PartitionCopy, PartitionId};
+use super::manifest::{Manifest, PartitionCopy};
 use super::repository::Repository;
 use super::{failed, new_id};
 use crate::Result;

@@ -10,13 +10,13 @@ use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use goatq_objects::{Key, ObjectError};
-use goatq_protocol::Uuid;
+use goatq_protocol::{PartitionId, Uuid};
 use goatq_rpc::backup::Settings;
 use goatq_rpc::restore::TopicDescription;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::manifest::{GroupOffsets, PartitionCopy, PartitionId};
+use super::manifest::{GroupOffsets, PartitionCopy};
 use super::repository::Repository;
 use super::{failed, new_id};
 use crate::Result;

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use goatq_protocol::Uuid;
+use goatq_protocol::{PartitionId, Uuid};
 
 use super::copy::Job;
 use super::index::{Root, shard_of};
-use super::manifest::{Manifest, PartitionCopy, PartitionId};
+use super::manifest::{Manifest, PartitionCopy};
 use super::pages::PAGE_ENTRIES;
 use super::repository::{Repository, if_intact};
 use crate::Result;

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use futures_util::{StreamExt, stream};
 use goatq_objects::{ObjectError, SegmentReader};
-use goatq_protocol::Uuid;
+use goatq_protocol::{PartitionId, Uuid};
 use serde::Serialize;
 
 use super::Meter;
-use super::manifest::{Manifest, Overview, PartitionId};
+use super::manifest::{Manifest, Overview};
 use super::references::{Listing, References};
 use super::repository::Repository;
 

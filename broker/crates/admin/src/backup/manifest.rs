@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use goatq_config::internal_topic::InternalTopic;
 use goatq_objects::{SegmentName, SegmentSummary};
-use goatq_protocol::Uuid;
+use goatq_protocol::{PartitionId, Uuid};
 use goatq_rpc::backup::Settings;
 use goatq_rpc::restore::TopicDescription;
 use jiff::Timestamp;
@@ -25,9 +25,6 @@ const SEGMENT_OVERHEAD: u64 = 256 << 10;
 
 /// Offsets by group, topic and partition.
 pub(super) type GroupOffsets<T> = BTreeMap<String, BTreeMap<String, BTreeMap<i32, T>>>;
-
-/// A topic id and a partition index.
-pub(super) type PartitionId = (Uuid, i32);
 
 /// A backup. Format level 2 stores it as one document. Level 3 stores only its root there; see [`super::index`].
 #[derive(Clone, Default, Serialize, Deserialize)]

@@ -4,11 +4,11 @@
 //! 2. In a complete backup, no page lists a segment that ends at or below the log start offset.
 
 use goatq_objects::{Key, ObjectError};
-use goatq_protocol::Uuid;
+use goatq_protocol::{PartitionId, Uuid};
 use serde::{Deserialize, Serialize};
 
 use super::index::index_key;
-use super::manifest::{PartitionCopy, PartitionId, Segment};
+use super::manifest::{PartitionCopy, Segment};
 use super::repository::{Repository, if_intact};
 use crate::Result;
 

@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use goatq_objects::{Key, Listed, ObjectError};
-use goatq_protocol::Uuid;
+use goatq_protocol::{PartitionId, Uuid};
 use serde::Serialize;
 
 use super::index::{Root, index_id, index_key, shard_of};
-use super::manifest::{Manifest, PartitionId, id_at};
+use super::manifest::{Manifest, id_at};
 use super::pages::Page;
 use super::references::{Listing, References};
 use super::repository::{Repository, if_intact};

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use futures_util::{StreamExt, stream};
 use goatq_objects::ObjectError;
-use goatq_protocol::Uuid;
+use goatq_protocol::{PartitionId, Uuid};
 
 use super::index::shard_of;
-use super::manifest::{Manifest, PartitionCopy, PartitionId, Segment};
+use super::manifest::{Manifest, PartitionCopy, Segment};
 use super::pages::{Entries, Page};
 use super::repository::Repository;
 

@@ -1,11 +1,12 @@
 //! Reads a partition from a backup, as of a restore point.
 
 use goatq_objects::{ObjectError, SegmentReader, max_timestamp};
+use goatq_protocol::PartitionId;
 use goatq_protocol::record::{Batch, split};
 
 use super::cut::{Cut, RestorePoint};
 use super::failed;
-use super::manifest::{PartitionCopy, PartitionId, Segment, TopicCopy};
+use super::manifest::{PartitionCopy, Segment, TopicCopy};
 use super::repository::Repository;
 use crate::Result;
 

@@ -31,6 +31,7 @@ use goatq_controller::format::Gate;
 use goatq_partition::replication::follower::FetchPosition;
 use goatq_partition::{Partition, PartitionRegistry};
 use goatq_protocol::ErrorCode;
+use goatq_protocol::PartitionId;
 use goatq_protocol::message::fetch::{
     FetchPartition, FetchRequest, FetchResponse, FetchTopic, ForgottenTopic, ReplicaState,
 };
@@ -51,7 +52,7 @@ use crate::cluster::peers::{LeaderConnection, PeerError, Peers};
 use active::ActivePartitions;
 pub use assignment::ReplicaFetchers;
 use flow::{BUSY_INTERVAL, Flow, partition_share};
-use session::{FetchSession, PartitionId, SessionDelta};
+use session::{FetchSession, SessionDelta};
 
 /// Initial backoff after a connection failure or a rejected request; doubles up to `replica.fetch.backoff.ms`.
 const INITIAL_BACKOFF: Duration = Duration::from_millis(50);

@@ -20,7 +20,7 @@ use goatq_controller::Controller;
 use goatq_controller::decide::alter_partition::AlterPartition;
 use goatq_controller::image::PartitionImage;
 use goatq_partition::{Corruption, Partition, PartitionRegistry, RepairStatus};
-use goatq_protocol::{ErrorCode, Uuid};
+use goatq_protocol::{ErrorCode, PartitionId};
 use goatq_rpc::read_replica::{ReadReplicaRequest, ReadReplicaResponse, VERSION};
 use goatq_runtime::backoff::ExponentialBackoff;
 use goatq_runtime::clock::Clock;
@@ -42,8 +42,6 @@ const MAX_BACKOFF: Duration = Duration::from_secs(10);
 const HANDOVER_DELAY: Duration = Duration::from_secs(1);
 /// Keeps damaged replicas from passing the leadership back and forth.
 const HANDOVER_INTERVAL: Duration = Duration::from_secs(10);
-
-type Key = (Uuid, i32);
 
 /// The background task that repairs damaged logs.
 pub struct SegmentRepairer {
@@ -75,7 +73,7 @@ impl SegmentRepairer {
         }
     }
 
-    async fn attend(&self, key: Key, turns: &Semaphore) -> Key {
+    async fn attend(&self, key: PartitionId, turns: &Semaphore) -> PartitionId {
         let would_handover_help = AtomicBool::new(true);
         let handovers = async {
             loop {
@@ -92,7 +90,7 @@ impl SegmentRepairer {
         }
     }
 
-    async fn repair(&self, key: Key, turns: &Semaphore, would_handover_help: &AtomicBool) {
+    async fn repair(&self, key: PartitionId, turns: &Semaphore, would_handover_help: &AtomicBool) {
         let mut backoff = ExponentialBackoff::new(MIN_BACKOFF, MAX_BACKOFF);
         loop {
             let (assigned, partition) = (self.assignment(key), self.partitions.any_by_id(key.0, key.1));
@@ -134,13 +132,13 @@ impl SegmentRepairer {
     }
 
     /// Returns the partition's metadata while this node has a replica.
-    fn assignment(&self, (topic_id, index): Key) -> Option<PartitionImage> {
+    fn assignment(&self, (topic_id, index): PartitionId) -> Option<PartitionImage> {
         let image = self.controller.image();
         image.topics.any_by_id(&topic_id)?.partition(index).filter(|it| it.replicas.contains(&self.node_id)).cloned()
     }
 
     /// Proposes an ISR without this node, if it leads and others can take over. It rejoins with its next fetch.
-    async fn hand_over(&self, key: Key) -> Option<()> {
+    async fn hand_over(&self, key: PartitionId) -> Option<()> {
         let assigned = self.assignment(key).filter(|assigned| assigned.leader == self.node_id)?;
         let (image, partition) = (self.controller.image(), self.partitions.any_by_id(key.0, key.1)?);
         let declining = partition.declining_followers()?;

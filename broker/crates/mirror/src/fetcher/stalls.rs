@@ -7,6 +7,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use goatq_protocol::PartitionId;
 use goatq_protocol::message::list_offsets::LATEST_TIMESTAMP;
 use goatq_rpc::mirror::{MirrorError, MirrorState};
 use goatq_runtime::backoff::ExponentialBackoff;
@@ -14,8 +15,8 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::{Assigned, Assignment, Fetcher, Followed, Lane, Partitions};
+use crate::SYNC_INTERVAL;
 use crate::source::READ_TIMEOUT;
-use crate::{PartitionId, SYNC_INTERVAL};
 
 /// A source end offset older than this is requested separately.
 const END_INTERVAL: Duration = Duration::from_secs(1);

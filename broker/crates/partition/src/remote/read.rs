@@ -10,8 +10,8 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use goatq_controller::record::RemoteEntry;
 use goatq_objects::{ObjectError, SegmentReader};
-use goatq_protocol::Uuid;
 use goatq_protocol::record::split;
+use goatq_protocol::{PartitionId, Uuid};
 use goatq_storage::log::AbortedTxn;
 use tokio::time::{Instant, sleep};
 
@@ -34,8 +34,6 @@ const REPEAT_WAKE_DELAY: Duration = Duration::from_millis(10);
 /// How long a missing or corrupt object is reported after the last read of it.
 const DAMAGE_TTL: Duration = Duration::from_secs(24 * 3600);
 
-/// A topic id and a partition index.
-type PartitionId = (Uuid, i32);
 type Failure = (Instant, ObjectError);
 
 /// The reads that fetches have started, and their failures.

@@ -5,9 +5,11 @@
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 
+use goatq_protocol::PartitionId;
+
 use super::RestoreOptions;
 use crate::Result;
-use crate::backup::manifest::{Manifest, PartitionCopy, PartitionId, Segment, TopicCopy, holds_offsets};
+use crate::backup::manifest::{Manifest, PartitionCopy, Segment, TopicCopy, holds_offsets};
 use crate::backup::repository::Repository;
 
 /// A restore to a time before its backup's.

@@ -5,7 +5,8 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::session::PartitionId;
+use goatq_protocol::PartitionId;
+
 use super::{Followed, Positions};
 
 /// How often a round also visits idle partitions, for changes that the fetcher did not cause, such as a full disk.

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use goatq_controller::image::{MetadataDelta, MetadataImage};
 use goatq_partition::Partition;
+use goatq_protocol::PartitionId;
 use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
-use super::session::PartitionId;
 use super::{FetcherParts, Followed, LeaderFetcher};
 
 /// A leader, and a number below `num.replica.fetchers`.

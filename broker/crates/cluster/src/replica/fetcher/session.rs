@@ -5,10 +5,7 @@ use std::collections::BTreeMap;
 
 use goatq_partition::fetch::session::{INITIAL_EPOCH, NO_SESSION, next_epoch};
 use goatq_partition::replication::follower::FetchPosition;
-use goatq_protocol::Uuid;
-
-/// A partition as identified in Fetch: topic id and index.
-pub(super) type PartitionId = (Uuid, i32);
+use goatq_protocol::{PartitionId, Uuid};
 
 /// The session-related fields of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -10,33 +10,31 @@ use bytestring::ByteString;
 use goatq_controller::image::MetadataImage;
 use goatq_controller::topic_name::hidden;
 use goatq_partition::Partition;
-use goatq_protocol::Uuid;
+use goatq_protocol::{PartitionId, Uuid};
 
 use super::{LogLocation, PartitionKey, Reconciler, ReplicaName};
-
-type ReplicaId = (Uuid, i32);
 
 /// The logs whose folder has another name than their topic. They have no entry in `Directories::locations`.
 #[derive(Default)]
 pub struct Misnamed {
-    logs: BTreeMap<ReplicaId, (ByteString, LogLocation)>,
+    logs: BTreeMap<PartitionId, (ByteString, LogLocation)>,
     /// The names of their folders.
     folders: BTreeSet<ReplicaName>,
     /// Those whose failure has been reported.
-    failed: BTreeSet<ReplicaId>,
+    failed: BTreeSet<PartitionId>,
 }
 
 impl Misnamed {
-    pub(super) fn insert(&mut self, replica: ReplicaId, folder: ByteString, home: LogLocation) {
+    pub(super) fn insert(&mut self, replica: PartitionId, folder: ByteString, home: LogLocation) {
         self.folders.insert((folder.clone(), replica.1));
         self.logs.insert(replica, (folder, home));
     }
 
-    pub(super) fn contains(&self, replica: ReplicaId) -> bool {
+    pub(super) fn contains(&self, replica: PartitionId) -> bool {
         self.logs.contains_key(&replica)
     }
 
-    fn take(&mut self, replica: ReplicaId) -> Option<(ByteString, LogLocation)> {
+    fn take(&mut self, replica: PartitionId) -> Option<(ByteString, LogLocation)> {
         let (folder, home) = self.logs.remove(&replica)?;
         self.folders.remove(&(folder.clone(), replica.1));
         Some((folder, home))
@@ -77,7 +75,7 @@ impl Reconciler {
     }
 
     /// Gives the marked logs their topics' names. Returns the replicas for which that has failed for the first time.
-    pub fn rename_queued(&self, image: &MetadataImage) -> Vec<ReplicaId> {
+    pub fn rename_queued(&self, image: &MetadataImage) -> Vec<PartitionId> {
         let misnamed = &mut *self.misnamed.lock();
         let name_of = |id| current_name(image, id);
         self.rename_each(misnamed, hidden, name_of);

@@ -4,18 +4,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytestring::ByteString;
-use goatq_protocol::Uuid;
+use goatq_protocol::{PartitionId, Uuid};
 
 use super::assignee::Assignee;
 use crate::group::state::partitions::Partitions;
 
-/// A topic id and partition index.
-type TopicIdPartition = (Uuid, i32);
-
 pub(super) fn assign(members: Vec<Assignee<'_>>, topics: &BTreeMap<Uuid, i32>) -> BTreeMap<ByteString, Partitions> {
     let all = topics.iter().flat_map(|(topic, count)| (0..*count).map(move |partition| (*topic, partition)));
-    let mut unassigned: BTreeSet<TopicIdPartition> = all.collect();
-    let mut assignments: Vec<BTreeSet<TopicIdPartition>> = Vec::with_capacity(members.len());
+    let mut unassigned: BTreeSet<PartitionId> = all.collect();
+    let mut assignments: Vec<BTreeSet<PartitionId>> = Vec::with_capacity(members.len());
     for member in &members {
         let before = member.previous.iter().filter(|(topic, _)| member.topics.contains(topic));
         let before = before.flat_map(|(topic, partitions)| partitions.iter().map(|partition| (*topic, *partition)));
@@ -31,7 +28,7 @@ pub(super) fn assign(members: Vec<Assignee<'_>>, topics: &BTreeMap<Uuid, i32>) -
 }
 
 /// Balances identical subscriptions: members above their quota give the excess to those below it.
-fn assign_homogeneous(assignments: &mut [BTreeSet<TopicIdPartition>], mut unassigned: BTreeSet<TopicIdPartition>) {
+fn assign_homogeneous(assignments: &mut [BTreeSet<PartitionId>], mut unassigned: BTreeSet<PartitionId>) {
     let Some(members) = std::num::NonZeroUsize::new(assignments.len()) else { return };
     let all = assignments.iter().map(BTreeSet::len).sum::<usize>() + unassigned.len();
     let (min_quota, mut extra) = (all / members, all % members);
@@ -62,20 +59,20 @@ fn assign_homogeneous(assignments: &mut [BTreeSet<TopicIdPartition>], mut unassi
 /// move to subscribers with at least two fewer, until no such move remains.
 fn assign_heterogeneous(
     members: &[Assignee<'_>],
-    assignments: &mut [BTreeSet<TopicIdPartition>],
-    unassigned: BTreeSet<TopicIdPartition>,
+    assignments: &mut [BTreeSet<PartitionId>],
+    unassigned: BTreeSet<PartitionId>,
 ) {
     let mut subscribers: BTreeMap<Uuid, Vec<usize>> = BTreeMap::new();
     for (index, member) in members.iter().enumerate() {
         member.topics.iter().for_each(|topic| subscribers.entry(*topic).or_default().push(index));
     }
-    let least_loaded = |assignments: &[BTreeSet<TopicIdPartition>], topic: &Uuid| {
+    let least_loaded = |assignments: &[BTreeSet<PartitionId>], topic: &Uuid| {
         subscribers
             .get(topic)
             .and_then(|candidates| candidates.iter().copied().min_by_key(|index| (assignments[*index].len(), *index)))
     };
     // Assign the topics with the fewest subscribers first, since they are the most constrained.
-    let mut unassigned: Vec<TopicIdPartition> = unassigned.into_iter().collect();
+    let mut unassigned: Vec<PartitionId> = unassigned.into_iter().collect();
     unassigned.sort_by_key(|(topic, partition)| (subscribers.get(topic).map_or(0, Vec::len), *topic, *partition));
     for topic_partition in unassigned {
         if let Some(index) = least_loaded(assignments, &topic_partition.0) {
@@ -102,7 +99,7 @@ fn assign_heterogeneous(
     }
 }
 
-fn by_topic(assignment: BTreeSet<TopicIdPartition>) -> Partitions {
+fn by_topic(assignment: BTreeSet<PartitionId>) -> Partitions {
     let mut topics = Partitions::new();
     for (topic, partition) in assignment {
         topics.entry(topic).or_default().insert(partition);

@@ -7,15 +7,12 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use goatq_protocol::Uuid;
+use goatq_protocol::{PartitionId, Uuid};
 
 /// Maximum samples per partition. Beyond this, every other sample is dropped, so older history is coarser.
 const MAX_SAMPLES: usize = 64;
 /// More frequent scrapes replace the last sample instead of adding one.
 const MIN_SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
-
-/// A partition of a topic.
-pub type PartitionKey = (Uuid, i32);
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 struct Sample {
@@ -26,12 +23,12 @@ struct Sample {
 /// Samples for the partitions in the latest scrape. The caller of [`Self::sample`] bounds their number.
 #[derive(Debug, Default)]
 pub struct LagHistory {
-    samples: BTreeMap<PartitionKey, VecDeque<Sample>>,
+    samples: BTreeMap<PartitionId, VecDeque<Sample>>,
 }
 
 impl LagHistory {
     /// Records high watermarks at a monotonic time, and drops partitions that are not listed.
-    pub fn sample(&mut self, now: Duration, watermarks: impl IntoIterator<Item = (PartitionKey, i64)>) {
+    pub fn sample(&mut self, now: Duration, watermarks: impl IntoIterator<Item = (PartitionId, i64)>) {
         let mut known = std::mem::take(&mut self.samples);
         for (key, offset) in watermarks {
             let mut samples = known.remove(&key).unwrap_or_default();
@@ -42,7 +39,7 @@ impl LagHistory {
 
     /// Returns the seconds since the high watermark passed `committed`, or `None` until two distinct values have been
     /// sampled.
-    pub fn seconds_behind(&self, key: PartitionKey, committed: i64, now: Duration) -> Option<f64> {
+    pub fn seconds_behind(&self, key: PartitionId, committed: i64, now: Duration) -> Option<f64> {
         let samples = self.samples.get(&key)?;
         let (first, last) = (samples.front()?, samples.back()?);
         if committed >= last.offset {
@@ -91,7 +88,7 @@ fn add(samples: &mut VecDeque<Sample>, sample: Sample) {
 mod tests {
     use super::*;
 
-    const KEY: PartitionKey = (Uuid([7; 16]), 3);
+    const KEY: PartitionId = (Uuid([7; 16]), 3);
 
     fn at(seconds: u64) -> Duration {
         Duration::from_secs(seconds)

@@ -7,13 +7,13 @@ use std::fmt::Debug;
 use std::ops::Range;
 use std::sync::OnceLock;
 
+use goatq_protocol::PartitionId;
+
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
-use super::history::PartitionKey;
-
 /// The offsets that consumers can read in each partition: from the log start offset to the high watermark.
-pub type ReadableOffsets = BTreeMap<PartitionKey, Range<i64>>;
+pub type ReadableOffsets = BTreeMap<PartitionId, Range<i64>>;
 
 /// Requests watermarks from partition leaders.
 pub trait WatermarkSource: Debug + Send + Sync + 'static {
@@ -43,7 +43,7 @@ impl RemoteWatermarks {
     }
 
     /// Returns the readable offsets of a partition, if its leader reported them.
-    pub fn get(&self, partition: PartitionKey) -> Option<Range<i64>> {
+    pub fn get(&self, partition: PartitionId) -> Option<Range<i64>> {
         self.latest.lock().get(&partition).cloned()
     }
 }
