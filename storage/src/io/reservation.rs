@@ -9,14 +9,16 @@ use super::{Disk, OpenMode};
 /// An empty file with allocated blocks. Its methods block.
 #[derive(Debug)]
 pub struct Reservation {
+    /// The name in the log directory.
     pub file_name: &'static str,
 }
 
 impl Reservation {
-    /// Space for a node's next start, up to [`Self::MAX_BALLAST_BYTES`].
+    /// Space for a node's next start.
     pub const BALLAST: Self = Self { file_name: ".goatq-ballast" };
-    /// Space for what a replay of the journal may have to write beyond that.
+    /// Space for what a replay of the journal may have to write beyond [`Self::MAX_BALLAST_BYTES`].
     pub(crate) const JOURNAL: Self = Self { file_name: ".goatq-claim" };
+    /// The most that the ballast holds.
     pub const MAX_BALLAST_BYTES: u64 = 64 << 20;
 
     /// Holds at least this much space.
