@@ -24,10 +24,12 @@ pub use crate::commit::journal;
 
 #[doc(hidden)]
 impl GroupCommit {
+    #[deprecated(note = "use `write_deferred`")]
     pub async fn write_late(&self) -> usize {
         self.write_deferred().await
     }
 
+    #[deprecated(note = "use `commit_round`")]
     pub async fn turn(&self) -> usize {
         self.commit_round().await
     }
@@ -35,6 +37,7 @@ impl GroupCommit {
 
 #[doc(hidden)]
 impl Reserve {
+    #[deprecated(note = "use `leaves_space`")]
     pub fn room(&self, space: Space, had_space: bool) -> bool {
         self.leaves_space(space, had_space)
     }
@@ -42,14 +45,17 @@ impl Reserve {
 
 #[doc(hidden)]
 impl DirHealth {
+    #[deprecated(note = "use `fail_until_restart`")]
     pub fn give_up(&self, reason: &str) {
         self.fail_until_restart(reason)
     }
 
+    #[deprecated(note = "use `has_space`")]
     pub fn has_room(&self) -> bool {
         self.has_space()
     }
 
+    #[deprecated(note = "use `has_space_for`")]
     pub fn has_room_for(&self, bytes: u64) -> bool {
         self.has_space_for(bytes)
     }
@@ -57,6 +63,7 @@ impl DirHealth {
 
 #[doc(hidden)]
 impl AlignedBuffer {
+    #[deprecated(note = "use `capacity`")]
     pub fn room(&self) -> usize {
         self.capacity()
     }
@@ -64,18 +71,22 @@ impl AlignedBuffer {
 
 #[doc(hidden)]
 impl SimDisk {
+    #[deprecated(note = "use `clear_faults`")]
     pub fn heal(&self) {
         self.clear_faults()
     }
 
+    #[deprecated(note = "use `pending_faults`")]
     pub fn planned(&self) -> usize {
         self.pending_faults()
     }
 
+    #[deprecated(note = "use `resume`")]
     pub fn go_on(&self) {
         self.resume()
     }
 
+    #[deprecated(note = "use `set_early_ack`")]
     pub fn set_hasty(&self, path_part: &str) {
         self.set_early_ack(path_part)
     }
@@ -83,14 +94,17 @@ impl SimDisk {
 
 #[doc(hidden)]
 impl Log {
+    #[deprecated(note = "use `has_write_in_flight`")]
     pub fn is_written_late(&self) -> bool {
         self.has_write_in_flight()
     }
 
+    #[deprecated(note = "use `uncheckpointed_bytes`")]
     pub fn unproven_bytes(&self) -> u64 {
         self.uncheckpointed_bytes()
     }
 
+    #[deprecated(note = "use `begin_repair`")]
     pub fn heal(self: &Arc<Self>, base_offset: i64, now_ms: i64) -> Result<Option<SegmentRepair>, LogError> {
         self.begin_repair(base_offset, now_ms)
     }
@@ -98,14 +112,17 @@ impl Log {
 
 #[doc(hidden)]
 impl LogDir {
+    #[deprecated(note = "use `incarnations`")]
     pub fn lives(&self) -> &[Uuid] {
         self.incarnations()
     }
 
+    #[deprecated(note = "use `record_incarnation`")]
     pub fn begin_life(&self, incarnation_id: Uuid) -> Result<(), LogDirError> {
         self.record_incarnation(incarnation_id)
     }
 
+    #[deprecated(note = "use `promote_future`")]
     pub fn take_over(
         &self,
         future: &FutureLog,
@@ -116,6 +133,7 @@ impl LogDir {
         self.promote_future(future, moves, request, now_ms)
     }
 
+    #[deprecated(note = "use `write_checkpoint_files`")]
     pub fn remember_arrivals(&self) -> io::Result<()> {
         self.write_checkpoint_files()
     }
@@ -123,6 +141,7 @@ impl LogDir {
 
 #[doc(hidden)]
 impl LogDirError {
+    #[deprecated(note = "use `is_transient`")]
     pub fn may_pass(&self) -> bool {
         self.is_transient()
     }
@@ -130,6 +149,7 @@ impl LogDirError {
 
 #[doc(hidden)]
 impl OpenLogError {
+    #[deprecated(note = "use `is_transient`")]
     pub fn may_pass(&self) -> bool {
         self.is_transient()
     }

@@ -255,6 +255,7 @@ pub mod runtime {
 
     pub mod threads {
         #[doc(hidden)]
+        #[allow(deprecated, reason = "their released paths")]
         pub use crate::compat::{balance, pace};
 
         pub mod offload {

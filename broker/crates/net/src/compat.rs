@@ -7,10 +7,12 @@ use crate::info::ThrottleTime;
 
 #[doc(hidden)]
 impl Frames {
+    #[deprecated(note = "use `preallocate`")]
     pub fn make_room(&mut self, capacity: usize) {
         self.preallocate(capacity)
     }
 
+    #[deprecated(note = "use `required_capacity`")]
     pub fn wanted(&self) -> usize {
         self.required_capacity()
     }
@@ -18,6 +20,7 @@ impl Frames {
 
 #[doc(hidden)]
 impl ThrottleTime {
+    #[deprecated(note = "use `request`")]
     pub fn ask(&self, time: Duration) {
         self.request(time)
     }

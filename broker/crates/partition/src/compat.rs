@@ -11,10 +11,12 @@ use crate::replication::leader::{Effects, IsrProposal, IsrResponse, Leader};
 
 #[doc(hidden)]
 impl FetchState {
+    #[deprecated(note = "use `watcher_count`")]
     pub fn places(&self) -> usize {
         self.watcher_count()
     }
 
+    #[deprecated(note = "use `partition_polls`")]
     pub fn looks(&self) -> u64 {
         self.partition_polls()
     }
@@ -22,18 +24,22 @@ impl FetchState {
 
 #[doc(hidden)]
 impl Partition {
+    #[deprecated(note = "use `report_corruption`")]
     pub fn report_damage(&self, segment: i64) -> bool {
         self.report_corruption(segment)
     }
 
+    #[deprecated(note = "use `cancel_handover`")]
     pub fn lead_on_after_all(&self) {
         self.cancel_handover()
     }
 
+    #[deprecated(note = "use `on_isr_response`")]
     pub fn on_isr_answer(&self, proposal: &IsrProposal, response: IsrResponse) {
         self.on_isr_response(proposal, response)
     }
 
+    #[deprecated(note = "use `on_fetch_rejected`")]
     pub fn on_leader_objection(
         &self,
         requested: &FetchPosition,
@@ -46,6 +52,7 @@ impl Partition {
 
 #[doc(hidden)]
 impl Follower {
+    #[deprecated(note = "use `on_rejection`")]
     pub fn on_objection(
         &mut self,
         requested: &FetchPosition,
@@ -59,6 +66,7 @@ impl Follower {
 
 #[doc(hidden)]
 impl Leader {
+    #[deprecated(note = "use `on_isr_response`")]
     pub fn on_isr_answer(&mut self, sent: &IsrProposal, response: IsrResponse) -> Effects {
         self.on_isr_response(sent, response)
     }

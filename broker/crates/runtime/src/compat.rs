@@ -12,10 +12,12 @@ use crate::telemetry::metrics::requests::RequestMetrics;
 
 #[doc(hidden)]
 impl Purgatory {
+    #[deprecated(note = "use `watchers`")]
     pub fn places(&self) -> usize {
         self.watchers()
     }
 
+    #[deprecated(note = "use `total_registered`")]
     pub fn taken(&self) -> u64 {
         self.total_registered()
     }
@@ -23,10 +25,12 @@ impl Purgatory {
 
 #[doc(hidden)]
 impl Watch {
+    #[deprecated(note = "use `register`")]
     pub fn place(&mut self, tag: u64, gate: &Arc<OffsetGate>, target: i64, purgatory: &Arc<Purgatory>) -> Watched {
         self.register(tag, gate, target, purgatory)
     }
 
+    #[deprecated(note = "use `watchers`")]
     pub fn places(&self) -> usize {
         self.watchers()
     }
@@ -34,6 +38,7 @@ impl Watch {
 
 #[doc(hidden)]
 impl Throttle {
+    #[deprecated(note = "use `throttle_time`")]
     pub fn rest(&self, now: Duration) -> Duration {
         self.throttle_time(now)
     }
@@ -41,6 +46,7 @@ impl Throttle {
 
 #[doc(hidden)]
 impl RequestMetrics {
+    #[deprecated(note = "use `record_completed`")]
     pub fn answered(&self, key: ApiKey, version: i16, local: Duration, remote: Duration) {
         self.record_completed(key, version, local, remote)
     }
