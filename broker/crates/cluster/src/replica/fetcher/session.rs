@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use goatq_partition::fetch::session::{INITIAL_EPOCH, NO_SESSION, next_epoch};
 use goatq_partition::replication::follower::FetchPosition;
-use goatq_protocol::{PartitionId, Uuid};
+use goatq_protocol::PartitionId;
 
 /// The session-related fields of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -82,6 +82,8 @@ impl FetchSession {
 
 #[cfg(test)]
 mod tests {
+    use goatq_protocol::Uuid;
+
     use super::*;
 
     fn at(offset: i64) -> FetchPosition {

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use goatq_protocol::{PartitionId, Uuid};
+use goatq_protocol::PartitionId;
 
 /// Maximum samples per partition. Beyond this, every other sample is dropped, so older history is coarser.
 const MAX_SAMPLES: usize = 64;
@@ -86,6 +86,8 @@ fn add(samples: &mut VecDeque<Sample>, sample: Sample) {
 
 #[cfg(test)]
 mod tests {
+    use goatq_protocol::Uuid;
+
     use super::*;
 
     const KEY: PartitionId = (Uuid([7; 16]), 3);
