@@ -72,19 +72,26 @@ def test_the_login_module_has_the_tls_settings_of_a_client(tmp_path, pem):
         assert "token.endpoint.url failed" in login(trust)
 
 
-@pytest.mark.parametrize("has_tls", [False, True])
-def test_a_provider_behind_a_proxy(tmp_path, pem, proxy, monkeypatch, has_tls):
+def test_a_provider_behind_a_proxy(tmp_path, pem, proxy, monkeypatch):
     use_proxy(monkeypatch, f"http://ada:p4ss@{proxy}")
     trust = f'ssl.truststore.location="{pem}"'
-    provider = IdentityProvider().serve(pem if has_tls else None, only_from=PROXY_SOURCE)
+    provider = IdentityProvider().serve(pem, only_from=PROXY_SOURCE)
     with provider as url, broker(tmp_path, url, trust) as login:
         assert login(trust) == "ok"
         use_proxy(monkeypatch, f"http://ada:wr0ng@{proxy}")
         refusal = login(trust)
         assert "token.endpoint.url" in refusal and "wr0ng" not in refusal
         use_proxy(monkeypatch, f"http://ada:p4ss@{proxy}")
-        monkeypatch.setenv("NO_PROXY", "127.0.0.1")
-        assert "token.endpoint.url failed" in login(trust)
+        monkeypatch.setenv("NO_PROXY", "other.example")
+        assert "token.endpoint.url failed" in login(trust), "loopback is excluded by default"
+
+
+def test_only_keys_go_through_a_proxy_in_plain_text(tmp_path, proxy, monkeypatch):
+    use_proxy(monkeypatch, f"http://ada:p4ss@{proxy}")
+    with IdentityProvider().serve(only_from=PROXY_SOURCE) as url, broker(tmp_path, url, "") as login:
+        wait_until(lambda: f"GET {url}" in (tmp_path / "proxy.log").read_text(), "the broker asks for the keys")
+        assert "token.endpoint.url failed" in login("")
+    assert "POST" not in (tmp_path / "proxy.log").read_text()
 
 
 def test_a_provider_that_only_direct_connections_reach(tmp_path, pem, proxy, monkeypatch):

@@ -132,7 +132,8 @@ pub(super) fn check(name: &str, value: &str) -> Result<()> {
     if is_endpoint(name) && !is_server(value) {
         return Err(ObjectError::settings("the endpoint must look like https://HOST or http://HOST:PORT"));
     }
-    if (name.ends_with("region") && !is_name(value)) || (!value.starts_with('{') && value.contains(char::is_control)) {
+    let may_have_lines = value.starts_with('{') || name.ends_with("proxy_ca_certificate");
+    if (name.ends_with("region") && !is_name(value)) || (!may_have_lines && value.contains(char::is_control)) {
         return Err(ObjectError::settings(format!("option {name} contains an invalid character")));
     }
     Ok(())

@@ -5,7 +5,6 @@ mod routes;
 use std::error::Error;
 use std::time::Duration;
 
-use hyper_util::client::proxy::matcher::Matcher;
 use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderValue, LOCATION};
 use reqwest::{RequestBuilder, StatusCode};
 
@@ -28,15 +27,6 @@ pub(super) enum Endpoint {
 impl Endpoint {
     /// Reads the URL in the setting `key`. As in Kafka, the TLS settings are options of the login module.
     pub(super) fn new(properties: &Properties, key: &'static str, module: &LoginModule) -> Result<Self, SaslError> {
-        Self::with_proxies(properties, key, module, Matcher::from_env())
-    }
-
-    fn with_proxies(
-        properties: &Properties,
-        key: &'static str,
-        module: &LoginModule,
-        proxies: Matcher,
-    ) -> Result<Self, SaslError> {
         let url = setting(properties, key).unwrap_or_default();
         let is_https = match url.split_once(':') {
             Some(("file", path)) => return Ok(Self::File(path.strip_prefix("//").unwrap_or(path).replace("%20", " "))),
@@ -61,7 +51,7 @@ impl Endpoint {
         let tls = tls.map_err(|error| invalid(&error))?;
         let timeout = |key| parsed(properties, key, TIMEOUT_MS).map(|ms| Duration::from_millis(ms.into()));
         let (connect, read) = (timeout("sasl.login.connect.timeout.ms")?, timeout("sasl.login.read.timeout.ms")?);
-        let routes = Routes::new(tls, is_https, connect, proxies).map_err(|error| invalid(&error))?;
+        let routes = Routes::new(tls, is_https, connect).map_err(|error| invalid(&error))?;
         Ok(Self::Http { key, url: url.to_owned(), routes: Box::new(routes), timeout: connect + read })
     }
 

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
+use reqwest::header::AUTHORIZATION;
 use reqwest::redirect::Policy;
 use reqwest::{Client, ClientBuilder, Proxy, Request, Response};
 use rustls::ClientConfig;
@@ -43,13 +44,20 @@ impl Settings {
     }
 }
 
+/// Reads the usual variables. As in Java, loopback is excluded unless the list of exclusions is set and empty.
+fn proxies_of_environment() -> Matcher {
+    let variable = |name: &str| std::env::var(name).or_else(|_| std::env::var(name.to_lowercase())).ok();
+    let excluded = match variable("NO_PROXY") {
+        Some(hosts) if hosts.is_empty() => hosts,
+        hosts => format!("localhost,127.0.0.0/8,::1,{}", hosts.unwrap_or_default()),
+    };
+    let [all, http, https] = ["ALL_PROXY", "HTTP_PROXY", "HTTPS_PROXY"].map(|name| variable(name).unwrap_or_default());
+    Matcher::builder().all(all).http(http).https(https).no(excluded).build()
+}
+
 impl Routes {
-    pub(super) fn new(
-        tls: ClientConfig,
-        https_only: bool,
-        connect_timeout: Duration,
-        proxies: Matcher,
-    ) -> reqwest::Result<Self> {
+    pub(super) fn new(tls: ClientConfig, https_only: bool, connect_timeout: Duration) -> reqwest::Result<Self> {
+        let proxies = proxies_of_environment();
         let settings = Settings { tls, https_only, connect_timeout };
         Ok(Self { direct: settings.builder().build()?, settings, proxies, prefers_proxy: AtomicBool::new(false) })
     }
@@ -58,10 +66,17 @@ impl Routes {
         &self.direct
     }
 
+    fn proxy_for(&self, request: &Request) -> Option<Intercept> {
+        // The provider may only be down. Its client secret must not then reach a proxy in plain text.
+        if request.url().scheme() != "https" && request.headers().contains_key(AUTHORIZATION) {
+            return None;
+        }
+        self.proxies.intercept(&request.url().as_str().parse().ok()?)
+    }
+
     /// Sends the request on the first route that connects. Errors leave out the URL and the proxy's credentials.
     pub(super) async fn execute(&self, request: Request) -> Result<Response, Failure> {
-        let intercept = request.url().as_str().parse().ok().and_then(|uri| self.proxies.intercept(&uri));
-        let Some(intercept) = intercept else {
+        let Some(intercept) = self.proxy_for(&request) else {
             return Ok(self.direct.execute(request).await.map_err(reqwest::Error::without_url)?);
         };
         let prefers_proxy = self.prefers_proxy.swap(false, Ordering::Relaxed);
