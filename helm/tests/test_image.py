@@ -141,6 +141,10 @@ def test_console_tools(image: Image) -> None:
     assert image.shell(f"{consume} --max-messages 3 --timeout-ms 1000")[:2] == (0, "one\ntwo\n")
     assert image.shell("kafka-console-consumer $b --topic new --timeout-ms 100") == (0, "", "")
     assert image.shell("kafka-console-consumer $b --topic 'no name' --timeout-ms 100")[0] == 1
+    # `cat` ends only once goatq has closed its output.
+    for timeout in ["", "--timeout-ms 600000"]:
+        killed = f"exec 4< <(exec {consume} {timeout}); read -r first <&4; kill $!; cat <&4; echo $first"
+        assert image.shell(killed)[1].endswith("one\n")
 
 
 @pytest.mark.parametrize(

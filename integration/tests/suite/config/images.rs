@@ -21,6 +21,13 @@ fn image_defaults_rank_below_every_setting() {
 }
 
 #[test]
+fn the_image_for_kafka_takes_what_kafka_ignores() {
+    let variables = "KAFKA_SSL_ENABLED_MECHANISMS=PLAIN KAFKA_LISTENER_NAME_PLAINTEXT_SASL_MECHANISM=PLAIN";
+    let host = Host::new(variables).file("etc/kafka/docker/run", "");
+    host.accepts(IMAGE, &["Kafka has no such key either", "It is a client config", "topics.enable = true"]);
+}
+
+#[test]
 fn data_goes_to_the_mounted_volume_and_is_never_abandoned() {
     const META: &str = "version=1\nnode.id=1\ncluster.id=old";
     for (mount, dir) in [("/bitnami", "bitnami/kafka"), ("/var/lib/kafka/data", "lib/kafka"), ("/tmp", "lib/goatq")] {

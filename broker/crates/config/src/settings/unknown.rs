@@ -22,6 +22,7 @@ const HARMLESS: &[(&str, &str)] = &[
         "There is no JMX or metrics reporter; scrape /metrics on the HTTP listener.",
     ),
     ("opts heap. jvm. gc.log. log4j tools.log4j", "There is no JVM. GOATQ_LOG sets the log level."),
+    ("ssl.enabled.mechanisms", "Kafka has no such key either. SASL mechanisms go in sasl.enabled.mechanisms."),
     ("confluent. kafka.rest. strimzi. rlmm.config.", "It configures an extension of Kafka."),
     ("rsm.config.", "It configures a plugin of Kafka. Set remote.log.storage.url and remote.log.storage.options."),
     (
@@ -61,7 +62,9 @@ pub(super) fn remove(entries: &mut Vec<Entry>, errors: &mut Vec<Problem>) -> Vec
 pub(super) fn classify(name: &str, origin: &Origin) -> Result<String, String> {
     let has_prefix = |prefixes: &str| prefixes.split(' ').any(|prefix| name.starts_with(prefix));
     let harmless = HARMLESS.iter().find(|(prefixes, _)| has_prefix(prefixes)).map(|(_, reason)| *reason);
-    let client = CLIENT_KEYS.split(' ').any(|key| key == name).then_some("It is a client config.");
+    let is_listeners_mechanism = name.starts_with("listener.name.") && name.ends_with(".sasl.mechanism");
+    let is_client_key = is_listeners_mechanism || CLIENT_KEYS.split(' ').any(|key| key == name);
+    let client = is_client_key.then_some("It is a client config.");
     if let Some(reason) = table::former_key(name).or(harmless).or(client) {
         return Ok(format!("has no effect. {reason}"));
     }

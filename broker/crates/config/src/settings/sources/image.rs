@@ -10,6 +10,9 @@ pub(super) const CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 /// The data directory in the image's own volume.
 const DATA_DIR: &str = "var/lib/goatq/data";
 
+/// Only the image that stands in for Kafka's has this file.
+const KAFKA_COMMAND: &str = "etc/kafka/docker/run";
+
 /// The data directories of Kafka's images, each with the highest directory at which people mount its volume.
 const KAFKA_DATA_DIRS: [(&str, &str); 4] = [
     ("var/lib/kafka/data", "var/lib/kafka"),
@@ -32,7 +35,8 @@ fn with_host(listener: &str, host: &str) -> Option<String> {
 impl Sources {
     pub(super) fn image_defaults(&mut self) {
         let is_kafkas = |origin: &Origin| matches!(origin, Origin::Environment(name) if name.starts_with("KAFKA_"));
-        if self.entries.iter().any(|entry| is_kafkas(&entry.origin)) || mounted_file(&self.root).is_some() {
+        let has_kafkas_files = mounted_file(&self.root).is_some() || self.root.join(KAFKA_COMMAND).exists();
+        if has_kafkas_files || self.entries.iter().any(|entry| is_kafkas(&entry.origin)) {
             // The applications in a compose file for Kafka rely on Kafka's default.
             self.fill("auto.create.topics.enable", true, from_image());
         }
