@@ -98,6 +98,23 @@ test("a filter selects by key, header and field, within a time range", async () 
   await tab.screenshot("search");
 });
 
+test("a time range has its records in any order, and a cursor ends with its topic", async () => {
+  const create = () => eventually(() => node.call("POST", "topics", { name: "late" }));
+  const read = (body: object) => node.callAs("admin", "POST", "records/search?topic=late", body);
+  await create();
+  const records = [0, 100, 5000, 200, 10, 300].map((time) => ({ value: `${time}`, timestamp: START + time }));
+  await node.call("POST", "records?topic=late", records);
+  const range = { position: { timestamp: START + 50 }, until: { timestamp: START + 300 } };
+  const page = JSON.parse((await read(range)).body) as RecordPage;
+  assert.deepEqual([page.records.map((record) => record.value), page.at_end], [["100", "200"], true]);
+
+  const { cursor } = JSON.parse((await read({ until: "end", limit: 1 })).body) as RecordPage;
+  await command(node, "topic", "delete", "late", "--yes");
+  await create();
+  assert.match((await read({ cursor })).body, /topic late was deleted/);
+  await command(node, "topic", "delete", "late", "--yes");
+});
+
 test("a search with many matches pauses, with the latest first", async () => {
   await search(tab, "events", { Contains: "meier" });
   await tab.see("Stopped at");

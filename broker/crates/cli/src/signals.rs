@@ -1,4 +1,4 @@
-//! SIGTERM and SIGINT.
+//! SIGTERM and SIGINT, and SIGHUP for a command that asks for it.
 //!
 //! The kernel discards a signal to process 1 that has no handler, and a container's command is process 1. A thread of
 //! its own handles the signals, so that they work whatever the command is waiting for.
@@ -7,18 +7,23 @@ use std::io;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 /// A shell reports a process that a signal has ended with this plus the signal's number.
 const SIGNALLED: i32 = 128;
+/// How long a command may clean up after an abort.
+const ABORT_LIMIT: Duration = Duration::from_secs(5);
 
-static STATE: Mutex<State> = Mutex::new(State { is_listening: false, graceful: None, limit: None, is_finished: false });
+static STATE: Mutex<State> =
+    Mutex::new(State { is_listening: false, graceful: None, abort: None, limit: None, is_finished: false });
 
 struct State {
     is_listening: bool,
     /// The first signal cancels this instead of ending the process.
     graceful: Option<CancellationToken>,
+    /// A signal that ends the process cancels this first.
+    abort: Option<CancellationToken>,
     limit: Option<Duration>,
     is_finished: bool,
 }
@@ -32,6 +37,21 @@ pub fn handle_as_init() -> io::Result<()> {
 pub fn graceful() -> io::Result<CancellationToken> {
     let token = STATE.lock().graceful.get_or_insert_default().clone();
     listen().map(|()| token)
+}
+
+/// Returns the token of [`graceful`], and one that a second signal or SIGHUP cancels shortly before the process ends.
+pub(crate) fn graceful_or_abort() -> io::Result<(CancellationToken, CancellationToken)> {
+    let abort = STATE.lock().abort.get_or_insert_default().clone();
+    Ok((graceful()?, abort))
+}
+
+/// Whether SIGHUP is known to end this process. A handler would undo `nohup`.
+#[expect(clippy::disallowed_methods, reason = "/proc is on no data disk")]
+fn hangup_is_fatal() -> bool {
+    let status = std::fs::File::open("/proc/self/status").and_then(io::read_to_string).unwrap_or_default();
+    let ignored = status.lines().find_map(|line| u128::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
+    // SIGHUP has the lowest bit.
+    ignored.is_some_and(|signals| signals & 1 == 0)
 }
 
 /// Sets how long the process may take to end after the first signal. Lifting the limit also affects a past signal.
@@ -49,9 +69,11 @@ fn listen() -> io::Result<()> {
         return Ok(());
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let (mut terminate, mut interrupt) = {
+    let handles_hangup = STATE.lock().abort.is_some() && hangup_is_fatal();
+    let (mut terminate, mut interrupt, hangup) = {
         let _context = runtime.enter();
-        (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?)
+        let hangup = handles_hangup.then(|| signal(SignalKind::hangup())).transpose()?;
+        (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?, hangup)
     };
     let wait = async move {
         let first = tokio::select! {
@@ -74,10 +96,28 @@ fn listen() -> io::Result<()> {
     };
     #[expect(clippy::disallowed_methods, reason = "the main thread may be waiting for a disk or a terminal")]
     let run = move || {
-        let exit_code = runtime.block_on(wait);
+        let exit_code = runtime.block_on(abort_after(wait, hangup));
         std::process::exit(if STATE.lock().is_finished { 0 } else { exit_code })
     };
     std::thread::Builder::new().name("signals".into()).spawn::<_, ()>(run).map(drop)
+}
+
+/// Waits for a signal that ends the process, lets the command clean up, and returns the exit code.
+async fn abort_after(signalled: impl Future<Output = i32>, hangup: Option<Signal>) -> i32 {
+    let exit_code = tokio::select! {
+        exit_code = signalled => exit_code,
+        Some(()) = async { hangup?.recv().await } => 1,
+    };
+    let tokens = {
+        let state = STATE.lock();
+        state.abort.clone().zip(state.graceful.clone())
+    };
+    if let Some((abort, graceful)) = tokens {
+        abort.cancel();
+        graceful.cancel();
+        tokio::time::sleep(ABORT_LIMIT).await;
+    }
+    exit_code
 }
 
 async fn limit_exceeded() {

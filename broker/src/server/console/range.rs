@@ -20,6 +20,22 @@ pub(super) struct Range {
     behind: i64,
     /// The window's offsets per partition. A forward search has one window without a limit.
     width: Option<i64>,
+    #[serde(default)]
+    pub(super) times: Times,
+}
+
+/// The timestamps that a search selects. Producers set them, so they may be in any order.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Times {
+    pub(super) from: Option<i64>,
+    /// Exclusive.
+    pub(super) until: Option<i64>,
+}
+
+impl Times {
+    pub(super) fn contains(&self, timestamp: i64) -> bool {
+        self.from.is_none_or(|from| timestamp >= from) && self.until.is_none_or(|until| timestamp < until)
+    }
 }
 
 #[derive(Debug, PartialEq, Serialize)]
@@ -30,7 +46,7 @@ pub(super) struct Progress {
 
 impl Range {
     pub(super) fn new(start: Offsets, end: Offsets, first_window: Option<i64>) -> Self {
-        Self { start, end, behind: 0, width: first_window }
+        Self { start, end, behind: 0, width: first_window, times: Times::default() }
     }
 
     fn before_end(&self, partition: i32, distance: i64) -> i64 {

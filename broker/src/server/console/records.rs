@@ -12,7 +12,7 @@ use goatq_admin::schemas::codec::{Decoded, Decoder, Part};
 use serde::{Deserialize, Serialize};
 
 use super::call::{Call, invalid, json};
-use super::range::{Offsets, Progress, Range};
+use super::range::{Offsets, Progress, Range, Times};
 use crate::server::http::error::Result;
 
 const DEFAULT_RECORDS: usize = 100;
@@ -53,6 +53,7 @@ struct ReadRequest {
 #[derive(Serialize, Deserialize)]
 struct PageCursor {
     topic: String,
+    topic_id: Option<String>,
     read_committed: bool,
     next: Offsets,
     end: Offsets,
@@ -62,14 +63,20 @@ struct PageCursor {
 
 impl PageCursor {
     async fn seek(admin: &Admin, topic: &str, request: &ReadRequest, limit: usize) -> Result<Self> {
+        let topic_id = Some(admin.topic(topic).await?.id);
         let seek = |position| admin.seek(topic, &request.partitions, position, request.read_committed);
         let Cursor { topic, read_committed, next, end, .. } = seek(request.position.unwrap_or(Position::Start)).await?;
         let Some(until) = request.until.or(request.backward.then_some(Position::End)) else {
-            return Ok(Self { topic, read_committed, next, end, range: None });
+            return Ok(Self { topic, topic_id, read_committed, next, end, range: None });
         };
         let first_window = request.backward.then(|| (limit / next.len().max(1)).max(1) as i64);
-        let range = Range::new(next, seek(until).await?.next, first_window);
-        Ok(Self { topic, read_committed, next: range.window_starts(), end, range: Some(range) })
+        let time = |position| if let Position::Timestamp(time) = position { Some(time) } else { None };
+        let times = Times { from: request.position.and_then(time), until: time(until) };
+        // A record of the time range may follow any later record.
+        let last = if times.until.is_some() { end.clone() } else { seek(until).await?.next };
+        let mut range = Range::new(next, last, first_window);
+        range.times = times;
+        Ok(Self { topic, topic_id, read_committed, next: range.window_starts(), end, range: Some(range) })
     }
 
     fn progress(&self) -> Option<Progress> {
@@ -91,7 +98,7 @@ impl PageCursor {
         let mut limits = FetchLimits { max_records, max_bytes: MAX_PAGE_BYTES, wait: Duration::ZERO };
         let mut cursor = Cursor {
             topic: self.topic.clone(),
-            topic_id: None,
+            topic_id: self.topic_id.clone(),
             read_committed: self.read_committed,
             next: self.next.clone(),
             end: self.end.clone(),
@@ -114,7 +121,9 @@ impl PageCursor {
         limits.wait = LOAD_WAIT;
         limits.max_records = max_records.min(range.left_in_window(&self.next).try_into().unwrap_or(usize::MAX));
         let mut records = admin.fetch(&mut cursor, limits).await?;
-        records.retain(|record| record.offset < range.window_end(record.partition));
+        records.retain(|record| {
+            record.offset < range.window_end(record.partition) && range.times.contains(record.timestamp)
+        });
         for (partition, next) in cursor.next {
             // A log that was truncated may end within the window.
             let is_exhausted = cursor.end.get(&partition).is_some_and(|end| next >= *end);
@@ -249,7 +258,8 @@ async fn scan(call: &Call, mut request: ReadRequest) -> Result<Response> {
         Some(cursor) => cursor,
         None => PageCursor::seek(admin, topic, &request, limit).await?,
     });
-    let max_records = if filter.is_empty() { limit } else { SCAN_RECORDS };
+    let ends_at_time = page.cursor.range.as_ref().is_some_and(|range| range.times.until.is_some());
+    let max_records = if filter.is_empty() && !ends_at_time { limit } else { SCAN_RECORDS };
     let mut scan = Scan { filter, limit, decoder: request.decode.then(|| Decoder::new(admin, topic)) };
     let clock = &call.user.node.clock;
     let deadline = clock.monotonic() + SCAN_TIME;

@@ -116,11 +116,28 @@ fn a_closed_pipe_or_a_signal_skips_no_record() {
         reader.ends_with(0);
         assert!(cli.ok(&format!("topic consume t -e {flags}")) == all, "{flags}");
     }
-    let (reader, pipe, _) = paused(&cli, "topic consume t -g signalled --join");
+    let (reader, pipe, first) = paused(&cli, "topic consume t -g signalled --join");
     reader.interrupt();
     reader.ends_with(0);
-    let (taken, rest) = (200 + pipe.buffer().len(), cli.ok("topic consume t -g signalled -e"));
-    assert!(rest == all[taken / 200 * 200..], "{taken} bytes were read, and {} remain", rest.len());
+    assert!(first + &std::io::read_to_string(pipe).unwrap() + &cli.ok("topic consume t -g signalled -e") == all);
+}
+
+#[test]
+fn a_signal_neither_cuts_nor_repeats_the_records_of_a_slow_reader() {
+    let (_node, cli) = start();
+    let all: String = (0..6).map(|number| format!("{number}{}\n", "x".repeat(100_000))).collect();
+    cli.ok("queue create t --backoff 0");
+    cli.pipe("queue send t", &all);
+    for line in ["topic consume t -g g --join --exit", "queue receive t -n 6 --idle-timeout 1s"] {
+        let (reader, pipe, first) = paused(&cli, line);
+        reader.interrupt();
+        // The reader is slower than the second that a signal leaves for the batch.
+        std::thread::sleep(std::time::Duration::from_secs(2));
+        let taken = first + &std::io::read_to_string(pipe).unwrap();
+        reader.ends_with(0);
+        let rest = String::from_utf8(cli.output(line, b"").stdout).unwrap();
+        assert!(taken + &rest == all, "{line}");
+    }
 }
 
 #[test]

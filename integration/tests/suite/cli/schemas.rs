@@ -157,9 +157,17 @@ fn a_copy_refuses_an_edit_that_it_would_lose() {
 
     let mut edited: Value = serde_json::from_str(&line).unwrap();
     edited["value_json"]["sku"] = json!("b");
-    edited["value"] = json!(edited["value_json"].to_string());
-    cli.pipe("topic produce edited --from-json --subject t-value", edited.to_string());
-    assert_eq!(cli.json("topic consume edited -e --decode")["value_json"], edited["value_json"]);
+    let lines = format!("{edited}\n{}", json!({ "key": "k", "value": null }));
+    cli.pipe("topic produce edited --from-json --subject t-value", &lines);
+    assert_eq!(cli.json("topic consume edited -n 1 --decode")["value_json"], edited["value_json"]);
+    assert_eq!(cli.json("topic consume edited -o 1 -e")["value"], Value::Null);
+    let rounded = lines.replace("740993", "740992");
+    let output = cli.output("topic produce edited --from-json --subject t-value", rounded.as_bytes());
+    assert!(!output.status.success() && String::from_utf8_lossy(&output.stderr).contains("jq 1.7"), "{output:?}");
+    edited["value"] = json!(r#"{"sku":"c","count":1}"#);
+    let output = cli.output("topic produce edited --from-json --subject t-value", edited.to_string().as_bytes());
+    assert!(output.status.success() && !String::from_utf8_lossy(&output.stderr).contains("no effect"), "{output:?}");
+    assert_eq!(cli.json("topic consume edited -o 2 -e --decode")["value_json"]["sku"], "c");
 
     let (_other, without_registry) = start();
     let output = without_registry.output("topic produce t --from-json", line.as_bytes());

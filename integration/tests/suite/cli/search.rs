@@ -48,6 +48,31 @@ fn count_counts_matches_and_a_group_commits_up_to_the_last() {
 }
 
 #[test]
+fn a_group_stops_before_an_unchecked_record() {
+    let (_node, cli) = start();
+    cli.pipe("topic produce t", b"1\n\xff\n2\n");
+    let line = "topic consume t --group g --exit --where @.value>0";
+    assert_eq!(cli.output(line, b"").stdout, b"1\n");
+    cli.fails(line, 1, "`goatq group reset-offsets g --topic t:0 --to 2`");
+    cli.ok("group reset-offsets g --topic t:0 --to 2 --yes");
+    assert_eq!(cli.ok(line), "2\n");
+}
+
+#[test]
+fn the_idle_timeout_counts_matches_once_the_backlog_is_read() {
+    let (_node, cli) = start();
+    cli.pipe("topic produce t", format!("{}\n", "x".repeat(100_000)).repeat(100) + "wanted\n");
+    assert_eq!(cli.ok("topic consume t --contains wanted -n 1 --idle-timeout 1ms"), "wanted\n");
+    let mut consumer = cli.spawn("topic consume t -o end --contains wanted -n 1 --idle-timeout 2s", &[]);
+    wait_until("the consumer gives up", || {
+        cli.ok("topic produce t --value noise");
+        Ok(consumer.process.try_wait()?)
+    })
+    .unwrap();
+    assert!(consumer.ends_with(1).contains("timed out after 0 of 1"));
+}
+
+#[test]
 fn a_filter_reads_decoded_fields_and_reports_unchecked_records() {
     let (_node, cli) = start_registry();
     create_orders(&cli);

@@ -129,22 +129,38 @@ fn a_job_keeps_its_lock_when_its_leader_freezes() {
 fn a_command_and_its_children_end_with_their_worker() {
     let (_node, cli) = start();
     cli.ok("queue create jobs --lock-duration 1s");
-    for (signal, ending) in [(Signal::HUP, "wait"), (Signal::KILL, "wait"), (Signal::TERM, "exit")] {
-        cli.ok("queue send jobs a");
+    cli.ok("queue send jobs a");
+    // Only SIGKILL counts as a delivery, so each worker gets the first one.
+    for signals in [&[Signal::HUP][..], &[Signal::TERM, Signal::INT], &[Signal::KILL]] {
         // The worker tells its guard just after the command has started.
-        let script = format!("sleep 600 & sleep 0.3; echo began; {ending}");
+        let script = "sleep 600 & sleep 0.3; echo $GOATQ_JOB_DELIVERY_COUNT; wait";
         let mut worker = Command::new("env");
         worker.arg("--default-signal=HUP").arg(binary().unwrap()).args(["queue", "work", "jobs"]);
-        worker.args(cli.flags.split(' ')).args(["--", "sh", "-c", &script]);
+        worker.args(cli.flags.split(' ')).args(["--", "sh", "-c", script]);
         let mut worker = worker.stdout(Stdio::piped()).spawn().unwrap();
         let mut pipe = worker.stdout.take().unwrap();
-        pipe.read_exact(&mut [0; 6]).unwrap();
-        kill_process(Pid::from_child(&worker), signal).unwrap();
+        let mut deliveries = [0; 2];
+        pipe.read_exact(&mut deliveries).unwrap();
+        signals.iter().for_each(|signal| kill_process(Pid::from_child(&worker), *signal).unwrap());
         // The pipe ends when no process has it any more.
         let reader = std::thread::Builder::new().spawn(move || pipe.read_to_end(&mut Vec::new())).unwrap();
         wait_until("the command and its child end", || Ok(reader.is_finished().then_some(()))).unwrap();
-        worker.wait().unwrap();
+        assert!(!worker.wait().unwrap().success());
+        assert_eq!(&deliveries, b"1\n", "before {signals:?}");
     }
+}
+
+#[test]
+fn a_worker_under_nohup_ignores_a_hangup_and_leaves_the_children_of_a_finished_job() {
+    let (_node, cli) = start();
+    cli.ok("queue create jobs");
+    cli.ok("queue send jobs a");
+    let script = "kill -HUP $PPID; sleep 0.3; (while kill -0 $PPID; do sleep 0.1; done; echo outlived) &";
+    let mut worker = Command::new("nohup");
+    worker.arg(binary().unwrap()).args(["queue", "work", "jobs", "-n", "1"]).args(cli.flags.split(' '));
+    let mut worker = worker.args(["--", "sh", "-c", script]).stdout(Stdio::piped()).spawn().unwrap();
+    assert!(worker.wait().unwrap().success());
+    assert_eq!(std::io::read_to_string(worker.stdout.unwrap()).unwrap(), "outlived\n");
 }
 
 #[test]

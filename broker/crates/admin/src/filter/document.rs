@@ -13,23 +13,32 @@ const MAX_PART_BYTES: usize = 16 << 20;
 const MAX_VALUES: usize = 100_000;
 const MAX_DEPTH: usize = 100;
 
+/// Names the field with a part's whole text. The parser puts it where a filter uses the part as a string.
+pub(super) fn text_field(part: Part) -> &'static str {
+    if part == Part::Key { "KEY" } else { "VALUE" }
+}
+
 /// Leaves out what the expression does not read. Fails if a part that it reads has no JSON form within the limits.
 pub(super) fn build(candidate: &Candidate, expression: &Expression) -> Result<Value> {
     let record = candidate.record;
-    let content = |part: Part| match part.of(record) {
+    let content = |part: Part, as_text: bool| match part.of(record) {
         None => Ok(Value::Null),
-        Some(_) if !expression.reads(part) => Ok(Value::Bool(true)),
-        Some(bytes) => content(candidate, part, bytes).map_err(|error| error.about(part)),
+        Some(_) if !as_text && !expression.reads_json(part) => Ok(Value::Bool(true)),
+        Some(bytes) => content(candidate, part, bytes, as_text).map_err(|error| error.about(part)),
     };
     let values = [
-        content(Part::Key)?,
-        content(Part::Value)?,
+        content(Part::Key, false)?,
+        content(Part::Value, false)?,
         if expression.reads_field("headers") { headers(candidate)? } else { Value::Null },
         record.partition.into(),
         record.offset.into(),
         record.timestamp.into(),
     ];
-    Ok(Value::Object(FIELDS.into_iter().map(str::to_owned).zip(values).collect()))
+    let mut fields: Map<_, _> = FIELDS.into_iter().map(str::to_owned).zip(values).collect();
+    for part in [Part::Key, Part::Value].into_iter().filter(|part| expression.reads_field(text_field(*part))) {
+        fields.insert(text_field(part).to_owned(), content(part, true)?);
+    }
+    Ok(fields.into())
 }
 
 /// The last header of a name counts.
@@ -44,7 +53,7 @@ fn headers(Candidate { record, .. }: &Candidate) -> Result<Value> {
     Ok(headers.into())
 }
 
-fn content(candidate: &Candidate, part: Part, bytes: &[u8]) -> Result<Value> {
+fn content(candidate: &Candidate, part: Part, bytes: &[u8], as_text: bool) -> Result<Value> {
     let decoded = candidate.decoded.iter().find(|(found, _)| *found == part).map(|(_, decoded)| decoded);
     if let Some(error) = decoded.and_then(|decoded| decoded.error.clone()) {
         return Err(error);
@@ -58,6 +67,9 @@ fn content(candidate: &Candidate, part: Part, bytes: &[u8]) -> Result<Value> {
     let trimmed = text.trim_start_matches('\u{feff}').trim_start();
     // A key such as 123 stays text, which a filter can compare both with '123' and with 123.
     if json.is_none() && !trimmed.starts_with(['{', '[', '"']) {
+        return Ok(text.into());
+    }
+    if as_text && !trimmed.starts_with('"') && json != Some("null") {
         return Ok(text.into());
     }
     check_size(trimmed)?;

@@ -5,13 +5,14 @@
 //! value of a record at most once per segment.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::{Arc, LazyLock};
 
 use regex::{Captures, Regex};
 use serde_json::Value;
 use serde_json_path::{JsonPath, ParseError};
 
-use super::document::{self, FIELDS};
+use super::document::{self, FIELDS, text_field};
 use super::functions::{self, Pattern};
 use super::{Candidate, invalid};
 use crate::Result;
@@ -71,6 +72,9 @@ impl Expression {
             text.replace_range(at..=at, "@");
             outline.replace_range(at..=at, "@");
         }
+        for name in survey.texts {
+            text[name].make_ascii_uppercase();
+        }
         let query = query(&compare_exactly(&text, &outline)).map_err(|error| error.message().to_owned())?;
         Ok(Self { query, patterns: survey.patterns.into(), fields: survey.fields })
     }
@@ -80,6 +84,10 @@ impl Expression {
     }
 
     pub(super) fn reads(&self, part: Part) -> bool {
+        self.reads_json(part) || self.reads_field(text_field(part))
+    }
+
+    pub(super) fn reads_json(&self, part: Part) -> bool {
         self.reads_field(if part == Part::Key { "key" } else { "value" })
     }
 
@@ -139,6 +147,8 @@ struct Survey<'a> {
     descends: bool,
     /// The positions of `$`, which stands for the record.
     roots: Vec<usize>,
+    /// The positions of the names `key` and `value` that stand for the whole text.
+    texts: Vec<Range<usize>>,
     fields: BTreeSet<&'static str>,
     patterns: Vec<Pattern>,
 }
@@ -166,7 +176,7 @@ impl Survey<'_> {
             '@' | '$' if !is_nested => {
                 self.descends = false;
                 self.roots.extend((character == '$').then_some(at));
-                self.field(rest)?;
+                self.field(&self.outline[..at], rest)?;
             }
             '.' if rest.starts_with('.') && std::mem::replace(&mut self.descends, true) => {
                 return Err("a path can have only one `..`".into());
@@ -176,8 +186,8 @@ impl Survey<'_> {
         Ok(())
     }
 
-    /// Notes which field a path from the record reads. `rest` follows its `@`.
-    fn field(&mut self, rest: &str) -> Result<(), String> {
+    /// Notes which field a path from the record reads. Its `@` is between `before` and `rest`.
+    fn field(&mut self, before: &str, rest: &str) -> Result<(), String> {
         let path = rest.strip_prefix('.').unwrap_or_default();
         let (name, after) = path.split_at(path.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(path.len()));
         if name.is_empty() {
@@ -190,6 +200,22 @@ impl Survey<'_> {
                 FIELDS.join(", ")
             )
         })?;
+        if is_used_as_text(before, after) && field != "headers" {
+            let part = match field {
+                "key" => Part::Key,
+                "value" => Part::Value,
+                "timestamp" => {
+                    return Err("a timestamp is a number of Unix milliseconds, such as 1577836800000 for \
+                                           the start of 2020 in UTC; write it without quotes"
+                        .into());
+                }
+                _ => return Err(format!("the {field} is a number; compare it with a number without quotes")),
+            };
+            let end = self.outline.len() - after.len();
+            self.texts.push(end - name.len()..end);
+            self.fields.insert(text_field(part));
+            return Ok(());
+        }
         // A search for tombstones works on any values.
         let compared = ["==", "!="].into_iter().find_map(|operator| after.trim_start().strip_prefix(operator));
         if field == "headers" || !compared.is_some_and(|other| other.trim_start().starts_with("null")) {
@@ -214,6 +240,14 @@ impl Survey<'_> {
         self.patterns.push(Pattern::new(source, is_whole).map_err(|cause| format!("pattern {literal}: {cause}"))?);
         Ok(())
     }
+}
+
+/// Whether the path ends here, and is compared with a string or tested by a pattern. Takes the outline around it.
+fn is_used_as_text(before: &str, after: &str) -> bool {
+    let is_operator = |character: char| character.is_whitespace() || "=!<>".contains(character);
+    let follows_string = before.trim_end_matches(is_operator).ends_with(['\'', '"']);
+    after.trim_start_matches(is_operator).starts_with(['\'', '"', ','])
+        || (follows_string && !after.trim_start().starts_with(['.', '[']))
 }
 
 /// A string in single quotes differs from JSON's only in which quote it escapes.

@@ -75,6 +75,19 @@ fn expressions_select_by_key_header_and_field() {
 }
 
 #[test]
+fn a_whole_key_or_value_is_text_beside_a_string() {
+    let order = record(r#"{"id":1}"#, ORDER);
+    for expression in [
+        r#"@.key == '{"id":1}' && @.key.id == 1"#,
+        r#"'{"id":1}' == $.key && 'A-1' == @.value.items[0].sku"#,
+        "search(@.value, 'A-1') && !match(@.value, 'A-1') && length(@.value) == 5",
+    ] {
+        assert_eq!(judge("", expression, &order), Verdict::Match, "{expression}");
+    }
+    assert_eq!(judge("", r#"@.key != '{"id":1}'"#, &order), Verdict::NoMatch);
+}
+
+#[test]
 fn a_bad_expression_gets_its_cause_and_an_example() {
     for (expression, cause) in [
         ("@.key = 'a'", "cannot read `= 'a'`; compare with =="),
@@ -86,6 +99,8 @@ fn a_bad_expression_gets_its_cause_and_an_example() {
         ("@.headers.trace-id == 'a'", "['trace-id']"),
         ("@.value.items[*].sku == 'a'", "each element"),
         ("@.customer == 'a'", "write @.value.customer"),
+        ("@.timestamp > '2020-01-01'", "Unix milliseconds"),
+        ("'2' == @.partition", "is a number"),
         ("contains(@.key, 'a')", "the functions are"),
         ("@.value[-1] == 1", "cannot be negative"),
         ("@.key][?@.key", "closes nothing"),

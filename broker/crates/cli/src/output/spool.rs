@@ -7,8 +7,6 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::fs::{FileType, fstat};
-use rustix::io::ioctl_fionread;
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
@@ -20,7 +18,7 @@ use super::bytes_to_stdout;
 const CHUNK_BYTES: usize = 4096;
 /// How often the thread checks for an interruption while it waits.
 const POLL_INTERVAL: Timespec = Timespec { tv_sec: 0, tv_nsec: 50_000_000 };
-/// How long a write may go on after a signal or an interruption.
+/// How long a batch may go on after a signal, and how long an interruption waits for a begun record.
 const GRACE: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
@@ -42,12 +40,6 @@ pub(crate) struct Spool {
     writing: Arc<Mutex<()>>,
 }
 
-/// Ends when a signal has arrived, and a reader that keeps up has had the time to take the rest of a batch.
-pub(crate) async fn stopped(stop: &CancellationToken) {
-    stop.cancelled().await;
-    sleep(GRACE).await;
-}
-
 impl Spool {
     pub(crate) fn begin_batch(&mut self) {
         *self = Self { writing: self.writing.clone(), ..Self::default() };
@@ -58,7 +50,8 @@ impl Spool {
         self.ends.push(self.flushed_bytes + self.buffer.len());
     }
 
-    /// Returns false if standard output is closed. Call [`Self::interrupt`] after dropping the future.
+    /// Returns false if standard output is closed, or if a signal has cut the batch short.
+    /// Call [`Self::interrupt`] after dropping the future.
     pub(crate) async fn flush(&mut self) -> bool {
         if self.buffer.is_empty() {
             return true;
@@ -85,17 +78,21 @@ impl Spool {
         self.records_within(self.progress.written_bytes.load(Ordering::Relaxed))
     }
 
-    /// Like [`Self::written`], without the records that are still in the pipe. Ctrl-C ends the reader too.
-    pub(crate) fn taken(&self) -> usize {
-        let written = self.progress.written_bytes.load(Ordering::Relaxed);
-        let is_pipe = fstat(io::stdout()).is_ok_and(|stat| FileType::from_raw_mode(stat.st_mode) == FileType::Fifo);
-        let unread = if is_pipe { ioctl_fionread(io::stdout()).unwrap_or(0) } else { 0 };
-        self.records_within(written.saturating_sub(unread as usize))
+    /// After a signal, gives the reader a moment to take the batch, and then drops the records that wait. Ends once no
+    /// record is half written.
+    pub(crate) fn stopped<'a>(&self, stop: &'a CancellationToken) -> impl Future<Output = ()> + use<'a> {
+        let (progress, writing) = (self.progress.clone(), self.writing.clone());
+        async move {
+            stop.cancelled().await;
+            sleep(GRACE).await;
+            progress.is_interrupted.store(true, Ordering::Relaxed);
+            drop(writing.lock().await);
+        }
     }
 
     /// Waits for the end of a record that an interrupted flush has begun.
-    pub(crate) async fn finish(&self, stop: &CancellationToken) {
-        stop.run_until_cancelled(self.writing.lock()).await;
+    pub(crate) async fn finish(&self) {
+        drop(self.writing.lock().await);
     }
 
     fn records_within(&self, bytes: usize) -> usize {

@@ -1,7 +1,8 @@
 //! Ends the commands of `goatq queue work` with their worker, however that ends.
 //!
 //! The worker starts a second process, the guard, and writes the process group of each command to its standard input.
-//! The kernel closes that pipe when the worker ends, also after SIGKILL. The guard then kills the groups.
+//! Once the job is settled, it writes the negated id. The kernel closes the pipe when the worker ends, also after
+//! SIGKILL. The guard then kills the groups that remain.
 
 use std::cell::RefCell;
 use std::io::{self, Read, Write};
@@ -46,6 +47,14 @@ impl Guard {
         }
         Ok(child)
     }
+
+    /// Lets the processes that a finished command has left behind outlive the worker.
+    pub(super) fn forget(&self, leader: Pid) {
+        if let Some(pipe) = &mut self.0.borrow_mut().stdin {
+            // A guard that has ended kills nothing.
+            let _ = pipe.write_all(&(-leader.as_raw_nonzero().get()).to_be_bytes());
+        }
+    }
 }
 
 impl Drop for Guard {
@@ -78,8 +87,10 @@ pub fn run() -> anyhow::Result<ExitCode> {
             if rustix::io::retry_on_intr(|| rustix::io::read(&stdin, &mut id)) != Ok(id.len()) {
                 break;
             }
+            let id = i32::from_be_bytes(id);
+            groups.retain(|leader: &Pid| -leader.as_raw_nonzero().get() != id);
             // A signal to the group 1 would reach every process.
-            groups.extend(Some(i32::from_be_bytes(id)).filter(|id| *id > 1).and_then(Pid::from_raw));
+            groups.extend(Some(id).filter(|id| *id > 1).and_then(Pid::from_raw));
         }
     }
     groups.into_iter().for_each(|leader| signal_group(leader, Signal::KILL));

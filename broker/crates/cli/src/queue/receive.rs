@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::topics_of;
 use crate::connect::ClientArgs;
-use crate::output::spool::{Spool, stopped};
+use crate::output::spool::Spool;
 use crate::table::{count, escape};
 use crate::topic::format::Format;
 use crate::{output, parse, signals};
@@ -212,7 +212,7 @@ impl Receive {
 /// Writes the spool's jobs, and renews the locks while the reader is slow. Returns how many are done.
 async fn print(worker: &mut Worker<'_>, spool: &mut Spool, locked: [&[Job]; 2], stop: &CancellationToken) -> usize {
     let is_whole = {
-        let (mut flush, mut stopped, mut renews) = (pin!(spool.flush()), pin!(stopped(stop)), true);
+        let (mut stopped, mut flush, mut renews) = (pin!(spool.stopped(stop)), pin!(spool.flush()), true);
         loop {
             tokio::select! {
                 biased;
@@ -228,13 +228,8 @@ async fn print(worker: &mut Worker<'_>, spool: &mut Spool, locked: [&[Job]; 2], 
             }
         }
     };
-    spool.interrupt().await;
-    match is_whole {
-        true => spool.written(),
-        // A reader such as `head` has discarded an unknown number of jobs.
-        false if output::is_reader_gone() => 0,
-        false => spool.taken(),
-    }
+    // A reader such as `head` has discarded an unknown number of jobs.
+    if !is_whole && output::is_reader_gone() { 0 } else { spool.written() }
 }
 
 async fn settle(worker: &mut Worker<'_>, jobs: &[Job], acknowledgement: Acknowledgement) -> anyhow::Result<()> {

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, ExitStatus};
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use clap::{Args, value_parser};
 use futures_util::future::join_all;
 use goatq_admin::worker::{Acknowledgement, Job, JobExit, Worker};
@@ -42,6 +42,7 @@ const MAX_SHEBANG_BYTES: u64 = 256;
 const KILL_DELAY: Duration = Duration::from_secs(5);
 /// The pause of a worker whose cluster is unreachable, after the client's own retries.
 const RECONNECT_DELAY: Duration = Duration::from_secs(2);
+const ABORTED: &str = "a signal has ended the worker";
 
 #[derive(Debug, Args)]
 pub struct Work {
@@ -77,6 +78,8 @@ struct Run<'a> {
     flags: &'a Work,
     args: &'a ClientArgs,
     stop: CancellationToken,
+    /// Ends the commands at once.
+    abort: CancellationToken,
     guard: Guard,
     /// The jobs that may still be asked for.
     remaining: Cell<u64>,
@@ -135,16 +138,26 @@ impl Work {
         }
         let guard = Guard::start().context("cannot start the process that ends the commands with the worker")?;
         let topics = topics_of(admin, &self.queue).await?;
+        let (stop, abort) = signals::graceful_or_abort()?;
         // A failed worker stops the others, which must not count as the first signal.
-        let stop = signals::graceful()?.child_token();
+        let stop = stop.child_token();
         let remaining = Cell::new(self.count.unwrap_or(u64::MAX));
-        let run =
-            Run { flags: self, args, stop, guard, remaining, running: Cell::new(0), last_finished: Cell::new(None) };
+        let run = Run {
+            flags: self,
+            args,
+            stop,
+            abort,
+            guard,
+            remaining,
+            running: Cell::new(0),
+            last_finished: Cell::new(None),
+        };
         let workers = (0..self.concurrency).map(async |_| {
             let result = admin.with_worker(&self.queue, &topics, async |worker| run.work(worker).await).await;
             result.inspect_err(|_| run.stop.cancel())
         });
         join_all(workers).await.into_iter().collect::<anyhow::Result<()>>()?;
+        ensure!(!run.abort.is_cancelled(), ABORTED);
         Ok(ExitCode::SUCCESS)
     }
 
@@ -211,16 +224,18 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Returns how the command has ended, as [`wait_for_exit`] does. An error is a fault of the worker, not of the job.
-    async fn attempt(&self, worker: &mut Worker<'_>, job: &Job) -> anyhow::Result<Option<ExitStatus>> {
+    /// Returns the command's group, and the result of [`wait_for_exit`]. An error is a fault of the worker.
+    async fn attempt(&self, worker: &mut Worker<'_>, job: &Job) -> anyhow::Result<(Pid, Option<ExitStatus>)> {
+        ensure!(!self.abort.is_cancelled(), ABORTED);
         let (group, exit) = self.flags.start(job, &self.guard)?;
         let finished = CancellationToken::new();
         let wait = async {
             let _finish = finished.drop_guard_ref();
-            wait_for_exit(group, exit, self.flags.timeout).await
+            let status = self.abort.run_until_cancelled(wait_for_exit(group, exit, self.flags.timeout)).await;
+            status.context(ABORTED).and_then(|status| status).inspect_err(|_| signal_group(group, Signal::KILL))
         };
         let (status, ()) = tokio::join!(wait, renew(worker, job, &finished));
-        let status = status.inspect_err(|_| signal_group(group, Signal::KILL))?;
+        let status = status?;
         let has_failed =
             |status: &ExitStatus| !status.success() && status.code() != Some(self.flags.reject_status.into());
         if let Some(status) = status.filter(has_failed)
@@ -228,12 +243,12 @@ impl Run<'_> {
         {
             bail!("the command failed ({status}) while the worker's output is closed; restart the worker");
         }
-        Ok(status)
+        Ok((group, status))
     }
 
     async fn run_job(&self, worker: &mut Worker<'_>, job: Job) -> anyhow::Result<()> {
-        let status = match self.attempt(worker, &job).await {
-            Ok(status) => status,
+        let (group, status) = match self.attempt(worker, &job).await {
+            Ok(ended) => ended,
             Err(fault) => {
                 self.stop.cancel();
                 worker.give_back(std::slice::from_ref(&job)).await;
@@ -253,6 +268,7 @@ impl Run<'_> {
             Err(error) if !error.is_transient() && error.kind != ErrorKind::Conflict => return Err(error.into()),
             result => result.err(),
         };
+        self.guard.forget(group);
         // Standard output belongs to the command.
         if self.args.json {
             let (partition, offset) = (job.record.partition, job.record.offset);

@@ -8,19 +8,20 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use clap::Args;
-use goatq_admin::Admin;
 use goatq_admin::consume::{ConsumedRecord, FetchLimits};
+use goatq_admin::filter::Verdict;
 use goatq_admin::offsets::Position;
 use goatq_admin::schemas::codec::Part;
+use goatq_admin::{Admin, AdminError};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::decode::Decoding;
 use super::format::Format;
-use super::matching::{FilterArgs, Matching};
+use super::matching::{FilterArgs, Matching, group_obstacle};
 use super::sources::{Selection, Sources};
 use crate::connect::ClientArgs;
-use crate::output::spool::{Spool, stopped};
+use crate::output::spool::Spool;
 use crate::table::count;
 use crate::{output, parse, signals};
 
@@ -54,7 +55,7 @@ pub struct Consume {
     /// Stop at the end of the topic instead of waiting for new records.
     #[arg(long, short)]
     exit: bool,
-    /// Stop when no record arrives for this long. Fails if --count was not reached.
+    /// Stop when no record, or no match of a filter, arrives for this long. Fails if --count was not reached.
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     idle_timeout: Option<Duration>,
     /// Resume from this group's offsets and commit to it. Without --join, the group must have no members.
@@ -83,6 +84,8 @@ struct Printer<'a> {
     matching: Matching<'a>,
     /// Whether the filter has selected each record of the fetch, as far as the printing has come.
     selected: Vec<bool>,
+    /// Why the printing of the fetch has stopped before a record that the group must not skip.
+    obstacle: Option<AdminError>,
     may_hint: bool,
     spool: Spool,
 }
@@ -92,9 +95,8 @@ enum Printed {
     All,
     /// Standard output is closed.
     Closed,
-    Reassigned,
-    /// A signal has arrived.
-    Stopped,
+    /// The assignment has changed, or a signal has arrived.
+    Interrupted,
 }
 
 impl Consume {
@@ -122,12 +124,13 @@ impl Consume {
             decodings: BTreeMap::new(),
             matching,
             selected: Vec::new(),
+            obstacle: None,
             may_hint,
             spool: Spool::default(),
         };
         let result = self.read(&mut sources, &mut printer, &stop).await;
         sources.close().await;
-        printer.spool.finish(&stop).await;
+        printer.spool.finish().await;
         result?;
         printer.matching.finish()?;
         printer.decodings.values().try_for_each(Decoding::finish)?;
@@ -141,8 +144,10 @@ impl Consume {
         stop: &CancellationToken,
     ) -> anyhow::Result<()> {
         let (limit, mut printed, mut last_record) = (self.count.unwrap_or(usize::MAX), 0, Instant::now());
+        let mut last_match = last_record;
         while printed < limit && !sources.is_finished() && !stop.is_cancelled() {
             let (topics, began, mut is_idle) = (sources.next_round().await?, Instant::now(), true);
+            let printed_before = printed;
             // An idle topic must not delay the others, so only a single topic waits at the broker.
             let wait = if topics.len() == 1 && !sources.stops_at_end() { FETCH_WAIT } else { Duration::ZERO };
             for topic in &topics {
@@ -155,15 +160,25 @@ impl Consume {
                 printed += printer.selected.iter().take(done).filter(|is_selected| **is_selected).count();
                 sources.put_back(topic, &records[done..]);
                 sources.commit(topic).await?;
+                printer.obstacle.take().map_or(Ok(()), Err)?;
                 if printed == limit || stop.is_cancelled() || output::is_reader_gone() {
                     return Ok(());
                 }
             }
-            if !is_idle {
-                last_record = Instant::now();
-            } else if self.idle_timeout.is_some_and(|timeout| last_record.elapsed() >= timeout) {
+            if printed > printed_before {
+                last_match = Instant::now();
+            }
+            // A backlog may hold a match, however long its scan takes.
+            let has_checked_all = !printer.matching.selects_all() && sources.is_caught_up() && !sources.is_finished();
+            let is_over = |timeout| {
+                (is_idle && last_record.elapsed() >= timeout)
+                    || (has_checked_all && began.checked_duration_since(last_match) >= Some(timeout))
+            };
+            if self.idle_timeout.is_some_and(is_over) {
                 ensure!(self.count.is_none(), "timed out after {printed} of {}", count(limit, "record"));
                 break;
+            } else if !is_idle {
+                last_record = Instant::now();
             } else if sources.is_finished() || output::is_reader_gone() {
                 break;
             } else if topics.is_empty() || (topics.len() > 1 && !sources.stops_at_end()) {
@@ -187,16 +202,16 @@ impl Printer<'_> {
     ) -> anyhow::Result<Option<usize>> {
         self.spool.begin_batch();
         let printed = async {
-            let (mut print, mut stopped) = (pin!(self.print(topic, records, wanted)), pin!(stopped(stop)));
+            let (mut stopped, mut print) = (pin!(self.spool.stopped(stop)), pin!(self.print(topic, records, wanted)));
             loop {
                 tokio::select! {
                     biased;
                     is_open = &mut print => return anyhow::Ok(if is_open? { Printed::All } else { Printed::Closed }),
-                    () = &mut stopped => return Ok(Printed::Stopped),
+                    () = &mut stopped => return Ok(Printed::Interrupted),
                     () = sources.heartbeat_due() => {}
                 }
                 if sources.heartbeat().await? {
-                    return Ok(Printed::Reassigned);
+                    return Ok(Printed::Interrupted);
                 }
             }
         };
@@ -204,15 +219,14 @@ impl Printer<'_> {
         self.spool.interrupt().await;
         Ok(match printed? {
             Printed::All => Some(self.selected.len()),
-            Printed::Closed => None,
-            Printed::Reassigned => (!output::is_reader_gone()).then(|| self.spool.written()),
-            Printed::Stopped => Some(self.spool.taken()),
+            Printed::Closed if !stop.is_cancelled() => None,
+            Printed::Closed | Printed::Interrupted => (!output::is_reader_gone()).then(|| self.spool.written()),
         })
     }
 
     /// Prints the first `wanted` records that the filter selects. Returns false if standard output is closed.
     async fn print(&mut self, topic: &str, records: &[ConsumedRecord], mut wanted: usize) -> anyhow::Result<bool> {
-        let Consume { format, decode, topics, regex, .. } = self.command;
+        let Consume { format, decode, topics, regex, group, .. } = self.command;
         if self.may_hint && records.iter().any(|record| Part::Value.framed(record).is_some()) {
             eprintln!("These values seem to have schemas. Pass --decode to see them as JSON.");
             self.may_hint = false;
@@ -223,11 +237,20 @@ impl Printer<'_> {
         decoding.forget_failures();
         self.matching.forget_failures(topic);
         self.selected.clear();
+        let mut obstacle = None;
         for record in records {
             if wanted == 0 {
                 break;
             }
-            let is_selected = self.matching.selects(topic, record).await?;
+            let verdict = self.matching.judge(topic, record).await?;
+            if let Verdict::Unchecked(error) = &verdict {
+                if let Some(group) = group {
+                    obstacle = Some(group_obstacle(group, topic, record, error));
+                    break;
+                }
+                self.matching.report(topic, record, error);
+            }
+            let is_selected = verdict == Verdict::Match;
             self.selected.push(is_selected);
             if !is_selected {
                 spool.end_record();
@@ -246,6 +269,8 @@ impl Printer<'_> {
                 return Ok(false);
             }
         }
-        Ok(spool.flush().await)
+        let is_whole = spool.flush().await;
+        self.obstacle = obstacle.filter(|_| is_whole);
+        Ok(is_whole)
     }
 }

@@ -1,49 +1,71 @@
-//! Refuses a line of `produce --from-json` whose decoded fields disagree with its key, value or headers.
+//! Applies or refuses an edit of the decoded fields in a line of `produce --from-json`.
 //!
-//! `produce` writes the original bytes, so it would lose an edit of `value_json`. Nothing shows which of two fields
-//! that disagree was edited, so it cannot apply the edit either.
+//! With `--encode`, `produce` writes `value_json` in place of the encoded bytes. Otherwise it writes those bytes, and
+//! would lose an edit of `value_json`. Nothing shows which of two fields that disagree was edited, so it refuses them.
+
+use std::collections::BTreeMap;
 
 use anyhow::{bail, ensure};
 use goatq_admin::Admin;
 use goatq_admin::consume::ConsumedRecord;
 use goatq_admin::produce::NewRecord;
 use goatq_admin::schemas::codec::{Decoded, Decoder, Part};
+use goatq_schema::framing::{KEY_HEADER, VALUE_HEADER};
+use serde_json::value::RawValue;
 use serde_json::{Map, Number, Value};
 
 use crate::table::escape;
 
 pub(super) struct EditCheck<'a> {
     decoder: Decoder<'a>,
+    /// The parts that the command encodes.
+    encoded: Vec<Part>,
     /// The parts that have had their warning.
     unchecked: Vec<Part>,
 }
 
 impl<'a> EditCheck<'a> {
-    pub(super) fn new(admin: &'a Admin, topic: &str) -> Self {
-        Self { decoder: Decoder::new(admin, topic), unchecked: Vec::new() }
+    pub(super) fn new(admin: &'a Admin, topic: &str, encoded: Vec<Part>) -> Self {
+        Self { decoder: Decoder::new(admin, topic), encoded, unchecked: Vec::new() }
     }
 
-    /// `fields` are those that `consume --decode` adds to a record.
-    pub(super) async fn check(&mut self, record: &NewRecord, fields: &Map<String, Value>) -> anyhow::Result<()> {
+    /// `fields` are those that `consume --decode` has added to the record in `line`.
+    pub(super) async fn apply(
+        &mut self,
+        new: &mut NewRecord,
+        fields: &Map<String, Value>,
+        line: &[u8],
+    ) -> anyhow::Result<()> {
         if fields.is_empty() {
             return Ok(());
         }
-        let (key, value, headers) = (record.key.clone(), record.value.clone(), record.headers.clone());
+        let (key, value, headers) = (new.key.clone(), new.value.clone(), new.headers.clone());
         let record = ConsumedRecord { partition: 0, offset: 0, timestamp: 0, key, value, headers };
         for part in [Part::Key, Part::Value] {
             let id = fields.get(&format!("{part}_schema_id")).filter(|id| !id.is_null());
+            let was_decoded = id.is_some() && !fields.contains_key(&format!("{part}_error"));
+            // `jq '{value, value_json}'` makes a null of a missing field.
+            let json = fields.get(&format!("{part}_json")).filter(|json| was_decoded || !json.is_null());
+            if let Some(json) = json.filter(|_| self.encoded.contains(&part)) {
+                if is_encoded(&record, part) {
+                    self.check_rounding(&record, part, json).await?;
+                    take_json(new, part, line)?;
+                    continue;
+                }
+                // The user has replaced the encoded bytes with the JSON to write.
+                if was_decoded && part.framed(&record).is_none() {
+                    continue;
+                }
+            }
             if let (Some(id), Some(framed)) = (id, part.framed(&record)) {
                 ensure!(
                     id.as_str().map_or_else(|| id.to_string(), str::to_owned) == framed.id.to_string(),
                     "{part}_schema_id is {id}, but the {part} has schema {}; delete the field, or {}",
                     framed.id,
-                    remedy(part)
+                    remedy(&record, part)
                 );
             }
-            let Some(json) = fields.get(&format!("{part}_json")) else { continue };
-            let was_decoded = id.is_some() && !fields.contains_key(&format!("{part}_error"));
-            // `jq '{value, value_json}'` makes a null of a missing field.
-            if was_decoded || !json.is_null() {
+            if let Some(json) = json {
                 self.check_json(&record, part, json, was_decoded).await?;
             }
         }
@@ -60,7 +82,7 @@ impl<'a> EditCheck<'a> {
         let is_same = |text: &[u8]| serde_json::from_slice(text).is_ok_and(|original| is_unedited(&original, json));
         let Some(bytes) = part.of(record) else {
             // The user has made a tombstone of the record.
-            ensure!(was_decoded, "the line has {part}_json, but its {part} is null; {}", remedy(part));
+            ensure!(was_decoded, "the line has {part}_json, but its {part} is null; {}", remedy(record, part));
             return Ok(());
         };
         if is_same(bytes) {
@@ -72,20 +94,77 @@ impl<'a> EditCheck<'a> {
             None if was_decoded => "it has no schema id".to_owned(),
             _ => bail!(
                 "{part}_json differs from {part}; to write {part}, delete {part}_json; to write {part}_json, {}",
-                remedy(part)
+                remedy(record, part)
             ),
         };
-        if !self.unchecked.contains(&part) {
-            self.unchecked.push(part);
-            let obstacle = escape(&obstacle);
-            eprintln!("warning: cannot decode a {part} ({obstacle}), so an edit of {part}_json has no effect on it");
+        self.warn(part, &obstacle, &format!("an edit of {part}_json has no effect on it"));
+        Ok(())
+    }
+
+    /// Fails if a tool has rounded a 64-bit number on its way.
+    async fn check_rounding(&mut self, record: &ConsumedRecord, part: Part, json: &Value) -> anyhow::Result<()> {
+        let given = large_numbers(json);
+        if !given.iter().copied().any(is_double) {
+            return Ok(());
+        }
+        let decoded = self.decoder.decode(record, part).await;
+        let Some(original) = decoded.as_ref().and_then(|decoded| decoded.json.as_deref()) else {
+            let obstacle = decoded.and_then(|it| it.error).map_or("it has no schema id".to_owned(), |it| it.message);
+            self.warn(part, &obstacle, "its 64-bit numbers are unchecked; jq before 1.7 rounds them");
+            return Ok(());
+        };
+        let original: Value = serde_json::from_str(original)?;
+        for lost in large_numbers(&original).into_iter().filter(|number| number.as_i128().is_some()) {
+            if let Some(rounded) = given.iter().find(|number| lost.as_f64() == number.as_f64() && is_double(number)) {
+                ensure!(
+                    given.contains(&lost),
+                    "{part}_json has {rounded} for {lost}; edit with a tool that keeps 64-bit numbers, such as jq 1.7"
+                );
+            }
         }
         Ok(())
     }
+
+    fn warn(&mut self, part: Part, obstacle: &str, consequence: &str) {
+        if !self.unchecked.contains(&part) {
+            self.unchecked.push(part);
+            eprintln!("warning: cannot decode a {part} ({}), so {consequence}", escape(obstacle));
+        }
+    }
 }
 
-fn remedy(part: Part) -> String {
-    format!("pipe through jq -c '.{part} = (.{part}_json | tojson)' and pass --encode={part}")
+/// Whether the part has bytes other than JSON text.
+fn is_encoded(record: &ConsumedRecord, part: Part) -> bool {
+    part.of(record).is_some_and(|bytes| serde_json::from_slice::<&RawValue>(bytes).is_err())
+}
+
+/// Replaces the part with its decoded field. It copies the text, because parsing would reorder and round.
+fn take_json(record: &mut NewRecord, part: Part, line: &[u8]) -> anyhow::Result<()> {
+    let fields: BTreeMap<String, &RawValue> = serde_json::from_slice(line)?;
+    let json = fields.get(&format!("{part}_json")).map(|json| json.get().to_owned().into());
+    *(if part == Part::Key { &mut record.key } else { &mut record.value }) = json;
+    // The header would hide the schema id that the encoder writes.
+    let header = if part == Part::Key { KEY_HEADER } else { VALUE_HEADER };
+    record.headers.retain(|(name, _)| name != header);
+    Ok(())
+}
+
+fn remedy(record: &ConsumedRecord, part: Part) -> String {
+    match is_encoded(record, part) {
+        true => format!("pass --encode={part}"),
+        false => format!("put the text of {part}_json into {part}, and pass --encode={part}"),
+    }
+}
+
+/// Returns the numbers that are too large for a double to tell them from their neighbors.
+fn large_numbers(json: &Value) -> Vec<&Number> {
+    const MIN: f64 = (1_u64 << f64::MANTISSA_DIGITS) as f64;
+    match json {
+        Value::Number(number) if number.as_f64().is_some_and(|number| number.abs() >= MIN) => vec![number],
+        Value::Array(values) => values.iter().flat_map(large_numbers).collect(),
+        Value::Object(fields) => fields.values().flat_map(large_numbers).collect(),
+        _ => Vec::new(),
+    }
 }
 
 /// Compares JSON that may have passed through a tool that reorders fields and reads numbers as doubles.

@@ -54,9 +54,9 @@ impl<'a> Matching<'a> {
     }
 
     /// Fails if the registry is unreachable, so that a group does not commit past the record.
-    pub(super) async fn selects(&mut self, topic: &str, record: &ConsumedRecord) -> Result<bool, AdminError> {
+    pub(super) async fn judge(&mut self, topic: &str, record: &ConsumedRecord) -> Result<Verdict, AdminError> {
         if self.selects_all() {
-            return Ok(true);
+            return Ok(Verdict::Match);
         }
         self.scanned += 1;
         if self.scanned.is_multiple_of(RECORDS_PER_YIELD) {
@@ -65,15 +65,12 @@ impl<'a> Matching<'a> {
         let decoder = self.decoders.entry(topic.to_owned()).or_insert_with(|| Some(Decoder::new(self.admin, topic)));
         match self.filter.judge(record, decoder).await {
             Verdict::Unchecked(error) if error.is_transient() => Err(error),
-            Verdict::Unchecked(error) => {
-                self.report(topic, record, &error);
-                Ok(false)
-            }
-            verdict => Ok(verdict == Verdict::Match),
+            verdict => Ok(verdict),
         }
     }
 
-    fn report(&mut self, topic: &str, ConsumedRecord { partition, offset, .. }: &ConsumedRecord, error: &AdminError) {
+    pub(super) fn report(&mut self, topic: &str, record: &ConsumedRecord, error: &AdminError) {
+        let ConsumedRecord { partition, offset, .. } = record;
         self.unchecked += 1;
         self.was_denied |= error.kind == ErrorKind::Denied;
         if self.unchecked <= MAX_NAMED_UNCHECKED {
@@ -91,4 +88,17 @@ impl<'a> Matching<'a> {
         let kind = if self.was_denied { ErrorKind::Denied } else { ErrorKind::Failed };
         Err(AdminError::new(kind, format!("the filter could not check {}", count(self.unchecked, "record"))))
     }
+}
+
+/// The error of a group that has come to an unchecked record. After a commit, no later run would see that record.
+pub(super) fn group_obstacle(group: &str, topic: &str, record: &ConsumedRecord, error: &AdminError) -> AdminError {
+    let ConsumedRecord { partition, offset, .. } = record;
+    let kind = if error.kind == ErrorKind::Denied { ErrorKind::Denied } else { ErrorKind::Failed };
+    let message = format!(
+        "cannot check {topic}-{partition} at offset {offset}: {}\nThe group stays before this record. Remove the cause, \
+         or skip the record with `goatq group reset-offsets {group} --topic {topic}:{partition} --to {}`",
+        error.message,
+        offset + 1
+    );
+    AdminError::new(kind, message)
 }

@@ -130,11 +130,11 @@ impl Input {
         Destination { topic, auto_create, whole }: Destination<'_>,
         report: impl FnOnce(usize) -> String,
     ) -> anyhow::Result<ExitCode> {
-        let mut encodings = Encodings {
-            key: self.schemas.encoding(admin, topic, Part::Key).await?,
-            value: self.schemas.encoding(admin, topic, Part::Value).await?,
-            edits: EditCheck::new(admin, topic),
-        };
+        let key = self.schemas.encoding(admin, topic, Part::Key).await?;
+        let value = self.schemas.encoding(admin, topic, Part::Value).await?;
+        let encoded = [key.is_on().then_some(Part::Key), value.is_on().then_some(Part::Value)];
+        let edits = EditCheck::new(admin, topic, encoded.into_iter().flatten().collect());
+        let mut encodings = Encodings { key, value, edits };
         let (mut producer, mut total) = (admin.producer(topic, auto_create).await?, 0);
         producer.compression = self.compression;
         let values = self.value.iter().cloned().map(Bytes::from).chain(whole).collect();
@@ -220,9 +220,9 @@ impl Input {
     ) -> anyhow::Result<NewRecord> {
         let mut record = match self.from_json {
             true => {
-                let (record, decoded) =
+                let (mut record, decoded) =
                     json_input::parse(&line, timestamp).with_context(|| format!("line {number}"))?;
-                encodings.edits.check(&record, &decoded).await.with_context(|| format!("line {number}"))?;
+                encodings.edits.apply(&mut record, &decoded, &line).await.with_context(|| format!("line {number}"))?;
                 record
             }
             false => self.split(line, number, timestamp)?,

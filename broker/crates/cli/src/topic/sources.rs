@@ -100,6 +100,11 @@ impl<'a> Sources<'a> {
         if self.membership.is_some() { self.has_read_share } else { self.is_at_end() }
     }
 
+    /// Whether the last fetches have reached the end of each partition.
+    pub(super) fn is_caught_up(&self) -> bool {
+        self.open.values().all(|source| source.cursor.at_end())
+    }
+
     fn is_at_end(&self) -> bool {
         self.stops_at_end() && self.open.values().all(|source| source.cursor.next.is_empty())
     }
