@@ -137,7 +137,10 @@ fn segments_roll_and_are_deleted_during_reads() {
             assert!(reader.join().unwrap() > 0);
         }
     });
-    assert!(read_bytes(&node, "page_cache") > 0, "some fetches were served from the page cache");
+    // On overlayfs the node cannot tell what the page cache holds, so it loads every range.
+    const OVERLAYFS: rustix::fs::FsWord = 0x794c_7630;
+    let source = if rustix::fs::statfs(node.data()).unwrap().f_type == OVERLAYFS { "file" } else { "page_cache" };
+    assert!(read_bytes(&node, source) > 0, "no fetch was served from {source}");
     let deadline = Instant::now() + CLIENT_TIMEOUT;
     while (0..PARTITIONS).any(|partition| log_start_offset(&node, partition) <= 1_000) {
         assert!(Instant::now() < deadline, "retention deleted nothing");
