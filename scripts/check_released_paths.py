@@ -3,7 +3,7 @@
 
     check_released_paths.py check [CARGO_BUILD_ARGUMENT...]   compiles a use of each path in released/*.txt
     check_released_paths.py surface DOC_FOLDER                checks that rustdoc shows only what is listed
-    check_released_paths.py record CHECKOUT                   prints the list of the release in that directory
+    check_released_paths.py record CHECKOUT                   prints what the release in that directory adds to the lists
 
 A line of a list has a kind, a path and the members of that item: `.field`, `Variant`, `Variant.field`, `function()` or
 `Type=`. A kind that ends in `!` is exhaustive.
@@ -27,6 +27,10 @@ INFERENCE_ERRORS = {"E0282", "E0283", "E0284", "E0790"}
 Item = dict[str, Any]
 
 
+def is_hidden(item: Item) -> bool:
+    return "doc(hidden)" in json.dumps(item["attrs"])
+
+
 class Documentation:
     """One crate's rustdoc output."""
 
@@ -34,72 +38,93 @@ class Documentation:
         crate = json.loads(file.read_text())
         self.index: dict[str, Item] = crate["index"]
         self.root = self.index[str(crate["root"])]
+        # The kind of each item of any crate, and the path at which it is defined.
+        self.origins = {id: (entry["kind"], *entry["path"]) for id, entry in crate["paths"].items()}
 
     def items(self, ids: Iterable[int | None]) -> list[Item]:
         return [self.index[str(id)] for id in ids if str(id) in self.index]
 
-    def lines(self, module: Item, path: str) -> Iterator[str]:
-        for item in self.items(module["inner"]["module"]["items"]):
-            use = item["inner"].get("use")
-            targets = self.items([use["id"]]) if use else [item]
-            if use and use["is_glob"]:
-                yield from self.lines(targets[0], path)
-                continue
-            child = f"{path}::{use['name'] if use else item['name']}"
-            if not targets:
-                yield f"use {child}"
-            elif "module" in targets[0]["inner"]:
-                yield f"mod {child}"
-                yield from self.lines(targets[0], child)
-            else:
-                kind, members = self.describe(targets[0])
-                yield " ".join([kind, child, *members])
-
-    def fields(self, shape: Any) -> tuple[list[str], bool]:
+    def fields(self, shape: Any) -> tuple[list[Item], bool]:
         """Returns the public fields of a struct or variant, and whether a program can name them all."""
         if isinstance(shape, str):
             return [], True
         (body,) = shape.values()
         ids, is_stripped = (body, None in body) if "tuple" in shape else (body["fields"], body["has_stripped_fields"])
-        return [f".{field['name']}" for field in self.items(ids)], not is_stripped
+        return self.items(ids), not is_stripped
 
-    def describe(self, item: Item) -> tuple[str, list[str]]:
+    def describe(self, item: Item) -> tuple[str, list[tuple[str, bool]]]:
+        """Returns the kind, and each member with whether it is promised. An exhaustive type promises its shape."""
         ((kind, body),) = item["inner"].items()
         is_exhaustive = "non_exhaustive" not in json.dumps(item["attrs"])
         if kind == "trait":
-            members = self.items(body["items"])
-            return kind, [member["name"] + ("=" if "assoc_type" in member["inner"] else "()") for member in members]
+            names = [(m["name"] + ("=" if "assoc_type" in m["inner"] else "()"), m) for m in self.items(body["items"])]
+            return kind, [(name, not is_hidden(member)) for name, member in names]
         if kind == "struct":
-            names, is_whole = self.fields(body["kind"])
+            fields, is_whole = self.fields(body["kind"])
+            names = [(f".{field['name']}", field) for field in fields]
             is_exhaustive &= is_whole
         elif kind == "enum":
             names = []
             for variant in self.items(body["variants"]):
                 fields, _ = self.fields(variant["inner"]["variant"]["kind"])
-                names += [variant["name"], *(variant["name"] + field for field in fields)]
+                names += [(variant["name"], variant), *((f"{variant['name']}.{f['name']}", variant) for f in fields)]
         else:
             return "use", []
-        for block in (block["inner"]["impl"] for block in self.items(body["impls"])):
-            if block["trait"] is None:
-                names += [f"{member['name']}()" for member in self.items(block["items"])]
-        return kind + "!" * is_exhaustive, names
+        members = [(name, is_exhaustive or not is_hidden(member)) for name, member in names]
+        for block in self.items(body["impls"]):
+            if block["inner"]["impl"]["trait"] is None:
+                functions = self.items(block["inner"]["impl"]["items"])
+                members += [(f"{f['name']}()", not is_hidden(f) and not is_hidden(block)) for f in functions]
+        return kind + "!" * is_exhaustive, members
+
+
+class Release:
+    """The rustdoc output of all crates, so that a re-export leads to its item in another crate."""
+
+    def __init__(self, directory: Path) -> None:
+        self.crates = {file.stem: Documentation(file) for file in directory.glob("goatq_*.json")}
+        self.definitions = {
+            origin: (crate, crate.index[id])
+            for name, crate in self.crates.items()
+            for id, origin in crate.origins.items()
+            if id in crate.index and origin[1] == name
+        }
+        self.listed = listed_members()
+
+    def follow(self, crate: Documentation, id: int | None) -> tuple[Documentation, Item] | None:
+        if str(id) in crate.index:
+            return crate, crate.index[str(id)]
+        return self.definitions.get(crate.origins.get(str(id), ()))
+
+    def lines(self, crate: Documentation, module: Item, path: str, is_shown: bool) -> Iterator[str]:
+        """Yields a line for each item that rustdoc shows or that an earlier release has promised."""
+        for item in crate.items(module["inner"]["module"]["items"]):
+            use = item["inner"].get("use")
+            owner, target = (self.follow(crate, use["id"]) if use else None) or (crate, item)
+            shows = is_shown and not is_hidden(item) and not is_hidden(target)
+            child = path if use and use["is_glob"] else f"{path}::{use['name'] if use else item['name']}"
+            if "module" in target["inner"]:
+                yield from self.lines(owner, target, child, shows)
+            if child != path and (shows or child in self.listed):
+                kind, members = ("mod", []) if "module" in target["inner"] else owner.describe(target)
+                earlier = self.listed.get(child, set())
+                yield " ".join([kind, child, *(name for name, promised in members if promised or name in earlier)])
 
 
 def record(checkout: Path) -> None:
     flags = "-Zunstable-options --output-format json --document-hidden-items --cap-lints allow"
-    packages = [f"--package={crate.replace('_', '-')}" for crate in CRATES]
-    target = checkout.resolve() / "target"
+    folders = (checkout / "broker/crates").iterdir()
+    packages = [crate.replace("_", "-") for crate in CRATES] + [f"goatq-{folder.name}" for folder in folders]
+    target = Path(os.environ.get("CARGO_TARGET_DIR", checkout / "target")).resolve()
     environment = {**os.environ, "RUSTC_BOOTSTRAP": "1", "RUSTDOCFLAGS": flags, "CARGO_TARGET_DIR": str(target)}
-    subprocess.run(["cargo", "doc", "--no-deps", "--lib", *packages], cwd=checkout, env=environment, check=True)
-    print(listing(target / "doc"))
-
-
-def listing(directory: Path) -> str:
-    lines: set[str] = set()
-    for crate in CRATES:
-        documentation = Documentation(directory / f"{crate}.json")
-        lines.update(documentation.lines(documentation.root, crate))
-    return "\n".join(sorted(lines, key=lambda line: (line.split()[1], line)))
+    command = ["cargo", "doc", "--no-deps", "--lib", *(f"--package={package}" for package in packages)]
+    subprocess.run(command, cwd=checkout, env=environment, check=True)
+    release = Release(target / "doc")
+    roots = [(name, release.crates[name]) for name in CRATES]
+    lines = {line for name, crate in roots for line in release.lines(crate, crate.root, name, is_shown=True)}
+    known = {frozenset(line.split()) for line in released_lines()}
+    added = [line for line in lines if frozenset(line.split()) not in known]
+    print("\n".join(sorted(added, key=lambda line: (line.split()[1], line))))
 
 
 def uses(line: str) -> Iterator[tuple[str, str]]:
@@ -162,6 +187,13 @@ def released_lines() -> list[str]:
     return sorted({line for file in files for line in file.read_text().splitlines()})
 
 
+def listed_members() -> dict[str, set[str]]:
+    listed: dict[str, set[str]] = {}
+    for _, path, *members in map(str.split, released_lines()):
+        listed.setdefault(path, set()).update(members)
+    return listed
+
+
 def shown_members(page: Path) -> set[str]:
     """Returns the fields, variants and inherent functions on a rustdoc page, named as in a list."""
     own = re.split(r'<h2 id="(?:deref-methods|[a-z-]+-implementations|foreign-impls|implementors)', page.read_text())[0]
@@ -180,16 +212,12 @@ def shown_paths(crate_folder: Path, listed: dict[str, set[str]]) -> Iterator[str
 
 
 def check_surface(folder: Path) -> None:
-    listed: dict[str, set[str]] = {}
-    for _, path, *members in map(str.split, released_lines()):
-        listed.setdefault(path, set()).update(members)
-    # A list does not look into a module of another crate that is re-exported whole.
-    reexported = tuple(f"{line.split()[1]}::" for line in released_lines() if line.startswith("use "))
+    listed = listed_members()
     for crate in CRATES:
         shown = set(shown_paths(folder / crate, listed))
         if not shown:
             sys.exit(f"The check is broken: it finds no item of {crate}")
-        if added := sorted(path for path in shown - listed.keys() if not path.startswith(reexported)):
+        if added := sorted(shown - listed.keys()):
             sys.exit("\n".join(["Mark these #[doc(hidden)], or promise them in scripts/released/:", *added]))
 
 
