@@ -120,7 +120,8 @@ require_helm() {
   local prefix=${CHART_TOOLS:-$HOME/.cache/goatq-chart}/helm-$version
   PATH=$prefix/bin:$PATH
   has helm || install_prebuilt "$prefix" "kubernetes-helm=$version" ||
-    fail "Helm is required; put helm or micromamba on the PATH"
+    GOBIN=$prefix/bin go install "helm.sh/helm/v3/cmd/helm@v$version" ||
+    fail "Helm is required; put helm, micromamba or go on the PATH"
 }
 
 # An S3 server, and the tools that give it a network namespace.
