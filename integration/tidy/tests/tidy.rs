@@ -110,11 +110,11 @@ const PURE: &[&str] = &[
     "broker/crates/mirror/src/boundary.rs",
     "broker/crates/mirror/src/cursor.rs",
     "broker/crates/admin/src/backup/cut.rs",
-    "broker/crates/partition/src/partition/validate.rs",
-    "broker/crates/partition/src/partition/queue/message_ids.rs",
-    "broker/crates/cluster/src/cluster/probes/targets.rs",
-    "broker/crates/cluster/src/cluster/quorum/identity.rs",
-    "broker/crates/cluster/src/cluster/restarts/returns.rs",
+    "broker/crates/partition/src/validate.rs",
+    "broker/crates/partition/src/queue/message_ids.rs",
+    "broker/crates/cluster/src/probes/targets.rs",
+    "broker/crates/cluster/src/quorum/identity.rs",
+    "broker/crates/cluster/src/restarts/returns.rs",
 ];
 const IMPURE: &[&str] =
     &["tokio::", "std::fs::", "std::net::", "Instant::now", "SystemTime", "rand::", "std::thread", "std::env"];
@@ -123,13 +123,14 @@ const IMPURE: &[&str] =
 const VAGUE_NAMES: &[&str] = &["Manager", "Helper", "Util"];
 const UNFINISHED: &[&str] = &["TODO", "FIXME", "XXX", "todo!(", "unimplemented!(", "#[ignore"];
 
-/// The top-level modules of a crate, highest first. A module may import only those that follow it.
+/// The top-level modules of a crate, highest first. A module may import only those that follow it. `*` stands
+/// for all that are not named.
 const LAYERS: &[(&str, &str)] = &[
     ("broker/src/", "main lib compat cli server"),
     ("broker/crates/node/src/", "lib node schemas working_memory"),
-    ("broker/crates/cluster/src/", "lib tiering replica cluster"),
-    ("broker/crates/partition/src/", "lib compat partition producer_memory remote fetch replication"),
-    ("broker/crates/runtime/src/", "lib compat telemetry runtime"),
+    ("broker/crates/cluster/src/", "lib tiering replica *"),
+    ("broker/crates/partition/src/", "lib compat * producer_memory remote fetch replication"),
+    ("broker/crates/runtime/src/", "lib compat telemetry *"),
     (
         "storage/src/",
         "lib compat log_dir log commit producer segment cache transaction layout health io timed_mutex types config error",
@@ -277,7 +278,8 @@ fn modules_import_only_lower_layers() {
     for (name, text) in sources().iter().filter(|(name, _)| !is_test(name)) {
         let layered = LAYERS.iter().find_map(|(folder, order)| Some((name.strip_prefix(folder)?, order)));
         let Some((path, order)) = layered else { continue };
-        let layer = |module: &str| order.split(' ').position(|listed| listed == module);
+        let position = |module: &str| order.split(' ').position(|listed| listed == module);
+        let layer = |module: &str| position(module).or_else(|| position("*"));
         let own = path.split(['/', '.']).next().and_then(layer).unwrap_or_else(|| panic!("{name} is not in LAYERS"));
         let lines = text.lines().take_while(|line| *line != "mod tests {");
         let code: Vec<_> = lines.filter_map(|line| line.split("//").next()).collect();
@@ -383,6 +385,22 @@ fn targets_without_a_test_binary_have_no_tests() {
     assert_no_problems(tests, "tests in a target with `test = false`:");
 }
 
+/// These crates have several loggers, so each of their modules that logs needs a row of its own.
+#[test]
+fn modules_that_log_have_a_logger_name() {
+    let table = &sources()["broker/crates/runtime/src/telemetry/loggers/targets.rs"];
+    let unnamed = matching_lines(|name, line| {
+        let ["broker", "crates", krate @ ("cluster" | "partition" | "runtime"), "src", module, ..] =
+            name.split(['/', '.']).collect::<Vec<_>>()[..]
+        else {
+            return false;
+        };
+        ["trace!(", "debug!(", "info!(", "warn!(", "error!(", "log_limited!("].iter().any(|call| line.contains(call))
+            && !table.contains(&format!("\"goatq_{krate}::{module}\""))
+    });
+    assert_no_problems(unnamed, "log statements in a module that loggers/targets.rs does not list:");
+}
+
 /// Unsafe code is allowed only in the io_uring driver and for C functions without a safe wrapper. Every block must
 /// explain why it is sound.
 #[test]
@@ -400,7 +418,7 @@ fn unsafe_code_is_confined_and_explained() {
             let allowed =
                 ["uring", "syscall"].iter().any(|module| name.starts_with(&format!("storage/src/io/{module}")));
             let allowed = allowed || name == "protocol/security/src/sasl/gssapi/credential.rs";
-            let allowed = allowed || name == "broker/crates/runtime/src/runtime/threads/sockets.rs";
+            let allowed = allowed || name == "broker/crates/runtime/src/threads/sockets.rs";
             let allowed = allowed || name == "broker/src/main.rs";
             if !allowed || !explained {
                 problems.push(format!("{name}:{}: {}", number + 1, line.trim()));

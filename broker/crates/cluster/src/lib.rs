@@ -7,8 +7,18 @@
 
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
 
-mod cluster;
+pub mod auto_create;
+pub mod clocks;
+pub mod dialer;
+pub mod fencing;
+pub mod inter_broker;
+pub mod lifecycle;
+pub mod lost;
+pub mod metadata;
+pub mod peers;
+pub mod probes;
+pub mod quorum;
 pub mod replica;
+pub mod restarts;
 pub mod tiering;
-
-pub use cluster::*;
+pub mod unclean_election;

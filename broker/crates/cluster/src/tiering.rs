@@ -45,7 +45,7 @@ use tokio::sync::Semaphore;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::metadata::applied::AppliedMetadata;
+use crate::metadata::applied::AppliedMetadata;
 pub use disk::DiskIdentity;
 
 /// Most partitions that do blocking disk work at a time, and most that list their objects.

@@ -19,7 +19,7 @@
 //! | Part | Where |
 //! |---|---|
 //! | Metadata and its rules | `goatq_controller::decide::mirrors` |
-//! | Appends to a mirrored log | `partition/mirrored` in `goatq-partition` |
+//! | Appends to a mirrored log | `mirrored` in `goatq-partition` |
 //! | The private request | `goatq_rpc::mirror`, and its handler in `goatq-api` |
 //! | Commands | `mirror` in `goatq-cli` |
 //!

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use goatq_storage::error::LogError;
 
+use crate::Partition;
 use crate::fetch::FetchState;
-use crate::partition::Partition;
 use crate::replication::follower::{FetchPosition, FetchRejection, Follower, ReplicaLog, Step};
 use crate::replication::leader::{Effects, IsrProposal, IsrResponse, Leader};
 

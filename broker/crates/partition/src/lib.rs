@@ -1,18 +1,48 @@
 //! Local partitions, the replication rules and reads.
 //!
 //! [`Partition`] builds on [`replication`] (the pure leader and follower rules), [`fetch`] (sessions and read
-//! planning) and [`remote`] (the part of a partition that is in the object store).
+//! planning) and [`remote`] (the part of a partition that is in the object store). The other modules
+//! each add one job to it, such as `append` and `read`.
 //!
 //! This crate is internal to `goatq-broker`. Its items change between releases.
 
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
 
+mod append;
 mod compat;
+pub mod directories;
+mod disk;
+mod error;
 pub mod fetch;
+mod handover;
+mod holds;
+mod leading;
+mod listener;
+mod mirrored;
 mod partition;
 mod producer_memory;
+pub mod queue;
+mod read;
+pub mod registry;
 pub mod remote;
+mod repair;
+mod replica;
 pub mod replication;
+mod retries;
+mod sequence_gaps;
+mod tiered;
+mod transactions;
+pub mod validate;
 
-pub use partition::*;
+pub use append::{Appended, ClientAppend};
+pub use disk::{can_store, is_internal};
+pub use error::{AppendError, CommitError, InternalAppendError, LeaderError, PartitionReadError, ReplicaAppendError};
+pub use handover::LastAppend;
+pub use leading::{FetchOrigin, PartitionProposal};
+pub use partition::{Assignment, Corruption, Partition, PartitionContext, PartitionName};
 pub use producer_memory::ProducerMemory;
+pub use read::PartitionRead;
+pub use registry::{PartitionRegistry, TopicPartitions};
+pub use repair::{LogEnd, RepairOrders, RepairStatus};
+pub use replica::{LeaderRecords, Replica, verified_batches};
+pub use retries::ReusedSequence;

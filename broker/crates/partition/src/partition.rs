@@ -10,39 +10,6 @@
 //! A wait for a commit is tied to one leader epoch and fails when that epoch ends (invariant 3), because the offset may
 //! later be committed with a different record.
 
-mod append;
-pub mod directories;
-mod disk;
-mod error;
-mod handover;
-mod holds;
-mod leading;
-mod listener;
-mod mirrored;
-pub mod queue;
-mod read;
-pub mod registry;
-mod repair;
-mod replica;
-mod retries;
-mod sequence_gaps;
-mod tiered;
-mod transactions;
-pub mod validate;
-
-pub use append::{Appended, ClientAppend};
-pub use disk::can_store;
-pub use disk::is_internal;
-pub use error::{AppendError, CommitError, InternalAppendError, LeaderError, PartitionReadError, ReplicaAppendError};
-pub use handover::LastAppend;
-pub use leading::{FetchOrigin, PartitionProposal};
-pub use read::PartitionRead;
-pub use registry::{PartitionRegistry, TopicPartitions};
-pub use repair::{LogEnd, RepairOrders, RepairStatus};
-pub use replica::LeaderRecords;
-pub use replica::{Replica, verified_batches};
-pub use retries::ReusedSequence;
-
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering};
@@ -65,11 +32,12 @@ use tokio::sync::mpsc;
 use crate::producer_memory::ProducerMemory;
 use crate::replication::follower::Follower;
 use crate::replication::leader::Leader;
-use sequence_gaps::SequenceGaps;
-use transactions::VerificationGuards;
+use crate::sequence_gaps::SequenceGaps;
+use crate::transactions::VerificationGuards;
+use crate::{LeaderError, PartitionProposal, disk, holds, listener, queue, repair, tiered};
 
 /// Sentinel for no leader or no leader epoch.
-const NONE: i32 = -1;
+pub(crate) const NONE: i32 = -1;
 
 /// State shared by all partitions of a node.
 #[derive(Debug, Clone)]
@@ -135,53 +103,53 @@ pub struct Assignment<'a> {
 
 /// A partition hosted on this node.
 pub struct Partition {
-    name: PartitionName,
-    context: PartitionContext,
+    pub(crate) name: PartitionName,
+    pub(crate) context: PartitionContext,
     /// Replaced when the replica moves to another log directory.
-    log: RwLock<Arc<Log>>,
-    config: RwLock<Arc<TopicConfig>>,
-    counts: Arc<TopicCounts>,
+    pub(crate) log: RwLock<Arc<Log>>,
+    pub(crate) config: RwLock<Arc<TopicConfig>>,
+    pub(crate) counts: Arc<TopicCounts>,
     /// `None` if this node is the leader or there is no leader.
-    follower: Mutex<Option<Follower>>,
+    pub(crate) follower: Mutex<Option<Follower>>,
     /// `None` unless this node is the leader.
-    leader: Mutex<Option<Leader>>,
-    is_leader: AtomicBool,
-    leader_id: AtomicI32,
-    leader_epoch: AtomicI32,
-    memory: Arc<ProducerMemory>,
+    pub(crate) leader: Mutex<Option<Leader>>,
+    pub(crate) is_leader: AtomicBool,
+    pub(crate) leader_id: AtomicI32,
+    pub(crate) leader_epoch: AtomicI32,
+    pub(crate) memory: Arc<ProducerMemory>,
     /// Producers that may begin a transaction here.
-    admissions: Mutex<VerificationGuards>,
-    sequence_gaps: Mutex<SequenceGaps>,
-    queue: queue::QueueState,
-    schema_validation: RwLock<Option<SchemaValidation>>,
+    pub(crate) admissions: Mutex<VerificationGuards>,
+    pub(crate) sequence_gaps: Mutex<SequenceGaps>,
+    pub(crate) queue: queue::QueueState,
+    pub(crate) schema_validation: RwLock<Option<SchemaValidation>>,
     /// The leader epoch in which client appends are rejected because of a handover.
-    handing_over: AtomicI32,
+    pub(crate) handing_over: AtomicI32,
     /// Whether only a mirror may append.
-    mirrored: AtomicBool,
+    pub(crate) mirrored: AtomicBool,
     #[doc(hidden)]
     pub tier: tiered::Tier,
-    holds: Mutex<holds::Holds>,
-    failed: AtomicBool,
-    closed: AtomicBool,
+    pub(crate) holds: Mutex<holds::Holds>,
+    pub(crate) failed: AtomicBool,
+    pub(crate) closed: AtomicBool,
     /// Whether other nodes have replicas.
-    replicated: AtomicBool,
-    repair: repair::RepairState,
-    isr_summary: Mutex<disk::IsrSummary>,
+    pub(crate) replicated: AtomicBool,
+    pub(crate) repair: repair::RepairState,
+    pub(crate) isr_summary: Mutex<disk::IsrSummary>,
     /// Whether a reassignment is adding replicas.
-    reassigning: AtomicBool,
+    pub(crate) reassigning: AtomicBool,
     /// Whether the local replica is being added by a reassignment.
-    adding_local_replica: AtomicBool,
+    pub(crate) adding_local_replica: AtomicBool,
     /// Whether a consumer has fetched from this follower in the current leader epoch.
-    has_follower_reads: AtomicBool,
+    pub(crate) has_follower_reads: AtomicBool,
     /// On a follower, the last high watermark received from the leader.
-    leaders_high_watermark: AtomicI64,
+    pub(crate) leaders_high_watermark: AtomicI64,
     /// Advanced only on a leader that has followers.
-    log_end: Arc<OffsetGate>,
-    durable: Arc<OffsetGate>,
-    high_watermark: Arc<OffsetGate>,
-    last_stable: Arc<OffsetGate>,
+    pub(crate) log_end: Arc<OffsetGate>,
+    pub(crate) durable: Arc<OffsetGate>,
+    pub(crate) high_watermark: Arc<OffsetGate>,
+    pub(crate) last_stable: Arc<OffsetGate>,
     /// Never advanced. Its waiters are woken when a follower's log start offset changes.
-    log_starts: Arc<OffsetGate>,
+    pub(crate) log_starts: Arc<OffsetGate>,
     /// Limits the lines that every retry of a request or task would log for this partition.
     #[doc(hidden)]
     pub log_limiter: SharedLogLimiter,
@@ -459,11 +427,11 @@ impl Partition {
         }
     }
 
-    fn gates(&self) -> [&Arc<OffsetGate>; 5] {
+    pub(crate) fn gates(&self) -> [&Arc<OffsetGate>; 5] {
         [&self.log_end, &self.durable, &self.high_watermark, &self.last_stable, &self.log_starts]
     }
 
-    fn on_poisoned(&self) {
+    pub(crate) fn on_poisoned(&self) {
         self.failed.store(true, Ordering::Release);
         for gate in self.gates() {
             gate.close();
@@ -478,7 +446,7 @@ impl Partition {
     }
 
     /// Publishes a new high watermark and the resulting last stable offset, waking their waiters.
-    fn publish(&self, moved: Option<i64>) {
+    pub(crate) fn publish(&self, moved: Option<i64>) {
         if let Some(high_watermark) = moved {
             self.high_watermark.advance(high_watermark);
             self.last_stable.advance(self.log().last_stable_offset(high_watermark));

@@ -15,7 +15,7 @@
 //! |---|---|
 //! | Membership; durable state | `goatq_coordinator::group::share`; `goatq_coordinator::share` |
 //! | Settings, headers and filters | `goatq_config::queue` |
-//! | Checks at produce, and deduplication | `partition/queue` in `goatq-partition` |
+//! | Checks at produce, and deduplication | `queue` in `goatq-partition` |
 //! | Requests | `share_fetch`, `share_acknowledge` and `queue_*` in `goatq-api`; `goatq-sqs` |
 //! | Commands | `queue` in `goatq-cli`; `queue_setup`, `worker` and `redrive` in `goatq-admin` |
 //!

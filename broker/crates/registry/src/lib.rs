@@ -3,6 +3,14 @@
 //! [`Registry::apply`] is the only way to change the state. [`Registry::handle`] runs a request on a snapshot, and
 //! returns the response with the records that must be committed first.
 //!
+//! The other parts of the registry:
+//!
+//! | Part | Where |
+//! |---|---|
+//! | Parsing schemas, compatibility and decoding records | `goatq-schema` |
+//! | Reading and writing `_schemas`, and validating records | `schemas` in `goatq-node` |
+//! | Commands | `schema` in `goatq-cli`; `schemas` in `goatq-admin` |
+//!
 //! This crate is internal to `goatq-broker`. Its items change between releases.
 
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]

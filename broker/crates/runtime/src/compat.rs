@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use goatq_protocol::ApiKey;
 
-use crate::runtime::purgatory::watch::{Watch, Watched};
-use crate::runtime::purgatory::{OffsetGate, Purgatory};
-use crate::runtime::throttle::Throttle;
+use crate::purgatory::watch::{Watch, Watched};
+use crate::purgatory::{OffsetGate, Purgatory};
 use crate::telemetry::metrics::requests::RequestMetrics;
+use crate::throttle::Throttle;
 
 #[doc(hidden)]
 impl Purgatory {

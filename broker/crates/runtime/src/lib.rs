@@ -6,8 +6,16 @@
 
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
 
+pub mod budget;
+pub mod clock;
 mod compat;
-mod runtime;
+pub mod connection_table;
+pub mod purgatory;
+pub mod re2;
+pub mod resources;
+pub mod script_args;
 pub mod telemetry;
+pub mod threads;
+pub mod throttle;
 
-pub use runtime::*;
+pub use goatq_controller::backoff;

@@ -11,7 +11,7 @@
 //!
 //! A partition whose directory cannot store records is fetched with a limit of 0 bytes, which takes it out of the ISR.
 //!
-//! [`goatq_partition::replication::follower`] decides what to fetch and how to handle responses; [`crate::cluster::peers`]
+//! [`goatq_partition::replication::follower`] decides what to fetch and how to handle responses; [`crate::peers`]
 //! connects to leaders.
 
 mod active;
@@ -47,8 +47,8 @@ use goatq_runtime::throttle::Throttles;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::cluster::metadata::applied::AppliedMetadata;
-use crate::cluster::peers::{LeaderConnection, PeerError, Peers};
+use crate::metadata::applied::AppliedMetadata;
+use crate::peers::{LeaderConnection, PeerError, Peers};
 use active::ActivePartitions;
 pub use assignment::ReplicaFetchers;
 use flow::{BUSY_INTERVAL, Flow, partition_share};

@@ -20,7 +20,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::metadata::applied::AppliedMetadata;
+use crate::metadata::applied::AppliedMetadata;
 
 /// How many times a leader checks its followers per `replica.lag.time.max.ms`.
 pub const LAG_CHECKS: u32 = 12;

@@ -32,7 +32,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::resign::resignation;
-use crate::cluster::inter_broker::InterBrokerClient;
+use crate::inter_broker::InterBrokerClient;
 
 /// The attempts that a node makes at a time. Each holds a few MiB, and disk space for one segment.
 const MAX_ATTEMPTS: usize = 4;

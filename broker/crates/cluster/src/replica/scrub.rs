@@ -40,8 +40,8 @@ use read::Directory;
 pub use read::ScrubError;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::inter_broker::InterBrokerClient;
-use crate::cluster::metadata::applied::AppliedMetadata;
+use crate::inter_broker::InterBrokerClient;
+use crate::metadata::applied::AppliedMetadata;
 
 /// Dependencies of the scrubber.
 pub struct ScrubberParts {

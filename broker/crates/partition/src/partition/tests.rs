@@ -22,11 +22,15 @@ use goatq_storage::health::Reserve;
 use goatq_storage::io::sim::{Fault, SimDisk};
 use goatq_storage::log_dir::{LogDir, LogDirConfig, LogRequest};
 
-use super::validate::ValidationMode;
 use super::*;
 use crate::fetch::planner::{Isolation, ReadBounds};
 use crate::replication::follower::FetchRejection;
 use crate::replication::log_end::OpenedEnd;
+use crate::validate::ValidationMode;
+use crate::{
+    AppendError, Appended, ClientAppend, CommitError, InternalAppendError, LastAppend, LeaderRecords,
+    PartitionReadError, PartitionRegistry, TopicPartitions,
+};
 
 const NOW: i64 = 1_700_000_000_000;
 const NODE: i32 = 1;

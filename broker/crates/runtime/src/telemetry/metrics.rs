@@ -30,7 +30,7 @@ use prometheus_client::collector::Collector;
 use prometheus_client::registry::Registry;
 
 use super::clients::ClientTelemetry;
-use crate::runtime::resources::Resources;
+use crate::resources::Resources;
 use coordinator::GroupMetrics;
 use lag::remote::RemoteWatermarks;
 use network::NetworkMetrics;

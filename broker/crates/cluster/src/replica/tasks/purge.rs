@@ -15,7 +15,7 @@ use goatq_storage::log_dir::LogDir;
 use tokio::time::sleep;
 
 use super::TaskParts;
-use crate::cluster::metadata::applied::AppliedMetadata;
+use crate::metadata::applied::AppliedMetadata;
 
 pub const INTERVAL: Duration = Duration::from_secs(1);
 /// How long the file system gets to free the blocks of removed logs.

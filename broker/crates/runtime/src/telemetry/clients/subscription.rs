@@ -6,7 +6,7 @@ use std::time::Duration;
 use goatq_controller::image::{ConfigKind, MetadataImage};
 
 use super::Client;
-use crate::runtime::re2::{Alphabet, Pattern};
+use crate::re2::{Alphabet, Pattern};
 
 /// Also how often a client without a subscription checks for one.
 const DEFAULT_INTERVAL_MS: u32 = 300_000;

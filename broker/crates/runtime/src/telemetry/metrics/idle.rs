@@ -9,8 +9,8 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 
 use super::encode::Metric;
-use crate::runtime::clock::Clock;
-use crate::runtime::threads::workers::Busy;
+use crate::clock::Clock;
+use crate::threads::workers::Busy;
 
 /// More frequent scrapes get the previous value.
 const MIN_WINDOW: Duration = Duration::from_secs(1);

@@ -11,7 +11,7 @@ use prometheus_client::encoding::DescriptorEncoder;
 
 use super::encode::Metric;
 use super::topics::Count;
-use crate::runtime::budget::MemoryBudget;
+use crate::budget::MemoryBudget;
 
 /// An integer gauge.
 #[derive(Debug, Default)]

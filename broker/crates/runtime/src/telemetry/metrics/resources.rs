@@ -8,8 +8,8 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 
 use super::encode::Metric;
-use crate::runtime::resources::{Resources, Shortage};
-use crate::runtime::threads::turns::LongestTurn;
+use crate::resources::{Resources, Shortage};
+use crate::threads::turns::LongestTurn;
 
 /// The clients and the principals that get a series, for each resource.
 const TOP_HOLDERS: usize = 3;

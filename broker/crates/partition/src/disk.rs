@@ -1,0 +1,102 @@
+//! What a partition may do while its log directory is full or stalled.
+//!
+//! A write to a hung file system blocks its thread, which holds the partition's locks. Threads that serve other
+//! partitions therefore check [`Partition::is_blocked`] before they take those locks.
+
+use std::time::Duration;
+
+use goatq_config::safeguards::INTERNAL_TOPICS;
+use goatq_controller::planted::Planted;
+use goatq_storage::error::AppendError as LogAppendError;
+use goatq_storage::health::DirHealth;
+
+use crate::replication::leader::Leader;
+use crate::{AppendError, Partition};
+
+/// How often a thread that waits for a partition's locks checks whether the directory has stalled.
+const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Returns whether only coordinators write to the topic.
+pub fn is_internal(topic: &str) -> bool {
+    INTERNAL_TOPICS.contains(&topic)
+}
+
+/// Returns whether a directory takes a topic's records. If not, its replicas of that topic give up their leaderships
+/// and places in the ISR. Internal topics may use most of the reserve.
+pub fn can_store(health: &DirHealth, topic: &str) -> bool {
+    !health.stall().is_unusable() && !health.is_exhausted() && (health.has_space() || is_internal(topic))
+}
+
+/// The ISR in this node's metadata.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct IsrSummary {
+    pub(crate) has_local: bool,
+    pub(crate) in_sync: usize,
+    pub(crate) replicas: usize,
+}
+
+impl IsrSummary {
+    /// Whether commits wait for the local replica, or most replicas are out, as after a stall of shared storage.
+    fn needs_local(self, min_insync: usize) -> bool {
+        self.has_local || self.in_sync < min_insync.max(self.replicas.div_ceil(2))
+    }
+}
+
+#[doc(hidden)]
+impl Partition {
+    /// See [`can_store`]. For a while after a stall, a replica takes records only if the partition needs it.
+    pub fn can_store(&self) -> bool {
+        let log = self.log();
+        let is_needed = || {
+            let summary = *self.isr_summary.lock();
+            summary.needs_local(self.config().min_insync_replicas)
+        };
+        can_store(log.health(), self.topic()) && (!log.health().stall().is_suspended() || is_needed())
+    }
+
+    /// Returns the followers that have told this leader that they cannot store records, or `None` if the leader's lock
+    /// is taken.
+    #[doc(hidden)]
+    pub fn declining_followers(&self) -> Option<Vec<i32>> {
+        Some(self.leader.try_lock()?.iter().flat_map(Leader::declining).collect())
+    }
+
+    /// Returns whether the retry storm is planted.
+    pub fn refetches_without_pause(&self) -> bool {
+        self.context.planted.is_some_and(Planted::refetches_without_pause)
+    }
+
+    /// Returns whether the disk of the log hangs.
+    pub fn is_stalled(&self) -> bool {
+        self.log.read().health().stall().is_stalled()
+    }
+
+    /// Returns whether the disk hangs, and a thread that may be waiting for it holds one of the partition's locks.
+    pub fn is_blocked(&self) -> bool {
+        self.is_stalled() && self.is_locked_for(Duration::ZERO)
+    }
+
+    /// Returns whether another thread holds one of the partition's locks for all of `timeout`.
+    pub fn is_locked_for(&self, timeout: Duration) -> bool {
+        let has_follower = self.follower.try_lock_for(timeout).is_some();
+        let has_both = has_follower && self.leader.try_lock_for(timeout).is_some();
+        !has_both || self.log().is_locked_for(timeout)
+    }
+
+    /// Waits until the partition's locks are free. Returns false if its disk stalls first. Blocks.
+    pub fn wait_unlocked(&self) -> bool {
+        let log = self.log();
+        let _work = log.health().stall().begin_work();
+        while !self.is_blocked() {
+            if !self.is_locked_for(STALL_CHECK_INTERVAL) {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Refuses an append to a disk that hangs, because it could block the calling thread.
+    pub(crate) fn check_not_stalled(&self) -> Result<(), AppendError> {
+        if self.is_stalled() { Err(LogAppendError::Behind.into()) } else { Ok(()) }
+    }
+}

@@ -1,0 +1,142 @@
+//! A partition of a mirrored topic: its leader appends another cluster's batches, and nothing else.
+
+use std::sync::atomic::Ordering;
+
+use goatq_controller::decide::mirrors::reversal::Rewind;
+use goatq_controller::image::ProducerIdRanges;
+use goatq_protocol::record::{Batch, BatchHeader};
+use goatq_storage::error::{AppendError as LogAppendError, LogError};
+use goatq_storage::log::{AppendOptions, Origin, ProducerInfo};
+use goatq_storage::transaction::{ProducerEpoch, TxnEnd};
+
+use crate::fetch::planner::{Isolation, ReadBounds};
+use crate::replication::leader::Leader;
+use crate::{AppendError, InternalAppendError, Partition, PartitionReadError};
+
+#[doc(hidden)]
+impl Partition {
+    /// Returns whether the topic is mirrored and not promoted.
+    pub fn is_mirrored(&self) -> bool {
+        self.mirrored.load(Ordering::Acquire)
+    }
+
+    /// Set before the first assignment, and cleared after the assignment that promotes the topic.
+    pub fn set_mirrored(&self, mirrored: bool) {
+        self.mirrored.store(mirrored, Ordering::Release);
+    }
+
+    /// Sets aside the records that a reversed mirror's source lacks, committed or not. Call before [`Self::assign`].
+    /// Blocks.
+    #[doc(hidden)]
+    pub fn rewind(&self, Rewind { leader_epoch, offset }: Rewind) {
+        if self.leader_epoch() >= leader_epoch {
+            return;
+        }
+        let mut follower = self.follower.lock();
+        self.is_leader.store(false, Ordering::Release);
+        (*follower, *self.leader.lock()) = (None, None);
+        let log = self.log();
+        if log.log_end_offset() <= offset || log.latest_epoch().is_none_or(|latest| latest >= leader_epoch) {
+            return;
+        }
+        let set_aside = || -> Result<_, LogError> {
+            let file = log.save_diverged(offset)?;
+            self.high_watermark.restart(self.high_watermark().min(offset));
+            log.give_up_committed(offset)?;
+            log.truncate_to(offset).map(|()| file)
+        };
+        match set_aside() {
+            Ok(file) => {
+                tracing::warn!(partition = ?self, offset, ?file, "set aside the records that the mirror's source lacks")
+            }
+            Err(error) => {
+                tracing::error!(partition = ?self, offset, %error, "partition halted on this node: cannot set aside its diverged records; make room and restart the node");
+                return self.on_poisoned();
+            }
+        }
+        self.high_watermark.restart(self.high_watermark().min(log.log_end_offset()));
+        self.last_stable.restart(log.last_stable_offset(self.high_watermark()));
+    }
+
+    fn mirrors_in(&self, leader: Option<&Leader>, leader_epoch: i32) -> bool {
+        self.is_mirrored() && leader.is_some_and(|leader| leader.epoch() == leader_epoch)
+    }
+
+    /// Appends batches at their own offsets, if this node leads in `leader_epoch` and the log ends at `expected_end`.
+    pub fn append_mirrored(
+        &self,
+        batches: Vec<Batch>,
+        leader_epoch: i32,
+        expected_end: i64,
+        now_ms: i64,
+    ) -> Result<(), AppendError> {
+        let leader = self.leader.lock();
+        if !self.mirrors_in(leader.as_ref(), leader_epoch) || self.is_handing_over(leader_epoch) {
+            return Err(AppendError::NotLeader);
+        }
+        let log = self.log();
+        if log.log_end_offset() != expected_end {
+            return Err(LogAppendError::UnexpectedOffset { got: expected_end, end: log.log_end_offset() }.into());
+        }
+        // A failure may come after some of the batches.
+        let appended = log.append(batches, AppendOptions { leader_epoch, origin: Origin::Replication, now_ms });
+        self.log_end.advance(log.log_end_offset());
+        drop(leader);
+        self.on_durable();
+        Ok(appended.map(drop)?)
+    }
+
+    /// Advances the log start offset to the source's, as far as the high watermark allows.
+    pub fn follow_log_start(&self, leader_epoch: i32, source_start: i64) -> Result<(), LogError> {
+        let leader = self.leader.lock();
+        let start = source_start.min(self.high_watermark());
+        if self.is_tiered() {
+            self.tier.source_start.store(start, Ordering::Relaxed);
+        } else if self.mirrors_in(leader.as_ref(), leader_epoch) && start > self.log_start_offset() {
+            self.log().advance_start_offset(start, start)?;
+            drop(leader);
+            self.nudge_readers();
+        }
+        Ok(())
+    }
+
+    /// Reads the header of the batch that ends at `end`, unless it has been deleted.
+    pub async fn batch_before(&self, end: i64) -> Result<Option<BatchHeader>, PartitionReadError> {
+        if end <= self.local_start_offset() {
+            return Ok(None);
+        }
+        let bounds = ReadBounds { max_bytes: 1, min_one_batch: true };
+        let Some(slice) = self.read(end - 1, Some(bounds), Isolation::LogEnd)?.slice else { return Ok(None) };
+        Ok(BatchHeader::parse(&slice.load().await?.concat()).ok())
+    }
+
+    /// Returns the source's producers that have an open transaction.
+    pub fn mirrored_transactions(&self, ids: ProducerIdRanges) -> Vec<ProducerInfo> {
+        let mut producers = self.log().open_transactions();
+        producers.retain(|producer| ids.is_mirrored(producer.producer_id));
+        producers
+    }
+
+    /// Aborts the transactions that the source left open in a promoted partition. No coordinator here knows them.
+    pub fn abort_mirrored_transactions(&self, ids: ProducerIdRanges, now_ms: i64) -> Result<(), InternalAppendError> {
+        self.abort_transactions(self.mirrored_transactions(ids), now_ms)
+    }
+
+    /// Aborts open transactions that no coordinator will end.
+    #[doc(hidden)]
+    pub fn abort_transactions(&self, transactions: Vec<ProducerInfo>, now_ms: i64) -> Result<(), InternalAppendError> {
+        for open in transactions {
+            let producer = ProducerEpoch { id: open.producer_id, epoch: open.producer_epoch };
+            let coordinator_epoch = open.coordinator_epoch.max(0);
+            self.end_transaction(
+                &TxnEnd { producer, committed: false, coordinator_epoch, has_later_epoch: false },
+                now_ms,
+            )?;
+            tracing::info!(
+                partition = ?self, producer_id = producer.id, first_offset = open.current_txn_start_offset,
+                "aborted a transaction that was open when its mirror was promoted"
+            );
+        }
+        Ok(())
+    }
+}
