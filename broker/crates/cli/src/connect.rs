@@ -161,12 +161,14 @@ impl ClientArgs {
         block_on(async { command(&self.connect_to_target().await?).await })
     }
 
-    async fn connect_to_target(&self) -> anyhow::Result<Admin> {
-        let complete = self.with_environment()?;
-        let properties = complete.resolved_properties()?;
-        let target = Target::of(self, properties.get(SERVERS))?;
-        self.target.get_or_init(|| target).warn_if_surprising();
-        complete.connect_with(properties).await
+    fn connect_to_target(&self) -> LocalBoxFuture<'_, anyhow::Result<Admin>> {
+        Box::pin(async move {
+            let complete = self.with_environment()?;
+            let properties = complete.resolved_properties()?;
+            let target = Target::of(self, properties.get(SERVERS))?;
+            self.target.get_or_init(|| target).warn_if_surprising();
+            complete.connect_with(properties).await
+        })
     }
 
     fn has_servers_property(&self) -> bool {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
+use futures_util::future::BoxFuture;
 use goatq_protocol::client::{ClientCodec, ResponseError, response_length};
 use goatq_protocol::frame::PREFIX_LEN;
 use goatq_protocol::wire::{EncodeError, Request};
@@ -56,13 +57,20 @@ impl Client {
     }
 
     /// Runs the SASL exchange, if `security` has one. Later calls repeat it before the session expires (KIP-368).
-    pub(super) async fn authenticate(&mut self, security: &Arc<ClientSecurity>, host: &str) -> io::Result<()> {
-        let started = Instant::now();
-        let lifetime = Box::pin(security.authenticate(self, host)).await?;
-        let renew_at = lifetime.and_then(|lifetime| started.checked_add(lifetime.mul_f64(RENEWAL_POINT)));
-        self.stream.sasl_session = renew_at
-            .map(|renew_at| Box::new(SaslSession { security: Arc::clone(security), host: host.to_owned(), renew_at }));
-        Ok(())
+    pub(super) fn authenticate<'a>(
+        &'a mut self,
+        security: &'a Arc<ClientSecurity>,
+        host: &'a str,
+    ) -> BoxFuture<'a, io::Result<()>> {
+        Box::pin(async move {
+            let started = Instant::now();
+            let lifetime = security.authenticate(self, host).await?;
+            let renew_at = lifetime.and_then(|lifetime| started.checked_add(lifetime.mul_f64(RENEWAL_POINT)));
+            self.stream.sasl_session = renew_at.map(|renew_at| {
+                Box::new(SaslSession { security: Arc::clone(security), host: host.to_owned(), renew_at })
+            });
+            Ok(())
+        })
     }
 
     async fn exchange<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response, ClientError> {
