@@ -155,6 +155,10 @@ def upgrade_and_raise(cluster: Cluster, load: Load) -> None:
     print("upgrading again", flush=True)
     for index in range(3):
         cluster.replace(index, cluster.new, load)
+    level, newest = (gauge(cluster.nodes[0], f"goatq_format_level{suffix}") for suffix in ("", "_supported"))
+    if level == newest:
+        cluster.raise_level(True, "nothing to do")
+        return
     print("raising the format level", flush=True)
     observer = cluster.observer
     observer.start(cluster.old)
@@ -165,7 +169,6 @@ def upgrade_and_raise(cluster: Cluster, load: Load) -> None:
     observer.start(cluster.new)
     observer.wait_ready()
     load.wait_for_progress()
-    level, newest = gauge(observer, "goatq_format_level"), gauge(observer, "goatq_format_level_supported")
     cluster.raise_level(True, f"from {level} to {newest}")
     everyone = [*cluster.nodes, observer]
     until("all nodes have the level", lambda: all(gauge(node, "goatq_format_level") == newest for node in everyone))
