@@ -158,7 +158,9 @@ DISTANT = [
     Row(
         "steady-rf3",
         "RF 3, 2 ms between nodes, 100 partitions, 10,000 records/s",
-        partial(storage.headline, clients=storage.perf_clients, partitions=100, rate=10_000, batch_bytes="512k"),
+        partial(
+            storage.headline, clients=storage.perf_clients, partitions=100, length_s=30, rate=10_000, batch_bytes="512k"
+        ),
         END_TO_END,
     )
 ]
@@ -171,12 +173,12 @@ def full_speed(name: str, note: str, partitions: int, measures: tuple[str, ...] 
 
 
 FULL_SPEED = [
-    Row("burst", "A burst of 1 GB in 64 KiB batches", BULK, (*THROUGHPUT, "RSS MiB"), 15, 1),
+    Row("burst", "A burst of 1 GB in 64 KiB batches", BULK, (*THROUGHPUT, "RSS MiB"), 45, 1),
     *(full_speed("write", "full speed", partitions) for partitions in (12, 100, 1000)),
 ]
 LAGGING = ("MB/s read", "MB/s written")
 READING = [
-    Row("fetch", "Fetch of recent records", Loads.fetch, THROUGHPUT, 3),
+    Row("fetch", "One consumer rereads 100 MB", Loads.fetch, THROUGHPUT, 3),
     *(
         Row(f"cold-{count}", f"Cold read of {count:,} partitions", partial(storage.cold_read, partitions=count), READS)
         for count in (10, 1000)
@@ -213,7 +215,7 @@ MODES = [
         )
         for partitions, kib in [(100, 16), (12, 64)]
     ),
-    Row("lagging", "Three consumers 512 MiB behind a producer", storage.lagging, LAGGING, 1),
+    Row("lagging", "Three consumers 512 MiB behind a producer", storage.lagging, LAGGING, 60),
 ]
 COMMIT = [
     Row(
@@ -288,7 +290,6 @@ THREE_NODES = [
             f"1 record/s, consumer on {name}",
             partial(Loads.trickle, node=node),
             ("p50 ms",),
-            rounds_factor=0,
             concurrent=True,
         )
         for node, name in enumerate(["the leader", "a follower"])
@@ -396,17 +397,20 @@ TABLES = [
     Table("sqs", "The SQS API", sqs_api.servers, SQS_MESSAGES),
     Table("sqs", "SQS long polls", lambda binaries: goatqs({"goatQ": binaries["goatQ"]}), LONG_POLLS),
 ]
-# What the name `storage` selects.
-STORAGE = {"headline", "writes", "reads", "limited", "journal-1000", "recovery", "container"}
+# Names that select several groups and sections. `manual` has the rows that performance.md shows.
+SELECTIONS = {
+    "storage": {"headline", "writes", "reads", "limited", "journal-1000", "recovery", "container"},
+    "manual": {
+        *("openmessaging", "steady-rf3", "bandwidth", "replay", "lagging", "burst", "write-1000", "fetch", "cold-10"),
+        *("latency", "librdkafka", "transactions", "tls", "follower", "fail-over", "recovery", "ceilings"),
+    },
+}
 # The rows of the README's table by section, and their measures.
 README = {
     "bandwidth": ("MB/s", "disk bytes per byte"),
     "replay": ("p50 ms", "MB/s read"),
-    "cpu-12": THROUGHPUT,
-    "cpu-100": THROUGHPUT,
     "lagging": LAGGING,
     "openmessaging": ("p99.9 ms", "CPU s/GB", "RSS MiB"),
-    "steady-1000": ("p99.9 ms", "CPU s/GB"),
     "steady-rf3": ("p99.9 ms", "CPU s/GB"),
     "write-1000": (*THROUGHPUT, "disk bytes per byte"),
     "burst": ("MB/s",),

@@ -17,7 +17,7 @@ import markdown
 import plots
 import results
 from bench import Bench, log
-from catalogue import STORAGE, TABLES, Row
+from catalogue import SELECTIONS, TABLES, Row
 from loads import Loads
 from processes import ROOT, install
 from servers import Disk, Goatq, Kafka
@@ -49,7 +49,7 @@ def setting(text: str) -> str:
 
 def parse_arguments() -> argparse.Namespace:
     names = dict.fromkeys(name for table in TABLES for row in table.rows for name in (table.group, row.section))
-    names["storage"] = None
+    names |= dict.fromkeys(SELECTIONS)
     parser = argparse.ArgumentParser(prog="perf/report/run", description=__doc__)
     add = parser.add_argument
     sections_help = f"what to measure (default: all but plain-share): {', '.join(names)}"
@@ -61,7 +61,7 @@ def parse_arguments() -> argparse.Namespace:
     add("--dir", type=absolute, default=ROOT / "target", help="a directory on the disk to measure (default: target)")
     add("--rounds", type=int, default=3, help="runs per row and server (default: 3)")
     add("--scale", type=float, default=1, help="multiplies the length of each run; 0.01 to 3 (default: 1)")
-    add("--seconds", type=positive, help="the length of headline and full-speed runs (default: 60 and 10)")
+    add("--seconds", type=positive, help="the length of headline and full-speed runs (default: 10 to 60)")
     add("--minutes", type=positive, default=math.inf, help="start no row after this time")
     add("--set", type=setting, action="append", default=[], metavar="KEY=VALUE", help="a broker config for --goatq")
     add("--memory", type=positive, metavar="MIB", help="run goatQ in a cgroup with this much memory per node")
@@ -77,8 +77,8 @@ def parse_arguments() -> argparse.Namespace:
     if args.rounds < 1:
         parser.error("--rounds must be at least 1")
     args.sections = set(args.sections or names.keys() - {"plain-share"})
-    if "storage" in args.sections:
-        args.sections |= STORAGE
+    for name in args.sections & SELECTIONS.keys():
+        args.sections |= SELECTIONS[name]
     if (args.before or "plain-share" in args.sections) and args.out == MANUAL:
         parser.error("--before and plain-share compare builds, which the manual does not; choose a folder with --out")
     return args

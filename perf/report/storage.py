@@ -172,9 +172,16 @@ def sum_offsets(broker: Broker, topic: str, partitions: int, spec: Callable[[], 
     return sum(offset.result().offset for offset in offsets.values())
 
 
-def headline(loads: Loads, broker: Broker, clients: Callable[..., Sample], partitions: int, **options: Any) -> Sample:
+def headline(
+    loads: Loads,
+    broker: Broker,
+    clients: Callable[..., Sample],
+    partitions: int,
+    length_s: float = HEADLINE_SECONDS,
+    **options: Any,
+) -> Sample:
     """Runs producers and consumers on a topic whose segments roll and expire within the run."""
-    seconds = loads.duration(HEADLINE_SECONDS)
+    seconds = loads.duration(length_s)
     timers = {"segment.ms": seconds * 2 / 3, "segment.jitter.ms": seconds / 2, "retention.ms": RETENTION_SECONDS}
     with loads.topic(broker, partitions, *(f"{key}={1e3 * value:.0f}" for key, value in timers.items())) as topic:
         sample = clients(loads, broker, topic, seconds, **options)
