@@ -186,7 +186,7 @@ def headline(
     with loads.topic(broker, partitions, *(f"{key}={1e3 * value:.0f}" for key, value in timers.items())) as topic:
         sample = clients(loads, broker, topic, seconds, **options)
         deleted = sum_offsets(broker, topic, partitions, OffsetSpec.earliest)
-        if not deleted and seconds >= HEADLINE_SECONDS:
+        if not deleted and seconds >= length_s:
             raise RuntimeError("retention deleted nothing")
         return sample | {"MB deleted": deleted * RECORD_BYTES / 1e6}
 
