@@ -272,7 +272,8 @@ fn exercise(bytes: &Bytes) {
         let records = batch.records(limits).filter(Result::is_ok).count();
         if let Ok(stats) = validated {
             assert_eq!(records, batch.header().record_count as usize);
-            assert!(stats.max_timestamp >= stats.min_timestamp);
+            assert_eq!(stats.max_timestamp >= stats.min_timestamp, records > 0);
+            assert!(records > 0 || produced.is_err());
         }
         drop((verified, produced, batch.header().next_offset(), batch.header().last_sequence()));
         let mut batch = batch;
@@ -280,6 +281,16 @@ fn exercise(bytes: &Bytes) {
         batch.set_log_append_time(5);
         batch.verify_crc().unwrap();
     }
+}
+
+#[test]
+fn a_batch_without_records_is_well_formed_but_cannot_be_produced() {
+    let mut header = *with_body(&batch_of(Compression::None, &[b"v"]), 0, Vec::new()).header();
+    header.last_offset_delta = -1;
+    let bytes = Bytes::copy_from_slice(&header.to_bytes());
+    Batch::parse(bytes.clone()).unwrap().validate_records(Validation::default()).unwrap();
+    assert_eq!(header.check_produced(), Err(BatchError::InvalidHeader(HeaderFault::RecordCount)));
+    exercise(&bytes);
 }
 
 #[test]
