@@ -34,7 +34,7 @@ pub(super) fn run(s: &Sequence) -> Result<()> {
             _ => metadata(s, client, &[a.id, b.id, s.uuid()], step > 50)?,
         }
     }
-    Ok(())
+    page_through_all_topics(s)
 }
 
 /// Topic `c` does not exist until a request with `may_create` names it.
@@ -74,14 +74,22 @@ fn describe_partitions(s: &Sequence, client: Client) -> Result<()> {
     if has_empty_name {
         topics = vec![TopicRequest::default()];
     }
-    // The topics of other sequences would fill the super user's pages.
-    let sees_all = topics.is_empty() && client == ADMIN;
-    let response_partition_limit = if sees_all { 2000 } else { s.pick(&[-1, 0, 1, 2, 3, 4, i32::MAX]) };
+    // The topics of other sequences would fill a small page. Any user can see some: `security/acls` grants to `User:*`.
+    let response_partition_limit = if topics.is_empty() { 2000 } else { s.pick(&[-1, 0, 1, 2, 3, 4, i32::MAX]) };
     let request = DescribeTopicPartitionsRequest { topics, response_partition_limit, cursor };
     s.request(client, s.version::<DescribeTopicPartitionsRequest>(), &request)
         .case("empty name", has_empty_name)
         .case("cursor past the end", past_end.is_some())
         .check()
+}
+
+/// Each page starts in topic `a` and ends before `b`, so it holds no topic of another sequence.
+fn page_through_all_topics(s: &Sequence) -> Result<()> {
+    for (partition_index, response_partition_limit) in [(0, 0), (0, 2), (1, 1), (1, 2), (2, -1)] {
+        let cursor = Some(Cursor { topic_name: s.name("a"), partition_index });
+        s.check(ADMIN, &DescribeTopicPartitionsRequest { topics: Vec::new(), response_partition_limit, cursor })?;
+    }
+    Ok(())
 }
 
 fn find_coordinator(s: &Sequence, client: Client) -> Result<()> {
