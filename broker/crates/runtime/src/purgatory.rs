@@ -112,11 +112,30 @@ impl Signal {
 }
 
 impl Waiter {
-    fn wake(&self) {
+    fn report(&self) {
         if let Some(tag) = self.tag {
             self.signal.0.tags.lock().push(tag);
         }
+    }
+
+    fn wake(&self) {
         self.signal.0.notify.notify_one();
+    }
+}
+
+impl Waiters {
+    fn take_up_to(&mut self, offset: i64) -> BTreeMap<(i64, u64), Waiter> {
+        match offset.checked_add(1) {
+            // The common case: no waiter's target has been reached.
+            Some(_) if self.watchers.first_key_value().is_none_or(|((target, _), _)| *target > offset) => {
+                BTreeMap::new()
+            }
+            Some(after) => {
+                let later = self.watchers.split_off(&(after, 0));
+                std::mem::replace(&mut self.watchers, later)
+            }
+            None => std::mem::take(&mut self.watchers),
+        }
     }
 }
 
@@ -138,43 +157,36 @@ impl OffsetGate {
 
     /// Publishes `offset` if it is higher than the current one, and wakes the waiters whose target it reaches.
     pub fn advance(&self, offset: i64) {
-        if self.reached.fetch_max(offset, Ordering::AcqRel) < offset {
-            self.wake_up_to(offset);
+        if self.reached() < offset {
+            self.wake_up_to(offset, || _ = self.reached.fetch_max(offset, Ordering::AcqRel));
         }
     }
 
     /// Resets the gate to `offset`, which may be lower. The caller must prevent a stale offset from being published
     /// concurrently. Wakes all waiters so that they recheck their condition.
     pub fn restart(&self, offset: i64) {
-        self.reached.store(offset, Ordering::Release);
-        self.wake_up_to(i64::MAX);
+        self.wake_up_to(i64::MAX, || self.reached.store(offset, Ordering::Release));
     }
 
     /// Closes the gate and wakes all waiters, because the partition was removed or its disk failed.
     pub fn close(&self) {
-        self.closed.store(true, Ordering::Release);
-        self.wake_up_to(i64::MAX);
+        self.wake_up_to(i64::MAX, || self.closed.store(true, Ordering::Release));
     }
 
     /// Wakes and deregisters all waiters without changing the offset, so that they notice some other change to the
     /// partition.
     pub fn nudge(&self) {
-        self.wake_up_to(i64::MAX);
+        self.wake_up_to(i64::MAX, || {});
     }
 
-    fn wake_up_to(&self, offset: i64) {
-        let woken = {
-            let mut waiters = self.waiters.lock();
-            match offset.checked_add(1) {
-                // The common case: no waiter's target has been reached.
-                Some(_) if waiters.watchers.first_key_value().is_none_or(|((target, _), _)| *target > offset) => return,
-                Some(after) => {
-                    let later = waiters.watchers.split_off(&(after, 0));
-                    std::mem::replace(&mut waiters.watchers, later)
-                }
-                None => std::mem::take(&mut waiters.watchers),
-            }
-        };
+    /// Reports the tags before `publish` makes the change visible. Otherwise a producer could be acknowledged while a
+    /// fetch session still skips its partition. A waiter that takes its tag early blocks on the lock to watch again.
+    fn wake_up_to(&self, offset: i64, publish: impl FnOnce()) {
+        let mut waiters = self.waiters.lock();
+        let woken = waiters.take_up_to(offset);
+        woken.values().for_each(Waiter::report);
+        publish();
+        drop(waiters);
         woken.values().for_each(Waiter::wake);
     }
 

@@ -129,6 +129,25 @@ fn watch_reports_fired_tags_and_keeps_other_watchers() {
     assert!(gates.iter().all(|gate| gate.waiters.lock().watchers.is_empty()));
 }
 
+/// A producer is acknowledged as soon as the high watermark is visible. The next fetch must not skip that partition.
+#[test]
+fn a_visible_offset_is_already_reported_to_its_watchers() {
+    let (gate, purgatory) = (OffsetGate::new(0), Purgatory::new(1_000));
+    let mut watch = Watch::default();
+    for offset in 1..=200 {
+        for tag in 0..1_000 {
+            assert_eq!(watch.register(tag, &gate, offset, &purgatory), Watched::Placed);
+        }
+        std::thread::scope(|scope| {
+            scope.spawn(|| gate.advance(offset));
+            while gate.reached() < offset {
+                std::thread::yield_now();
+            }
+            assert_eq!(watch.take_woken().len(), 1_000);
+        });
+    }
+}
+
 proptest! {
     /// Against the obvious model: a waiter is woken exactly when the maximum published so far reaches its target.
     #[test]
