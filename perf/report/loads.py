@@ -205,6 +205,9 @@ class Loads:
         return {"s": report["elapsed_s"]}
 
     def queue(self, server: Server, connections: int = 4, **options: object) -> Sample:
+        if "rate" not in options:
+            # Only messages that arrive within the window count, so it must span several round trips of a slow server.
+            options = {"duration": 2 * max(1, self.scale), **options}
         return self.measure(
             server, "queue", kind=server.queue_kind, topic=TOPIC_PREFIX, connections=connections, **options
         )
