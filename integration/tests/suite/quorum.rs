@@ -77,6 +77,23 @@ fn three_nodes_form_a_cluster() {
     produce_and_consume(&cluster.nodes[0]);
 }
 
+/// Otherwise librdkafka fails its admin requests.
+#[test]
+fn the_first_metadata_of_a_starting_cluster_lists_the_broker_and_a_controller() {
+    let cluster = Cluster::start(3).unwrap();
+    let check = |id, node| {
+        let response = metadata(node).unwrap();
+        let listed: Vec<_> = response.brokers.iter().map(|broker| broker.node_id).collect();
+        assert!(listed.contains(&id) && listed.contains(&response.controller_id), "node {id}: {response:?}");
+        assert_eq!(create_topic(node, &format!("early-{id}"), 1, 1).unwrap(), (0, None));
+    };
+    std::thread::scope(|scope| {
+        for (id, node) in (1..).zip(&cluster.nodes) {
+            scope.spawn(move || check(id, node));
+        }
+    });
+}
+
 /// Checks that clients bootstrapped from one broker can produce to and consume from all of them.
 fn produce_and_consume(node: &Node) {
     let producer: BaseProducer = client::config(node).set("enable.idempotence", "true").create().unwrap();

@@ -16,6 +16,7 @@ use goatq_protocol::message::metadata::{
     MetadataResponseTopic,
 };
 use goatq_protocol::{ErrorCode, Uuid};
+use goatq_runtime::telemetry::health::Phase;
 use tokio::time::Instant;
 
 use super::RequestContext;
@@ -29,6 +30,9 @@ use super::common::topic_error::auto_create_code;
 const AUTO_CREATE_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) async fn handle(cx: &RequestContext, request: MetadataRequest) -> MetadataResponse {
+    if matches!(cx.node.health.phase(), Phase::Starting(_)) {
+        await_unfencing(cx).await;
+    }
     let requested = match request.topics {
         // Version 0 has no null, so an empty list means all topics.
         Some(topics) if topics.is_empty() && cx.api_version == 0 => None,
@@ -60,6 +64,16 @@ pub(crate) async fn handle(cx: &RequestContext, request: MetadataRequest) -> Met
         topic.topic_authorized_operations = authorized::on_topic(cx, include_operations, name);
     }
     response
+}
+
+/// A starting broker serves other brokers while it is fenced. Clients must wait, as they do in Kafka: librdkafka fails
+/// its admin requests if a response names no controller, or omits the broker that has the request. The wait is bounded,
+/// so that tools can still inspect a broker that stays fenced.
+async fn await_unfencing(cx: &RequestContext) {
+    let mut images = cx.node.applied.watch();
+    let unfenced = images.wait_for(|image| image.brokers.get(cx.node.id).is_none_or(|broker| !broker.fenced));
+    let limit = cx.node.config.current().quorum.session_timeout;
+    cx.node.fetch.stopping.run_until_cancelled(tokio::time::timeout(limit, unfenced)).await;
 }
 
 /// Returns whether the entry needs lookup by id, which requires version 12. Earlier versions have topic ids only in
@@ -95,9 +109,8 @@ fn brokers(cx: &RequestContext, image: &MetadataImage) -> Vec<MetadataResponseBr
     reachable.collect()
 }
 
-/// Returns the brokers to advertise: those that are unfenced or that the client needs. If there are none, as when
-/// the whole cluster is starting, returns all of them. librdkafka drops brokers missing from the response, so an empty
-/// list would stall it permanently.
+/// Returns the brokers to advertise: those that are unfenced or that the client needs. If there are none, returns
+/// all of them. librdkafka drops brokers missing from the response, so an empty list would stall it permanently.
 fn advertised_brokers<'a>(all: &[&'a BrokerImage], is_needed: impl Fn(i32) -> bool) -> Vec<&'a BrokerImage> {
     let serving: Vec<_> = all.iter().copied().filter(|broker| !broker.fenced || is_needed(broker.id)).collect();
     if serving.is_empty() { all.to_vec() } else { serving }

@@ -174,11 +174,15 @@ pub async fn register(registration: &Registration) -> Result<(), RegisterFailure
 /// Returns [`RegisterFailure`] if retrying cannot help.
 pub async fn wait_unfenced(registration: &Registration) -> Result<(), RegisterFailure> {
     let mut backoff = BACKOFF;
-    let is_applied =
-        || registration.controller.image().brokers.get(registration.command.id).is_some_and(|it| !it.fenced);
+    let is_applied = || registration.applied.image().brokers.get(registration.command.id).is_some_and(|it| !it.fenced);
     loop {
         match registration.heartbeat().await {
-            Ok(Ok(response)) if !response.fenced && is_applied() => return Ok(()),
+            Ok(Ok(response)) if !response.fenced => {
+                registration.wait_applied().await;
+                if is_applied() {
+                    return Ok(());
+                }
+            }
             Ok(Err(unknown)) => registration.renew(unknown).await?,
             _ => {}
         }
