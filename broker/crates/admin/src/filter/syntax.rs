@@ -31,6 +31,10 @@ static COMPARISON: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(&format!(r"{operand}\s*([=!<>]=|[<>])\s*{operand}")).expect("the pattern is valid")
 });
 
+/// The first segment of a path in the outline, if it is a name: `.key` or `['key']`.
+static FIRST_NAME: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(r#"^(?:\.(\w+)|\[\s*['"](_*)['"]\s*\])"#).expect("the pattern is valid"));
+
 pub(super) struct Expression {
     query: JsonPath,
     patterns: Arc<[Pattern]>,
@@ -188,15 +192,17 @@ impl Survey<'_> {
 
     /// Notes which field a path from the record reads. Its `@` is between `before` and `rest`.
     fn field(&mut self, before: &str, rest: &str) -> Result<(), String> {
-        let path = rest.strip_prefix('.').unwrap_or_default();
-        let (name, after) = path.split_at(path.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(path.len()));
-        if name.is_empty() {
+        let Some(found) = FIRST_NAME.captures(rest) else {
             self.fields.extend(FIELDS);
             return Ok(());
-        }
+        };
+        let (start, after) = (self.outline.len() - rest.len(), &rest[found[0].len()..]);
+        let place = found.get(1).or(found.get(2)).map_or(0..0, |name| start + name.start()..start + name.end());
+        let name = &self.text[place.clone()];
         let field = FIELDS.into_iter().find(|field| *field == name).ok_or_else(|| {
+            let segment = &self.text[start..start + found[0].len()];
             format!(
-                "a record has no {name}, only {}; for a field of the value, write @.value.{name}",
+                "a record has no {name}, only {}; for a field of the value, write @.value{segment}",
                 FIELDS.join(", ")
             )
         })?;
@@ -211,8 +217,7 @@ impl Survey<'_> {
                 }
                 _ => return Err(format!("the {field} is a number; compare it with a number without quotes")),
             };
-            let end = self.outline.len() - after.len();
-            self.texts.push(end - name.len()..end);
+            self.texts.push(place);
             self.fields.insert(text_field(part));
             return Ok(());
         }

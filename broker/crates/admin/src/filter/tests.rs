@@ -79,6 +79,8 @@ fn a_whole_key_or_value_is_text_beside_a_string() {
     let order = record(r#"{"id":1}"#, ORDER);
     for expression in [
         r#"@.key == '{"id":1}' && @.key.id == 1"#,
+        r#"@['key'] == '{"id":1}' && @['key']['id'] == 1 && '{"id":1}' == $[ "key" ]"#,
+        "search(@['value'], 'A-1') && @['headers']['source'] == 'web' && @['partition'] == 2",
         r#"'{"id":1}' == $.key && 'A-1' == @.value.items[0].sku"#,
         "search(@.value, 'A-1') && !match(@.value, 'A-1') && length(@.value) == 5",
     ] {
@@ -90,6 +92,8 @@ fn a_whole_key_or_value_is_text_beside_a_string() {
 #[test]
 fn a_bad_expression_gets_its_cause_and_an_example() {
     for (expression, cause) in [
+        ("@['größe-kg'] == 3", "for a field of the value, write @.value['größe-kg']"),
+        ("@['offset'] == '7'", "the offset is a number"),
         ("@.key = 'a'", "cannot read `= 'a'`; compare with =="),
         ("@.key == 'a' AND @.offset > 1", "join conditions with &&"),
         ("@.key == a", "put text in straight quotes"),
