@@ -17,6 +17,7 @@ use goatq_controller::raft::network::{HistoryClaims, Loss, LossListener};
 use goatq_controller::raft::wire::RequestKind;
 use goatq_controller::service::{QuorumNode, UNKNOWN_NODE};
 use goatq_net::transport::{ReadSide, Stream, WriteSide};
+use goatq_protocol::Uuid;
 use goatq_protocol::wire::Versioned;
 use goatq_runtime::backoff::ExponentialBackoff;
 use parking_lot::Mutex;
@@ -192,7 +193,8 @@ impl Lane {
             };
             let node = first.node.clone();
             let reason = match self.establish(&node, &mut handshake_timeout).await {
-                Ok(stream) => {
+                Ok((stream, directory_id)) => {
+                    let node = QuorumNode { directory_id, ..node };
                     let (leftover, reason) = self.exchange(stream, node, first, &mut backoff).await;
                     held = leftover;
                     match reason {
@@ -219,8 +221,9 @@ impl Lane {
         }
     }
 
-    /// Connects and performs the handshakes. Adjusts their `timeout` for the next connection.
-    async fn establish(&self, node: &QuorumNode, timeout: &mut Duration) -> Result<Stream, String> {
+    /// Connects and performs the handshakes. Adjusts their `timeout` for the next connection. Also returns the node's
+    /// directory id.
+    async fn establish(&self, node: &QuorumNode, timeout: &mut Duration) -> Result<(Stream, Uuid), String> {
         let mut last_error = "the node has no known endpoint".to_owned();
         for endpoint in self.shared.dialer.select(&node.endpoints) {
             let at_endpoint = |error: io::Error| format!("{}:{}: {error}", endpoint.host, endpoint.port);
@@ -239,19 +242,19 @@ impl Lane {
             let started = Instant::now();
             let handshakes = async {
                 let mut stream = self.shared.dialer.authenticate_quorum(stream, endpoint).await.map_err(at_endpoint)?;
-                self.handshake(&mut stream, node).await.map(|()| stream)
+                self.handshake(&mut stream, node).await.map(|directory_id| (stream, directory_id))
             };
             let result = tokio::time::timeout(*timeout, handshakes).await;
             *timeout = next_handshake_timeout(started.elapsed());
             match result.unwrap_or_else(|_| Err(at_endpoint(io::Error::other("the handshake timed out")))) {
-                Ok(stream) => return Ok(stream),
+                Ok(established) => return Ok(established),
                 Err(reason) => last_error = reason,
             }
         }
         Err(last_error)
     }
 
-    async fn handshake(&self, stream: &mut Stream, node: &QuorumNode) -> Result<(), String> {
+    async fn handshake(&self, stream: &mut Stream, node: &QuorumNode) -> Result<Uuid, String> {
         let own = &self.shared.own;
         let expected_id = (self.target < UNKNOWN_NODE).then(|| i32::try_from(self.target).unwrap_or(-1));
         let hello = HelloRequest {
@@ -285,7 +288,8 @@ impl Lane {
             node_id: response.node_id,
             directory_id: response.directory_id,
         };
-        identity::check(own, &other, expected_id, node.directory_id).map_err(|error| error.to_string())
+        identity::check(own, &other, expected_id, node.directory_id).map_err(|error| error.to_string())?;
+        Ok(other.directory_id)
     }
 
     /// Sends and receives until an error occurs, the node's address changes, the SASL session ends, or all senders are
@@ -305,7 +309,9 @@ impl Lane {
         let mut next = Some(first);
         let reason = loop {
             if let Some(outgoing) = next.take() {
-                if outgoing.node != node {
+                // A new quorum learns its voters' directory ids while calls are in flight.
+                let is_same_disk = [Uuid::ZERO, node.directory_id].contains(&outgoing.node.directory_id);
+                if outgoing.node.endpoints != node.endpoints || !is_same_disk {
                     pipeline.fail("the node's address changed");
                     return (Some(outgoing), None);
                 }
