@@ -77,19 +77,24 @@ fn three_nodes_form_a_cluster() {
     produce_and_consume(&cluster.nodes[0]);
 }
 
-/// Otherwise librdkafka fails its admin requests.
+/// librdkafka's admin requests time out if its first responses name no controller. The quorum also learns its directory
+/// ids at this time, which must fail no request.
 #[test]
-fn the_first_metadata_of_a_starting_cluster_lists_the_broker_and_a_controller() {
+fn clients_create_topics_while_a_cluster_starts() {
     let cluster = Cluster::start(3).unwrap();
-    let check = |id, node| {
+    let client = |number, node| {
         let response = metadata(node).unwrap();
-        let listed: Vec<_> = response.brokers.iter().map(|broker| broker.node_id).collect();
-        assert!(listed.contains(&id) && listed.contains(&response.controller_id), "node {id}: {response:?}");
-        assert_eq!(create_topic(node, &format!("early-{id}"), 1, 1).unwrap(), (0, None));
+        assert!(response.brokers.iter().any(|broker| broker.node_id == response.controller_id), "{response:?}");
+        let epoch = wait_until("a leader", || quorum(node).map(Some)).unwrap().leader_epoch;
+        for attempt in 0..10 {
+            let result = create_topic(node, &format!("early-{number}-{attempt}"), 1, 1).unwrap();
+            // Only an election, as on a busy machine, may leave the outcome unknown.
+            assert!(result == (0, None) || await_directory_ids(node).leader_epoch > epoch, "{result:?}");
+        }
     };
     std::thread::scope(|scope| {
-        for (id, node) in (1..).zip(&cluster.nodes) {
-            scope.spawn(move || check(id, node));
+        for (number, node) in (0..9).zip(cluster.nodes.iter().cycle()) {
+            scope.spawn(move || client(number, node));
         }
     });
 }

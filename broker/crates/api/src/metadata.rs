@@ -5,6 +5,7 @@
 //! auto-creates a topic it returns LEADER_NOT_AVAILABLE and the client retries; goatQ delays the response until the
 //! topic is ready.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytestring::ByteString;
@@ -17,7 +18,7 @@ use goatq_protocol::message::metadata::{
 };
 use goatq_protocol::{ErrorCode, Uuid};
 use goatq_runtime::telemetry::health::Phase;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::RequestContext;
 use super::common::authorized;
@@ -28,10 +29,13 @@ use super::common::topic_error::auto_create_code;
 
 /// Total time a request waits for topic auto-creation. Later requests on the connection are blocked meanwhile.
 const AUTO_CREATE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Other brokers may advertise a starting broker before it knows that it is unfenced. If it is still fenced after this
+/// time, it sends the client to the others.
+const OWN_UNFENCING_TIMEOUT: Duration = Duration::from_millis(500);
 
 pub(crate) async fn handle(cx: &RequestContext, request: MetadataRequest) -> MetadataResponse {
     if matches!(cx.node.health.phase(), Phase::Starting(_)) {
-        await_unfencing(cx).await;
+        cx.node.fetch.stopping.run_until_cancelled(await_unfencing(cx)).await;
     }
     let requested = match request.topics {
         // Version 0 has no null, so an empty list means all topics.
@@ -66,14 +70,14 @@ pub(crate) async fn handle(cx: &RequestContext, request: MetadataRequest) -> Met
     response
 }
 
-/// A starting broker serves other brokers while it is fenced. Clients must wait, as they do in Kafka: librdkafka fails
-/// its admin requests if a response names no controller, or omits the broker that has the request. The wait is bounded,
-/// so that tools can still inspect a broker that stays fenced.
+/// A starting broker serves other brokers while it is fenced, whereas Kafka accepts no connection. librdkafka fails its
+/// admin requests if a response names no controller, or omits the broker that has the request.
 async fn await_unfencing(cx: &RequestContext) {
     let mut images = cx.node.applied.watch();
-    let unfenced = images.wait_for(|image| image.brokers.get(cx.node.id).is_none_or(|broker| !broker.fenced));
-    let limit = cx.node.config.current().quorum.session_timeout;
-    cx.node.fetch.stopping.run_until_cancelled(tokio::time::timeout(limit, unfenced)).await;
+    let limit = cx.node.config.current().network.controller_timeout;
+    timeout(limit, images.wait_for(|image| image.brokers.unfenced().next().is_some())).await.ok();
+    let is_listed = |image: &Arc<MetadataImage>| image.brokers.get(cx.node.id).is_none_or(|broker| !broker.fenced);
+    timeout(OWN_UNFENCING_TIMEOUT, images.wait_for(is_listed)).await.ok();
 }
 
 /// Returns whether the entry needs lookup by id, which requires version 12. Earlier versions have topic ids only in
