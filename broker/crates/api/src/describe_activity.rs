@@ -4,6 +4,7 @@
 use goatq_controller::image::AclOperation;
 use goatq_protocol::ErrorCode;
 use goatq_rpc::describe_activity::{DescribeActivityResponse, NodeHealth};
+use goatq_runtime::telemetry::health::Problem;
 use goatq_runtime::telemetry::metrics::activity::Activity;
 use serde::Serialize;
 
@@ -19,7 +20,11 @@ struct Body<'a> {
 
 fn encode(cx: &RequestContext) -> Result<Vec<u8>, ErrorCode> {
     let node = &cx.node;
-    let (metadata_offset, checks) = (node.image().applied_index, node.health.problems_by_check());
+    let metadata_offset = node.image().applied_index;
+    let mut checks = node.health.problems_by_check();
+    // The stored problems follow a timer, and would still report a quorum as missing just after it has formed.
+    checks.insert("quorum".to_owned(), node.controller.problems().into_iter().map(Problem::degraded).collect());
+    checks.retain(|_, problems| !problems.is_empty());
     let health = NodeHealth { node_id: node.id, metadata_offset, checks };
     serde_json::to_vec(&Body { activity: &node.metrics.activity.lock(), health })
         .map_err(|_| ErrorCode::UnknownServerError)
