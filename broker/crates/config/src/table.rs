@@ -56,7 +56,8 @@ const OWN_RUNTIME: &str = "Coordinators run on the network threads and rely on t
  buffers.";
 const OWN_SOCKETS: &str =
     "Inter-broker connections use the OS socket defaults and time out after replica.socket.timeout.ms.";
-const OWN_START: &str = "All listeners are bound at startup, and early requests wait until the node is ready.";
+const OWN_START: &str =
+    "All listeners are bound at startup, and early requests wait until the node has opened its logs.";
 const OWN_TIMEOUTS: &str = "Each transaction is aborted as soon as it times out, without a periodic scan.";
 const OWN_THREADS: &str = "There is no such thread pool: the network thread that reads a request also processes it (see \
  num.network.threads), bounded by queued.max.request.bytes and max.in.flight.requests.per.connection.";
