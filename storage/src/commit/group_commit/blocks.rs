@@ -3,10 +3,10 @@
 use std::{io, sync::Arc};
 
 use bytes::Bytes;
-use futures_util::{TryFutureExt, TryStreamExt, stream};
+use futures_util::{FutureExt, StreamExt, TryFutureExt, TryStreamExt, stream};
 
 use super::WriteScope;
-use crate::io::scheduler::{IoClass, IoScheduler};
+use crate::io::scheduler::{IoClass, IoScheduler, Permit};
 use crate::io::{BufferPool, DirectFile, DirectMode};
 
 /// Maximum size of one write. Larger writes do not increase disk throughput.
@@ -47,6 +47,12 @@ pub struct BlockWrite {
 }
 
 impl BlockWrite {
+    /// Returns the index of the smallest of [`BUFFER_BYTES`] that holds this piece.
+    fn buffer_index(&self) -> usize {
+        let len: usize = self.chunks.iter().map(Bytes::len).sum();
+        BUFFER_BYTES.partition_point(|bytes| *bytes < len)
+    }
+
     /// Splits the write into pieces of at most `max_bytes`.
     fn pieces(self, max_bytes: usize) -> Vec<BlockWrite> {
         let (mut pieces, mut chunks, mut len) = (Vec::new(), Vec::new(), 0);
@@ -98,25 +104,21 @@ impl Buffers {
         if count == 0 {
             progress(1.0);
         }
-        let write = |piece| {
-            self.write_piece(piece, mode, scheduler, writer.class).map_ok(move |()| progress(1.0 / count as f64))
-        };
+        // Only one piece waits in the scheduler's queue, so logs take turns there.
+        let admitted = stream::iter(pieces).then(|piece| {
+            let permit = scheduler.acquire(writer.class, BUFFER_BYTES[piece.buffer_index()] as u64);
+            permit.map(|permit| io::Result::Ok((piece, permit)))
+        });
+        let write =
+            |(piece, permit)| self.write_piece(piece, mode, permit).map_ok(move |()| progress(1.0 / count as f64));
         // Writes that grow one file wait for each other, so write-back rather writes several files at a time.
         let concurrency = if writer == Writer::COMMIT { count } else { 1 };
-        stream::iter(pieces.into_iter().map(Ok::<_, io::Error>)).try_for_each_concurrent(concurrency, write).await?;
+        admitted.try_for_each_concurrent(concurrency, write).await?;
         Ok(mode)
     }
 
-    async fn write_piece(
-        &self,
-        piece: BlockWrite,
-        mode: DirectMode,
-        scheduler: &Arc<IoScheduler>,
-        class: IoClass,
-    ) -> io::Result<()> {
-        let len: usize = piece.chunks.iter().map(Bytes::len).sum();
-        let size = BUFFER_BYTES.partition_point(|bytes| *bytes < len);
-        let permit = scheduler.acquire(class, BUFFER_BYTES[size] as u64).await;
+    async fn write_piece(&self, piece: BlockWrite, mode: DirectMode, permit: Permit) -> io::Result<()> {
+        let size = piece.buffer_index();
         let mut buffer = self.0[size].take();
         if !piece.chunks.iter().all(|chunk| buffer.push(chunk)) {
             return Err(io::ErrorKind::InvalidInput.into());

@@ -1,4 +1,4 @@
-//! Adapts the bytes of bulk I/O that a disk may have in flight to the latency that commits see. Does no I/O.
+//! Adapts the bytes that a disk may have in flight to the latency that commits see. Does no I/O.
 
 use std::time::Duration;
 
@@ -6,6 +6,8 @@ use std::time::Duration;
 pub(super) const MIN_BYTES: u64 = 1 << 20;
 /// Bulk I/O may add this much to a commit, or half of the disk's own latency if that is more.
 const COMMIT_DELAY: Duration = Duration::from_millis(4);
+/// Large commits may add this much to a small one, such as an offset commit or a write of the quorum.
+const QUEUE_DELAY: Duration = Duration::from_millis(250);
 /// Bulk I/O may queue for this much longer on a disk without commits.
 const IDLE_DELAY: Duration = Duration::from_millis(50);
 /// A disk counts as one without commits after this long.
@@ -18,12 +20,32 @@ pub(super) struct Load {
     pub(super) bulk_bytes: u64,
 }
 
+/// The bytes of commits in flight. More than the disk completes soon would only delay the journal's frames.
+#[derive(Debug, Default)]
+pub(super) struct CommitLimit {
+    /// The limit, less [`MIN_BYTES`].
+    extra_bytes: u64,
+}
+
+impl CommitLimit {
+    pub(super) fn bytes(&self) -> u64 {
+        MIN_BYTES + self.extra_bytes
+    }
+
+    /// Follows what the disk completes in time. The limit grows only to twice a load that the disk has shown to take.
+    pub(super) fn on_commit(&mut self, load: Load, latency: Duration, base_latency: Duration) {
+        let factor = (base_latency + QUEUE_DELAY).div_duration_f64(latency).min(2.0);
+        let fitting = ((load.commit_bytes as f64 * factor) as u64).saturating_sub(MIN_BYTES);
+        self.extra_bytes = if factor < 1.0 { self.extra_bytes.min(fitting) } else { self.extra_bytes.max(fitting) };
+    }
+}
+
 #[derive(Debug, Default)]
 pub(super) struct BulkLimit {
     /// The limit, less [`MIN_BYTES`].
     extra_bytes: u64,
     /// What a small commit takes without bulk I/O.
-    base_latency: Duration,
+    pub(super) base_latency: Duration,
     last_commit: Option<Duration>,
     was_late: bool,
 }

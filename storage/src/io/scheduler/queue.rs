@@ -1,6 +1,7 @@
 //! Decides which operation starts next on a disk. Does no I/O.
 //!
 //! 1. Commits never wait for bulk I/O. Each of the two has at most `max_bytes` in flight, apart from rule 3.
+//!    Commits also stay within their [`CommitLimit`].
 //! 2. Bulk I/O stays within its [`BulkLimit`], or half of the commits' bytes if that is more. Commits that fill the disk
 //!    thus leave it a third.
 //! 3. A class with nothing in flight may always start an operation. So none starves, and none waits for a stuck other.
@@ -9,7 +10,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use super::limit::{BulkLimit, Load, MIN_BYTES};
+use super::limit::{BulkLimit, CommitLimit, Load, MIN_BYTES};
 
 /// Fills a disk with 8 GB/s and 2 ms.
 pub(super) const MAX_BYTES: u64 = 16 << 20;
@@ -79,6 +80,7 @@ pub(super) struct Queue<T> {
     waiting: [VecDeque<(u64, T)>; IoClass::BULK.len() + 1],
     in_flight: [u64; IoClass::BULK.len() + 1],
     limit: BulkLimit,
+    commit_limit: CommitLimit,
     max_bytes: u64,
 }
 
@@ -88,6 +90,7 @@ impl<T> Default for Queue<T> {
             waiting: Default::default(),
             in_flight: Default::default(),
             limit: BulkLimit::default(),
+            commit_limit: CommitLimit::default(),
             max_bytes: MAX_BYTES,
         }
     }
@@ -124,7 +127,8 @@ impl<T> Queue<T> {
         };
         let waiting = IoClass::BULK.into_iter().filter(|class| !self.waiting[*class as usize].is_empty());
         let neediest = waiting.min_by_key(|class| self.in_flight[*class as usize] / class.weight());
-        let commit = Some(IoClass::Commit).filter(|class| fits(*class, load.commit_bytes, self.max_bytes));
+        let commit_limit = self.commit_limit.bytes().min(self.max_bytes);
+        let commit = Some(IoClass::Commit).filter(|class| fits(*class, load.commit_bytes, commit_limit));
         let Some(class) = commit.or(neediest.filter(|class| fits(*class, load.bulk_bytes, self.bulk_limit()))) else {
             debug_assert!(
                 self.waiting.iter().zip(self.in_flight).all(|(waiting, bytes)| waiting.is_empty() || bytes > 0),
@@ -147,9 +151,12 @@ impl<T> Queue<T> {
         self.in_flight[class as usize] -= cost;
         let Some(now) = completed_at else { return };
         let is_binding = self.waiting_bulk() > 0 && self.limit.bytes() < self.max_bytes;
-        match class {
-            IoClass::Commit => self.limit.on_commit(load, now.saturating_sub(at), is_binding, now),
-            _ => self.limit.on_bulk(load, now.saturating_sub(at), is_binding, now),
+        let latency = now.saturating_sub(at);
+        if class == IoClass::Commit {
+            self.limit.on_commit(load, latency, is_binding, now);
+            self.commit_limit.on_commit(load, latency, self.limit.base_latency);
+        } else {
+            self.limit.on_bulk(load, latency, is_binding, now);
         }
     }
 }

@@ -107,6 +107,15 @@ fn commits_come_first_and_no_class_starves() {
 }
 
 #[test]
+fn commits_fill_a_slow_disk_without_a_long_queue_at_it() {
+    let slow = Model { bandwidth: 10e6, ..VOLUME };
+    for before in [NVME, slow] {
+        let outcome = run([before, slow], &flood(IoClass::Commit));
+        assert!(outcome.shares[IoClass::Commit as usize] > 0.95 && outcome.median_commit_ms < 400.0, "{outcome:?}");
+    }
+}
+
+#[test]
 fn followers_outweigh_consumers() {
     let Outcome { shares, .. } = run([NVME; 2], &[flood(IoClass::Consumer), flood(IoClass::Follower)].concat());
     let ratio = shares[IoClass::Follower as usize] / shares[IoClass::Consumer as usize];
