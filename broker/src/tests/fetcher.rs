@@ -396,15 +396,20 @@ struct CountingConnection {
 }
 
 impl LeaderConnection for CountingConnection {
-    fn fetch(
-        &mut self,
+    fn fetch<'a>(
+        &'a mut self,
         request: FetchRequest,
         syncing: Vec<SyncingPartition>,
-    ) -> BoxFuture<'_, Result<FetchResponse, PeerError>> {
+        interrupt: BoxFuture<'a, ()>,
+    ) -> BoxFuture<'a, Result<Option<FetchResponse>, PeerError>> {
         if request.topics.iter().flat_map(|topic| &topic.partitions).any(|requested| requested.partition == 1) {
             self.requested.send_modify(|requested| *requested += 1);
         }
-        self.connection.fetch(request, syncing)
+        self.connection.fetch(request, syncing, interrupt)
+    }
+
+    fn extend_timeout(&mut self, factor: u32) {
+        self.connection.extend_timeout(factor);
     }
 }
 

@@ -58,12 +58,17 @@ pub trait Peers: Send + Sync + 'static {
 /// A connection to one leader.
 pub trait LeaderConnection: Send {
     /// Sends a fetch and waits for the response. The connection is unusable after an error or if the future is dropped.
-    /// With `syncing` partitions, it is a [fetch ahead](fetch_ahead).
-    fn fetch(
-        &mut self,
+    /// With `syncing` partitions, it is a [fetch ahead](fetch_ahead). Returns `None` if `interrupt` completes before the
+    /// response begins, which also ends the connection.
+    fn fetch<'a>(
+        &'a mut self,
         request: FetchRequest,
         syncing: Vec<SyncingPartition>,
-    ) -> BoxFuture<'_, Result<FetchResponse, PeerError>>;
+        interrupt: BoxFuture<'a, ()>,
+    ) -> BoxFuture<'a, Result<Option<FetchResponse>, PeerError>>;
+
+    /// Multiplies the time for which the leader may send nothing, up to `replica.socket.timeout.ms`.
+    fn extend_timeout(&mut self, factor: u32);
 }
 
 /// Settings for inter-broker connections.
@@ -73,7 +78,7 @@ pub struct PeerConfig {
     pub listener: String,
     /// Timeout for connecting and for each socket read.
     pub timeout: Duration,
-    /// Timeout for a whole request: `replica.socket.timeout.ms`.
+    /// Timeout for a whole request: `replica.socket.timeout.ms`. The response to a fetch may take longer.
     pub request_timeout: Duration,
     /// Maximum response size.
     pub max_response_bytes: usize,
@@ -156,25 +161,31 @@ pub(crate) struct TcpConnection {
 }
 
 impl LeaderConnection for TcpConnection {
-    fn fetch(
-        &mut self,
+    fn fetch<'a>(
+        &'a mut self,
         request: FetchRequest,
         syncing: Vec<SyncingPartition>,
-    ) -> BoxFuture<'_, Result<FetchResponse, PeerError>> {
+        interrupt: BoxFuture<'a, ()>,
+    ) -> BoxFuture<'a, Result<Option<FetchResponse>, PeerError>> {
         async move {
-            if syncing.is_empty() {
-                return self.send(&request, FETCH_VERSION).await;
-            }
             let call = async {
-                let request = FetchAheadRequest { fetch: request.to_bytes(FETCH_VERSION)?, syncing };
-                let chunks = self.client.codec.encode(&request, fetch_ahead::VERSION)?;
-                let frame = self.client.call_encoded(chunks).await?;
-                Ok(self.client.codec.decode(frame, FETCH_VERSION)?)
+                let chunks = if syncing.is_empty() {
+                    self.client.codec.encode(&request, FETCH_VERSION)?
+                } else {
+                    let request = FetchAheadRequest { fetch: request.to_bytes(FETCH_VERSION)?, syncing };
+                    self.client.codec.encode(&request, fetch_ahead::VERSION)?
+                };
+                let frame = self.client.long_poll(chunks, self.request_timeout, interrupt).await?;
+                Ok(frame.map(|frame| self.client.codec.decode(frame, FETCH_VERSION)).transpose()?)
             };
-            let response = timeout(self.request_timeout, call).await;
-            self.finish(response)
+            let response = call.await;
+            self.finish(Ok(response))
         }
         .boxed()
+    }
+
+    fn extend_timeout(&mut self, factor: u32) {
+        self.client.read_timeout = self.client.read_timeout.saturating_mul(factor).min(self.request_timeout);
     }
 }
 

@@ -87,6 +87,28 @@ impl Client {
         self.read_frame().await
     }
 
+    /// Like [`Client::call_encoded`], for a request that the broker may hold. Returns `None` if `interrupt` completes
+    /// before the response begins, and the connection is then unusable. A response has no deadline while bytes arrive.
+    pub async fn long_poll(
+        &mut self,
+        request: Vec<Bytes>,
+        send_timeout: Duration,
+        interrupt: BoxFuture<'_, ()>,
+    ) -> Result<Option<Bytes>, ClientError> {
+        let send = async {
+            self.renew_session().await?;
+            self.write_frame(request).await
+        };
+        timeout(send_timeout, send).await.map_err(|_| ClientError::Timeout)??;
+        let mut buffer = BytesMut::with_capacity(INITIAL_BUFFER_BYTES);
+        tokio::select! {
+            biased;
+            begun = self.fill(&mut buffer, 1) => begun?,
+            () = interrupt => return Ok(None),
+        }
+        self.finish_frame(buffer).await.map(Some)
+    }
+
     async fn write_frame(&mut self, chunks: Vec<Bytes>) -> io::Result<()> {
         let (_, mut writer) = self.stream.split();
         for mut chunk in chunks {
@@ -101,7 +123,10 @@ impl Client {
     }
 
     async fn read_frame(&mut self) -> Result<Bytes, ClientError> {
-        let mut buffer = BytesMut::with_capacity(INITIAL_BUFFER_BYTES);
+        self.finish_frame(BytesMut::with_capacity(INITIAL_BUFFER_BYTES)).await
+    }
+
+    async fn finish_frame(&mut self, mut buffer: BytesMut) -> Result<Bytes, ClientError> {
         self.fill(&mut buffer, PREFIX_LEN).await?;
         let length = response_length(buffer.get_i32().to_be_bytes(), self.max_response_bytes)?;
         self.fill(&mut buffer, length).await?;

@@ -1,13 +1,13 @@
 //! Replica fetchers, which keep this node's follower replicas caught up with their leaders.
 //!
-//! Each leader broker has up to `num.replica.fetchers` fetchers, which are spread over the network threads. A fetcher has
+//! Each leader broker has [several fetchers](assignment), which are spread over the network threads. A fetcher has
 //! one connection, one session and one request in flight. It sends the next request when the whole response is appended
 //! *and durable*, because fetch offsets acknowledge those records (invariant 1). While the leader has a backlog, it
 //! [fetches ahead](goatq_rpc::fetch_ahead) by one response instead. Memory use per fetcher is thus two responses, each of
 //! `replica.fetch.response.max.bytes` plus one batch.
 //!
 //! A request delayed at the leader does not include partitions assigned after it was sent. Producers are waiting on
-//! those partitions, so the fetcher reconnects instead of waiting for the response.
+//! those partitions, so the fetcher reconnects instead of waiting. It never gives up a response that has begun.
 //!
 //! A partition whose directory cannot store records is fetched with a limit of 0 bytes, which takes it out of the ISR.
 //!
@@ -25,6 +25,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::join_all;
 use goatq_config::LiveConfig;
 use goatq_controller::format::Gate;
@@ -171,15 +172,21 @@ impl LeaderFetcher {
 
     pub async fn run(mut self) {
         let mut backoff = ExponentialBackoff::new(INITIAL_BACKOFF, self.parts.config.max_backoff.max(INITIAL_BACKOFF));
+        // A leader whose disk or link is full may need longer for every response.
+        let mut timeout_factor = 1;
         loop {
             match self.parts.peers.connect(self.leader).await {
                 Ok(mut connection) => {
+                    connection.extend_timeout(timeout_factor);
                     // Keep the session id so that the leader closes the old session.
                     self.session.reset();
                     let keep_until = Instant::now() + MIN_CONNECTION_AGE;
                     let error = loop {
                         match self.round(connection.as_mut(), keep_until).await {
-                            Ok(Round::Completed) => backoff.reset(),
+                            Ok(Round::Completed) => {
+                                backoff.reset();
+                                timeout_factor = 1;
+                            }
                             Ok(Round::Rejected) => sleep(backoff.next_delay()).await,
                             Ok(Round::Abandoned) => break None,
                             Err(error) => break Some(error),
@@ -187,6 +194,9 @@ impl LeaderFetcher {
                     };
                     match error {
                         Some(error) => {
+                            if matches!(error, PeerError::Timeout) {
+                                timeout_factor = timeout_factor.saturating_mul(2);
+                            }
                             log_limited!(self.log_limiter, info, leader = self.leader, %error, "replica fetcher lost its connection to the leader; reconnecting");
                         }
                         None => continue,
@@ -233,7 +243,11 @@ impl LeaderFetcher {
         let max_wait = resumes.map_or(self.parts.config.max_wait, |at| self.parts.config.max_wait.min(at - now));
         let (awaited, wait_limit) = self.awaited_high_watermarks(visited, &fetch_positions);
         // A fetch ahead must not wait at the leader, because the acknowledgement has to follow it.
-        let max_wait = if syncing.is_empty() { self.cap_wait(max_wait.min(wait_limit)) } else { Duration::ZERO };
+        let max_wait = if syncing.is_empty() {
+            self.cap_wait(max_wait.min(wait_limit).min(self.flow.wait_limit()))
+        } else {
+            Duration::ZERO
+        };
         awaited.keys().for_each(|key| self.session.resend(*key));
         self.update_declining(&followed, &fetch_positions);
         let mut revisit = active.unfinished(&fetch_positions);
@@ -244,9 +258,9 @@ impl LeaderFetcher {
             false => self.session.update(visited.keys().copied(), fetch_positions),
         };
         let request = self.request(delta, &awaited, max_wait);
-        let response = tokio::select! {
-            response = connection.fetch(request, syncing) => response?,
-            () = self.new_partitions(keep_until) => return Ok(Round::Abandoned),
+        let Some(response) = connection.fetch(request, syncing, self.new_partitions(keep_until).boxed()).await? else {
+            self.flow.on_abandoned();
+            return Ok(Round::Abandoned);
         };
         match ErrorCode::from_code(response.error_code) {
             Some(ErrorCode::None) => {
@@ -340,8 +354,11 @@ impl LeaderFetcher {
         }
     }
 
-    /// Completes when a fetchable partition, at its current leader epoch, is missing from the in-flight request.
+    /// Completes when a fetchable partition, at its current leader epoch, is missing from a request that may wait.
     async fn new_partitions(&self, keep_until: Instant) {
+        if self.flow.expects_response() {
+            return std::future::pending().await;
+        }
         let mut partitions = self.partitions.clone();
         loop {
             changed(&mut partitions).await;
@@ -449,6 +466,11 @@ impl LeaderFetcher {
                     stalled = self.stalled.len(),
                     "follower replicas stalled: disk is very slow or full; other partitions keep replicating"
                 );
+            }
+            // Each further partition would add its responses to the staged data.
+            if let Some(partition) = self.stalled.iter().filter_map(|key| followed.get(key)).find(|it| it.lacks_room(0))
+            {
+                partition.wait_for_room(0).await;
             }
         }
     }

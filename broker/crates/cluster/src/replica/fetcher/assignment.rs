@@ -1,10 +1,11 @@
 //! Assigns followed partitions to fetchers, and fetchers to threads.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem::discriminant;
 use std::sync::Arc;
 
 use goatq_controller::image::{MetadataDelta, MetadataImage};
-use goatq_partition::Partition;
+use goatq_partition::{Partition, is_internal};
 use goatq_protocol::PartitionId;
 use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -12,8 +13,20 @@ use tokio_util::task::TaskTracker;
 
 use super::{FetcherParts, Followed, LeaderFetcher};
 
-/// A leader, and a number below `num.replica.fetchers`.
-type FetcherId = (i32, u32);
+/// What a fetcher copies. Each kind has its own connections, so that it waits behind no response of another. The
+/// numbers are below `num.replica.fetchers`.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Traffic {
+    /// In-sync replicas of internal topics, for which groups and transactions wait.
+    Coordinators,
+    /// Other in-sync replicas, for which producers wait.
+    InSync(u32),
+    /// Replicas outside the ISR.
+    CatchUp(u32),
+}
+
+/// A leader, and what is copied from it.
+type FetcherId = (i32, Traffic);
 
 /// A running fetcher, which stops when this is dropped.
 struct Running {
@@ -115,7 +128,14 @@ impl ReplicaFetchers {
         if assigned.map_or((-1, -1), |it| (it.leader, it.leader_epoch)) != (leader, leader_epoch) {
             self.unsettled.insert(key);
         }
-        let fetcher = (leader, fetcher_of(key, self.fetchers));
+        let traffic = if assigned.is_some_and(|assigned| !assigned.isr.contains(&node_id)) {
+            Traffic::CatchUp(fetcher_of(key, self.fetchers))
+        } else if local.as_ref().is_some_and(|partition| is_internal(partition.topic())) {
+            Traffic::Coordinators
+        } else {
+            Traffic::InSync(fetcher_of(key, self.fetchers))
+        };
+        let fetcher = (leader, traffic);
         let new = local.filter(|_| leader >= 0 && leader != node_id).map(|partition| Placement {
             fetcher,
             leader_epoch,
@@ -136,9 +156,10 @@ impl ReplicaFetchers {
         }
     }
 
-    /// Starts a fetcher on the thread that has the fewest.
+    /// Starts a fetcher on the thread that has the fewest of its kind.
     fn start(&mut self, id: FetcherId, followed: Followed, stop: CancellationToken) {
-        let load = |worker: &usize| self.running.values().filter(|running| running.worker == *worker).count();
+        let same_kind = || self.running.iter().filter(|(other, _)| discriminant(&other.1) == discriminant(&id.1));
+        let load = |worker: &usize| same_kind().filter(|(_, running)| running.worker == *worker).count();
         let worker = (0..self.parts.workers.count()).min_by_key(load).unwrap_or(0);
         let (partitions, assigned) = watch::channel(Arc::new(followed));
         let fetcher = LeaderFetcher::new(self.parts.clone(), id.0, assigned);

@@ -11,11 +11,13 @@ pub(super) struct Flow {
     last_records: Option<Duration>,
     is_busy: bool,
     has_backlog: bool,
+    was_abandoned: bool,
 }
 
 impl Flow {
     /// Records a response with `bytes` of records. `partition_limit` is `replica.fetch.max.bytes`.
     pub(super) fn on_response(&mut self, bytes: usize, partition_limit: usize, now: Duration) {
+        self.was_abandoned = false;
         if bytes == 0 {
             (self.is_busy, self.has_backlog) = (false, false);
             return;
@@ -23,6 +25,21 @@ impl Flow {
         self.is_busy = self.last_records.replace(now).is_some_and(|last| now.saturating_sub(last) < BUSY_INTERVAL);
         // With batches of one size, a response that the limit has cut short fills more than half of it.
         self.has_backlog |= bytes > partition_limit / 2;
+    }
+
+    pub(super) fn on_abandoned(&mut self) {
+        self.was_abandoned = true;
+    }
+
+    /// Returns whether the next request must not be abandoned for new partitions. The leader may be reading its
+    /// response, and a stream of new partitions must not keep every response from arriving.
+    pub(super) fn expects_response(&self) -> bool {
+        self.has_backlog || self.was_abandoned
+    }
+
+    /// Returns how long the next request may wait at the leader, so that new partitions soon get their turn.
+    pub(super) fn wait_limit(&self) -> Duration {
+        if self.expects_response() { BUSY_INTERVAL } else { Duration::MAX }
     }
 
     pub(super) fn is_busy(&self) -> bool {
@@ -49,6 +66,17 @@ mod tests {
     fn few_partitions_fill_a_response_if_the_memory_allows() {
         assert_eq!([0, 1, 4].map(|partitions| partition_share(100, 1000, 2, partitions)), [100, 100, 25]);
         assert_eq!([1000, 0].map(|spare| partition_share(100, spare, 50, 1)), [20, 0]);
+    }
+
+    #[test]
+    fn a_request_is_abandoned_neither_twice_in_a_row_nor_during_a_backlog() {
+        let mut flow = Flow::default();
+        flow.on_abandoned();
+        assert!(flow.expects_response());
+        for (bytes, expected) in [(10, false), (600, true), (0, false)] {
+            flow.on_response(bytes, 1000, Duration::ZERO);
+            assert_eq!(flow.expects_response(), expected);
+        }
     }
 
     #[test]
