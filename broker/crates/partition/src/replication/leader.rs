@@ -7,28 +7,27 @@
 //! otherwise never could. With `durability=page-cache` the log reports appends as durable immediately; nothing differs
 //! here.
 //!
-//! **ISR.** A replica leaves if it has not caught up within `replica.lag.time.max.ms`. It joins once it has reached
+//! **ISR.** A replica leaves if it lacks records older than `replica.lag.time.max.ms`. It joins once it has reached
 //! both the high watermark and the start of this leader's epoch, provided that it is not fenced, not shutting down, and
 //! fetched with its current broker epoch (KIP-903). Both changes are proposals, which the controller decides; see
 //! `isr.rs`.
 //!
-//! A single slow replica leaves sooner if enough others remain: a leader or follower is removed if it takes a quarter
-//! of the lag time to sync what all other ISR members have. If it is the leader, one of the others takes over. The high
-//! watermark does not wait for a joining replica that needs more than a fifteenth of the lag time to catch up;
-//! otherwise a replica removed for a slow disk would still delay commits.
+//! A single stuck replica leaves sooner if enough others remain: a leader or follower is removed if it syncs nothing for
+//! a quarter of the lag time, while all other ISR members have more. If it is the leader, one of the others takes over.
 //!
 //! The state lives for one leader epoch. A deposed leader drops it, which fails all its waiters.
 
 mod declining;
 mod isr;
+mod progress;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::follower::ReplicaLog;
-use declining::Intake;
 pub use isr::{IsrProposal, IsrResponse};
 use isr::{IsrState, Pending};
+use progress::{Follower, LeaderOffsets};
 
 /// Returns whether a fetcher at `offset`, whose last record has `last_epoch`, has diverged from the local log
 /// (KIP-320). `epoch` is the latest local epoch not above `last_epoch`, and `end_offset` is its end.
@@ -129,64 +128,6 @@ pub struct FollowerState {
     pub caught_up: Option<Duration>,
 }
 
-/// The leader's state for one follower.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-struct Follower {
-    /// The acknowledged end offset; `None` before the first fetch in this epoch.
-    end: Option<i64>,
-    /// The follower's log start offset, or -1 if unknown.
-    log_start: i64,
-    broker_epoch: i64,
-    /// The time of the last fetch and the leader's log end offset at that time. If the next fetch reaches that offset,
-    /// the follower was caught up as of then.
-    fetched: Duration,
-    fetched_log_end: i64,
-    /// When the follower was last caught up, if ever.
-    caught_up: Option<Duration>,
-    /// Whether the follower is outside the ISR but keeping up, so that the high watermark waits for it.
-    joining: bool,
-    intake: Intake,
-}
-
-impl Follower {
-    const fn unknown(caught_up: Option<Duration>) -> Self {
-        Self {
-            end: None,
-            log_start: -1,
-            broker_epoch: UNKNOWN_EPOCH,
-            fetched: Duration::ZERO,
-            fetched_log_end: i64::MAX,
-            caught_up,
-            joining: false,
-            intake: Intake::Stores,
-        }
-    }
-
-    fn on_fetch(&mut self, fetch_offset: i64, fetch: FollowerFetch, log_end: i64, now: Duration) {
-        if fetch_offset >= log_end {
-            self.caught_up = self.caught_up.max(Some(now));
-        } else if fetch_offset >= self.fetched_log_end {
-            self.caught_up = self.caught_up.max(Some(self.fetched));
-        }
-        self.end = Some(fetch.offset);
-        self.broker_epoch = fetch.broker_epoch;
-        self.log_start = fetch.log_start;
-        self.fetched = now;
-        self.fetched_log_end = log_end;
-    }
-
-    /// Returns whether the follower is at the log end or was caught up within `max_lag`.
-    fn keeps_up(&self, log_end: i64, max_lag: Duration, now: Duration) -> bool {
-        self.end == Some(log_end) || self.caught_up.is_some_and(|at| now.saturating_sub(at) <= max_lag)
-    }
-
-    /// Returns whether the follower has the registered broker epoch and may join the ISR.
-    fn is_eligible(&self, status: Option<BrokerStatus>) -> bool {
-        self.intake != Intake::Declines
-            && status.is_some_and(|status| status.may_join && status.epoch == self.broker_epoch)
-    }
-}
-
 /// The state of one leader in one epoch.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Leader {
@@ -207,16 +148,13 @@ pub struct Leader {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 struct Straggler {
     node: i32,
-    /// The offset that the other members had synced.
-    target_offset: i64,
+    /// The offset at which it has stayed.
+    end: i64,
     since: Duration,
 }
 
 /// A straggler leaves the ISR after `replica.lag.time.max.ms` divided by this.
 const STRAGGLER_LAG_DIVISOR: u32 = 4;
-/// The high watermark waits for a joining replica only if it catches up within `replica.lag.time.max.ms` divided by
-/// this.
-const JOIN_LAG_DIVISOR: u32 = 15;
 
 impl Leader {
     /// Becomes the leader of `replicas`, whose end offsets are unknown until they fetch.
@@ -274,6 +212,14 @@ impl Leader {
         in_sync.filter_map(move |(id, follower)| {
             let end = follower.end.filter(|end| *end >= offset)?;
             Some(FollowerState { node: *id, end, caught_up: follower.caught_up })
+        })
+    }
+
+    /// Returns the followers that have a backlog to copy after a restart, a fencing or a reassignment.
+    pub(crate) fn catching_up(&self) -> impl Iterator<Item = FollowerState> + '_ {
+        let behind = self.followers.iter().filter(|(id, follower)| !self.isr.contains(**id) && follower.has_backlog());
+        behind.filter_map(|(id, follower)| {
+            Some(FollowerState { node: *id, end: follower.end?, caught_up: follower.caught_up })
         })
     }
 
@@ -375,13 +321,16 @@ impl Leader {
         if fetch.broker_epoch != UNKNOWN_EPOCH && status.is_some_and(|known| known.epoch > fetch.broker_epoch) {
             return Err(FollowerRefusal::StaleBroker);
         }
-        follower.on_fetch(fetch_offset, fetch, log_end, now);
+        follower.on_fetch(fetch_offset, fetch, LeaderOffsets { log_end, high_watermark: self.high_watermark, at: now });
         let outside = !self.isr.contains(fetch.node);
         let eligible = follower.is_eligible(status);
-        follower.joining = outside && eligible && follower.keeps_up(log_end, self.max_lag / JOIN_LAG_DIVISOR, now);
+        follower.joining = outside && eligible && follower.is_about_to_join(log_end, self.max_lag, now);
         let high_watermark = self.advance();
         let caught_up = fetch.offset >= self.high_watermark && fetch.offset >= self.epoch_start;
         let joins = outside && eligible && caught_up && !self.isr.is_pending();
+        if joins && let Some(follower) = self.followers.get_mut(&fetch.node) {
+            follower.was_too_slow = false;
+        }
         let proposal = joins.then(|| {
             let mut isr = self.isr.committed().to_vec();
             isr.push(fetch.node);
@@ -399,8 +348,7 @@ impl Leader {
             return Effects { high_watermark: None, proposal: None };
         }
         for (id, follower) in &mut self.followers {
-            let waited_for =
-                follower.is_eligible(status(*id)) && follower.keeps_up(log_end, self.max_lag / JOIN_LAG_DIVISOR, now);
+            let waited_for = follower.is_eligible(status(*id)) && follower.is_about_to_join(log_end, self.max_lag, now);
             follower.joining &= waited_for;
         }
         let lags = |id: &i32| {
@@ -414,11 +362,14 @@ impl Leader {
         if let Some(straggler) = straggler.filter(others_can_lead) {
             removed.extend(remaining.extract_if(.., |id| *id == straggler));
         }
+        for (id, follower) in &mut self.followers {
+            follower.was_too_slow |= removed.contains(id);
+        }
         let proposal = (!removed.is_empty() && !self.isr.is_pending()).then(|| self.propose(&remaining, None));
         Effects { high_watermark: self.advance(), proposal }
     }
 
-    /// Returns the ISR member that has trailed all others for too long, if enough others would remain.
+    /// Returns the ISR member that has been stuck behind all others for too long, if enough others would remain.
     fn find_straggler(&mut self, in_sync: &[i32], now: Duration) -> Option<i32> {
         let mut ends: Vec<(i64, i32)> = in_sync.iter().map(|id| (self.synced(*id), *id)).collect();
         ends.sort_unstable();
@@ -427,12 +378,12 @@ impl Leader {
             return None;
         };
         let alone = end < target_offset && ends.len() > self.needed_in_sync();
-        match self.straggler.filter(|straggler| alone && straggler.node == node && straggler.target_offset > end) {
+        match self.straggler.filter(|straggler| alone && straggler.node == node && straggler.end == end) {
             Some(straggler) => {
                 (now.saturating_sub(straggler.since) >= self.max_lag / STRAGGLER_LAG_DIVISOR).then_some(node)
             }
             None => {
-                self.straggler = alone.then_some(Straggler { node, target_offset, since: now });
+                self.straggler = alone.then_some(Straggler { node, end, since: now });
                 None
             }
         }

@@ -33,6 +33,39 @@ fn sole_isr_member_commits_at_its_durable_end() {
     assert_eq!((leader.epoch(), leader.in_sync()), (7, 1));
 }
 
+/// Appends 10 records every `step` seconds, of which followers 2 and 3 have `ends(log_end)`. Returns the second and the
+/// size of the first proposed ISR.
+fn first_proposal(leader: &mut Leader, step: u64, ends: impl Fn(i64) -> [i64; 2]) -> Option<(u64, usize)> {
+    (1..200).find_map(|round| {
+        let now = Duration::from_secs(round * step);
+        let log_end = 100 + 10 * round as i64;
+        leader.on_durable(log_end);
+        let mut fetches = [2, 3].into_iter().zip(ends(log_end));
+        let joined =
+            fetches.find_map(|(id, end)| leader.on_fetch(fetch(id, end), log_end, KNOWN, now).unwrap().proposal);
+        let proposal = joined.or_else(|| leader.on_tick(log_end, |_| KNOWN, now).proposal)?;
+        Some((now.as_secs(), proposal.isr.len()))
+    })
+}
+
+#[test]
+fn followers_stay_in_sync_behind_a_pipeline_but_not_while_they_fall_back() {
+    assert_eq!(first_proposal(&mut leader(&[1, 2, 3]), 1, |end| [end - 60; 2]), None);
+    assert_eq!(first_proposal(&mut leader(&[1, 2, 3]), 1, |end| [end, end - 90]), None);
+    let mut slow = leader(&[1, 2, 3]);
+    assert_eq!(first_proposal(&mut slow, 1, |end| [end, end / 2]), Some((32, 2)));
+    drop(slow.on_replicas(Replicas { partition_epoch: 1, replicas: &[1, 2, 3], isr: &[1, 2] }, NOW));
+    assert_eq!(slow.catching_up().count(), 0, "producers would wait for a follower that was too slow");
+}
+
+#[test]
+fn a_follower_within_one_slow_response_of_the_high_watermark_joins() {
+    assert_eq!(first_proposal(&mut leader(&[1, 2]), 3, |end| [end - 60, end - 70]), Some((9, 3)));
+    let mut behind = leader(&[1, 2]);
+    assert_eq!(first_proposal(&mut behind, 1, |end| [end - 10, end - 90]), None);
+    assert_eq!(Vec::from_iter(behind.catching_up().map(|follower| follower.node)), [3]);
+}
+
 #[test]
 fn leader_with_slow_disk_leaves_the_isr() {
     let mut leader = leader(&[1, 2, 3]);
@@ -48,11 +81,12 @@ fn leader_with_slow_disk_leaves_the_isr() {
     assert_eq!(leader.on_tick(20, |_| KNOWN, at(20)).proposal, None);
     leader.on_durable(16);
     assert_eq!(leader.on_tick(20, |_| KNOWN, at(25)).proposal, None);
-    let sent = leader.on_tick(20, |_| KNOWN, at(28)).proposal.expect("7.5 seconds have passed");
+    assert_eq!(leader.on_tick(20, |_| KNOWN, at(28)).proposal, None, "it has made progress");
+    let sent = leader.on_tick(20, |_| KNOWN, at(33)).proposal.expect("7.5 seconds have passed since then");
     assert_eq!(sent.isr, [(2, 5), (3, 5)]);
     // The leader still counts toward the high watermark until the controller agrees.
     assert_eq!(leader.high_watermark(), 16);
-    assert_eq!(leader.on_tick(20, |_| KNOWN, at(29)).proposal, None);
+    assert_eq!(leader.on_tick(20, |_| KNOWN, at(34)).proposal, None);
 }
 
 #[test]

@@ -1,0 +1,100 @@
+//! What a leader knows of one follower's progress.
+//!
+//! In Kafka, a follower catches up only by reaching the log end of its previous fetch. Pipelined requests can keep the
+//! log end several responses ahead, so here any earlier log end counts too, as of the time when the leader had it.
+
+use std::time::Duration;
+
+use super::declining::Intake;
+use super::{BrokerStatus, FollowerFetch, STRAGGLER_LAG_DIVISOR, UNKNOWN_EPOCH};
+
+/// A replica that lags by less than `replica.lag.time.max.ms` divided by this is about to join the ISR.
+const JOIN_LAG_DIVISOR: u32 = 15;
+
+/// The leader's offsets at the time of a fetch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) struct LeaderOffsets {
+    pub(super) log_end: i64,
+    pub(super) high_watermark: i64,
+    pub(super) at: Duration,
+}
+
+/// The leader's state for one follower.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) struct Follower {
+    /// The acknowledged end offset; `None` before the first fetch in this epoch.
+    pub(super) end: Option<i64>,
+    /// The follower's log start offset, or -1 if unknown.
+    pub(super) log_start: i64,
+    pub(super) broker_epoch: i64,
+    last_fetch: Option<LeaderOffsets>,
+    /// An earlier fetch, kept until the follower reaches its log end.
+    goal: Option<LeaderOffsets>,
+    /// The follower has all records that the leader had at this time.
+    pub(super) caught_up: Option<Duration>,
+    /// The time of the fetch before the last, if the last one has reached what was committed then.
+    kept_pace: Option<Duration>,
+    /// Whether the follower is outside the ISR but keeping up, so that the high watermark waits for it.
+    pub(super) joining: bool,
+    /// This leader has removed the follower's process from the ISR. Producers must not wait for it again.
+    pub(super) was_too_slow: bool,
+    pub(super) intake: Intake,
+}
+
+impl Follower {
+    pub(super) const fn unknown(caught_up: Option<Duration>) -> Self {
+        Self {
+            end: None,
+            log_start: -1,
+            broker_epoch: UNKNOWN_EPOCH,
+            last_fetch: None,
+            goal: None,
+            caught_up,
+            kept_pace: None,
+            joining: false,
+            was_too_slow: false,
+            intake: Intake::Stores,
+        }
+    }
+
+    pub(super) fn on_fetch(&mut self, fetch_offset: i64, fetch: FollowerFetch, current: LeaderOffsets) {
+        let known = [Some(current), self.last_fetch, self.goal];
+        if let Some(reached) = known.into_iter().flatten().find(|offsets| fetch_offset >= offsets.log_end) {
+            self.caught_up = self.caught_up.max(Some(reached.at));
+            self.goal = None;
+        }
+        self.goal.get_or_insert(current);
+        if fetch.broker_epoch != self.broker_epoch {
+            self.was_too_slow = false;
+            self.last_fetch = None;
+        }
+        self.kept_pace = self.last_fetch.filter(|last| fetch_offset >= last.high_watermark).map(|last| last.at);
+        self.last_fetch = Some(current);
+        self.end = Some(fetch.offset);
+        self.broker_epoch = fetch.broker_epoch;
+        self.log_start = fetch.log_start;
+    }
+
+    /// Returns whether the follower is at the log end or was caught up within `max_lag`.
+    pub(super) fn keeps_up(&self, log_end: i64, max_lag: Duration, now: Duration) -> bool {
+        self.end == Some(log_end) || self.caught_up.is_some_and(|at| now.saturating_sub(at) <= max_lag)
+    }
+
+    /// Returns whether the high watermark should wait for a follower outside the ISR: it is close to the log end, or
+    /// within one response of the high watermark.
+    pub(super) fn is_about_to_join(&self, log_end: i64, max_lag: Duration, now: Duration) -> bool {
+        let keeps_pace = self.kept_pace.is_some_and(|at| now.saturating_sub(at) <= max_lag / STRAGGLER_LAG_DIVISOR);
+        self.keeps_up(log_end, max_lag / JOIN_LAG_DIVISOR, now) || (keeps_pace && !self.was_too_slow)
+    }
+
+    /// Returns whether the follower is more than one response behind, through no fault of its own.
+    pub(super) fn has_backlog(&self) -> bool {
+        self.kept_pace.is_none() && !self.was_too_slow && self.intake == Intake::Stores
+    }
+
+    /// Returns whether the follower has the registered broker epoch and may join the ISR.
+    pub(super) fn is_eligible(&self, status: Option<BrokerStatus>) -> bool {
+        self.intake != Intake::Declines
+            && status.is_some_and(|status| status.may_join && status.epoch == self.broker_epoch)
+    }
+}
