@@ -20,7 +20,7 @@ use tokio::sync::Notify;
 
 /// A frame holds a mode (`P` pipelined, `O` ordered), an action, a number and padding. Actions: `e` respond
 /// immediately, `w` respond when the number's gate opens, `n` do not respond, `c` close, `b` respond with that many
-/// KiB, `p` panic.
+/// KiB, `p` panic, `x` run alone, and open the previous gate once its own has opened.
 #[derive(Default)]
 struct StubService {
     started: Mutex<Vec<u8>>,
@@ -64,6 +64,15 @@ impl Service for StubService {
                 reply(number, 1)
             }
             .boxed(),
+            b'x' => {
+                let previous = self.gate(number - 1);
+                let relay = async move {
+                    gate.notified().await;
+                    previous.notify_one();
+                    reply(number, 1)
+                };
+                return Started::Alone(relay.boxed());
+            }
             b'n' => async { Outcome::NoReply }.boxed(),
             b'b' => async move { reply(number, usize::from(number) * 1024) }.boxed(),
             b'p' => async { panic!("injected handler panic") }.boxed(),
@@ -171,6 +180,18 @@ async fn other_requests_run_alone() {
     fixture.service.gate(2).notify_one();
     assert_eq!(receive(&mut stream).await, 2);
     assert_eq!(receive(&mut stream).await, 3);
+}
+
+#[tokio::test]
+async fn a_deferred_request_runs_before_it_is_the_oldest() {
+    let fixture = start(config());
+    let mut stream = fixture.connect().await;
+    send(&mut stream, &[("Pw", 1), ("Px", 2), ("Pe", 3)]).await;
+    until(|| fixture.service.started() == [1, 2]).await;
+    fixture.service.gate(2).notify_one();
+    for expected in [1, 2, 3] {
+        assert_eq!(receive(&mut stream).await, expected);
+    }
 }
 
 #[tokio::test]

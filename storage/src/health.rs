@@ -16,10 +16,14 @@ use tokio::sync::Notify;
 use crate::io::scheduler::{IoClass, IoScheduler, ScheduledIo};
 use crate::io::{Disk, IoFuture, OpenMode, Space};
 
+mod staged;
 mod stall;
 #[cfg(test)]
 mod tests;
 
+#[doc(hidden)]
+pub use staged::StagedBytes;
+use staged::StagedTotal;
 pub use stall::{DiskWork, Stall};
 
 /// Name of the marker file that keeps a failed directory from being opened again.
@@ -82,7 +86,7 @@ pub struct DirHealth {
     stall: Stall,
     scheduler: Arc<IoScheduler>,
     /// Appended bytes that still need space in the segments.
-    staged: Arc<AtomicU64>,
+    staged: Arc<StagedTotal>,
     appended: AtomicU64,
     check_interval: AtomicU64,
     wake: Notify,
@@ -189,14 +193,14 @@ impl DirHealth {
     }
 
     /// Returns the counter of staged bytes. Each log adds and subtracts its own.
-    pub(crate) fn staged(&self) -> &Arc<AtomicU64> {
+    pub(crate) fn staged(&self) -> &Arc<StagedTotal> {
         &self.staged
     }
 
     /// Returns the space that will be left once the staged data is written, which may be more than the reserve.
     fn unclaimed_space(&self) -> io::Result<Space> {
         let space = self.disk.space(&self.path)?;
-        Ok(Space { available: space.available.saturating_sub(self.staged.load(Ordering::Relaxed)), ..space })
+        Ok(Space { available: space.available.saturating_sub(self.staged.bytes()), ..space })
     }
 
     /// Returns whether twice the reserve stays free after adding `bytes`.

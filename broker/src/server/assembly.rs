@@ -45,7 +45,7 @@ use goatq_cluster::replica::tasks::high_watermarks::checkpoint;
 use goatq_cluster::restarts::StopTurn;
 use goatq_node::Node;
 use goatq_objects::Bucket;
-use goatq_partition::LastAppend;
+use goatq_partition::HANDOVER_TIMEOUT;
 use goatq_runtime::telemetry::health::{Health, Phase};
 use goatq_storage::log_dir::LogDir;
 use listeners::Servers;
@@ -57,11 +57,6 @@ use tokio_util::task::TaskTracker;
 
 /// How long shutdown waits for in-flight requests.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long shutdown waits for in-sync followers to catch up before moving leadership. Any longer, and one slow disk
-/// would stall producers.
-const FOLLOWER_CATCH_UP_TIMEOUT: Duration = Duration::from_millis(50);
-/// How long partitions may reject writes while waiting for new leaders.
-const LEADER_HANDOVER_TIMEOUT: Duration = Duration::from_millis(100);
 /// How long shutdown waits for another voter to take over as quorum leader.
 const QUORUM_HANDOVER_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -207,10 +202,10 @@ impl RunningNode {
             self.node.share_states.shut_down();
         }
         if let Some(registration) = self.registration.as_ref().filter(|_| config.quorum.controlled_shutdown) {
-            self.wait_for_followers().await;
+            goatq_partition::drain(&self.node.partitions.all()).await;
             let handover = controlled_shutdown(registration, config.quorum.election_timeout);
             tokio::pin!(handover);
-            if tokio::time::timeout(LEADER_HANDOVER_TIMEOUT, &mut handover).await.is_err() {
+            if tokio::time::timeout(HANDOVER_TIMEOUT, &mut handover).await.is_err() {
                 // The handover is slow, perhaps because the quorum has no leader. Accept writes again so producers are
                 // not blocked.
                 self.node.partitions.all().iter().for_each(|partition| partition.cancel_handover());
@@ -218,25 +213,6 @@ impl RunningNode {
             }
         }
         self.node.controller.resign(QUORUM_HANDOVER_TIMEOUT.max(config.quorum.election_timeout)).await;
-    }
-
-    /// Stops accepting writes and waits for in-sync followers to catch up, so that no replica has to truncate after the
-    /// leader change.
-    async fn wait_for_followers(&self) {
-        let partitions = self.node.partitions.all();
-        let handovers: Vec<_> =
-            partitions.iter().filter_map(|partition| Some((partition, partition.hand_over()?))).collect();
-        let caught_up = async {
-            for (partition, LastAppend { offset, leader_epoch }) in handovers {
-                // An error means leadership has already moved, so there is nothing to hand over.
-                let _ = partition.wait_committed(offset, leader_epoch).await;
-            }
-        };
-        if tokio::time::timeout(FOLLOWER_CATCH_UP_TIMEOUT, caught_up).await.is_err() {
-            tracing::debug!(
-                "followers did not catch up before leadership handover; some may truncate to the new leader's log"
-            );
-        }
     }
 
     async fn close_directories(&self) {

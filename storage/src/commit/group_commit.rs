@@ -185,7 +185,9 @@ impl DirtyMark {
 
     /// Returns whether to stage an append of this size that needs a sync, for a log with nothing staged yet.
     pub(crate) fn should_stage(&self, bytes: u64) -> bool {
-        self.shared.journal.as_ref().is_some_and(|journal| journal.should_stage(bytes))
+        // Through the page cache, a large append would reach the disk past the I/O scheduler.
+        let is_scheduled = self.writers_wait() && bytes >= self.min_direct_bytes();
+        is_scheduled || self.journal().is_some_and(|journal| journal.should_stage(bytes))
     }
 
     /// Records a staged append of `bytes`, which takes `memory` with its bookkeeping.
@@ -194,21 +196,20 @@ impl DirtyMark {
         self.shared.arrived_memory.fetch_add(memory, Ordering::Relaxed);
     }
 
-    /// Returns whether the directory's staged bytes have reached the soft limit.
-    pub(crate) fn at_soft_staging_limit(&self) -> bool {
-        self.health().staged().load(Ordering::Relaxed) >= self.max_staged_bytes()
+    /// Returns whether [`GroupCommit::limit_staging`] was called.
+    pub(crate) fn writers_wait(&self) -> bool {
+        self.shared.staging_memory.load(Ordering::Relaxed) != u64::MAX
     }
 
-    /// Returns whether staged bytes are so far above the limit of [`DirtyMark::at_soft_staging_limit`] that no log may
-    /// add more while its disk is busy.
-    pub(crate) fn at_hard_staging_limit(&self) -> bool {
-        let soft = self.max_staged_bytes();
-        self.health().staged().load(Ordering::Relaxed) >= (soft + soft / 4).max(MIN_STAGING_BYTES)
+    /// Returns the directory's staged bytes at which writers wait.
+    pub(crate) fn staging_limit(&self) -> u64 {
+        let journal_bytes = self.journal().map_or(0, |journal| journal.max_staged_bytes());
+        journal_bytes.max(MIN_STAGING_BYTES).min(self.shared.staging_memory.load(Ordering::Relaxed)).max(1)
     }
 
-    fn max_staged_bytes(&self) -> u64 {
-        let memory = self.shared.staging_memory.load(Ordering::Relaxed);
-        self.shared.journal.as_ref().map_or(0, |journal| journal.max_staged_bytes().min(memory))
+    /// Returns what each log may stage above the limit. All shares add up to a quarter of it.
+    pub(crate) fn staging_share(&self) -> u64 {
+        self.staging_limit() / 4 / self.shared.queue.lock().logs.len().max(1) as u64
     }
 
     /// Returns the minimum write size for which direct I/O pays off.
@@ -355,7 +356,7 @@ impl fmt::Debug for GroupCommit {
 }
 
 impl GroupCommit {
-    /// Lowers the memory for staged data. While the disk is busy, logs may use a quarter more, and at least 64 MiB.
+    /// Sets the memory for staged data. From now on, writers must keep to it with `Log::wait_for_room`.
     #[doc(hidden)]
     pub fn limit_staging(&self, bytes: u64) {
         self.shared.staging_memory.store(bytes, Ordering::Relaxed);
@@ -495,7 +496,7 @@ impl GroupCommit {
     /// Returns the bytes that are not in a segment yet.
     #[doc(hidden)]
     pub fn staged_bytes(&self) -> u64 {
-        self.shared.health.staged().load(Ordering::Relaxed)
+        self.shared.health.staged().bytes()
     }
 
     async fn run_rounds(&self, mut pacing: impl Pacing) {

@@ -2,6 +2,7 @@
 
 pub(super) mod append;
 pub(super) mod in_flight;
+mod room;
 pub(super) mod run;
 pub(super) mod staging;
 pub(super) mod sync;

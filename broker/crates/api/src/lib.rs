@@ -302,6 +302,10 @@ impl Service for Dispatcher {
         key.and_then(table::find).is_some_and(|api| api.pipelined)
     }
 
+    fn waits_for_memory(&self, frame: &[u8]) -> bool {
+        frame.starts_with(&KafkaApi::Produce.code().to_be_bytes())
+    }
+
     fn identify(&self, connection: &Arc<ConnectionInfo>, frame: &[u8]) -> Option<Peer> {
         let client_id = common::peer::client_id(frame).filter(|_| connection.login.is_done())?;
         connection.holder(client_id);

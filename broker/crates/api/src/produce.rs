@@ -7,8 +7,11 @@
 //! The handler has two stages. The first appends without waiting, in the order the connection's requests were read. (A
 //! transaction's first batch in a partition is appended only after the coordinator confirms it; see `transaction`.) The
 //! second waits until the records are durable locally (`acks=1`) or on all in-sync replicas (`acks=all`). Unlike in
-//! Kafka, `acks=1` means the records are on the leader's disk.
+//! Kafka, `acks=1` means the records are on the leader's disk. Some `acks=0` requests wait for it too, which slows
+//! their connection down to the disk's speed.
 
+mod acks;
+mod admission;
 mod offload;
 mod pipeline;
 mod schemas;
@@ -35,14 +38,14 @@ use goatq_runtime::telemetry::metrics::topics::TopicCounts;
 use goatq_storage::transaction::ProducerEpoch;
 use tokio::time::Instant;
 
+use self::acks::{AckRule, PendingAck, leave_room_for_followers, wait_for_acks};
+use self::admission::Obstacles;
 use self::pipeline::{NotAppended, Refusals, SequencedBatch, TopicKey};
-use super::common::partition_error::{MIRRORED, append_code, commit_code, is_internal, leader_hint, not_hosted_code};
+use super::common::partition_error::{MIRRORED, append_code, is_internal, leader_hint, not_hosted_code};
 use super::{RequestContext, Stage};
 
-/// Maximum time a request waits for a leadership handover to complete.
-const HANDOVER_TIMEOUT: Duration = Duration::from_millis(200);
-/// Maximum time that a request without acks waits for the kernel to take its records.
-const MAX_THROTTLE_WAIT: Duration = Duration::from_secs(30);
+/// Maximum time that a request without acks waits for the disk.
+const MAX_WAIT_WITHOUT_ACKS: Duration = Duration::from_secs(30);
 /// First version whose responses include the current leader's endpoint.
 const LEADER_HINTS_VERSION: i16 = 10;
 /// First version that identifies topics by id.
@@ -101,41 +104,6 @@ enum FirstStage {
     Deferred(Failure),
 }
 
-/// An append awaiting acknowledgement: its position in the response and its last offset.
-struct PendingAck {
-    response_index: ResponseIndex,
-    partition: Arc<Partition>,
-    last_offset: i64,
-    leader_epoch: i32,
-}
-
-impl PendingAck {
-    fn new(response_index: ResponseIndex, partition: Arc<Partition>, appended: &Appended) -> Self {
-        let Appended { last_offset, leader_epoch, .. } = *appended;
-        Self { response_index, partition, last_offset, leader_epoch }
-    }
-
-    /// Returns whether the kernel throttles the append. Its connection then reads no further request.
-    fn is_throttled(&self) -> bool {
-        !self.is_satisfied(Acks::Leader) && self.partition.log().has_throttled_appends()
-    }
-
-    /// Returns whether the append already satisfies `acks`.
-    fn is_satisfied(&self, acks: Acks) -> bool {
-        match acks {
-            Acks::AllInSync => self.partition.is_committed(self.last_offset, self.leader_epoch),
-            Acks::Leader | Acks::None => self.partition.is_durable(self.last_offset, self.leader_epoch),
-        }
-    }
-}
-
-/// A partition that rejects appends while it hands over leadership. The response is delayed until clients can find the
-/// new leader.
-struct PendingHandover {
-    partition: Arc<Partition>,
-    leader_epoch: i32,
-}
-
 /// A transaction's first batch in a partition, which the coordinator must confirm before it is appended.
 struct UnverifiedAppend {
     response_index: ResponseIndex,
@@ -191,6 +159,27 @@ impl From<AppendError> for Failure {
 }
 
 pub(crate) fn start(cx: RequestContext, request: ProduceRequest) -> Stage<impl Future<Output = Outcome>> {
+    let obstacles = Obstacles::of(&cx, &request);
+    if obstacles.is_empty() {
+        return match start_append(cx, request) {
+            Stage::Completed(outcome) => Stage::Completed(outcome),
+            Stage::Waiting(completion) => Stage::Waiting(completion.left_future()),
+            Stage::Exclusive(completion) => Stage::Exclusive(completion.left_future()),
+        };
+    }
+    let delayed = async move {
+        let reserved = obstacles.wait(&cx).await;
+        let stage = start_append(cx, request);
+        drop(reserved);
+        match stage {
+            Stage::Completed(outcome) => outcome,
+            Stage::Waiting(completion) | Stage::Exclusive(completion) => completion.await,
+        }
+    };
+    Stage::Exclusive(delayed.boxed().right_future())
+}
+
+fn start_append(cx: RequestContext, request: ProduceRequest) -> Stage<impl Future<Output = Outcome>> {
     let acks = Acks::from_wire(request.acks).ok_or(ErrorCode::InvalidRequiredAcks);
     let acks = match transaction::check(&cx, &request).and(acks) {
         Ok(acks) => acks,
@@ -206,59 +195,53 @@ pub(crate) fn start(cx: RequestContext, request: ProduceRequest) -> Stage<impl F
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let transaction = request.transactional_id;
     let time = AppendTime { now_ms: cx.node.clock.wall_ms(), unchecked_ms: cx.node.clock.unchecked_ms() };
-    let mut append = AppendStage {
-        cx: &cx,
-        acks,
-        time,
-        partitions: request.topic_data.iter().map(|topic| topic.partition_data.len()).sum(),
-        cost: 0,
-        unused_bytes: usize::try_from(cx.size).unwrap_or(0),
-        refusals: Refusals::of(&cx.connection),
-        not_appended: Vec::new(),
-        pending: Vec::new(),
-        handovers: Vec::new(),
-        unverified: Vec::new(),
-        offloaded: Vec::new(),
-    };
+    let partitions = request.topic_data.iter().map(|topic| topic.partition_data.len()).sum();
+    let mut append = AppendStage::new(&cx, acks, time, partitions);
     let topics = request.topic_data.into_iter().enumerate();
     let mut responses: Vec<_> = topics.map(|(position, topic)| append.topic(position, topic)).collect();
     append.charge_unused_bytes();
-    let AppendStage { mut pending, handovers, mut unverified, offloaded, cost, not_appended, .. } = append;
-    let blocks_connection =
-        !unverified.is_empty() || !offloaded.is_empty() || pending.iter().any(PendingAck::is_throttled);
+    let AppendStage { mut pending, handovers, mut unverified, offloaded, cost, not_appended, is_idempotent, .. } =
+        append;
+    leave_room_for_followers(&cx, &pending);
+    let blocks_connection = !unverified.is_empty() || !offloaded.is_empty() || !handovers.is_empty();
     if !blocks_connection {
         pipeline::record_refusals(&cx, &not_appended, &responses);
     }
     // If this uses up the budget, the connection yields before it reads its next request.
     offload::charge(cost).now_or_never();
-    if acks == Acks::None && !blocks_connection {
-        return Stage::Completed(complete_without_acks(&cx, responses));
-    }
     // Appends that need no fsync may already be complete.
     pending.retain(|pending| !pending.is_satisfied(acks));
-    if pending.is_empty() && handovers.is_empty() && !blocks_connection {
+    let waits_for_acks = acks != Acks::None || cx.connection.is_due_to_wait(cx.size);
+    let is_complete = !blocks_connection && (pending.is_empty() || !waits_for_acks);
+    if acks == Acks::None && (is_complete || (!blocks_connection && first_failure(&responses).is_some())) {
+        return Stage::Completed(complete_without_acks(&cx, responses));
+    }
+    if is_complete {
         return Stage::Completed(build_reply(&cx, throttle_time_ms, responses));
     }
-    let deadline = Instant::now() + timeout;
+    let deadline = Instant::now() + if acks == Acks::None { MAX_WAIT_WITHOUT_ACKS } else { timeout };
+    let rule = AckRule { acks, deadline, would_duplicate: acks != Acks::None && !is_idempotent };
     let completion = async move {
+        let appended_at_once = pending.len();
         pending.extend(append_remaining(&cx, acks, offloaded, time, &mut unverified, &mut responses).await);
         if let Some(id) = transaction.filter(|_| !unverified.is_empty()) {
             pending.extend(transaction::verify_and_append(&cx, &id, acks, unverified, &mut responses).await);
         }
         if blocks_connection {
+            leave_room_for_followers(&cx, &pending[appended_at_once..]);
             pipeline::record_refusals(&cx, &not_appended, &responses);
         }
+        for partition in handovers {
+            partition.wait_for_handover().await;
+        }
         if acks == Acks::None {
-            pending.retain(PendingAck::is_throttled);
-            // Only to slow the producer down. A timeout is no reason to close its connection.
-            wait_for_acks(&cx, acks, pending, Instant::now() + MAX_THROTTLE_WAIT, &mut []).await;
+            if waits_for_acks {
+                // Only to slow the producer down. A timeout is no reason to close its connection.
+                wait_for_acks(&cx, rule, pending, &mut []).await;
+            }
             return complete_without_acks(&cx, responses);
         }
-        wait_for_acks(&cx, acks, pending, deadline, &mut responses).await;
-        let handover_deadline = deadline.min(Instant::now() + HANDOVER_TIMEOUT);
-        for PendingHandover { partition, leader_epoch } in handovers {
-            let _ = cx.connection.timer.limit(handover_deadline, partition.until_handed_over(leader_epoch)).await;
-        }
+        wait_for_acks(&cx, rule, pending, &mut responses).await;
         build_reply(&cx, throttle_time_ms, responses)
     };
     // Later requests on the connection may come from the same producer, and must not overtake a deferred append.
@@ -314,14 +297,35 @@ struct AppendStage<'a> {
     refusals: Option<Refusals>,
     not_appended: Vec<NotAppended>,
     pending: Vec<PendingAck>,
-    handovers: Vec<PendingHandover>,
+    /// Whether all batches have sequence numbers.
+    is_idempotent: bool,
+    /// Partitions that have just begun a handover. The response waits until the client can find the new leader.
+    handovers: Vec<Arc<Partition>>,
     unverified: Vec<UnverifiedAppend>,
     offloaded: Vec<OffloadedAppend>,
 }
 
-impl AppendStage<'_> {
+impl<'a> AppendStage<'a> {
+    fn new(cx: &'a RequestContext, acks: Acks, time: AppendTime, partitions: usize) -> Self {
+        Self {
+            cx,
+            acks,
+            time,
+            partitions,
+            cost: 0,
+            unused_bytes: usize::try_from(cx.size).unwrap_or(0),
+            refusals: Refusals::of(&cx.connection),
+            not_appended: Vec::new(),
+            pending: Vec::new(),
+            is_idempotent: true,
+            handovers: Vec::new(),
+            unverified: Vec::new(),
+            offloaded: Vec::new(),
+        }
+    }
+
     fn topic(&mut self, position: usize, topic: TopicProduceData) -> TopicProduceResponse {
-        let (found, key) = (self.find(&topic), TopicKey::of(&topic));
+        let (found, key) = (find_topic(self.cx, &topic), TopicKey::of(&topic));
         let by_id = self.cx.api_version >= TOPIC_ID_VERSION;
         // The topic may exist although this node has no replica of it.
         let image = (by_id && found.is_none()).then(|| self.cx.node.image());
@@ -335,6 +339,7 @@ impl AppendStage<'_> {
         let mut responses = Vec::with_capacity(topic.partition_data.len());
         for data in topic.partition_data {
             let (index, batch) = (data.index, SequencedBatch::of(key, &data));
+            self.is_idempotent &= batch.is_some();
             let response_index = ResponseIndex { topic: position, partition: responses.len() };
             let bytes = data.records.as_ref().map_or(0, Records::len);
             let appended = allowed.map_err(Failure::from);
@@ -363,13 +368,6 @@ impl AppendStage<'_> {
         }
     }
 
-    fn find(&self, topic: &TopicProduceData) -> Option<Arc<TopicPartitions>> {
-        match self.cx.api_version {
-            TOPIC_ID_VERSION.. => self.cx.node.partitions.topic_by_id(topic.topic_id),
-            _ => self.cx.node.partitions.topic(&topic.name),
-        }
-    }
-
     fn partition(
         &mut self,
         name: &str,
@@ -389,10 +387,6 @@ impl AppendStage<'_> {
         }
         partition.counts().produce_requests.add(1);
         if let Some(error) = batch.and_then(|batch| self.refusals.as_ref()?.take(batch)) {
-            let leader_epoch = partition.leader_epoch();
-            if partition.is_handing_over(leader_epoch) {
-                self.handovers.push(PendingHandover { partition: Arc::clone(partition), leader_epoch });
-            }
             return Err(Failure { message: Some(FOLLOWS_REFUSED.into()), ..error.into() });
         }
         admit_producer(self.cx, partition, data.records.as_ref())?;
@@ -413,8 +407,8 @@ impl AppendStage<'_> {
         self.cost += cost;
         match appended {
             Ok(appended) => Ok(FirstStage::Appended(Arc::clone(partition), appended)),
-            Err(error @ AppendError::HandsOver { leader_epoch }) => {
-                self.handovers.push(PendingHandover { partition: Arc::clone(partition), leader_epoch });
+            Err(error @ AppendError::HandsOver { .. }) => {
+                self.handovers.push(Arc::clone(partition));
                 Err(error.into())
             }
             Err(error) if needs_offload(&error) => {
@@ -439,6 +433,13 @@ impl AppendStage<'_> {
             }
             Err(error) => Err(error.into()),
         }
+    }
+}
+
+fn find_topic(cx: &RequestContext, topic: &TopicProduceData) -> Option<Arc<TopicPartitions>> {
+    match cx.api_version {
+        TOPIC_ID_VERSION.. => cx.node.partitions.topic_by_id(topic.topic_id),
+        _ => cx.node.partitions.topic(&topic.name),
     }
 }
 
@@ -515,40 +516,15 @@ fn count_failure(counts: &TopicCounts, error: &AppendError, size: usize) {
     }
 }
 
-/// Runs the second stage: waits for every partition to satisfy `acks`, or for the request to time out.
-async fn wait_for_acks(
-    cx: &RequestContext,
-    acks: Acks,
-    pending: Vec<PendingAck>,
-    deadline: Instant,
-    responses: &mut [TopicProduceResponse],
-) {
-    for PendingAck { response_index, partition, last_offset, leader_epoch } in pending {
-        let committed = async {
-            match acks {
-                Acks::AllInSync => partition.wait_acknowledged(true, last_offset, leader_epoch).await,
-                Acks::Leader | Acks::None => partition.wait_acknowledged(false, last_offset, leader_epoch).await,
-            }
-        };
-        let error = match cx.connection.timer.limit(deadline, committed).await {
-            Some(Ok(())) if acks == Acks::AllInSync && partition.has_too_few_in_sync() => {
-                ErrorCode::NotEnoughReplicasAfterAppend
-            }
-            Some(Ok(())) => continue,
-            Some(Err(error)) => commit_code(error),
-            None => ErrorCode::RequestTimedOut,
-        };
-        if let Some(response) = response_index.find(responses) {
-            *response = failed(response.index, error.into());
-        }
-    }
+fn first_failure(responses: &[TopicProduceResponse]) -> Option<(&TopicProduceResponse, &PartitionProduceResponse)> {
+    let mut partitions =
+        responses.iter().flat_map(|topic| topic.partition_responses.iter().map(move |partition| (topic, partition)));
+    partitions.find(|(_, partition)| partition.error_code != 0)
 }
 
 /// Completes an `acks=0` request. There is no response, so the only way to signal an error is to close the connection.
 fn complete_without_acks(cx: &RequestContext, responses: Vec<TopicProduceResponse>) -> Outcome {
-    let mut partitions =
-        responses.iter().flat_map(|topic| topic.partition_responses.iter().map(move |partition| (topic, partition)));
-    let Some((topic, failed)) = partitions.find(|(_, partition)| partition.error_code != 0) else {
+    let Some((topic, failed)) = first_failure(&responses) else {
         return Outcome::NoReply;
     };
     let error = ErrorCode::from_code(failed.error_code).unwrap_or(ErrorCode::UnknownServerError);

@@ -1,24 +1,27 @@
 //! One connection: reads requests and writes responses in order.
 //!
-//! Produce is pipelined: a request is appended when read and acknowledged when its records are durable, and the next
-//! frame is read in the meantime. Every other request waits for all earlier ones and runs exclusively, as in Kafka. The
+//! Produce and OffsetCommit are pipelined: a request is appended when read and acknowledged when its records are
+//! durable, and the next frame is read in the meantime, as far as the [`window`] allows. Every other request waits for
+//! all earlier ones and runs exclusively, as in Kafka. The
 //! memory a peer can pin is bounded: one partial frame charged to the request budget,
 //! [`ConnectionConfig::max_in_flight`] requests, and [`ConnectionConfig::max_unread`] bytes of responses plus one
 //! response.
 
+mod in_flight;
 mod reader;
+mod window;
 
 use std::collections::VecDeque;
+use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use futures_util::future::BoxFuture;
 use goatq_runtime::budget::Charge;
 use goatq_runtime::telemetry::metrics::network::NetworkMetrics;
-use goatq_runtime::threads::activity::{Activity, PendingAck};
+use goatq_runtime::threads::activity::Activity;
 use goatq_runtime::threads::tuning::Tuning;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -26,12 +29,14 @@ use tokio_util::sync::CancellationToken;
 use super::close::CloseReason;
 use super::deadlines::{DeadlineConfig, Deadlines, Observation};
 use super::frames::Frames;
-use super::info::ConnectionInfo;
+use super::info::{ConnectionInfo, MAX_UNAWAITED_BYTES};
 use super::memory::{ConnectionMemory, Position, ServerMemory, Transfer};
 use super::outbox::Outbox;
 use super::service::{Outcome, Service, Started};
 use super::transport::{ReadSide, Stream};
+use in_flight::{InFlight, InFlightGuard, PendingWrite, Progress, first_poll, poll_outcome};
 use reader::{PendingFrame, Reader};
+use window::Window;
 
 /// How often a connection with a partial frame, unread responses or a scheduled close checks its deadlines.
 const BUSY_TICK: Duration = Duration::from_millis(500);
@@ -73,38 +78,6 @@ pub(super) struct Shared {
     pub(super) drain: CancellationToken,
 }
 
-/// A request that was started.
-struct InFlight {
-    progress: Progress,
-    /// Held until the request completes.
-    charge: Option<Charge>,
-    /// The size of a request without a charge.
-    uncharged_bytes: usize,
-    _counted: InFlightGuard,
-    _pending_ack: Option<PendingAck>,
-}
-
-/// Counts a request in the in-flight metric until dropped.
-struct InFlightGuard(Arc<NetworkMetrics>);
-
-impl InFlightGuard {
-    fn new(metrics: &Arc<NetworkMetrics>) -> Self {
-        metrics.requests_in_flight.add(1);
-        Self(Arc::clone(metrics))
-    }
-}
-
-impl Drop for InFlightGuard {
-    fn drop(&mut self) {
-        self.0.requests_in_flight.add(-1);
-    }
-}
-
-enum Progress {
-    Running(BoxFuture<'static, Outcome>),
-    Done(Option<Outcome>),
-}
-
 /// A connection's state without its socket.
 pub(super) struct Connection {
     info: Arc<ConnectionInfo>,
@@ -117,6 +90,9 @@ pub(super) struct Connection {
     receiving: Transfer,
     sending: Transfer,
     in_flight: VecDeque<InFlight>,
+    window: Window,
+    /// The bytes of requests without a response that did not wait. The next request that waits stands for them.
+    unawaited_bytes: usize,
     held: Option<PendingFrame>,
     /// Whether new requests must wait for the last in-flight request to complete.
     exclusive: bool,
@@ -150,6 +126,8 @@ impl Connection {
             receiving: Transfer::default(),
             sending: Transfer::default(),
             in_flight: VecDeque::new(),
+            window: Window::default(),
+            unawaited_bytes: 0,
             held: None,
             exclusive: false,
             outbox: Outbox::default(),
@@ -203,7 +181,7 @@ impl Connection {
             let throttled_until = self.throttled_until;
             tokio::select! {
                 biased;
-                outcome = next_outcome(&mut self.in_flight), if may_pop && !self.in_flight.is_empty() => {
+                outcome = poll_fn(|cx| poll_outcome(&mut self.in_flight, may_pop, self.exclusive, cx)) => {
                     self.on_outcome(outcome);
                 }
                 written = self.outbox.write(&mut write), if !self.outbox.is_empty() => {
@@ -308,7 +286,17 @@ impl Connection {
         !self.exclusive
             && self.throttled_until.is_none()
             && self.in_flight.len() < self.shared.config.max_in_flight
+            && !self.is_window_full()
             && self.outbox.bytes() < self.shared.config.max_unread
+    }
+
+    /// The quorum's requests are exempt, because their sender bounds them.
+    fn is_window_full(&self) -> bool {
+        !self.window.is_open() && self.info.node.get().is_none() && self.shared.tuning.max_in_flight_time().is_some()
+    }
+
+    fn horizon(&self) -> Duration {
+        self.shared.tuning.max_in_flight_time().unwrap_or(Duration::MAX)
     }
 
     fn may_read(&self) -> bool {
@@ -361,8 +349,9 @@ impl Connection {
                 charge => charge,
             };
             // Produce requests waiting for replication may hold the entire budget, so other requests do not wait for
-            // it here.
-            if charge.is_none() && pipelined && !is_covered {
+            // it here. They only run one at a time without it.
+            let must_wait = || !self.in_flight.is_empty() || self.shared.service.waits_for_memory(&held.frame);
+            if charge.is_none() && !is_covered && must_wait() {
                 self.held = Some(PendingFrame { frame: held.frame, charge });
                 break;
             }
@@ -388,16 +377,24 @@ impl Connection {
 
     fn start(&mut self, frame: Bytes, charge: Option<Charge>, pipelined: bool) {
         self.requests += 1;
-        let uncharged_bytes = if charge.is_none() { frame.len() } else { 0 };
-        self.activity.record_request(frame.len());
+        let bytes = frame.len();
+        let uncharged_bytes = if charge.is_none() { bytes } else { 0 };
+        self.activity.record_request(bytes);
         let (polled, exclusive) = match self.shared.service.call(&self.info, frame) {
             Started::Done(outcome) => (Ok(outcome), false),
             Started::Running(future) => (first_poll(future), !pipelined),
             Started::Alone(future) => (first_poll(future), true),
         };
         let progress = match polled {
+            Ok(Outcome::NoReply) => {
+                self.unawaited_bytes = (self.unawaited_bytes + bytes).min(MAX_UNAWAITED_BYTES);
+                return self.respond(Outcome::NoReply);
+            }
             Ok(outcome) if self.in_flight.is_empty() => return self.respond(outcome),
-            Ok(outcome) => Progress::Done(Some(outcome)),
+            Ok(outcome) => {
+                self.exclusive = matches!(outcome, Outcome::Close(_));
+                Progress::Done(Some(outcome))
+            }
             Err(future) => {
                 self.exclusive = exclusive;
                 Progress::Running(future)
@@ -406,14 +403,29 @@ impl Connection {
         // Waiting for the response would admit a whole pipeline of requests beyond the quota.
         self.apply_throttle();
         // Only pipelined requests count as waiting; others may be waiting for data that has not been sent yet.
-        let wait = (pipelined && matches!(progress, Progress::Running(_))).then(|| self.activity.pending_ack());
+        let write = (pipelined && matches!(progress, Progress::Running(_))).then(|| self.enter_window(bytes));
         let counted = InFlightGuard::new(&self.shared.metrics);
         self.uncharged_bytes += uncharged_bytes;
-        self.in_flight.push_back(InFlight { progress, charge, uncharged_bytes, _counted: counted, _pending_ack: wait });
+        self.in_flight.push_back(InFlight { progress, charge, uncharged_bytes, write, _counted: counted });
+    }
+
+    fn enter_window(&mut self, request_bytes: usize) -> PendingWrite {
+        let bytes = request_bytes + std::mem::take(&mut self.unawaited_bytes);
+        let started = self.started.elapsed();
+        self.window.on_start(bytes, self.horizon(), started);
+        if self.is_window_full() {
+            self.shared.metrics.back_pressure.in_flight.add(1);
+        }
+        PendingWrite { bytes, started, _pending_ack: self.activity.pending_ack() }
     }
 
     fn on_outcome(&mut self, outcome: Outcome) {
-        self.uncharged_bytes -= self.in_flight.pop_front().map_or(0, |request| request.uncharged_bytes);
+        if let Some(request) = self.in_flight.pop_front() {
+            self.uncharged_bytes -= request.uncharged_bytes;
+            if let Some(write) = request.write {
+                self.window.on_completion(write.bytes, write.started, self.horizon(), self.started.elapsed());
+            }
+        }
         // An exclusive request is always the last one in flight.
         self.exclusive &= !self.in_flight.is_empty();
         self.respond(outcome);
@@ -455,21 +467,6 @@ impl Connection {
 async fn wait_for_throttle(until: Option<Instant>) {
     match until {
         Some(until) => tokio::time::sleep_until(until).await,
-        None => std::future::pending().await,
-    }
-}
-
-/// Polls once to run the work that must happen in arrival order. A pending future is polled again, with a real waker,
-/// when its request reaches the head of the queue.
-fn first_poll(mut future: BoxFuture<'static, Outcome>) -> Result<Outcome, BoxFuture<'static, Outcome>> {
-    (&mut future).now_or_never().ok_or(future)
-}
-
-/// Waits for the outcome of the oldest in-flight request. Cancel-safe: the request keeps its progress.
-async fn next_outcome(in_flight: &mut VecDeque<InFlight>) -> Outcome {
-    match in_flight.front_mut().map(|first| &mut first.progress) {
-        Some(Progress::Running(future)) => future.await,
-        Some(Progress::Done(outcome)) => outcome.take().unwrap_or(Outcome::NoReply),
         None => std::future::pending().await,
     }
 }

@@ -16,6 +16,10 @@ use tokio::time::Instant;
 
 use super::timer::LazyTimer;
 
+/// Of the requests without a response, one in this many bytes waits for the disk. If all did, the limit on requests in
+/// flight would tie small ones to the disk's latency.
+pub(crate) const MAX_UNAWAITED_BYTES: usize = 64 << 10;
+
 /// A connection's peer, listener and authentication state.
 #[derive(Debug)]
 pub struct ConnectionInfo {
@@ -41,29 +45,35 @@ pub struct ConnectionInfo {
 impl ConnectionInfo {
     /// Lets a waiting request find out that its peer has gone.
     pub fn departure(&self) -> &Departure {
-        &self.keepsake.1
+        &self.keepsake.departure
     }
 
     /// Returns the client of a request with this client id, in whose name the node holds memory.
     #[doc(hidden)]
     pub fn holder(&self, client_id: &str) -> Holder {
-        let mut latest = self.keepsake.2.latest.lock();
+        let mut latest = self.keepsake.peer.latest.lock();
         if !latest.is(self.login.principal(), client_id) {
             *latest = Holder::new(self.login.principal(), client_id);
         }
         latest.clone()
     }
 
+    /// Counts a request that gets no response. Returns whether it must wait for the disk, to slow its client down.
+    pub fn is_due_to_wait(&self, bytes: u64) -> bool {
+        let before = self.keepsake.unacknowledged_bytes.fetch_add(bytes, Ordering::Relaxed);
+        before % MAX_UNAWAITED_BYTES as u64 + bytes >= MAX_UNAWAITED_BYTES as u64
+    }
+
     pub(crate) fn latest_holder(&self) -> Holder {
-        self.keepsake.2.latest.lock().clone()
+        self.keepsake.peer.latest.lock().clone()
     }
 
     pub(crate) fn set_node(&self) {
-        self.keepsake.2.is_node.store(true, Ordering::Relaxed);
+        self.keepsake.peer.is_node.store(true, Ordering::Relaxed);
     }
 
     pub(crate) fn is_node(&self) -> bool {
-        self.keepsake.2.is_node.load(Ordering::Relaxed)
+        self.keepsake.peer.is_node.load(Ordering::Relaxed)
     }
 
     /// The id for a request of an HTTP client. Its `listener` only selects endpoints, and grants nothing.
@@ -148,7 +158,13 @@ impl ThrottleTime {
 
 /// Holds one value per type until the connection closes, so that its `Drop` can react to the disconnect.
 #[derive(Default)]
-pub struct DisconnectGuard(parking_lot::Mutex<Vec<Box<dyn Any + Send + Sync>>>, Departure, Identity);
+pub struct DisconnectGuard {
+    values: Mutex<Vec<Box<dyn Any + Send + Sync>>>,
+    departure: Departure,
+    peer: Identity,
+    /// The total size of the requests without a response.
+    unacknowledged_bytes: AtomicU64,
+}
 
 #[derive(Default)]
 struct Identity {
@@ -159,7 +175,7 @@ struct Identity {
 impl DisconnectGuard {
     /// Stores the result of `make`, unless a value of its type is already stored.
     pub fn keep<T: Any + Send + Sync>(&self, make: impl FnOnce() -> T) {
-        let mut values = self.0.lock();
+        let mut values = self.values.lock();
         if !values.iter().any(|value| value.is::<T>()) {
             values.push(Box::new(make()));
         }
@@ -168,12 +184,12 @@ impl DisconnectGuard {
     /// Returns a copy of the stored value of this type.
     #[doc(hidden)]
     pub fn get<T: Any + Clone>(&self) -> Option<T> {
-        self.0.lock().iter().find_map(|value| value.downcast_ref().cloned())
+        self.values.lock().iter().find_map(|value| value.downcast_ref().cloned())
     }
 }
 
 impl fmt::Debug for DisconnectGuard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if self.0.lock().is_empty() { "DisconnectGuard" } else { "DisconnectGuard(..)" })
+        f.write_str(if self.values.lock().is_empty() { "DisconnectGuard" } else { "DisconnectGuard(..)" })
     }
 }

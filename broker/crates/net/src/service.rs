@@ -16,6 +16,12 @@ pub trait Service: Send + Sync + 'static {
     /// strictly one at a time, as in Kafka.
     fn is_pipelined(&self, frame: &[u8]) -> bool;
 
+    /// Returns whether this request needs room in the request budget even as the only one of its connection.
+    #[doc(hidden)]
+    fn waits_for_memory(&self, frame: &[u8]) -> bool {
+        self.is_pipelined(frame)
+    }
+
     /// Starts the request in `frame`. A pipelined request must do its order-sensitive work in this call or in the first
     /// poll of the returned future, which follows immediately.
     fn call(&self, connection: &Arc<ConnectionInfo>, frame: Bytes) -> Started;

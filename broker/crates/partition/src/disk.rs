@@ -14,7 +14,7 @@ use crate::replication::leader::Leader;
 use crate::{AppendError, Partition};
 
 /// How often a thread that waits for a partition's locks checks whether the directory has stalled.
-const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+pub(crate) const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Returns whether only coordinators write to the topic.
 pub fn is_internal(topic: &str) -> bool {

@@ -63,6 +63,9 @@ impl Partition {
             self.update_leader(&mut leader, |leader| leader.on_replicas(replicas, now))
         } else {
             let leads = assignment.leader == self.context.node_id;
+            if leader.is_some() {
+                *self.deposed_at.lock() = now;
+            }
             self.leader_id.store(assignment.leader, Ordering::Release);
             self.leader_epoch.store(assignment.leader_epoch, Ordering::Release);
             self.is_leader.store(leads, Ordering::Release);

@@ -9,6 +9,7 @@
 #![allow(missing_docs, rustdoc::private_intra_doc_links, reason = "an internal crate")]
 
 mod append;
+mod back_pressure;
 mod compat;
 pub mod directories;
 mod disk;
@@ -35,9 +36,10 @@ mod transactions;
 pub mod validate;
 
 pub use append::{Appended, ClientAppend};
+pub use back_pressure::ProduceLimit;
 pub use disk::{can_store, is_internal};
 pub use error::{AppendError, CommitError, InternalAppendError, LeaderError, PartitionReadError, ReplicaAppendError};
-pub use handover::LastAppend;
+pub use handover::{HANDOVER_TIMEOUT, LastAppend, drain};
 pub use leading::{FetchOrigin, PartitionProposal};
 pub use partition::{Assignment, Corruption, Partition, PartitionContext, PartitionName};
 pub use producer_memory::ProducerMemory;

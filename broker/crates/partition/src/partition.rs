@@ -124,6 +124,9 @@ pub struct Partition {
     pub(crate) schema_validation: RwLock<Option<SchemaValidation>>,
     /// The leader epoch in which client appends are rejected because of a handover.
     pub(crate) handing_over: AtomicI32,
+    /// When this node last ended an epoch as the leader.
+    pub(crate) deposed_at: Mutex<Duration>,
+    pub(crate) produce_limit: RwLock<Option<crate::ProduceLimit>>,
     /// Whether only a mirror may append.
     pub(crate) mirrored: AtomicBool,
     #[doc(hidden)]
@@ -187,6 +190,8 @@ impl Partition {
             leader_id: AtomicI32::new(NONE),
             leader_epoch: AtomicI32::new(NONE),
             handing_over: AtomicI32::new(NONE),
+            deposed_at: Mutex::default(),
+            produce_limit: RwLock::default(),
             mirrored: AtomicBool::new(false),
             tier: tiered::Tier::default(),
             holds: Mutex::default(),

@@ -273,6 +273,8 @@ impl Partition {
         // Hold the lock that publishes durability, so that the offset from before the truncation cannot be republished.
         let _leader = self.leader.lock();
         self.durable.restart(self.log().durable_end());
+        // Producers may still wait to learn whether the new leader has their records.
+        self.high_watermark.nudge();
     }
 
     /// Replaces the end of the log with another replica's batches, which must include its committed records. Returns

@@ -29,6 +29,7 @@ fn tune(config: &LiveConfig, workers: &Workers) {
     {
         setting.store(config.setting_or_default(key), Ordering::Relaxed);
     }
+    tuning.max_in_flight_ms.store(config.setting_or_default("max.in.flight.ms.per.connection"), Ordering::Relaxed);
     if workers.are_threads() {
         let slice_us = config.setting_or_default("network.thread.time.slice.us");
         (0..workers.count()).for_each(|worker| workers.activity(worker).turns.set_slice_us(slice_us));

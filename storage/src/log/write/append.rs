@@ -117,9 +117,7 @@ impl Log {
             return Err(AppendError::OutOfSpace);
         }
         // Only clients are limited: internal writes are small, and the metadata log must never be rejected.
-        // A throttled producer waits instead.
-        let is_limited = origin == Origin::Client && state.waits_for_syncs();
-        if is_limited && state.staging.in_flight() && self.mark.at_hard_staging_limit() {
+        if origin == Origin::Client && self.is_overrun(state) {
             return Err(AppendError::Behind);
         }
         let sizes = batches.iter().map(|batch| batch.size() as u64);

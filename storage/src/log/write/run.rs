@@ -2,15 +2,13 @@
 
 use std::{
     io::{self, IoSlice},
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::Arc,
 };
 
 use bytes::Bytes;
 
 use crate::{
+    health::StagedBytes,
     io::{DiskFile, direct::ALIGNMENT},
     segment::Segment,
 };
@@ -20,30 +18,6 @@ pub(in crate::log) const BLOCK: u64 = ALIGNMENT as u64;
 
 /// Padding for the last block of a segment.
 static ZEROS: [u8; ALIGNMENT] = [0; ALIGNMENT];
-
-/// Bytes charged to the directory's staged-bytes counter until this is dropped.
-#[derive(Debug)]
-pub(in crate::log) struct StagedBytes {
-    bytes: u64,
-    total: Arc<AtomicU64>,
-}
-
-impl StagedBytes {
-    pub(in crate::log) fn new(total: Arc<AtomicU64>) -> StagedBytes {
-        StagedBytes { bytes: 0, total }
-    }
-
-    pub(in crate::log) fn add(&mut self, bytes: u64) {
-        self.bytes += bytes;
-        self.total.fetch_add(bytes, Ordering::Relaxed);
-    }
-}
-
-impl Drop for StagedBytes {
-    fn drop(&mut self) {
-        self.total.fetch_sub(self.bytes, Ordering::Relaxed);
-    }
-}
 
 /// Staged batches that are contiguous in one segment.
 #[derive(Debug)]
@@ -112,7 +86,7 @@ impl Run {
         self.journaled &= other.journaled;
         self.offered &= other.offered;
         self.chunks.append(&mut other.chunks);
-        self.charge.bytes += std::mem::take(&mut other.charge.bytes);
+        self.charge.take_from(&mut other.charge);
     }
 }
 

@@ -18,10 +18,11 @@ use goatq_protocol::record::Batch;
 use parking_lot::MutexGuard;
 
 use super::in_flight::{DirectTarget, InFlightWrite};
-use super::run::{Run, StagedBytes, merge_adjacent};
+use super::run::{Run, merge_adjacent};
 use crate::cache::tail;
 use crate::commit::group_commit::WriteScope;
 use crate::commit::journal::StagedWrite;
+use crate::health::StagedBytes;
 use crate::io::DirectMode;
 use crate::layout::names::CLUSTER_METADATA_DIR;
 use crate::log::Log;
@@ -86,6 +87,11 @@ impl Staging {
     /// Returns the number of bytes that are only in the journal and are not being written.
     pub(in crate::log) fn journaled_bytes(&self) -> u64 {
         self.runs.iter().take_while(|run| run.journaled).map(|run| run.len).sum()
+    }
+
+    /// Returns the number of bytes that are neither in a file nor in the journal.
+    pub(super) fn unjournaled_bytes(&self) -> u64 {
+        self.all().filter(|run| !run.journaled).map(|run| run.len).sum()
     }
 
     /// Returns the start offset of the first run that is neither in a file nor in the journal.
@@ -184,17 +190,15 @@ impl Log {
     /// Returns whether an append should be staged.
     pub(in crate::log) fn should_stage(&self, state: &mut State, bytes: u64) -> bool {
         if !state.staging.is_idle() {
-            // Bound memory use: at the limit, write out the staged data. If a write is in flight, it will free memory
-            // soon.
-            return !self.mark.at_soft_staging_limit() || !matches!(self.try_write_staged(state), Ok(true));
+            return !self.must_write_inline() || !matches!(self.try_write_staged(state), Ok(true));
         }
         if !state.waits_for_syncs() {
-            return self.is_throttled() && !self.mark.at_soft_staging_limit();
+            return self.is_throttled() && !self.must_write_inline();
         }
         // The loss of a journal disk must not damage the metadata log.
         let avoids_journal =
             || &*self.name == CLUSTER_METADATA_DIR && self.mark.journal().is_some_and(|it| it.external_dir().is_some());
-        !self.mark.at_soft_staging_limit() && self.mark.should_stage(bytes) && !avoids_journal()
+        !self.must_write_inline() && self.mark.should_stage(bytes) && !avoids_journal()
     }
 
     /// Stages batches at the end of the active segment. `encoded` holds their bytes.

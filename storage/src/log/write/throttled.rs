@@ -68,13 +68,6 @@ impl Log {
         self.health().scheduler().now().is_some_and(|now| now < until)
     }
 
-    /// Returns whether appends that need no sync are waiting to be written.
-    #[doc(hidden)]
-    pub fn has_throttled_appends(&self) -> bool {
-        let state = self.state.lock();
-        !state.waits_for_syncs() && !state.staging.is_idle()
-    }
-
     /// Leaves staged data that needs no sync to the background thread. Returns false if group commit must take it.
     pub(super) fn queue_throttled(&self, state: &mut State) -> bool {
         let writes = &self.resources.throttled;

@@ -107,6 +107,23 @@ fn a_sustained_load_stays_within_its_limits_and_survives_crashes() {
 }
 
 #[test]
+fn at_the_staging_limit_a_bulk_load_waits_and_a_light_one_passes() {
+    let dir = open_at(&SimDisk::new(1), None, 7).unwrap();
+    let logs = Vec::from_iter((0..10).map(|partition| dir.open_log(request("t", partition), 0).unwrap()));
+    dir.commit().limit_staging(1 << 20);
+    for _ in 0..3 {
+        append(&logs[0], &vec![7; 500_000]);
+    }
+    assert!(dir.commit().staged_bytes() > 1 << 20, "an append has written to its segment");
+    assert!(!logs[0].has_room(100) && !logs[9].has_room(500_000) && logs[9].has_room(100));
+    let mut task = Context::from_waker(Waker::noop());
+    let mut room = pin!(logs[0].wait_for_room(500_000));
+    assert!(room.as_mut().poll(&mut task).is_pending());
+    assert!(pin!(dir.commit().commit_round()).poll(&mut task).is_ready());
+    assert!(room.poll(&mut task).is_ready());
+}
+
+#[test]
 fn throttled_appends_are_written_once_in_the_background_and_one_read_gets_them_all() {
     let disk = SimDisk::new(1);
     let dir = open_at(&disk, None, 7).unwrap();

@@ -70,8 +70,7 @@ async fn append_offloaded(
     let offload = cx.node.offload;
     let pool = cx.node.metrics.resources.pool(Resource::Validation).clone();
     let memory = WorkingMemory { pool, holder: cx.holder(), slots: cx.node.decompression_lock.clone(), offload };
-    // Run in a separate task: a connection polls a request only after it has sent the earlier responses, and it may
-    // close. Other connections wait for the message ids.
+    // Run in a separate task, because the connection may close while others wait for the message ids.
     let (mut cancel, _cancel_on_drop) = oneshot::channel::<()>();
     let work = tokio::spawn(async move {
         if let Err(error) = partition.load_message_ids(offload, time.now_ms).await {

@@ -77,6 +77,11 @@ impl Service for PeerService {
         self.clients.borrow().as_ref().is_some_and(|clients| clients.is_pipelined(frame))
     }
 
+    fn waits_for_memory(&self, frame: &[u8]) -> bool {
+        frame::is_quorum_frame(frame)
+            || self.clients.borrow().as_ref().is_some_and(|clients| clients.waits_for_memory(frame))
+    }
+
     fn identify(&self, connection: &Arc<ConnectionInfo>, frame: &[u8]) -> Option<Peer> {
         if frame::is_quorum_frame(frame) {
             return connection.node.get().map(|_| Peer::Node);

@@ -8,18 +8,20 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use goatq_controller::Controller;
 use goatq_controller::decide::alter_partition::{AlterPartition, AlterPartitionError, AlteredPartition, NewIsr};
 use goatq_controller::image::MetadataImage;
 use goatq_controller::planted::Planted;
 use goatq_partition::replication::leader::{BrokerStatus, IsrResponse, UNKNOWN_EPOCH};
-use goatq_partition::{Partition, PartitionProposal, PartitionRegistry};
+use goatq_partition::{HANDOVER_TIMEOUT, Partition, PartitionProposal, PartitionRegistry};
 use goatq_runtime::clock::Clock;
 use goatq_runtime::telemetry::log_limiter::{SharedLogLimiter, log_limited};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::catch_up::CatchUpWatch;
 use crate::metadata::applied::AppliedMetadata;
 
 /// How many times a leader checks its followers per `replica.lag.time.max.ms`.
@@ -56,13 +58,17 @@ impl IsrUpdater {
     async fn tick_leaders(&self) {
         let mut ticks = interval((self.max_lag / LAG_CHECKS).max(Duration::from_millis(1)));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut catch_up = CatchUpWatch::default();
         loop {
             ticks.tick().await;
             let image = self.applied.image();
             let broker_status = |id| broker_status(&image, id);
-            for partition in self.partitions.snapshot().iter().filter(|it| it.is_leader() && it.is_replicated()) {
+            let partitions = self.partitions.snapshot();
+            let led = Vec::from_iter(partitions.iter().filter(|it| it.is_leader() && it.is_replicated()));
+            for partition in &led {
                 partition.on_tick(broker_status, self.clock.monotonic());
             }
+            catch_up.on_tick(&led, |id| image.brokers.may_lead(id), self.clock.monotonic());
         }
     }
 
@@ -70,7 +76,9 @@ impl IsrUpdater {
         let (mut batch, log_limiter) = (Vec::new(), SharedLogLimiter::default());
         while proposed.recv_many(&mut batch, MAX_PROPOSALS).await > 0 {
             keep_newest(&mut batch);
-            let responses = self.send(&batch, &log_limiter).await;
+            let leaving = self.reassigned_away(&batch);
+            goatq_partition::drain(&leaving).await;
+            let (responses, ()) = tokio::join!(self.send(&batch, &log_limiter), end_handovers(&leaving));
             let is_refused = responses.iter().all(|response| *response == IsrResponse::Ineligible);
             if responses.contains(&IsrResponse::Unanswered) {
                 sleep(RETRY_BACKOFF).await;
@@ -85,6 +93,21 @@ impl IsrUpdater {
                 sleep(RETRY_BACKOFF).await;
             }
         }
+    }
+
+    /// Returns the partitions whose proposal completes a reassignment that removes this leader's replica.
+    fn reassigned_away(&self, batch: &[PartitionProposal]) -> Vec<Arc<Partition>> {
+        let image = self.applied.image();
+        let leaving = batch.iter().filter(|entry| entry.proposal.attempt == 1).filter_map(|entry| {
+            let assigned = image.topics.by_id(&entry.topic_id)?.partition(entry.index)?;
+            let is_proposed = |id: &i32| entry.proposal.isr.iter().any(|(member, _)| member == id);
+            let is_complete = assigned.adding_replicas.iter().chain(&assigned.isr).all(is_proposed);
+            if !is_complete || !assigned.removing_replicas.contains(&self.node_id) {
+                return None;
+            }
+            self.partitions.get_by_id(entry.topic_id, entry.index).filter(|partition| !partition.is_stalled())
+        });
+        leaving.collect()
     }
 
     /// Sends the proposals to the controller and returns the results in the same order.
@@ -119,6 +142,12 @@ impl IsrUpdater {
             Err(_) => no_responses(),
         }
     }
+}
+
+/// Waits for the leaderships to move. Those that stay take records again.
+async fn end_handovers(partitions: &[Arc<Partition>]) {
+    let _ = timeout(HANDOVER_TIMEOUT, join_all(partitions.iter().map(|partition| partition.wait_for_handover()))).await;
+    partitions.iter().for_each(|partition| partition.cancel_handover());
 }
 
 /// Keeps only the newest proposal per partition. Older ones are obsolete, and no leader is waiting for their result.

@@ -45,6 +45,8 @@ const MAX_FINAL_CHUNKS: usize = 64;
 const THROTTLE_BACKOFF: Duration = Duration::from_millis(50);
 /// Backoff before a failed move is retried.
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
+/// How long a move keeps its place among the writers that wait for the target directory.
+const ROOM_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Why a move failed.
 #[derive(Debug, thiserror::Error)]
@@ -182,6 +184,10 @@ impl Mover {
             }
             if self.throttles.moves().is_exceeded(self.clock.monotonic()) {
                 sleep(THROTTLE_BACKOFF).await;
+                continue;
+            }
+            // The timeout repeats the checks above.
+            if tokio::time::timeout(ROOM_TIMEOUT, moving.future.log().wait_for_room(0)).await.is_err() {
                 continue;
             }
             let log = moving.partition.log();

@@ -47,6 +47,10 @@ keys! { pub(super) KEYS:
         "Maximum number of connections per IP address. 0 requires max.connections.per.ip.overrides.";
     "max.connections.per.ip.overrides" Text Some(""), Medium Cluster Any, Honoured
         "Per-address overrides of max.connections.per.ip, as comma-separated host:number pairs.";
+    "max.in.flight.ms.per.connection" Int Some("500"), Low Cluster AtLeast(1), Honoured
+        "The broker reads a further request from a connection only while it can complete the earlier ones in about \
+         this time. Keep it above three round trips between brokers. A lower value shortens the wait of clients that \
+         share a partition with a bulk load.";
     "max.in.flight.requests.per.connection" Int Some("64"), Medium ReadOnly AtLeast(1), Honoured
         "Maximum number of in-flight requests per connection. At the limit, the broker stops reading from the \
          connection.";

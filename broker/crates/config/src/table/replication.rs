@@ -39,7 +39,8 @@ keys! { pub(super) KEYS:
         "Number of replicas moved between log directories concurrently. Defaults to the number of log \
          directories.";
     "num.replica.fetchers" Int Some("1"), High Cluster AtLeast(1), Honoured
-        "Number of fetchers per leader broker. Each has its own connection, and they share the network threads.";
+        "Number of fetchers per leader broker. Each has its own connection, and they share the network threads. \
+         Replicas outside the ISR get as many again, and the internal topics get one.";
     "quota.window.num" Int Some("11"), Low ReadOnly AtLeast(1), Honoured
         "Number of sample windows for client quotas.";
     "quota.window.size.seconds" Int Some("1"), Low ReadOnly AtLeast(1), Honoured
@@ -59,13 +60,13 @@ keys! { pub(super) KEYS:
     "replica.high.watermark.checkpoint.interval.ms" Long Some("5000"), High ReadOnly Any, Honoured
         "How often high watermarks are checkpointed to disk.";
     "replica.lag.time.max.ms" Long Some("30000"), High ReadOnly AtLeast(1), Honoured
-        "A follower that has not caught up with its leader for this long is removed from the ISR.";
+        "A follower that lags behind its leader by this much time is removed from the ISR.";
     "replica.selector.class" Text None, Medium ReadOnly OneOf(REPLICA_SELECTORS), Honoured
         "Selects the replica consumers fetch from. The default is the leader; RackAwareReplicaSelector picks a \
          replica in the consumer's rack (client.rack). Custom classes cannot be loaded.";
     "replica.socket.receive.buffer.bytes" Int Some("65536"), High ReadOnly Any, Inert OWN_SOCKETS;
     "replica.socket.timeout.ms" Int Some("30000"), High ReadOnly Any, Honoured
-        "How long a follower waits for a response before it reconnects.";
+        "The longest time that a follower waits for a silent leader before it reconnects.";
     "replication.quota.window.num" Int Some("11"), Low ReadOnly AtLeast(1), Honoured
         "Number of sample windows for replication throttles.";
     "replication.quota.window.size.seconds" Int Some("1"), Low ReadOnly AtLeast(1), Honoured

@@ -1,6 +1,7 @@
 //! Tests partitions with a real log on a simulated disk.
 
 mod disks;
+mod handover;
 mod producer_memory;
 mod sequence_gaps;
 mod transactions;

@@ -15,11 +15,17 @@ pub struct Tuning {
     pub commit_interval: Mutex<Option<Duration>>,
     /// `fetch.catchup.max.bytes.per.second`.
     pub catch_up_rate: AtomicU64,
+    /// `max.in.flight.ms.per.connection`.
+    pub max_in_flight_ms: AtomicU64,
 }
 
 impl Tuning {
     pub(super) fn linger(&self) -> Duration {
         Duration::from_micros(self.linger_us.load(Ordering::Relaxed))
+    }
+
+    pub fn max_in_flight_time(&self) -> Option<Duration> {
+        NonZeroU64::new(self.max_in_flight_ms.load(Ordering::Relaxed)).map(|ms| Duration::from_millis(ms.get()))
     }
 
     pub fn catch_up_rate(&self) -> Option<NonZeroU64> {

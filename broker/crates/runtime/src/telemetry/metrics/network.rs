@@ -53,12 +53,25 @@ pub struct ListenerCounts {
     pub failed_logins: Count,
 }
 
+/// How often the node has made a client wait, by reason.
+#[derive(Debug, Default)]
+pub struct BackPressure {
+    /// The connection's requests in flight would not complete soon.
+    pub in_flight: Count,
+    /// A log directory's memory for staged writes was full.
+    pub staging: Count,
+    /// A follower could not catch up otherwise.
+    pub catch_up: Count,
+}
+
 /// Per-listener and node-wide connection metrics.
 #[derive(Debug, Default)]
 pub struct NetworkMetrics {
     listeners: RwLock<BTreeMap<String, Arc<ListenerCounts>>>,
     /// In-flight requests across all connections.
     pub requests_in_flight: Level,
+    #[doc(hidden)]
+    pub back_pressure: BackPressure,
     /// The memory budget for in-flight requests, set when the server starts.
     request_memory: OnceLock<MemoryBudget>,
 }
@@ -110,6 +123,12 @@ impl Collector for NetworkMetrics {
             for (listener, counts) in listeners.iter() {
                 metric.count(&[("listener", listener)], read(counts))?;
             }
+        }
+        let BackPressure { in_flight, staging, catch_up } = &self.back_pressure;
+        let help = "Times that the broker made a client wait, because a disk, a link or a follower was behind.";
+        let mut waits = Metric::counter(&mut encoder, "goatq_back_pressure", help)?;
+        for (reason, count) in [("in_flight", in_flight), ("staging", staging), ("catch_up", catch_up)] {
+            waits.count(&[("reason", reason)], count.get())?;
         }
         let memory = self.request_memory.get().map_or(0, |budget| budget.pool().used());
         let levels = [

@@ -1,0 +1,56 @@
+//! What producers learn when the leader changes.
+
+use super::*;
+
+/// Has uncommitted records at offsets 0 and 1, from epoch 5.
+fn with_uncommitted_records() -> Fixture {
+    let fixture = fixture(Durability::Fsync);
+    fixture.assign_to(NODE, 5, &[NODE, 2]);
+    for value in ["a", "b"] {
+        fixture.produce(batch(&[value])).expect("appended");
+    }
+    fixture.sync();
+    fixture
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deposed_leader_acknowledges_exactly_what_its_successor_commits() {
+    let fixture = with_uncommitted_records();
+    let partition = &fixture.partition;
+    fixture.assign_to(2, 6, &[NODE, 2]);
+    let outcome = |offset| partition.is_committed_by_successor(offset, 5, Duration::ZERO).boxed();
+    let [mut kept, mut truncated] = [0, 1].map(outcome);
+    assert_eq!((&mut truncated).now_or_never(), None);
+    let position = || partition.next_fetch(Duration::ZERO).expect("ready to fetch");
+    let diverged = FetchRejection::Diverging { epoch: 5, end_offset: 1 };
+    partition.on_fetch_rejected(&position(), diverged, Duration::ZERO).expect("truncated");
+    assert_eq!(truncated.now_or_never(), Some(false));
+    assert_eq!((&mut kept).now_or_never(), None, "it is not committed yet");
+    let response = LeaderRecords { high_watermark: 2, ..from_leader(1, &[6]) };
+    partition.on_leader_records(&position(), response, Duration::ZERO, NOW).expect("appended");
+    assert_eq!(kept.now_or_never(), Some(true));
+    assert_eq!(outcome(1).now_or_never(), Some(false), "another record is committed at that offset");
+}
+
+#[tokio::test(start_paused = true)]
+async fn producers_do_not_wait_long_for_a_silent_or_absent_successor() {
+    let fixture = with_uncommitted_records();
+    let outcome = || fixture.partition.is_committed_by_successor(0, 5, Duration::ZERO);
+    fixture.assign_to(2, 6, &[NODE, 2]);
+    assert!(!outcome().await);
+    fixture.assign_to(-1, 7, &[NODE, 2]);
+    assert_eq!(outcome().now_or_never(), Some(false));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_handover_holds_producers_until_it_ends_either_way() {
+    let fixture = with_uncommitted_records();
+    let ends: [&dyn Fn(); 2] = [&|| fixture.partition.cancel_handover(), &|| fixture.assign_to(2, 6, &[NODE, 2])];
+    for end in ends {
+        crate::drain(std::slice::from_ref(&fixture.partition)).await;
+        let mut held = fixture.partition.wait_for_handover().boxed();
+        assert_eq!((&mut held).now_or_never(), None);
+        end();
+        assert_eq!(held.now_or_never(), Some(()));
+    }
+}
