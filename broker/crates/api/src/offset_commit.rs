@@ -2,6 +2,9 @@
 //!
 //! Version 9 adds GROUP_ID_NOT_FOUND, and 10 identifies topics by id (KIP-848). Offsets for unknown topics or
 //! partitions are rejected individually.
+//!
+//! Unlike in Kafka, a connection's commits are pipelined, because each waits for a sync. The first poll appends the
+//! offsets, which keeps their order.
 
 use goatq_coordinator::group::request::CommitRequest;
 use goatq_protocol::message::offset_commit::{OffsetCommitRequest, OffsetCommitResponse};

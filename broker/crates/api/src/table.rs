@@ -113,7 +113,7 @@ apis! {
     Fetch => fetch whole;
     ListOffsets => list_offsets plain;
     Metadata => metadata listing;
-    OffsetCommit => offset_commit plain;
+    OffsetCommit => offset_commit plain, pipelined = true;
     OffsetFetch => offset_fetch plain;
     FindCoordinator => find_coordinator plain;
     JoinGroup => join_group plain;
@@ -238,6 +238,6 @@ mod tests {
     fn table_is_sorted_and_matches_api_scopes() {
         assert!(APIS.is_sorted_by(|a, b| a.key < b.key));
         assert!(APIS.iter().all(|api| api.key.scope().on_broker()));
-        assert!(APIS.iter().all(|api| api.pipelined == (api.key == KafkaApi::Produce)));
+        assert!(APIS.iter().all(|api| api.pipelined == matches!(api.key, KafkaApi::Produce | KafkaApi::OffsetCommit)));
     }
 }

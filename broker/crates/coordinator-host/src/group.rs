@@ -11,7 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytestring::ByteString;
-use futures_util::future::join_all;
+use futures_util::TryFutureExt;
+use futures_util::future::{join_all, try_join};
 use goatq_config::broker::{GroupConfig, OffsetsConfig};
 use goatq_config::internal_topic::InternalTopic;
 use goatq_controller::image::{DeletionsImage, MetadataDelta, MetadataImage};
@@ -279,8 +280,11 @@ impl GroupCoordinator {
     /// Handles OffsetCommit. An empty group id is allowed for backward compatibility.
     pub async fn commit(&self, holder: Holder, request: CommitRequest) -> Result<TopicOutcomes, GroupError> {
         let group = request.group.clone();
-        self.follow_renames(self.partition_of(&group)).await?;
-        match self.call(&group, GroupRequest::Commit(request).charged_to(holder)).await? {
+        // Both reach the shard in the first poll and in this order, so a later commit cannot overtake this one.
+        let renames = self.follow_renames(self.partition_of(&group)).err_into();
+        let commit = self.call(&group, GroupRequest::Commit(request).charged_to(holder));
+        let ((), response) = try_join(renames, commit).await?;
+        match response {
             GroupResponse::Commit(result) => result,
             _ => Err(GroupError::Unexpected),
         }
