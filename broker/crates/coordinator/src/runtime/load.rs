@@ -42,9 +42,7 @@ pub(super) async fn load<M: StateMachine>(
     while loader.position < end {
         let chunks = log.read(loader.position, max_bytes).await?;
         let before = loader.position;
-        for chunk in chunks {
-            loader.replay_chunk(&chunk)?;
-        }
+        loader.replay(&chunks.concat().into())?;
         if loader.position == before {
             // Compaction left nothing between here and the end.
             break;
@@ -63,8 +61,8 @@ struct Loader<M> {
 }
 
 impl<M: StateMachine> Loader<M> {
-    fn replay_chunk(&mut self, chunk: &Bytes) -> Result<(), LogReadError> {
-        for batch in record::split(chunk) {
+    fn replay(&mut self, batches: &Bytes) -> Result<(), LogReadError> {
+        for batch in record::split(batches) {
             let batch = batch.map_err(|error| LogReadError(error.to_string()))?;
             if batch.header().last_offset() < self.position {
                 continue;

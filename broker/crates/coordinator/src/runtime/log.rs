@@ -59,8 +59,8 @@ pub trait CoordinatorLog: Send + Sync + 'static {
     /// Completes when everything below `end` is committed. Fails when this node stops leading in this epoch.
     fn committed(&self, end: i64) -> BoxFuture<'_, Result<(), WriteError>>;
 
-    /// Reads about `max_bytes` of committed batches, starting with the one containing `offset`. Each chunk holds one or
-    /// more complete batches. Returns nothing at the high watermark.
+    /// Reads about `max_bytes` of committed batches, starting with the one containing `offset`. A batch may span
+    /// chunks. Returns nothing at the high watermark.
     fn read(&self, offset: i64, max_bytes: usize) -> BoxFuture<'_, Result<Vec<Bytes>, LogReadError>>;
 
     /// Returns the maximum batch size in bytes.

@@ -136,7 +136,8 @@ impl CoordinatorLog for MemoryLog {
                 break;
             }
             remaining = remaining.saturating_sub(batch.len());
-            chunks.push(batch.clone());
+            // The tail cache splits batches too.
+            chunks.extend([batch.slice(..batch.len() / 2), batch.slice(batch.len() / 2..)]);
         }
         async move { Ok(chunks) }.boxed()
     }
