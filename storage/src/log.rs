@@ -388,7 +388,7 @@ impl Log {
 
     /// Stops appends and releases files and caches, before the directory is renamed and removed. Waits for a running
     /// compaction to abort and for a checkpoint, truncation or retention run to finish, so that their files do not
-    /// disappear under them. Later ones are rejected. Blocks.
+    /// disappear under them. Later ones are rejected, and reads fail. Blocks.
     pub fn abandon(&self) {
         self.state.lock().closed = true;
         let _compaction = self.compaction.lock();
@@ -396,6 +396,7 @@ impl Log {
         let mut state = self.state.lock();
         // A failed close may have reopened the log meanwhile.
         state.closed = true;
+        state.abandoned = true;
         state.tail.clear();
         state.producers.set_account(None);
         state.unsynced.clear();

@@ -5,6 +5,7 @@ pub(super) mod range;
 pub(super) mod slice;
 pub(super) mod times;
 
+use std::io;
 use std::sync::{Arc, atomic::Ordering};
 
 use super::state::State;
@@ -79,7 +80,16 @@ impl LogResources {
     }
 }
 
+/// Call it after a read from disk too: the read may have missed staged records, or opened the files of another log.
+pub(super) fn check_not_abandoned(state: &State) -> Result<(), ReadError> {
+    if state.abandoned {
+        return Err(io::Error::new(io::ErrorKind::NotFound, "the log has been moved or deleted").into());
+    }
+    Ok(())
+}
+
 fn check_range(state: &State, first_offset: i64, offset: i64) -> Result<(), ReadError> {
+    check_not_abandoned(state)?;
     if offset < first_offset || offset > state.end {
         return Err(ReadError::OutOfRange { offset, start: state.start, end: state.end });
     }

@@ -108,6 +108,8 @@ pub(super) struct State {
     pub(super) uncleanable: Option<String>,
     /// The log accepts no more appends.
     pub(super) closed: bool,
+    /// The log has dropped its staged data and its files, so a read cannot tell what it held.
+    pub(super) abandoned: bool,
 }
 
 impl State {

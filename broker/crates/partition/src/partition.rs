@@ -254,19 +254,24 @@ impl Partition {
         self.log.read().clone()
     }
 
-    /// Swaps in another log with the same records while appends and truncation are locked out. Returns `None` if the
-    /// partition is closed. Blocks.
+    /// Swaps in another log with the same records while appends and truncation are locked out. `retire` gets the old
+    /// log once new reads no longer use it. Returns `None` if the partition is closed. Blocks.
     #[doc(hidden)]
     pub fn replace_log<E>(
         self: &Arc<Self>,
         replace: impl FnOnce(&Arc<Log>) -> Result<Arc<Log>, E>,
+        retire: impl FnOnce(&Log),
     ) -> Option<Result<(), E>> {
         let follower = self.follower.lock();
         let leader = self.leader.lock();
         if self.closed.load(Ordering::Acquire) {
             return None;
         }
-        let replaced = replace(&self.log()).map(|log| *self.log.write() = log);
+        let old = self.log();
+        let replaced = replace(&old).map(|log| {
+            *self.log.write() = log;
+            retire(&old);
+        });
         drop(leader);
         drop(follower);
         if replaced.is_ok() {

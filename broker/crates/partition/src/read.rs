@@ -1,5 +1,7 @@
 //! Reads, bounded by the isolation level.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use goatq_storage::io::IoClass;
 use goatq_storage::log::{AbortedTxn, LogSlice};
@@ -120,6 +122,7 @@ impl Partition {
         let bounds = ReadBounds { max_bytes, min_one_batch: true };
         let mut local_offset = offset;
         loop {
+            let log = self.log();
             let local_start = self.local_start_offset();
             if let Some(remote) = self.remote().filter(|_| (self.log_start_offset()..local_start).contains(&offset)) {
                 match Box::pin(remote.read(RemoteRead { offset, upper_bound: self.high_watermark(), bounds })).await? {
@@ -133,6 +136,10 @@ impl Partition {
                 Ok(Some(slice)) => slice.scheduled(IoClass::Queue).load().await.map_err(Into::into),
                 other => other.map(|_| Vec::new()),
             };
+            if loaded.is_err() && !Arc::ptr_eq(&log, &self.log()) {
+                // The replica has moved to another directory.
+                continue;
+            }
             // Local retention may have deleted the records meanwhile.
             if self.local_start_offset() <= local_start.max(offset) || !self.is_tiered() {
                 return loaded;

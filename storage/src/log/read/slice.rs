@@ -9,6 +9,7 @@ use std::{
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+use super::check_not_abandoned;
 use crate::cache::ahead::{MIN_READ_BYTES, NextRead};
 use crate::cache::direct_reads::MAX_READ_BYTES;
 use crate::error::ReadError;
@@ -194,7 +195,11 @@ impl LogSlice {
     pub async fn locate_with(self, loads_empty_batches: bool) -> Result<Located, ReadError> {
         match self.content {
             Content::Memory { chunks, .. } => Ok(Located::Memory(chunks)),
-            Content::Disk(pending) => pending.locate(loads_empty_batches).await,
+            Content::Disk(pending) => {
+                let log = pending.log.clone();
+                let located = pending.locate(loads_empty_batches).await;
+                check_not_abandoned(&log.state.lock()).and(located)
+            }
         }
     }
 
@@ -204,7 +209,11 @@ impl LogSlice {
     pub async fn load(self) -> Result<Vec<Bytes>, ReadError> {
         match self.content {
             Content::Memory { chunks, .. } => Ok(chunks),
-            Content::Disk(pending) => pending.load().await,
+            Content::Disk(pending) => {
+                let log = pending.log.clone();
+                let loaded = pending.load().await;
+                check_not_abandoned(&log.state.lock()).and(loaded)
+            }
         }
     }
 

@@ -318,6 +318,7 @@ pub(in crate::log) fn load(
         first_dirty: options.first_dirty_offset.min(end),
         uncleanable: None,
         closed: false,
+        abandoned: false,
     };
     replay::rebuild_producers(&loader, &mut state, permit)?;
     state.epochs.truncate_start(first);

@@ -220,7 +220,10 @@ impl Mover {
     /// appends are blocked.
     async fn finish(self: &Arc<Self>, moving: &Arc<Move>) -> Result<bool, MoveError> {
         let (this, work) = (self.clone(), moving.clone());
-        let replace = move || work.partition.replace_log(|log| this.replace(&work, log));
+        let replace = move || {
+            let source = this.directories.dir_of(&work.name)?;
+            work.partition.replace_log(|log| this.replace(&work, &source, log), |log| this.retire(&work, &source, log))
+        };
         match self.offload.run(replace).await {
             None => return Err(MoveError::Gone),
             Some(Err(MoveError::Behind)) => return Ok(false),
@@ -241,8 +244,8 @@ impl Mover {
         Ok(true)
     }
 
-    /// Copies the remaining records, promotes the future log and deletes the original. Appends must be blocked.
-    fn replace(&self, moving: &Move, log: &Arc<Log>) -> Result<Arc<Log>, MoveError> {
+    /// Copies the remaining records and promotes the future log. Appends must be blocked.
+    fn replace(&self, moving: &Move, source: &LogDir, log: &Arc<Log>) -> Result<Arc<Log>, MoveError> {
         let (topic, partition) = (&*moving.name.0, moving.name.1);
         let copy = moving.future.log();
         let now_ms = self.clock.wall_ms();
@@ -261,9 +264,15 @@ impl Mover {
         if log.log_start_offset() > copy.log_start_offset() {
             copy.advance_start_offset(log.log_start_offset(), log.log_end_offset())?;
         }
-        let source = self.directories.dir_of(&moving.name).ok_or(MoveError::Gone)?;
         let moves = source.moves(topic, partition).saturating_add(1);
-        let promoted = moving.dir.promote_future(&moving.future, moves, request(&moving.partition), now_ms)?;
+        Ok(moving.dir.promote_future(&moving.future, moves, request(&moving.partition), now_ms)?)
+    }
+
+    /// Deletes the original log, which the future log has replaced.
+    fn retire(&self, moving: &Move, source: &LogDir, log: &Log) {
+        let topic = &*moving.name.0;
+        let partition = moving.name.1;
+        let now_ms = self.clock.wall_ms();
         // Failures of the source directory no longer affect the partition.
         log.set_listener(Arc::new(NoListener));
         let mut entropy = self.entropy.lock();
@@ -277,7 +286,6 @@ impl Mover {
             source.health().fail(&reason, error.is_transient());
         }
         self.directories.complete_move(&moving.name, moving.to);
-        Ok(promoted)
     }
 }
 

@@ -178,6 +178,16 @@ fn append_is_committed_once_durable() {
 }
 
 #[test]
+fn a_log_that_has_moved_away_is_not_read_as_empty() {
+    let fixture = leading(Durability::Fsync);
+    fixture.produce(batch(&["a"])).expect("appended");
+    fixture.sync();
+    fixture.partition.log().abandon();
+    let read = fixture.partition.read_committed_batches(0, 1).now_or_never().expect("no waiting");
+    assert!(matches!(read, Err(PartitionReadError::Storage(_))), "{read:?}");
+}
+
+#[test]
 fn page_cache_topics_do_not_wait_for_the_disk() {
     let fixture = leading(Durability::PageCache);
     fixture.produce(batch(&["a"])).expect("appended");
