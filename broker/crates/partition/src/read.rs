@@ -98,13 +98,19 @@ impl Partition {
         local.map(|local| self.end_of_remote_epoch(epoch, local))
     }
 
-    /// Returns the aborted transactions that overlap `from..to`.
+    /// Returns the aborted transactions that overlap `from..to`, in the order of their first offsets.
     ///
     /// # Errors
-    /// See [`PartitionReadError`].
+    /// See [`PartitionReadError`]. `from` must still be in the log, because a deleted segment lists no aborts.
     pub async fn aborted_transactions(&self, from: i64, to: i64) -> Result<Vec<AbortedTxn>, PartitionReadError> {
         let mut aborted = self.log().aborted_transactions(from, to).await?;
         self.add_remote_aborted(from, to, &mut aborted).await?;
+        // Afterwards: the start offset moves before a segment is deleted.
+        let start = self.log_start_offset();
+        if from < start {
+            return Err(PartitionReadError::OutOfRange { start, end: self.log_end_offset() });
+        }
+        aborted.sort_unstable_by_key(|txn| (txn.first_offset, txn.last_offset));
         Ok(aborted)
     }
 

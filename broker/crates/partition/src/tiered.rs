@@ -122,10 +122,6 @@ impl Partition {
         let Some(remote) = self.remote() else { return Ok(()) };
         let found = tokio::time::timeout(ABORTED_TIMEOUT, Box::pin(remote.aborted_transactions(from, to))).await;
         aborted.extend(found.map_err(|_| PartitionReadError::Storage("the object store is slow".into()))??);
-        let start = self.log_start_offset();
-        if from < start {
-            return Err(PartitionReadError::OutOfRange { start, end: self.log_end_offset() });
-        }
         aborted.sort_unstable_by_key(|txn| (txn.last_offset, txn.first_offset));
         aborted.dedup_by_key(|txn| txn.last_offset);
         Ok(())

@@ -286,10 +286,21 @@ impl Reader<'_> {
         records: i64,
     ) -> Result<AcquiredBatches, WireError> {
         let Candidate { share_partition, partition, offset, slice: log_slice, _fetch_lock } = open_partition;
-        let failed = |error: PartitionReadError| load_error(&partition, &error);
-        let chunks = log_slice.scheduled(IoClass::Queue).load().await.map_err(|error| failed(error.into()))?;
-        let spans = spans(&chunks);
-        let found = readable(&partition, self.params.rules.read_committed, offset, &spans).await.map_err(failed)?;
+        let read = async {
+            let chunks = log_slice.scheduled(IoClass::Queue).load().await?;
+            let spans = spans(&chunks);
+            let found = readable(&partition, self.params.rules.read_committed, offset, &spans).await?;
+            Ok((chunks, spans, found))
+        };
+        let (chunks, spans, found) = match read.await {
+            Ok(read) => read,
+            // Retention deleted the records meanwhile.
+            Err(PartitionReadError::OutOfRange { .. }) => {
+                share_partition.notify();
+                return Ok((Vec::new(), Vec::new()));
+            }
+            Err(error) => return Err(load_error(&partition, &error)),
+        };
         let ShareFetchParams { member, strict_limit, batch_size, ref rules, .. } = self.params;
         let request = AcquireRequest { member, records, exact: strict_limit, batch_size, from: offset, found: &found };
         let ranges = share_partition.acquire(&self.cx.node.shares, &request, rules);

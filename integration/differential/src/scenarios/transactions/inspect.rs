@@ -54,11 +54,13 @@ pub(super) fn fetch_committed(s: &Sequence, topic: &Topic) -> Result<()> {
 }
 
 /// Depending on its offset index, Kafka also lists aborted transactions that start after the returned records.
+/// It orders them by their markers, and goatQ by their first offsets.
 fn trim_aborted(response: &mut FetchResponse) {
     for partition in response.responses.iter_mut().flat_map(|topic| &mut topic.partitions) {
         let end = partition.last_stable_offset;
         if let Some(aborted) = &mut partition.aborted_transactions {
             aborted.retain(|aborted| aborted.first_offset < end);
+            aborted.sort_by_key(|aborted| aborted.first_offset);
         }
     }
 }

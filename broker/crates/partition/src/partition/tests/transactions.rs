@@ -113,3 +113,33 @@ fn a_refused_batch_with_a_higher_epoch_does_not_block_the_producer() {
     fixture.partition.admit(producer(900), 0);
     assert_eq!(fixture.open_transaction(3, 0).unwrap().base_offset, 0);
 }
+
+#[test]
+fn aborts_come_by_first_offset_and_never_go_missing_with_their_segment() {
+    let fixture = leader();
+    let partition = &fixture.partition;
+    for id in [7, 8] {
+        let options = BatchOptions {
+            producer_id: id,
+            producer_epoch: 0,
+            base_sequence: 0,
+            transactional: true,
+            ..BatchOptions::default()
+        };
+        let mut builder = BatchBuilder::new(options);
+        builder.push(NewRecord { timestamp: NOW, ..NewRecord::default() }).unwrap();
+        let admission = Some(partition.admit(ProducerEpoch { id, epoch: 0 }, 0));
+        partition.append_internal(builder.build().unwrap(), admission, NOW).unwrap();
+    }
+    for id in [8, 7] {
+        let producer = ProducerEpoch { id, epoch: 0 };
+        let end = TxnEnd { producer, committed: false, coordinator_epoch: 0, has_later_epoch: false };
+        partition.end_transaction(&end, NOW).unwrap();
+    }
+    fixture.sync();
+    let aborted = || partition.aborted_transactions(0, 2).now_or_never().unwrap();
+    assert_eq!(Vec::from_iter(aborted().unwrap().iter().map(|txn| txn.producer_id)), [7, 8]);
+    partition.log().advance_start_offset(4, 4).unwrap();
+    assert_eq!(partition.log().retain(NOW, 4).unwrap().segments, 1);
+    assert!(matches!(aborted(), Err(PartitionReadError::OutOfRange { start: 4, .. })));
+}
