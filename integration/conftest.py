@@ -12,11 +12,12 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--megabytes", type=int, help="backup, migration, tiering: how much to write")
     parser.addoption("--outage-seconds", type=float, default=3, help="tiering: how long the store is down")
     parser.addoption("--only", default="", help="queues, kafka-upstream: a pattern of tests; clients, tls: of clients")
-    parser.addoption("--system", choices=["goatq", "kafka"], default="goatq", help="clients, month: the brokers")
+    parser.addoption("--system", choices=["goatq", "kafka"], default="goatq", help="busy, clients, month: the brokers")
     parser.addoption("--jvms", type=int, default=4, help="kafka-upstream: how many tests run at once")
     parser.addoption("--results", type=Path, help="kafka-upstream: a folder that keeps the results, to resume a run")
     parser.addoption("--registry", help="schemas: the URL of an empty Confluent registry to mirror")
     parser.addoption("--kafka", help="schemas: the bootstrap servers of the cluster that holds its topic")
+    parser.addoption("--minutes", type=float, default=2, help="busy: the least time under load, for both limits")
     parser.addoption("--days", type=int, default=30, help="month: how many days of use")
 
 

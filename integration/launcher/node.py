@@ -34,6 +34,8 @@ class Node:
     `settings` applies at the next start. `binary` defaults to the one that GOATQ names.
     """
 
+    CLEAN_EXIT = 0
+
     def __init__(
         self, folder: Path, settings: Settings, binary: str | None = None, env: Mapping[str, str] | None = None
     ) -> None:
@@ -61,7 +63,8 @@ class Node:
 
     @property
     def data(self) -> Path:
-        return Path(str(self.settings["log.dirs"]))
+        """The first log directory."""
+        return Path(str(self.settings["log.dirs"]).split(",")[0])
 
     @property
     def address(self) -> str:
@@ -117,7 +120,7 @@ class Node:
         """Shuts the node down, which must succeed."""
         if self.process:
             self.process.terminate()
-            check(self.process.wait(TIMEOUT_S) == 0, f"the node did not stop cleanly; see {self.log}")
+            check(self.process.wait(TIMEOUT_S) == self.CLEAN_EXIT, f"the node did not stop cleanly; see {self.log}")
 
     def kill(self) -> None:
         if self.process:
@@ -127,6 +130,7 @@ class Node:
 class KafkaNode(Node):
     """A node of Apache Kafka, run by kafka.sh. It needs the settings that a `Cluster` gives it."""
 
+    CLEAN_EXIT = 143
     STARTED = "Kafka Server started"
     earlier_starts = 0
 

@@ -14,9 +14,9 @@ from confluent_kafka.admin import AdminClient
 import confined
 import disks
 from launcher import Cluster, KafkaNode, Node, Process, Settings, reserve_address, reserve_port, write_properties
+from launcher.volume import Volume
 from processes import install, output, wait_until
 from relay import relay
-from volume import Volume
 
 HOST = "127.0.0.1"
 # A compiler thread that ends takes its CPU time out of /proc.

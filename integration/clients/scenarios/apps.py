@@ -34,6 +34,15 @@ class Record(NamedTuple):
     value: str
 
 
+class Delivery(NamedTuple):
+    """The result of an `offer`."""
+
+    number: int
+    partition: int = -1
+    offset: int = -1
+    error: str = ""
+
+
 class ClientError(Exception):
     """The client's library has returned an error to the application."""
 
@@ -61,6 +70,7 @@ class App:
         self.name, self.log = name, folder / f"{name}.log"
         self.records: dict[str, list[Record]] = defaultdict(list)
         self.responses: SimpleQueue[list[str]] = SimpleQueue()
+        self.deliveries: SimpleQueue[Delivery] = SimpleQueue()
         self.process = Process([*command, name, servers], self.log, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         threading.Thread(target=self.read_output, daemon=True).start()
 
@@ -72,6 +82,10 @@ class App:
                 match line.decode(errors="replace").removesuffix("\n").split(" "):
                     case ["record", group, partition, offset, key, *value]:
                         self.records[group].append(Record(int(partition), int(offset), key, " ".join(value)))
+                    case ["delivered", key, partition, offset]:
+                        self.deliveries.put(Delivery(int(key), int(partition), int(offset)))
+                    case ["failed", key, *why]:
+                        self.deliveries.put(Delivery(int(key), error=" ".join(why)))
                     case ["ok" | "error", *_] as response:
                         self.responses.put(response)
         self.process.wait()

@@ -43,7 +43,7 @@ func main() {
 		log.Fatal(err)
 	}
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
-		var groups []string
+		var results []string
 		var err error
 		switch words := strings.Fields(lines.Text()); words[0] {
 		case "consume":
@@ -55,12 +55,18 @@ func main() {
 		case "send":
 			err = app.send(words[1], words[2])
 		case "groups":
-			groups, err = app.groups(words[1])
+			results, err = app.groups(words[1])
+		case "offer":
+			err = offer(app.(bulkProducer), words[1], words[2], words[3])
+		case "work":
+			go func() { log.Fatal(work(strings.Split(words[1], ","), words[2])) }()
+		case "replicas":
+			results, err = app.(franz).replicas(words[1])
 		}
 		if err != nil {
 			fmt.Printf("error %q\n", err)
 		} else {
-			fmt.Println("ok", strings.Join(groups, " "))
+			fmt.Println("ok", strings.Join(results, " "))
 		}
 	}
 }

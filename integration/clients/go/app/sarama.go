@@ -13,6 +13,7 @@ import (
 type saramaClient struct {
 	servers  []string
 	producer sarama.SyncProducer
+	bulk     sarama.AsyncProducer
 }
 
 func saramaConfig() *sarama.Config {

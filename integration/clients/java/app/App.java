@@ -36,6 +36,16 @@ public final class App {
         }
     }
 
+    private static void offer(KafkaProducer<String, String> producer, String topic, String key, int bytes) {
+        producer.send(new ProducerRecord<>(topic, key, "x".repeat(bytes)), (stored, error) -> {
+            if (error == null) {
+                System.out.println("delivered %s %s %s".formatted(key, stored.partition(), stored.offset()));
+            } else {
+                System.out.println("failed %s %s".formatted(key, error));
+            }
+        });
+    }
+
     private static List<String> groups(Admin admin, String topic) throws ExecutionException, InterruptedException {
         admin.describeTopics(List.of(topic)).allTopicNames().get();
         var listed = admin.listGroups(new ListGroupsOptions().timeoutMs(5000)).all().get();
@@ -59,6 +69,7 @@ public final class App {
                         case "consume" ->
                             new Thread(() -> consume(settings(args[0], words[1]), words[2], words[3])).start();
                         case "send" -> producer.send(new ProducerRecord<>(words[1], words[2])).get();
+                        case "offer" -> offer(producer, words[1], words[2], Integer.parseInt(words[3]));
                         case "groups" -> groups = groups(admin, words[1]);
                         default -> throw new IllegalArgumentException(words[0]);
                     }

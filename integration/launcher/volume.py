@@ -18,7 +18,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from processes import output, wait_until
+from launcher.waiting import until
 
 # Large enough for a journal of 2 GiB by default.
 SIZE = 40 << 30
@@ -32,6 +32,10 @@ PR_SET_IO_FLUSHER = 57
 LIBC = ctypes.CDLL(None, use_errno=True)
 
 
+def output(*command: object) -> str:
+    return subprocess.check_output([str(word) for word in command], text=True, timeout=300).strip()
+
+
 class Device:
     """Transfers take turns in the order of arrival. Their latencies overlap, and a flush is free."""
 
@@ -42,7 +46,7 @@ class Device:
         # The due time, request id and body of each reply.
         self.held: deque[tuple[float, int, bytes]] = deque()
         options = f"fd={self.fuse},rootmode=100000,user_id=0,group_id=0,allow_other"
-        if LIBC.mount(b"goatq-report", path.encode(), b"fuse", 0, options.encode()):
+        if LIBC.mount(b"goatq-volume", path.encode(), b"fuse", 0, options.encode()):
             raise OSError(ctypes.get_errno(), "cannot mount a FUSE file; this needs root")
 
     def reply(self, request_id: int, body: bytes = b"", error: int = 0) -> None:
@@ -102,18 +106,26 @@ class Volume:
         command = [sys.executable, __file__, str(image)]
         device = subprocess.Popen(command, stdin=subprocess.PIPE, text=True, start_new_session=True)
         self.control = resources.enter_context(device).stdin
-        wait_until(lambda: image.stat().st_size > 0, "the volume's device", 10)
+        until("the volume has its device", lambda: image.stat().st_size > 0)
         try:
             loop = output("losetup", "--find", "--show", "--direct-io=on", image)
         finally:
             output("umount", "--lazy", image)
-        resources.callback(output, "losetup", "--detach", loop)
-        output("mkfs.xfs", "-q", loop)
-        output("mount", loop, directory)
+        try:
+            output("mkfs.xfs", "-q", loop)
+            output("mount", loop, directory)
+        finally:
+            # The kernel keeps a mounted device until it is unmounted.
+            output("losetup", "--detach", loop)
+        self.statistics = Path("/sys/block", Path(loop).name, "stat")
         resources.callback(output, "umount", "--lazy", directory)
 
+    def transferred_bytes(self) -> int:
+        fields = self.statistics.read_text().split()
+        return 512 * (int(fields[2]) + int(fields[6]))
+
     def sync(self) -> None:
-        output("sync", "--file-system", self.directory, timeout=300)
+        output("sync", "--file-system", self.directory)
 
     @contextmanager
     def limited(self, mb_per_s: float, latency_s: float = 0.001) -> Iterator[None]:

@@ -1,0 +1,1 @@
+"""Stock clients overload three nodes; see README.md."""
