@@ -129,7 +129,9 @@ class LibrdkafkaWriter(Writer):
 
     def send(self, number: int) -> None:
         def report(error: KafkaError | None, record: Any) -> None:
-            self.deliveries.put(Delivery(number, record.partition(), record.offset(), error.name() if error else ""))
+            # There is no offset with acks=0, or if only a later batch's response proves that the record is stored.
+            offset = -1 if record.offset() is None else record.offset()
+            self.deliveries.put(Delivery(number, record.partition(), offset, error.name() if error else ""))
 
         key = number % COMPACTED_KEYS if self.offer.topic == "compacted" else number
         self.producer.produce(
