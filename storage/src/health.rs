@@ -182,6 +182,10 @@ impl DirHealth {
         *self.last_space.lock()
     }
 
+    pub(crate) fn disk(&self) -> &dyn Disk {
+        &*self.disk
+    }
+
     /// Returns the state that tells whether the disk responds.
     pub fn stall(&self) -> &Stall {
         &self.stall

@@ -170,6 +170,12 @@ pub trait Disk: Send + Sync + fmt::Debug {
     fn block_on(&self, future: Pin<&mut dyn Future<Output = ()>>) {
         block_on::block_on(future);
     }
+
+    /// Returns whether operations in flight can complete while the calling thread blocks. In a simulation they cannot.
+    #[doc(hidden)]
+    fn completes_in_background(&self) -> bool {
+        true
+    }
 }
 
 /// Returns an ID that is unique to this handle while it is alive. Two handles on the same file have different IDs.

@@ -23,6 +23,7 @@ use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use super::{DirectFile, Disk, DiskFile, Entry, FileLock, OpenMode, Space, same_directory};
 
+mod bandwidth;
 mod crash;
 mod damage;
 mod direct;
@@ -33,6 +34,7 @@ mod sparse;
 #[cfg(test)]
 mod tests;
 
+use bandwidth::Bandwidth;
 pub use crash::SECTOR;
 use file::{SimDir, SimFile};
 use node::{DirNode, FileNode, NameChange, Node};
@@ -109,6 +111,7 @@ struct State {
     out_of_descriptors: bool,
     faults: Vec<Fault>,
     stall: Stall,
+    bandwidth: Bandwidth,
     locks: BTreeMap<PathBuf, u64>,
     counters: SimCounters,
 }
@@ -138,6 +141,7 @@ impl State {
             out_of_descriptors: false,
             faults: Vec::new(),
             stall: Stall::default(),
+            bandwidth: Bandwidth::default(),
             locks: BTreeMap::new(),
             counters: SimCounters::default(),
         }
@@ -149,8 +153,18 @@ impl State {
         self.stall.started
     }
 
+    /// Starts an operation that writes `bytes` to the device, and returns its sequence number.
+    fn begin_write(&mut self, path: &Path, bytes: u64) -> u64 {
+        let number = self.begin();
+        self.bandwidth.enqueue(number, path, bytes);
+        number
+    }
+
     /// Returns whether an operation may complete. If not, registers its waker.
     fn may_complete(&mut self, number: u64, path: &Path, waker: &Waker) -> bool {
+        if !self.bandwidth.may_complete(number, path, waker) {
+            return false;
+        }
         let path = path.to_str().unwrap_or_default();
         let waits = self.stall.after.as_ref().is_some_and(|(part, after)| number > *after && path.contains(part));
         if waits {
@@ -232,6 +246,7 @@ impl SimDisk {
             fresh.used = used;
             fresh.capacity = state.capacity;
             fresh.slowness = state.slowness;
+            fresh.bandwidth.bytes_per_second = state.bandwidth.bytes_per_second;
             fresh.uncached_percent = state.uncached_percent;
             fresh.early_ack_path = state.early_ack_path.clone();
         }
@@ -587,6 +602,10 @@ impl Disk for SimDisk {
         let state = self.state()?;
         find(&state.root, path)?;
         Ok(Space { total: state.capacity, available: state.capacity.saturating_sub(state.used) })
+    }
+
+    fn completes_in_background(&self) -> bool {
+        self.shared.lock().bandwidth.bytes_per_second.is_none()
     }
 
     fn lock_file(&self, path: &Path) -> io::Result<Box<dyn FileLock>> {

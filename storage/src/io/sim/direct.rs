@@ -83,6 +83,7 @@ impl DirectFile for SimDirect {
         Box::pin(SimOp::write(
             self.disk.clone(),
             path,
+            buffer.len() as u64,
             move || start.begin(&buffer, offset).map(|number| (number, buffer)),
             move |started: io::Result<(u64, AlignedBuffer)>| {
                 let (number, buffer) = started?;

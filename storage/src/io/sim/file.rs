@@ -91,6 +91,7 @@ impl DiskFile for SimFile {
         data.truncate(if failed { data.len() / 2 } else { fitting });
         state.counters.writes += 1;
         state.counters.written_bytes += data.len() as u64;
+        node.dirty_bytes += data.len() as u64;
         let before = node.allocated();
         if !data.is_empty() {
             node.change(Change::Write { offset, data });
@@ -168,15 +169,18 @@ impl DiskFile for SimFile {
 
     fn sync(&self) -> IoFuture<()> {
         let (start, end, path) = (self.clone_handle(), self.clone_handle(), self.node.lock().path.clone());
+        let bytes = std::mem::take(&mut self.node.lock().dirty_bytes);
         Box::pin(SimOp::write(
             self.disk.clone(),
             path,
+            bytes,
             move || start.node.lock().changes(),
             move |upto| end.finish_sync(upto),
         ))
     }
 
     fn sync_now(&self) -> io::Result<()> {
+        self.node.lock().dirty_bytes = 0;
         let upto = self.node.lock().changes();
         self.finish_sync(upto)
     }

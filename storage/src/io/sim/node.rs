@@ -70,6 +70,8 @@ pub(super) struct FileNode {
     pub(super) durable: SparseBytes,
     pending: VecDeque<Change>,
     pending_bytes: u64,
+    /// The bytes written through the page cache since the last sync was requested.
+    pub(super) dirty_bytes: u64,
     /// Changes ever made; `changes - pending.len()` of them are no longer pending.
     changes: u64,
     reserved: u64,

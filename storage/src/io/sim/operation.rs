@@ -15,6 +15,8 @@ pub(super) struct SimOp<S, E, T> {
     disk: SimDisk,
     /// The path of the file being written, used to match stalls.
     path: Option<PathBuf>,
+    /// What the operation costs of the bandwidth.
+    bytes: u64,
     stage: Stage<S, E, T>,
 }
 
@@ -26,12 +28,12 @@ enum Stage<S, E, T> {
 
 impl<S, E, T> SimOp<S, E, T> {
     pub(super) fn new(disk: SimDisk, start: S, end: E) -> SimOp<S, E, T> {
-        SimOp { disk, path: None, stage: Stage::New { start, end } }
+        SimOp { disk, path: None, bytes: 0, stage: Stage::New { start, end } }
     }
 
     /// Creates a sync or a direct write. Only these can be stalled.
-    pub(super) fn write(disk: SimDisk, path: PathBuf, start: S, end: E) -> SimOp<S, E, T> {
-        SimOp { disk, path: Some(path), stage: Stage::New { start, end } }
+    pub(super) fn write(disk: SimDisk, path: PathBuf, bytes: u64, start: S, end: E) -> SimOp<S, E, T> {
+        SimOp { disk, path: Some(path), bytes, stage: Stage::New { start, end } }
     }
 }
 
@@ -47,7 +49,10 @@ where
         let this = self.get_mut();
         if let Stage::New { .. } = this.stage {
             let (number, polls) = match this.disk.state() {
-                Ok(mut state) => (state.begin(), state.draw_polls()),
+                Ok(mut state) => match &this.path {
+                    Some(path) => (state.begin_write(path, this.bytes), state.draw_polls()),
+                    None => (state.begin(), state.draw_polls()),
+                },
                 Err(error) => return Poll::Ready(Err(error)),
             };
             if let Stage::New { start, end } = std::mem::replace(&mut this.stage, Stage::Done) {

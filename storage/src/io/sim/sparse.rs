@@ -1,11 +1,17 @@
 //! Sparse in-memory file content. Only written chunks use memory, and clones share them copy-on-write.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, LazyLock},
+};
 
 /// Bytes per chunk: eight sectors.
 pub(super) const CHUNK: u64 = 4096;
 
 type Chunk = Arc<[u8; CHUNK as usize]>;
+
+/// Stands for every chunk in which only zeros were written, such as the padding of bulk loads.
+static ZEROS: LazyLock<Chunk> = LazyLock::new(|| Arc::new([0; CHUNK as usize]));
 
 /// The content of one simulated file; holes read as zeros.
 #[derive(Clone, Debug, Default)]
@@ -60,8 +66,10 @@ impl SparseBytes {
         let mut done = 0;
         while done < data.len() {
             let (index, within, count) = piece(offset + done as u64, data.len() - done);
-            let chunk = self.chunks.entry(index).or_insert_with(|| Arc::new([0; CHUNK as usize]));
-            Arc::make_mut(chunk)[within..within + count].copy_from_slice(&data[done..done + count]);
+            let chunk = self.chunks.entry(index).or_insert_with(|| ZEROS.clone());
+            if chunk[within..within + count] != data[done..done + count] {
+                Arc::make_mut(chunk)[within..within + count].copy_from_slice(&data[done..done + count]);
+            }
             done += count;
         }
         if !data.is_empty() {

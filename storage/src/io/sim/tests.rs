@@ -260,3 +260,25 @@ fn a_stalled_disk_completes_nothing_until_resumed() {
     disk.resume();
     assert!(!waits(&mut second));
 }
+
+#[test]
+fn files_share_the_bandwidth() {
+    let disk = disk_with_dir(1);
+    disk.set_bandwidth(Some(100));
+    let second = std::time::Duration::from_secs(1);
+    let waits = |sync: &mut IoFuture<()>| sync.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending();
+    let sync = |path: &str, len: usize| {
+        let file = disk.open(Path::new(path), OpenMode::Create).unwrap();
+        write(&*file, 0, &vec![1; len]);
+        file.sync()
+    };
+    let mut syncs = [sync("/d/large", 150), sync("/d/large", 0), sync("/d/small", 50)];
+    assert_eq!(syncs.each_mut().map(waits), [true; 3]);
+    assert!(disk.advance(second));
+    assert_eq!(syncs.each_mut().map(waits), [true, true, false]);
+    disk.advance(second);
+    assert!(!waits(&mut syncs[0]));
+
+    crate::io::block_on::block_on(sync("/d/blocking", 150)).unwrap();
+    assert!(!disk.advance(second));
+}

@@ -300,7 +300,7 @@ impl Log {
 
     fn write_staged_within(&self, state: &mut MutexGuard<'_, State>, timeout: Duration) -> io::Result<bool> {
         while !self.try_write_staged(state)? {
-            if self.write_done.wait_for(state, timeout).timed_out() {
+            if !self.health().disk().completes_in_background() || self.write_done.wait_for(state, timeout).timed_out() {
                 return Ok(false);
             }
         }
