@@ -49,9 +49,21 @@ pub enum Planted {
     /// A repair truncates a segment where an outdated one starts, and keeps no copy of the rest.
     #[cfg(feature = "planted")]
     CutOverlappingSegment,
+    /// A leader refuses appends while its memory for staging is full, instead of making their producers wait.
+    #[cfg(feature = "planted")]
+    RefusalWhenBehind,
 }
 
 impl Planted {
+    /// Whether a leader refuses the appends that it has no room to stage.
+    #[doc(hidden)]
+    pub fn refuses_when_behind(self) -> bool {
+        #[cfg(feature = "planted")]
+        return self == Self::RefusalWhenBehind;
+        #[cfg(not(feature = "planted"))]
+        match self {}
+    }
+
     /// Whether a repair drops the intact batches that it cannot place.
     #[doc(hidden)]
     pub fn cuts_overlapping_segments(self) -> bool {

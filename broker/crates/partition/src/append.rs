@@ -93,6 +93,9 @@ impl Partition {
         let config = self.config();
         let batch = single_batch(records, version)?;
         self.check_not_stalled()?;
+        if self.refuses_when_behind() && !self.log().has_room(batch.size() as u64) {
+            return Err(goatq_storage::error::AppendError::Behind.into());
+        }
         if all_in_sync {
             self.check_in_sync()?;
         }

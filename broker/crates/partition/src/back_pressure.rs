@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use goatq_controller::planted::Planted;
 use goatq_storage::health::StagedBytes;
 use parking_lot::Mutex;
 
@@ -27,7 +28,12 @@ pub struct ProduceLimit {
 impl Partition {
     /// Returns whether an append of `bytes` must first [wait](Self::wait_for_room).
     pub fn lacks_room(&self, bytes: usize) -> bool {
-        self.is_writing() && !self.log().has_room(bytes as u64)
+        self.is_writing() && !self.log().has_room(bytes as u64) && !self.refuses_when_behind()
+    }
+
+    /// Returns whether a refusal is planted in place of that wait.
+    pub(crate) fn refuses_when_behind(&self) -> bool {
+        self.context.planted.is_some_and(Planted::refuses_when_behind) && self.is_leader()
     }
 
     /// Waits in turn for memory to stage `bytes`. Keep the result until the append. Returns `None` once the disk frees
