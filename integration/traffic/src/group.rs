@@ -12,7 +12,8 @@ use super::client::Client;
 use super::random_sleep;
 
 const FIND_COORDINATOR: i16 = 4;
-const OFFSET_COMMIT: i16 = 9;
+/// The version of its OffsetCommit requests.
+pub const OFFSET_COMMIT: i16 = 9;
 const OFFSET_FETCH: i16 = 8;
 
 /// The identity used in an offset commit.
@@ -45,8 +46,18 @@ pub async fn commit(
     client: &mut Client,
     node: i32,
     committer: &Committer,
-    (topic, partition_index, committed_offset): (&str, i32, i64),
+    offset: (&str, i32, i64),
 ) -> Option<ErrorCode> {
+    let response = client.request(node, &commit_request(committer, offset), OFFSET_COMMIT).await.ok()?;
+    let partition = response.topics.into_iter().next()?.partitions.into_iter().next()?;
+    ErrorCode::from_code(partition.error_code)
+}
+
+/// Builds the request that commits an offset for a partition.
+pub fn commit_request(
+    committer: &Committer,
+    (topic, partition_index, committed_offset): (&str, i32, i64),
+) -> OffsetCommitRequest {
     let partition =
         OffsetCommitRequestPartition { partition_index, committed_offset, ..OffsetCommitRequestPartition::default() };
     let topic = OffsetCommitRequestTopic {
@@ -54,16 +65,13 @@ pub async fn commit(
         partitions: vec![partition],
         ..OffsetCommitRequestTopic::default()
     };
-    let request = OffsetCommitRequest {
+    OffsetCommitRequest {
         group_id: committer.group.into(),
         member_id: committer.member.clone(),
         generation_id_or_member_epoch: committer.generation,
         topics: vec![topic],
         ..OffsetCommitRequest::default()
-    };
-    let response = client.request(node, &request, OFFSET_COMMIT).await.ok()?;
-    let partition = response.topics.into_iter().next()?.partitions.into_iter().next()?;
-    ErrorCode::from_code(partition.error_code)
+    }
 }
 
 /// Fetches the committed offset of a partition, which is -1 if unset. Returns `None` if the request fails.
