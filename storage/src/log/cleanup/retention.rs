@@ -125,7 +125,7 @@ impl Log {
         if let Some(retained) = self.try_retain(now_ms, high_watermark, false)? {
             return Ok(retained);
         }
-        self.checkpoint(now_ms)?;
+        self.checkpoint_after_writes(now_ms)?;
         Ok(self.try_retain(now_ms, high_watermark, true)?.unwrap_or_default())
     }
 

@@ -1,7 +1,7 @@
 //! Checkpoints write and sync all the state that crash recovery would otherwise rebuild from the batches, so that its
 //! scan can start at the recovery point.
 
-use std::{collections::BTreeSet, io, ops::Range, sync::Arc};
+use std::{collections::BTreeSet, io, ops::Range, sync::Arc, time::Duration};
 
 use crate::commit::group_commit::{SyncBatch, Syncable};
 use crate::config::{CHECKPOINT_BYTES, CHECKPOINT_INTERVAL};
@@ -19,6 +19,9 @@ const WRITE_BACK_MARGIN_BYTES: u64 = 2 << 20;
 
 /// Number of writeback passes. Each covers the data appended during the previous one.
 const WRITE_BACK_PASSES: usize = 3;
+
+/// How long retention waits for the writes that keep a log from its checkpoint.
+const RETENTION_WAIT: Duration = Duration::from_secs(5);
 
 /// The state that a checkpoint writes, captured under the lock.
 struct CheckpointPlan {
@@ -59,6 +62,21 @@ impl Log {
     /// in its checkpoint file. Returns the old one if an in-flight group commit write takes too long. Blocks.
     pub fn checkpoint(&self, now_ms: i64) -> Result<i64, LogError> {
         self.write_checkpoint(now_ms, false)
+    }
+
+    /// Like [`Self::checkpoint`], but waits longer for a write in flight, which a log on a busy disk always has. Tries
+    /// once if no time passes meanwhile, as when this thread also runs the commits.
+    pub(in crate::log) fn checkpoint_after_writes(&self, now_ms: i64) -> Result<(), LogError> {
+        let end = self.log_end_offset();
+        let now = || self.health().scheduler().now().unwrap_or_default();
+        let started = now();
+        while self.checkpoint(now_ms)? < end.min(self.log_end_offset()) {
+            let waited = now().saturating_sub(started);
+            if waited.is_zero() || waited >= RETENTION_WAIT {
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// Stops appends and makes everything durable, for a clean shutdown. Returns the recovery point, which equals the
