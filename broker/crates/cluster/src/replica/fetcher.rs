@@ -429,6 +429,7 @@ impl LeaderFetcher {
         let now = self.parts.clock.monotonic();
         let now_ms = self.parts.clock.wall_ms();
         let mut total_bytes = 0;
+        let mut rejected = Vec::new();
         for topic in response.responses {
             for data in topic.partitions {
                 let key = (topic.topic_id, data.partition_index);
@@ -438,9 +439,10 @@ impl LeaderFetcher {
                 let bytes = data.records.as_ref().map_or(0, Records::len);
                 total_bytes += bytes;
                 self.record_bytes_in(partition, bytes, now);
-                response::apply(partition, requested, data, now, now_ms, self.parts.offload).await;
+                rejected.extend(response::apply(partition, requested, data, now, now_ms));
             }
         }
+        response::apply_rejections(rejected, now, self.parts.offload).await;
         self.flow.on_response(total_bytes, usize::try_from(self.parts.config.partition_bytes).unwrap_or(0), now);
         self.may_fetch_ahead = self.flow.has_backlog() && self.parts.applied.image().features.allows(Gate::FetchAhead);
     }

@@ -356,14 +356,14 @@ impl Leader {
             follower.is_some_and(|follower| !follower.keeps_up(log_end, self.max_lag, now))
         };
         let (mut removed, mut remaining): (Vec<i32>, Vec<i32>) = self.isr.committed().iter().partition(|id| lags(id));
+        for (id, follower) in &mut self.followers {
+            follower.was_too_slow |= removed.contains(id);
+        }
         let straggler = self.find_straggler(&remaining, now);
         let others_can_lead =
             |straggler: &i32| remaining.iter().all(|id| id == straggler || self.may_lead(*id, status(*id)));
         if let Some(straggler) = straggler.filter(others_can_lead) {
             removed.extend(remaining.extract_if(.., |id| *id == straggler));
-        }
-        for (id, follower) in &mut self.followers {
-            follower.was_too_slow |= removed.contains(id);
         }
         let proposal = (!removed.is_empty() && !self.isr.is_pending()).then(|| self.propose(&remaining, None));
         Effects { high_watermark: self.advance(), proposal }

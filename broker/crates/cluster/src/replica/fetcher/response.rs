@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::{StreamExt, stream};
 use goatq_partition::replication::follower::{FetchPosition, FetchRejection};
 use goatq_partition::{LeaderRecords, Partition};
 use goatq_protocol::ErrorCode;
@@ -10,17 +11,27 @@ use goatq_protocol::message::fetch::PartitionData;
 use goatq_runtime::telemetry::log_limiter::log_limited;
 use goatq_runtime::threads::offload::Offload;
 
-/// Passes the response to the follower.
-pub(super) async fn apply(
+/// Each truncation takes several syncs and a blocking thread. One after another on a busy disk, those of a change of
+/// leader would keep the follower from fetching until it left the ISR.
+const CONCURRENT_REJECTIONS: usize = 32;
+
+/// A partition for which the leader has sent an error or a diverging epoch.
+pub(super) struct Rejected {
+    partition: Arc<Partition>,
+    requested: FetchPosition,
+    rejection: FetchRejection,
+}
+
+/// Passes records to the follower. A rejection is left for [`apply_rejections`].
+pub(super) fn apply(
     partition: &Arc<Partition>,
     requested: FetchPosition,
     data: PartitionData,
     now: Duration,
     now_ms: i64,
-    offload: Offload,
-) {
+) -> Option<Rejected> {
     if requested.offset < 0 || partition.is_blocked() {
-        return;
+        return None;
     }
     if data.error_code == ErrorCode::OffsetMovedToTieredStorage.code() {
         partition.on_offset_moved(requested, data.log_start_offset);
@@ -34,15 +45,27 @@ pub(super) async fn apply(
         if let Err(error) = partition.on_leader_records(&requested, fetched, now, now_ms) {
             log_limited!(partition.log_limiter, error, ?partition, offset = requested.offset, %error, "failed to append records fetched from the leader");
         }
-        return;
+        return None;
     };
+    Some(Rejected { partition: partition.clone(), requested, rejection })
+}
+
+pub(super) async fn apply_rejections(rejected: Vec<Rejected>, now: Duration, offload: Offload) {
+    if !rejected.is_empty() {
+        stream::iter(rejected)
+            .for_each_concurrent(CONCURRENT_REJECTIONS, |one| apply_rejection(one, now, offload))
+            .await;
+    }
+}
+
+async fn apply_rejection(Rejected { partition, requested, rejection }: Rejected, now: Duration, offload: Offload) {
     // A truncation on a hung disk would hold up the fetcher's other partitions.
     let rejection = if partition.is_stalled() { FetchRejection::Failed } else { rejection };
     let replica = partition.clone();
     let result = tokio::select! {
         biased;
         result = offload.run(move || replica.on_fetch_rejected(&requested, rejection, now)) => result,
-        () = until_blocked(partition) => return,
+        () = until_blocked(&partition) => return,
     };
     if let Err(error) = result {
         log_limited!(partition.log_limiter, error, ?partition, offset = requested.offset, %error, "failed to truncate the follower log to match the leader");

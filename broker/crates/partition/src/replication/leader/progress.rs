@@ -36,7 +36,7 @@ pub(super) struct Follower {
     kept_pace: Option<Duration>,
     /// Whether the follower is outside the ISR but keeping up, so that the high watermark waits for it.
     pub(super) joining: bool,
-    /// This leader has removed the follower's process from the ISR. Producers must not wait for it again.
+    /// This leader has removed the follower's process from the ISR for its lag. Producers must not wait for it again.
     pub(super) was_too_slow: bool,
     pub(super) intake: Intake,
 }
