@@ -17,6 +17,7 @@ use crate::partition::{NONE, Partition};
 pub const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a deposed leader waits to learn which records its successor has.
 const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(5);
+const LOCK_BACKOFF: Duration = Duration::from_millis(5);
 
 /// Starts the handover of the partitions that another replica can lead, and waits until their records are committed.
 pub async fn drain(partitions: &[Arc<Partition>]) {
@@ -80,17 +81,23 @@ impl Partition {
     }
 
     /// Returns whether a later leader commits the record that this node appended at `offset` in `leader_epoch`. Returns
-    /// false if the record is truncated, or if this replica cannot find out in time. Cancel-safe.
+    /// false if the record is truncated, or if this replica cannot find out in time. A leader that succeeds itself has
+    /// no such limit. Cancel-safe.
     #[doc(hidden)]
     pub async fn is_committed_by_successor(&self, offset: i64, leader_epoch: i32, now: Duration) -> bool {
         let remaining = (*self.deposed_at.lock() + SUCCESSOR_TIMEOUT).saturating_sub(now);
         let signal = Signal::default();
         let outcome = async {
             while self.leader().0 >= 0 && !self.high_watermark.is_closed() && self.can_store() {
+                let log = self.log();
+                if log.is_locked_for(Duration::ZERO) {
+                    // A truncation holds the lock while it syncs.
+                    tokio::time::sleep(LOCK_BACKOFF).await;
+                    continue;
+                }
                 let watcher = self.high_watermark.wait_for(offset.saturating_add(1), &signal, &self.context.commits);
                 // The high watermark comes first, because only a record below it can no longer be replaced.
                 let is_committed = self.high_watermark() > offset;
-                let log = self.log();
                 let is_kept = offset < log.log_end_offset() && log.epoch_at(offset) == Some(leader_epoch);
                 if is_committed || !is_kept || watcher.is_none() {
                     return is_committed && is_kept;
@@ -99,6 +106,9 @@ impl Partition {
             }
             false
         };
+        if self.is_leader() {
+            return outcome.await;
+        }
         tokio::time::timeout(remaining, outcome).await.unwrap_or(false)
     }
 

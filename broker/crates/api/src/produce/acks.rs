@@ -42,7 +42,8 @@ impl PendingAck {
                 Err(ErrorCode::NotEnoughReplicasAfterAppend)
             }
             Some(Ok(())) => Ok(()),
-            Some(Err(CommitError::NotLeader)) if rule.would_duplicate => {
+            // A reassignment of followers starts a new epoch with the same leader.
+            Some(Err(CommitError::NotLeader)) if rule.would_duplicate || partition.is_leader() => {
                 let now = cx.node.clock.monotonic();
                 let outcome = Box::pin(partition.is_committed_by_successor(*last_offset, *leader_epoch, now));
                 match cx.connection.timer.limit(rule.deadline, outcome).await {

@@ -48,6 +48,8 @@ fn retain(parts: &TaskParts) -> (usize, u64) {
                 segments += removed.segments;
                 bytes += removed.bytes;
             }
+            // The replica has been deleted or moved meanwhile.
+            Err(LogError::Closed) => continue,
             Err(error) => {
                 tracing::warn!(log = partition.log().name(), %error, "failed to apply log retention; retrying at the next check")
             }

@@ -54,3 +54,13 @@ async fn a_handover_holds_producers_until_it_ends_either_way() {
         assert_eq!(held.now_or_never(), Some(()));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_new_epoch_of_the_same_leader_fails_no_append() {
+    let fixture = with_uncommitted_records();
+    fixture.assign_to(NODE, 6, &[NODE, 3]);
+    let mut outcome = fixture.partition.is_committed_by_successor(1, 5, Duration::ZERO).boxed();
+    assert!(tokio::time::timeout(Duration::from_secs(20), &mut outcome).await.is_err());
+    fixture.lead(7);
+    assert!(outcome.await);
+}
