@@ -16,7 +16,7 @@ use crate::partition::{NONE, Partition};
 /// only what completes well within this time, or else one request each.
 pub const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a deposed leader waits to learn which records its successor has.
-const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(5);
+const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(10);
 const LOCK_BACKOFF: Duration = Duration::from_millis(5);
 
 /// Starts the handover of the partitions that another replica can lead, and waits until their records are committed.
