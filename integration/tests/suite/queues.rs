@@ -3,6 +3,7 @@
 mod dead_letters;
 mod empty_batches;
 mod keeping;
+mod memory;
 mod produce;
 mod retention;
 

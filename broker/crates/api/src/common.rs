@@ -22,6 +22,7 @@ pub(super) mod mutation_quota;
 pub(super) mod owners;
 pub(super) mod partition_error;
 pub(super) mod peer;
+pub(super) mod record_memory;
 pub(super) mod replica_offsets;
 pub(super) mod request_quota;
 pub(super) mod schemas_topic;

@@ -18,6 +18,7 @@ use goatq_protocol::wire::Versioned;
 use goatq_protocol::{ErrorCode, KafkaApi};
 use goatq_rpc::access_keys;
 use goatq_rpc::forward::{ForwardRequest, ForwardResponse, VERSION};
+use goatq_runtime::budget::Charge;
 
 use super::{Dispatcher, RequestContext};
 
@@ -32,13 +33,16 @@ pub(super) async fn handle(cx: RequestContext, body: Bytes) -> Outcome {
         Err(error) => Err(io::Error::other(error)),
     };
     match result {
-        Ok(response) => cx.reply(&response),
+        Ok((response, charge)) => cx.reply_with_files(&response, Vec::new(), charge),
         Err(error) => Outcome::Close(CloseReason::InvalidRequest(format!("forwarded request: {error}"))),
     }
 }
 
-/// Runs the user's request on this broker.
-pub(super) async fn dispatch(node: &Arc<Node>, request: ForwardRequest) -> io::Result<ForwardResponse> {
+/// Runs the user's request on this broker. Also returns the memory that the request has reserved for its response.
+pub(super) async fn dispatch(
+    node: &Arc<Node>,
+    request: ForwardRequest,
+) -> io::Result<(ForwardResponse, Option<Charge>)> {
     let (header, _) = Header::decode(request.frame.clone()).map_err(io::Error::other)?;
     if !is_forwardable(&header) {
         return Err(io::Error::other(format!("{} cannot be forwarded", header.api)));
@@ -61,11 +65,12 @@ pub(super) async fn dispatch(node: &Arc<Node>, request: ForwardRequest) -> io::R
             Chunk::File(range) => range.load().await?,
         });
     }
-    Ok(ForwardResponse {
+    let response = ForwardResponse {
         user_throttle_ms: i64::try_from(connection.rest.take().unwrap_or_default().as_millis()).unwrap_or(i64::MAX),
         frame: Bytes::from(chunks.concat()).slice(PREFIX_LEN..),
         ..Default::default()
-    })
+    };
+    Ok((response, reply.charge))
 }
 
 /// Returns whether an HTTP client may describe the cluster, and audits a denial.

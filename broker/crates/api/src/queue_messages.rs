@@ -23,11 +23,11 @@ use goatq_rpc::queue_messages::{
     NOTE_EXIT, PURGE, QueueMessagesRequest, QueueMessagesResponse as Response, RECEIVE, ReceiveTerms, VERSION, WAIT,
 };
 use goatq_runtime::purgatory::Signal;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::RequestContext;
 use super::common::partition_error::{find_leader_partition, report_read_error};
-use super::common::share_response::response_room;
+use super::common::record_memory::RecordMemory;
 use super::common::share_state_error::to_wire_error;
 use super::common::submit::{WireError, error_fields, refusal};
 use super::queue_backlog::load;
@@ -47,14 +47,21 @@ pub(super) async fn handle(cx: RequestContext, body: Bytes) -> Outcome {
         Ok(request) => request,
         Err(error) => return Outcome::Close(CloseReason::InvalidRequest(error.to_string())),
     };
-    cx.reply(&respond(&cx, request).await.unwrap_or_else(|error| {
+    let mut memory = RecordMemory::new(&cx);
+    let response = respond(&cx, request, &mut memory).await.unwrap_or_else(|error| {
         let (error_code, error_message) = error_fields(Some(error));
         Response { error_code, error_message, ..Default::default() }
-    }))
+    });
+    let has_records = !response.batches.is_empty();
+    cx.reply_with_files(&response, Vec::new(), has_records.then(|| memory.into_charge()))
 }
 
-async fn respond(cx: &RequestContext, request: QueueMessagesRequest) -> Result<Response, WireError> {
-    let QueueMessagesRequest { operation, group, topic_id, partitions, terms, changes, exit } = request;
+async fn respond(
+    cx: &RequestContext,
+    request: QueueMessagesRequest,
+    memory: &mut RecordMemory,
+) -> Result<Response, WireError> {
+    let QueueMessagesRequest { operation, group, topic_id, partitions, terms, changes, exit, is_reserved } = request;
     let image = cx.node.image();
     let topic = image.topics.by_id(&topic_id).ok_or_else(|| refusal(ErrorCode::UnknownTopicId))?.clone();
     let right = if operation == COUNT { AclOperation::Describe } else { AclOperation::Read };
@@ -67,11 +74,11 @@ async fn respond(cx: &RequestContext, request: QueueMessagesRequest) -> Result<R
     }
     let is_read_only = image.topics.mirrors().is_read_only(topic_id);
     drop(image);
-    let target = Target { cx, group, topic };
+    let target = Target { cx, group, topic, is_reserved };
     match (operation, &partitions[..]) {
         (COUNT, _) if is_read_only => Ok(target.count_stored(&partitions).await),
         _ if is_read_only => Err((ErrorCode::PolicyViolation, "The queue follows a mirror's source.".into())),
-        (RECEIVE, _) => target.receive(&partitions, &terms).await,
+        (RECEIVE, _) => target.receive(&partitions, &terms, memory).await,
         (WAIT, _) => target.wait(&partitions).await,
         (CHANGE, &[partition]) if changes.len() <= MAX_RECORDS => target.change(partition, &changes).await,
         (NOTE_EXIT, &[partition]) => target.note_exit(partition, &changes, exit).await,
@@ -90,6 +97,8 @@ struct Target<'a> {
     cx: &'a RequestContext,
     group: ByteString,
     topic: Arc<TopicImage>,
+    /// See [`QueueMessagesRequest::is_reserved`].
+    is_reserved: bool,
 }
 
 impl Target<'_> {
@@ -107,11 +116,16 @@ impl Target<'_> {
     }
 
     /// Fails only if no partition can be served.
-    async fn receive(&self, partitions: &[i32], terms: &ReceiveTerms) -> Result<Response, WireError> {
+    async fn receive(
+        &self,
+        partitions: &[i32],
+        terms: &ReceiveTerms,
+        memory: &mut RecordMemory,
+    ) -> Result<Response, WireError> {
         let mut result = Err(refusal(ErrorCode::UnknownTopicOrPartition));
         for &index in partitions {
-            match self.receive_from(index, terms).await {
-                Ok(response) if !response.delivered.is_empty() => return Ok(response),
+            match self.receive_from(index, terms, memory).await {
+                Ok(response) if !response.delivered.is_empty() || response.needed_bytes > 0 => return Ok(response),
                 other if result.is_err() => result = other,
                 _ => {}
             }
@@ -119,10 +133,20 @@ impl Target<'_> {
         result
     }
 
-    async fn receive_from(&self, index: i32, terms: &ReceiveTerms) -> Result<Response, WireError> {
+    async fn receive_from(
+        &self,
+        index: i32,
+        terms: &ReceiveTerms,
+        memory: &mut RecordMemory,
+    ) -> Result<Response, WireError> {
         let (cx, (partition, queue)) = (self.cx, self.open(index).await?);
         let records = usize::try_from(terms.max_records).unwrap_or(0).min(MAX_RECORDS);
         queue.catch_up(records, RECEIVE_CATCH_UP).await;
+        let needed_bytes = i32::try_from(queue.next_size()).unwrap_or(i32::MAX);
+        if self.is_reserved && needed_bytes > terms.max_bytes {
+            return Ok(Response { needed_bytes, ..Default::default() });
+        }
+        self.wait_for_memory(queue.next_size(), memory).await?;
         let (holder, lock) = (Holder::from(terms.holder), lock_duration(terms.lock_ms));
         let ReceiveTerms { is_repeatable, keeps_order, .. } = *terms;
         // A lock of no duration lasts until the records are loaded.
@@ -132,11 +156,12 @@ impl Target<'_> {
             is_repeatable,
             keeps_order,
         };
-        let max_bytes = usize::try_from(terms.max_bytes).unwrap_or(0).min(MAX_BYTES).min(response_room(cx));
+        let max_bytes = usize::try_from(terms.max_bytes).unwrap_or(0).min(MAX_BYTES).min(memory.max_bytes());
         let mut allowance = Allowance { records: records as i64, max_bytes, used_bytes: 0 };
         let Some(mut acquisition) = queue.receive(request, &mut allowance).map_err(to_wire_error)? else {
             return Ok(Response { is_limited: queue.is_at_lock_limit(), ..Default::default() });
         };
+        memory.add(allowance.used_bytes);
         let batches = acquisition.load().await.map_err(|error| match error {
             // The queue is about to notice that the records were deleted, or that its leadership has ended.
             goatq_partition::PartitionReadError::OutOfRange { .. } => refusal(ErrorCode::NotLeaderOrFollower),
@@ -159,6 +184,16 @@ impl Target<'_> {
         partition.counts().bytes_out.add(batches.len() as u64);
         cx.record_quota_usage(QuotaType::Consumed, || batches.len() as u64);
         Ok(Response { partition: index, delivered, batches, ..Default::default() })
+    }
+
+    /// A sender that has reserved memory does not wait for more, because its reservation may be what fills this pool.
+    async fn wait_for_memory(&self, bytes: usize, memory: &mut RecordMemory) -> Result<(), WireError> {
+        let has_room = memory.try_reserve(bytes)
+            || if self.is_reserved { !memory.is_overdrawn() } else { memory.wait(Instant::now() + MAX_WAIT).await };
+        if has_room {
+            return Ok(());
+        }
+        Err((ErrorCode::RequestTimedOut, "The broker's memory for responses is in use; retry.".into()))
     }
 
     /// Leaves out partitions that cannot be served, because the next receive reports them.

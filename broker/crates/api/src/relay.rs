@@ -110,7 +110,7 @@ impl User {
 
     async fn route(&self, broker: Option<i32>, request: ForwardRequest) -> io::Result<ForwardResponse> {
         if self.node.config.current().quorum.is_broker && broker.is_none_or(|id| id == self.node.id) {
-            return forward::dispatch(&self.node, request).await;
+            return forward::dispatch(&self.node, request).await.map(|(response, _charge)| response);
         }
         let live = || self.node.image().brokers.iter().filter(|it| !it.fenced).map(|it| it.id).collect();
         let mut failure = io::Error::other("no broker is online");

@@ -20,11 +20,11 @@ use goatq_protocol::wire::Records;
 use goatq_protocol::{ErrorCode, Uuid};
 use goatq_queues::SessionGuard;
 use goatq_queues::session::{FINAL, FIRST, SessionError, ShareSessionRequest};
-use goatq_runtime::resources::Resource;
 
 use super::RequestContext;
 use super::common::acknowledgements::{Acknowledger, PartitionAckResult, PartitionAcks, acknowledge, needs_no_session};
 use super::common::group_membership::group_settings;
+use super::common::record_memory::RecordMemory;
 use super::common::share_group::{is_valid_member_id, share_groups_enabled};
 use super::common::share_response::{current_leader, lock_timeout_ms, null_group_error, session_error};
 use super::common::submit::{WireError, error_fields, refusal};
@@ -34,16 +34,14 @@ use read::{PartitionResult, Reader, ShareFetchParams};
 const MAX_WAIT: Duration = Duration::from_secs(300);
 
 pub(crate) async fn handle(cx: &RequestContext, request: ShareFetchRequest) -> Outcome {
-    match process(cx, request).await {
+    let mut memory = RecordMemory::new(cx);
+    match process(cx, request, &mut memory).await {
         Ok(mut response) => {
             let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
             let records = partitions.filter_map(|partition| partition.records.as_ref());
             response.throttle_time_ms =
                 cx.record_quota_usage(QuotaType::Consumed, || records.map(|records| records.len() as u64).sum());
-            // The read has kept within the client's room. A reply with a charge is never refused, which would cost its
-            // records a delivery.
-            let charge = cx.node.metrics.resources.pool(Resource::Responses).force(&cx.holder(), 0);
-            cx.reply_with_files(&response, Vec::new(), Some(charge.into()))
+            cx.reply_with_files(&response, Vec::new(), Some(memory.into_charge()))
         }
         Err((code, message)) => cx.reply(&ShareFetchResponse {
             error_code: code.code(),
@@ -53,7 +51,11 @@ pub(crate) async fn handle(cx: &RequestContext, request: ShareFetchRequest) -> O
     }
 }
 
-async fn process(cx: &RequestContext, mut request: ShareFetchRequest) -> Result<ShareFetchResponse, WireError> {
+async fn process(
+    cx: &RequestContext,
+    mut request: ShareFetchRequest,
+    memory: &mut RecordMemory,
+) -> Result<ShareFetchResponse, WireError> {
     check(cx, &request)?;
     let (group, member) = (request.group_id.take().unwrap_or_default(), request.member_id.take().unwrap_or_default());
     let max_wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)).min(MAX_WAIT);
@@ -114,7 +116,7 @@ async fn process(cx: &RequestContext, mut request: ShareFetchRequest) -> Result<
     // The response confirms added partitions even if they have no records. A result of the read replaces the entry.
     let confirmed = partitions.iter().filter(|partition| added.contains(partition));
     let mut results: Vec<_> = confirmed.filter_map(|&(topic, index)| reader.empty_result(topic, index)).collect();
-    let fetching = reader.run(partitions);
+    let fetching = reader.run(partitions, memory);
     let (ack_results, fetched) =
         futures_util::future::join(acknowledge(cx, &acknowledger, acknowledgements), fetching).await;
     if request.share_session_epoch == FINAL {

@@ -27,7 +27,7 @@ use goatq_runtime::telemetry::metrics::queues::Outcome;
 use parking_lot::Mutex;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use super::Shares;
@@ -39,6 +39,8 @@ use super::scheduler::{Allowance, Grant, Holder, QueueRules, Scheduler};
 use super::stats::QueueStats;
 pub use backlog::Preview;
 
+/// How many workers read a queue's log at a time. Each holds a whole batch, however little of it the worker gets.
+const MAX_READS: usize = 32;
 /// How long the queue's figures and `cluster doctor` show a loss.
 const LOSS_SHOWN: Duration = Duration::from_secs(3_600);
 
@@ -67,6 +69,8 @@ pub struct Queue {
     /// Advances whenever records may have become available.
     availability: Arc<OffsetGate>,
     intake_stepped: Notify,
+    /// See [`MAX_READS`].
+    reads: Semaphore,
     wake_intake: Notify,
     wake_ledger: Notify,
     wake_dead_letters: Notify,
@@ -112,6 +116,7 @@ impl Queue {
             idle: AtomicUsize::new(0),
             availability: OffsetGate::new(0),
             intake_stepped: Notify::new(),
+            reads: Semaphore::new(MAX_READS),
             wake_intake: Notify::new(),
             wake_ledger: Notify::new(),
             wake_dead_letters: Notify::new(),
@@ -157,6 +162,11 @@ impl Queue {
     /// Returns the priority of the record that would be delivered next.
     pub fn next_priority(&self) -> Option<u8> {
         self.scheduler.lock().next_priority()
+    }
+
+    /// Returns the size of the record that would be delivered next, or 0 if there is none.
+    pub fn next_size(&self) -> usize {
+        self.scheduler.lock().next_size()
     }
 
     pub fn availability(&self) -> &Arc<OffsetGate> {
@@ -304,7 +314,11 @@ impl Acquisition<'_> {
         let queue = self.queue;
         let is_durable = queue.scheduler.lock().rules().has_durable_locks();
         let persisting = async { !is_durable || queue.flush().await.is_ok() };
-        let (is_persisted, read) = futures_util::future::join(persisting, queue.read_granted(&self.grants)).await;
+        let reading = async {
+            let _permit = queue.reads.acquire().await;
+            queue.read_granted(&self.grants).await
+        };
+        let (is_persisted, read) = futures_util::future::join(persisting, reading).await;
         let (batches, found) = read?;
         queue.call(|scheduler, now| {
             // Compaction has removed the records that were not found.

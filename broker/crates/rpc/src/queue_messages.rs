@@ -141,6 +141,9 @@ pub struct QueueMessagesRequest {
     /// A [`JobExit`].
     #[field(tag = 0, default = "0")]
     pub exit: i16,
+    /// Whether the sender has reserved only `terms.max_bytes`, so that even the first record must fit.
+    #[field(tag = 1, default = "false")]
+    pub is_reserved: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Message)]
@@ -167,4 +170,7 @@ pub struct QueueMessagesResponse {
     pub visible: i64,
     pub in_flight: i64,
     pub delayed: i64,
+    /// The size of the next record, if it exceeds what the sender has reserved.
+    #[field(tag = 0, default = "0")]
+    pub needed_bytes: i32,
 }

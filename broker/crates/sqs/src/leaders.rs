@@ -14,10 +14,13 @@ use goatq_protocol::record::{
 use goatq_rpc::queue_messages::{
     CHANGE, COUNT, LockAction, LockChange, QueueMessagesRequest, QueueMessagesResponse, RECEIVE, ReceiveTerms, VERSION,
 };
+use goatq_runtime::resources::Resource;
 use tokio::sync::oneshot;
+use tokio::time::timeout;
 
 use crate::call::{Call, retrying, send, single};
 use crate::error::{Error, INTERNAL, Result, UNAVAILABLE, check, no_queue};
+use crate::http::MEMORY_TIMEOUT;
 use crate::queue::Queue;
 use crate::receipt::Receipt;
 use crate::record::Outgoing;
@@ -25,6 +28,8 @@ use crate::record::Outgoing;
 /// The first version that names a topic by its id.
 const PRODUCE_VERSION: i16 = 13;
 const PRODUCE_TIMEOUT_MS: i32 = 10_000;
+/// What a receive reserves at first while memory is short.
+const MIN_RESERVED_BYTES: usize = 32 << 10;
 
 fn no_leader(queue: &Queue) -> Error {
     UNAVAILABLE.because(format!("A partition of queue {} has no leader; see `goatq cluster doctor`.", queue.name))
@@ -128,14 +133,41 @@ impl Call {
         check(result.error_code, reason.or(result.error_message.as_deref())).map(|()| result.base_offset)
     }
 
-    /// Locks and returns the records of the first leader that has any. Fails only if no leader responds.
+    /// Reserves memory, then locks and returns records. Their batches keep the memory.
+    ///
+    /// Only the leader knows the records' size. While the pool is half empty, a receive reserves a full response.
+    /// Otherwise it reserves little, and waits for more if the leader says that the next record needs it.
     pub(crate) async fn take(&self, queue: &Queue, terms: &ReceiveTerms) -> Result<QueueMessagesResponse> {
+        let pool = self.sqs.pool(Resource::Responses);
+        let holder = self.holder();
+        let full_bytes = usize::try_from(terms.max_bytes).unwrap_or(0).min(pool.limit() / 4);
+        let mut bytes = if pool.has_plenty(full_bytes) { full_bytes } else { MIN_RESERVED_BYTES };
+        loop {
+            let leased = timeout(MEMORY_TIMEOUT, pool.lease(&holder, bytes)).await;
+            let mut lease = leased.map_err(|_| self.sqs.refuse(Resource::Responses, bytes))?;
+            let terms = ReceiveTerms { max_bytes: i32::try_from(bytes).unwrap_or(i32::MAX), ..terms.clone() };
+            let mut taken = self.take_reserved(queue, &terms).await?;
+            if taken.needed_bytes <= terms.max_bytes {
+                lease.resize(taken.batches.len());
+                taken.batches = lease.attach(taken.batches);
+                return Ok(taken);
+            }
+            bytes = taken.needed_bytes.unsigned_abs() as usize;
+        }
+    }
+
+    /// Returns the response of the first leader that has records. Fails only if no leader responds.
+    async fn take_reserved(&self, queue: &Queue, terms: &ReceiveTerms) -> Result<QueueMessagesResponse> {
         retrying(|| async {
             let mut result = Err(no_leader(queue));
             for (leader, partitions) in self.leaders(queue)? {
-                let request = QueueMessagesRequest { terms: terms.clone(), ..request(RECEIVE, queue, partitions) };
+                let request = QueueMessagesRequest {
+                    terms: terms.clone(),
+                    is_reserved: true,
+                    ..request(RECEIVE, queue, partitions)
+                };
                 match self.take_from(leader, request).await {
-                    Ok(response) if !response.delivered.is_empty() => return Ok(response),
+                    Ok(response) if !response.delivered.is_empty() || response.needed_bytes > 0 => return Ok(response),
                     other if result.is_err() => result = other,
                     _ => {}
                 }

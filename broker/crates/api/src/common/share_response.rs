@@ -4,7 +4,6 @@ use goatq_config::group::ShareRules;
 use goatq_protocol::message::fetch::{LeaderIdAndEpoch, NodeEndpoint};
 use goatq_protocol::{ErrorCode, Uuid};
 use goatq_queues::session::SessionError;
-use goatq_runtime::resources::Resource;
 
 use super::partition_error::leader_hint;
 use super::submit::WireError;
@@ -23,11 +22,6 @@ pub(crate) fn current_leader(
     let image = cx.node.image();
     let hint = image.topics.by_id(&topic).and_then(|topic| leader_hint(cx, &topic.name, partition));
     hint.map(|hint| hint.into_current_leader(endpoints)).unwrap_or_default()
-}
-
-/// Returns how many bytes of records the client may acquire now. It always gets one batch.
-pub(crate) fn response_room(cx: &RequestContext) -> usize {
-    cx.node.metrics.resources.pool(Resource::Responses).room(&cx.holder()).max(1)
 }
 
 /// Returns the acquisition lock timeout.

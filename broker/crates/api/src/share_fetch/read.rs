@@ -28,7 +28,7 @@ use tokio::time::Instant;
 
 use super::super::RequestContext;
 use crate::common::partition_error::{find_leader_partition, report_read_error};
-use crate::common::share_response::response_room;
+use crate::common::record_memory::RecordMemory;
 use crate::common::share_state_error::to_wire_error;
 use crate::common::submit::WireError;
 
@@ -73,6 +73,11 @@ struct Candidate<'a> {
 }
 
 impl Candidate<'_> {
+    /// Returns the memory to reserve. The size of a batch on disk is unknown until it is read.
+    fn read_bytes(&self) -> usize {
+        if self.slice.in_memory().is_some() { self.slice.max_len() } else { MAX_READ_BYTES }
+    }
+
     /// Returns whether waiting would not add to the read. A remote read returns one chunk at most.
     fn is_full(&self) -> bool {
         self.slice.is_partial()
@@ -92,7 +97,7 @@ type Opened = Vec<((Uuid, i32), Result<(Arc<Partition>, Loaded), WireError>)>;
 
 impl Reader<'_> {
     /// Polls until the member has acquired enough records, an error occurs or the wait expires.
-    pub(super) async fn run(&self, partitions: Partitions) -> Vec<PartitionResult> {
+    pub(super) async fn run(&self, partitions: Partitions, memory: &mut RecordMemory) -> Vec<PartitionResult> {
         if partitions.is_empty() || self.params.max_records <= 0 || self.params.max_bytes <= 0 {
             let failed = partitions.into_iter().filter_map(|(topic, partition)| {
                 Some(PartitionResult { topic, partition, outcome: Err(self.find(topic, partition).err()?) })
@@ -116,25 +121,25 @@ impl Reader<'_> {
             let ends: &[i64] = if looks_ahead { ends.get_or_insert_with(|| self.queue_ends(&opened)) } else { &[] };
             // A response has the records of queues or of plain partitions. The session's rotation gives each its turn.
             let queues_first = has_queues && !matches!(opened[0].1, Ok((_, Loaded::Plain(_))));
-            if queues_first && let Some(read) = self.read_queues(&opened, ends).await {
+            if queues_first && let Some(read) = self.read_queues(&opened, ends, memory).await {
                 return read;
             }
-            let (candidates, mut found) = self.poll_partitions(&opened);
+            let (candidates, mut found) = self.poll_partitions(&opened, memory.max_bytes());
             let bytes: usize = candidates.iter().map(|open_partition| open_partition.slice.max_len()).sum();
             if has_queues
                 && !queues_first
                 && bytes < self.params.min_bytes.max(1)
-                && let Some(read) = self.read_queues(&opened, ends).await
+                && let Some(read) = self.read_queues(&opened, ends, memory).await
             {
                 return read;
             }
             let is_full = candidates.iter().any(Candidate::is_full);
             if bytes >= self.params.min_bytes.max(1) || is_full || is_last || !found.is_empty() {
-                found.extend(self.acquire(candidates).await);
-                if !found.is_empty() || is_last {
+                found.extend(self.acquire(candidates, memory).await);
+                if !found.is_empty() || (is_last && !memory.is_lacking()) {
                     return found;
                 }
-                if bytes > 0 {
+                if bytes > 0 && !memory.is_lacking() {
                     // The batches had nothing deliverable, or another member acquired them first. Later records may
                     // already be available.
                     continue;
@@ -142,6 +147,13 @@ impl Reader<'_> {
             } else {
                 drop(candidates);
             }
+            if memory.is_lacking() {
+                if self.cx.node.fetch.stopping.run_until_cancelled(memory.wait(deadline)).await != Some(true) {
+                    return Vec::new();
+                }
+                continue;
+            }
+            memory.release_unused();
             self.wait(&opened, &signal, if looks_ahead { lookahead_deadline } else { deadline }).await;
             drop(watches);
         }
@@ -215,8 +227,8 @@ impl Reader<'_> {
     }
 
     /// Returns the partitions with records to read, and the errors of those that failed.
-    fn poll_partitions<'a>(&self, opened: &'a Opened) -> (Vec<Candidate<'a>>, Vec<PartitionResult>) {
-        let mut planner = Planner::new(self.params.max_bytes, self.cx.node.fetch.max_bytes.min(response_room(self.cx)));
+    fn poll_partitions<'a>(&self, opened: &'a Opened, room: usize) -> (Vec<Candidate<'a>>, Vec<PartitionResult>) {
+        let mut planner = Planner::new(self.params.max_bytes, self.cx.node.fetch.max_bytes.min(room));
         let (mut candidates, mut found) = (Vec::new(), Vec::new());
         for ((topic, index), opened) in opened {
             let mut fail =
@@ -259,13 +271,13 @@ impl Reader<'_> {
     }
 
     /// Loads the candidates' batches and acquires the available records for the member.
-    async fn acquire(&self, candidates: Vec<Candidate<'_>>) -> Vec<PartitionResult> {
+    async fn acquire(&self, candidates: Vec<Candidate<'_>>, memory: &mut RecordMemory) -> Vec<PartitionResult> {
         if candidates.iter().all(|candidate| candidate.slice.max_len() == 0) {
             return Vec::new();
         }
         let (mut found, mut remaining) = (Vec::new(), self.params.max_records);
         for open_partition in candidates {
-            if remaining <= 0 {
+            if remaining <= 0 || !memory.try_reserve(open_partition.read_bytes()) {
                 break;
             }
             let (topic, partition) = (open_partition.partition.topic_id(), open_partition.partition.index());
@@ -273,6 +285,7 @@ impl Reader<'_> {
             if outcome.as_ref().is_ok_and(|(_, acquired)| acquired.is_empty()) {
                 continue;
             }
+            memory.add(outcome.iter().flat_map(|(batches, _)| batches).map(Bytes::len).sum());
             let acquired = outcome.iter().flat_map(|(_, acquired)| acquired);
             remaining -= acquired.map(|run| run.last_offset - run.first_offset + 1).sum::<i64>();
             found.push(PartitionResult { topic, partition, outcome });

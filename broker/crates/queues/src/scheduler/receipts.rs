@@ -93,6 +93,10 @@ impl Scheduler {
         grants
     }
 
+    pub(crate) fn next_size(&self) -> usize {
+        if self.has_ready() { self.window.peek().map_or(0, |entry| entry.size as usize) } else { 0 }
+    }
+
     /// Returns whether [`Self::receive`] would find a record.
     pub(crate) fn has_ready(&self) -> bool {
         !self.must_rebuild && self.window.ready_count() > 0 && !self.is_at_lock_limit()

@@ -10,13 +10,13 @@ use goatq_rpc::queue_messages::{DeliveredRecord, MAX_RECORDS, QueueMessagesRespo
 use goatq_runtime::backoff::ExponentialBackoff;
 use goatq_runtime::resources::{Lease, Resource};
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::done;
 use super::send::sequence_number;
 use crate::call::Call;
 use crate::error::{OVER_LIMIT, Result, UNSUPPORTED};
-use crate::http::{MAX_THROTTLE_WAIT, MEMORY_TIMEOUT};
+use crate::http::MAX_THROTTLE_WAIT;
 use crate::input::{check_token, in_range, to_json};
 use crate::message_attributes::{self, JsonAttribute};
 use crate::queue::Queue;
@@ -69,7 +69,7 @@ struct Message {
 /// The steps are boxed, so that they take no memory while the poll waits.
 pub(super) async fn receive(call: &Call, request: Receive) -> Result<Vec<u8>> {
     let queue = Box::pin(call.queue(&request.queue_url)).await?;
-    let mut terms = request.terms(call, &queue)?;
+    let terms = request.terms(call, &queue)?;
     let wait_seconds = in_range("WaitTimeSeconds", request.wait_time_seconds, 0..=20)?;
     let wait = Duration::from_millis(wait_seconds.map_or(queue.sqs.receive_wait_ms, |it| it.unsigned_abs() * 1_000));
     let (deadline, key) = (Instant::now() + wait, Box::pin(call.sqs.receipt_key()).await?);
@@ -79,7 +79,6 @@ pub(super) async fn receive(call: &Call, request: Receive) -> Result<Vec<u8>> {
         if !call.user.throttle_time().is_zero() && !Box::pin(wait_for_quota(call, deadline)).await? {
             break;
         }
-        terms.max_bytes = Box::pin(response_room(call)).await?;
         let taken = Box::pin(call.take(&queue, &terms)).await?;
         if !taken.delivered.is_empty() {
             return Box::pin(request.respond(call, &queue, (&receipts, terms.holder), &taken)).await;
@@ -114,17 +113,6 @@ async fn wait_for_quota(call: &Call, deadline: Instant) -> Result<bool> {
     let throttled = call.sqs.node.fetch.stopping.run_until_cancelled(sleep(call.user.throttle_time()));
     let has_ended = matches!(timeout_at(deadline, throttled).await, Ok(Some(())));
     call.check_key().map(|()| has_ended)
-}
-
-/// Waits until the client has room for a response, and returns how much. It then gets at least one message.
-async fn response_room(call: &Call) -> Result<i32> {
-    let pool = call.sqs.pool(Resource::Responses);
-    let holder = call.holder();
-    let room = pool.room(&holder);
-    if room == 0 && timeout(MEMORY_TIMEOUT, pool.lease(&holder, 1)).await.is_err() {
-        return Err(call.sqs.refuse(Resource::Responses, 1));
-    }
-    Ok(i32::try_from(room).unwrap_or(i32::MAX).clamp(1, MAX_RESPONSE_BYTES))
 }
 
 impl Receive {

@@ -12,7 +12,7 @@ use goatq_queues::queue::Idle;
 use goatq_queues::scheduler::{Allowance, Grant, Holder};
 
 use super::{Opened, PartitionResult, Reader, load_error};
-use crate::common::share_response::response_room;
+use crate::common::record_memory::RecordMemory;
 
 /// Maximum bytes per response, unless the first record is larger.
 const MAX_BYTES: usize = 4 << 20;
@@ -45,9 +45,14 @@ impl Reader<'_> {
 
     /// Acquires and loads records, except from queues that are still looking ahead to their entry in `ends`. Returns
     /// `None` if no queue has a result. Otherwise the results include the partitions that failed to open.
-    pub(super) async fn read_queues(&self, opened: &Opened, ends: &[i64]) -> Option<Vec<PartitionResult>> {
+    pub(super) async fn read_queues(
+        &self,
+        opened: &Opened,
+        ends: &[i64],
+        memory: &mut RecordMemory,
+    ) -> Option<Vec<PartitionResult>> {
         let max_bytes = usize::try_from(self.params.max_bytes).unwrap_or(0).min(self.cx.node.fetch.max_bytes);
-        let max_bytes = max_bytes.min(MAX_BYTES).min(response_room(self.cx));
+        let max_bytes = max_bytes.min(MAX_BYTES).min(memory.max_bytes());
         let mut allowance = Allowance { records: self.params.max_records, max_bytes, used_bytes: 0 };
         let queues = opened.iter().enumerate().filter_map(|(index, (_, opened))| {
             let Ok((partition, Loaded::Queue(queue))) = opened else { return None };
@@ -58,11 +63,16 @@ impl Reader<'_> {
         queues.sort_by_cached_key(|(_, queue)| Reverse(queue.next_priority()));
         let mut acquisitions = Vec::new();
         for (partition, queue) in queues {
+            // Only the first record can exceed the allowance.
+            if acquisitions.is_empty() && !memory.try_reserve(queue.next_size()) {
+                continue;
+            }
             acquisitions.extend(queue.acquire(holder, &mut allowance).map(|acquisition| (partition, acquisition)));
         }
         if acquisitions.is_empty() {
             return None;
         }
+        memory.add(allowance.used_bytes);
         let mut loading = Vec::new();
         for (_, acquisition) in &mut acquisitions {
             loading.push(acquisition.load());

@@ -1,0 +1,38 @@
+//! A share fetch takes no record while other responses hold the memory for it.
+
+use goatq_integration::peer::Peer;
+use goatq_protocol::message::ShareFetchRequest;
+
+use super::*;
+use crate::groups::shares::{SMALL_INTERNAL_TOPICS, fetch_request};
+use crate::replication::support::metric;
+
+const USED: &str = r#"goatq_memory_used_bytes{resource="responses"}"#;
+
+#[test]
+fn a_share_fetch_waits_for_memory_before_it_acquires() {
+    for kind in ["queue.enable=true", "queue.enable=false"] {
+        let nodes =
+            [Node::start(&[&SMALL_INTERNAL_TOPICS[..], &["memory.limits=responses:8000000"]].concat()).unwrap()];
+        let node = &nodes[0];
+        create(node, TOPIC, &[1], &format!("{kind} max.message.bytes=20000000"));
+        let topic_id = subscribe(&nodes);
+        // The first record exceeds the pool, and what a socket buffers.
+        for bytes in [8_000_000, 100_000] {
+            produce(&nodes, &[&"x".repeat(bytes)]);
+        }
+        let fetch = |member, max_wait_ms| ShareFetchRequest { max_wait_ms, ..fetch_request(member, topic_id) };
+        let acquires = |member| {
+            let response = send_request(node, &fetch(member, 100), 1).unwrap();
+            let partition = &response.responses[0].partitions[0];
+            assert_eq!(partition.error_code, 0);
+            !partition.acquired_records.is_empty()
+        };
+        let mut unread = Peer::connect(node.address()).unwrap();
+        unread.send(&fetch(1, 30_000), 1).unwrap();
+        wait_until("a response fills the pool", || Ok((metric(node, USED) > 8_000_000).then_some(()))).unwrap();
+        assert!(!acquires(2), "{kind}");
+        drop(unread);
+        wait_until("a record is acquired", || Ok(acquires(3).then_some(()))).unwrap();
+    }
+}
