@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use goatq_cluster::inter_broker::InterBrokerClient;
+use goatq_cluster::inter_broker::{InterBrokerClient, PartitionId};
 use goatq_controller::image::{AclOperation, ResourceType};
 use goatq_node::Node;
 use goatq_protocol::frame::PREFIX_LEN;
@@ -38,8 +38,14 @@ impl Relay {
         Self { brokers, listener, muted_until: Mutex::default() }
     }
 
-    async fn send(&self, broker: i32, request: &ForwardRequest) -> io::Result<ForwardResponse> {
-        let response = self.brokers.send(broker, request, VERSION).await.map_err(io::Error::other)?;
+    async fn send(
+        &self,
+        broker: i32,
+        partition: Option<PartitionId>,
+        request: &ForwardRequest,
+    ) -> io::Result<ForwardResponse> {
+        let response =
+            self.brokers.send_for(broker, partition.as_slice(), request, VERSION).await.map_err(io::Error::other)?;
         if response.error_code != 0 {
             return Err(io::Error::other(
                 "this node may not forward requests; it needs ClusterAction and the brokers' inter.broker.listener.name",
@@ -61,6 +67,16 @@ pub struct User {
 impl User {
     /// Sends an encoded request to one broker or to any, and returns the response without its length prefix.
     pub async fn exchange(&self, broker: Option<i32>, request: Vec<Bytes>) -> io::Result<Bytes> {
+        self.exchange_for(broker, None, request).await
+    }
+
+    /// Like [`Self::exchange`], for a request that waits for a partition. See [`InterBrokerClient::send_for`].
+    pub async fn exchange_for(
+        &self,
+        broker: Option<i32>,
+        partition: Option<PartitionId>,
+        request: Vec<Bytes>,
+    ) -> io::Result<Bytes> {
         let frame = Bytes::from(request.concat()).slice(PREFIX_LEN..);
         drop(request);
         let request = ForwardRequest {
@@ -69,7 +85,7 @@ impl User {
             listener: self.relay.listener.as_str().into(),
             frame,
         };
-        let response = self.route(broker, request).await?;
+        let response = self.route(broker, partition, request).await?;
         if let Ok(ms @ 1..) = u64::try_from(response.user_throttle_ms) {
             self.throttle(Duration::from_millis(ms));
         }
@@ -108,14 +124,19 @@ impl User {
         *until = now.saturating_add(time).max(*until);
     }
 
-    async fn route(&self, broker: Option<i32>, request: ForwardRequest) -> io::Result<ForwardResponse> {
+    async fn route(
+        &self,
+        broker: Option<i32>,
+        partition: Option<PartitionId>,
+        request: ForwardRequest,
+    ) -> io::Result<ForwardResponse> {
         if self.node.config.current().quorum.is_broker && broker.is_none_or(|id| id == self.node.id) {
             return forward::dispatch(&self.node, request).await.map(|(response, _charge)| response);
         }
         let live = || self.node.image().brokers.iter().filter(|it| !it.fenced).map(|it| it.id).collect();
         let mut failure = io::Error::other("no broker is online");
         for id in broker.map_or_else(live, |id| vec![id]) {
-            match Box::pin(self.relay.send(id, &request)).await {
+            match Box::pin(self.relay.send(id, partition, &request)).await {
                 Ok(response) => return Ok(response),
                 Err(error) => failure = error,
             }

@@ -71,6 +71,7 @@ async fn write_to_partition(
         Err(MarkerError::ProducerFenced) => ErrorCode::InvalidProducerEpoch,
         Err(MarkerError::CoordinatorFenced) => ErrorCode::TransactionCoordinatorFenced,
         Err(MarkerError::Storage) => ErrorCode::KafkaStorageError,
+        Err(MarkerError::NotEnoughReplicas) => ErrorCode::NotEnoughReplicas,
         Err(MarkerError::TimedOut) => ErrorCode::RequestTimedOut,
     };
     WritableTxnMarkerPartitionResult { partition_index: index, error_code: error.code() }

@@ -1,18 +1,25 @@
 //! A pooled client for coordinator requests to other brokers.
 
+mod permits;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use goatq_controller::image::{ConfigResource, MetadataImage};
 use goatq_net::pool::{ConnectionPool, Resend};
+use goatq_protocol::Uuid;
 use goatq_protocol::wire::Request;
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use crate::peers::{PeerError, TcpConnection, TcpPeers};
+use permits::Permits;
 
-/// By default, the maximum concurrent requests per broker, each on its own connection.
+/// By default, the connections to a broker that all requests share. Its partitions may have as many of their own.
 const MAX_IN_FLIGHT: usize = 256;
+
+/// A topic's id and a partition's index.
+pub type PartitionId = (Uuid, i32);
 
 /// Why [`InterBrokerClient::send_once`] has no response.
 #[derive(Debug)]
@@ -26,7 +33,7 @@ pub enum SendOnceError {
 pub struct InterBrokerClient {
     peers: TcpPeers,
     pool: ConnectionPool<i32, TcpConnection>,
-    permits: Mutex<BTreeMap<i32, Arc<Semaphore>>>,
+    permits: Mutex<BTreeMap<i32, Arc<Permits>>>,
     max_in_flight: usize,
 }
 
@@ -36,9 +43,14 @@ impl InterBrokerClient {
         Self::with_connections(peers, MAX_IN_FLIGHT)
     }
 
-    /// Creates a client that keeps up to `connections` to each broker.
+    /// Creates a client that shares up to `connections` to each broker.
     pub fn with_connections(peers: TcpPeers, connections: usize) -> Self {
-        Self { peers, pool: ConnectionPool::new(connections), permits: Mutex::default(), max_in_flight: connections }
+        Self {
+            peers,
+            pool: ConnectionPool::new(2 * connections),
+            permits: Mutex::default(),
+            max_in_flight: connections,
+        }
     }
 
     /// Sends a request and waits for the response. The request may be delivered twice, because it is retried if a
@@ -47,10 +59,29 @@ impl InterBrokerClient {
     /// # Errors
     /// See [`PeerError`].
     pub async fn send<R: Request>(&self, broker: i32, request: &R, version: i16) -> Result<R::Response, PeerError> {
-        let new_permits = || Arc::new(Semaphore::new(self.max_in_flight));
+        self.send_for(broker, &[], request, version).await
+    }
+
+    /// Like [`Self::send`], for a request that waits for these partitions of the broker. If one of them is stuck, the
+    /// requests for other partitions still get a connection.
+    pub async fn send_for<R: Request>(
+        &self,
+        broker: i32,
+        partitions: &[PartitionId],
+        request: &R,
+        version: i16,
+    ) -> Result<R::Response, PeerError> {
+        let new_permits = || Arc::new(Permits::new(self.max_in_flight));
         let permits = self.permits.lock().entry(broker).or_insert_with(new_permits).clone();
-        let acquired = timeout(self.peers.config.timeout, permits.acquire()).await;
-        let _permit = acquired.map_err(|_| PeerError::Timeout)?;
+        let stuck = first_below_min_isr(&self.peers.applied.image(), partitions);
+        let acquiring = async {
+            match (stuck, partitions.first()) {
+                (Some(stuck), _) => permits.own(stuck).await,
+                (None, Some(first)) => permits.shared_or_own(*first).await,
+                (None, None) => permits.shared().await,
+            }
+        };
+        let _permit = timeout(self.peers.config.timeout, acquiring).await.map_err(|_| PeerError::Timeout)?;
         let exchange = |mut connection: TcpConnection| async move {
             let response = connection.send_until(request, version, self.until_fenced(broker)).await?;
             Ok((response, connection))
@@ -89,4 +120,18 @@ impl InterBrokerClient {
             }
         }
     }
+}
+
+/// Finds a partition that commits nothing. If the minimum is not the topic's own, its eligible leaders show that: a
+/// partition has them only below the minimum.
+fn first_below_min_isr(image: &MetadataImage, partitions: &[PartitionId]) -> Option<PartitionId> {
+    partitions.iter().copied().find(|(topic_id, index)| {
+        let Some(topic) = image.topics.any_by_id(topic_id) else { return false };
+        let Some(partition) = topic.partition(*index).filter(|it| it.isr.len() < it.replicas.len()) else {
+            return false;
+        };
+        let minimum = image.configs.value(&ConfigResource::topic(&*topic.name), "min.insync.replicas");
+        let minimum: usize = minimum.and_then(|value| value.trim().parse().ok()).unwrap_or(1);
+        partition.isr.len() < minimum || !partition.elr.is_empty()
+    })
 }

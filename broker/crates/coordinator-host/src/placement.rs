@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use goatq_cluster::inter_broker::PartitionId;
 use goatq_config::internal_topic::InternalTopic;
 use goatq_controller::image::{MetadataImage, TopicImage};
 use goatq_coordinator::runtime::Runtime;
@@ -41,6 +42,11 @@ impl Placement {
     /// Returns the partition that owns a key, such as a group id or transactional id.
     pub fn partition_of(&self, key: &str) -> i32 {
         partition_of(key, self.with_topic(TopicImage::partition_count).unwrap_or(self.partitions))
+    }
+
+    /// Like [`Self::partition_of`], with the topic's id. Returns `None` until the topic exists.
+    pub(crate) fn partition_id_of(&self, key: &str) -> Option<PartitionId> {
+        self.with_topic(|topic| (topic.id, partition_of(key, topic.partition_count())))
     }
 
     /// Returns a partition's leader according to the metadata.

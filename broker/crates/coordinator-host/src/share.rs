@@ -199,7 +199,10 @@ impl ShareCoordinator {
             let result = match self.placement.leader_of(self.partition_of(&key.text())) {
                 None => Err(ShareStateError::NotAvailable),
                 Some(leader) if leader == self.placement.node_id => self.call_local(key, request.clone()).await,
-                Some(leader) => remote::forward(&self.inter_broker, leader, request.clone()).await,
+                Some(leader) => {
+                    let shard = remote::Shard { leader, partition: self.placement.partition_id_of(&key.text()) };
+                    remote::forward(&self.inter_broker, shard, request.clone()).await
+                }
             };
             match result {
                 Err(ShareStateError::NotCoordinator | ShareStateError::Loading) if tries < MAX_ATTEMPTS => {

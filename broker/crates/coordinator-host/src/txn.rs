@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytestring::ByteString;
-use goatq_cluster::inter_broker::InterBrokerClient;
+use goatq_cluster::inter_broker::{InterBrokerClient, PartitionId};
 use goatq_config::broker::TransactionConfig;
 use goatq_config::internal_topic::InternalTopic;
 use goatq_controller::image::MetadataImage;
@@ -118,6 +118,11 @@ impl TxnCoordinator {
     /// Returns the `__transaction_state` partition that owns a transactional id.
     pub fn partition_of(&self, id: &str) -> i32 {
         self.placement.partition_of(id)
+    }
+
+    /// Like [`Self::partition_of`], with the topic's id. Returns `None` until the topic exists.
+    pub fn partition_id_of(&self, id: &str) -> Option<PartitionId> {
+        self.placement.partition_id_of(id)
     }
 
     /// Returns the broker that currently coordinates a transactional id, if any.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use goatq_api::relay::User;
+use goatq_cluster::inter_broker::PartitionId;
 use goatq_controller::image::{AclOperation, ConfigKind, ConfigResource, ResourceType};
 use goatq_protocol::client::ClientCodec;
 use goatq_protocol::message::incremental_alter_configs::{
@@ -84,9 +85,20 @@ pub(crate) async fn send<R: Request>(
     request: &R,
     version: i16,
 ) -> Result<R::Response> {
+    send_for(user, broker, None, request, version).await
+}
+
+/// Like [`send`], for a request that waits for a partition.
+pub(crate) async fn send_for<R: Request>(
+    user: &User,
+    broker: Option<i32>,
+    partition: Option<PartitionId>,
+    request: &R,
+    version: i16,
+) -> Result<R::Response> {
     let mut codec = ClientCodec::new(bytestring::ByteString::from_static(CLIENT_ID));
     let encoded = codec.encode(request, version).map_err(|error| INTERNAL.because(error.to_string()))?;
-    let frame = user.exchange(broker, encoded).await.map_err(|error| {
+    let frame = user.exchange_for(broker, partition, encoded).await.map_err(|error| {
         UNAVAILABLE.because(format!("Broker {} is unavailable: {error}.", broker.unwrap_or(user.node.id)))
     })?;
     codec.decode(frame, version).map_err(|error| INTERNAL.because(error.to_string()))

@@ -13,12 +13,13 @@ use goatq_protocol::record::{
 };
 use goatq_rpc::queue_messages::{
     CHANGE, COUNT, LockAction, LockChange, QueueMessagesRequest, QueueMessagesResponse, RECEIVE, ReceiveTerms, VERSION,
+    WAIT,
 };
 use goatq_runtime::resources::Resource;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use crate::call::{Call, retrying, send, single};
+use crate::call::{Call, retrying, send_for, single};
 use crate::error::{Error, INTERNAL, Result, UNAVAILABLE, check, no_queue};
 use crate::http::MEMORY_TIMEOUT;
 use crate::queue::Queue;
@@ -52,7 +53,11 @@ pub(crate) fn request(operation: i8, queue: &Queue, partitions: Vec<i32>) -> Que
 }
 
 pub(crate) async fn ask(user: &User, leader: i32, request: &QueueMessagesRequest) -> Result<QueueMessagesResponse> {
-    let response = send(user, Some(leader), request, VERSION).await?;
+    let partition = match (request.operation, request.partitions.first()) {
+        (WAIT, _) | (_, None) => None,
+        (_, Some(index)) => Some((request.topic_id, *index)),
+    };
+    let response = send_for(user, Some(leader), partition, request, VERSION).await?;
     check(response.error_code, response.error_message.as_deref()).map(|()| response)
 }
 
@@ -127,7 +132,7 @@ impl Call {
         let partition_data = vec![PartitionProduceData { index, records: Some(batch.into()) }];
         let topic_data = vec![TopicProduceData { topic_id: topic.id, partition_data, ..Default::default() }];
         let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms: PRODUCE_TIMEOUT_MS, topic_data };
-        let response = send(&self.user, Some(leader), &request, PRODUCE_VERSION).await?;
+        let response = send_for(&self.user, Some(leader), Some((topic.id, index)), &request, PRODUCE_VERSION).await?;
         let result = single(single(response.responses)?.partition_responses)?;
         let reason = result.record_errors.first().and_then(|error| error.batch_index_error_message.as_deref());
         check(result.error_code, reason.or(result.error_message.as_deref())).map(|()| result.base_offset)

@@ -23,7 +23,7 @@ use crate::queue::{Queue, QueueCache};
 use crate::text::hex;
 use crate::waiting::Rooms;
 
-/// The requests that a broker has in flight to each other broker.
+/// The connections to each other broker that all queues share.
 const MAX_FORWARDED: usize = 256;
 /// The queues for which a broker waits at each other broker. The long polls of further queues ask less often.
 const MAX_WATCHED: usize = 1_024;

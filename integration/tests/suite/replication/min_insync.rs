@@ -6,6 +6,7 @@ use goatq_integration::node::Node;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::ProduceRequest;
 use goatq_protocol::message::produce::{PartitionProduceData, TopicProduceData};
+use goatq_protocol::message::write_txn_markers::{WritableTxnMarker, WritableTxnMarkerTopic, WriteTxnMarkersRequest};
 use goatq_protocol::record::{BatchBuilder, BatchOptions, NewRecord};
 use rdkafka::consumer::{BaseConsumer, Consumer};
 
@@ -29,6 +30,12 @@ pub(crate) fn produce_until(node: &Node, acks: i16, expected: ErrorCode) {
         .unwrap();
 }
 
+fn write_marker(node: &Node) -> i16 {
+    let topics = vec![WritableTxnMarkerTopic { name: TOPIC.into(), partition_indexes: vec![0] }];
+    let markers = vec![WritableTxnMarker { producer_id: 7, topics, ..Default::default() }];
+    send_request(node, &WriteTxnMarkersRequest { markers }, 1).unwrap().markers[0].topics[0].partitions[0].error_code
+}
+
 #[test]
 fn records_are_not_committed_below_min_isr() {
     let mut cluster = cluster(&["min.insync.replicas=3"]);
@@ -43,6 +50,7 @@ fn records_are_not_committed_below_min_isr() {
     await_isr_size(&cluster.nodes, 2);
     let leader_id = leader(cluster.any().unwrap(), 0);
     produce_until(cluster.node(leader_id), -1, ErrorCode::NotEnoughReplicas);
+    assert_eq!(write_marker(cluster.node(leader_id)), ErrorCode::NotEnoughReplicas.code());
     // The leader accepts acks=1, but the high watermark does not advance.
     produce_until(cluster.node(leader_id), 1, ErrorCode::None);
     assert_eq!(committed(), before);
@@ -50,6 +58,7 @@ fn records_are_not_committed_below_min_isr() {
     await_isr_size(&cluster.nodes, 3);
     produce_until(cluster.node(leader_id), -1, ErrorCode::None);
     assert!(committed() >= before + 2);
+    assert_eq!(write_marker(cluster.node(leader_id)), 0);
     drop(consumer);
     assert_replicas_equal(&mut cluster);
 }

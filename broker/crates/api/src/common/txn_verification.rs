@@ -43,6 +43,7 @@ async fn send_to_coordinator(
     request: AddRequest,
 ) -> Result<Vec<Option<TxnError>>, TxnError> {
     let AddRequest { id, producer, partitions, bumps_epoch: bumps } = request;
+    let shard = cx.node.txns.partition_id_of(&id);
     let topics = by_topic(&partitions)
         .into_iter()
         .map(|(name, indexes)| AddPartitionsToTxnTopic { name: name.clone(), partitions: indexes });
@@ -54,10 +55,11 @@ async fn send_to_coordinator(
         topics: topics.collect(),
     };
     let request = AddPartitionsToTxnRequest { transactions: vec![transaction], ..AddPartitionsToTxnRequest::default() };
-    let response = cx.node.inter_broker.send(coordinator, &request, VERSION).await.map_err(|error| {
-        tracing::debug!(coordinator, %error, "AddPartitionsToTxn failed to reach the transaction coordinator");
-        TxnError::NotAvailable
-    })?;
+    let response =
+        cx.node.inter_broker.send_for(coordinator, shard.as_slice(), &request, VERSION).await.map_err(|error| {
+            tracing::debug!(coordinator, %error, "AddPartitionsToTxn failed to reach the transaction coordinator");
+            TxnError::NotAvailable
+        })?;
     if response.error_code == ErrorCode::ClusterAuthorizationFailed.code() {
         log_limited!(
             cx.node.log_limiter,

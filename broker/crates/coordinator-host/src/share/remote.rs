@@ -2,7 +2,7 @@
 
 use bytestring::ByteString;
 use futures_util::future::BoxFuture;
-use goatq_cluster::inter_broker::InterBrokerClient;
+use goatq_cluster::inter_broker::{InterBrokerClient, PartitionId};
 use goatq_coordinator::share::error::ShareStateError;
 use goatq_coordinator::share::queue::QueueState;
 use goatq_coordinator::share::records::{from_batches, to_batch};
@@ -55,56 +55,63 @@ fn check(code: i16) -> Result<(), ShareStateError> {
     Err(known.map_or(ShareStateError::Unexpected, |(error, _)| *error))
 }
 
+/// A partition of the share state topic on another broker.
+#[derive(Clone, Copy)]
+pub(super) struct Shard {
+    pub(super) leader: i32,
+    pub(super) partition: Option<PartitionId>,
+}
+
 /// Forwards a request to the broker believed to be the coordinator.
 pub(super) fn forward(
     client: &InterBrokerClient,
-    broker: i32,
+    shard: Shard,
     request: ShareRequest,
 ) -> BoxFuture<'_, ShareStateResult> {
     // Without the box, every caller compiles its own copy of all these requests.
-    Box::pin(exchange(client, broker, request))
+    Box::pin(exchange(client, shard, request))
 }
 
-async fn exchange(client: &InterBrokerClient, broker: i32, request: ShareRequest) -> ShareStateResult {
+async fn exchange(client: &InterBrokerClient, shard: Shard, request: ShareRequest) -> ShareStateResult {
     match request {
         ShareRequest::Initialize { key, state_epoch, start_offset } => {
             let partitions = vec![InitializeStatePartition { partition: key.partition, state_epoch, start_offset }];
             let topics = vec![InitializeStateTopic { topic_id: key.topic, partitions }];
             let request = InitializeShareGroupStateRequest { group_id: key.group, topics };
-            outcome(send(client, broker, request).await?.results)
+            outcome(send(client, shard, request).await?.results)
         }
         ShareRequest::Write { key, change } => {
             let request =
                 WriteShareGroupStateRequest { group_id: key.group.clone(), topics: vec![write(&key, change)] };
-            outcome(send(client, broker, request).await?.results)
+            outcome(send(client, shard, request).await?.results)
         }
         ShareRequest::Delete(key) => {
             let partitions = vec![DeleteStatePartition { partition: key.partition }];
             let topics = vec![DeleteStateTopic { topic_id: key.topic, partitions }];
             let request = DeleteShareGroupStateRequest { group_id: key.group, topics };
-            outcome(send(client, broker, request).await?.results)
+            outcome(send(client, shard, request).await?.results)
         }
         ShareRequest::Read { key, leader_epoch } => {
             let (group_id, topics) = read(key, leader_epoch);
-            let results = send(client, broker, ReadShareGroupStateRequest { group_id, topics }).await?.results;
+            let results = send(client, shard, ReadShareGroupStateRequest { group_id, topics }).await?.results;
             let found = results.into_iter().flat_map(|topic| topic.partitions).next();
             decode_state(found.ok_or(ShareStateError::Unexpected)?, leader_epoch)
         }
         ShareRequest::LoadQueue { key, leader_epoch, create } => {
-            decode_queue(send(client, broker, queue_request(key, leader_epoch, create, None)).await?, leader_epoch)
+            decode_queue(send(client, shard, queue_request(key, leader_epoch, create, None)).await?, leader_epoch)
         }
         ShareRequest::PeekQueue(key) => {
             let request = QueueStateRequest { peek: true, ..queue_request(key, -1, false, None) };
-            decode_queue(send(client, broker, request).await?, -1)
+            decode_queue(send(client, shard, request).await?, -1)
         }
         ShareRequest::WriteQueue { key, leader_epoch, change } => {
-            let response = send(client, broker, queue_request(key, leader_epoch, false, Some(change))).await?;
+            let response = send(client, shard, queue_request(key, leader_epoch, false, Some(change))).await?;
             check(response.error_code).map(|()| ShareReply::default())
         }
         ShareRequest::ReadSummary(key) => {
             let (group_id, topics) = read(key, -1);
             let request = ReadShareGroupStateSummaryRequest { group_id, topics };
-            let results = send(client, broker, request).await?.results;
+            let results = send(client, shard, request).await?.results;
             let found = results.into_iter().flat_map(|topic| topic.partitions).next();
             summary(&found.ok_or(ShareStateError::Unexpected)?)
         }
@@ -113,10 +120,14 @@ async fn exchange(client: &InterBrokerClient, broker: i32, request: ShareRequest
     }
 }
 
-async fn send<R: Request>(client: &InterBrokerClient, broker: i32, request: R) -> Result<R::Response, ShareStateError> {
-    let response = client.send(broker, &request, R::VERSIONS.max).await;
+async fn send<R: Request>(
+    client: &InterBrokerClient,
+    shard: Shard,
+    request: R,
+) -> Result<R::Response, ShareStateError> {
+    let response = client.send_for(shard.leader, shard.partition.as_slice(), &request, R::VERSIONS.max).await;
     response.map_err(|error| {
-        tracing::debug!(broker, %error, "failed to reach the share coordinator");
+        tracing::debug!(broker = shard.leader, %error, "failed to reach the share coordinator");
         ShareStateError::NotAvailable
     })
 }

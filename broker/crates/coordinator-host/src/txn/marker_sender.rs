@@ -58,7 +58,9 @@ impl From<Result<(), MarkerError>> for Outcome {
         match result {
             Ok(()) => Self::Written,
             Err(MarkerError::ProducerFenced) => Self::ProducerFenced,
-            Err(MarkerError::NotLeader | MarkerError::Storage | MarkerError::TimedOut) => Self::Retry,
+            Err(
+                MarkerError::NotLeader | MarkerError::Storage | MarkerError::NotEnoughReplicas | MarkerError::TimedOut,
+            ) => Self::Retry,
             Err(MarkerError::CoordinatorFenced) => Self::CoordinatorFenced,
         }
     }
@@ -233,7 +235,11 @@ impl MarkerSender {
         partitions: Vec<TopicPartition>,
     ) -> Vec<(TopicPartition, Outcome)> {
         let request = WriteTxnMarkersRequest { markers: vec![marker(end, &partitions)], decided_ms };
-        let response = self.coordinator.parts.inter_broker.send(leader, &request, VERSION).await;
+        let ids: Vec<_> = {
+            let image = self.coordinator.placement.images.borrow();
+            partitions.iter().filter_map(|(name, index)| Some((image.topics.any_by_name(name)?.id, *index))).collect()
+        };
+        let response = self.coordinator.parts.inter_broker.send_for(leader, &ids, &request, VERSION).await;
         let response =
             response.inspect_err(|error| tracing::debug!(leader, %error, "WriteTxnMarkers request failed; retrying"));
         let codes = response.map(codes).unwrap_or_default();

@@ -27,6 +27,9 @@ pub enum MarkerError {
     /// The log directory has failed or is full.
     #[error("the log directory has failed or is full")]
     Storage,
+    /// The ISR is below `min.insync.replicas`. Nothing was appended.
+    #[error("too few replicas are in sync")]
+    NotEnoughReplicas,
     /// Not committed in time.
     #[error("timed out waiting for the marker to commit")]
     TimedOut,
@@ -60,13 +63,17 @@ impl Markers {
     /// # Errors
     /// See [`MarkerError`]. All errors except fencing are retriable.
     pub async fn write(&self, topic: &str, index: i32, end: &TxnEnd, time_ms: i64) -> Result<(), MarkerError> {
+        let partition = self.partitions.any_by_name(topic, index).ok_or(MarkerError::NotLeader)?;
+        // The marker would hold its sender's connection until the timeout, and each retry would append another.
+        if !partition.is_stalled() && !partition.is_mirrored() && partition.has_too_few_in_sync() {
+            return Err(MarkerError::NotEnoughReplicas);
+        }
         if topic == InternalTopic::ConsumerOffsets.name() {
             return self.groups.end_transaction(index, end, time_ms).await.map_err(|error| match error {
                 CallError::NotCoordinator | CallError::Loading | CallError::Overloaded => MarkerError::NotLeader,
                 CallError::Write(error) => error.into(),
             });
         }
-        let partition = self.partitions.any_by_name(topic, index).ok_or(MarkerError::NotLeader)?;
         if partition.is_mirrored() && partition.is_leader() {
             // The topic follows a reversed mirror, whose source has ended the transaction.
             return Ok(());
