@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures_util::{StreamExt, stream};
 use goatq_controller::image::AclOperation;
 use goatq_partition::fetch::planner::Isolation;
 use goatq_partition::{Partition, PartitionReadError};
@@ -32,6 +33,8 @@ const UNKNOWN: i64 = -1;
 
 /// First version whose clients understand OFFSET_NOT_AVAILABLE.
 const OFFSET_NOT_AVAILABLE_VERSION: i16 = 5;
+/// How many tiered partitions of a request are looked up at a time. The cache for remote reads bounds their memory.
+const MAX_REMOTE_LOOKUPS: usize = 32;
 
 pub(crate) async fn handle(cx: &RequestContext, request: ListOffsetsRequest) -> ListOffsetsResponse {
     let isolation = match (request.replica_id, request.isolation_level) {
@@ -40,7 +43,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: ListOffsetsRequest) -> 
         _ => Isolation::LogEnd,
     };
     let timeout = u64::try_from(request.timeout_ms).ok().filter(|ms| *ms > 0).map(Duration::from_millis);
-    let deadline = Instant::now() + timeout.unwrap_or_else(|| cx.node.config.remote_list_offsets_timeout());
+    let timeout = timeout.unwrap_or_else(|| cx.node.config.remote_list_offsets_timeout());
     let mut seen = BTreeSet::new();
     let mut duplicates = BTreeSet::new();
     for topic in &request.topics {
@@ -51,6 +54,8 @@ pub(crate) async fn handle(cx: &RequestContext, request: ListOffsetsRequest) -> 
             }
         }
     }
+    let reader = (isolation, request.replica_id == DEBUGGING);
+    let mut tiered = Vec::new();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
@@ -60,12 +65,29 @@ pub(crate) async fn handle(cx: &RequestContext, request: ListOffsetsRequest) -> 
                 Err(error)
             } else if duplicates.contains(&(&topic.name, requested.partition_index)) {
                 Err(ErrorCode::InvalidRequest)
+            } else if cx.node.partitions.get(&topic.name, requested.partition_index).is_some_and(|it| it.is_tiered()) {
+                tiered.push((topics.len(), partitions.len()));
+                Ok(None)
             } else {
-                find(cx, &topic.name, requested, (isolation, request.replica_id == DEBUGGING), deadline).await
+                find(cx, &topic.name, requested, reader, Instant::now() + timeout).await
             };
             partitions.push(response(requested.partition_index, found));
         }
         topics.push(ListOffsetsTopicResponse { name: topic.name.clone(), partitions });
+    }
+    // These lookups share one deadline, so they must not wait for each other.
+    let deadline = Instant::now() + timeout;
+    let lookups = stream::iter(tiered).map(|(topic_at, partition_at)| {
+        let topic = &request.topics[topic_at];
+        let requested = &topic.partitions[partition_at];
+        async move {
+            let found = find(cx, &topic.name, requested, reader, deadline).await;
+            (topic_at, partition_at, response(requested.partition_index, found))
+        }
+    });
+    let mut lookups = lookups.buffer_unordered(MAX_REMOTE_LOOKUPS);
+    while let Some((topic_at, partition_at, found)) = lookups.next().await {
+        topics[topic_at].partitions[partition_at] = found;
     }
     ListOffsetsResponse { topics, ..ListOffsetsResponse::default() }
 }

@@ -1,4 +1,4 @@
-//! The object store client, with a deadline for every request.
+//! The object store client, in which every request ends if the store is silent.
 
 use std::fmt;
 use std::ops::Range;
@@ -7,15 +7,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::StreamExt;
 use futures_util::stream::{BoxStream, try_unfold};
-use object_store::{ObjectStore, ObjectStoreExt};
+use futures_util::{StreamExt, TryStreamExt};
+use object_store::{GetOptions, ObjectStore, ObjectStoreExt};
 
 use super::settings::Secrets;
+use super::transfer::timeout_for;
 use super::{Key, ObjectError, Result, StoreSettings, directory};
 
-/// The default deadline of a request, retries included.
-const TIMEOUT: Duration = Duration::from_secs(60);
+/// The default limit for a request to a store that does not show its progress, such as a directory.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
+/// The pause before a broken download continues.
+const RESUME_BACKOFF: Duration = Duration::from_millis(100);
 
 /// An object in a listing.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,7 +36,8 @@ pub struct Bucket {
     /// The root of a local store.
     directory: Option<Arc<Path>>,
     secrets: Arc<Secrets>,
-    timeout: Duration,
+    /// A cloud store needs none: its HTTP client ends each attempt that makes no progress.
+    timeout: Option<Duration>,
 }
 
 impl Bucket {
@@ -43,7 +47,7 @@ impl Bucket {
     }
 
     pub fn new(store: Arc<dyn ObjectStore>) -> Self {
-        Self { store, directory: None, secrets: Arc::default(), timeout: TIMEOUT }
+        Self { store, directory: None, secrets: Arc::default(), timeout: Some(TIMEOUT) }
     }
 
     pub(super) fn local(store: Arc<dyn ObjectStore>, root: PathBuf) -> Self {
@@ -51,11 +55,11 @@ impl Bucket {
     }
 
     pub(super) fn cloud(store: Arc<dyn ObjectStore>, secrets: Secrets) -> Self {
-        Self { secrets: Arc::new(secrets), ..Self::new(store) }
+        Self { secrets: Arc::new(secrets), timeout: None, ..Self::new(store) }
     }
 
     pub fn with_timeout(self, timeout: Duration) -> Self {
-        Self { timeout, ..self }
+        Self { timeout: Some(timeout), ..self }
     }
 
     /// Runs one request of the store.
@@ -64,7 +68,18 @@ impl Bucket {
         key: &Key,
         request: impl Future<Output = object_store::Result<T>>,
     ) -> Result<T> {
-        let reason = match tokio::time::timeout(self.timeout, request).await {
+        self.transfer(key, 0, request).await
+    }
+
+    /// Runs one request that moves `bytes`.
+    pub(super) async fn transfer<T>(
+        &self,
+        key: &Key,
+        bytes: usize,
+        request: impl Future<Output = object_store::Result<T>>,
+    ) -> Result<T> {
+        let limit = self.timeout.map_or(Duration::MAX, |timeout| timeout_for(timeout, bytes));
+        let reason = match tokio::time::timeout(limit, request).await {
             Ok(Ok(value)) => return Ok(value),
             Ok(Err(error)) => {
                 let reason = self.secrets.describe(&error);
@@ -74,14 +89,14 @@ impl Bucket {
                 }
                 reason
             }
-            Err(_) => format!("no response within {:?}", self.timeout),
+            Err(_) => format!("no response within {limit:?}"),
         };
         Err(ObjectError::Unavailable { key: key.to_string(), reason })
     }
 
     /// Creates or replaces an object atomically.
     pub async fn put(&self, key: &Key, bytes: Bytes) -> Result<()> {
-        self.request(key, self.store.put(key, bytes.into())).await.map(drop)
+        self.transfer(key, bytes.len(), self.store.put(key, bytes.into())).await.map(drop)
     }
 
     /// Reads a whole object of at most `max_bytes`.
@@ -91,13 +106,14 @@ impl Bucket {
             let reason = format!("it has {} bytes; the limit is {max_bytes}", found.meta.size);
             return Err(ObjectError::corrupt(key, reason));
         }
-        self.request(key, found.bytes()).await
+        self.transfer(key, found.meta.size as usize, found.bytes()).await
     }
 
     /// Reads exactly `range`.
     pub(crate) async fn get_range(&self, key: &Key, range: Range<u64>) -> Result<Bytes> {
         let truncated = || ObjectError::corrupt(key, format!("it ends before byte {}", range.end));
-        match self.request(key, self.store.get_range(key, range.clone())).await {
+        let length = range.end.saturating_sub(range.start) as usize;
+        match self.transfer(key, length, self.download(key, range.clone())).await {
             Ok(bytes) if range.start + bytes.len() as u64 != range.end => Err(truncated()),
             // The client has no error of its own for a range that starts after the object's end.
             Err(ObjectError::Unavailable { reason, .. })
@@ -107,6 +123,30 @@ impl Bucket {
                 Err(truncated())
             }
             result => result,
+        }
+    }
+
+    /// Continues a broken download for as long as each attempt adds to it. The caller verifies the bytes.
+    async fn download(&self, key: &Key, range: Range<u64>) -> object_store::Result<Bytes> {
+        if self.directory.is_some() {
+            return self.store.get_range(key, range).await;
+        }
+        let mut received = Vec::new();
+        let mut next = range.start;
+        loop {
+            let start = next;
+            let options = GetOptions { range: Some((start..range.end).into()), ..GetOptions::default() };
+            let found = self.store.get_opts(key, options).await?;
+            received.reserve_exact(found.range.end.min(range.end).saturating_sub(start) as usize);
+            let read = found.into_stream().try_for_each(|chunk| {
+                received.extend_from_slice(&chunk);
+                next += chunk.len() as u64;
+                std::future::ready(Ok(()))
+            });
+            match read.await {
+                Err(_) if start < next && next < range.end => tokio::time::sleep(RESUME_BACKOFF).await,
+                result => return result.map(|()| received.into()),
+            }
         }
     }
 

@@ -10,6 +10,7 @@ use rand::seq::SliceRandom;
 use reqwest::{ClientBuilder, NoProxy, Proxy, dns};
 
 use super::options::{Options, parse_flag};
+use super::transfer::TransferClient;
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
@@ -19,6 +20,8 @@ pub(super) struct Connector {
     pub(super) ssl: Options,
     /// A file of CAs that are trusted beside the system's.
     pub(super) ca_bundle: Option<String>,
+    /// How long a failed request is repeated.
+    pub(super) retry: Duration,
 }
 
 impl std::fmt::Debug for Connector {
@@ -35,7 +38,7 @@ impl HttpConnector for Connector {
 }
 
 impl Connector {
-    fn build(&self, values: &Values<'_>) -> Result<reqwest::Client, Failure> {
+    fn build(&self, values: &Values<'_>) -> Result<TransferClient, Failure> {
         let mut builder = self.secure(ClientBuilder::new(), values)?;
         builder = builder.user_agent(values.text(Name::UserAgent).unwrap_or_else(|| "goatq".to_owned()));
         // Without this option, the client takes its proxy from the environment.
@@ -44,8 +47,7 @@ impl Connector {
             builder = builder.proxy(Proxy::all(url)?.no_proxy(excluded));
         }
         type Setter = fn(ClientBuilder, Duration) -> ClientBuilder;
-        let durations: [(Name, Setter); 6] = [
-            (Name::Timeout, ClientBuilder::timeout),
+        let durations: [(Name, Setter); 5] = [
             (Name::ConnectTimeout, ClientBuilder::connect_timeout),
             (Name::ReadTimeout, ClientBuilder::read_timeout),
             (Name::PoolIdleTimeout, ClientBuilder::pool_idle_timeout),
@@ -67,7 +69,9 @@ impl Connector {
             .http2_max_frame_size(values.parse(Name::Http2MaxFrameSize, |text| text.parse::<u32>().ok())?)
             .http2_keep_alive_while_idle(values.flag(Name::Http2KeepAliveWhileIdle)?);
         // A decompressed response would not have the object's size.
-        Ok(builder.no_gzip().no_brotli().no_zstd().no_deflate().build()?)
+        let client = builder.no_gzip().no_brotli().no_zstd().no_deflate().build()?;
+        let timeout = values.parse(Name::Timeout, |text| humantime::parse_duration(text).ok())?;
+        Ok(TransferClient { client, timeout: timeout.unwrap_or(Duration::MAX), retry: self.retry })
     }
 
     /// Sets TLS, and the versions of HTTP that it negotiates.

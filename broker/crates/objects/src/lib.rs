@@ -19,6 +19,7 @@ mod reader;
 mod settings;
 #[cfg(test)]
 mod tests;
+mod transfer;
 mod writer;
 
 pub use bucket::Bucket;

@@ -10,6 +10,7 @@ use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use object_store::prefix::PrefixStore;
 use object_store::{BackoffConfig, ObjectStore, RetryConfig};
 
+use super::bucket::TIMEOUT;
 use super::http::Connector;
 use super::options::{self, Cloud, Options, is_endpoint, is_name};
 use super::{Bucket, Key, ObjectError, Result, directory};
@@ -20,8 +21,6 @@ const NODE_RETRY: Duration = Duration::from_secs(7);
 /// The client signs a request once for all its attempts, and S3 and Azure accept a signature for 15 minutes.
 const MAX_RETRY: Duration = Duration::from_secs(14 * 60);
 const MAX_BACKOFF: Duration = Duration::from_secs(2);
-/// The client's limit for one attempt, unless the option `timeout` sets another.
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The URL schemes of goatQ and of other tools. A relative path that starts like such a URL is a typing mistake.
 const SCHEMES: [&str; 14] =
@@ -83,7 +82,7 @@ impl StoreSettings {
         let (cloud, prefix) = match &self.location {
             Location::Directory(path) => {
                 let (store, root) = directory::open(path)?;
-                return Ok(Bucket::local(store, root).with_timeout(self.deadline(&self.options)));
+                return Ok(Bucket::local(store, root).with_timeout(TIMEOUT + self.retry));
             }
             Location::Cloud { cloud, prefix, .. } => (*cloud, prefix.clone()),
         };
@@ -93,13 +92,13 @@ impl StoreSettings {
             options.entry("allow_http".to_owned()).or_insert_with(|| "true".to_owned());
         }
         inline_service_account(&mut options);
-        let (secrets, deadline) = (Secrets::of(&options), self.deadline(&options));
+        let secrets = Secrets::of(&options);
         let failed = |error: object_store::Error| ObjectError::settings(secrets.describe(&error));
         let backoff = BackoffConfig { max_backoff: MAX_BACKOFF, ..BackoffConfig::default() };
         // The default of 10 retries would end after about 3 seconds.
         let retry = RetryConfig { backoff, max_retries: usize::MAX, retry_timeout: self.retry };
         let ca_bundle = std::env::var("AWS_CA_BUNDLE").ok().filter(|path| cloud == Cloud::S3 && !path.is_empty());
-        let connector = Connector { ssl: self.ssl.clone(), ca_bundle };
+        let connector = Connector { ssl: self.ssl.clone(), ca_bundle, retry: self.retry };
         // The builders have the same methods but share no trait.
         macro_rules! build {
             ($builder:ty) => {{
@@ -116,14 +115,7 @@ impl StoreSettings {
             Cloud::Gcs => build!(GoogleCloudStorageBuilder),
             Cloud::Azure => build!(MicrosoftAzureBuilder),
         };
-        Ok(Bucket::cloud(store, secrets).with_timeout(deadline))
-    }
-
-    /// Returns the limit for all attempts of a request. It leaves time to fetch credentials and for a last attempt.
-    fn deadline(&self, options: &Options) -> Duration {
-        let attempt = options.get("timeout").and_then(|text| text.parse::<jiff::SignedDuration>().ok());
-        let attempt = attempt.map_or(ATTEMPT_TIMEOUT, |attempt| attempt.unsigned_abs().max(ATTEMPT_TIMEOUT));
-        attempt.saturating_mul(2).saturating_add(self.retry)
+        Ok(Bucket::cloud(store, secrets))
     }
 }
 

@@ -144,7 +144,7 @@ impl SegmentWriter {
             none => none.insert(bucket.request(&key, bucket.store.put_multipart(&key)).await?),
         };
         let request = upload.put_part(part);
-        self.sending.spawn(async move { bucket.request(&key, request).await });
+        self.sending.spawn(async move { bucket.transfer(&key, PART_BYTES, request).await });
         while self.sending.len() > in_flight
             && let Some(sent) = self.sending.join_next().await
         {
@@ -168,9 +168,10 @@ impl SegmentWriter {
         let part = self.take_part();
         let (bucket, key) = (&self.bucket, &self.key);
         if let Some(upload) = &mut self.upload {
-            bucket.request(key, upload.complete()).await?;
+            // A directory syncs the whole file now.
+            bucket.transfer(key, PART_BYTES, upload.complete()).await?;
         } else {
-            bucket.request(key, bucket.store.put(key, part)).await?;
+            bucket.transfer(key, part.content_length(), bucket.store.put(key, part)).await?;
         }
         self.upload = None;
         SegmentReader::open(bucket, key.clone(), seal).await?;

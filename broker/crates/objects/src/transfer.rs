@@ -1,0 +1,125 @@
+//! Sends HTTP requests with a timeout that counts only the time without progress.
+
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use futures_util::{TryStreamExt, stream};
+use http_body_util::{BodyExt, StreamBody};
+use object_store::client::{HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody, HttpService};
+use reqwest::{Method, StatusCode};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+
+/// An upload has made progress when its connection takes the next chunk.
+const CHUNK_BYTES: usize = 64 << 10;
+/// What Linux lets a socket buffer by default. These bytes leave unobserved.
+const MAX_BUFFERED_BYTES: usize = 4 << 20;
+/// The pauses before the further attempts of an upload that has outlasted the retry period.
+const LATE_BACKOFFS: [Duration; 3] = [Duration::from_millis(100), Duration::from_millis(500), Duration::from_secs(2)];
+
+type Result<T> = std::result::Result<T, HttpError>;
+
+/// Returns the limit for a step that moves `bytes` without showing its progress: a further `timeout` for each MiB.
+pub(super) fn timeout_for(timeout: Duration, bytes: usize) -> Duration {
+    timeout.saturating_mul(u32::try_from(1 + (bytes >> 20)).unwrap_or(u32::MAX))
+}
+
+#[derive(Debug)]
+pub(super) struct TransferClient {
+    pub(super) client: reqwest::Client,
+    /// How long a request may make no progress.
+    pub(super) timeout: Duration,
+    /// How long `object_store` repeats a request, counted from the start of its first attempt.
+    pub(super) retry: Duration,
+}
+
+impl HttpService for TransferClient {
+    fn call<'a, 'f>(&'a self, request: HttpRequest) -> BoxFuture<'f, Result<HttpResponse>>
+    where
+        'a: 'f,
+        Self: 'f,
+    {
+        Box::pin(async move {
+            let response = if request.method() == Method::PUT && request.body().content_length() > CHUNK_BYTES {
+                self.upload(request).await?
+            } else {
+                timeout(self.timeout, self.client.call(request)).await.map_err(|_| stalled(self.timeout))??
+            };
+            Ok(response.map(|body| download(body, self.timeout)))
+        })
+    }
+}
+
+impl TransferClient {
+    /// On a slow link, one attempt uses up the retry period. A busy store or a lost connection would then fail a part,
+    /// and with it the whole segment, so this repeats such an attempt.
+    async fn upload(&self, request: HttpRequest) -> Result<HttpResponse> {
+        let started = Instant::now();
+        for backoff in LATE_BACKOFFS {
+            let result = self.upload_once(request.clone()).await;
+            let is_transient = match &result {
+                Ok(response) => {
+                    response.status().is_server_error() || response.status() == StatusCode::TOO_MANY_REQUESTS
+                }
+                Err(error) => error.kind() == HttpErrorKind::Request,
+            };
+            if !is_transient || self.retry.is_zero() || started.elapsed() < self.retry {
+                return result;
+            }
+            sleep(backoff).await;
+        }
+        self.upload_once(request).await
+    }
+
+    async fn upload_once(&self, request: HttpRequest) -> Result<HttpResponse> {
+        let (head, body) = request.into_parts();
+        let (progress, mut taken_bytes) = watch::channel(0);
+        let chunks = body.into_data_stream().map_ok(|bytes| {
+            let starts = (0..bytes.len()).step_by(CHUNK_BYTES);
+            stream::iter(starts.map(move |start| Result::Ok(bytes.slice(start..bytes.len().min(start + CHUNK_BYTES)))))
+        });
+        let chunks = chunks.try_flatten().inspect_ok(move |chunk| progress.send_modify(|bytes| *bytes += chunk.len()));
+        let request =
+            self.client.put(head.uri.to_string()).headers(head.headers).body(reqwest::Body::wrap_stream(chunks));
+        let mut sending = std::pin::pin!(request.send());
+        let response = loop {
+            let limit = timeout_for(self.timeout, MAX_BUFFERED_BYTES.min(*taken_bytes.borrow_and_update()));
+            tokio::select! {
+                biased;
+                response = &mut sending => break response.map_err(failed)?,
+                Ok(()) = taken_bytes.changed() => {}
+                () = sleep(limit) => return Err(stalled(limit)),
+            }
+        };
+        let response = axum::http::Response::<reqwest::Body>::from(response);
+        Ok(response.map(|body| HttpResponseBody::new(body.map_err(failed))))
+    }
+}
+
+fn download(body: HttpResponseBody, limit: Duration) -> HttpResponseBody {
+    HttpResponseBody::new(StreamBody::new(stream::try_unfold(body, move |mut body| async move {
+        let frame = timeout(limit, body.frame()).await.map_err(|_| stalled(limit))?.transpose()?;
+        Result::Ok(frame.map(|frame| (frame, body)))
+    })))
+}
+
+fn stalled(limit: Duration) -> HttpError {
+    HttpError::new_boxed(HttpErrorKind::Timeout, format!("timed out after {limit:?} without progress").into())
+}
+
+/// An upload may be repeated however far it has come. Its URL may hold a signature.
+fn failed(error: reqwest::Error) -> HttpError {
+    let kind = if error.is_timeout() {
+        HttpErrorKind::Timeout
+    } else if error.is_connect() {
+        HttpErrorKind::Connect
+    } else if error.is_request() {
+        HttpErrorKind::Request
+    } else {
+        HttpErrorKind::Unknown
+    };
+    HttpError::new(kind, error.without_url())
+}

@@ -1,0 +1,90 @@
+//! Scripted servers that are slow, silent or busy at a chosen byte.
+
+use std::time::Duration;
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::time::sleep;
+
+use crate::{Bucket, Key, StoreSettings};
+
+const STEP: Duration = Duration::from_millis(100);
+const OBJECT: &str = "etag: \"1\"\r\nlast-modified: Thu, 01 Jan 2026 00:00:00 GMT\r\nconnection: close";
+
+async fn store(timeout: &str) -> (TcpListener, Bucket, Key) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let endpoint = format!("http://{}", listener.local_addr().unwrap());
+    let options = [
+        ("endpoint", &*endpoint),
+        // Overrides a proxy in the environment.
+        ("proxy_url", &*endpoint),
+        ("access_key_id", "test"),
+        ("secret_access_key", "test-secret"),
+        ("timeout", timeout),
+    ];
+    let settings = StoreSettings::new("s3://bucket", options.map(|(name, value)| (name.into(), value.into())));
+    (listener, Bucket::open(&settings.unwrap().with_retry(STEP)).unwrap(), Key::from("object"))
+}
+
+/// Accepts a request and reads its head.
+async fn accept(listener: &TcpListener) -> TcpStream {
+    let (mut stream, _) = listener.accept().await.unwrap();
+    let mut head = Vec::new();
+    while !head.ends_with(b"\r\n\r\n") {
+        head.push(stream.read_u8().await.unwrap());
+    }
+    stream
+}
+
+async fn begin_range(listener: &TcpListener, first: u8) -> TcpStream {
+    let mut stream = accept(listener).await;
+    let range = format!("content-range: bytes {first}-39/40\r\ncontent-length: {}", 40 - first);
+    stream.write_all(format!("HTTP/1.1 206 \r\n{OBJECT}\r\n{range}\r\n\r\n").as_bytes()).await.unwrap();
+    stream
+}
+
+#[tokio::test]
+async fn a_slow_upload_outlasts_the_timeout_and_is_repeated_if_the_store_is_busy() {
+    let (listener, bucket, key) = store("1s").await;
+    let server = tokio::spawn(async move {
+        for (status, pause) in [(503, STEP), (200, Duration::ZERO)] {
+            let mut stream = accept(&listener).await;
+            for _ in 0..64 {
+                stream.read_exact(&mut vec![0; 256 << 10]).await.unwrap();
+                sleep(pause).await;
+            }
+            stream.write_all(format!("HTTP/1.1 {status} \r\n{OBJECT}\r\n\r\n").as_bytes()).await.unwrap();
+        }
+    });
+    bucket.put(&key, vec![0; 16 << 20].into()).await.unwrap();
+    server.await.unwrap();
+}
+
+#[tokio::test]
+async fn a_slow_download_outlasts_the_timeout_and_continues_after_a_lost_connection() {
+    let (listener, bucket, key) = store("2s").await;
+    let server = tokio::spawn(async move {
+        for bytes in [0..30, 30..40] {
+            let mut stream = begin_range(&listener, bytes.start).await;
+            for byte in bytes {
+                stream.write_u8(byte).await.unwrap();
+                sleep(STEP).await;
+            }
+        }
+    });
+    assert_eq!(bucket.get_range(&key, 0..40).await.unwrap(), Vec::from_iter(0..40_u8));
+    server.await.unwrap();
+}
+
+#[tokio::test]
+async fn a_silent_store_times_out_at_every_step() {
+    let (listener, bucket, key) = store("200ms").await;
+    let (in_body, _stream) = tokio::join!(bucket.get_range(&key, 0..40), begin_range(&listener, 0));
+    let mut errors = vec![in_body.unwrap_err(), bucket.size(&key).await.unwrap_err()];
+    for bytes in [1, 100_000, 16 << 20] {
+        errors.push(bucket.put(&key, vec![0; bytes].into()).await.unwrap_err());
+    }
+    for error in errors {
+        assert!(error.to_string().contains("without progress"), "{error}");
+    }
+}
