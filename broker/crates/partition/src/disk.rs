@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use goatq_config::safeguards::INTERNAL_TOPICS;
 use goatq_controller::planted::Planted;
-use goatq_storage::error::AppendError as LogAppendError;
+use goatq_storage::error::{AppendError as LogAppendError, LogError};
 use goatq_storage::health::DirHealth;
+use goatq_storage::io::is_resource_exhausted;
 
 use crate::replication::leader::Leader;
 use crate::{AppendError, Partition};
@@ -93,6 +94,11 @@ impl Partition {
             }
         }
         false
+    }
+
+    /// Returns whether an operation may succeed once there is disk space, or a file descriptor.
+    pub(crate) fn may_retry_after(&self, error: &LogError) -> bool {
+        matches!(error, LogError::Io(error) if is_resource_exhausted(error)) && !self.log().health().is_poisoned()
     }
 
     /// Refuses an append to a disk that hangs, because it could block the calling thread.

@@ -27,21 +27,24 @@ impl Partition {
 
     /// Sets aside the records that a reversed mirror's source lacks, committed or not. Call before [`Self::assign`].
     /// Blocks.
+    ///
+    /// # Errors
+    /// The disk lacks room. The replica neither leads nor follows, and must not be assigned until a retry succeeds.
     #[doc(hidden)]
-    pub fn rewind(&self, Rewind { leader_epoch, offset }: Rewind) {
+    pub fn rewind(&self, Rewind { leader_epoch, offset }: Rewind) -> Result<(), LogError> {
         if self.leader_epoch() >= leader_epoch {
-            return;
+            return Ok(());
         }
         let mut follower = self.follower.lock();
         self.is_leader.store(false, Ordering::Release);
         (*follower, *self.leader.lock()) = (None, None);
         let log = self.log();
         if log.log_end_offset() <= offset || log.latest_epoch().is_none_or(|latest| latest >= leader_epoch) {
-            return;
+            return Ok(());
         }
         let set_aside = || -> Result<_, LogError> {
-            let file = log.save_diverged(offset)?;
             self.high_watermark.restart(self.high_watermark().min(offset));
+            let file = log.save_diverged(offset)?;
             log.give_up_committed(offset)?;
             log.truncate_to(offset).map(|()| file)
         };
@@ -49,13 +52,16 @@ impl Partition {
             Ok(file) => {
                 tracing::warn!(partition = ?self, offset, ?file, "set aside the records that the mirror's source lacks")
             }
+            Err(error) if self.may_retry_after(&error) => return Err(error),
             Err(error) => {
-                tracing::error!(partition = ?self, offset, %error, "partition halted on this node: cannot set aside its diverged records; make room and restart the node");
-                return self.on_poisoned();
+                tracing::error!(partition = ?self, offset, %error, "partition halted on this node: cannot set aside its diverged records; check the disk and restart the node");
+                self.on_poisoned();
+                return Ok(());
             }
         }
         self.high_watermark.restart(self.high_watermark().min(log.log_end_offset()));
         self.last_stable.restart(log.last_stable_offset(self.high_watermark()));
+        Ok(())
     }
 
     fn mirrors_in(&self, leader: Option<&Leader>, leader_epoch: i32) -> bool {

@@ -210,15 +210,18 @@ impl Partition {
 
     /// Keeps the remote records when a replica that lacks some of them is elected: its log restarts where they end.
     /// Call before [`Self::assign`]. Blocks.
-    pub fn adopt_remote(&self, assignment: &Assignment<'_>) {
+    ///
+    /// # Errors
+    /// The disk lacks room. The replica neither leads nor follows, and must not be assigned until a retry succeeds.
+    pub fn adopt_remote(&self, assignment: &Assignment<'_>) -> Result<(), LogError> {
         let is_elected = assignment.leader == self.context.node_id && assignment.leader_epoch > self.leader_epoch();
-        let Some(remote) = self.remote().filter(|_| is_elected) else { return };
+        let Some(remote) = self.remote().filter(|_| is_elected) else { return Ok(()) };
         let (mut follower, log, end) = (self.follower.lock(), self.log(), remote.manifest.end_offset());
         let differs =
             self.local_epoch_at(end - 1).zip(remote.epoch_at(end - 1)).is_some_and(|(own, remote)| own != remote);
         let has_diverged = differs && log.latest_epoch() < Some(assignment.unclean_epoch);
         if log.log_end_offset() >= end && !has_diverged {
-            return;
+            return Ok(());
         }
         tracing::warn!(partition = ?self, local_end = log.log_end_offset(), remote_end = end, "the new leader lacks records that are in the object store; continuing the log after them");
         self.is_leader.store(false, Ordering::Release);
@@ -227,10 +230,16 @@ impl Partition {
         if let Err(error) =
             log.give_up_committed(end).map_err(LogError::from).and_then(|()| log.truncate_fully_and_start_at(end))
         {
+            // A retry would skip a log that has already restarted.
+            if self.may_retry_after(&error) && log.log_start_offset() != end {
+                return Err(error);
+            }
             tracing::error!(partition = ?self, %error, "partition halted on this node: failed to restart its log");
-            return self.on_poisoned();
+            self.on_poisoned();
+            return Ok(());
         }
         self.high_watermark.restart(end);
         self.last_stable.restart(end);
+        Ok(())
     }
 }

@@ -112,6 +112,7 @@ pub(super) fn start_moves(starting: &mut StartupContext, node: &Node, misplaced:
         clock: node.clock.clone(),
         offload: node.offload,
         misplaced,
+        health: starting.health.clone(),
         entropy: Mutex::new(Entropy::from_seed(starting.seed())),
         max_concurrent: node.config.current().replication.moves_at_once,
     };

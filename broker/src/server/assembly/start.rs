@@ -437,6 +437,7 @@ fn applier(
         authorizer: starting.access.clone(),
         context: replication::context(starting, config, (proposals, corruptions)),
         directories: directories.clone(),
+        health: starting.health.clone(),
         misplaced,
         losses,
         config: starting.config.clone(),

@@ -37,6 +37,14 @@ impl Log {
     /// As [`Self::save_before_truncation`], for records that must stay until an operator removes them.
     #[doc(hidden)]
     pub fn save_diverged(self: &Arc<Self>, offset: i64) -> io::Result<Option<PathBuf>> {
+        // The caller retries. A copy that cannot finish would take the free space from other partitions each time.
+        if !self.health().has_space_for(self.size())
+            && let Ok(bytes) = self.bytes_from(offset.max(self.log_start_offset()))
+            && !self.health().has_space_for(bytes)
+        {
+            let reason = format!("the copy needs {bytes} bytes beyond the disk reserve");
+            return Err(io::Error::new(io::ErrorKind::StorageFull, reason));
+        }
         self.save_in(DIVERGED_FOLDER, offset, usize::MAX)
     }
 

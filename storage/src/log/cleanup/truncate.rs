@@ -85,6 +85,19 @@ impl Log {
         result.map_err(|error| LogError::Io(self.poison("truncation", error)))
     }
 
+    /// Returns the size of the batches that a truncation to `offset` would remove. Blocks.
+    pub(super) fn bytes_from(&self, offset: i64) -> Result<u64, LogError> {
+        let _structure = self.structure.lock();
+        let mut state = self.state.lock();
+        self.check_writable(&state)?;
+        self.write_all_staged(&mut state)?;
+        let segment = state.segment_at(offset);
+        let view = Arc::ptr_eq(&segment, &state.writer.segment).then(|| state.writer_view());
+        let bytes: u64 = state.segments().filter(|it| it.base_offset >= segment.base_offset).map(|it| it.size()).sum();
+        drop(state);
+        Ok(bytes.saturating_sub(self.truncation_point(&segment, view, offset)?.position))
+    }
+
     /// Removes all records and sets both the log start offset and the log end offset to `offset`. Blocks.
     pub fn truncate_fully_and_start_at(&self, offset: i64) -> Result<(), LogError> {
         let _structure = self.structure.lock();

@@ -27,16 +27,18 @@ use goatq_partition::replication::returning::{self, MissingRecords, Opened};
 use goatq_partition::{Assignment, Partition, PartitionContext, PartitionName, PartitionRegistry};
 use goatq_protocol::Uuid;
 use goatq_runtime::clock::Clock;
+use goatq_runtime::telemetry::health::{Health, Problem};
 use goatq_runtime::telemetry::metrics::Metrics;
 use goatq_runtime::threads::offload::Offload;
 use goatq_storage::commit::group_commit::NoListener;
 use goatq_storage::config::Durability;
-use goatq_storage::error::OpenError;
+use goatq_storage::error::{LogError, OpenError};
 use goatq_storage::log::Log;
 use goatq_storage::log_dir::{LastShutdown, LogDir, LogRequest, OpenLogError};
 use parking_lot::Mutex;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::opening::Opener;
@@ -67,6 +69,8 @@ pub struct ApplyParts {
     pub remote_store: Arc<RemoteStore>,
     /// Per-topic metrics.
     pub metrics: Arc<Metrics>,
+    /// Receives the replicas that wait for disk space.
+    pub health: Arc<Health>,
     /// Wall time for logs.
     pub clock: Arc<dyn Clock>,
     /// Runs the blocking work of opening and deleting logs.
@@ -92,6 +96,7 @@ struct Parts {
     partitions: Arc<PartitionRegistry>,
     remote_store: Arc<RemoteStore>,
     metrics: Arc<Metrics>,
+    health: Arc<Health>,
     clock: Arc<dyn Clock>,
     offload: Offload,
     reconciler: Reconciler,
@@ -100,6 +105,8 @@ struct Parts {
     opener: Opener,
     /// Partitions to open or update later, for lack of file descriptors or disk space, or because their disk hangs.
     pending_open: Mutex<BTreeSet<PartitionKey>>,
+    /// Those of them that lack room to truncate their logs, and what to report about each.
+    awaiting_space: Mutex<BTreeMap<PartitionKey, String>>,
 }
 
 impl Applier {
@@ -127,10 +134,12 @@ impl Applier {
             partitions: parts.partitions,
             remote_store: parts.remote_store,
             metrics: parts.metrics,
+            health: parts.health,
             clock: parts.clock,
             offload: parts.offload,
             opener: Opener::default(),
             pending_open: Mutex::default(),
+            awaiting_space: Mutex::default(),
         };
         Self { parts: Arc::new(parts), published }
     }
@@ -152,14 +161,21 @@ impl Applier {
 
     /// Applies `images` until cancelled.
     pub async fn run(self, mut images: watch::Receiver<Arc<MetadataImage>>, cancel: CancellationToken) {
+        let mut retry_at = Instant::now() + RETRY_BACKOFF;
         loop {
             let image = images.borrow_and_update().clone();
             self.advance(image).await;
             let has_pending = !self.parts.pending_open.lock().is_empty();
+            if !has_pending {
+                retry_at = Instant::now() + RETRY_BACKOFF;
+            }
             tokio::select! {
                 () = cancel.cancelled() => return,
                 changed = images.changed() => if changed.is_err() { return },
-                () = tokio::time::sleep(RETRY_BACKOFF), if has_pending => self.retry_open().await,
+                () = sleep_until(retry_at), if has_pending => {
+                    self.retry_open().await;
+                    retry_at = Instant::now() + RETRY_BACKOFF;
+                }
             }
         }
     }
@@ -235,6 +251,7 @@ impl Parts {
         for key in &steps.keep {
             self.assign(key, image);
         }
+        self.report_awaiting_space();
         for (partition, config) in reconfigured {
             partition.log().reconfigure(config.log.clone());
             partition.set_config(config);
@@ -592,17 +609,42 @@ impl Parts {
             self.set_remote(&partition, image);
             if assigned.unclean_epoch >= 0
                 && let Some(rewind) = Rewind::of(image, key.id, key.index)
+                && let Err(error) = partition.rewind(rewind)
             {
-                partition.rewind(rewind);
+                return self.await_space(key, &partition, "set aside its diverged records", &error);
             }
             if let Some(start) = LogStart::of(image, key.id, key.index) {
                 partition.adopt_log_start(start, &assignment(assigned));
             }
-            partition.adopt_remote(&assignment(assigned));
+            if let Err(error) = partition.adopt_remote(&assignment(assigned)) {
+                return self.await_space(key, &partition, "continue after its tiered records", &error);
+            }
             partition.assign(assignment(assigned), self.clock.monotonic());
             partition.set_mirrored(is_mirrored);
             self.report_directory(key, assigned);
         }
+    }
+
+    /// Leaves a partition's assignment to a retry.
+    fn await_space(&self, key: &PartitionKey, partition: &Partition, work: &str, error: &LogError) {
+        let log = partition.log();
+        let dir = log.health().path().display();
+        self.pending_open.lock().insert(key.clone());
+        self.awaiting_space
+            .lock()
+            .insert(key.clone(), format!("{} waits for space in {dir} to {work} ({error})", log.name()));
+    }
+
+    fn report_awaiting_space(&self) {
+        let mut awaiting = self.awaiting_space.lock();
+        awaiting.retain(|key, _| self.pending_open.lock().contains(key));
+        let problem = awaiting.values().next().map(|first| {
+            Problem::degraded(format!(
+                "{} replica(s) are offline; {first}. Free space, and they resume",
+                awaiting.len()
+            ))
+        });
+        self.health.set_problems("space for replicas", Vec::from_iter(problem));
     }
 
     /// Reports a replica's directory to the controller if the metadata differs.

@@ -19,6 +19,7 @@ use goatq_partition::directories::{Directories, ReplicaName};
 use goatq_partition::{Partition, PartitionRegistry, Replica};
 use goatq_protocol::record::{BatchError, split};
 use goatq_runtime::clock::Clock;
+use goatq_runtime::telemetry::health::{Health, Problem};
 use goatq_runtime::threads::offload::Offload;
 use goatq_runtime::throttle::Throttles;
 use goatq_storage::commit::group_commit::NoListener;
@@ -84,6 +85,8 @@ pub struct Mover {
     pub offload: Offload,
     /// Receives the new directory of each moved replica.
     pub misplaced: UnboundedSender<PlacedReplica>,
+    /// Receives the moves that wait for disk space.
+    pub health: Arc<Health>,
     pub entropy: Mutex<Entropy>,
     /// Maximum concurrent moves.
     pub max_concurrent: usize,
@@ -104,28 +107,71 @@ impl Mover {
         let this = Arc::new(self);
         let mut in_progress = FuturesUnordered::new();
         let mut busy: Vec<ReplicaName> = Vec::new();
+        // The moves that lack space, with their destinations. They count as busy, but take no turn.
+        let mut waiting: Vec<(ReplicaName, usize)> = Vec::new();
         loop {
-            while busy.len() < this.max_concurrent {
+            for (name, _) in waiting.extract_if(.., |(name, to)| !this.directories.is_move_requested(name, *to)) {
+                busy.retain(|other| *other != name);
+            }
+            this.report(&waiting);
+            while in_progress.len() < this.max_concurrent {
                 let Some((name, to)) = this.directories.next_move(&busy) else { break };
                 busy.push(name.clone());
                 in_progress.push(this.clone().execute(name, to));
             }
+            // One resumes at a time, or two that do not fit together would fill the disk again and again.
+            let may_resume = in_progress.is_empty() && !waiting.is_empty();
             tokio::select! {
                 () = cancel.cancelled() => return,
                 () = this.directories.moves_changed() => {}
-                Some(done) = in_progress.next() => busy.retain(|name| *name != done),
+                Some((name, full_dir)) = in_progress.next() => match full_dir {
+                    Some(to) => waiting.push((name, to)),
+                    None => busy.retain(|other| *other != name),
+                },
+                () = sleep(RETRY_BACKOFF), if may_resume => if let Some(at) = this.first_with_space(&waiting).await {
+                    let (name, to) = waiting.remove(at);
+                    in_progress.push(this.clone().execute(name, to));
+                },
             }
         }
     }
 
-    async fn execute(self: Arc<Self>, name: ReplicaName, to: usize) -> ReplicaName {
+    fn report(&self, waiting: &[(ReplicaName, usize)]) {
+        let problem = waiting.first().map(|((topic, partition), to)| {
+            Problem::degraded(format!(
+                "{} move(s) between log directories wait for space, such as {topic}-{partition} to {}. Free space there, \
+                 or cancel a move by moving the replica to its current directory",
+                waiting.len(),
+                self.directories.open()[*to].path().display()
+            ))
+        });
+        self.health.set_problems("space for moves", Vec::from_iter(problem));
+    }
+
+    /// Finds a waiting move that can go on, or that will fail for another reason.
+    async fn first_with_space(self: &Arc<Self>, waiting: &[(ReplicaName, usize)]) -> Option<usize> {
+        let this = self.clone();
+        let waiting = waiting.to_vec();
+        let find = move || {
+            waiting.iter().position(|((topic, index), to)| {
+                let dir = &this.directories.open()[*to];
+                dir.health().is_poisoned()
+                    || this.partitions.get(topic, *index).is_none_or(|it| fits(dir, it.log().size()))
+            })
+        };
+        self.offload.run(find).await
+    }
+
+    /// Returns the replica, and its destination if the move must wait for space there.
+    async fn execute(self: Arc<Self>, name: ReplicaName, to: usize) -> (ReplicaName, Option<usize>) {
         let moved = self.clone().attempt(&name, to).await;
         self.directories.unregister_future_log(&name);
         let (topic, partition) = (&*name.0, name.1);
         match moved {
             Ok(true) => tracing::info!(topic, partition, "moved replica to another log directory"),
             Ok(false) => tracing::info!(topic, partition, "replica move between log directories was cancelled"),
-            Err(error @ (MoveError::Gone | MoveError::Failed | MoveError::OutOfSpace)) => {
+            Err(MoveError::OutOfSpace) => return (name, Some(to)),
+            Err(error @ (MoveError::Gone | MoveError::Failed)) => {
                 tracing::warn!(topic, partition, %error, "replica move between log directories failed; giving up");
                 self.directories.clear_move_request(&name, to);
             }
@@ -134,7 +180,7 @@ impl Mover {
                 sleep(RETRY_BACKOFF).await;
             }
         }
-        name
+        (name, None)
     }
 
     /// Attempts a move. Returns true if it completed and false if it was cancelled.
@@ -149,7 +195,7 @@ impl Mover {
         let has_space = move || {
             // Clean up after an attempt that a restart interrupted.
             destination.remove_futures(&replica.0, replica.1)?;
-            io::Result::Ok(destination.health().has_space_for(bytes))
+            io::Result::Ok(fits(&destination, bytes))
         };
         if !self.offload.run(has_space).await? {
             return Err(MoveError::OutOfSpace);
@@ -287,6 +333,11 @@ impl Mover {
         }
         self.directories.complete_move(&moving.name, moving.to);
     }
+}
+
+/// Returns whether a directory takes a replica of this size. Blocks.
+fn fits(dir: &LogDir, bytes: u64) -> bool {
+    dir.health().has_space_for(bytes) && dir.health().has_space()
 }
 
 /// Builds the request to open a partition's log. The partition attaches its listener later.

@@ -1,5 +1,7 @@
 //! Replicas whose disk has stalled.
 
+use goatq_controller::decide::mirrors::reversal::Rewind;
+
 use super::*;
 
 #[test]
@@ -30,4 +32,25 @@ fn after_a_stall_a_replica_takes_records_only_if_the_partition_needs_it() {
         dir.health().stall().set_resumed(true);
         assert_eq!(partition.can_store(), is_needed, "{isr:?} of {replicas:?}, at least {min_insync_replicas}");
     }
+}
+
+#[test]
+fn a_reversal_waits_for_the_space_that_its_diverged_records_need() {
+    let fixture = leading(Durability::Fsync);
+    let records = batch(&[&"x".repeat(800)]);
+    for _ in 0..1_000 {
+        fixture.produce(records.clone()).expect("appended");
+        fixture.sync();
+    }
+    let Fixture { disk, partition, .. } = &fixture;
+    partition.log().checkpoint(NOW).expect("written");
+    let rewind = || partition.rewind(Rewind { leader_epoch: 6, offset: 100 });
+    disk.set_capacity(disk.used() + 100_000);
+    let error = rewind().expect_err("no room").to_string();
+    assert!(error.contains(&format!("needs {} bytes", 900 * records.len())), "{error}");
+    assert!(!partition.is_failed() && !partition.is_leader());
+    assert_eq!(partition.log_end_offset(), 1_000);
+    disk.set_capacity(1 << 40);
+    rewind().expect("room");
+    assert_eq!(partition.log_end_offset(), 100);
 }
