@@ -36,7 +36,8 @@ mod tests;
 
 pub use leader_racks::{LEADER_RACK, LeaderRacks};
 pub use schedule::{BalanceSchedule, DueWork};
-pub(crate) use settings::in_maintenance;
+#[doc(hidden)]
+pub use settings::in_maintenance;
 pub use settings::{BalanceMode, BalanceSettings, DRAIN, MAINTENANCE, drained};
 
 use state::State;

@@ -98,7 +98,8 @@ pub fn drained(configs: &ConfigsImage) -> BTreeSet<i32> {
 
 /// Returns the brokers that lead only where no other replica can, and that keep their replicas however long they are
 /// down.
-pub(crate) fn in_maintenance(configs: &ConfigsImage) -> BTreeSet<i32> {
+#[doc(hidden)]
+pub fn in_maintenance(configs: &ConfigsImage) -> BTreeSet<i32> {
     broker_ids(configs, MAINTENANCE)
 }
 

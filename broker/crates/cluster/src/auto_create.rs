@@ -16,6 +16,9 @@ use parking_lot::Mutex;
 
 use crate::metadata::applied::AppliedMetadata;
 
+/// The most replicas that a topic gets without a setting.
+pub(crate) const MAX_REPLICAS: usize = 3;
+
 /// Builds the creation request. Segments are small because a coordinator reads the whole partition when it loads.
 pub fn new_internal_topic(topic: InternalTopic, config: &BrokerConfig, image: &MetadataImage) -> NewTopic {
     match topic {
@@ -106,7 +109,6 @@ fn auto_replication_factor(config: &BrokerConfig, image: &MetadataImage) -> i16 
 }
 
 fn capped_broker_count(registered: usize, expected: usize) -> i16 {
-    const MAX_REPLICAS: usize = 3;
     i16::try_from(registered.max(expected).clamp(1, MAX_REPLICAS)).unwrap_or(1)
 }
 

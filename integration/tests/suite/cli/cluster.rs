@@ -48,6 +48,25 @@ fn the_remedies_of_doctor_clear_its_findings() {
 }
 
 #[test]
+fn internal_topics_get_replicas_as_brokers_join() {
+    let settings = [&SMALL[..], &["share.coordinator.state.topic.replication.factor=1"]].concat();
+    let cluster = Cluster::start_with(1, &settings).unwrap();
+    let cli = Cli::of(&cluster.nodes[0]);
+    cli.ok("cluster wait");
+    cli.ok("queue create jobs");
+    cli.ok("topic create t");
+    let producer = open_transaction(&cluster.nodes[0], "t", "early");
+    let _second = cluster.start_broker(2, CLUSTER_ID).unwrap();
+    cli.shows("topic list --internal", "__consumer_offsets 3 2");
+    let _third = cluster.start_broker(3, CLUSTER_ID).unwrap();
+    cli.shows("topic describe __transaction_state --json", r#""min.insync.replicas": "2""#);
+    for row in ["__consumer_offsets 3 3", "__transaction_state 1 3", "__share_group_state 1 1", " t 1 1"] {
+        cli.shows("topic list --internal", row);
+    }
+    producer.commit_transaction(CLIENT_TIMEOUT).unwrap();
+}
+
+#[test]
 fn a_node_joins_is_drained_and_leaves() {
     let (cluster, cli) = start_cluster(&[]);
     let (mut fourth, mut fifth) =
