@@ -146,7 +146,7 @@ impl Call {
         let pool = self.sqs.pool(Resource::Responses);
         let holder = self.holder();
         let full_bytes = usize::try_from(terms.max_bytes).unwrap_or(0).min(pool.limit() / 4);
-        let mut bytes = if pool.has_plenty(full_bytes) { full_bytes } else { MIN_RESERVED_BYTES };
+        let mut bytes = if pool.has_plenty(full_bytes) { full_bytes } else { full_bytes.min(MIN_RESERVED_BYTES) };
         loop {
             let leased = timeout(MEMORY_TIMEOUT, pool.lease(&holder, bytes)).await;
             let mut lease = leased.map_err(|_| self.sqs.refuse(Resource::Responses, bytes))?;

@@ -338,3 +338,26 @@ fn a_record_from_the_future_does_not_hold_up_delayed_uploads() {
     }
     wait_for(1, || list_offset(&node, LATEST_TIERED_TIMESTAMP).0);
 }
+
+#[test]
+fn a_remote_lookup_does_not_wait_for_another_in_its_request() {
+    let (mut node, cli, store) = start();
+    write(&node, 0..2);
+    wait_for_local_start(&node, 2);
+    let object = files(&store, "segment").remove(0);
+    cli.ok(&CREATE.replace(" t ", " u "));
+    cli.pipe("topic produce u", "one");
+    wait_for(false, || node.data().join("u-0/00000000000000000000.log").exists());
+    node.kill().unwrap();
+    // Opening a pipe without a writer never ends.
+    std::fs::remove_file(&object).unwrap();
+    assert!(std::process::Command::new("mkfifo").arg(&object).status().unwrap().success());
+    node.restart_with("remote.log.check.bytes.per.second=0").unwrap();
+    wait_ready(&node);
+    let partitions = vec![ListOffsetsPartition { timestamp: 0, ..Default::default() }];
+    let topics = ["t", "u"].map(|name| ListOffsetsTopic { name: name.into(), partitions: partitions.clone() });
+    let request = ListOffsetsRequest { replica_id: -2, topics: topics.into(), timeout_ms: 5_000, ..Default::default() };
+    let response = send_request(&node, &request, 11).unwrap();
+    let found = Vec::from_iter(response.topics.iter().map(|it| (it.partitions[0].error_code, it.partitions[0].offset)));
+    assert_eq!(found, [(ErrorCode::RequestTimedOut.code(), -1), (0, 0)]);
+}

@@ -29,7 +29,7 @@ fn a_share_fetch_waits_for_memory_before_it_acquires() {
             !partition.acquired_records.is_empty()
         };
         let mut unread = Peer::connect(node.address()).unwrap();
-        unread.send(&fetch(1, 30_000), 1).unwrap();
+        unread.send(1, &fetch(1, 30_000), 1).unwrap();
         wait_until("a response fills the pool", || Ok((metric(node, USED) > 8_000_000).then_some(()))).unwrap();
         assert!(!acquires(2), "{kind}");
         drop(unread);
