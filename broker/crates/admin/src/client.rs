@@ -44,17 +44,41 @@ pub trait Connector: Send + Sync {
 pub trait Connection: Send {
     /// Sends a request frame, which includes its length prefix. Returns the response frame without the prefix.
     fn exchange(&mut self, request: Vec<Bytes>) -> BoxFuture<'_, io::Result<Bytes>>;
+
+    /// Like [`Self::exchange`], but fails after `limit`. A connection that sees its progress lets a transfer go on.
+    #[doc(hidden)]
+    fn exchange_within(&mut self, request: Vec<Bytes>, limit: Duration) -> BoxFuture<'_, io::Result<Bytes>> {
+        let exchange = self.exchange(request);
+        Box::pin(async move { timeout(limit, exchange).await.map_err(|_| timed_out())? })
+    }
 }
 
 impl Connection for Client {
     fn exchange(&mut self, request: Vec<Bytes>) -> BoxFuture<'_, io::Result<Bytes>> {
+        Box::pin(async move { self.call_encoded(request).await.map_err(to_io_error) })
+    }
+
+    fn exchange_within(&mut self, request: Vec<Bytes>, limit: Duration) -> BoxFuture<'_, io::Result<Bytes>> {
+        // A restore sends megabytes in one request. Each gets the limit again.
+        let mebibytes = request.iter().map(Bytes::len).sum::<usize>() >> 20;
+        let send_limit = limit.saturating_mul(u32::try_from(1 + mebibytes).unwrap_or(u32::MAX));
+        // This starts when the request has been sent.
+        let silence = Box::pin(async move { sleep(limit).await });
         Box::pin(async move {
-            self.call_encoded(request).await.map_err(|error| match error {
-                ClientError::Io(error) => error,
-                error => io::Error::other(error),
-            })
+            self.long_poll(request, send_limit, silence).await.map_err(to_io_error)?.ok_or_else(timed_out)
         })
     }
+}
+
+fn to_io_error(error: ClientError) -> io::Error {
+    match error {
+        ClientError::Io(error) => error,
+        error => io::Error::other(error),
+    }
+}
+
+fn timed_out() -> io::Error {
+    to_io_error(ClientError::Timeout)
 }
 
 /// The recipient of a request.
@@ -210,12 +234,12 @@ impl Admin {
             };
             let request = &request;
             let exchange = |mut connection: Box<dyn Connection>| async move {
-                let response = connection.exchange(request.clone()).await?;
+                let response = connection.exchange_within(request.clone(), REQUEST_TIMEOUT).await?;
                 Ok((response, connection))
             };
-            let response = self.pool.send(&target, Resend::Never, || self.connect(broker.as_ref()), exchange);
-            let result = timeout(REQUEST_TIMEOUT, response).await;
-            result.unwrap_or_else(|_| Err(io::Error::other("the request timed out"))).map_err(|error| {
+            let connect =
+                || async { timeout(REQUEST_TIMEOUT, self.connect(broker.as_ref())).await.map_err(|_| timed_out())? };
+            self.pool.send(&target, Resend::Never, connect, exchange).await.map_err(|error| {
                 self.pool.retain(|other| *other != target);
                 self.preferred.lock().take_if(|id| target == Target::Broker(*id));
                 connection_error(target, &error)

@@ -217,9 +217,14 @@ impl TcpConnection {
         version: i16,
         give_up: impl Future<Output = ()>,
     ) -> Result<R::Response, PeerError> {
+        let call = async {
+            let chunks = self.client.codec.encode(request, version)?;
+            let frame = self.client.long_poll(chunks, self.request_timeout, std::future::pending().boxed()).await?;
+            Ok(self.client.codec.decode(frame.ok_or(ClientError::Timeout)?, version)?)
+        };
         let response = tokio::select! {
             biased;
-            response = timeout(self.request_timeout, self.client.call(request, version)) => response,
+            response = call => Ok(response),
             () = give_up => Ok(Err(ClientError::Timeout)),
         };
         self.finish(response)
