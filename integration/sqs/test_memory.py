@@ -21,7 +21,10 @@ def test_workers_wait_for_memory_at_any_broker(folder: Path) -> None:
         for done, node in enumerate([leader(cluster, queue), follower(cluster, queue)]):
             for _ in range(WORKERS):
                 queue.send("x" * MESSAGE_BYTES)
-            workers = [wire.begin(node, {**wire.headers("ReceiveMessage"), "Content-Length": len(body)}) for _ in range(WORKERS)]
+            workers = [
+                wire.begin(node, {**wire.headers("ReceiveMessage"), "Content-Length": len(body)})
+                for _ in range(WORKERS)
+            ]
             for worker in workers:
                 worker.sendall(body)
             with ThreadPoolExecutor(WORKERS) as pool:
