@@ -146,7 +146,9 @@ impl Call {
         let pool = self.sqs.pool(Resource::Responses);
         let holder = self.holder();
         let full_bytes = usize::try_from(terms.max_bytes).unwrap_or(0).min(pool.limit() / 4);
-        let mut bytes = if pool.has_plenty(full_bytes) { full_bytes } else { full_bytes.min(MIN_RESERVED_BYTES) };
+        // A repeated receive must return all the records of the first.
+        let reserves_all = terms.is_repeatable || pool.has_plenty(full_bytes);
+        let mut bytes = if reserves_all { full_bytes } else { full_bytes.min(MIN_RESERVED_BYTES) };
         loop {
             let leased = timeout(MEMORY_TIMEOUT, pool.lease(&holder, bytes)).await;
             let mut lease = leased.map_err(|_| self.sqs.refuse(Resource::Responses, bytes))?;
