@@ -12,6 +12,7 @@
 
 mod acks;
 mod admission;
+mod catch_up;
 mod offload;
 mod pipeline;
 mod schemas;
@@ -38,8 +39,9 @@ use goatq_runtime::telemetry::metrics::topics::TopicCounts;
 use goatq_storage::transaction::ProducerEpoch;
 use tokio::time::Instant;
 
-use self::acks::{AckRule, PendingAck, leave_room_for_followers, wait_for_acks};
+use self::acks::{AckRule, PendingAck, wait_for_acks};
 use self::admission::Obstacles;
+use self::catch_up::leave_room_for_followers;
 use self::pipeline::{NotAppended, Refusals, SequencedBatch, TopicKey};
 use super::common::partition_error::{MIRRORED, append_code, is_internal, leader_hint, not_hosted_code};
 use super::{RequestContext, Stage};

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use goatq_net::ConnectionInfo;
 use goatq_partition::{Appended, CommitError, Partition};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::produce::TopicProduceResponse;
@@ -16,7 +15,7 @@ use crate::common::partition_error::commit_code;
 pub(super) struct PendingAck {
     response_index: ResponseIndex,
     pub(super) partition: Arc<Partition>,
-    appended: Appended,
+    pub(super) appended: Appended,
 }
 
 impl PendingAck {
@@ -78,20 +77,6 @@ pub(super) async fn wait_for_acks(
             && let Some(response) = pending.response_index.find(responses)
         {
             *response = failed(response.index, error.into());
-        }
-    }
-}
-
-/// Pauses the connection if these appends would keep a follower from catching up.
-pub(super) fn leave_room_for_followers(cx: &RequestContext, pending: &[PendingAck]) {
-    for PendingAck { partition, appended, .. } in pending {
-        let records = appended.last_offset - appended.base_offset + 1;
-        // An HTTP client would see a pause as an exceeded quota.
-        if let Some(pause) = partition.charge_produce_limit(records, || cx.node.clock.monotonic())
-            && cx.connection.id != ConnectionInfo::FORWARDED_ID
-        {
-            cx.node.metrics.network.back_pressure.catch_up.add(1);
-            cx.connection.rest.request(pause);
         }
     }
 }
