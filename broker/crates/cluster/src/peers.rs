@@ -15,7 +15,6 @@ use goatq_protocol::message::ApiVersionsRequest;
 use goatq_protocol::message::fetch::{FetchRequest, FetchResponse};
 use goatq_protocol::wire::{Request, Versioned};
 use goatq_rpc::fetch_ahead::{self, FETCH_VERSION, FetchAheadRequest, SyncingPartition};
-use tokio::time::error::Elapsed;
 use tokio::time::{Instant, timeout};
 
 use crate::dialer::{NodeDialer, Opened};
@@ -78,7 +77,7 @@ pub struct PeerConfig {
     pub listener: String,
     /// Timeout for connecting and for each socket read.
     pub timeout: Duration,
-    /// Timeout for a whole request: `replica.socket.timeout.ms`. The response to a fetch may take longer.
+    /// Timeout for sending a request: `replica.socket.timeout.ms`. A response has no deadline while its bytes arrive.
     pub request_timeout: Duration,
     /// Maximum response size.
     pub max_response_bytes: usize,
@@ -179,7 +178,7 @@ impl LeaderConnection for TcpConnection {
                 Ok(frame.map(|frame| self.client.codec.decode(frame, FETCH_VERSION)).transpose()?)
             };
             let response = call.await;
-            self.finish(Ok(response))
+            self.finish(response)
         }
         .boxed()
     }
@@ -224,15 +223,15 @@ impl TcpConnection {
         };
         let response = tokio::select! {
             biased;
-            response = call => Ok(response),
-            () = give_up => Ok(Err(ClientError::Timeout)),
+            response = call => response,
+            () = give_up => Err(ClientError::Timeout),
         };
         self.finish(response)
     }
 
     /// Acts on a timeout or a broken connection.
-    fn finish<T>(&mut self, response: Result<Result<T, ClientError>, Elapsed>) -> Result<T, PeerError> {
-        let response = response.unwrap_or(Err(ClientError::Timeout)).map_err(PeerError::from);
+    fn finish<T>(&mut self, response: Result<T, ClientError>) -> Result<T, PeerError> {
+        let response = response.map_err(PeerError::from);
         if matches!(response, Err(PeerError::Timeout)) {
             // The caller may retry, and the original request must not arrive after the retry.
             self.client.stream.abandon();
