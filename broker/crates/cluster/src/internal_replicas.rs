@@ -1,6 +1,6 @@
 //! Gives internal topics more replicas as brokers join, unless a config sets their replication factor.
 //!
-//! Every broker follows the [`rule`], and the leader of a topic's first partition acts on it. Only brokers know these
+//! Every broker follows the [`rule`], and the leader of a topic's first partition reassigns. Only brokers know these
 //! configs. They submit ordinary reassignments, which controllers of any release accept.
 
 mod rule;
@@ -97,8 +97,9 @@ impl Topic {
             max_moves: balance.moves_per_broker,
         };
         let step = self.growth.next_step(&partitions, &Vec::from_iter(brokers), settings);
-        let acts = partitions.first()?.leader == config.identity.node_id && balance.mode != BalanceMode::Off;
-        if acts { step } else { None }
+        // That leader may have restarted since the reassignment, and forgotten that the minimum is due.
+        let acts = partitions.first()?.leader == config.identity.node_id || matches!(step, Some(Step::SetMinInsync(_)));
+        if acts && balance.mode != BalanceMode::Off { step } else { None }
     }
 }
 

@@ -97,12 +97,11 @@ fn place(partitions: &[Replicas], brokers: &[Broker], settings: Settings) -> Vec
             *counts.entry(best.id).or_default() += 1;
             target.push(best.id);
         }
-        // Such a partition commits nothing until a new replica has caught up, so few copy at a time. With two replicas,
-        // it would stop whenever either broker does.
+        // Such a partition commits nothing until a new replica has caught up, so few copy at a time.
         let needs_new_replica = partition.target.len() < settings.min_insync;
-        let must_wait =
-            needs_new_replica && (target.len() < MAX_REPLICAS || moving + targets.len() >= settings.max_moves);
-        if target != partition.target && !must_wait {
+        let must_wait = needs_new_replica && moving + targets.len() >= settings.max_moves;
+        // A second broker may be there to replace the first, whose drain a second replica would block.
+        if target.len() == MAX_REPLICAS && target != partition.target && !must_wait {
             targets.push((index, Some(target)));
         }
     }
@@ -157,10 +156,10 @@ mod tests {
     }
 
     #[test]
-    fn a_higher_minimum_waits_for_three_brokers_and_copies_few_partitions_at_a_time() {
+    fn growth_waits_for_three_brokers_and_a_higher_minimum_copies_few_partitions_at_a_time() {
         let partitions = [on(&[1]), on(&[1])];
         let settings = Settings { min_insync: 2, ..SETTINGS };
-        assert_eq!(place(&partitions, &brokers("aa"), settings), []);
+        assert_eq!(place(&partitions, &brokers("aa"), SETTINGS), []);
         assert_eq!(place(&partitions, &brokers("aaa"), settings), [(0, Some(vec![1, 2, 3]))]);
     }
 
