@@ -7,6 +7,8 @@ use goatq_controller::planted::Planted;
 pub enum Defect {
     /// Syncs report success before the data is durable.
     AckBeforeSync,
+    /// A connection appends all its requests in flight, however long they take.
+    UnboundedPipeline,
     /// A defect planted in the node's code.
     Node(Planted),
 }
@@ -15,6 +17,7 @@ impl Defect {
     /// Every defect of this build, by name.
     pub const ALL: &'static [(&'static str, Self)] = &[
         ("ack-before-sync", Self::AckBeforeSync),
+        ("unbounded-pipeline", Self::UnboundedPipeline),
         #[cfg(feature = "planted")]
         ("high-watermark-before-isr", Self::Node(Planted::HighWatermarkBeforeIsr)),
         #[cfg(feature = "planted")]
@@ -45,6 +48,8 @@ impl Defect {
         ("spreading-log-start", Self::Node(Planted::SpreadingLogStart)),
         #[cfg(feature = "planted")]
         ("cut-overlapping-segment", Self::Node(Planted::CutOverlappingSegment)),
+        #[cfg(feature = "planted")]
+        ("refusal-when-behind", Self::Node(Planted::RefusalWhenBehind)),
     ];
 
     /// Looks up a defect by name.
@@ -77,10 +82,15 @@ impl Defect {
         self.planted().is_some_and(|planted| planted.leads_while_unreachable() || planted.refetches_without_pause())
     }
 
+    /// Whether the defect shows only under overload. Each of these turns off the admission rule of connections.
+    pub fn needs_overload(self) -> bool {
+        self == Self::UnboundedPipeline || self.planted().is_some_and(Planted::refuses_when_behind)
+    }
+
     /// Returns the defect to plant in the nodes, if any.
     pub fn planted(self) -> Option<Planted> {
         match self {
-            Self::AckBeforeSync => None,
+            Self::AckBeforeSync | Self::UnboundedPipeline => None,
             Self::Node(planted) => Some(planted),
         }
     }

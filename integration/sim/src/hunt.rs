@@ -37,6 +37,8 @@ fn symptoms(defect: Defect) -> &'static [&'static str] {
         "shared-follower-budget" => &["beside the neighbors"],
         "spreading-log-start" => &["damage became a deletion"],
         "cut-overlapping-segment" => &["the last copy is destroyed"],
+        "unbounded-pipeline" => &["without a fault, a replica left the ISR"],
+        "refusal-when-behind" => &["records out of order"],
         _ => &[],
     }
 }

@@ -2,6 +2,7 @@
 //! [`goatq_traffic::checks`].
 
 pub(super) mod accounted;
+pub(super) mod back_pressure;
 pub(crate) mod backup;
 pub mod coordinators;
 pub(super) mod false_alarm;

@@ -11,8 +11,8 @@ use goatq_sim::hunt::expected_violation;
 use goatq_sim::lasting::log_lines;
 use goatq_sim::operator::{run_files, run_script};
 use goatq_sim::simulation::{
-    Options, Report, run, run_backup, run_combined, run_damage, run_damage_table, run_lasting, run_mirror, run_queue,
-    run_scarce, run_tiered,
+    Options, Report, run, run_backup, run_busy, run_combined, run_damage, run_damage_table, run_lasting, run_mirror,
+    run_queue, run_scarce, run_tiered,
 };
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -55,6 +55,9 @@ struct Cli {
     /// Give the nodes tiny memory budgets, and add clients that use them up.
     #[arg(long, global = true)]
     scarce: bool,
+    /// Give the disks and links a bandwidth, and add producers that fill it.
+    #[arg(long, global = true)]
+    busy: bool,
     /// Also damage files, leaving one good copy of each record, and give all nodes one fault at once.
     #[arg(long, global = true)]
     damage: bool,
@@ -81,6 +84,7 @@ enum Mode {
     Lasting,
     Combined,
     Scarce,
+    Busy,
     Damage,
     DamageTable,
     Files,
@@ -99,6 +103,7 @@ impl Mode {
             Some(planted) if planted.skips_missing_head() => Self::Damage,
             Some(planted) if planted.cuts_overlapping_segments() => Self::Files,
             _ if matches!(defect.name(), "isr-without-epoch" | "ack-before-sync") => Self::Scripted,
+            _ if defect.needs_overload() => Self::Busy,
             _ if defect.needs_tiering() => Self::Tiered,
             _ if defect.needs_lasting_fault() => Self::Lasting,
             _ => Self::Faults,
@@ -116,6 +121,7 @@ impl Mode {
             Self::Lasting => Some("--lasting"),
             Self::Combined => Some("--combined"),
             Self::Scarce => Some("--scarce"),
+            Self::Busy => Some("--busy"),
             Self::Damage => Some("--damage"),
             Self::DamageTable => Some("--damage-table"),
             Self::Files => Some("--files"),
@@ -188,6 +194,7 @@ fn main() -> anyhow::Result<ExitCode> {
         lasting,
         combined,
         scarce,
+        busy,
         damage,
         damage_table,
         files,
@@ -202,6 +209,7 @@ fn main() -> anyhow::Result<ExitCode> {
         (lasting, Mode::Lasting),
         (combined, Mode::Combined),
         (scarce, Mode::Scarce),
+        (busy, Mode::Busy),
         (damage, Mode::Damage),
         (damage_table, Mode::DamageTable),
         (files, Mode::Files),
@@ -243,6 +251,7 @@ fn replay(seed: u64, mode: Mode, options: Options) -> ExitCode {
         Mode::Lasting => described(run_lasting(seed, options)),
         Mode::Combined => described(run_combined(seed, options)),
         Mode::Scarce => described(run_scarce(seed, options)),
+        Mode::Busy => described(run_busy(seed, options)),
         Mode::Damage => run_damage(seed, options),
         Mode::DamageTable => run_damage_table(seed, options),
         Mode::Files => described(run_files(seed, options)),

@@ -7,6 +7,7 @@
 //! 4. The history is checked against the nodes' state.
 
 pub(crate) mod backup;
+mod busy;
 mod combined;
 mod damage;
 mod disks;
@@ -20,6 +21,7 @@ mod scenarios;
 mod tiered;
 
 pub use backup::run_backup;
+pub use busy::run_busy;
 pub use combined::run_combined;
 pub use damage::run_damage;
 pub use damage::table::run_damage_table;
@@ -161,6 +163,8 @@ struct Simulation {
     neighbors: Option<Rc<Neighbors>>,
     /// In a run with damaged files, which replicas may get them.
     damage: Option<damage::Schedule>,
+    /// In a busy run, the network and the load on the disks and links.
+    bandwidths: Option<busy::Bandwidths>,
     is_queue: bool,
     /// How much longer than usual the faults last.
     extra_load: Duration,
@@ -257,6 +261,7 @@ impl Simulation {
             mistakes: None,
             neighbors: None,
             damage: None,
+            bandwidths: None,
             is_queue: false,
             extra_load: Duration::ZERO,
             clock_jump: |by_ms| by_ms,
@@ -313,7 +318,16 @@ impl Simulation {
         Ok(())
     }
 
+    fn run_for(&mut self, time: Duration) -> Result<(), String> {
+        let end = self.sim.elapsed() + time;
+        while self.sim.elapsed() < end {
+            self.step()?;
+        }
+        Ok(())
+    }
+
     fn step(&mut self) -> Result<(), String> {
+        self.step_bandwidths();
         self.sim.step().map_err(|error| format!("a node or client failed: {error:#}"))?;
         let now = self.sim.elapsed();
         self.now.set(now);
@@ -330,7 +344,7 @@ impl Simulation {
             self.step_mistakes(now);
             self.check_invariants(&nodes)?;
             self.check_silence(&nodes, now)?;
-            if !self.disks.is_any_slow() && self.store.is_none() {
+            if !self.disks.is_any_slow() && self.store.is_none() && self.bandwidths.is_none() {
                 poll_to_completion(self.coordinators.check(&nodes, false)).unwrap_or(Ok(()))?;
             }
             let violation = self.shared.history.borrow().violations.first().cloned();

@@ -1,11 +1,11 @@
-//! Sockets on the [`Network`] of a run with lasting faults. Their send buffers are unbounded.
+//! Sockets on the [`Network`] of a lasting or busy run. Without a bandwidth, their send buffers are unbounded.
 
 use std::future::poll_fn;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -145,10 +145,12 @@ impl AsyncRead for Stream {
         let mut network = self.network.lock();
         let end = network.end(self.id, self.side).ok_or(io::ErrorKind::NotConnected)?;
         if let Some(bytes) = end.received.front_mut() {
-            buffer.put_slice(&bytes.split_to(bytes.len().min(buffer.remaining())));
+            let len = bytes.len().min(buffer.remaining());
+            buffer.put_slice(&bytes.split_to(len));
             if bytes.is_empty() {
                 end.received.pop_front();
             }
+            network.record_read(self.id, self.side, len);
             return Poll::Ready(Ok(()));
         }
         match end.status {
@@ -169,11 +171,12 @@ impl AsyncWrite for Stream {
 
     fn poll_write_vectored(
         self: Pin<&mut Self>,
-        _: &mut Context<'_>,
+        context: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        let window = ready!(self.network.lock().poll_window(self.id, self.side, context.waker()));
         let mut bytes = Vec::new();
-        slices.iter().for_each(|slice| bytes.extend_from_slice(slice));
+        slices.iter().for_each(|slice| bytes.extend_from_slice(&slice[..slice.len().min(window - bytes.len())]));
         let len = bytes.len();
         if len > 0 {
             self.send(Segment::Data(Bytes::from(bytes)))?;

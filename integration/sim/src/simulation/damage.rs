@@ -246,12 +246,4 @@ impl Simulation {
             self.run_for(REPAIR_CHECK_INTERVAL)?;
         }
     }
-
-    fn run_for(&mut self, time: Duration) -> Result<(), String> {
-        let end = self.sim.elapsed() + time;
-        while self.sim.elapsed() < end {
-            self.step()?;
-        }
-        Ok(())
-    }
 }

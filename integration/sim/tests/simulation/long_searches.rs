@@ -48,6 +48,12 @@ fn clients_that_use_up_the_memory_do_not_stop_the_others() {
     simulator(&["run", "--scarce", "--seeds", "2"]);
 }
 
+/// One seed fills the links, and one the disks.
+#[test]
+fn overload_only_slows_clients_down() {
+    simulator(&["run", "--busy", "--seeds", "2"]);
+}
+
 #[test]
 fn each_kind_of_damage_to_each_kind_of_file_is_repaired() {
     simulator(&["run", "--damage-table", "--seeds", "10"]);

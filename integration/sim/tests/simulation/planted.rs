@@ -18,7 +18,7 @@ fn first_seed(defect: &str) -> &'static str {
     match defect {
         "shared-follower-budget" | "incomplete-backup" => "2",
         "form-without-proof" => "30",
-        "retry-storm" => "4",
+        "retry-storm" | "refusal-when-behind" => "4",
         "truncation-to-high-watermark" | "spreading-log-start" => "5",
         "foreign-clean-up" | "forget-queue-locks" => "6",
         "delete-unknown-logs" => "11",
