@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use super::queue::MAX_BYTES;
+
 /// One operation of the usual size.
 pub(super) const MIN_BYTES: u64 = 1 << 20;
 /// Bulk I/O may add this much to a commit, or half of the disk's own latency if that is more.
@@ -33,10 +35,15 @@ impl CommitLimit {
     }
 
     /// Follows what the disk completes in time. The limit grows only to twice a load that the disk has shown to take.
-    pub(super) fn on_commit(&mut self, load: Load, latency: Duration, base_latency: Duration) {
+    /// A late commit takes away only a part of its own `bytes`, so that one slow sync does not empty the disk's queue.
+    pub(super) fn on_commit(&mut self, bytes: u64, load: Load, latency: Duration, base_latency: Duration) {
         let factor = (base_latency + QUEUE_DELAY).div_duration_f64(latency).min(2.0);
-        let fitting = ((load.commit_bytes as f64 * factor) as u64).saturating_sub(MIN_BYTES);
-        self.extra_bytes = if factor < 1.0 { self.extra_bytes.min(fitting) } else { self.extra_bytes.max(fitting) };
+        if factor < 1.0 {
+            self.extra_bytes = self.extra_bytes.saturating_sub((bytes as f64 * (1.0 - factor)) as u64);
+        } else {
+            let fitting = ((load.commit_bytes as f64 * factor) as u64).min(MAX_BYTES);
+            self.extra_bytes = self.extra_bytes.max(fitting.saturating_sub(MIN_BYTES));
+        }
     }
 }
 

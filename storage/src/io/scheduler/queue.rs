@@ -154,7 +154,7 @@ impl<T> Queue<T> {
         let latency = now.saturating_sub(at);
         if class == IoClass::Commit {
             self.limit.on_commit(load, latency, is_binding, now);
-            self.commit_limit.on_commit(load, latency, self.limit.base_latency);
+            self.commit_limit.on_commit(cost, load, latency, self.limit.base_latency);
         } else {
             self.limit.on_bulk(load, latency, is_binding, now);
         }

@@ -116,6 +116,15 @@ fn commits_fill_a_slow_disk_without_a_long_queue_at_it() {
 }
 
 #[test]
+fn one_slow_commit_hardly_lowers_the_limit() {
+    let mut limit = limit::CommitLimit::default();
+    for (commit_bytes, ms) in [(8 * MIB, 10), (MIB, 1000)] {
+        limit.on_commit(MIB, limit::Load { commit_bytes, bulk_bytes: 0 }, Duration::from_millis(ms), Duration::ZERO);
+    }
+    assert!((15 * MIB..16 * MIB).contains(&limit.bytes()), "{limit:?}");
+}
+
+#[test]
 fn followers_outweigh_consumers() {
     let Outcome { shares, .. } = run([NVME; 2], &[flood(IoClass::Consumer), flood(IoClass::Follower)].concat());
     let ratio = shares[IoClass::Follower as usize] / shares[IoClass::Consumer as usize];
