@@ -124,6 +124,7 @@ impl Partition {
         }
         self.counts.messages_in.add(u64::try_from(header.record_count).unwrap_or(0));
         self.counts.bytes_in.add(bytes);
+        self.record_produced(bytes);
         if accepted.converted {
             self.counts.produce_conversions.add(1);
         }

@@ -11,17 +11,14 @@ use parking_lot::Mutex;
 
 use crate::Partition;
 use crate::disk::STALL_CHECK_INTERVAL;
+use crate::replication::catch_up::CatchUp;
 use crate::replication::leader::FollowerState;
 
-/// The longest pause after one request. Five of them fit into a client's default request timeout.
-const MAX_PAUSE: Duration = Duration::from_secs(4);
-
-/// A limit on the rate of a partition's producers.
-#[derive(Debug, Clone)]
-pub struct ProduceLimit {
-    pub seconds_per_record: f64,
-    /// When the records so far are paid for. Partitions that wait for the same follower share it.
-    pub free_at: Arc<Mutex<Duration>>,
+/// A follower that catches up. All partitions in which it lags share its rule.
+#[derive(Debug)]
+pub struct LaggingFollower {
+    pub node: i32,
+    pub rule: Mutex<CatchUp>,
 }
 
 #[doc(hidden)]
@@ -68,19 +65,22 @@ impl Partition {
         followers.filter(|follower| !config.follower_throttled.has(self.index(), follower.node)).collect()
     }
 
-    pub fn set_produce_limit(&self, limit: Option<ProduceLimit>) {
-        *self.produce_limit.write() = limit;
+    pub fn set_lagging_followers(&self, followers: Vec<Arc<LaggingFollower>>) {
+        *self.lagging_followers.write() = followers;
     }
 
-    /// Charges appended records to the limit, if there is one. Returns how long their connection must pause.
-    pub fn charge_produce_limit(&self, records: i64, now: impl FnOnce() -> Duration) -> Option<Duration> {
-        let limit = self.produce_limit.read();
-        let limit = limit.as_ref()?;
-        let cost = Duration::try_from_secs_f64(limit.seconds_per_record * records as f64).unwrap_or_default();
-        let now = now();
-        let mut free_at = limit.free_at.lock();
-        let pause = free_at.saturating_sub(now).saturating_add(cost).min(MAX_PAUSE);
-        *free_at = now + pause;
-        Some(pause)
+    pub(crate) fn record_produced(&self, bytes: u64) {
+        self.lagging_followers.read().iter().for_each(|follower| follower.rule.lock().on_written(bytes));
+    }
+
+    pub fn record_sent_to(&self, node: i32, bytes: u64) {
+        if let Some(follower) = self.lagging_followers.read().iter().find(|follower| follower.node == node) {
+            follower.rule.lock().on_sent(bytes);
+        }
+    }
+
+    /// Returns how long a producer must pause after an append, if a follower limits it.
+    pub fn produce_pause(&self, now: impl Fn() -> Duration) -> Option<Duration> {
+        self.lagging_followers.read().iter().filter_map(|follower| follower.rule.lock().pause(now())).max()
     }
 }

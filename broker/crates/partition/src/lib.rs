@@ -36,7 +36,7 @@ mod transactions;
 pub mod validate;
 
 pub use append::{Appended, ClientAppend};
-pub use back_pressure::ProduceLimit;
+pub use back_pressure::LaggingFollower;
 pub use disk::{can_store, is_internal};
 pub use error::{AppendError, CommitError, InternalAppendError, LeaderError, PartitionReadError, ReplicaAppendError};
 pub use handover::{HANDOVER_TIMEOUT, LastAppend, drain};

@@ -126,7 +126,7 @@ pub struct Partition {
     pub(crate) handing_over: AtomicI32,
     /// When this node last ended an epoch as the leader.
     pub(crate) deposed_at: Mutex<Duration>,
-    pub(crate) produce_limit: RwLock<Option<crate::ProduceLimit>>,
+    pub(crate) lagging_followers: RwLock<Vec<Arc<crate::LaggingFollower>>>,
     /// Whether only a mirror may append.
     pub(crate) mirrored: AtomicBool,
     #[doc(hidden)]
@@ -191,7 +191,7 @@ impl Partition {
             leader_epoch: AtomicI32::new(NONE),
             handing_over: AtomicI32::new(NONE),
             deposed_at: Mutex::default(),
-            produce_limit: RwLock::default(),
+            lagging_followers: RwLock::default(),
             mirrored: AtomicBool::new(false),
             tier: tiered::Tier::default(),
             holds: Mutex::default(),

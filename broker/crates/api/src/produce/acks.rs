@@ -15,7 +15,7 @@ use crate::common::partition_error::commit_code;
 pub(super) struct PendingAck {
     response_index: ResponseIndex,
     pub(super) partition: Arc<Partition>,
-    pub(super) appended: Appended,
+    appended: Appended,
 }
 
 impl PendingAck {

@@ -25,9 +25,7 @@ impl Turn {
 }
 
 pub(super) fn leave_room_for_followers(cx: &RequestContext, pending: &[PendingAck]) {
-    let pauses = pending.iter().filter_map(|PendingAck { partition, appended, .. }| {
-        partition.charge_produce_limit(appended.last_offset - appended.base_offset + 1, || cx.node.clock.monotonic())
-    });
+    let pauses = pending.iter().filter_map(|pending| pending.partition.produce_pause(|| cx.node.clock.monotonic()));
     let Some(pause) = pauses.max() else { return };
     // An HTTP client would see a pause as an exceeded quota.
     if cx.connection.id == ConnectionInfo::FORWARDED_ID {

@@ -15,13 +15,15 @@ const MIN_RATIO: f64 = 0.9;
 const MAX_RATIO: f64 = 2.0;
 /// The ratio that the limit sets.
 const LIMITED_RATIO: f64 = 2.0 / 3.0;
+/// The longest pause of a producer. Five of them fit into a client's default request timeout.
+const MAX_PAUSE: Duration = Duration::from_secs(4);
 
 /// The traffic of all partitions in which one follower lags behind this leader.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Sample {
-    pub written_bytes: f64,
-    pub copied_bytes: f64,
-    pub elapsed: Duration,
+struct Sample {
+    written_bytes: f64,
+    copied_bytes: f64,
+    elapsed: Duration,
 }
 
 /// The state for one follower, while it has a backlog.
@@ -29,6 +31,13 @@ pub struct Sample {
 pub struct CatchUp {
     samples: VecDeque<Sample>,
     limit: Option<f64>,
+    /// The bytes for the next sample.
+    written_bytes: u64,
+    sent_bytes: u64,
+    /// The written bytes that `free_at` does not cover yet.
+    uncharged_bytes: u64,
+    /// When the limit allows what has been written.
+    free_at: Duration,
 }
 
 impl CatchUp {
@@ -37,8 +46,29 @@ impl CatchUp {
         self.limit
     }
 
-    pub fn on_sample(&mut self, sample: Sample) {
-        self.samples.push_front(sample);
+    pub(crate) fn on_written(&mut self, bytes: u64) {
+        self.written_bytes += bytes;
+        self.uncharged_bytes += bytes;
+    }
+
+    pub(crate) fn on_sent(&mut self, bytes: u64) {
+        self.sent_bytes += bytes;
+    }
+
+    /// Returns how long producers must pause to keep to the limit, if there is one.
+    pub(crate) fn pause(&mut self, now: Duration) -> Option<Duration> {
+        let bytes = std::mem::take(&mut self.uncharged_bytes);
+        let cost = Duration::try_from_secs_f64(bytes as f64 / self.limit?).unwrap_or_default();
+        let pause = self.free_at.saturating_sub(now).saturating_add(cost).min(MAX_PAUSE);
+        self.free_at = now + pause;
+        Some(pause)
+    }
+
+    /// Takes a sample. What was sent counts as copied only once the follower `has_advanced`.
+    pub fn on_tick(&mut self, elapsed: Duration, has_advanced: bool) {
+        let written_bytes = std::mem::take(&mut self.written_bytes) as f64;
+        let copied_bytes = if has_advanced { std::mem::take(&mut self.sent_bytes) as f64 } else { 0.0 };
+        self.samples.push_front(Sample { written_bytes, copied_bytes, elapsed });
         self.samples.truncate(SAMPLES);
         let written: f64 = self.samples.iter().map(|sample| sample.written_bytes).sum();
         let copied: f64 = self.samples.iter().map(|sample| sample.copied_bytes).sum();
@@ -58,7 +88,9 @@ mod tests {
         let mut rule = CatchUp::default();
         let second = |&copied_bytes: &f64| {
             let written_bytes = rule.limit().unwrap_or(90.0).min(90.0);
-            rule.on_sample(Sample { written_bytes, copied_bytes, elapsed: Duration::from_secs(1) });
+            rule.on_written(written_bytes as u64);
+            rule.on_sent(copied_bytes as u64);
+            rule.on_tick(Duration::from_secs(1), true);
             written_bytes.round()
         };
         speeds.iter().map(second).collect()
@@ -69,6 +101,25 @@ mod tests {
         assert_eq!(written(&[90.0; 12]), [&[90.0; 4][..], &[60.0; 8]].concat());
         for speed in [0.0, 40.0, 110.0] {
             assert_eq!(written(&[speed; 12]), [90.0; 12]);
+        }
+    }
+
+    #[test]
+    fn producers_pause_for_their_bytes_but_not_for_a_follower_that_stores_nothing() {
+        for (has_advanced, expected) in [(true, [1, 3, 4].map(|it| Some(Duration::from_secs(it)))), (false, [None; 3])]
+        {
+            let mut rule = CatchUp::default();
+            for _ in 0..SAMPLES {
+                rule.on_written(90);
+                assert_eq!(rule.pause(Duration::ZERO), None);
+                rule.on_sent(90);
+                rule.on_tick(Duration::from_secs(1), has_advanced);
+            }
+            let pauses = [60, 120, 6000].map(|bytes| {
+                rule.on_written(bytes);
+                rule.pause(Duration::ZERO)
+            });
+            assert_eq!(pauses, expected);
         }
     }
 
