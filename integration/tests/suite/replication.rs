@@ -17,4 +17,4 @@ mod racks;
 mod restarts;
 mod rolling;
 mod rot;
-mod support;
+pub(crate) mod support;

@@ -233,6 +233,8 @@ impl Run {
     }
 
     fn restart_follower(&mut self) -> Result<(), String> {
+        // Unreplicated loads could take most of the follower's disk, and leaders do not wait for so slow a follower.
+        self.senders.retain(|sender| !matches!(sender.kind, Kind::AcksOne | Kind::AcksZero));
         self.under_load(|simulation| {
             simulation.run_for(SHORT_LOAD)?;
             let leader = simulation.roles().leader.ok_or("the load's first partition has no leader")?;
