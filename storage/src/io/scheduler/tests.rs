@@ -100,9 +100,10 @@ fn without_commits_consumers_get_the_whole_disk() {
 #[test]
 fn commits_come_first_and_no_class_starves() {
     let clients = Vec::from_iter(IoClass::BULK.into_iter().chain([IoClass::Commit]).flat_map(flood));
-    for disk in [NVME, VOLUME, FAR_VOLUME, HARD_DISK] {
+    // One operation of each class already takes half of the time that commits may queue at a hard disk.
+    for (disk, least) in [(NVME, 0.6), (VOLUME, 0.6), (FAR_VOLUME, 0.6), (HARD_DISK, 0.5)] {
         let Outcome { shares, .. } = run([disk; 2], &clients);
-        assert!(shares[IoClass::Commit as usize] > 0.6 && shares.iter().all(|it| *it > 0.03), "{disk:?}: {shares:?}");
+        assert!(shares[IoClass::Commit as usize] > least && shares.iter().all(|it| *it > 0.03), "{disk:?}: {shares:?}");
     }
 }
 
