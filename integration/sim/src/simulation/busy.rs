@@ -94,8 +94,13 @@ impl Scenario {
         let topology =
             Topology { voters: nodes.clone(), brokers: nodes, round_trip: Duration::ZERO, metadata_dir: DATA };
         let mut settings = topology.settings(id);
+        // A shrunken ISR refuses records too, which would hide whether the planted refusal is found.
+        let refuses = defect.is_some_and(|defect| defect.needs_overload() && defect != Defect::UnboundedPipeline);
+        let max_lag = if refuses { MAX_LAG * 10 } else { MAX_LAG };
         settings.extend([
-            ("replica.lag.time.max.ms", MAX_LAG.as_millis().to_string()),
+            ("replica.lag.time.max.ms", max_lag.as_millis().to_string()),
+            // Staged data gets at least as much memory, which the load could not fill.
+            ("log.tail.cache.bytes", (1 << 20).to_string()),
             // Fetches shrink with the bandwidth, as the records do.
             ("replica.fetch.response.max.bytes", (self.bytes_per_second / 4).to_string()),
             ("offsets.topic.num.partitions", "1".to_owned()),
