@@ -45,7 +45,6 @@ use goatq_cluster::replica::tasks::high_watermarks::checkpoint;
 use goatq_cluster::restarts::StopTurn;
 use goatq_node::Node;
 use goatq_objects::Bucket;
-use goatq_partition::HANDOVER_TIMEOUT;
 use goatq_runtime::telemetry::health::{Health, Phase};
 use goatq_storage::log_dir::LogDir;
 use listeners::Servers;
@@ -202,14 +201,13 @@ impl RunningNode {
             self.node.share_states.shut_down();
         }
         if let Some(registration) = self.registration.as_ref().filter(|_| config.quorum.controlled_shutdown) {
-            goatq_partition::drain(&self.node.partitions.all()).await;
+            let drain = goatq_partition::drain(self.node.partitions.all()).await;
             let handover = controlled_shutdown(registration, config.quorum.election_timeout);
             tokio::pin!(handover);
-            if tokio::time::timeout(HANDOVER_TIMEOUT, &mut handover).await.is_err() {
-                // The handover is slow, perhaps because the quorum has no leader. Accept writes again so producers are
-                // not blocked.
-                self.node.partitions.all().iter().for_each(|partition| partition.cancel_handover());
-                handover.await;
+            tokio::select! {
+                biased;
+                () = &mut handover => {}
+                () = drain.finish() => handover.await,
             }
         }
         self.node.controller.resign(QUORUM_HANDOVER_TIMEOUT.max(config.quorum.election_timeout)).await;

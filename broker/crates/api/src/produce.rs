@@ -202,10 +202,9 @@ fn start_append(cx: RequestContext, request: ProduceRequest) -> Stage<impl Futur
     let topics = request.topic_data.into_iter().enumerate();
     let mut responses: Vec<_> = topics.map(|(position, topic)| append.topic(position, topic)).collect();
     append.charge_unused_bytes();
-    let AppendStage { mut pending, handovers, mut unverified, offloaded, cost, not_appended, is_idempotent, .. } =
-        append;
+    let AppendStage { mut pending, mut unverified, offloaded, cost, not_appended, is_idempotent, .. } = append;
     leave_room_for_followers(&cx, &pending);
-    let blocks_connection = !unverified.is_empty() || !offloaded.is_empty() || !handovers.is_empty();
+    let blocks_connection = !unverified.is_empty() || !offloaded.is_empty();
     if !blocks_connection {
         pipeline::record_refusals(&cx, &not_appended, &responses);
     }
@@ -232,9 +231,6 @@ fn start_append(cx: RequestContext, request: ProduceRequest) -> Stage<impl Futur
         if blocks_connection {
             leave_room_for_followers(&cx, &pending[appended_at_once..]);
             pipeline::record_refusals(&cx, &not_appended, &responses);
-        }
-        for partition in handovers {
-            partition.wait_for_handover().await;
         }
         if acks == Acks::None {
             if waits_for_acks {
@@ -301,8 +297,6 @@ struct AppendStage<'a> {
     pending: Vec<PendingAck>,
     /// Whether all batches have sequence numbers.
     is_idempotent: bool,
-    /// Partitions that have just begun a handover. The response waits until the client can find the new leader.
-    handovers: Vec<Arc<Partition>>,
     unverified: Vec<UnverifiedAppend>,
     offloaded: Vec<OffloadedAppend>,
 }
@@ -320,7 +314,6 @@ impl<'a> AppendStage<'a> {
             not_appended: Vec::new(),
             pending: Vec::new(),
             is_idempotent: true,
-            handovers: Vec::new(),
             unverified: Vec::new(),
             offloaded: Vec::new(),
         }
@@ -409,10 +402,6 @@ impl<'a> AppendStage<'a> {
         self.cost += cost;
         match appended {
             Ok(appended) => Ok(FirstStage::Appended(Arc::clone(partition), appended)),
-            Err(error @ AppendError::HandsOver { .. }) => {
-                self.handovers.push(Arc::clone(partition));
-                Err(error.into())
-            }
             Err(error) if needs_offload(&error) => {
                 self.offloaded.push(OffloadedAppend {
                     response_index,

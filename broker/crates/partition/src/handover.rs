@@ -14,24 +14,55 @@ use crate::partition::{NONE, Partition};
 
 /// How long producers wait for each step of a handover: the drain, and the controller's decision. Connections admit
 /// only what completes well within this time, or else one request each.
-pub const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a deposed leader waits to learn which records its successor has.
 const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(10);
 const LOCK_BACKOFF: Duration = Duration::from_millis(5);
 
-/// Starts the handover of the partitions that another replica can lead, and waits until their records are committed.
-pub async fn drain(partitions: &[Arc<Partition>]) {
-    let handovers = Vec::from_iter(partitions.iter().filter_map(|partition| Some((partition, partition.hand_over()?))));
+/// Makes the producers of some partitions wait, until their leadership moves or this is dropped.
+#[must_use = "producers go on when this is dropped"]
+pub struct Drain(Vec<Arc<Partition>>);
+
+/// Drains the partitions that another replica can lead: waits until their records so far are committed.
+pub async fn drain(mut partitions: Vec<Arc<Partition>>) -> Drain {
+    partitions.retain(|partition| !partition.is_stalled() && partition.in_sync_replicas() > 1);
+    for partition in &partitions {
+        partition.drains.fetch_add(1, Ordering::AcqRel);
+    }
+    let drain = Drain(partitions);
     let committed = async {
-        for (partition, LastAppend { offset, leader_epoch }) in handovers {
-            // An error means leadership has already moved, so there is nothing to hand over.
-            let _ = partition.wait_committed(offset, leader_epoch).await;
+        let ends = Vec::from_iter(drain.0.iter().map(|partition| partition.log_end_offset()));
+        for (partition, end) in drain.0.iter().zip(ends) {
+            // An error means leadership has already moved.
+            let _ = partition.wait_committed(end - 1, partition.leader_epoch()).await;
         }
     };
     if tokio::time::timeout(HANDOVER_TIMEOUT, committed).await.is_err() {
         tracing::info!(
             "followers did not catch up before the leadership transfer; uncommitted records may be truncated"
         );
+    }
+    drain
+}
+
+impl Drain {
+    /// Waits a limited time for the leaderships to move. Those that stay take records again.
+    pub async fn finish(self) {
+        let moved = async {
+            for partition in &self.0 {
+                partition.wait_for_handover().await;
+            }
+        };
+        let _ = tokio::time::timeout(HANDOVER_TIMEOUT, moved).await;
+    }
+}
+
+impl Drop for Drain {
+    fn drop(&mut self) {
+        for partition in &self.0 {
+            partition.drains.fetch_sub(1, Ordering::AcqRel);
+            partition.high_watermark.nudge();
+        }
     }
 }
 
@@ -57,7 +88,6 @@ impl Partition {
     /// Resumes client appends because no other replica took over.
     pub fn cancel_handover(&self) {
         self.handing_over.store(NONE, Ordering::Release);
-        self.high_watermark.nudge();
     }
 
     /// Returns whether a handover is in progress in this epoch. Checked under the leader lock, so no client append
@@ -67,14 +97,18 @@ impl Partition {
         self.handing_over.load(Ordering::Acquire) == leader_epoch
     }
 
-    /// Waits while this leader hands over: until the epoch ends, or the handover is cancelled. Cancel-safe.
+    /// Returns whether producers should [wait](Self::wait_for_handover) before they append.
+    #[doc(hidden)]
+    pub fn is_draining(&self) -> bool {
+        self.drains.load(Ordering::Acquire) > 0 && self.is_leader()
+    }
+
+    /// Waits until the leadership has moved, or the drain has ended. Cancel-safe.
     #[doc(hidden)]
     pub async fn wait_for_handover(&self) {
-        let epoch = self.leader_epoch();
         let signal = Signal::default();
         while let Some(_watcher) = self.high_watermark.wait_for(i64::MAX, &signal, &self.context.commits)
-            && self.leads_in(epoch)
-            && self.is_handing_over(epoch)
+            && self.is_draining()
         {
             signal.woken().await;
         }

@@ -39,7 +39,7 @@ pub use append::{Appended, ClientAppend};
 pub use back_pressure::LaggingFollower;
 pub use disk::{can_store, is_internal};
 pub use error::{AppendError, CommitError, InternalAppendError, LeaderError, PartitionReadError, ReplicaAppendError};
-pub use handover::{HANDOVER_TIMEOUT, LastAppend, drain};
+pub use handover::{Drain, LastAppend, drain};
 pub use leading::{FetchOrigin, PartitionProposal};
 pub use partition::{Assignment, Corruption, Partition, PartitionContext, PartitionName};
 pub use producer_memory::ProducerMemory;

@@ -124,6 +124,8 @@ pub struct Partition {
     pub(crate) schema_validation: RwLock<Option<SchemaValidation>>,
     /// The leader epoch in which client appends are rejected because of a handover.
     pub(crate) handing_over: AtomicI32,
+    /// The number of [`crate::Drain`]s that include this partition.
+    pub(crate) drains: AtomicI32,
     /// When this node last ended an epoch as the leader.
     pub(crate) deposed_at: Mutex<Duration>,
     pub(crate) lagging_followers: RwLock<Vec<Arc<crate::LaggingFollower>>>,
@@ -190,6 +192,7 @@ impl Partition {
             leader_id: AtomicI32::new(NONE),
             leader_epoch: AtomicI32::new(NONE),
             handing_over: AtomicI32::new(NONE),
+            drains: AtomicI32::new(0),
             deposed_at: Mutex::default(),
             lagging_followers: RwLock::default(),
             mirrored: AtomicBool::new(false),

@@ -27,16 +27,17 @@ impl Obstacles {
             let Some(found) = find_topic(cx, topic) else { continue };
             for data in &topic.partition_data {
                 if let Some(partition) = found.get(data.index).filter(|partition| partition.is_leader()) {
-                    obstacles.check(partition, data.records.as_ref().map_or(0, Records::len));
+                    obstacles.check(partition, request.acks != 0, data.records.as_ref().map_or(0, Records::len));
                 }
             }
         }
         obstacles
     }
 
-    fn check(&mut self, partition: &Arc<Partition>, bytes: usize) {
+    fn check(&mut self, partition: &Arc<Partition>, has_response: bool, bytes: usize) {
         let shares_directory = |other: &Arc<Partition>| Arc::ptr_eq(other.log().health(), partition.log().health());
-        if partition.is_handing_over(partition.leader_epoch()) {
+        // Without a response, the client would not resend what has waited for the new leader.
+        if has_response && partition.is_draining() {
             self.handing_over.push(Arc::clone(partition));
         } else if partition.lacks_room(bytes) && !self.lacking_room.iter().any(shares_directory) {
             self.lacking_room.push(Arc::clone(partition));

@@ -8,13 +8,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use goatq_controller::Controller;
 use goatq_controller::decide::alter_partition::{AlterPartition, AlterPartitionError, AlteredPartition, NewIsr};
 use goatq_controller::image::MetadataImage;
 use goatq_controller::planted::Planted;
 use goatq_partition::replication::leader::{BrokerStatus, IsrResponse, UNKNOWN_EPOCH};
-use goatq_partition::{HANDOVER_TIMEOUT, Partition, PartitionProposal, PartitionRegistry};
+use goatq_partition::{Partition, PartitionProposal, PartitionRegistry};
 use goatq_runtime::clock::Clock;
 use goatq_runtime::telemetry::log_limiter::{SharedLogLimiter, log_limited};
 use tokio::sync::mpsc::UnboundedReceiver;
@@ -76,9 +75,8 @@ impl IsrUpdater {
         let (mut batch, log_limiter) = (Vec::new(), SharedLogLimiter::default());
         while proposed.recv_many(&mut batch, MAX_PROPOSALS).await > 0 {
             keep_newest(&mut batch);
-            let leaving = self.reassigned_away(&batch);
-            goatq_partition::drain(&leaving).await;
-            let (responses, ()) = tokio::join!(self.send(&batch, &log_limiter), end_handovers(&leaving));
+            let drain = goatq_partition::drain(self.reassigned_away(&batch)).await;
+            let (responses, ()) = tokio::join!(self.send(&batch, &log_limiter), drain.finish());
             let is_refused = responses.iter().all(|response| *response == IsrResponse::Ineligible);
             if responses.contains(&IsrResponse::Unanswered) {
                 sleep(RETRY_BACKOFF).await;
@@ -105,7 +103,7 @@ impl IsrUpdater {
             if !is_complete || !assigned.removing_replicas.contains(&self.node_id) {
                 return None;
             }
-            self.partitions.get_by_id(entry.topic_id, entry.index).filter(|partition| !partition.is_stalled())
+            self.partitions.get_by_id(entry.topic_id, entry.index)
         });
         leaving.collect()
     }
@@ -142,12 +140,6 @@ impl IsrUpdater {
             Err(_) => no_responses(),
         }
     }
-}
-
-/// Waits for the leaderships to move. Those that stay take records again.
-async fn end_handovers(partitions: &[Arc<Partition>]) {
-    let _ = timeout(HANDOVER_TIMEOUT, join_all(partitions.iter().map(|partition| partition.wait_for_handover()))).await;
-    partitions.iter().for_each(|partition| partition.cancel_handover());
 }
 
 /// Keeps only the newest proposal per partition. Older ones are obsolete, and no leader is waiting for their result.

@@ -45,14 +45,20 @@ async fn producers_do_not_wait_long_for_a_silent_or_absent_successor() {
 #[tokio::test(start_paused = true)]
 async fn a_handover_holds_producers_until_it_ends_either_way() {
     let fixture = with_uncommitted_records();
-    let ends: [&dyn Fn(); 2] = [&|| fixture.partition.cancel_handover(), &|| fixture.assign_to(2, 6, &[NODE, 2])];
-    for end in ends {
-        crate::drain(std::slice::from_ref(&fixture.partition)).await;
-        let mut held = fixture.partition.wait_for_handover().boxed();
-        assert_eq!((&mut held).now_or_never(), None);
-        end();
-        assert_eq!(held.now_or_never(), Some(()));
-    }
+    let drain = || crate::drain(vec![fixture.partition.clone()]);
+    let [first, second] = [drain().await, drain().await];
+    fixture.produce(batch(&["without acks"])).expect("a drain refuses nothing");
+    let mut held = fixture.partition.wait_for_handover().boxed();
+    first.finish().await;
+    assert_eq!((&mut held).now_or_never(), None);
+    second.finish().await;
+    assert_eq!(held.now_or_never(), Some(()));
+
+    let _third = drain().await;
+    let mut held = fixture.partition.wait_for_handover().boxed();
+    assert_eq!((&mut held).now_or_never(), None);
+    fixture.assign_to(2, 6, &[NODE, 2]);
+    assert_eq!(held.now_or_never(), Some(()));
 }
 
 #[tokio::test(start_paused = true)]
