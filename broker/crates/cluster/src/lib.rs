@@ -12,7 +12,6 @@ pub mod clocks;
 pub mod dialer;
 pub mod fencing;
 pub mod inter_broker;
-pub mod internal_replicas;
 pub mod lifecycle;
 pub mod lost;
 pub mod metadata;

@@ -3,6 +3,7 @@
 mod catch_up;
 pub mod fetcher;
 pub mod in_sync;
+pub mod internal_topics;
 pub mod moves;
 pub mod repair;
 pub mod resign;

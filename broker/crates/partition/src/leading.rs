@@ -1,5 +1,7 @@
 //! The leader side of a partition: assignments, follower fetches and the ISR.
 
+pub(crate) mod handover;
+
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use goatq_cluster::auto_create::AutoCreate;
 use goatq_cluster::inter_broker::InterBrokerClient;
-use goatq_cluster::internal_replicas;
 use goatq_cluster::lost::LostBrokers;
 use goatq_cluster::metadata::applied::AppliedMetadata;
+use goatq_cluster::replica::internal_topics;
 use goatq_config::group::streams::StreamsSettings;
 use goatq_controller::Controller;
 use goatq_coordinator::runtime::background::Background;
@@ -105,7 +105,7 @@ pub(super) fn start(
     tracker.spawn(placement::follow(txns.clone(), partitions.clone(), applied.watch(), cancel.clone()));
     tracker.spawn(placement::follow(share_states.clone(), partitions.clone(), applied.watch(), cancel.clone()));
     tracker.spawn(shares.clone().keep_queues_loaded(partitions.clone(), starting.health.clone()));
-    let growing = internal_replicas::run(controller.clone(), starting.config.clone());
+    let growing = internal_topics::run(controller.clone(), starting.config.clone());
     tracker.spawn(cancel.clone().run_until_cancelled_owned(growing));
     Coordinators { groups, txns, share_states, shares, markers, inter_broker, producer_ids }
 }

@@ -236,7 +236,7 @@ impl MarkerSender {
     ) -> Vec<(TopicPartition, Outcome)> {
         let request = WriteTxnMarkersRequest { markers: vec![marker(end, &partitions)], decided_ms };
         let ids: Vec<_> = {
-            let image = self.coordinator.placement.images.borrow();
+            let image = self.coordinator.placement.images.borrow().clone();
             partitions.iter().filter_map(|(name, index)| Some((image.topics.any_by_name(name)?.id, *index))).collect()
         };
         let response = self.coordinator.parts.inter_broker.send_for(leader, &ids, &request, VERSION).await;
