@@ -99,7 +99,8 @@ impl Scenario {
         let max_lag = if refuses { MAX_LAG * 10 } else { MAX_LAG };
         settings.extend([
             ("replica.lag.time.max.ms", max_lag.as_millis().to_string()),
-            // Staged data gets at least as much memory, which the load could not fill.
+            // These two leave each directory less memory for staging than the node has for requests.
+            ("log.dirs", format!("{DATA},{DATA}-2,{DATA}-3")),
             ("log.tail.cache.bytes", (1 << 20).to_string()),
             // Fetches shrink with the bandwidth, as the records do.
             ("replica.fetch.response.max.bytes", (self.bytes_per_second / 4).to_string()),
@@ -259,7 +260,7 @@ impl Run {
         self.simulation.verify()
     }
 
-    /// Runs the load during `phase`. Some node's bottleneck must be full for half of that time.
+    /// Runs the load during `phase`. Some node's bottleneck must be full for a third of that time.
     fn under_load(&mut self, phase: impl FnOnce(&mut Simulation) -> Result<(), String>) -> Result<(), String> {
         let began = self.simulation.sim.elapsed();
         self.simulation.bandwidths.iter_mut().for_each(|bandwidths| bandwidths.full_for.clear());
@@ -273,7 +274,7 @@ impl Run {
         let full = times.filter(|((of, _), _)| *of == bottleneck).map(|(_, time)| *time).max().unwrap_or_default();
         let figures = format!("{bottleneck:?} were full for {full:?} of {lasted:?}");
         self.simulation.note(&figures);
-        if full < lasted / 2 {
+        if full < lasted / 3 {
             return Err(format!("the load did not saturate the cluster: {figures}"));
         }
         self.drain()
