@@ -58,7 +58,7 @@ fn internal_topics_get_replicas_as_brokers_join() {
     let producer = open_transaction(&cluster.nodes[0], "t", "early");
     let _second = cluster.start_broker(2, CLUSTER_ID).unwrap();
     let _third = cluster.start_broker(3, CLUSTER_ID).unwrap();
-    cli.shows("topic describe __transaction_state --json", r#""min.insync.replicas": "2""#);
+    cli.shows("topic describe __transaction_state --json", r#""min.insync.replicas", "value": "2""#);
     for row in ["__consumer_offsets 3 3", "__transaction_state 1 3", "__share_group_state 1 1", " t 1 1"] {
         cli.shows("topic list --internal", row);
     }

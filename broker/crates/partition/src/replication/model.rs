@@ -19,7 +19,7 @@ use search::{SearchResult, search, walk};
 use simulation::{Budget, Disks, Fault, Fetches, Scope, Simulation};
 
 /// Maximum states per exhaustive search, to bound the test time.
-const MAX_STATES: usize = 100_000;
+const MAX_STATES: usize = 400_000;
 
 const ONCE: Budget = Budget { appends: 1, crashes: 0, fences: 0, ticks: 0, retries: 0, repeats: 0 };
 
