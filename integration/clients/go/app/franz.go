@@ -18,7 +18,10 @@ func newFranz(servers []string) (client, error) {
 
 func (franz) consume(servers []string, group, topic string) error {
 	consumer, err := kgo.NewClient(kgo.SeedBrokers(servers...), kgo.ClientID(name), kgo.ConsumerGroup(group),
-		kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.AutoCommitInterval(time.Second))
+		kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.AutoCommitInterval(time.Second),
+		// The client takes its leader epoch only from records that it returns. Without the markers it reports
+		// data loss after a leader that wrote only aborted transactions.
+		kgo.KeepControlRecords())
 	if err != nil {
 		return err
 	}
@@ -33,7 +36,7 @@ func (franz) consume(servers []string, group, topic string) error {
 			log.Print(failure.Err)
 		}
 		for _, record := range fetches.Records() {
-			if show(group, record.Partition, record.Offset, record.Key, record.Value) {
+			if !record.Attrs.IsControl() && show(group, record.Partition, record.Offset, record.Key, record.Value) {
 				return nil
 			}
 		}
