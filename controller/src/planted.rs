@@ -52,9 +52,45 @@ pub enum Planted {
     /// A leader refuses appends while its memory for staging is full, instead of making their producers wait.
     #[cfg(feature = "planted")]
     RefusalWhenBehind,
+    /// A read finds no aborted transactions for its batches, because retention has deleted their segment meanwhile.
+    #[cfg(feature = "planted")]
+    AbortsAfterRetention,
+    /// A read of a log that moves to another directory comes back empty, which its caller takes for a gap.
+    #[cfg(feature = "planted")]
+    EmptyReadAfterMove,
+    /// A coordinator cannot load a batch that the tail cache holds in two buffers.
+    #[cfg(feature = "planted")]
+    SplitCoordinatorBatch,
 }
 
 impl Planted {
+    /// Whether a read misses that retention deletes its segment.
+    #[doc(hidden)]
+    pub fn overlooks_retention(self) -> bool {
+        #[cfg(feature = "planted")]
+        return self == Self::AbortsAfterRetention;
+        #[cfg(not(feature = "planted"))]
+        match self {}
+    }
+
+    /// Whether a read of a log that has moved returns a gap.
+    #[doc(hidden)]
+    pub fn reads_gap_after_move(self) -> bool {
+        #[cfg(feature = "planted")]
+        return self == Self::EmptyReadAfterMove;
+        #[cfg(not(feature = "planted"))]
+        match self {}
+    }
+
+    /// Whether a coordinator parses each buffer of a read on its own.
+    #[doc(hidden)]
+    pub fn parses_split_batches(self) -> bool {
+        #[cfg(feature = "planted")]
+        return self == Self::SplitCoordinatorBatch;
+        #[cfg(not(feature = "planted"))]
+        match self {}
+    }
+
     /// Whether a leader refuses the appends that it has no room to stage.
     #[doc(hidden)]
     pub fn refuses_when_behind(self) -> bool {

@@ -47,6 +47,12 @@ pub(crate) use damage::aside::awaits_operator;
 pub use damage::{DamageCounts, reports::LossKind, reports::LossReport, verify::Verified};
 pub use read::range::FileRange;
 pub use read::slice::{Located, LogSlice};
+#[doc(hidden)]
+pub use read::{
+    batches::{BatchSpan, Batches},
+    slice::LocatedBatches,
+    view::{LogView, ViewError},
+};
 pub use recovery::loss::Loss;
 pub(crate) use recovery::open::{OpenHints, Unsynced};
 pub use recovery::repair::{CompactionPause, SegmentRepair};
@@ -58,7 +64,7 @@ use crate::error::{AppendError, LogError, OpenError, ReadError};
 use crate::health::DirHealth;
 use crate::producer::account::LoadPermit;
 use crate::segment::reader::Range;
-use read::slice::Hints;
+use read::disk::Hints;
 pub use resources::LogResources;
 use state::State;
 
@@ -401,7 +407,8 @@ impl Log {
         state.producers.set_account(None);
         state.unsynced.clear();
         state.staging.clear();
-        state.segments().for_each(|segment| segment.close());
+        state.segments().for_each(|segment| segment.retire());
+        state.pending_deletions.iter().for_each(|deleted| deleted.segment.retire());
         self.mark.release_files();
         self.write_done_async.notify_waiters();
     }

@@ -269,6 +269,13 @@ impl Segment {
         Ok(removed)
     }
 
+    /// Closes the files for good, because another log may reuse their names.
+    pub(crate) fn retire(&self) {
+        for (_, slot) in self.slots() {
+            slot.retire();
+        }
+    }
+
     /// Closes the cached file handles.
     pub(crate) fn close(&self) {
         for (_, slot) in self.slots() {

@@ -159,6 +159,7 @@ fn append(partition: &Partition, value: &str) -> i64 {
 }
 
 /// Counts the committed records of a partition, checking that their offsets are contiguous.
+#[expect(deprecated, reason = "released programs read this way")]
 async fn committed(partition: &Partition) -> i64 {
     let mut next = 0;
     loop {

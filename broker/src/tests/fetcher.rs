@@ -278,6 +278,7 @@ async fn a_follower_over_loopback() {
     // The follower learns the high watermark from the next response.
     let gate = follower.partition.high_watermark_gate().clone();
     assert!(tokio::time::timeout(TEST_TIMEOUT, gate.pass(4, &Purgatory::new(10))).await.expect("in time"));
+    #[expect(deprecated, reason = "released programs read this way")]
     let read = |partition: Arc<Partition>| async move {
         partition.read_committed_batches(0, 1 << 20).await.expect("readable").concat()
     };

@@ -57,7 +57,7 @@ impl FileCache {
             cache: self.clone(),
             content_id: AtomicU64::new(self.next_id()),
             used: AtomicBool::new(false),
-            inner: Mutex::new(SlotInner { path, file: None, evicted: None }),
+            inner: Mutex::new(SlotInner { path, file: None, evicted: None, is_retired: false }),
         })
     }
 
@@ -98,15 +98,29 @@ impl FileCache {
     }
 }
 
+/// Returns the error for an access to a log that has been moved or deleted.
+pub(crate) fn abandoned() -> io::Error {
+    io::Error::new(io::ErrorKind::NotFound, "the log has been moved or deleted")
+}
+
 struct SlotInner {
     path: PathBuf,
     file: Option<Arc<dyn DiskFile>>,
     /// The evicted handle, reused for as long as a caller still holds it. Otherwise an unsynced log would gain another
     /// descriptor each time it is evicted and appended to.
     evicted: Option<Weak<dyn DiskFile>>,
+    /// The log is gone, and a topic of the same name may have a file at this path.
+    is_retired: bool,
 }
 
 impl SlotInner {
+    fn check_not_retired(&self) -> io::Result<()> {
+        if self.is_retired {
+            return Err(abandoned());
+        }
+        Ok(())
+    }
+
     /// Drops both handles, because the path may now refer to a different file.
     fn clear_handles(&mut self) {
         self.file = None;
@@ -140,6 +154,7 @@ impl FileSlot {
 
     /// Opens whatever has the file's name now, for reading.
     pub(crate) fn reopen(&self) -> io::Result<Arc<dyn DiskFile>> {
+        self.inner.lock().check_not_retired()?;
         self.cache.disk.open(&self.path(), OpenMode::Read)
     }
 
@@ -155,6 +170,7 @@ impl FileSlot {
             if let Some(file) = &inner.file {
                 return Ok(file.clone());
             }
+            inner.check_not_retired()?;
             let evicted = inner.evicted.take().and_then(|evicted| evicted.upgrade());
             let open = || match self.cache.disk.open(&inner.path, mode) {
                 Err(error) if is_out_of_descriptors(&error) && self.cache.evict_oldest() => {
@@ -182,6 +198,7 @@ impl FileSlot {
 
     /// Replaces the file atomically: writes a temporary file, syncs it and renames it over the original.
     pub(crate) async fn replace(&self, content: &[u8]) -> io::Result<()> {
+        self.inner.lock().check_not_retired()?;
         let mut name = self.path().into_os_string();
         name.push(".tmp");
         let temporary = PathBuf::from(name);
@@ -195,6 +212,7 @@ impl FileSlot {
     /// Renames another file over this one. Open handles keep the old content.
     pub(crate) fn replace_with(&self, other: &Path) -> io::Result<()> {
         let mut inner = self.inner.lock();
+        inner.check_not_retired()?;
         self.cache.disk.rename(other, &inner.path)?;
         inner.clear_handles();
         self.content_changed();
@@ -229,6 +247,13 @@ impl FileSlot {
     /// Releases the slot's file handle.
     pub(crate) fn close(&self) {
         self.inner.lock().clear_handles();
+    }
+
+    /// Releases the file handle for good. The slot no longer opens or replaces the file at its path.
+    pub(crate) fn retire(&self) {
+        let mut inner = self.inner.lock();
+        inner.clear_handles();
+        inner.is_retired = true;
     }
 
     fn try_close(&self) -> bool {

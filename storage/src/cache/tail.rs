@@ -142,6 +142,17 @@ impl CachedBatch {
     }
 }
 
+/// Whole batches from the tail cache.
+#[derive(Debug, Default)]
+pub(crate) struct TailRead {
+    pub(crate) chunks: Vec<Bytes>,
+    pub(crate) len: usize,
+    /// The log has no other record between the requested offset and this one.
+    pub(crate) next_offset: i64,
+    /// The next batch is below the upper bound, but does not fit.
+    pub(crate) is_partial: bool,
+}
+
 /// The tail cache of one log: consecutive batches up to the log end.
 #[derive(Debug, Default)]
 pub(crate) struct Tail {
@@ -232,32 +243,24 @@ impl Tail {
         upper_bound: i64,
         min_one_batch: bool,
         pinned: i64,
-    ) -> Option<(Vec<Bytes>, usize)> {
+    ) -> Option<TailRead> {
         if offset < pinned && self.batches.front().is_none_or(|first| first.base_offset > offset) {
             return None;
         }
         let start = self.batches.partition_point(|cached| cached.last_offset < offset);
-        let mut chunks = Vec::new();
-        let mut total = 0;
-        for cached in self.batches.range(start..) {
-            let fits = total + cached.len() <= max_bytes || (chunks.is_empty() && min_one_batch);
-            if cached.last_offset >= upper_bound || !fits {
+        let first_offset = self.batches.get(start).map_or(upper_bound, |first| first.base_offset.min(upper_bound));
+        let mut read = TailRead { next_offset: first_offset.max(offset), ..TailRead::default() };
+        for cached in self.batches.range(start..).take_while(|cached| cached.last_offset < upper_bound) {
+            let fits = read.len + cached.len() <= max_bytes || (read.len == 0 && min_one_batch);
+            if !fits {
+                read.is_partial = true;
                 break;
             }
-            total += cached.len();
-            chunks.extend(cached.chunks.iter().filter(|chunk| !chunk.is_empty()).cloned());
+            read.len += cached.len();
+            read.next_offset = cached.last_offset + 1;
+            read.chunks.extend(cached.chunks.iter().filter(|chunk| !chunk.is_empty()).cloned());
         }
-        Some((chunks, total))
-    }
-
-    /// Returns whether the cached batches from `offset` to `upper_bound` total more than `len` bytes.
-    pub(crate) fn exceeds(&self, offset: i64, upper_bound: i64, len: usize) -> bool {
-        let start = self.batches.partition_point(|cached| cached.last_offset < offset);
-        let mut total = 0;
-        self.batches.range(start..).take_while(|cached| cached.last_offset < upper_bound).any(|cached| {
-            total += cached.len();
-            total > len
-        })
+        Some(read)
     }
 
     /// Returns the number of cached batches.
@@ -283,18 +286,24 @@ mod tests {
             tail.push(&budget, (100 + i * 10, 109 + i * 10), batch(1000), i64::MAX);
         }
         assert!(tail.read(99, 1 << 20, 1000, true, i64::MAX).is_none(), "before the tail");
-        let (chunks, total) = tail.read(115, 3000, 1000, true, i64::MAX).unwrap();
-        assert_eq!((chunks.len(), total), (2, 2122), "a third batch would exceed max_bytes");
-        assert_eq!(tail.read(115, 10, 1000, true, i64::MAX).unwrap().1, 1061, "the first batch ignores max_bytes");
-        assert_eq!(tail.read(115, 10, 1000, false, i64::MAX).unwrap().1, 0);
-        assert!(tail.exceeds(180, 200, 1061) && !tail.exceeds(180, 190, 1061) && !tail.exceeds(180, 200, 2122));
-        assert_eq!(tail.read(180, 1 << 20, 190, true, i64::MAX).unwrap().1, 1061, "190 is beyond the bound");
+        let read = tail.read(115, 3000, 1000, true, i64::MAX).unwrap();
         assert_eq!(
-            tail.read(180, 1 << 20, 189, true, i64::MAX).unwrap().1,
+            (read.chunks.len(), read.len, read.next_offset),
+            (2, 2122, 130),
+            "a third batch would exceed max_bytes"
+        );
+        assert_eq!(tail.read(115, 10, 1000, true, i64::MAX).unwrap().len, 1061, "the first batch ignores max_bytes");
+        assert_eq!(tail.read(115, 10, 1000, false, i64::MAX).unwrap().len, 0);
+        let is_partial =
+            |upper_bound, max_bytes| tail.read(180, max_bytes, upper_bound, true, i64::MAX).unwrap().is_partial;
+        assert!(is_partial(200, 1061) && !is_partial(190, 1061) && !is_partial(200, 2122));
+        assert_eq!(tail.read(180, 1 << 20, 190, true, i64::MAX).unwrap().len, 1061, "190 is beyond the bound");
+        assert_eq!(
+            tail.read(180, 1 << 20, 189, true, i64::MAX).unwrap().len,
             0,
             "a batch across the bound is not served"
         );
-        assert_eq!(tail.read(200, 1 << 20, 1000, true, i64::MAX).unwrap().1, 0, "the end of the log");
+        assert_eq!(tail.read(200, 1 << 20, 1000, true, i64::MAX).unwrap().len, 0, "the end of the log");
     }
 
     #[test]
@@ -348,7 +357,7 @@ mod tests {
         assert_eq!(tail.len(), 0);
         tail.record_read(&budget);
         push(&mut tail, 9, i64::MAX);
-        assert_eq!(tail.read(9, SIZE * 2, 10, false, i64::MAX).map(|(_, len)| len), Some(SIZE + 61));
+        assert_eq!(tail.read(9, SIZE * 2, 10, false, i64::MAX).map(|read| read.len), Some(SIZE + 61));
     }
 
     #[test]
@@ -384,7 +393,7 @@ mod tests {
         tail.push(&budget, (100, 109), batch(20_000), 10);
         assert_eq!(tail.len(), 10, "only batches below the pinned offset are evicted");
         assert!(tail.read(9, 1 << 20, 1000, true, 10).is_none());
-        assert_eq!(tail.read(10, 10, 1000, true, 10).unwrap().1, 3061, "an offset in a gap between batches");
+        assert_eq!(tail.read(10, 10, 1000, true, 10).unwrap().len, 3061, "an offset in a gap between batches");
         tail.trim(&budget, 100);
         assert_eq!(tail.len(), 1);
     }

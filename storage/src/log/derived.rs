@@ -38,7 +38,7 @@ const MAX_INDEX_BYTES: usize = 512 << 20;
 #[derive(Debug, Default)]
 pub(super) struct Derived {
     /// Changes whenever batches are replaced or truncated.
-    generation: u64,
+    pub(super) generation: u64,
     /// The scans of recent lookups, least recently used first.
     scans: Vec<TxnScan>,
     /// Where the last verification of a transaction index ended. A compacted segment has no snapshot to start from.

@@ -1,16 +1,20 @@
-//! Plans reads by offset: selects the segment and the bounds. The data comes from the tail cache or from
-//! [`slice`].
+//! Reads by offset, in two steps. This module plans a read under the log's lock: it takes the batches from the tail
+//! cache, or selects their segment. [`slice`] completes it, with [`disk`] if necessary. The result is [`batches`],
+//! unless [`view`] finds that the log has changed in between.
 
+pub(super) mod batches;
+pub(super) mod disk;
 pub(super) mod range;
 pub(super) mod slice;
 pub(super) mod times;
+pub(super) mod view;
 
-use std::io;
 use std::sync::{Arc, atomic::Ordering};
 
 use super::state::State;
 use super::{Log, LogResources, LogSlice};
 use crate::{
+    cache::files::abandoned,
     config::LogConfig,
     error::ReadError,
     segment::{
@@ -18,7 +22,10 @@ use crate::{
         reader::{Range, Reader},
     },
 };
-use slice::{PendingRead, ReadTarget};
+use batches::Batches;
+use disk::{PendingRead, ReadTarget};
+use slice::Content;
+use view::LogView;
 
 impl Log {
     pub(super) fn plan_read(
@@ -30,20 +37,23 @@ impl Log {
         check_range(&state, first_offset(&state), offset)?;
         state.tail.record_read(&self.resources.tails);
         let upper_bound = upper_bound.min(state.end);
+        let view = LogView { log: self.clone(), version: self.version_of(&state) };
         if offset >= upper_bound {
-            return Ok(LogSlice::memory(Vec::new(), 0));
+            return Ok(LogSlice::new(view, offset, Batches::new(Vec::new(), offset).into(), false));
         }
         let pinned = state.pinned();
         state.tail.trim(&self.resources.tails, pinned);
-        if let Some((chunks, len)) = state.tail.read(offset, max_bytes, upper_bound, min_one_batch, pinned) {
-            self.resources.reads.tail.fetch_add(len as u64, Ordering::Relaxed);
-            return Ok(LogSlice::memory(chunks, len).partial(state.tail.exceeds(offset, upper_bound, len)));
+        if let Some(read) = state.tail.read(offset, max_bytes, upper_bound, min_one_batch, pinned) {
+            self.resources.reads.tail.fetch_add(read.len as u64, Ordering::Relaxed);
+            drop(state);
+            let batches = Batches::new(read.chunks, read.next_offset);
+            return Ok(LogSlice::new(view, offset, batches.into(), read.is_partial));
         }
         let upper_bound = upper_bound.min(state.written);
         let range = Range { offset, upper_bound, max_bytes, min_one_batch };
         let pending = self.pending(&state, range);
         let ends_with_segment = pending.target.expected.end_offset < upper_bound;
-        Ok(LogSlice::disk(pending).partial(ends_with_segment))
+        Ok(LogSlice::new(view, offset, Content::Disk(Box::new(pending)), ends_with_segment))
     }
 
     /// Replans a disk read against the current segments.
@@ -80,10 +90,9 @@ impl LogResources {
     }
 }
 
-/// Call it after a read from disk too: the read may have missed staged records, or opened the files of another log.
-pub(super) fn check_not_abandoned(state: &State) -> Result<(), ReadError> {
+fn check_not_abandoned(state: &State) -> Result<(), ReadError> {
     if state.abandoned {
-        return Err(io::Error::new(io::ErrorKind::NotFound, "the log has been moved or deleted").into());
+        return Err(abandoned().into());
     }
     Ok(())
 }

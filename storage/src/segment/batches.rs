@@ -99,6 +99,7 @@ impl Reader<'_> {
                 batches.len + found.len() <= range.max_bytes as u64 || (batches.is_empty() && range.min_one_batch);
             if found.header.last_offset() >= range.upper_bound || !fits {
                 batches.next_len = Some(found.len());
+                batches.next_base_offset = Some(found.header.base_offset);
                 break;
             }
             if found.header.record_count == 0 {
@@ -132,6 +133,7 @@ struct Collector {
     len: u64,
     next: Option<(i64, u64)>,
     next_len: Option<u64>,
+    next_base_offset: Option<i64>,
     /// Start position, end position and data of the batches not yet in `chunks`.
     run: Option<(u64, u64, Bytes)>,
 }
@@ -158,6 +160,12 @@ impl Collector {
 
     fn finish(mut self, exhausted: bool) -> ReadBatches {
         self.chunks.extend(self.run.map(|(_, _, slice)| slice));
-        ReadBatches { chunks: self.chunks, next: self.next, next_len: self.next_len, exhausted }
+        ReadBatches {
+            chunks: self.chunks,
+            next: self.next,
+            next_len: self.next_len,
+            next_base_offset: self.next_base_offset,
+            exhausted,
+        }
     }
 }

@@ -60,6 +60,8 @@ pub(crate) struct ReadBatches {
     pub(crate) next: Option<(i64, u64)>,
     /// Size of the next batch, if its header was read.
     pub(crate) next_len: Option<u64>,
+    /// Base offset of that batch.
+    pub(crate) next_base_offset: Option<i64>,
     /// The segment has no data at or after the offset.
     pub(crate) exhausted: bool,
 }

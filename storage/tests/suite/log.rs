@@ -11,6 +11,7 @@ mod salvage;
 mod scripts;
 mod start_reads;
 mod timestamps;
+mod views;
 
 use crate::bench;
 use crate::hooked_disk;

@@ -40,8 +40,8 @@ async fn read(cx: &RequestContext, body: Bytes) -> Result<ReadReplicaResponse, E
     if let Some(missing) = missing.find(|missing| missing.contains(&offset)) {
         response.missing_until = missing.end;
     } else if offset < log.log_end_offset() {
-        let chunks = async { log.read(offset, MAX_BYTES, i64::MAX, true)?.load().await };
-        response.batches = chunks.await.map_err(|_| ErrorCode::KafkaStorageError)?.concat().into();
+        let read = async { log.read(offset, MAX_BYTES, i64::MAX, true)?.batches().await };
+        response.batches = read.await.map_err(|_| ErrorCode::KafkaStorageError)?.to_bytes();
     }
     // A truncation during the read may have put another history in place.
     if previous_epoch() == response.previous_epoch { Ok(response) } else { Err(ErrorCode::FencedLeaderEpoch) }

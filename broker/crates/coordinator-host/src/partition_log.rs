@@ -6,7 +6,9 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use goatq_coordinator::runtime::log::{CoordinatorLog, LogReadError, WriteError};
+use goatq_partition::fetch::planner::Isolation;
 use goatq_partition::{CommitError, InternalAppendError, Partition};
+use goatq_storage::log::Batches;
 use goatq_storage::transaction::{TxnEnd, VerificationGuard};
 
 /// A coordinator may write a batch of this size even if its topic's `max.message.bytes` is lower. One record holds all
@@ -78,9 +80,9 @@ impl CoordinatorLog for PartitionLog {
         .boxed()
     }
 
-    fn read(&self, offset: i64, max_bytes: usize) -> BoxFuture<'_, Result<Vec<Bytes>, LogReadError>> {
+    fn read(&self, offset: i64, max_bytes: usize) -> BoxFuture<'_, Result<Batches, LogReadError>> {
         async move {
-            let read = self.partition.read_committed_batches(offset, max_bytes).await;
+            let read = self.partition.read_batches(self.epoch, offset, max_bytes, Isolation::HighWatermark).await;
             read.map_err(|error| LogReadError(error.to_string()))
         }
         .boxed()

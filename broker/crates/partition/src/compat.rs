@@ -2,12 +2,15 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use goatq_storage::error::LogError;
+use goatq_storage::log::AbortedTxn;
 
-use crate::Partition;
 use crate::fetch::FetchState;
+use crate::fetch::planner::Isolation;
 use crate::replication::follower::{FetchPosition, FetchRejection, Follower, ReplicaLog, Step};
 use crate::replication::leader::{Effects, IsrProposal, IsrResponse, Leader};
+use crate::{Partition, PartitionReadError};
 
 #[doc(hidden)]
 impl FetchState {
@@ -24,6 +27,40 @@ impl FetchState {
 
 #[doc(hidden)]
 impl Partition {
+    #[deprecated(note = "`read_batches` returns batches together with their aborted transactions")]
+    pub async fn aborted_transactions(&self, from: i64, to: i64) -> Result<Vec<AbortedTxn>, PartitionReadError> {
+        let mut aborted = self.log().aborted_transactions(from, to).await?;
+        if from < self.local_start_offset()
+            && let Some(remote) = self.remote()
+        {
+            aborted.extend(Box::pin(remote.aborted_transactions(from, to)).await?);
+        }
+        // Afterwards, because a deleted segment lists no aborts.
+        self.read(from.min(self.log_end_offset()), None, Isolation::HighWatermark)?;
+        aborted.sort_unstable_by_key(|txn| (txn.first_offset, txn.last_offset));
+        aborted.dedup_by_key(|txn| txn.last_offset);
+        Ok(aborted)
+    }
+
+    #[deprecated(note = "use `read_batches`")]
+    pub async fn read_committed_batches(
+        &self,
+        offset: i64,
+        max_bytes: usize,
+    ) -> Result<Vec<Bytes>, PartitionReadError> {
+        loop {
+            let leader_epoch = self.leader_epoch();
+            match self.read_batches(leader_epoch, offset, max_bytes, Isolation::HighWatermark).await {
+                Err(_) if self.leader_epoch() != leader_epoch => {}
+                // An offset up to the log end is valid.
+                Err(PartitionReadError::OutOfRange { .. }) => {
+                    return self.read(offset, None, Isolation::HighWatermark).map(|_| Vec::new());
+                }
+                read => return Ok(read?.into_wire()),
+            }
+        }
+    }
+
     #[deprecated(note = "use `report_corruption`")]
     pub fn report_damage(&self, segment: i64) -> bool {
         self.report_corruption(segment)

@@ -1,6 +1,7 @@
 //! Partition errors, one enum per operation. The API handlers map them to error codes.
 
 use goatq_storage::error::{AppendError as LogAppendError, LogError, ReadError};
+use goatq_storage::log::ViewError;
 use goatq_storage::transaction::ProducerEpoch;
 
 use crate::validate::Refusal;
@@ -145,6 +146,12 @@ impl From<AppendError> for InternalAppendError {
             error @ AppendError::NotEnoughReplicas { .. } => Self::Storage(error.to_string()),
             error => Self::Invalid(error.to_string()),
         }
+    }
+}
+
+impl From<ViewError> for PartitionReadError {
+    fn from(error: ViewError) -> Self {
+        ReadError::from(error).into()
     }
 }
 

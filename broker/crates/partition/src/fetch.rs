@@ -1,6 +1,5 @@
 //! Fetch state shared across requests: sessions, read limits and the memory budget. The handler is `api/fetch.rs`.
 
-pub mod batches;
 pub mod planner;
 pub mod session;
 

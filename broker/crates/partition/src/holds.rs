@@ -6,13 +6,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use goatq_objects::ObjectError;
 use goatq_protocol::Uuid;
+use goatq_storage::error::ReadError;
 use goatq_storage::io::IoClass;
+use goatq_storage::log::{Batches, ViewError};
 
 use crate::fetch::planner::ReadBounds;
-use crate::remote::{RemoteLog, RemoteRead};
+use crate::read::ReadRange;
+use crate::remote::RemoteLog;
 use crate::{Partition, PartitionReadError};
 
 /// How long a hold lasts unless the backup renews it.
@@ -113,25 +115,32 @@ impl Partition {
         backup: Uuid,
         offset: i64,
         max_bytes: usize,
-    ) -> Result<Option<Bytes>, PartitionReadError> {
+    ) -> Result<Option<Batches>, PartitionReadError> {
         let hold = self.holds.lock().holds.iter().find(|hold| hold.backup == backup).cloned();
         let upper_bound = self.high_watermark();
         let Some(hold) = hold.filter(|hold| (hold.start..upper_bound).contains(&offset)) else { return Ok(None) };
         let local_offset = offset.max(hold.local_start());
         if let Some(remote) = hold.remote.filter(|_| offset < local_offset) {
             let bounds = ReadBounds { max_bytes, min_one_batch: true };
-            match Box::pin(remote.read(RemoteRead { offset, upper_bound, bounds })).await {
+            match Box::pin(remote.read(ReadRange { offset, upper_bound, bounds, wants_aborted: false })).await {
                 Err(ObjectError::NotFound { .. }) => return Ok(None),
                 Ok(None) => {}
                 read => return Ok(read?),
             }
         }
-        let loaded = async {
-            self.log().read_deleted(local_offset, max_bytes, upper_bound)?.scheduled(IoClass::Upload).load().await
-        };
-        match loaded.await.map_err(PartitionReadError::from) {
-            Err(PartitionReadError::OutOfRange { .. }) => Ok(None),
-            loaded => Ok(Some(loaded?.concat().into())),
+        loop {
+            let read = async {
+                self.log()
+                    .read_deleted(local_offset, max_bytes, upper_bound)?
+                    .scheduled(IoClass::Upload)
+                    .batches()
+                    .await
+            };
+            match read.await {
+                Err(ViewError::LogChanged) => {}
+                Err(ViewError::Failed(ReadError::OutOfRange { .. })) => return Ok(None),
+                read => return Ok(Some(read?)),
+            }
         }
     }
 }

@@ -9,7 +9,7 @@ use goatq_storage::error::{AppendError as LogAppendError, LogError};
 use goatq_storage::log::{AppendOptions, Origin, ProducerInfo};
 use goatq_storage::transaction::{ProducerEpoch, TxnEnd};
 
-use crate::fetch::planner::{Isolation, ReadBounds};
+use crate::fetch::planner::Isolation;
 use crate::replication::leader::Leader;
 use crate::{AppendError, InternalAppendError, Partition, PartitionReadError};
 
@@ -111,9 +111,10 @@ impl Partition {
         if end <= self.local_start_offset() {
             return Ok(None);
         }
-        let bounds = ReadBounds { max_bytes: 1, min_one_batch: true };
-        let Some(slice) = self.read(end - 1, Some(bounds), Isolation::LogEnd)?.slice else { return Ok(None) };
-        Ok(BatchHeader::parse(&slice.load().await?.concat()).ok())
+        match self.read_batches(self.leader_epoch(), end - 1, 1, Isolation::LogEnd).await {
+            Err(PartitionReadError::OutOfRange { start, .. }) if end <= start => Ok(None),
+            read => Ok(BatchHeader::parse(&read?.to_bytes()).ok()),
+        }
     }
 
     /// Returns the source's producers that have an open transaction.

@@ -14,16 +14,16 @@ mod retention;
 use std::io;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use goatq_config::queue::TopicQueue;
 use goatq_config::queue::headers::QueueHeaders;
 use goatq_protocol::record::control::end_txn_marker;
-use goatq_protocol::record::{Batch, BatchHeader, Limits, RecordViews, memory_limit, split};
+use goatq_protocol::record::{Batch, BatchHeader, Limits, RecordViews, memory_limit};
 use goatq_runtime::resources::{Holder, Resource};
 use goatq_runtime::telemetry::metrics::topics::Count;
 use goatq_runtime::threads::offload::Offload;
 use goatq_storage::error::AppendError as LogAppendError;
 use goatq_storage::log::Origin;
+use goatq_storage::log::ViewError;
 use goatq_storage::transaction::TxnEnd;
 use parking_lot::{Mutex, RwLock};
 
@@ -221,12 +221,13 @@ impl Partition {
     /// Reads some batches between `next` and `end`, and moves `next` past them. Blocks.
     fn next_batches(&self, next: &mut i64, end: i64) -> Result<Vec<Batch>, PartitionReadError> {
         let log = self.log();
-        let slice = log.read(log.log_start_offset().max(*next), READ_BYTES, end, true)?;
-        let chunks = slice.load_now()?;
-        let batches: Result<Vec<_>, _> = split(&Bytes::from(chunks.concat())).collect();
-        let batches = batches.map_err(|error| PartitionReadError::Storage(error.to_string()))?;
-        *next = batches.last().map_or(end, |last| last.header().next_offset());
-        Ok(batches)
+        let read = match log.read(log.log_start_offset().max(*next), READ_BYTES, end, true)?.batches_now() {
+            Err(ViewError::LogChanged) => return Ok(Vec::new()),
+            read => read?,
+        };
+        *next = read.next_offset();
+        let batches: Result<Vec<_>, _> = read.spans().map(|span| read.batch(&span)).collect();
+        batches.map_err(|error| PartitionReadError::Storage(error.to_string()))
     }
 }
 

@@ -1,13 +1,17 @@
-//! Reads, bounded by the isolation level.
+//! Reads from the local log or the object store, bounded by the isolation level.
+//!
+//! Fetch and ShareFetch plan with [`Partition::read`], and complete the slices that their response has room for. Other
+//! readers do both with [`Partition::read_batches`]. Either way, the result is [`Batches`].
 
 use std::sync::Arc;
 
-use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use goatq_controller::planted::Planted;
+use goatq_protocol::record::split;
 use goatq_storage::io::IoClass;
-use goatq_storage::log::{AbortedTxn, LogSlice};
+use goatq_storage::log::{Batches, Log, LogSlice, ViewError};
 
 use crate::fetch::planner::{Isolation, ReadBounds};
-use crate::remote::RemoteRead;
 use crate::replica::Replica;
 use crate::{Partition, PartitionReadError};
 
@@ -33,6 +37,29 @@ impl PartitionRead {
     }
 }
 
+/// Selects whole batches that end at or below `upper_bound`, starting with the one that contains `offset`.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ReadRange {
+    pub(crate) offset: i64,
+    pub(crate) upper_bound: i64,
+    pub(crate) bounds: ReadBounds,
+    pub(crate) wants_aborted: bool,
+}
+
+impl ReadRange {
+    pub(crate) fn new(offset: i64, upper_bound: i64, bounds: ReadBounds, isolation: Isolation) -> Self {
+        Self { offset, upper_bound, bounds, wants_aborted: isolation == Isolation::LastStableOffset }
+    }
+}
+
+/// Where a partition had its records when a read began.
+struct Placement {
+    log: Arc<Log>,
+    start: i64,
+    /// The offsets from `start` up to this one are in the object store.
+    local_start: i64,
+}
+
 impl Partition {
     /// Returns the end offset visible at this isolation level.
     pub fn end_for(&self, isolation: Isolation) -> i64 {
@@ -55,10 +82,26 @@ impl Partition {
         bounds: Option<ReadBounds>,
         isolation: Isolation,
     ) -> Result<PartitionRead, PartitionReadError> {
+        loop {
+            let placement = self.placement();
+            let read = self.plan(&placement, offset, bounds, isolation);
+            if self.still_holds(&placement, offset, &read) {
+                return read;
+            }
+        }
+    }
+
+    fn plan(
+        &self,
+        placement: &Placement,
+        offset: i64,
+        bounds: Option<ReadBounds>,
+        isolation: Isolation,
+    ) -> Result<PartitionRead, PartitionReadError> {
+        let Placement { start, local_start, .. } = *placement;
         let high_watermark = self.high_watermark();
         let last_stable_offset = self.last_stable_offset();
-        let (local_start, end) = (self.local_start_offset(), self.log_end_offset());
-        let start = self.start_with_remote(local_start);
+        let end = placement.log.log_end_offset();
         // Followers copy only local records.
         if offset < start
             || (offset < local_start && isolation == Isolation::LogEnd && bounds.is_some())
@@ -73,9 +116,11 @@ impl Partition {
         };
         let slice = match bounds {
             Some(bounds) if offset < upper_bound => {
-                let slice = match offset < local_start {
-                    true => self.read_remote(RemoteRead { offset, upper_bound, bounds })?,
-                    false => self.log().read(offset, bounds.max_bytes, upper_bound, bounds.min_one_batch)?,
+                let range = ReadRange::new(offset, upper_bound, bounds, isolation);
+                let remote = if offset < local_start { self.try_read_remote(range)? } else { None };
+                let slice = match remote {
+                    Some(batches) => batches.into(),
+                    None => self.plan_local(placement, range)?,
                 };
                 (!slice.is_empty()).then_some(slice)
             }
@@ -98,58 +143,108 @@ impl Partition {
         local.map(|local| self.end_of_remote_epoch(epoch, local))
     }
 
-    /// Returns the aborted transactions that overlap `from..to`, in the order of their first offsets.
+    /// Reads about `max_bytes` of batches, starting with the one that contains `offset`. Waits for the disk or the object
+    /// store, and starts again if the log changes meanwhile. [`Batches::next_offset`] is always past `offset`.
     ///
     /// # Errors
-    /// See [`PartitionReadError`]. `from` must still be in the log, because a deleted segment lists no aborts.
-    pub async fn aborted_transactions(&self, from: i64, to: i64) -> Result<Vec<AbortedTxn>, PartitionReadError> {
-        let mut aborted = self.log().aborted_transactions(from, to).await?;
-        self.add_remote_aborted(from, to, &mut aborted).await?;
-        // Afterwards: the start offset moves before a segment is deleted.
-        let start = self.log_start_offset();
-        if from < start {
-            return Err(PartitionReadError::OutOfRange { start, end: self.log_end_offset() });
-        }
-        aborted.sort_unstable_by_key(|txn| (txn.first_offset, txn.last_offset));
-        Ok(aborted)
-    }
-
-    /// Reads about `max_bytes` of committed batches, starting with the one that contains `offset`, and at least one if
-    /// available. Concatenated, the chunks form whole batches; the first may start below `offset`. An empty result
-    /// means that `offset` is the high watermark. Waits for the object store if necessary.
-    ///
-    /// # Errors
-    /// See [`PartitionReadError`].
-    pub async fn read_committed_batches(
+    /// The offset is out of range if `isolation` does not show it, or if `leader_epoch` has ended.
+    #[doc(hidden)]
+    pub fn read_batches(
         &self,
+        leader_epoch: i32,
         offset: i64,
         max_bytes: usize,
-    ) -> Result<Vec<Bytes>, PartitionReadError> {
+        isolation: Isolation,
+    ) -> BoxFuture<'_, Result<Batches, PartitionReadError>> {
         let bounds = ReadBounds { max_bytes, min_one_batch: true };
-        let mut local_offset = offset;
-        loop {
-            let log = self.log();
-            let local_start = self.local_start_offset();
-            if let Some(remote) = self.remote().filter(|_| (self.log_start_offset()..local_start).contains(&offset)) {
-                match Box::pin(remote.read(RemoteRead { offset, upper_bound: self.high_watermark(), bounds })).await? {
-                    Some(batches) => return Ok(vec![batches]),
-                    None => local_offset = local_start,
+        Box::pin(async move {
+            loop {
+                let placement = self.placement();
+                let end = self.end_for(isolation);
+                let out_of_range = PartitionReadError::OutOfRange { start: placement.start, end };
+                if !(placement.start..end).contains(&offset) {
+                    return Err(out_of_range);
+                }
+                let read = self.load(&placement, ReadRange::new(offset, end, bounds, isolation)).await;
+                if self.leader_epoch() != leader_epoch {
+                    return Err(out_of_range);
+                }
+                if self.still_holds(&placement, offset, &read)
+                    && let Some(batches) = self.apply_planted_defect(&placement, offset, read?)?
+                {
+                    return if batches.next_offset() > offset { Ok(batches) } else { Err(out_of_range) };
                 }
             }
-            let loaded = match self.read(local_offset, Some(bounds), Isolation::HighWatermark).map(|read| read.slice) {
-                // A coordinator that loads its state must not wait for its turn.
-                Ok(Some(slice)) if crate::is_internal(self.topic()) => slice.load().await.map_err(Into::into),
-                Ok(Some(slice)) => slice.scheduled(IoClass::Queue).load().await.map_err(Into::into),
-                other => other.map(|_| Vec::new()),
-            };
-            if loaded.is_err() && !Arc::ptr_eq(&log, &self.log()) {
-                // The replica has moved to another directory.
-                continue;
-            }
-            // Local retention may have deleted the records meanwhile.
-            if self.local_start_offset() <= local_start.max(offset) || !self.is_tiered() {
-                return loaded;
+        })
+    }
+
+    /// Returns `None` if the log has changed.
+    async fn load(&self, placement: &Placement, range: ReadRange) -> Result<Option<Batches>, PartitionReadError> {
+        if range.offset < placement.local_start
+            && let Some(remote) = self.remote()
+            && let Some(batches) = Box::pin(remote.read(range)).await?
+        {
+            return Ok(Some(batches));
+        }
+        let mut slice = self.plan_local(placement, range)?;
+        // A coordinator that loads its state must not wait for its turn.
+        if !crate::is_internal(self.topic()) {
+            slice = slice.scheduled(IoClass::Queue);
+        }
+        match slice.batches().await {
+            Ok(batches) => Ok(Some(batches)),
+            Err(ViewError::LogChanged) => Ok(None),
+            Err(ViewError::Failed(error)) => Err(error.into()),
+        }
+    }
+
+    /// Plans a read of which the object store has no record.
+    fn plan_local(&self, placement: &Placement, range: ReadRange) -> Result<LogSlice, PartitionReadError> {
+        let offset = range.offset.max(placement.local_start);
+        let ReadBounds { max_bytes, min_one_batch } = range.bounds;
+        let mut slice = placement.log.read(offset, max_bytes, range.upper_bound, min_one_batch)?;
+        if range.wants_aborted {
+            slice.include_aborted();
+        }
+        if self.context.planted.is_some_and(Planted::overlooks_retention) {
+            slice.overlook_retention();
+        }
+        Ok(slice)
+    }
+
+    fn placement(&self) -> Placement {
+        let log = self.log();
+        // In this order: the local start offset never passes records that the manifest has yet to list.
+        let local_start = log.log_start_offset();
+        Placement { start: self.start_with_remote(local_start), local_start, log }
+    }
+
+    /// Returns whether a read has looked in the right place. The local log vouches for its own records.
+    fn still_holds<T>(&self, before: &Placement, offset: i64, read: &Result<T, PartitionReadError>) -> bool {
+        if read.is_ok() {
+            return offset >= before.local_start || offset >= self.log_start_offset();
+        }
+        let now = self.placement();
+        Arc::ptr_eq(&now.log, &before.log) && now.start == before.start && now.local_start == before.local_start
+    }
+
+    fn apply_planted_defect(
+        &self,
+        placement: &Placement,
+        offset: i64,
+        read: Option<Batches>,
+    ) -> Result<Option<Batches>, PartitionReadError> {
+        let Some(planted) = self.context.planted else { return Ok(read) };
+        if planted.reads_gap_after_move() && !Arc::ptr_eq(&placement.log, &self.log()) {
+            return Ok(Some(Batches::new(Vec::new(), offset + 1)));
+        }
+        if planted.parses_split_batches() && crate::is_internal(self.topic()) {
+            for chunk in read.iter().flat_map(|batches| batches.select_for_wire(|_| true)) {
+                if let Some(error) = split(&chunk).find_map(Result::err) {
+                    return Err(PartitionReadError::Storage(error.to_string()));
+                }
             }
         }
+        Ok(read)
     }
 }

@@ -25,7 +25,6 @@ mod times;
 
 pub use manifest::ObjectId;
 pub use manifest::RemoteLog;
-pub(crate) use read::RemoteRead;
 pub use rebuild::is_gap;
 pub use replacement::is_damage;
 pub use store::RemoteStore;

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::fetch::planner::ReadBounds;
-use crate::remote::RemoteRead;
+use crate::read::ReadRange;
 use crate::replication::log_end::OpenedEnd;
 use crate::{Corruption, Partition, PartitionReadError, tiered};
 
@@ -172,7 +172,8 @@ impl Partition {
         let upper_bound = self.remote_end_offset().unwrap_or(0);
         let Some(remote) = self.remote().filter(|_| offset < upper_bound) else { return Ok(Bytes::new()) };
         let bounds = ReadBounds { max_bytes: 1 << 20, min_one_batch: true };
-        Ok(Box::pin(remote.read(RemoteRead { offset, upper_bound, bounds })).await?.unwrap_or_default())
+        let read = Box::pin(remote.read(ReadRange { offset, upper_bound, bounds, wants_aborted: false })).await?;
+        Ok(read.map_or_else(Bytes::new, |batches| batches.to_bytes()))
     }
 
     pub fn needs_repair(&self) -> bool {

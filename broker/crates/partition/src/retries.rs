@@ -112,19 +112,17 @@ impl Partition {
         reserve: Reserve,
     ) -> Result<bool, AppendError> {
         let is_inline = mode == ValidationMode::InPassing;
-        let chunks = match self.log().read(original.base_offset, 1, original.last_offset + 1, true) {
+        let read = match self.log().read(original.base_offset, 1, original.last_offset + 1, true) {
             Ok(slice) if is_inline && slice.in_memory().is_none() => return Err(needs_offload()),
-            slice => slice.and_then(|slice| slice.load_now()),
+            slice => slice.and_then(|slice| Ok(slice.batches_now()?)),
         };
-        let bytes = match chunks {
-            Ok(chunks) => chunks.concat(),
-            Err(ReadError::OutOfRange { .. }) => Vec::new(),
+        let batches = match read {
+            Ok(batches) => batches,
+            Err(ReadError::OutOfRange { .. }) => return Ok(true),
             Err(error) => return Err(io_error(error)),
         };
-        if bytes.is_empty() {
-            return Ok(true);
-        }
-        let stored = Batch::read(&mut bytes.into()).map_err(io_error)?;
+        let Some(span) = batches.spans().next() else { return Ok(true) };
+        let stored = batches.batch(&span).map_err(io_error)?;
         if stored.header().base_offset != original.base_offset {
             return Ok(true);
         }

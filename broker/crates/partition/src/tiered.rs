@@ -7,18 +7,17 @@ use std::time::Duration;
 use goatq_objects::ObjectError;
 use goatq_protocol::record::Limits;
 use goatq_storage::error::LogError;
-use goatq_storage::log::{AbortedTxn, LogSlice, TimestampOffset};
+use goatq_storage::log::{Batches, TimestampOffset};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
-use crate::remote::{RemoteLog, RemoteRead};
+use crate::read::ReadRange;
+use crate::remote::RemoteLog;
 use crate::replication::follower::{FetchPosition, FetchRejection, Step};
 use crate::{Assignment, Partition, PartitionReadError, Replica};
 
 /// Stands for the segment in the corruption of a remote object, which no replica can repair.
 pub(crate) const REMOTE_SEGMENT: i64 = -1;
-/// How long a response waits for the aborted transactions of its records. They are usually cached with the records.
-const ABORTED_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// What a partition shares with its tiering task.
 #[derive(Default)]
@@ -95,36 +94,11 @@ impl Partition {
         offset.max(self.log_start_offset()) < local_start && self.remote_end_offset() >= Some(local_start)
     }
 
-    /// Reads below the local start offset without waiting. The slice is empty until the records are cached.
-    pub(crate) fn read_remote(&self, read: RemoteRead) -> Result<LogSlice, PartitionReadError> {
+    /// Reads from the object store without waiting, as [`RemoteLog::try_read`] does.
+    pub(crate) fn try_read_remote(&self, range: ReadRange) -> Result<Option<Batches>, ObjectError> {
         let gates = [self.high_watermark.clone(), self.last_stable.clone()];
         let wake = move || gates.iter().for_each(|gate| gate.nudge());
-        // In this order: the local start offset never passes records that the manifest has yet to list.
-        let local_start = self.local_start_offset();
-        match self.remote().map_or(Ok(None), |remote| remote.try_read(read, wake))? {
-            Some(batches) => Ok(batches.into()),
-            None => {
-                Ok(self.log().read(local_start, read.bounds.max_bytes, read.upper_bound, read.bounds.min_one_batch)?)
-            }
-        }
-    }
-
-    /// Adds the aborted transactions that the local log no longer knows.
-    pub(crate) async fn add_remote_aborted(
-        &self,
-        from: i64,
-        to: i64,
-        aborted: &mut Vec<AbortedTxn>,
-    ) -> Result<(), PartitionReadError> {
-        if from >= self.local_start_offset() {
-            return Ok(());
-        }
-        let Some(remote) = self.remote() else { return Ok(()) };
-        let found = tokio::time::timeout(ABORTED_TIMEOUT, Box::pin(remote.aborted_transactions(from, to))).await;
-        aborted.extend(found.map_err(|_| PartitionReadError::Storage("the object store is slow".into()))??);
-        aborted.sort_unstable_by_key(|txn| (txn.last_offset, txn.first_offset));
-        aborted.dedup_by_key(|txn| txn.last_offset);
-        Ok(())
+        self.remote().map_or(Ok(None), |remote| remote.try_read(range, wake))
     }
 
     /// Returns the first record, local or remote, whose timestamp is at or after `timestamp`.

@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use goatq_auth::owners::{DeadLetterRoute, Denial, Owners};
 use goatq_cluster::auto_create::{AutoCreate, AutoCreateError};
 use goatq_cluster::inter_broker::InterBrokerClient;
@@ -19,6 +18,7 @@ use goatq_config::queue::{
     DEAD_LETTERS_ENABLE, DeadLetterConfig, DeadLetterPolicy, GroupQueue, accepts_dead_letters, registry,
 };
 use goatq_controller::image::{ConfigResource, MetadataImage};
+use goatq_partition::fetch::planner::Isolation;
 use goatq_partition::validate::ValidationMode;
 use goatq_partition::{AppendError, ClientAppend, CommitError, Partition, PartitionReadError, PartitionRegistry};
 use goatq_protocol::Uuid;
@@ -246,27 +246,18 @@ impl DeadLetters {
 
     /// Fills the batch with copies of the records.
     async fn copy(&self, source: &Partition, mut batch: LetterBatch) -> Result<LetterBatch, DeadLetterError> {
+        let leader_epoch = source.leader_epoch();
         while let Some(offset) = batch.next_offset() {
-            let chunks = match source.read_committed_batches(offset, READ_BYTES).await {
+            let read = match source.read_batches(leader_epoch, offset, READ_BYTES, Isolation::HighWatermark).await {
                 Err(PartitionReadError::OutOfRange { start, .. }) if offset < start => {
                     batch.add_missing(start)?;
                     continue;
                 }
-                chunks => chunks?,
+                read => read?,
             };
-            if chunks.is_empty() && offset >= source.high_watermark() {
-                // A new leader learns the high watermark from its followers.
-                return Err(PartitionReadError::OutOfRange {
-                    start: source.log_start_offset(),
-                    end: source.high_watermark(),
-                }
-                .into());
-            }
             let add = move || {
-                batch
-                    .add_copies(&Bytes::from(chunks.concat()))
-                    .and_then(|()| batch.add_missing(offset + 1))
-                    .map(|()| batch)
+                batch.add_copies(&read.to_bytes())?;
+                batch.add_missing(read.next_offset()).map(|()| batch)
             };
             batch = self.parts.offload.run(add).await?;
         }

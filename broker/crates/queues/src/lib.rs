@@ -29,7 +29,6 @@ pub mod loaded;
 mod memory;
 pub mod partition;
 pub mod queue;
-pub mod readable;
 mod retention;
 mod reversal;
 pub mod scheduler;

@@ -74,7 +74,7 @@ pub struct Batch {
     pub first: i64,
     pub last: i64,
     /// Whether the group may read the batch: it is neither a control batch nor part of an aborted transaction.
-    pub(crate) is_readable: bool,
+    pub is_readable: bool,
 }
 
 /// A member's request to acquire records.

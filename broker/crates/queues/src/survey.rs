@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::future::join;
 use goatq_config::queue::{GroupQueue, has_queues, registry};
 use goatq_controller::image::MetadataImage;
 use goatq_coordinator::share::state::ShareKey;
+use goatq_partition::fetch::planner::Isolation;
 use goatq_partition::{Partition, PartitionRegistry};
 use goatq_protocol::Uuid;
-use goatq_protocol::record::split;
+use goatq_protocol::record::BatchHeader;
 use goatq_rpc::describe_queues::QueuePartition;
 use goatq_rpc::list_share_partitions::ListedSharePartition;
 use goatq_runtime::backoff::ExponentialBackoff;
@@ -206,8 +206,8 @@ async fn stored_stats(listed: &ListedSharePartition, partition: &Partition) -> Q
     if listed.start_offset < 0 || depth <= 0 {
         return QueueStats::default();
     }
-    let chunks = partition.read_committed_batches(start, 1).await.unwrap_or_default();
-    let oldest_ms = split(&Bytes::from(chunks.concat())).flatten().next().map(|batch| batch.header().max_timestamp);
+    let read = partition.read_batches(partition.leader_epoch(), start, 1, Isolation::HighWatermark).await;
+    let oldest_ms = read.ok().and_then(|batches| Some(BatchHeader::parse(&batches.to_bytes()).ok()?.max_timestamp));
     QueueStats { depth, oldest_ms: oldest_ms.filter(|at_ms| *at_ms >= 0), ..QueueStats::default() }
 }
 

@@ -1,82 +1,18 @@
-//! The result of a log read, either in memory or still on disk.
+//! A planned read, and the ways to complete it.
 
-use std::{
-    io,
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::time::Duration;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
 
+use super::batches::{Batches, by_first_offset};
 use super::check_not_abandoned;
-use crate::cache::ahead::{MIN_READ_BYTES, NextRead};
-use crate::cache::direct_reads::MAX_READ_BYTES;
+use super::disk::{Location, PendingRead};
+use super::view::{LogView, ViewError};
 use crate::error::ReadError;
 use crate::io::block_on::block_on;
-use crate::io::is_lost;
-use crate::io::scheduler::{IoClass, ScheduledIo};
-use crate::log::{FileRange, Log};
-use crate::segment::Segment;
-use crate::segment::batches::Span;
-use crate::segment::cursor::{Expected, HEADER_WINDOW};
-use crate::segment::locate::{Extent, Located as Found};
-use crate::segment::reader::{Range, ReadBatches, Reader, View};
-
-/// Number of sequential readers per log whose positions are cached.
-const MAX_HINTS: usize = 16;
-
-/// A reader's next position: offset, content ID of the segment file, and byte position.
-type Hint = (i64, u64, u64);
-
-/// The next positions of sequential readers, and the index of the slot filled last.
-#[derive(Debug, Default)]
-pub(in crate::log) struct Hints {
-    entries: Mutex<(usize, [Option<Hint>; MAX_HINTS])>,
-}
-
-impl Hints {
-    fn find(&self, offset: i64, content_id: u64) -> Option<u64> {
-        let entries = self.entries.lock();
-        let found = entries.1.iter().flatten().find(|hint| (hint.0, hint.1) == (offset, content_id));
-        found.map(|hint| hint.2)
-    }
-
-    /// Returns the positions of the readers of one segment file.
-    fn positions(&self, content_id: u64) -> Vec<u64> {
-        self.entries.lock().1.iter().flatten().filter(|hint| hint.1 == content_id).map(|hint| hint.2).collect()
-    }
-
-    /// Stores the next position of the reader that was at offset `from`, replacing its previous hint.
-    fn remember(&self, from: i64, hint: Hint) {
-        let mut entries = self.entries.lock();
-        let (oldest, slots) = &mut *entries;
-        let slot = slots.iter().position(|slot| slot.is_some_and(|(offset, id, _)| (offset, id) == (from, hint.1)));
-        let slot = slot.unwrap_or_else(|| {
-            *oldest = (*oldest + 1) % MAX_HINTS;
-            *oldest
-        });
-        slots[slot] = Some(hint);
-    }
-}
-
-/// A segment as it was when a read was planned.
-#[derive(Debug)]
-pub(in crate::log) struct ReadTarget {
-    pub(in crate::log) segment: Arc<Segment>,
-    /// Set for the active segment.
-    pub(in crate::log) view: Option<View>,
-    pub(in crate::log) expected: Expected,
-}
-
-/// A planned segment read that has not run yet.
-#[derive(Debug)]
-pub(in crate::log) struct PendingRead {
-    pub(in crate::log) log: Arc<Log>,
-    pub(in crate::log) range: Range,
-    pub(in crate::log) target: ReadTarget,
-    pub(in crate::log) io: Option<ScheduledIo>,
-}
+use crate::io::scheduler::IoClass;
+use crate::log::FileRange;
+use crate::types::AbortedTxn;
 
 /// The location of a slice's data.
 #[derive(Debug)]
@@ -95,10 +31,50 @@ pub enum Located {
     Cold(LogSlice),
 }
 
+/// The result of a read for a connection that can send from a file.
 #[derive(Debug)]
-enum Content {
-    Memory { chunks: Vec<Bytes>, len: usize },
+pub enum LocatedBatches {
+    /// Whole batches in the page cache, and their aborted transactions as in [`Batches::aborted`].
+    Cached(FileRange, Vec<AbortedTxn>),
+    /// The caller must complete this read with [`LogSlice::batches`].
+    Uncached(LogSlice),
+}
+
+#[derive(Debug)]
+pub(super) enum Content {
+    Memory { batches: Batches, len: usize },
     Disk(Box<PendingRead>),
+}
+
+impl From<Batches> for Content {
+    fn from(batches: Batches) -> Self {
+        Self::Memory { len: batches.len(), batches }
+    }
+}
+
+/// Where a read was planned.
+#[derive(Debug, Default)]
+struct Origin {
+    /// `None` for batches that were read elsewhere, and are complete.
+    view: Option<LogView>,
+    offset: i64,
+    wants_aborted: bool,
+}
+
+impl Origin {
+    fn confirm<T>(&self, result: Result<T, ReadError>) -> Result<T, ViewError> {
+        match &self.view {
+            Some(view) => view.confirm(self.offset, result),
+            None => Ok(result?),
+        }
+    }
+
+    async fn aborted_below(&self, end: i64) -> Result<Vec<AbortedTxn>, ViewError> {
+        match &self.view {
+            Some(view) if self.wants_aborted => Ok(by_first_offset(view.aborted(self.offset..end).await?)),
+            _ => Ok(Vec::new()),
+        }
+    }
 }
 
 /// The result of a log read: whole batches, either in memory or still on disk.
@@ -106,13 +82,24 @@ enum Content {
 pub struct LogSlice {
     content: Content,
     is_partial: bool,
+    origin: Origin,
 }
 
 impl From<Bytes> for LogSlice {
     /// Wraps whole batches that were read elsewhere.
-    fn from(batches: Bytes) -> Self {
-        let len = batches.len();
-        Self::memory(if len == 0 { Vec::new() } else { vec![batches] }, len)
+    fn from(bytes: Bytes) -> Self {
+        let mut batches = Batches::new(Vec::new(), 0);
+        if !bytes.is_empty() {
+            batches.chunks.push(bytes);
+        }
+        batches.next_offset = batches.spans().last().map_or(0, |last| last.last.saturating_add(1));
+        batches.into()
+    }
+}
+
+impl From<Batches> for LogSlice {
+    fn from(batches: Batches) -> Self {
+        Self { content: batches.into(), is_partial: false, origin: Origin::default() }
     }
 }
 
@@ -121,16 +108,22 @@ impl LogSlice {
     #[doc(hidden)]
     pub const DISK_WAIT: Duration = Duration::from_millis(500);
 
-    pub(in crate::log) fn memory(chunks: Vec<Bytes>, len: usize) -> LogSlice {
-        LogSlice { content: Content::Memory { chunks, len }, is_partial: false }
+    pub(super) fn new(view: LogView, offset: i64, content: Content, is_partial: bool) -> LogSlice {
+        LogSlice { content, is_partial, origin: Origin { view: Some(view), offset, wants_aborted: false } }
     }
 
-    pub(in crate::log) fn disk(pending: PendingRead) -> LogSlice {
-        LogSlice { content: Content::Disk(Box::new(pending)), is_partial: false }
+    /// Makes the read return the aborted transactions of its batches.
+    #[doc(hidden)]
+    pub fn include_aborted(&mut self) {
+        self.origin.wants_aborted = self.origin.view.is_some();
     }
 
-    pub(in crate::log) fn partial(self, is_partial: bool) -> LogSlice {
-        LogSlice { is_partial, ..self }
+    /// Makes the read miss that retention deletes its segment, for a planted defect.
+    #[doc(hidden)]
+    pub fn overlook_retention(&mut self) {
+        if let Some(view) = &mut self.origin.view {
+            view.version.first_base_offset = i64::MAX;
+        }
     }
 
     /// Lets reads from disk wait for their turn in the I/O scheduler. Not for [`Self::load_now`].
@@ -158,7 +151,7 @@ impl LogSlice {
     /// Returns whether there is no data yet. A slice on disk is never considered empty, although it may load no bytes
     /// if compaction has removed its records.
     pub fn is_empty(&self) -> bool {
-        matches!(&self.content, Content::Memory { chunks, .. } if chunks.is_empty())
+        matches!(&self.content, Content::Memory { len: 0, .. })
     }
 
     /// Returns the size in bytes. It is exact for a slice that is [`Self::in_memory`]. Otherwise it is an upper bound
@@ -176,31 +169,69 @@ impl LogSlice {
     /// Returns the data if it is available without disk I/O.
     pub fn in_memory(&self) -> Option<&[Bytes]> {
         match &self.content {
-            Content::Memory { chunks, .. } => Some(chunks),
+            Content::Memory { batches, .. } => Some(&batches.chunks),
             Content::Disk(_) => None,
         }
     }
 
+    /// Completes the read without blocking, and verifies the CRC of every batch that comes from disk.
+    #[doc(hidden)]
+    pub async fn batches(self) -> Result<Batches, ViewError> {
+        let batches = match self.content {
+            Content::Memory { batches, .. } => batches,
+            Content::Disk(pending) => self.origin.confirm(Box::pin(pending.load()).await)?,
+        };
+        // The lookup may read old batches again, which only transactions are worth.
+        if !self.origin.wants_aborted || !batches.spans().any(|span| span.is_transactional) {
+            return Ok(batches);
+        }
+        let aborted = self.origin.aborted_below(batches.next_offset).await?;
+        Ok(Batches { aborted, ..batches })
+    }
+
+    /// Runs [`Self::batches`] on a thread that may block.
+    #[doc(hidden)]
+    pub fn batches_now(self) -> Result<Batches, ViewError> {
+        block_on(self.batches())
+    }
+
+    /// Completes the read if its batches are in the page cache, without loading them. With `loads_empty_batches`, it
+    /// leaves a range that may have a batch without records to [`Self::batches`].
+    #[doc(hidden)]
+    pub async fn locate_batches(self, loads_empty_batches: bool) -> Result<LocatedBatches, ViewError> {
+        let Content::Disk(pending) = self.content else { return Ok(LocatedBatches::Uncached(self)) };
+        let content = match self.origin.confirm(pending.locate(loads_empty_batches).await)? {
+            Location::Cached(range, end) => {
+                return Ok(LocatedBatches::Cached(range, self.origin.aborted_below(end).await?));
+            }
+            Location::Cold(pending) => Content::Disk(pending),
+            Location::Nowhere => Batches::new(Vec::new(), self.origin.offset).into(),
+        };
+        Ok(LocatedBatches::Uncached(LogSlice { content, ..self }))
+    }
+}
+
+/// These return only the bytes, and do not notice a truncation.
+impl LogSlice {
     /// Locates the data without blocking. Data in the page cache is located without being read.
     ///
     /// # Errors
     /// Returns an error if the log no longer contains the offset, or the data near either end of the range is corrupt.
     pub async fn locate(self) -> Result<Located, ReadError> {
-        self.locate_with(false).await
-    }
-
-    /// Like [`Self::locate`]. With `loads_empty_batches`, a range that may have a batch without records from the
-    /// requested offset on is [`Located::Cold`], so that the caller gets to see its batches.
-    #[doc(hidden)]
-    pub async fn locate_with(self, loads_empty_batches: bool) -> Result<Located, ReadError> {
-        match self.content {
-            Content::Memory { chunks, .. } => Ok(Located::Memory(chunks)),
-            Content::Disk(pending) => {
-                let log = pending.log.clone();
-                let located = pending.locate(loads_empty_batches).await;
-                check_not_abandoned(&log.state.lock()).and(located)
+        let pending = match self.content {
+            Content::Memory { batches, .. } => return Ok(Located::Memory(batches.chunks)),
+            Content::Disk(pending) => pending,
+        };
+        let log = pending.log.clone();
+        let location = pending.locate(false).await;
+        check_not_abandoned(&log.state.lock())?;
+        Ok(match location? {
+            Location::Cached(range, end_offset) => Located::Cached { range, end_offset },
+            Location::Cold(pending) => {
+                Located::Cold(LogSlice { content: Content::Disk(pending), is_partial: false, ..self })
             }
-        }
+            Location::Nowhere => Located::Memory(Vec::new()),
+        })
     }
 
     /// Loads the data without blocking, and verifies the CRC of every batch read from disk. Chunk boundaries are
@@ -208,11 +239,12 @@ impl LogSlice {
     /// requested offset.
     pub async fn load(self) -> Result<Vec<Bytes>, ReadError> {
         match self.content {
-            Content::Memory { chunks, .. } => Ok(chunks),
+            Content::Memory { batches, .. } => Ok(batches.chunks),
             Content::Disk(pending) => {
                 let log = pending.log.clone();
                 let loaded = pending.load().await;
-                check_not_abandoned(&log.state.lock()).and(loaded)
+                check_not_abandoned(&log.state.lock())?;
+                Ok(loaded?.chunks)
             }
         }
     }
@@ -223,236 +255,5 @@ impl LogSlice {
     /// Returns the same errors as `load`.
     pub fn load_now(self) -> Result<Vec<Bytes>, ReadError> {
         block_on(self.load())
-    }
-}
-
-impl PendingRead {
-    /// Reads one window after the other, within one segment.
-    async fn load(mut self: Box<Self>) -> Result<Vec<Bytes>, ReadError> {
-        let deadline = self.now().map(|now| now + LogSlice::DISK_WAIT);
-        let window_bytes = self.range.max_bytes;
-        let mut replanned = false;
-        let mut read = loop {
-            match self.read(window_bytes).await {
-                Ok(read) if !read.exhausted => break read,
-                Ok(_) if !self.advance_segment() => return Ok(Vec::new()),
-                Ok(_) => {}
-                Err(error) if self.span().is_err() => return Err(error),
-                Err(error) => self.replan(error, &mut replanned)?,
-            }
-        };
-        let mut chunks = Vec::new();
-        while let Some((offset, _)) = read.next {
-            let len: usize = read.chunks.iter().map(Bytes::len).sum();
-            self.log.resources.reads.loaded.fetch_add(len as u64, Ordering::Relaxed);
-            chunks.append(&mut read.chunks);
-            let max_bytes = self.range.max_bytes.saturating_sub(len);
-            self.range = Range { offset, max_bytes, min_one_batch: false, ..self.range };
-            let has_room = max_bytes >= MIN_READ_BYTES && read.next_len.is_none_or(|next| next <= max_bytes as u64);
-            if !has_room
-                || self.now() > deadline
-                || offset >= self.range.upper_bound.min(self.target.expected.end_offset)
-            {
-                break;
-            }
-            // The reader's next fetch begins at the error, and reports it.
-            read = self.read(window_bytes).await.unwrap_or_default();
-        }
-        Ok(chunks)
-    }
-
-    async fn locate(mut self: Box<Self>, loads_empty_batches: bool) -> Result<Located, ReadError> {
-        let mut replanned = false;
-        // Skip the lookup for read-ahead data, since it would pull blocks into the page cache one by one.
-        if let Some(first) = self.first_read_ahead_len() {
-            self.range.max_bytes = self.range.max_bytes.max(first);
-            return Ok(self.cold());
-        }
-        loop {
-            let content_id = self.target.segment.log.content_id();
-            let span = self.span()?;
-            if !self.target.segment.condition.lock().is_sound() {
-                self.range.max_bytes = self.range.max_bytes.min(MAX_READ_BYTES);
-                return Ok(self.cold());
-            }
-            match self.find_extent(&span).await {
-                Ok(Found::Extent(extent)) => {
-                    let range = FileRange::new(self.target.segment.log.get()?, extent.start, extent.end - extent.start);
-                    let cold = !self.is_trusted(&extent)?
-                        || (loads_empty_batches && self.may_have_empty_batch(&extent))
-                        || self.log.resources.ahead.has(content_id, extent.start)
-                        || !range.is_cached();
-                    if cold || !self.target.segment.expose(content_id, extent.end) {
-                        self.range.max_bytes = usize::try_from(range.len()).unwrap_or(usize::MAX);
-                        self.remember(self.range.offset, extent.start);
-                        return Ok(self.cold());
-                    }
-                    self.log.resources.reads.cached.fetch_add(range.len(), Ordering::Relaxed);
-                    self.remember(extent.next_offset, extent.end);
-                    return Ok(Located::Cached { range, end_offset: extent.next_offset });
-                }
-                Ok(Found::Nothing) => return Ok(Located::Memory(Vec::new())),
-                Ok(Found::Exhausted) if !self.advance_segment() => return Ok(Located::Memory(Vec::new())),
-                Ok(Found::Exhausted) => {}
-                Err(error) => self.replan(error, &mut replanned)?,
-            }
-        }
-    }
-
-    fn now(&self) -> Option<Duration> {
-        self.io.as_ref()?.scheduler.now()
-    }
-
-    fn span(&self) -> Result<Span, ReadError> {
-        Span::around(&self.target.segment, self.range.offset, self.target.expected.clone())
-    }
-
-    /// Returns whether an extent may be sent without a check.
-    fn is_trusted(&self, extent: &Extent) -> io::Result<bool> {
-        let segment = &self.target.segment;
-        let file = segment.log.get()?;
-        let is_sealed = self.target.view.is_none();
-        let is_unchanged = !segment.check_foreign_write(file.as_ref(), is_sealed)? && file.len()? >= extent.end;
-        let mut condition = segment.condition.lock();
-        if extent.cold {
-            condition.on_loaded_unchecked(extent.start..segment.size().min(extent.end + HEADER_WINDOW as u64));
-        }
-        Ok(is_unchanged && condition.is_trusted(extent.start..extent.end))
-    }
-
-    fn may_have_empty_batch(&self, extent: &Extent) -> bool {
-        extent.may_start_empty || self.target.segment.condition.lock().may_have_empty_batch(extent.start..extent.end)
-    }
-
-    /// Returns the size of the range's first batch, if it has been read ahead and the size limit admits it.
-    fn first_read_ahead_len(&self) -> Option<usize> {
-        let content_id = self.target.segment.log.content_id();
-        let position = self.log.hints.find(self.range.offset, content_id)?;
-        let first = usize::try_from(self.log.resources.ahead.first_batch_len(content_id, position)?).ok()?;
-        (first <= self.range.max_bytes || self.range.min_one_batch).then_some(first)
-    }
-
-    fn cold(self: Box<Self>) -> Located {
-        Located::Cold(LogSlice { content: Content::Disk(self), is_partial: false })
-    }
-
-    /// Moves to the next segment. Returns false if there is none.
-    fn advance_segment(&mut self) -> bool {
-        let next = self.log.next_read_target(&self.target.segment, self.range.offset);
-        next.map(|target| self.target = target).is_some()
-    }
-
-    /// Replans the read, once, if it failed because the segment has been compacted or deleted and its files removed.
-    /// Reports damage.
-    fn replan(&mut self, error: ReadError, replanned: &mut bool) -> Result<(), ReadError> {
-        match &error {
-            ReadError::Io(cause) if cause.kind() == io::ErrorKind::NotFound && !*replanned => {
-                *replanned = true;
-                self.target = self.log.clone().plan_disk_read(self.range)?.target;
-                Ok(())
-            }
-            _ => {
-                self.report(&error);
-                Err(error)
-            }
-        }
-    }
-
-    /// Has the segment checked if `error` may mean that it is damaged.
-    fn report(&self, error: &ReadError) {
-        if !matches!(error, ReadError::Io(cause) if !is_lost(cause)) {
-            self.log.suspect_segment(&self.target.segment);
-        }
-    }
-
-    async fn view(&self, reader: &Reader<'_>) -> Result<View, ReadError> {
-        match &self.target.view {
-            Some(view) => Ok(view.clone()),
-            None => reader.view(&self.target.segment).await,
-        }
-    }
-
-    /// Returns the cached position of the batch that contains the range's first offset, if any.
-    fn hint(&self, view: &View) -> Option<u64> {
-        let hint = self.log.hints.find(self.range.offset, self.target.segment.log.content_id());
-        hint.filter(|position| *position <= view.end)
-    }
-
-    fn remember(&self, next_offset: i64, position: u64) {
-        let content_id = self.target.segment.log.content_id();
-        self.log.hints.remember(self.range.offset, (next_offset, content_id, position));
-    }
-
-    async fn find_extent(&self, span: &Span) -> Result<Found, ReadError> {
-        let config = self.log.config();
-        let reader = self.log.resources.reader(&config);
-        let view = self.view(&reader).await?;
-        let hint = self.hint(&view);
-        // These small reads would trigger megabytes of kernel read-ahead, which would delay writes.
-        self.target.segment.log.get()?.no_read_ahead();
-        match reader.locate(&view, span, self.range, hint).await {
-            Err(ReadError::Corrupt { .. }) if hint.is_some() => reader.locate(&view, span, self.range, None).await,
-            other => other,
-        }
-    }
-
-    /// Reads the batches of one window, for a reader that takes `max_bytes` at a time.
-    async fn read(&self, max_bytes: usize) -> Result<ReadBatches, ReadError> {
-        let span = &self.span()?;
-        let config = self.log.config();
-        let reader = Reader { io: self.io.as_ref(), ..self.log.resources.reader(&config) };
-        let view = self.view(&reader).await?;
-        let hint = self.hint(&view);
-        let content_id = self.target.segment.log.content_id();
-        let ahead = &self.log.resources.ahead;
-        let file = self.target.segment.log.get()?;
-        let passed = &self.target.segment.direct_read_end;
-        let end = view.end;
-        let next = |position, first| NextRead {
-            file: file.clone(),
-            content_id,
-            position,
-            first_batch_len: first,
-            end,
-            max_bytes,
-            direct_read_end: passed,
-            io: self.io.as_ref(),
-        };
-        let (mut range, mut prepared) = (self.range, None);
-        if self.io.is_some() {
-            range.max_bytes = range.max_bytes.min(MAX_READ_BYTES);
-        }
-        if let Some(position) = hint {
-            let bytes = match ahead.read(&next(position, None)) {
-                Some(prefetch) => {
-                    // Anything beyond the read-ahead buffer would need a separate disk read.
-                    range.max_bytes = range.max_bytes.min(prefetch.len);
-                    prefetch.bytes().await
-                }
-                None => Bytes::new(),
-            };
-            prepared = Some((position, bytes));
-        }
-        let window_len = prepared.as_ref().map_or(0, |(_, bytes)| bytes.len());
-        let mut read = match reader.read(&view, span, range, prepared).await {
-            Err(ReadError::Corrupt { .. }) if hint.is_some() => reader.read(&view, span, self.range, None).await?,
-            // The batch is larger than the read-ahead buffer.
-            Ok(read) if read.next.is_none() && !read.exhausted && range.max_bytes < self.range.max_bytes => {
-                reader.read(&view, span, self.range, None).await?
-            }
-            other => other?,
-        };
-        // A response is charged for its records, so a few must not keep a whole window in memory.
-        if (1..window_len / 2).contains(&read.chunks.iter().map(Bytes::len).sum()) {
-            read.chunks = vec![read.chunks.concat().into()];
-        }
-        if let Some((offset, position)) = read.next {
-            self.remember(offset, position);
-            if hint.is_some() {
-                ahead.release(content_id, &self.log.hints.positions(content_id));
-                ahead.start(&next(position, read.next_len));
-            }
-        }
-        Ok(read)
     }
 }

@@ -5,7 +5,7 @@ use std::sync::{Arc, atomic::Ordering};
 use crate::config::LogConfig;
 use crate::error::ReadError;
 use crate::io::is_lost;
-use crate::log::{Log, TimestampOffset};
+use crate::log::{Log, TimestampOffset, ViewError};
 use crate::segment::Segment;
 use crate::segment::batches::Span;
 use crate::segment::cursor::{Expected, HEADER_WINDOW, ScanError};
@@ -23,7 +23,27 @@ impl Log {
     /// Returns the first record whose timestamp is at or after `timestamp`. Fails if that may be a corrupt or
     /// missing one.
     pub async fn offset_for_timestamp(&self, timestamp: i64) -> Result<Option<TimestampOffset>, ReadError> {
-        self.find_time(timestamp).await.inspect_err(|error| self.on_lookup_error(error))
+        self.on_one_view(|| self.find_time(timestamp)).await
+    }
+
+    /// Repeats a lookup until no change of the log has affected it.
+    async fn on_one_view<F>(&self, lookup: impl Fn() -> F) -> F::Output
+    where
+        F: Future<Output = Result<Option<TimestampOffset>, ReadError>>,
+    {
+        loop {
+            let before = self.version();
+            let result = lookup().await;
+            let offset = if let Ok(Some(found)) = &result { found.offset } else { i64::MAX };
+            match self.confirm(before, offset, result) {
+                Ok(found) => return Ok(found),
+                Err(ViewError::LogChanged) => {}
+                Err(ViewError::Failed(error)) => {
+                    self.on_lookup_error(&error);
+                    return Err(error);
+                }
+            }
+        }
     }
 
     async fn find_time(&self, timestamp: i64) -> Result<Option<TimestampOffset>, ReadError> {
@@ -45,7 +65,7 @@ impl Log {
 
     /// Returns the first record with the maximum timestamp (KIP-734).
     pub async fn max_timestamp_offset(&self) -> Result<Option<TimestampOffset>, ReadError> {
-        self.find_newest().await.inspect_err(|error| self.on_lookup_error(error))
+        self.on_one_view(|| self.find_newest()).await
     }
 
     async fn find_newest(&self) -> Result<Option<TimestampOffset>, ReadError> {

@@ -11,7 +11,7 @@ use super::bench::{Bench, batch, wait};
 
 const PRODUCER: i64 = 7;
 
-fn records(producer_id: i64, value: &str) -> Batch {
+pub(super) fn records(producer_id: i64, value: &str) -> Batch {
     let options = BatchOptions {
         producer_id,
         producer_epoch: 0,
@@ -22,7 +22,7 @@ fn records(producer_id: i64, value: &str) -> Batch {
     batch(options, 1_000, &[(None, Some(value))])
 }
 
-fn abort(producer_id: i64) -> Batch {
+pub(super) fn abort(producer_id: i64) -> Batch {
     EndTxnMarker { committed: false, coordinator_epoch: 0 }.to_batch(producer_id, 0, 1_000).unwrap()
 }
 

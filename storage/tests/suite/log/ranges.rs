@@ -11,7 +11,7 @@ use goatq_protocol::record::{Batch, BatchOptions};
 use goatq_storage::{
     config::{CacheLimits, LogConfig},
     error::ReadError,
-    log::{FileRange, Located, LogSlice, Origin},
+    log::{FileRange, Located, LocatedBatches, LogSlice, Origin},
 };
 use proptest::prelude::*;
 
@@ -195,8 +195,8 @@ fn only_ranges_with_empty_batches_must_be_loaded() {
     }
     bench.sync();
     for (offset, end, is_loaded) in [(0, 1, false), (0, 6, true), (2, 6, false), (3, 6, true), (5, 6, false)] {
-        let located = wait(bench.log.read(offset, 1 << 20, end, true).unwrap().locate_with(true)).unwrap();
-        assert_eq!(matches!(located, Located::Cold(_)), is_loaded, "{offset}..{end}");
+        let located = wait(bench.log.read(offset, 1 << 20, end, true).unwrap().locate_batches(true)).unwrap();
+        assert_eq!(matches!(located, LocatedBatches::Uncached(_)), is_loaded, "{offset}..{end}");
         assert!(!cached(&bench, offset, 1 << 20).is_empty());
     }
 }

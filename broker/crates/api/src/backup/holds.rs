@@ -41,6 +41,7 @@ pub(super) async fn read(cx: &RequestContext, read: ReadHeld) -> Result<Option<B
     partition.check_leader(-1).map_err(not_leader)?;
     let max_bytes = usize::try_from(cx.fetch_allowance()).unwrap_or(0).min(READ_BYTES);
     let records = partition.read_held(read.backup, read.offset, max_bytes).await.map_err(MirrorError::unavailable)?;
+    let records = records.map(|batches| batches.to_bytes());
     cx.record_quota_usage(QuotaType::Consumed, || records.as_ref().map_or(0, Bytes::len) as u64);
     Ok(records)
 }

@@ -88,10 +88,6 @@ pub(crate) fn report_read_error(partition: &Partition, error: &PartitionReadErro
         PartitionReadError::Corrupt { segment, .. } if partition.report_corruption(*segment) => {
             ErrorCode::KafkaStorageError
         }
-        // Local retention deleted the records during the read. The retry finds them in the object store.
-        PartitionReadError::OutOfRange { start, .. } if *start > partition.log_start_offset() => {
-            ErrorCode::KafkaStorageError
-        }
         error => read_code(error),
     }
 }

@@ -21,11 +21,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use goatq_partition::Partition;
-use goatq_partition::fetch::batches::{Span, has_offset_gaps, slice, spans, without_empty};
 use goatq_protocol::Uuid;
 use goatq_protocol::record::control::EndTxnMarker;
-use goatq_protocol::record::{Batch, BatchBuilder, BatchOptions, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_TIMESTAMP};
+use goatq_protocol::record::{BatchBuilder, BatchOptions, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_TIMESTAMP};
 use goatq_runtime::threads::offload::Offload;
+use goatq_storage::log::{BatchSpan, Batches};
 use parking_lot::Mutex;
 
 use crate::RequestContext;
@@ -112,22 +112,21 @@ impl EmptyBatchFilter {
         partition: &Partition,
         start: ReadStart,
         readable_end: i64,
-        chunks: &mut Vec<Bytes>,
-    ) {
-        if !chunks.is_empty() && !has_offset_gaps(chunks) {
+        batches: Batches,
+    ) -> Vec<Bytes> {
+        if !batches.is_empty() && batches.spans().all(|span| span.is_full()) {
             self.has_records = true;
-            return;
+            return batches.into_wire();
         }
-        let spans = spans(chunks);
-        if self.has_records_from(start.offset, partition, chunks, &spans).await {
+        let last = batches.spans().last();
+        if self.has_records_from(start.offset, partition, &batches).await {
             self.has_records = true;
-            *chunks = without_empty(chunks, &spans);
-            chunks.extend(spans.last().filter(|span| span.is_empty).and_then(empty_batch));
-            return;
+            let mut chunks = batches.select_for_wire(|span| span.record_count > 0);
+            chunks.extend(last.filter(|span| span.record_count == 0).and_then(empty_batch));
+            return chunks;
         }
-        chunks.clear();
-        let end = spans.last().map_or(start.offset, |span| span.last + 1).min(readable_end);
-        let last_epoch = spans.last().map_or(start.last_epoch, |span| span.leader_epoch);
+        let end = last.map_or(start.offset, |span| span.last + 1).min(readable_end);
+        let last_epoch = last.map_or(start.last_epoch, |span| span.leader_epoch);
         if end > start.offset {
             self.remember(
                 partition,
@@ -135,17 +134,18 @@ impl EmptyBatchFilter {
             );
         }
         if self.sends_marker && end > start.fetch_offset {
-            chunks.extend(marker(end - 1, last_epoch));
+            return Vec::from_iter(marker(end - 1, last_epoch));
         }
+        Vec::new()
     }
 
     /// Returns whether any record is at or after `offset`. An unreadable one counts, so that the consumer reports it.
-    async fn has_records_from(&self, offset: i64, partition: &Partition, chunks: &[Bytes], spans: &[Span]) -> bool {
-        let Some(last) = spans.iter().rfind(|span| !span.is_empty) else { return false };
+    async fn has_records_from(&self, offset: i64, partition: &Partition, batches: &Batches) -> bool {
+        let Some(last) = batches.spans().filter(|span| span.record_count > 0).last() else { return false };
         if last.first >= offset {
             return true;
         }
-        let Ok(batch) = Batch::parse(slice(chunks, spans, last.first, last.last).concat().into()) else { return true };
+        let Ok(batch) = batches.batch(&last) else { return true };
         let mut records = partition.decode(&batch);
         self.offload.run(move || !records.all(|record| record.is_ok_and(|record| record.offset < offset))).await
     }
@@ -162,7 +162,7 @@ impl EmptyBatchFilter {
 }
 
 /// Builds an empty batch that ends like `span`, and that is no marker.
-fn empty_batch(span: &Span) -> Option<Bytes> {
+fn empty_batch(span: BatchSpan) -> Option<Bytes> {
     let options = BatchOptions {
         base_offset: span.last,
         last_offset: Some(span.last),

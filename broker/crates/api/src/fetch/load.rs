@@ -11,7 +11,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
 use goatq_node::Node;
-use goatq_partition::fetch::batches::{next_offset_after, spans};
 use goatq_partition::fetch::planner::Isolation;
 use goatq_partition::fetch::session::{Kind, SessionPartition};
 use goatq_partition::{Partition, PartitionRead, PartitionReadError};
@@ -20,7 +19,7 @@ use goatq_protocol::message::fetch::EpochEndOffset;
 use goatq_runtime::budget::{Charge, MemoryBudget};
 use goatq_runtime::telemetry::log_limiter::log_limited;
 use goatq_storage::io::IoClass;
-use goatq_storage::log::{AbortedTxn, FileRange, Located, LogSlice};
+use goatq_storage::log::{AbortedTxn, Batches, FileRange, LocatedBatches, LogSlice, ViewError};
 use tokio::time::Instant;
 
 use super::empty_batches::{EmptyBatchFilter, ReadStart};
@@ -67,25 +66,51 @@ impl FetchedRecords {
 
 /// The location of a partition's records.
 enum Source {
-    Memory(Vec<Bytes>),
-    /// A file range and the exclusive end offset of its records.
-    File(FileRange, i64),
-    /// A file range small enough to copy.
-    Copy(FileRange, i64),
+    /// The response has no records of the partition.
+    Empty,
+    Memory(Batches),
+    File(FileRange, Vec<AbortedTxn>),
+    /// The copy of a small file range.
+    Copied(Bytes, Vec<AbortedTxn>),
     Cold(LogSlice),
-    Loaded(Vec<Bytes>),
+    Loaded(Batches),
     Failed(Box<PartitionReadError>),
 }
 
+impl From<ViewError> for Source {
+    fn from(error: ViewError) -> Self {
+        match error {
+            // The client's next fetch reads the log as it is now.
+            ViewError::LogChanged => Self::Empty,
+            ViewError::Failed(error) => Self::Failed(Box::new(error.into())),
+        }
+    }
+}
+
 impl Source {
-    const EMPTY: Self = Self::Memory(Vec::new());
+    /// Completes a read whose batches are in memory.
+    async fn of(slice: LogSlice) -> Self {
+        if slice.in_memory().is_none() {
+            return Self::Cold(slice);
+        }
+        slice.batches().await.map_or_else(Self::from, Self::Memory)
+    }
+
+    /// Returns the file range if it is small enough to copy.
+    fn small_range(&self) -> Option<&FileRange> {
+        match self {
+            Self::File(range, _) if range.len() <= MAX_COPY_BYTES => Some(range),
+            _ => None,
+        }
+    }
 
     /// Returns the bytes of memory the records occupy until they are sent.
     fn memory_bytes(&self) -> usize {
         match self {
-            Self::Memory(chunks) | Self::Loaded(chunks) => chunks.iter().map(Bytes::len).sum(),
-            Self::File(..) | Self::Failed(_) => 0,
-            Self::Copy(range, _) => usize::try_from(range.len()).unwrap_or(usize::MAX),
+            Self::Memory(batches) | Self::Loaded(batches) => batches.len(),
+            Self::Empty | Self::Failed(_) => 0,
+            Self::File(..) => self.small_range().map_or(0, |range| range.len() as usize),
+            Self::Copied(bytes, _) => bytes.len(),
             Self::Cold(slice) => slice.max_len(),
         }
     }
@@ -123,9 +148,9 @@ impl FetchOperation<'_> {
                 }
                 _ => -1,
             };
-            let (part, source) = plan(partition, read, start, params.follower.is_some(), diverging, watched);
+            let (part, slice) = plan(partition, read, start, params.follower.is_some(), diverging, watched);
             parts.push((requested, log_start, preferred_replica, part));
-            sources.push(source);
+            sources.push(if let Some(slice) = slice { Source::of(slice).await } else { Source::Empty });
         }
         // A session moves the partitions that it has served to its end. Some clients without one never do.
         let turn = if *kind == Kind::Sessionless { cx.correlation_id.unsigned_abs() } else { 0 };
@@ -137,7 +162,7 @@ impl FetchOperation<'_> {
         }
         let charge = reserve_memory(&memory.budget, &mut sources).await;
         copy_small_ranges(&mut sources);
-        resolve_cold(&mut sources, turn, |slice| async { Ok(Source::Loaded(slice.load().await?)) }).await;
+        resolve_cold(&mut sources, turn, |slice| async { Ok(Source::Loaded(slice.batches().await?)) }).await;
         let mut results = Vec::with_capacity(parts.len());
         for ((requested, log_start_offset, preferred_replica, part), source) in parts.into_iter().zip(sources) {
             let result = match part {
@@ -191,30 +216,27 @@ fn plan(
     is_follower: bool,
     diverging: Option<EpochEndOffset>,
     watched: bool,
-) -> (Result<LocatedPartition, ErrorCode>, Source) {
+) -> (Result<LocatedPartition, ErrorCode>, Option<LogSlice>) {
     let (partition, read) = match (partition, read) {
         (Ok(partition), Ok(read)) => (partition, read),
-        (Err(error), _) | (_, Err(error)) => return (Err(error), Source::EMPTY),
+        (Err(error), _) | (_, Err(error)) => return (Err(error), None),
     };
     let PartitionRead { high_watermark, last_stable_offset, log_start_offset, slice, .. } = read;
     let part =
         LocatedPartition { partition, start, watched, diverging, high_watermark, last_stable_offset, log_start_offset };
-    let source = slice.map_or(Source::EMPTY, |slice| match slice.in_memory() {
-        Some(chunks) => Source::Memory(chunks.to_vec()),
-        None if !is_follower => Source::Cold(slice.scheduled(IoClass::Consumer)),
-        None if part.partition.is_moving() => Source::Cold(slice.scheduled(IoClass::Move)),
-        None => Source::Cold(slice.scheduled(IoClass::Follower)),
-    });
-    (Ok(part), source)
+    let class = match is_follower {
+        false => IoClass::Consumer,
+        true if part.partition.is_moving() => IoClass::Move,
+        true => IoClass::Follower,
+    };
+    (Ok(part), slice.map(|slice| slice.scheduled(class)))
 }
 
 /// With `is_filtered`, an [`EmptyBatchFilter`] gets to see any empty batches.
-async fn locate(slice: LogSlice, is_filtered: bool) -> Result<Source, PartitionReadError> {
-    Ok(match slice.locate_with(is_filtered).await? {
-        Located::Memory(chunks) => Source::Memory(chunks),
-        Located::Cached { range, end_offset } if range.len() <= MAX_COPY_BYTES => Source::Copy(range, end_offset),
-        Located::Cached { range, end_offset } => Source::File(range, end_offset),
-        Located::Cold(slice) => Source::Cold(slice),
+async fn locate(slice: LogSlice, is_filtered: bool) -> Result<Source, ViewError> {
+    Ok(match slice.locate_batches(is_filtered).await? {
+        LocatedBatches::Cached(range, aborted) => Source::File(range, aborted),
+        LocatedBatches::Uncached(slice) => Source::of(slice).await,
     })
 }
 
@@ -226,7 +248,7 @@ fn limit_to_catch_up_rate(node: &Node, sources: &mut [Source]) {
     for source in cold {
         bytes += source.memory_bytes();
         if bytes > rate {
-            *source = Source::EMPTY;
+            *source = Source::Empty;
         }
     }
 }
@@ -235,11 +257,11 @@ fn limit_to_catch_up_rate(node: &Node, sources: &mut [Source]) {
 /// `turn` selects the first one.
 async fn resolve_cold<F>(sources: &mut [Source], turn: u32, step: impl Fn(LogSlice) -> F)
 where
-    F: Future<Output = Result<Source, PartitionReadError>>,
+    F: Future<Output = Result<Source, ViewError>>,
 {
     let mut cold = VecDeque::new();
     for (index, source) in sources.iter_mut().enumerate() {
-        match std::mem::replace(source, Source::EMPTY) {
+        match std::mem::replace(source, Source::Empty) {
             Source::Cold(slice) => cold.push_back((index, slice)),
             other => *source = other,
         }
@@ -261,7 +283,7 @@ where
             running.next().await
         };
         let Some((index, result)) = finished else { continue };
-        sources[index] = result.unwrap_or_else(|error| Source::Failed(Box::new(error)));
+        sources[index] = result.unwrap_or_else(Source::from);
         if Instant::now() >= deadline {
             cold.clear();
         }
@@ -308,33 +330,26 @@ fn trim_to_budget(sources: &mut [Source], bytes: usize, mut first: bool) {
             remaining = remaining.saturating_sub(memory_bytes);
             first = false;
         } else {
-            *source = Source::EMPTY;
+            *source = Source::Empty;
         }
     }
 }
 
 /// Copies the small file ranges into one buffer. A range that has left the page cache remains a file range.
 fn copy_small_ranges(sources: &mut [Source]) {
-    let small = |source: &Source| if let Source::Copy(range, _) = source { range.len() } else { 0 };
-    let total: u64 = sources.iter().map(small).sum();
+    let total: u64 = sources.iter().filter_map(Source::small_range).map(FileRange::len).sum();
     if total == 0 {
         return;
     }
     let mut buffer = Vec::with_capacity(usize::try_from(total).unwrap_or(0));
     let copied: Vec<bool> = sources
         .iter()
-        .map(|source| match source {
-            Source::Copy(range, _) => range.copy_cached(&mut buffer).unwrap_or(false),
-            _ => false,
-        })
+        .map(|source| source.small_range().is_some_and(|range| range.copy_cached(&mut buffer).unwrap_or(false)))
         .collect();
     let mut rest = Bytes::from(buffer);
     for (source, copied) in sources.iter_mut().zip(copied) {
-        if let Source::Copy(range, end_offset) = source {
-            *source = match usize::try_from(range.len()) {
-                Ok(len) if copied => Source::Memory(vec![rest.split_to(len)]),
-                _ => Source::File(range.clone(), *end_offset),
-            };
+        if copied && let Source::File(range, aborted) = source {
+            *source = Source::Copied(rest.split_to(range.len() as usize), std::mem::take(aborted));
         }
     }
 }
@@ -347,7 +362,7 @@ impl LocatedPartition {
         isolation: Isolation,
         filter: Option<&mut EmptyBatchFilter>,
     ) -> PartitionResult {
-        match self.load(source, isolation, filter).await {
+        match self.records(source, isolation, filter).await {
             Ok((records, aborted)) => {
                 let counts = self.partition.counts();
                 counts.fetch_requests.add(1);
@@ -362,7 +377,7 @@ impl LocatedPartition {
                     log_start_offset: self.log_start_offset,
                     diverging: self.diverging,
                     preferred_replica: None,
-                    aborted,
+                    aborted: (isolation == Isolation::LastStableOffset).then_some(aborted),
                     records,
                     watched: self.watched,
                     awaited: false,
@@ -372,51 +387,38 @@ impl LocatedPartition {
         }
     }
 
-    async fn load(
+    /// Returns the records to send, and their aborted transactions.
+    async fn records(
         &self,
         source: Source,
         isolation: Isolation,
-        filter: Option<&mut EmptyBatchFilter>,
-    ) -> Result<(FetchedRecords, Option<Vec<AbortedTxn>>), PartitionReadError> {
-        let (mut records, end) = match source {
-            Source::File(range, end) | Source::Copy(range, end) => (FetchedRecords::File(range), Some(end)),
-            Source::Memory(chunks) => (FetchedRecords::Memory(chunks), None),
-            Source::Loaded(chunks) => (FetchedRecords::Disk(chunks), None),
-            Source::Cold(_) => (FetchedRecords::default(), None),
+        mut filter: Option<&mut EmptyBatchFilter>,
+    ) -> Result<(FetchedRecords, Vec<AbortedTxn>), PartitionReadError> {
+        if let Some(filter) = &mut filter {
+            filter.has_records |= matches!(source, Source::File(..) | Source::Copied(..));
+        }
+        let is_from_disk = matches!(source, Source::Loaded(_));
+        let batches = match source {
+            Source::File(range, aborted) => return Ok((FetchedRecords::File(range), aborted)),
+            Source::Copied(bytes, aborted) => return Ok((FetchedRecords::Memory(vec![bytes]), aborted)),
             Source::Failed(error) => return Err(*error),
+            Source::Memory(batches) | Source::Loaded(batches) => batches,
+            Source::Empty | Source::Cold(_) => Batches::new(Vec::new(), self.start.offset),
         };
+        let aborted = batches.aborted().to_vec();
         let is_read_committed = isolation == Isolation::LastStableOffset;
-        match (filter, &mut records) {
-            (Some(filter), FetchedRecords::Memory(chunks) | FetchedRecords::Disk(chunks)) => {
-                let readable_end = if is_read_committed { self.last_stable_offset } else { self.high_watermark };
-                filter.apply(&self.partition, self.start, readable_end, chunks).await;
-            }
-            (Some(filter), FetchedRecords::File(_)) => filter.has_records = true,
-            (None, _) => {}
-        }
-        if !is_read_committed {
-            return Ok((records, None));
-        }
-        let end = match &records {
-            // The lookup may read old batches again, which only transactions are worth.
-            FetchedRecords::Disk(chunks) if !spans(chunks).iter().any(|span| span.is_transactional) => None,
-            FetchedRecords::Memory(chunks) | FetchedRecords::Disk(chunks) => next_offset_after(chunks),
-            FetchedRecords::File(_) => end,
+        let readable_end = if is_read_committed { self.last_stable_offset } else { self.high_watermark };
+        let chunks = match filter {
+            Some(filter) => filter.apply(&self.partition, self.start, readable_end, batches).await,
+            None => batches.into_wire(),
         };
-        let aborted = match end.filter(|end| *end > self.start.offset) {
-            Some(end) => self.partition.aborted_transactions(self.start.offset, end).await?,
-            None => Vec::new(),
-        };
-        Ok((records, Some(aborted)))
+        Ok((if is_from_disk { FetchedRecords::Disk(chunks) } else { FetchedRecords::Memory(chunks) }, aborted))
     }
 
     /// Logs and counts a read failure, and returns the error code for the client.
     fn record_failure(&self, error: &PartitionReadError) -> ErrorCode {
         let (partition, offset) = (&self.partition, self.start.offset);
-        // Retention may have deleted the records since they were located, which is not a fault.
-        if !matches!(error, PartitionReadError::OutOfRange { .. }) {
-            log_limited!(partition.log_limiter, error, ?partition, offset, %error, "failed to load records for Fetch; returning an error for the partition");
-        }
+        log_limited!(partition.log_limiter, error, ?partition, offset, %error, "failed to load records for Fetch; returning an error for the partition");
         partition.counts().failed_fetch_requests.add(1);
         report_read_error(partition, error)
     }

@@ -424,7 +424,20 @@ enum ReadOutcome {
     Diverging(PartitionRead, EpochEndOffset),
 }
 
+/// Reads within one leader epoch. It takes no lock, so it checks afterwards that the epoch has not changed.
 fn read(
+    partition: &Arc<Partition>,
+    position: &Position,
+    offset: i64,
+    bounds: Option<ReadBounds>,
+    params: FetchParams,
+) -> Result<ReadOutcome, ErrorCode> {
+    let leader_epoch = partition.leader_epoch();
+    let outcome = check_and_read(partition, position, offset, bounds, params);
+    if partition.leader_epoch() == leader_epoch { outcome } else { Err(ErrorCode::NotLeaderOrFollower) }
+}
+
+fn check_and_read(
     partition: &Arc<Partition>,
     position: &Position,
     offset: i64,

@@ -11,19 +11,17 @@ use futures_util::future::join_all;
 use goatq_config::group::ShareRules;
 use goatq_controller::image::AclOperation;
 use goatq_coordinator::share::state::ShareKey;
-use goatq_partition::fetch::batches::{slice, spans};
 use goatq_partition::fetch::planner::{Isolation, Planner};
 use goatq_partition::{Partition, PartitionReadError};
 use goatq_protocol::message::share_fetch::AcquiredRecords;
 use goatq_protocol::{ErrorCode, Uuid};
 use goatq_queues::loaded::{FetchGuard, LoadedSharePartition};
-use goatq_queues::partition::AcquireRequest;
-use goatq_queues::readable::readable;
+use goatq_queues::partition::{AcquireRequest, Batch};
 use goatq_queues::{LoadError, Loaded};
 use goatq_runtime::purgatory::{Signal, Watcher};
 use goatq_runtime::telemetry::log_limiter::log_limited;
 use goatq_storage::io::IoClass;
-use goatq_storage::log::LogSlice;
+use goatq_storage::log::{Batches, LogSlice, ViewError};
 use tokio::time::Instant;
 
 use super::super::RequestContext;
@@ -298,27 +296,21 @@ impl Reader<'_> {
         open_partition: Candidate<'_>,
         records: i64,
     ) -> Result<AcquiredBatches, WireError> {
-        let Candidate { share_partition, partition, offset, slice: log_slice, _fetch_lock } = open_partition;
-        let read = async {
-            let chunks = log_slice.scheduled(IoClass::Queue).load().await?;
-            let spans = spans(&chunks);
-            let found = readable(&partition, self.params.rules.read_committed, offset, &spans).await?;
-            Ok((chunks, spans, found))
-        };
-        let (chunks, spans, found) = match read.await {
-            Ok(read) => read,
-            // Retention deleted the records meanwhile.
-            Err(PartitionReadError::OutOfRange { .. }) => {
+        let Candidate { share_partition, partition, offset, slice, _fetch_lock } = open_partition;
+        let batches = match slice.scheduled(IoClass::Queue).batches().await {
+            Ok(batches) => batches,
+            Err(ViewError::LogChanged) => {
                 share_partition.notify();
                 return Ok((Vec::new(), Vec::new()));
             }
-            Err(error) => return Err(load_error(&partition, &error)),
+            Err(ViewError::Failed(error)) => return Err(load_error(&partition, &error.into())),
         };
+        let found = describe(&batches, offset);
         let ShareFetchParams { member, strict_limit, batch_size, ref rules, .. } = self.params;
         let request = AcquireRequest { member, records, exact: strict_limit, batch_size, from: offset, found: &found };
         let ranges = share_partition.acquire(&self.cx.node.shares, &request, rules);
         let (Some(first), Some(last)) = (ranges.first(), ranges.last()) else { return Ok((Vec::new(), Vec::new())) };
-        let records = slice(&chunks, &spans, first.first, last.last);
+        let records = batches.select_for_wire(|span| span.last >= first.first && span.first <= last.last);
         self.count(&partition, &records, ranges.iter().map(|run| run.last - run.first + 1).sum());
         let acquired = ranges.into_iter().map(|run| AcquiredRecords {
             first_offset: run.first,
@@ -333,6 +325,17 @@ impl Reader<'_> {
         partition.counts().bytes_out.add(batches.iter().map(|chunk| chunk.len() as u64).sum());
         self.cx.node.shares.metrics.acquired.add(u64::try_from(records).unwrap_or(0));
     }
+}
+
+/// Lists what a read at `from` has found, for the share partition.
+fn describe(batches: &Batches, from: i64) -> Vec<Batch> {
+    if batches.is_empty() && batches.next_offset() > from {
+        return vec![Batch { first: from, last: batches.next_offset() - 1, is_readable: false }];
+    }
+    batches
+        .spans()
+        .map(|span| Batch { first: span.first, last: span.last, is_readable: batches.is_deliverable(&span) })
+        .collect()
 }
 
 fn load_error(partition: &Partition, error: &PartitionReadError) -> WireError {

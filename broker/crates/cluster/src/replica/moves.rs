@@ -11,7 +11,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use goatq_controller::decide::directories::PlacedReplica;
 use goatq_controller::entropy::Entropy;
@@ -25,7 +25,7 @@ use goatq_runtime::throttle::Throttles;
 use goatq_storage::commit::group_commit::NoListener;
 use goatq_storage::error::{AppendError, LogError, ReadError};
 use goatq_storage::io::IoClass;
-use goatq_storage::log::{AppendOptions, Log, Origin};
+use goatq_storage::log::{AppendOptions, Log, Origin, ViewError};
 use goatq_storage::log_dir::{FutureLog, LogDir, LogDirError, LogRequest, OpenLogError};
 use parking_lot::Mutex;
 use tokio::sync::mpsc::UnboundedSender;
@@ -236,13 +236,15 @@ impl Mover {
             if tokio::time::timeout(ROOM_TIMEOUT, moving.future.log().wait_for_room(0)).await.is_err() {
                 continue;
             }
-            let log = moving.partition.log();
-            let step = rule::next(&Replica(&log), &Replica(moving.future.log()));
+            let view = moving.partition.log().view();
+            let step = rule::next(&Replica(view.log()), &Replica(moving.future.log()));
             let mut copied = None;
             if let Step::Copy(from) = step {
-                let chunks =
-                    log.read(from, CHUNK_BYTES, log.log_end_offset(), true)?.scheduled(IoClass::Move).load().await?;
-                copied = Some(concat_chunks(chunks));
+                match view.read(from..i64::MAX, CHUNK_BYTES, IoClass::Move).await {
+                    Ok(batches) => copied = Some(batches.to_bytes()),
+                    Err(ViewError::LogChanged) => continue,
+                    Err(ViewError::Failed(error)) => return Err(error.into()),
+                }
             }
             let bytes = copied.as_ref().map_or(0, Bytes::len);
             self.throttles.moves().record(bytes as u64, self.clock.monotonic());
@@ -302,7 +304,11 @@ impl Mover {
                 Step::Complete => break,
                 Step::StartOver(_) | Step::Truncate(_) => return Err(MoveError::Behind),
                 Step::Copy(_) if chunks == MAX_FINAL_CHUNKS => return Err(MoveError::Behind),
-                Step::Copy(from) => concat_chunks(log.read(from, CHUNK_BYTES, log.log_end_offset(), true)?.load_now()?),
+                Step::Copy(from) => match log.read(from, CHUNK_BYTES, i64::MAX, true)?.batches_now() {
+                    Ok(batches) => batches.to_bytes(),
+                    Err(ViewError::LogChanged) => return Err(MoveError::Behind),
+                    Err(ViewError::Failed(error)) => return Err(error.into()),
+                },
             };
             advance(copy, step, Some(records), now_ms)?;
             chunks += 1;
@@ -349,12 +355,6 @@ fn request(partition: &Partition) -> LogRequest {
         config: partition.config().log.clone(),
         listener: Arc::new(NoListener),
     }
-}
-
-fn concat_chunks(chunks: Vec<Bytes>) -> Bytes {
-    let mut all = BytesMut::with_capacity(chunks.iter().map(Bytes::len).sum());
-    chunks.iter().for_each(|chunk| all.extend_from_slice(chunk));
-    all.freeze()
 }
 
 /// Applies a step to the future log. Blocks.

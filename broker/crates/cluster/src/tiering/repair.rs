@@ -24,10 +24,10 @@ impl Tiering {
             return Ok(false);
         }
         let _permit = self.state.uploads.acquire().await;
-        let (log, state) = self.segment_state(task, &offsets).await?;
+        let (view, state) = self.segment_state(task, &offsets).await?;
         let (bucket, key) = (self.store.bucket()?, remote.next_replacement(entry, self.random()).await?);
         let mut writer = SegmentWriter::new(bucket, key.clone());
-        let copied = self.copy(task, &log, offsets.clone(), &mut writer).await;
+        let copied = self.copy(task, &view, offsets.clone(), &mut writer).await;
         let is_same = is_gap(entry)
             || offsets.start > entry.base_offset
             || writer.data_bytes() == entry.end_position.abs_diff(entry.base_position);

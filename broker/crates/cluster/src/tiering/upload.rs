@@ -5,15 +5,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use bytes::Bytes;
 use goatq_controller::decide::remote::{RemoteAppend, RemoteLogError};
 use goatq_controller::planted::Planted;
 use goatq_controller::record::{RemoteEntry, RemoteEpoch};
 use goatq_objects::{SegmentState, SegmentWriter};
 use goatq_partition::remote::RemoteLog;
-use goatq_protocol::record::split;
+use goatq_storage::error::ReadError;
 use goatq_storage::io::IoClass;
-use goatq_storage::log::Log;
+use goatq_storage::log::LogView;
 
 use super::{ReplicaTask, Result, TierError, Tiering};
 
@@ -63,27 +62,27 @@ impl Tiering {
         (end <= partition.last_stable_offset().min(task.due_end.load(Ordering::Relaxed))).then_some((remote, from..end))
     }
 
-    /// Returns the log, and the state that is stored with its records at `offsets`.
+    /// Returns a view of the log, and the state that is stored with its records at `offsets`.
     pub(super) async fn segment_state(
         &self,
         task: &ReplicaTask,
         offsets: &Range<i64>,
-    ) -> Result<(Arc<Log>, SegmentState)> {
+    ) -> Result<(LogView, SegmentState)> {
         let Range { start: base_offset, end: end_offset } = *offsets;
-        let log = task.partition.log();
+        let view = task.partition.log().view();
         let snapshot = self.on_disk(task, move |partition, _| partition.log().producer_snapshot_at(end_offset)).await?;
-        let mut leader_epochs = log.epochs();
+        let mut leader_epochs = view.log().epochs();
         leader_epochs.retain(|(_, start)| *start < end_offset);
         leader_epochs.drain(..leader_epochs.partition_point(|(_, start)| *start <= base_offset).saturating_sub(1));
         // The list includes markers in later segments, so a reader needs no other object.
-        let aborted = log.aborted_transactions(base_offset, end_offset).await?;
-        Ok((log, SegmentState { aborted, producer_snapshot: snapshot.into(), leader_epochs }))
+        let aborted = view.aborted(base_offset..end_offset).await.map_err(ReadError::from)?;
+        Ok((view, SegmentState { aborted, producer_snapshot: snapshot.into(), leader_epochs }))
     }
 
     /// Writes the objects and reads them back.
     async fn upload(&self, task: &ReplicaTask, remote: &RemoteLog, offsets: Range<i64>) -> Result<RemoteAppend> {
         let Range { start: base_offset, end: end_offset } = offsets;
-        let (log, state) = self.segment_state(task, &offsets).await?;
+        let (view, state) = self.segment_state(task, &offsets).await?;
         let epochs =
             state.leader_epochs.iter().map(|&(epoch, start_offset)| RemoteEpoch { epoch, start_offset }).collect();
         let [id, page_id] = [(); 2].map(|()| remote.new_id(self.entropy.lock().uuid()));
@@ -93,7 +92,7 @@ impl Tiering {
         let spare: Vec<_> = (1..MAX_DEPTH).map_while(|_| self.state.uploads.try_acquire().ok()).collect();
         let depth = 1 + spare.len();
         let mut writer = SegmentWriter::new(self.store.bucket()?, remote.key(&segment)).with_depth(depth);
-        if let Err(error) = self.copy(task, &log, offsets, &mut writer).await {
+        if let Err(error) = self.copy(task, &view, offsets, &mut writer).await {
             writer.abort().await;
             return Err(error);
         }
@@ -131,7 +130,7 @@ impl Tiering {
     pub(super) async fn copy(
         &self,
         task: &ReplicaTask,
-        log: &Arc<Log>,
+        view: &LogView,
         mut offsets: Range<i64>,
         writer: &mut SegmentWriter,
     ) -> Result<()> {
@@ -139,20 +138,12 @@ impl Tiering {
             if task.leads || task.stop.is_cancelled() {
                 task.check_leader()?;
             }
-            let chunks =
-                log.read(offsets.start, READ_BYTES, offsets.end, true)?.scheduled(IoClass::Upload).load().await?;
-            let batches = <[Bytes; 1]>::try_from(chunks).map_or_else(|chunks| chunks.concat().into(), |[only]| only);
-            // Compaction may have removed the last records before the topic was tiered.
-            offsets.start = split(&batches)
-                .map_while(|batch| batch.ok())
-                .last()
-                .map_or(offsets.end, |batch| batch.header().next_offset());
+            let batches = view.read(offsets.clone(), READ_BYTES, IoClass::Upload).await.map_err(ReadError::from)?;
+            offsets.start = batches.next_offset();
             self.store.copies.throttle(batches.len() as u64).await;
-            writer.append(batches).await?;
+            writer.append(batches.to_bytes()).await?;
             tokio::task::yield_now().await;
         }
-        // A log that a directory move has closed may read as empty. This call changes nothing, but fails on such a log.
-        log.advance_start_offset(0, 0)?;
         Ok(())
     }
 

@@ -1,7 +1,7 @@
 //! Replays a log into an empty state machine.
 
-use bytes::Bytes;
 use goatq_protocol::record::{self, Batch, Limits, control};
+use goatq_storage::log::Batches;
 
 use super::log::{CoordinatorLog, LogReadError, WriteError};
 use super::machine::{Position, StateMachine};
@@ -40,13 +40,8 @@ pub(super) async fn load<M: StateMachine>(
     machine.on_committed(end);
     let mut loader = Loader { machine, loaded: Loaded { records: 0, corrupt: 0, end }, position: log.start_offset() };
     while loader.position < end {
-        let chunks = log.read(loader.position, max_bytes).await?;
-        let before = loader.position;
-        loader.replay(&chunks.concat().into())?;
-        if loader.position == before {
-            // Compaction left nothing between here and the end.
-            break;
-        }
+        let batches = log.read(loader.position, max_bytes).await?;
+        loader.replay(&batches).map_err(|error| LogReadError(error.to_string()))?;
         // Yield so that a log with millions of records does not starve the thread's other tasks.
         tokio::task::yield_now().await;
     }
@@ -56,20 +51,16 @@ pub(super) async fn load<M: StateMachine>(
 struct Loader<M> {
     machine: M,
     loaded: Loaded,
-    /// The offset following the last replayed batch.
+    /// The offset of the next read.
     position: i64,
 }
 
 impl<M: StateMachine> Loader<M> {
-    fn replay(&mut self, batches: &Bytes) -> Result<(), LogReadError> {
-        for batch in record::split(batches) {
-            let batch = batch.map_err(|error| LogReadError(error.to_string()))?;
-            if batch.header().last_offset() < self.position {
-                continue;
-            }
-            self.replay_batch(&batch).map_err(|error| LogReadError(error.to_string()))?;
-            self.position = batch.header().next_offset();
+    fn replay(&mut self, batches: &Batches) -> Result<(), record::BatchError> {
+        for span in batches.spans() {
+            self.replay_batch(&batches.batch(&span)?)?;
         }
+        self.position = batches.next_offset();
         Ok(())
     }
 

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use goatq_storage::log::Batches;
 use goatq_storage::transaction::{TxnEnd, VerificationGuard};
 
 /// The reason records were not committed.
@@ -59,9 +60,9 @@ pub trait CoordinatorLog: Send + Sync + 'static {
     /// Completes when everything below `end` is committed. Fails when this node stops leading in this epoch.
     fn committed(&self, end: i64) -> BoxFuture<'_, Result<(), WriteError>>;
 
-    /// Reads about `max_bytes` of committed batches, starting with the one containing `offset`. A batch may span
-    /// chunks. Returns nothing at the high watermark.
-    fn read(&self, offset: i64, max_bytes: usize) -> BoxFuture<'_, Result<Vec<Bytes>, LogReadError>>;
+    /// Reads about `max_bytes` of committed batches, starting with the one containing `offset`. The result continues
+    /// past that offset, which must be below the high watermark.
+    fn read(&self, offset: i64, max_bytes: usize) -> BoxFuture<'_, Result<Batches, LogReadError>>;
 
     /// Returns the maximum batch size in bytes.
     fn max_batch_bytes(&self) -> usize;

@@ -9,6 +9,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use goatq_protocol::record::Batch;
 use goatq_protocol::record::control::EndTxnMarker;
+use goatq_storage::log::Batches;
 use goatq_storage::transaction::{TxnEnd, VerificationGuard};
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
@@ -122,10 +123,11 @@ impl CoordinatorLog for MemoryLog {
         .boxed()
     }
 
-    fn read(&self, offset: i64, max_bytes: usize) -> BoxFuture<'_, Result<Vec<Bytes>, LogReadError>> {
+    fn read(&self, offset: i64, max_bytes: usize) -> BoxFuture<'_, Result<Batches, LogReadError>> {
         let high_watermark = self.high_watermark();
         let mut remaining = max_bytes;
         let mut chunks = Vec::new();
+        let mut next_offset = high_watermark;
         for batch in &self.state.lock().batches {
             let header = Batch::parse(batch.clone()).map(|batch| *batch.header());
             let Ok(header) = header else { break };
@@ -136,10 +138,11 @@ impl CoordinatorLog for MemoryLog {
                 break;
             }
             remaining = remaining.saturating_sub(batch.len());
+            next_offset = header.next_offset();
             // The tail cache splits batches too.
             chunks.extend([batch.slice(..batch.len() / 2), batch.slice(batch.len() / 2..)]);
         }
-        async move { Ok(chunks) }.boxed()
+        async move { Ok(Batches::new(chunks, next_offset)) }.boxed()
     }
 
     fn max_batch_bytes(&self) -> usize {

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use goatq_config::schemas::TOPIC;
+use goatq_partition::fetch::planner::Isolation;
 use goatq_rpc::schema_leader::{SchemaLeaderRequest, VERSION};
 use goatq_runtime::backoff::ExponentialBackoff;
 use parking_lot::Mutex;
@@ -162,17 +163,23 @@ impl Schemas {
         }
     }
 
-    /// On the leader, returns the high watermark and the next committed batches from an offset.
+    /// On the leader, returns the high watermark and the next committed batches from an offset. It returns none
+    /// only if there are none below that high watermark.
     pub async fn read(&self, leadership: Leadership, offset: i64) -> Result<(i64, Bytes), Unavailable> {
         let partition = self.led_partition(leadership)?;
-        let (high_watermark, offset) = (partition.high_watermark(), offset.max(partition.log_start_offset()));
-        if offset >= high_watermark {
-            return Ok((high_watermark, Bytes::new()));
+        let high_watermark = partition.high_watermark();
+        let mut offset = offset.max(partition.log_start_offset());
+        while offset < high_watermark {
+            let read = partition.read_batches(leadership.epoch, offset, READ_BYTES, Isolation::HighWatermark).await;
+            let batches = read.map_err(|error| {
+                Unavailable::new(format_args!("broker {} cannot read {TOPIC}: {error}", self.parts.node_id))
+            })?;
+            if !batches.is_empty() {
+                return Ok((high_watermark, batches.to_bytes()));
+            }
+            offset = batches.next_offset();
         }
-        let chunks = partition.read_committed_batches(offset, READ_BYTES).await.map_err(|error| {
-            Unavailable::new(format_args!("broker {} cannot read {TOPIC}: {error}", self.parts.node_id))
-        })?;
-        Ok((high_watermark, chunks.concat().into()))
+        Ok((high_watermark, Bytes::new()))
     }
 }
 

@@ -183,7 +183,7 @@ fn a_log_that_has_moved_away_is_not_read_as_empty() {
     fixture.produce(batch(&["a"])).expect("appended");
     fixture.sync();
     fixture.partition.log().abandon();
-    let read = fixture.partition.read_committed_batches(0, 1).now_or_never().expect("no waiting");
+    let read = fixture.partition.read_batches(5, 0, 1, Isolation::HighWatermark).now_or_never().expect("no waiting");
     assert!(matches!(read, Err(PartitionReadError::Storage(_))), "{read:?}");
 }
 
@@ -212,9 +212,13 @@ fn readers_see_what_their_isolation_allows() {
     fixture.sync();
     assert_eq!(fixture.read(0, Isolation::HighWatermark).expect("in range"), records.len());
     assert_eq!(fixture.read(0, Isolation::LastStableOffset).expect("in range"), records.len());
-    let loaded = fixture.partition.read_committed_batches(0, 1).now_or_never().expect("in memory").expect("readable");
-    let loaded = loaded.concat();
-    let read = goatq_protocol::record::Batch::parse(loaded.into()).expect("a batch");
+    let loaded = fixture
+        .partition
+        .read_batches(5, 0, 1, Isolation::HighWatermark)
+        .now_or_never()
+        .expect("in memory")
+        .expect("readable");
+    let read = goatq_protocol::record::Batch::parse(loaded.to_bytes()).expect("a batch");
     assert_eq!((read.header().base_offset, read.header().partition_leader_epoch), (0, 5));
 }
 

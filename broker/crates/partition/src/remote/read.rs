@@ -12,12 +12,12 @@ use goatq_controller::record::RemoteEntry;
 use goatq_objects::{ObjectError, SegmentReader};
 use goatq_protocol::record::split;
 use goatq_protocol::{PartitionId, Uuid};
-use goatq_storage::log::AbortedTxn;
+use goatq_storage::log::{AbortedTxn, Batches};
 use tokio::time::{Instant, sleep};
 
 use super::cache::{Load, PartId, READER_TTL};
 use super::{RemoteLog, RemoteStore, Result, is_damage};
-use crate::fetch::planner::ReadBounds;
+use crate::read::ReadRange;
 
 /// The most that one range request reads. Many readers get smaller chunks, so that the cache holds two for each.
 const MAX_CHUNK_BYTES: u64 = 4 << 20;
@@ -75,14 +75,6 @@ impl PendingReads {
         }
         self.reads.insert((partition, offset), Some((Instant::now(), error)));
     }
-}
-
-/// Selects whole batches that end at or below `upper_bound`, starting with the one that contains `offset`.
-#[derive(Debug, Clone, Copy)]
-pub struct RemoteRead {
-    pub offset: i64,
-    pub(crate) upper_bound: i64,
-    pub bounds: ReadBounds,
 }
 
 /// The verified batches of consecutive blocks.
@@ -173,7 +165,7 @@ impl RemoteLog {
     }
 
     /// Reads batches of one chunk. Returns `None` if the remote log has no record at or after the offset.
-    pub async fn read(self: &Arc<Self>, read: RemoteRead) -> Result<Option<Bytes>> {
+    pub(crate) async fn read(self: &Arc<Self>, read: ReadRange) -> Result<Option<Batches>> {
         self.store.pending.lock().move_reader(self.partition_id(), read.offset, read.offset);
         let Some((chunk, location)) = self.chunk_at(read.offset).await? else { return Ok(None) };
         if !chunk.has_read_ahead.swap(true, Ordering::Relaxed) {
@@ -186,7 +178,11 @@ impl RemoteLog {
             self.store.chunks.release(location.id);
         }
         // A slice would keep the whole chunk in memory for as long as a slow client takes.
-        Ok(Some(Bytes::copy_from_slice(&batches[selected])))
+        let batches = Batches::new(vec![Bytes::copy_from_slice(&batches[selected])], next_offset);
+        if !read.wants_aborted {
+            return Ok(Some(batches));
+        }
+        Ok(Some(batches.with_aborted(aborted_in(&location.footer, read.offset..next_offset))))
     }
 
     /// Loads the chunks from `offset` that fit in the reader's share, of which it already uses `bytes`.
@@ -203,17 +199,18 @@ impl RemoteLog {
         }
     }
 
-    /// Like [`Self::read`], but never waits. If the records are not cached, returns no bytes, loads them, and calls
+    /// Like [`Self::read`], but never waits. If the records are not cached, makes no progress, loads them, and calls
     /// `wake` when the next call will return them or an error.
     pub(crate) fn try_read(
         self: &Arc<Self>,
-        read: RemoteRead,
+        read: ReadRange,
         wake: impl Fn() + Send + 'static,
-    ) -> Result<Option<Bytes>> {
+    ) -> Result<Option<Batches>> {
         let key = (self.partition_id(), read.offset);
+        let not_yet = || Ok(Some(Batches::new(Vec::new(), read.offset)));
         let mut pending = self.store.pending.lock();
         match pending.reads.get(&key).cloned() {
-            Some(None) => return Ok(Some(Bytes::new())),
+            Some(None) => return not_yet(),
             Some(Some((_, error))) => {
                 pending.reads.remove(&key);
                 return Err(error);
@@ -227,7 +224,7 @@ impl RemoteLog {
         if pending.reads.len() < MAX_PENDING && pending.reads.insert(key, None) != Some(None) {
             self.store.background.spawn(self.clone().load_for_fetch(read.offset, wake));
         }
-        Ok(Some(Bytes::new()))
+        not_yet()
     }
 
     async fn load_for_fetch(self: Arc<Self>, offset: i64, wake: impl Fn()) {
@@ -261,20 +258,25 @@ impl RemoteLog {
     }
 
     /// Returns the aborted transactions with remote records in `from..to`. One that spans segments is repeated.
-    pub async fn aborted_transactions(&self, from: i64, to: i64) -> Result<Vec<AbortedTxn>> {
+    pub(crate) async fn aborted_transactions(&self, from: i64, to: i64) -> Result<Vec<AbortedTxn>> {
         let (mut aborted, mut next) = (Vec::new(), from);
         while let Some(segment) = self.find(next, |entry| entry.base_offset < to).await? {
             let footer = self.footer(&segment).await?;
-            aborted
-                .extend(footer.state().aborted.iter().filter(|txn| txn.last_offset >= from && txn.first_offset < to));
+            aborted.extend(aborted_in(&footer, from..to));
             next = segment.end_offset;
         }
         Ok(aborted)
     }
 }
 
+/// Returns the aborted transactions with records at `offsets`. A footer also lists those that end in later segments.
+fn aborted_in(footer: &SegmentReader, offsets: Range<i64>) -> Vec<AbortedTxn> {
+    let overlaps = |txn: &AbortedTxn| txn.last_offset >= offsets.start && txn.first_offset < offsets.end;
+    footer.state().aborted.iter().copied().filter(overlaps).collect()
+}
+
 /// Returns the positions of the batches that a read selects, and the offset that follows them.
-fn select(batches: &Bytes, RemoteRead { offset, upper_bound, bounds }: RemoteRead) -> (Range<usize>, i64) {
+fn select(batches: &Bytes, ReadRange { offset, upper_bound, bounds, .. }: ReadRange) -> (Range<usize>, i64) {
     let (mut selected, mut end_offset) = (0..0, offset);
     for batch in split(batches).map_while(std::result::Result::ok) {
         let next_offset = batch.header().next_offset();

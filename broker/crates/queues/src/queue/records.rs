@@ -6,7 +6,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use goatq_config::queue::registry;
 use goatq_partition::PartitionReadError;
-use goatq_partition::fetch::batches::{Span, slice, spans};
 use goatq_partition::fetch::planner::Isolation;
 use goatq_partition::validate::memory::codec_bytes;
 use goatq_protocol::record::{Batch, BatchBuilder, BatchOptions, Compression, RecordViews};
@@ -14,7 +13,6 @@ use goatq_runtime::resources::Resource;
 
 use super::Queue;
 use crate::memory;
-use crate::readable::readable;
 use crate::scheduler::entry::Entry;
 use crate::scheduler::{Grant, QueueRules};
 
@@ -43,10 +41,10 @@ impl Queue {
         max_records: usize,
         rules: Arc<QueueRules>,
     ) -> Result<(i64, Vec<Entry>)> {
-        let (chunks, spans, end) = self.read(from, MAX_READ_BYTES, rules.isolation()).await?;
-        let found = readable(&self.partition, rules.share.read_committed, from, &spans).await?;
-        let deliverable = spans.iter().zip(found).filter(|(_, batch)| batch.is_readable);
-        let batches = deliverable.map(|(span, _)| parse(&chunks, span)).collect::<Result<Vec<_>>>()?;
+        let read = self.partition.read_batches(self.leader_epoch, from, MAX_READ_BYTES, rules.isolation()).await?;
+        let end = read.next_offset();
+        let deliverable = read.spans().filter(|span| read.is_deliverable(span));
+        let batches = deliverable.map(|span| read.batch(&span).map_err(undecodable)).collect::<Result<Vec<_>>>()?;
         let group = self.key.group.clone();
         let bytes = batches.iter().filter_map(offloaded_bytes).max();
         let (partition, image) = (self.partition.clone(), self.shares.images.borrow().clone());
@@ -76,17 +74,17 @@ impl Queue {
             let steps = grants.windows(2).map(|pair| (pair[1].offset - pair[0].offset, pair[1].size));
             let near = steps.take_while(|(gap, _)| *gap <= MAX_READ_GAP).map(|(gap, size)| gap as usize * size);
             let bytes = (first.size + near.sum::<usize>()).min(MAX_READ_BYTES);
-            let (chunks, spans, end) = self.read(first.offset, bytes, Isolation::HighWatermark).await?;
+            let read =
+                self.partition.read_batches(self.leader_epoch, first.offset, bytes, Isolation::HighWatermark).await?;
             let below = |offset: i64| grants.partition_point(|grant| grant.offset < offset);
-            for span in &spans {
+            for span in read.spans() {
                 let wanted: Vec<i64> =
                     grants[below(span.first)..below(span.last + 1)].iter().map(|grant| grant.offset).collect();
                 if wanted.is_empty() {
                     continue;
                 }
-                let batch = parse(&chunks, span)?;
-                let length = span.last - span.first + 1;
-                if wanted.len() as i64 == length && i64::from(batch.header().record_count) == length {
+                let batch = read.batch(&span).map_err(undecodable)?;
+                if span.is_full() && wanted.len() as i64 == i64::from(span.record_count) {
                     // A copy, so that the response does not keep the whole read in memory.
                     batches.push(batch.to_bytes());
                     found.extend(wanted);
@@ -99,23 +97,9 @@ impl Queue {
                     found.extend(offsets);
                 }
             }
-            grants = &grants[below(end)..];
+            grants = &grants[below(read.next_offset())..];
         }
         Ok((batches, found))
-    }
-
-    /// Returns whole batches starting with the one that holds `from`, and the offset after them.
-    async fn read(&self, from: i64, max_bytes: usize, isolation: Isolation) -> Result<(Vec<Bytes>, Vec<Span>, i64)> {
-        let end = self.partition.end_for(isolation);
-        let chunks = self.partition.read_committed_batches(from, max_bytes).await?;
-        // A missing record counts as removed by compaction, so rule out that the log was truncated.
-        if from >= end || self.partition.leader_epoch() != self.leader_epoch {
-            return Err(PartitionReadError::OutOfRange { start: self.partition.log_start_offset(), end });
-        }
-        let mut spans = spans(&chunks);
-        spans.retain(|span| span.first < end);
-        let next = spans.last().map_or(from, |span| span.last.max(from)) + 1;
-        Ok((chunks, spans, next))
     }
 
     /// Runs `work` here if it is cheap, and otherwise on a blocking thread once there is memory for its codec.
@@ -131,14 +115,6 @@ impl Queue {
 fn offloaded_bytes(batch: &Batch) -> Option<usize> {
     let is_cheap = matches!(batch.header().compression(), Ok(Compression::None)) && batch.size() <= MAX_READ_BYTES;
     (!is_cheap).then(|| codec_bytes(batch))
-}
-
-fn parse(chunks: &[Bytes], span: &Span) -> Result<Batch> {
-    let bytes = match &slice(chunks, &[*span], span.first, span.last)[..] {
-        [whole] => whole.clone(),
-        parts => parts.concat().into(),
-    };
-    Batch::parse(bytes).map_err(undecodable)
 }
 
 /// Copies the wanted records into an uncompressed batch with gaps, as compaction leaves it. Also returns their offsets.

@@ -157,8 +157,8 @@ async fn read_local(partition: &Partition, end: &LogEnd) -> Result<Vec<Batch>, S
     let mut batches = Vec::new();
     loop {
         let offset = end.offsets.start.max(log.log_start_offset()).max(end_of(&batches));
-        let chunks = async { log.read(offset, MAX_READ_BYTES, i64::MAX, true)?.load().await };
-        batches.extend(parse(chunks.await.map_err(|error| error.to_string())?.concat().into())?);
+        let read = async { log.read(offset, MAX_READ_BYTES, i64::MAX, true)?.batches().await };
+        batches.extend(parse(read.await.map_err(|error| error.to_string())?.to_bytes())?);
         if end_of(&batches) <= offset || !needs_more(&batches, end.offsets.end) {
             return Ok(batches);
         }

@@ -137,6 +137,7 @@ fn aborts_come_by_first_offset_and_never_go_missing_with_their_segment() {
         partition.end_transaction(&end, NOW).unwrap();
     }
     fixture.sync();
+    #[expect(deprecated, reason = "released programs look aborts up this way")]
     let aborted = || partition.aborted_transactions(0, 2).now_or_never().unwrap();
     assert_eq!(Vec::from_iter(aborted().unwrap().iter().map(|txn| txn.producer_id)), [7, 8]);
     partition.log().advance_start_offset(4, 4).unwrap();
