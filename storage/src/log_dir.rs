@@ -146,6 +146,8 @@ pub struct LogDir {
     logs: Mutex<BTreeMap<String, Arc<Log>>>,
     /// Logs found at startup that have been neither opened nor deleted since.
     unopened: Mutex<BTreeSet<String>>,
+    /// Hashes of the names that logs have had since startup, at most 65,536. The journal has entries of no other name.
+    used_names: Mutex<BTreeSet<u32>>,
     pending_deletions: Mutex<VecDeque<deletion::DeletedLog>>,
     /// The directory may have unsynced entries, because file descriptors or disk space ran out.
     unsynced_entries: AtomicBool,
@@ -273,6 +275,7 @@ impl LogDir {
             max_uncheckpointed_bytes: MAX_UNCHECKPOINTED_BYTES,
             logs: Mutex::default(),
             unopened: Mutex::new(unopened),
+            used_names: Mutex::default(),
             pending_deletions: Mutex::new(pending_deletions),
             unsynced_entries: AtomicBool::new(false),
             maintenance: Mutex::new(()),

@@ -252,6 +252,9 @@ impl LogDir {
 
     /// Durably invalidates the journal entries of earlier logs with these names.
     fn invalidate_journal(&self, names: &[String]) -> io::Result<()> {
+        if !names.iter().any(|name| self.used_names.lock().contains(&name_hash(name))) {
+            return Ok(());
+        }
         self.commit.invalidate_journal(names.iter().map(String::as_str)).inspect_err(|error| {
             if !is_resource_exhausted(error) {
                 self.health.poison(&format!("failed to write the journal head file: {error}"));
@@ -278,6 +281,7 @@ impl LogDir {
         now_ms: i64,
         offsets: CheckpointedOffsets,
     ) -> Result<OpenedLog, OpenLogError> {
+        self.used_names.lock().insert(name_hash(&name));
         let untouched = self.unopened.lock().contains(&name);
         let hints = if untouched { self.open_hints(&name, &request) } else { OpenHints::default() };
         let high_watermark = self.checkpoints.high_watermark(&name);
@@ -497,6 +501,11 @@ impl LogDir {
         let marker = self.path.join(clean_shutdown::FILE_NAME);
         Ok(replace_file(&*self.disk, &marker, clean_shutdown::encode(broker_epoch).as_bytes())?)
     }
+}
+
+/// A collision costs only a write of the journal's head.
+fn name_hash(name: &str) -> u32 {
+    crc32c::crc32c(name.as_bytes()) >> 16
 }
 
 pub(super) fn offsets_of(log: &Log, recovery_point: i64) -> CheckpointedOffsets {
