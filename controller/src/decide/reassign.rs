@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use super::{Command, Context, Decision, MAX_PARTITIONS_PER_REQUEST};
 use crate::{
     election::{Change, Reassigned},
-    image::{PartitionImage, TopicImage},
+    image::{MetadataImage, PartitionImage, SharedImage, TopicImage},
     placement::{self, AssignmentError},
     record::PartitionChangeRecord,
 };
@@ -98,6 +98,35 @@ impl Command for AlterPartitionReassignments {
     }
 }
 
+/// Reassignments that the balancer has planned on an earlier image. They must not replace an operator's later ones.
+#[derive(Clone)]
+pub(crate) struct PlannedReassignments {
+    pub(crate) topics: Vec<(ByteString, Vec<Target>)>,
+    pub(crate) planned_on: SharedImage,
+}
+
+impl PlannedReassignments {
+    /// Drops the partitions that have been reassigned or recreated since the plan.
+    fn drop_outdated(&mut self, current: &MetadataImage) {
+        for (name, targets) in &mut self.topics {
+            let placement = |image: &MetadataImage, index| {
+                let topic = image.topics.any_by_name(name)?;
+                Some((topic.id, topic.partition(index)?.target_replicas()))
+            };
+            targets.retain(|(index, _)| placement(&self.planned_on, *index) == placement(current, *index));
+        }
+    }
+}
+
+impl Command for PlannedReassignments {
+    type Response = Reassignments;
+
+    fn decide(mut self, cx: &mut Context<'_>) -> Decision<Reassignments> {
+        self.drop_outdated(cx.image);
+        AlterPartitionReassignments { topics: self.topics, allow_factor_change: false }.decide(cx)
+    }
+}
+
 fn reassign<'a>(
     cx: &Context<'_>,
     topic: &TopicImage,
@@ -124,4 +153,36 @@ fn reassign<'a>(
     let directory_of = |replica| placement::directory_of(brokers.get(replica).map(|broker| &**broker));
     let change = cx.change(&topic.name, partition).reassigned(to, directory_of);
     Ok(change.completed(|replica| brokers.may_lead(replica)))
+}
+
+#[cfg(test)]
+mod tests {
+    use goatq_protocol::Uuid;
+
+    use super::*;
+    use crate::record::{PartitionRecord, TopicRecord};
+    use crate::replay::replay;
+
+    fn image(id: u128, brokers: [i32; 2]) -> MetadataImage {
+        let topic_id = Uuid::from_u128(id);
+        let mut image = MetadataImage::default();
+        replay(&mut image, &TopicRecord { name: "t".into(), topic_id }.into()).unwrap();
+        for (partition_id, broker) in (0..).zip(brokers) {
+            let directories = vec![Uuid::ZERO];
+            let record =
+                PartitionRecord { topic_id, partition_id, replicas: vec![broker], directories, ..Default::default() };
+            replay(&mut image, &record.into()).unwrap();
+        }
+        image
+    }
+
+    #[test]
+    fn a_plan_spares_partitions_that_were_reassigned_or_recreated() {
+        let topics = vec![("t".into(), vec![(0, Some(vec![2])), (1, Some(vec![2]))])];
+        let mut plan = PlannedReassignments { topics, planned_on: image(500, [1, 1]).into() };
+        plan.drop_outdated(&image(500, [3, 1]));
+        assert_eq!(plan.topics[0].1, [(1, Some(vec![2]))]);
+        plan.drop_outdated(&image(501, [1, 1]));
+        assert_eq!(plan.topics[0].1, []);
+    }
 }

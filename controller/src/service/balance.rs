@@ -18,7 +18,7 @@ use crate::{
     decide::{
         elect_leaders::{ElectLeaders, Election},
         maintenance::VacateBrokers,
-        reassign::{AlterPartitionReassignments, Target},
+        reassign::{PlannedReassignments, Target},
     },
     image::SharedImage,
 };
@@ -152,7 +152,7 @@ impl Controller {
         }
         let Some(goals) = due.goals else { return };
         let (planned, moving) = self.make_plan(image, settings, due, goals).await;
-        let submitted = self.execute_plan(&planned).await;
+        let submitted = self.execute_plan(&planned, image).await;
         schedule.planned(image, settings, submitted, moving, self.running.started.elapsed());
     }
 
@@ -192,7 +192,7 @@ impl Controller {
     }
 
     /// Submits a plan and returns the number of accepted changes.
-    async fn execute_plan(&self, plan: &Plan) -> usize {
+    async fn execute_plan(&self, plan: &Plan, image: &SharedImage) -> usize {
         if plan.changes.is_empty() {
             return 0;
         }
@@ -206,7 +206,7 @@ impl Controller {
         for change in &plan.changes {
             topics.entry(change.topic.clone()).or_default().push((change.partition, Some(change.to.clone())));
         }
-        let command = AlterPartitionReassignments { topics: topics.into_iter().collect(), allow_factor_change: false };
+        let command = PlannedReassignments { topics: topics.into_iter().collect(), planned_on: image.clone() };
         let results = match self.submit_here(command).await {
             Ok(results) => results,
             Err(error) => {
@@ -214,14 +214,13 @@ impl Controller {
                 return 0;
             }
         };
-        let mut done = 0;
+        // Outdated changes count too, so that the balancer plans again.
+        let mut done = plan.changes.len();
         for (topic, partitions) in results {
             for (partition, result) in partitions {
-                match result {
-                    Ok(()) => done += 1,
-                    Err(error) => {
-                        tracing::warn!(%topic, partition, %error, "balancer reassignment rejected; the partition keeps its replicas")
-                    }
+                if let Err(error) = result {
+                    done -= 1;
+                    tracing::warn!(%topic, partition, %error, "balancer reassignment rejected; the partition keeps its replicas");
                 }
             }
         }
