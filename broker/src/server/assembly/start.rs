@@ -235,7 +235,7 @@ async fn start_all(options: NodeOptions, mut starting: StartupContext) -> Result
     let (reports, mut receivers) = ReportSenders::new();
     let directories = Arc::new(Directories::new(dirs.data.clone(), dirs.failed.clone(), starting.config.clone()));
     let applier = applier(&mut starting, &initial_config, &directories, &partitions, reports);
-    let applied = AppliedMetadata::new(applier.published());
+    let applied = applier.applied();
     let entered = enter_cluster(
         &mut starting,
         (&initial_config, &dirs, &addresses),

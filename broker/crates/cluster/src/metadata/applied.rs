@@ -9,16 +9,28 @@ use tokio::sync::watch;
 /// There is no point in waiting longer, because the client retries.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A handle to the applied image, whose partitions are open and whose configs are in effect.
+/// A handle to the applied image, whose leaders, configs and ACLs are in effect. A slow disk may still be creating or
+/// deleting its logs.
 #[derive(Debug, Clone)]
 pub struct AppliedMetadata {
     images: watch::Receiver<Arc<MetadataImage>>,
+    /// While logs are being created or deleted, the last index that needs none of that work.
+    disks_at: watch::Receiver<Option<i64>>,
 }
 
 impl AppliedMetadata {
     /// Creates a handle that tracks `images`.
     pub fn new(images: watch::Receiver<Arc<MetadataImage>>) -> Self {
-        Self { images }
+        Self { images, disks_at: watch::channel(None).1 }
+    }
+
+    pub(super) fn with_disks_at(self, disks_at: watch::Receiver<Option<i64>>) -> Self {
+        Self { disks_at, ..self }
+    }
+
+    /// Returns whether logs are still being created or deleted.
+    pub fn awaits_disks(&self) -> bool {
+        self.disks_at.borrow().is_some()
     }
 
     /// Returns the currently applied image.
@@ -31,10 +43,15 @@ impl AppliedMetadata {
         self.images.clone()
     }
 
-    /// Waits until the metadata log is applied up to `index`. Returns false on timeout or shutdown.
+    /// Waits until the metadata log is applied up to `index`, and its logs are created or deleted. Returns false on
+    /// timeout or shutdown.
     pub async fn wait_for(&self, index: i64) -> bool {
         let mut images = self.images.clone();
-        let reached = images.wait_for(|image| image.applied_index >= index);
-        matches!(tokio::time::timeout(APPLY_TIMEOUT, reached).await, Ok(Ok(_)))
+        let mut disks_at = self.disks_at.clone();
+        let reached = async {
+            images.wait_for(|image| image.applied_index >= index).await.map(drop)?;
+            disks_at.wait_for(|at| at.is_none_or(|at| at >= index)).await.map(drop)
+        };
+        matches!(tokio::time::timeout(APPLY_TIMEOUT, reached).await, Ok(Ok(())))
     }
 }
