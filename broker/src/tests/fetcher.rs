@@ -43,6 +43,7 @@ use tokio_util::task::TaskTracker;
 use crate::server::assembly::RunningNode;
 use crate::server::assembly::testing::started;
 
+mod applying;
 mod disks;
 
 const LEADER: i32 = 1;

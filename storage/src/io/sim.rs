@@ -123,6 +123,8 @@ struct Stall {
     started: u64,
     /// An operation stalls if its path contains the string and its sequence number is greater than this one.
     after: Option<(String, u64)>,
+    /// [`Disk::sync_dir`] blocks on this directory.
+    dir: Option<PathBuf>,
     waiting: Vec<Waker>,
 }
 
@@ -286,10 +288,17 @@ impl SimDisk {
         wake_all(state);
     }
 
+    /// Blocks each [`Disk::sync_dir`] of exactly this directory until [`SimDisk::resume`].
+    #[doc(hidden)]
+    pub fn stall_dir(&self, dir: &str) {
+        self.shared.lock().stall.dir = Some(dir.into());
+    }
+
     /// Ends the stall.
     pub fn resume(&self) {
         let mut state = self.shared.lock();
         state.stall.after = None;
+        state.stall.dir = None;
         wake_all(state);
     }
 
@@ -595,6 +604,14 @@ impl Disk for SimDisk {
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
+        super::block_on::block_on(std::future::poll_fn(|cx| {
+            let stall = &mut self.shared.lock().stall;
+            if stall.dir.as_deref() != Some(dir) {
+                return std::task::Poll::Ready(());
+            }
+            stall.waiting.push(cx.waker().clone());
+            std::task::Poll::Pending
+        }));
         self.open_dir(dir)?.sync_now()
     }
 

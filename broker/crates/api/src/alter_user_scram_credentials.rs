@@ -16,6 +16,7 @@ use goatq_protocol::message::alter_user_scram_credentials::{
 };
 
 use super::common::config_resource::outcome;
+use super::common::current_metadata::await_current;
 use super::common::submit::{WireError, refusal, submit_authorized};
 use super::{RequestContext, access_keys};
 
@@ -25,6 +26,7 @@ pub(crate) async fn handle(
     cx: &RequestContext,
     request: AlterUserScramCredentialsRequest,
 ) -> AlterUserScramCredentialsResponse {
+    let current = await_current(cx, 0).await;
     let image = cx.node.image();
     let deletions = request.deletions.iter().map(|old| (&old.name, old.mechanism, delete(&image, old)));
     let upsertions = request.upsertions.iter().map(|new| (&new.name, new.mechanism, set(new)));
@@ -32,7 +34,7 @@ pub(crate) async fn handle(
     let mut users: BTreeMap<ByteString, Result<Vec<ConfigChange>, WireError>> = BTreeMap::new();
     for (user, mechanism, change) in deletions.chain(upsertions) {
         let change = match seen.insert((user, mechanism)) {
-            true => cx.check_cluster(AclOperation::Alter).map_err(refusal).and(change),
+            true => cx.check_cluster(AclOperation::Alter).map_err(refusal).and(current.clone()).and(change),
             false => {
                 reject(ErrorCode::DuplicateResource, "A user credential cannot be altered twice in the same request.")
             }

@@ -10,6 +10,7 @@ pub(super) mod cluster_view;
 pub(super) mod commit_offsets;
 pub(super) mod config_resource;
 pub(super) mod cordons;
+pub(super) mod current_metadata;
 pub(super) mod distinct;
 pub(super) mod group_description;
 pub(super) mod group_error;

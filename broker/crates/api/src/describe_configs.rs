@@ -24,6 +24,7 @@ use goatq_protocol::message::describe_configs::{
 
 use super::RequestContext;
 use super::common::config_resource::{BROKER_LOGGER, Resource, resolve};
+use super::common::current_metadata::await_new_topics;
 use super::common::distinct::distinct;
 use super::common::submit::WireError;
 
@@ -239,6 +240,7 @@ fn dedup_key(resource: &DescribeConfigsResource) -> (i8, Result<i32, ByteString>
 }
 
 pub(crate) async fn handle(cx: &RequestContext, request: DescribeConfigsRequest) -> DescribeConfigsResponse {
+    await_new_topics(cx, request.resources.iter().map(|resource| &*resource.resource_name)).await;
     let mut free_names = 0;
     let results = distinct(request.resources, dedup_key).map(|resource| {
         let has_free_name = [ConfigKind::Group.id(), ConfigKind::ClientMetrics.id()].contains(&resource.resource_type);

@@ -15,6 +15,7 @@ use goatq_protocol::message::describe_topic_partitions::{
 use super::RequestContext;
 use super::common::authorized;
 use super::common::cluster_view::offline_replicas;
+use super::common::current_metadata::await_new_topics;
 use super::common::partition_error::is_internal;
 
 pub(crate) async fn handle(
@@ -29,6 +30,7 @@ pub(crate) async fn handle(
             return DescribeTopicPartitionsResponse { topics, ..Default::default() };
         }
     }
+    await_new_topics(cx, request.topics.iter().map(|topic| &*topic.name)).await;
     let image = cx.node.image();
     let limit = cx.node.config.current().topics.max_request_partitions;
     let requested_limit = usize::try_from(request.response_partition_limit).unwrap_or(0);

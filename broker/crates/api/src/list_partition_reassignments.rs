@@ -8,11 +8,20 @@ use goatq_protocol::message::list_partition_reassignments::{
 };
 
 use super::RequestContext;
+use super::common::current_metadata::await_current;
 
 pub(crate) async fn handle(
     cx: &RequestContext,
     request: ListPartitionReassignmentsRequest,
 ) -> ListPartitionReassignmentsResponse {
+    // Tools take a reassignment that is not listed for complete.
+    if let Err((code, message)) = await_current(cx, request.timeout_ms).await {
+        return ListPartitionReassignmentsResponse {
+            error_code: code.code(),
+            error_message: Some(message),
+            ..Default::default()
+        };
+    }
     if let Err(error) = cx.check_cluster(AclOperation::Describe) {
         return ListPartitionReassignmentsResponse { error_code: error.code(), ..Default::default() };
     }

@@ -23,6 +23,7 @@ use tokio::time::{Instant, timeout};
 use super::RequestContext;
 use super::common::authorized;
 use super::common::cluster_view::{advertised_controller, offline_replicas};
+use super::common::current_metadata::await_new_topics;
 use super::common::mutation_quota::MutationQuota;
 use super::common::partition_error::is_internal;
 use super::common::topic_error::auto_create_code;
@@ -37,6 +38,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: MetadataRequest) -> Met
     if matches!(cx.node.health.phase(), Phase::Starting(_)) {
         cx.node.fetch.stopping.run_until_cancelled(await_unfencing(cx)).await;
     }
+    await_new_topics(cx, request.topics.iter().flatten().filter_map(|topic| topic.name.as_deref())).await;
     let requested = match request.topics {
         // Version 0 has no null, so an empty list means all topics.
         Some(topics) if topics.is_empty() && cx.api_version == 0 => None,
@@ -217,8 +219,16 @@ async fn find_by_name(cx: &RequestContext, name: ByteString, create_by: Option<I
 }
 
 fn describe(cx: &RequestContext, image: &MetadataImage, topic: &TopicImage) -> MetadataResponseTopic {
-    let partitions =
-        (0..).zip(&topic.partitions).map(|(index, partition)| describe_partition(cx, image, index, partition));
+    let awaits_disks = cx.node.applied.awaits_disks();
+    let partitions = (0..).zip(&topic.partitions).map(|(index, partition)| {
+        let described = describe_partition(cx, image, index, partition);
+        if awaits_disks && partition.leader == cx.node.id && cx.node.partitions.get_by_id(topic.id, index).is_none() {
+            // Producers hold their records until the log is open. With `acks=0`, a refusal would lose them.
+            let error_code = ErrorCode::LeaderNotAvailable.code();
+            return MetadataResponsePartition { error_code, leader_id: -1, ..described };
+        }
+        described
+    });
     MetadataResponseTopic {
         error_code: ErrorCode::None.code(),
         name: Some(topic.name.clone()),

@@ -7,6 +7,7 @@ use goatq_protocol::KafkaApi;
 use goatq_protocol::wire::{VersionRange, Versioned};
 use goatq_rpc::PrivateApi;
 
+use super::common::current_metadata::await_current_acls;
 use super::common::listings::{self, Listing};
 use super::{RequestContext, Stage, Stopwatch};
 
@@ -44,9 +45,10 @@ fn decode<M: Versioned>(body: Bytes, version: i16) -> Result<M, Outcome> {
     M::from_bytes(body, version).map_err(|error| Outcome::Close(CloseReason::InvalidRequest(error.to_string())))
 }
 
-/// Builds the table from the handler modules. Each entry has one of four kinds:
+/// Builds the table from the handler modules. Each entry has one of five kinds:
 ///
 /// - `plain`: the module exports `handle(&RequestContext, XRequest) -> XResponse`.
+/// - `admin`: like `plain`, for a change that the controller's current ACLs must allow.
 /// - `listing`: like `plain`, but a large [`Listing`] leaves the network thread.
 /// - `whole`: `handle` builds the [`Outcome`] itself, because it may have memory to account for.
 /// - `staged`: the module exports `start(RequestContext, XRequest) -> Stage`, which creates a future only if the
@@ -57,6 +59,10 @@ macro_rules! apis {
     (@reply plain $key:ident $module:ident $cx:ident $request:ident) => {
         $cx.throttled_reply(super::$module::handle(&$cx, $request).await)
     };
+    (@reply admin $key:ident $module:ident $cx:ident $request:ident) => {{
+        await_current_acls(&$cx).await;
+        apis!(@reply plain $key $module $cx $request)
+    }};
     (@reply whole $key:ident $module:ident $cx:ident $request:ident) => { super::$module::handle(&$cx, $request).await };
     (@reply listing $key:ident $module:ident $cx:ident $request:ident) => {{
         let offloaded = Listing::is_large(&$request, &$cx).then(|| $cx.clone());
@@ -124,8 +130,8 @@ apis! {
     ListGroups => list_groups plain;
     SaslHandshake => sasl_handshake plain;
     ApiVersions => api_versions plain;
-    CreateTopics => create_topics plain;
-    DeleteTopics => delete_topics plain;
+    CreateTopics => create_topics admin;
+    DeleteTopics => delete_topics admin;
     DeleteRecords => delete_records plain;
     InitProducerId => init_producer_id plain;
     OffsetForLeaderEpoch => offset_for_leader_epoch plain;
@@ -135,33 +141,33 @@ apis! {
     WriteTxnMarkers => write_txn_markers plain;
     TxnOffsetCommit => txn_offset_commit plain;
     DescribeAcls => describe_acls listing;
-    CreateAcls => create_acls plain;
-    DeleteAcls => delete_acls plain;
+    CreateAcls => create_acls admin;
+    DeleteAcls => delete_acls admin;
     DescribeConfigs => describe_configs listing;
-    AlterConfigs => alter_configs plain;
+    AlterConfigs => alter_configs admin;
     AlterReplicaLogDirs => alter_replica_log_dirs plain;
     DescribeLogDirs => describe_log_dirs listing;
     SaslAuthenticate => sasl_authenticate plain;
-    CreatePartitions => create_partitions plain;
-    CreateDelegationToken => create_delegation_token plain;
+    CreatePartitions => create_partitions admin;
+    CreateDelegationToken => create_delegation_token admin;
     RenewDelegationToken => renew_delegation_token plain;
     ExpireDelegationToken => expire_delegation_token plain;
     DescribeDelegationToken => describe_delegation_token listing;
     DeleteGroups => delete_groups plain;
-    ElectLeaders => elect_leaders plain;
-    IncrementalAlterConfigs => incremental_alter_configs plain;
-    AlterPartitionReassignments => alter_partition_reassignments plain;
+    ElectLeaders => elect_leaders admin;
+    IncrementalAlterConfigs => incremental_alter_configs admin;
+    AlterPartitionReassignments => alter_partition_reassignments admin;
     ListPartitionReassignments => list_partition_reassignments listing;
     OffsetDelete => offset_delete plain;
     DescribeClientQuotas => describe_client_quotas listing;
-    AlterClientQuotas => alter_client_quotas plain;
+    AlterClientQuotas => alter_client_quotas admin;
     DescribeUserScramCredentials => describe_user_scram_credentials listing;
     AlterUserScramCredentials => alter_user_scram_credentials plain;
     DescribeQuorum => describe_quorum plain;
-    UpdateFeatures => update_features plain;
+    UpdateFeatures => update_features admin;
     DescribeCluster => describe_cluster plain;
     DescribeProducers => describe_producers plain;
-    UnregisterBroker => unregister_broker plain;
+    UnregisterBroker => unregister_broker admin;
     DescribeTransactions => describe_transactions plain;
     ListTransactions => list_transactions plain;
     ConsumerGroupHeartbeat => consumer_group_heartbeat plain;
@@ -174,8 +180,8 @@ apis! {
     ShareGroupDescribe => share_group_describe plain;
     ShareFetch => share_fetch whole;
     ShareAcknowledge => share_acknowledge plain;
-    AddRaftVoter => add_raft_voter plain;
-    RemoveRaftVoter => remove_raft_voter plain;
+    AddRaftVoter => add_raft_voter admin;
+    RemoveRaftVoter => remove_raft_voter admin;
     InitializeShareGroupState => initialize_share_group_state plain;
     ReadShareGroupState => read_share_group_state plain;
     WriteShareGroupState => write_share_group_state plain;
@@ -187,7 +193,7 @@ apis! {
     AlterShareGroupOffsets => alter_share_group_offsets plain;
     DeleteShareGroupOffsets => delete_share_group_offsets plain;
     StreamsGroupTopologyDescriptionUpdate => streams_group_topology_description_update plain;
-    UnregisterController => unregister_controller plain;
+    UnregisterController => unregister_controller admin;
 }
 
 /// Returns the handler of one of goatQ's own requests.

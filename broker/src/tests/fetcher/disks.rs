@@ -6,7 +6,7 @@ use goatq_storage::io::sim::SimDisk;
 use super::*;
 
 /// No replica leaves the ISR for its lag, and the follower needs no heartbeats.
-const SETTINGS: [(&str, &str); 7] = [
+pub(super) const SETTINGS: [(&str, &str); 7] = [
     ("node.id", "1"),
     ("log.dirs", "/data"),
     ("metadata.log.dir", "/metadata"),
@@ -16,7 +16,7 @@ const SETTINGS: [(&str, &str); 7] = [
     ("log.dir.stall.timeout.ms", "1000"),
 ];
 
-async fn until(condition: impl Fn() -> bool) {
+pub(super) async fn until(condition: impl Fn() -> bool) {
     let met = async {
         while !condition() {
             sleep(Duration::from_millis(10)).await;
@@ -25,13 +25,13 @@ async fn until(condition: impl Fn() -> bool) {
     tokio::time::timeout(TEST_TIMEOUT, met).await.expect("in time");
 }
 
-async fn commit(leader: &Partition, value: &str) {
+pub(super) async fn commit(leader: &Partition, value: &str) {
     let appended = produce(leader, value);
     let committed = leader.wait_committed(appended.last_offset, appended.leader_epoch);
     tokio::time::timeout(TEST_TIMEOUT, committed).await.expect("in time").expect("still leading");
 }
 
-async fn create_local_topic(node: &RunningNode, name: &str) {
+pub(super) async fn create_local_topic(node: &RunningNode, name: &str) {
     let assignments = vec![ManualAssignment { partition: 0, brokers: vec![LEADER] }];
     let topic = NewTopic { assignments, ..NewTopic::named(name) };
     node.node().submit(CreateTopics { topics: vec![topic], validate_only: false }).await.unwrap();

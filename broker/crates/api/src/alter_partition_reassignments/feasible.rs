@@ -3,6 +3,7 @@
 //! Any other move to a fenced broker is harmless: it waits, and the old replicas stay.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use goatq_controller::decide::MAX_PARTITIONS_PER_REQUEST;
 use goatq_controller::decide::reassign::AlterPartitionReassignments;
@@ -10,9 +11,8 @@ use goatq_controller::image::{ConfigResource, PartitionImage};
 use goatq_controller::service::{DescribeUsage, Usage};
 
 use crate::RequestContext;
-use crate::common::submit::submit;
 
-const USAGE_TIMEOUT_MS: i32 = 3_000;
+const USAGE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Takes those partitions out of the command. Returns their indexes and the reasons, for each of its topics.
 pub(super) async fn remove_infeasible(
@@ -24,8 +24,8 @@ pub(super) async fn remove_infeasible(
     let keys = known.flat_map(|(id, targets)| targets.iter().map(move |(index, _)| (id, *index)));
     let keys: Vec<_> = keys.take(MAX_PARTITIONS_PER_REQUEST).collect();
     // The sizes are only estimates, and a controller of an older release does not know the request.
-    let usage = submit(cx, DescribeUsage(keys.clone()), USAGE_TIMEOUT_MS).await;
-    let Usage { mut free_bytes, sizes, .. } = usage.unwrap_or_default();
+    let usage = tokio::time::timeout(USAGE_TIMEOUT, cx.node.controller.submit(DescribeUsage(keys.clone()))).await;
+    let Usage { mut free_bytes, sizes, .. } = usage.ok().and_then(Result::ok).unwrap_or_default();
     let mut size_of = BTreeMap::new();
     size_of.extend(keys.into_iter().zip(sizes));
     let is_fenced = |id| image.brokers.get(id).is_some_and(|broker| broker.fenced);

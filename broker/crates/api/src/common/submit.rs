@@ -8,6 +8,7 @@ use goatq_controller::image::AclOperation;
 use goatq_controller::service::SubmitError;
 use goatq_controller::service::calls::LeaderRequest;
 use goatq_protocol::ErrorCode;
+use tokio::time::{Instant, timeout_at};
 
 use crate::RequestContext;
 
@@ -53,18 +54,28 @@ pub(crate) async fn submit<C: LeaderRequest>(
     command: C,
     timeout_ms: i32,
 ) -> Result<C::Answer, WireError> {
-    let timeout = match u64::try_from(timeout_ms) {
-        Ok(ms) if ms > 0 => Duration::from_millis(ms),
-        _ => cx.node.config.current().network.controller_timeout,
-    };
-    match tokio::time::timeout(timeout, cx.node.submit(command)).await {
-        Ok(Ok(response)) => Ok(response),
+    let deadline = deadline(cx, timeout_ms);
+    match timeout_at(deadline, cx.node.controller.submit(command)).await {
+        Ok(Ok(response)) => {
+            // The change is committed, however long this node's disks take.
+            timeout_at(deadline, cx.node.applied.wait_for(cx.node.controller.image().applied_index)).await.ok();
+            Ok(response)
+        }
         Ok(Err(SubmitError::TooLarge(reason))) => {
             Err((ErrorCode::PolicyViolation, format!("the metadata has no room for the change: {reason}").into()))
         }
         Ok(Err(error)) => Err((submit_code(&error), error.to_string().into())),
         Err(_) => Err((ErrorCode::RequestTimedOut, "The request timed out.".into())),
     }
+}
+
+/// Returns when a request to the controller times out. A `timeout_ms` of 0 or less selects the broker's default.
+pub(super) fn deadline(cx: &RequestContext, timeout_ms: i32) -> Instant {
+    let timeout = match u64::try_from(timeout_ms) {
+        Ok(ms) if ms > 0 => Duration::from_millis(ms),
+        _ => cx.node.config.current().network.controller_timeout,
+    };
+    Instant::now() + timeout
 }
 
 /// Waits until this node has applied all that the controller has committed, by way of an empty command. Needs format
