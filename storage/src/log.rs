@@ -90,6 +90,8 @@ pub struct Log {
     repairing: recovery::repair::RepairFlag,
     /// The number of guards that currently pause compaction.
     compaction_pauses: AtomicUsize,
+    /// See [`Self::restart_count`].
+    restarts: AtomicUsize,
     /// Whether a segment may be suspect or damaged. Changes only under [`Self::state`].
     is_damaged: AtomicBool,
     /// Data loss that recovery detected, until it has been reported.
@@ -155,7 +157,7 @@ impl Log {
         let checkpointed = options.recovery_point;
         let mut permit = LoadPermit::new(&resources.large_load);
         let recovery::open::Loaded { state, unsynced, loss, reports } =
-            recovery::open::load(resources, options, hints, now_ms, &mut permit)?;
+            recovery::open::load(resources, &*checkpoints, &name, options, hints, now_ms, &mut permit)?;
         if checkpointed.is_some_and(|point| point > state.end) {
             // The old recovery point must not cover records that will be appended below it.
             checkpoints.lower_recovery_point(&name, state.end)?;
@@ -175,6 +177,7 @@ impl Log {
             compaction: Mutex::new(()),
             repairing: recovery::repair::RepairFlag::default(),
             compaction_pauses: AtomicUsize::new(0),
+            restarts: AtomicUsize::new(0),
             is_damaged: AtomicBool::new(state.has_damage()),
             loss: Mutex::new(loss),
             reports: Mutex::new(reports),

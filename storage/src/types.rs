@@ -102,6 +102,13 @@ pub trait Checkpoints: Send + Sync + std::fmt::Debug {
         Ok(())
     }
 
+    /// Caps the checkpointed first dirty offset, so that the records stored from there on do not count as compacted
+    /// after a crash. Durable on return.
+    #[doc(hidden)]
+    fn lower_first_dirty(&self, _log: &str, _offset: i64) -> std::io::Result<()> {
+        Ok(())
+    }
+
     /// Saves the recovery point, so that crash recovery does not truncate the log at known damage. Durable on return.
     #[doc(hidden)]
     fn save_recovery_point(&self, _log: &str, _offset: i64) -> std::io::Result<()> {

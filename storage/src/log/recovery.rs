@@ -21,6 +21,7 @@ pub(super) mod open;
 pub(super) mod recycled;
 pub(crate) mod repair;
 pub(super) mod replay;
+pub(super) mod restart;
 
 use std::{collections::BTreeMap, sync::Arc};
 

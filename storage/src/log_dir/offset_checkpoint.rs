@@ -463,6 +463,14 @@ impl OffsetCheckpoints {
         Ok(())
     }
 
+    fn lower_durably(&self, table: &mut Table, log: &str, offset: i64) -> io::Result<()> {
+        if let Some(stored) = table.current.get_mut(log) {
+            *stored = (*stored).min(offset);
+        }
+        let is_above = table.on_disk.get(log).is_some_and(|stored| *stored > offset);
+        if is_above { self.write_table(table) } else { Ok(()) }
+    }
+
     fn write_table(&self, table: &mut Table) -> io::Result<()> {
         if table.file == RECOVERY_POINTS && !self.has_start_file.load(Ordering::Relaxed) {
             self.write_table(&mut Table { file: LOG_START_OFFSETS, current: Offsets::new(), on_disk: Offsets::new() })?;
@@ -487,13 +495,13 @@ impl Checkpoints for OffsetCheckpoints {
     fn lower_recovery_point(&self, log: &str, offset: i64) -> io::Result<()> {
         let mut tables = self.tables_mut();
         tables.lower(log);
-        if let Some(point) = tables.recovery.current.get_mut(log) {
-            *point = (*point).min(offset);
-        }
-        if tables.recovery.on_disk.get(log).is_some_and(|point| *point > offset) {
-            self.write_table(&mut tables.recovery)?;
-        }
-        Ok(())
+        self.lower_durably(&mut tables.recovery, log, offset)
+    }
+
+    fn lower_first_dirty(&self, log: &str, offset: i64) -> io::Result<()> {
+        let mut tables = self.tables_mut();
+        tables.lower(log);
+        self.lower_durably(&mut tables.cleaner, log, offset)
     }
 
     fn save_log_start(&self, log: &str, offset: i64) -> io::Result<()> {
@@ -517,11 +525,6 @@ impl Checkpoints for OffsetCheckpoints {
     }
 
     fn lower_high_watermark(&self, log: &str, offset: i64) -> io::Result<()> {
-        let table = &mut self.tables_mut().high_watermarks;
-        if let Some(stored) = table.current.get_mut(log) {
-            *stored = (*stored).min(offset);
-        }
-        let is_above = table.on_disk.get(log).is_some_and(|stored| *stored > offset);
-        if is_above { self.write_table(table) } else { Ok(()) }
+        self.lower_durably(&mut self.tables_mut().high_watermarks, log, offset)
     }
 }

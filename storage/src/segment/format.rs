@@ -5,7 +5,8 @@
 //!
 //! - `.deleted`: kept for in-flight reads; removed at start;
 //! - `.cleaned`: being written by compaction; removed at start;
-//! - `.swap`: complete compaction output, about to replace its source segments; startup completes the swap;
+//! - `.swap`: complete compaction output, about to replace its source segments; startup completes the swap.
+//!   On a snapshot, it marks the restart of the log, see `log/recovery/restart.rs`;
 //! - `.recycled`: a segment that an earlier version wrote into a reused file; recovered at start, see
 //!   `log/recovery/recycled.rs`;
 //! - `.tmp`: an index or snapshot being rewritten; removed at start.

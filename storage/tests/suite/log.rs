@@ -1,7 +1,7 @@
 //! Black-box tests of the partition log: scripts, a reference model, and files written by Kafka.
 
 mod aborted;
-mod compaction;
+pub(crate) mod compaction;
 mod derived;
 mod last_block;
 mod ranges;

@@ -8,6 +8,7 @@ mod free_space;
 mod journal_files;
 mod loss;
 mod moves;
+mod truncation;
 mod write_back;
 
 use std::{

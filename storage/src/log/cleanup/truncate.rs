@@ -3,13 +3,16 @@
 //! A truncation is durable before the next append. Otherwise a crash could resurrect an old batch after the new ones,
 //! complete, with a valid CRC and a plausible offset.
 
-use std::{io, sync::Arc};
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use crate::cache::tail::Tail;
 use crate::error::{LogError, OpenError, ReadError};
 use crate::io::block_on::block_on;
-use crate::io::is_resource_exhausted;
+use crate::io::{is_resource_exhausted, unless_exhausted};
 use crate::log::recovery::open::Loader;
+use crate::log::recovery::restart::Restart;
 use crate::log::recovery::{Trust, replay};
 use crate::log::state::State;
 use crate::log::{Log, OpenOptions, files};
@@ -64,7 +67,7 @@ impl Log {
         let truncation = segment.prepare_truncation(self.resources.disk().as_ref(), point.position);
         let mut truncation = truncation.map_err(|error| self.on_preparation_error(error))?;
         if point.offset < recovery_point {
-            self.checkpoints.lower_recovery_point(&self.name, point.offset)?;
+            self.lower_recovery_point(point.offset)?;
         }
         self.truncate_epoch_file(point.offset)?;
         let mut state = self.state.lock();
@@ -73,6 +76,7 @@ impl Log {
         let result = self.truncate_at(&mut state, point, &mut truncation).and_then(|()| {
             // If offsets have gaps, the previous batch may end even lower.
             self.checkpoints.lower_recovery_point(&self.name, state.end)?;
+            unless_exhausted(self.checkpoints.lower_first_dirty(&self.name, state.end))?;
             if state.end < start {
                 self.clear_epochs(&mut state)?;
                 self.remove_all(&mut state, start, ProducerState::default())?;
@@ -98,7 +102,8 @@ impl Log {
         Ok(bytes.saturating_sub(self.truncation_point(&segment, view, offset)?.position))
     }
 
-    /// Removes all records and sets both the log start offset and the log end offset to `offset`. Blocks.
+    /// Removes all records and sets both the log start offset and the log end offset to `offset`. A crash leaves the old
+    /// log or the new one. Blocks.
     pub fn truncate_fully_and_start_at(&self, offset: i64) -> Result<(), LogError> {
         let _structure = self.structure.lock();
         self.check_writable(&self.state.lock())?;
@@ -114,17 +119,41 @@ impl Log {
         self.restart_at(offset, producers)
     }
 
+    /// Returns how often the log has been emptied since it was opened. Its new records may be compacted differently.
+    #[doc(hidden)]
+    pub fn restart_count(&self) -> usize {
+        self.restarts.load(Ordering::Acquire)
+    }
+
     fn restart_at(&self, offset: i64, producers: ProducerState) -> Result<(), LogError> {
-        self.checkpoints.lower_recovery_point(&self.name, offset)?;
+        self.lower_recovery_point(offset)?;
         let mut state = self.state.lock();
         self.write_all_staged(&mut state)?;
         self.invalidate_journal_for_truncation(&mut state)?;
-        self.clear_epochs(&mut state).map_err(|error| self.on_preparation_error(error))?;
-        let restarted = self.remove_all(&mut state, offset, producers);
+        let disk = self.resources.disk().as_ref();
+        let restart = Restart { disk, dir: &self.dir, offset, has_producers: producers.len() > 0 };
+        if let Err(error) = restart.begin(&snapshot::encode(&producers)).and_then(|()| self.clear_epochs(&mut state)) {
+            let error = self.on_preparation_error(error);
+            restart.cancel().map_err(|error| self.poison("truncation", error))?;
+            return Err(error);
+        }
+        let removed = self.remove_all(&mut state, offset, producers);
         self.publish(&state);
-        drop(state);
+        let restarted = removed.and_then(|()| restart.finish(&*self.checkpoints, &self.name));
         restarted.map_err(|error| self.poison("truncation", error))?;
-        Ok(self.save_log_start()?)
+        if restart.has_producers {
+            state.snapshots.insert(offset);
+        }
+        Ok(())
+    }
+
+    /// Lowers the recovery point in memory first, or the directory's maintenance could save the old one again.
+    fn lower_recovery_point(&self, offset: i64) -> io::Result<()> {
+        let mut state = self.state.lock();
+        state.recovery_point = state.recovery_point.min(offset);
+        drop(state);
+        self.wake();
+        self.checkpoints.lower_recovery_point(&self.name, offset)
     }
 
     /// Invalidates the log's journal entries, after syncing its files. Nothing has been
@@ -169,16 +198,11 @@ impl Log {
 
     fn remove_all(&self, state: &mut State, offset: i64, producers: ProducerState) -> io::Result<()> {
         self.delete_segments_from(state, i64::MIN)?;
-        let (disk, has_producers) = (self.resources.disk().as_ref(), producers.len() > 0);
-        if has_producers {
-            // Before the segment exists, so that a crash cannot leave a log at this offset without its producers.
-            files::replace_snapshot(disk, &self.dir, offset, &snapshot::encode(&producers))?;
-            state.snapshots.insert(offset);
-        }
+        self.restarts.fetch_add(1, Ordering::AcqRel);
         state.writer = self.new_segment(state, offset)?;
         (state.start, state.first_dirty) = (offset, offset);
         state.set_producers(producers, &self.resources);
-        files::remove_snapshots(disk, &self.dir, &mut state.snapshots, |at| !has_producers || at != offset)?;
+        files::remove_snapshots(self.resources.disk().as_ref(), &self.dir, &mut state.snapshots, |_| true)?;
         state.unsynced.clear();
         self.finish_truncation(state, offset)
     }

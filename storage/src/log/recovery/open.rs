@@ -12,15 +12,16 @@ use std::{
 };
 
 use super::loss::Loss;
+use super::restart::Restart;
 use super::{Recovered, loss, recycled, replay};
 use crate::cache::tail::Tail;
 use crate::error::OpenError;
 use crate::io::block_on::block_on;
-use crate::io::{Disk, DiskFile, OpenMode};
+use crate::io::{Disk, DiskFile, OpenMode, unless_exhausted};
 use crate::log::LogResources;
 use crate::log::damage::{aside, reports};
 use crate::log::state::State;
-use crate::log::{LossKind, LossReport, OpenOptions, damage, files, recovery};
+use crate::log::{Checkpoints, LossKind, LossReport, OpenOptions, damage, files, recovery};
 use crate::producer::account::LoadPermit;
 use crate::segment::Segment;
 use crate::segment::cursor::{Cursor, FULL_SCAN_WINDOW, HEADER_WINDOW, MAX_BATCH_OFFSETS, is_gap};
@@ -263,21 +264,43 @@ pub(in crate::log) struct Loaded {
     pub(in crate::log) reports: BTreeSet<LossReport>,
 }
 
+/// Lists a log's files, after completing an interrupted restart. Such a restart changes the offsets in `options`.
+fn list_after_restart(
+    resources: &Arc<LogResources>,
+    checkpoints: &dyn Checkpoints,
+    name: &str,
+    options: &mut OpenOptions,
+    hints: &OpenHints,
+) -> Result<Listing, OpenError> {
+    let loader = Loader { resources, options, now_ms: 0 };
+    let names = loader.ensure_dir(hints)?;
+    let Some(restart) = Restart::find(loader.disk(), loader.options, &names.files) else { return Ok(names) };
+    restart.complete(checkpoints, name)?;
+    let names = loader.names()?.unwrap_or_default();
+    options.log_start_offset = restart.offset;
+    Ok(names)
+}
+
 /// Loads a log.
 pub(in crate::log) fn load(
     resources: &Arc<LogResources>,
-    options: OpenOptions,
+    checkpoints: &dyn Checkpoints,
+    name: &str,
+    mut options: OpenOptions,
     hints: &OpenHints,
     now_ms: i64,
     permit: &mut LoadPermit<'_>,
 ) -> Result<Loaded, OpenError> {
+    let names = list_after_restart(resources, checkpoints, name, &mut options, hints)?;
     let loader = Loader { resources, options: &options, now_ms };
-    let names = loader.ensure_dir(hints)?;
     let may_have_reports = names.may_have_reports;
     let mut inventory = loader.inventory(names)?;
     let missing_from = if hints.is_start_saved { loader.missing_head(&inventory)? } else { None };
     let recovered = recovery::recover(&loader, &mut inventory, hints)?;
     let Recovered { mut sealed, writer, end, syncs, loss, .. } = recovered;
+    if options.first_dirty_offset > end {
+        unless_exhausted(checkpoints.lower_first_dirty(name, end))?;
+    }
     let mut first = sealed.keys().next().copied().unwrap_or(writer.segment.base_offset);
     if let Some(base) = missing_from {
         sealed.insert(base, damage::placeholder(resources, &options.dir, base..first));

@@ -304,6 +304,7 @@ impl SegmentRepair {
             let mut condition = self.out.segment.condition.lock();
             (condition.is_suspect, condition.is_damaged) = (true, true);
         }
+        self.lower_first_dirty()?;
         let group = [(self.corrupt.clone(), self.end)];
         let replaced = self.log.replace_segments(&group, &self.out.segment, self.truncated_at, now_ms);
         // If the directory was poisoned in mid-swap, the next startup needs the new segment.
@@ -316,6 +317,18 @@ impl SegmentRepair {
         Ok(replaced)
     }
 
+    /// Has the batches compacted that their source had not. Comes before the swap, so that no crash can skip it.
+    fn lower_first_dirty(&self) -> io::Result<()> {
+        let mut state = self.log.state.lock();
+        let dirty_from = self.first_dirty.max(self.corrupt.base_offset).max(state.start);
+        if state.closed || state.first_dirty <= dirty_from {
+            return Ok(());
+        }
+        state.first_dirty = dirty_from;
+        drop(state);
+        self.log.checkpoints.lower_first_dirty(&self.log.name, dirty_from)
+    }
+
     fn on_replaced(&self) -> io::Result<()> {
         let (log, segment) = (&self.log, &self.out.segment);
         let _structure = log.structure.lock();
@@ -324,7 +337,6 @@ impl SegmentRepair {
             return Ok(());
         }
         state.uncleanable = None;
-        state.first_dirty = state.first_dirty.min(self.first_dirty.max(segment.base_offset).max(state.start));
         let rest = self.end..self.expected.end_offset;
         if !rest.is_empty() {
             state.sealed.insert(rest.start, damage::placeholder(&log.resources, &log.dir, rest));

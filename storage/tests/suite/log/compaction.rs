@@ -3,7 +3,7 @@
 mod checks;
 mod model;
 mod simulation;
-mod trip_disk;
+pub(crate) mod trip_disk;
 
 use goatq_protocol::record::BatchOptions;
 use goatq_storage::{

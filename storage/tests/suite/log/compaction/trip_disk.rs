@@ -11,29 +11,29 @@ use super::super::hooked_disk::HookedDisk;
 const IMAGES: usize = 2;
 
 #[derive(Clone, Debug)]
-pub(super) struct CrashImageDisk {
-    pub(super) sim: SimDisk,
+pub(crate) struct CrashImageDisk {
+    pub(crate) sim: SimDisk,
     images: Arc<Mutex<Option<Vec<SimDisk>>>>,
 }
 
 impl CrashImageDisk {
-    pub(super) fn new(sim: SimDisk) -> CrashImageDisk {
+    pub(crate) fn new(sim: SimDisk) -> CrashImageDisk {
         CrashImageDisk { sim, images: Arc::default() }
     }
 
     /// Returns the disk to give to a log.
-    pub(super) fn disk(&self) -> Arc<dyn Disk> {
+    pub(crate) fn disk(&self) -> Arc<dyn Disk> {
         let recorder = self.clone();
         Arc::new(HookedDisk::new(self.sim.clone(), move |_, _| recorder.capture()))
     }
 
     /// Starts capturing images.
-    pub(super) fn arm(&self) {
+    pub(crate) fn arm(&self) {
         *self.images.lock() = Some(Vec::new());
     }
 
     /// Stops capturing and returns the images, including those of the final state.
-    pub(super) fn disarm(&self) -> Vec<SimDisk> {
+    pub(crate) fn disarm(&self) -> Vec<SimDisk> {
         self.capture();
         self.images.lock().take().unwrap_or_default()
     }

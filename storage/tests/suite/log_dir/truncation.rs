@@ -1,0 +1,121 @@
+//! Tests a crash at each disk operation of a truncation, and of the restart of a log at a new offset.
+
+use goatq_storage::config::CleanupPolicy;
+use goatq_storage::io::replace_file;
+use goatq_storage::log::CompactOptions;
+
+use super::*;
+use crate::bench;
+use crate::log::compaction::trip_disk::CrashImageDisk;
+
+const START: i64 = 3;
+const END: i64 = 20;
+
+fn open_on(disk: Arc<dyn Disk>) -> (Arc<LogDir>, Arc<Log>) {
+    let dir = LogDir::open(disk, Path::new(DIR), config()).unwrap();
+    let config = LogConfig { segment_bytes: 400, cleanup_policy: CleanupPolicy::COMPACT, ..LogConfig::default() };
+    let log = dir.open_log(LogRequest { config, ..request("t", 0) }, 0).unwrap();
+    (dir, log)
+}
+
+/// Appends a producer's records up to `end`, each with its own key, and in a new leader epoch every five offsets.
+fn fill(dir: &LogDir, log: &Log, end: i64) {
+    for offset in log.log_end_offset()..end {
+        let base_sequence = i32::try_from(offset).unwrap();
+        let options = BatchOptions { producer_id: 7, producer_epoch: 0, base_sequence, ..BatchOptions::default() };
+        let batch = bench::batch(options, 1, &[(Some(&offset.to_string()), Some("value"))]);
+        let options = AppendOptions { leader_epoch: base_sequence / 5, origin: Origin::Client, now_ms: 0 };
+        log.append(vec![batch], options).unwrap();
+    }
+    commit(dir);
+}
+
+fn compacted(disk: Arc<dyn Disk>) -> (Arc<LogDir>, Arc<Log>) {
+    let (dir, log) = open_on(disk);
+    fill(&dir, &log, END);
+    let throttle = &mut |_| true;
+    log.compact(CompactOptions { now_ms: 0, high_watermark: END, map_bytes: 1 << 16, seed: 1, throttle }).unwrap();
+    log.advance_start_offset(START, END).unwrap();
+    dir.checkpoint(0).unwrap();
+    assert!(log.first_dirty_offset() > END / 2);
+    (dir, log)
+}
+
+fn describe(log: &Log) -> String {
+    let offsets = (log.log_start_offset(), log.first_dirty_offset().max(log.log_start_offset()));
+    format!("{:?}", (offsets, log.segment_spans(), log.epochs(), log.producers(), log.loss(), log.is_damaged()))
+}
+
+#[test]
+fn a_crash_during_a_restart_leaves_the_old_log_or_the_new_one() {
+    for (offset, has_producers) in [(START, false), (0, false), (50, false), (50, true)] {
+        let disk = CrashImageDisk::new(SimDisk::new(1));
+        let (_dir, log) = compacted(disk.disk());
+        let old = describe(&log);
+        disk.arm();
+        if has_producers {
+            log.restart_with_producers(offset, &log.producer_snapshot_at(END).unwrap()).unwrap();
+        } else {
+            log.truncate_fully_and_start_at(offset).unwrap();
+        }
+        let new = describe(&log);
+        let images = disk.disarm();
+        let middle = images.len() / 2;
+        for (step, image) in images.into_iter().enumerate() {
+            let image = CrashImageDisk::new(image);
+            if step == middle {
+                // Recovery crashes too.
+                image.arm();
+            }
+            let found = describe(&open_on(image.disk()).1);
+            assert!(found == new || (found == old && step < middle), "step {step} to {offset}: {found}");
+            for image in image.disarm() {
+                assert_eq!(describe(&open_on(Arc::new(image)).1), new, "recovery to {offset}");
+            }
+        }
+    }
+}
+
+/// The cleaner would let their tombstones expire without removing the older values.
+#[test]
+fn records_that_replace_truncated_ones_do_not_count_as_compacted() {
+    for offset in [0, 7] {
+        let disk = CrashImageDisk::new(SimDisk::new(1));
+        let (dir, log) = compacted(disk.disk());
+        disk.arm();
+        log.truncate_to(offset).unwrap();
+        let images = disk.disarm();
+        let refill_and_crash = |disk: &SimDisk, dir: &LogDir, log: &Log| {
+            let kept_end = log.log_end_offset();
+            fill(dir, log, END);
+            let (_dir, log) = open_on(Arc::new(disk.crash()));
+            assert_eq!((log.log_end_offset(), log.loss()), (END, None));
+            assert!(offset <= kept_end && log.first_dirty_offset() <= kept_end, "{kept_end}: {}", describe(&log));
+        };
+        refill_and_crash(&disk.sim, &dir, &log);
+        for image in images {
+            let (dir, log) = open_on(Arc::new(image.clone()));
+            refill_and_crash(&image, &dir, &log);
+        }
+    }
+}
+
+#[test]
+fn a_restart_that_fails_on_a_full_disk_does_not_happen_later() {
+    let disk = SimDisk::new(1);
+    let (dir, log) = compacted(Arc::new(disk.clone()));
+    let old = describe(&log);
+    disk.set_capacity(0);
+    log.truncate_fully_and_start_at(50).unwrap_err();
+    assert!(!dir.health().is_poisoned());
+    disk.set_capacity(1 << 40);
+    assert_eq!(describe(&open_on(Arc::new(disk.crash())).1), old);
+}
+
+#[test]
+fn a_copied_file_of_an_earlier_restart_removes_no_records() {
+    let disk = SimDisk::new(1);
+    let (_dir, log) = compacted(Arc::new(disk.clone()));
+    replace_file(&disk, &log.dir().join(format!("{:020}.snapshot.swap", 0)), b"").unwrap();
+    assert_eq!(describe(&open_on(Arc::new(disk.crash())).1), describe(&log));
+}
