@@ -19,7 +19,7 @@ use crate::config::Durability;
 use crate::error::{LogError, OpenError};
 use crate::io::{read_small_file, replace_file};
 use crate::layout::names::{future_dir, parse_future_dir, partition_dir};
-use crate::log::Log;
+use crate::log::{Checkpoints, Log};
 
 /// The file that holds the log's move count. Absent if the log has never moved.
 const MOVES_FILE: &str = ".goatq-moves";
@@ -125,6 +125,10 @@ impl LogDir {
         future.log.abandon();
         // The checkpoints of an earlier log with this name do not apply to this one.
         self.forget_predecessors(std::slice::from_ref(&name)).map_err(create_error)?;
+        if log_start_offset > 0 {
+            // Otherwise a crash would make trimmed records readable again.
+            self.checkpoints.save_log_start(&name, log_start_offset).map_err(create_error)?;
+        }
         replace_file(&*self.disk, &future.path.join(MOVES_FILE), format!("{moves}\n").as_bytes())
             .map_err(create_error)?;
         self.disk.rename(&future.path, &self.path.join(&name)).map_err(create_error)?;

@@ -329,7 +329,10 @@ impl Partition {
         let (start, end) = (self.log().log_start_offset(), self.log().log_end_offset());
         let lost = end.saturating_sub(offset.max(start));
         let bytes = self.log().size();
-        let restarts = offset < start || (start < offset && offset < self.log().compaction_bound());
+        // An attempt that failed has already lowered the follower's own high watermark.
+        let high_watermark = high_watermark.max(self.high_watermark());
+        let _compaction_pause = self.log().hold_compaction();
+        let restarts = offset < start || self.log().may_lose_values_at(offset);
         let new_end = if restarts { offset.min(start) } else { offset };
         // Without room for the whole log, the records that the leader lacks may still fit.
         if new_end == offset || self.log().save_before_truncation(new_end).is_err() {

@@ -21,7 +21,7 @@ use crate::io::block_on::block_on;
 use crate::io::is_resource_exhausted;
 use crate::log::state::State;
 use crate::log::{AbortedTxn, Cleanable, CompactOptions, Compacted, Log, files};
-use crate::segment::cursor::{Cursor, HEADER_WINDOW};
+use crate::segment::cursor::{Cursor, HEADER_WINDOW, ScanError};
 use crate::segment::format::Suffix;
 use crate::segment::unindexed::header_timestamp;
 use crate::segment::writer::{IndexBuilder, SegmentWriter};
@@ -62,16 +62,37 @@ impl Log {
         let dirty_ratio = dirty as f64 / (clean + dirty) as f64;
         let limit = now_ms.saturating_sub(config.max_compaction_lag_ms);
         let overdue = |(segment, _): &SegmentWithEnd| first_timestamp(segment).is_some_and(|first| first < limit);
-        let due = dirty_ratio > config.min_cleanable_dirty_ratio || parts.dirty.iter().any(overdue);
+        let due = dirty_ratio > config.min_cleanable_dirty_ratio || (limit > 0 && parts.dirty.iter().any(overdue));
         Some(Cleanable { dirty_ratio, due })
     }
 
-    /// Returns an offset from which no record can have replaced an earlier one. The first dirty offset alone does not
-    /// tell, because it lags behind after a crash, a move or an interrupted compaction.
+    /// Returns whether records from `offset` on may have replaced earlier ones, which a truncation there would not bring
+    /// back. Only the batches tell, because the log may be the copy of a compacted one. The result holds under
+    /// [`Self::hold_compaction`]. Blocks.
     #[doc(hidden)]
-    pub fn compaction_bound(&self) -> i64 {
-        let state = self.state.lock();
-        if state.config.cleanup_policy.compact { state.writer.segment.base_offset } else { state.first_dirty }
+    pub fn may_lose_values_at(&self, offset: i64) -> bool {
+        let is_compacted = self.config().cleanup_policy.compact || offset < self.first_dirty_offset();
+        is_compacted && !self.has_all_records_below(offset).unwrap_or(false)
+    }
+
+    fn has_all_records_below(&self, end: i64) -> Result<bool, ScanError> {
+        let mut state = self.state.lock();
+        self.write_all_staged(&mut state)?;
+        let mut next = state.start;
+        let segments: Vec<Arc<Segment>> = state.segments().filter(|it| it.base_offset < end).cloned().collect();
+        drop(state);
+        for segment in segments {
+            let mut cursor = Cursor::new(segment.log.get()?, segment.base_offset, 0, segment.size(), HEADER_WINDOW);
+            while next < end
+                && let Some(found) = block_on(cursor.next())?
+            {
+                if found.header.base_offset > next || found.header.record_count <= found.header.last_offset_delta {
+                    return Ok(false);
+                }
+                next = next.max(found.header.next_offset());
+            }
+        }
+        Ok(next >= end)
     }
 
     /// Returns why the log is uncleanable, if it is. Compaction stays off until the log is reopened.
@@ -145,13 +166,19 @@ impl Log {
         }
         // Checkpoint first. Producer and transaction state must not depend on batches that get removed, so the newest
         // snapshot has to be later than them. Also, recovery allows offset gaps only below the recovery point.
-        let recovery_point = self.checkpoint(options.now_ms)?;
+        self.checkpoint_after_writes(options.now_ms)?;
+        let recovery_point = self.recovery_point();
         let parts = self.parts(&config, options.now_ms, options.high_watermark.min(recovery_point))?;
         // Deleting the log waits for this run, so the throttle also checks whether to abort.
         let CompactOptions { throttle: caller_throttle, now_ms, map_bytes, seed, .. } = options;
         let truncated_at = parts.truncated_at;
-        let can_continue = |state: &State| self.check_writable(state).is_ok() && state.truncated_at == truncated_at;
-        let mut throttle = |bytes| can_continue(&self.state.lock()) && !self.is_damaged() && caller_throttle(bytes);
+        let can_continue = |state: &State| {
+            self.check_writable(state).is_ok()
+                && state.truncated_at == truncated_at
+                && state.config.cleanup_policy.compact
+        };
+        let mut throttle =
+            |bytes| caller_throttle(bytes) && can_continue(&self.state.lock()) && !self.is_compaction_paused();
         let mut cleaner = Cleaner { keeps_tombstones, ..self.cleaner(now_ms, max_message_bytes, &mut throttle) };
         match self.compact_parts(&config, parts, &mut cleaner, map_bytes, seed) {
             Ok(Some(first_dirty)) => {
@@ -229,8 +256,15 @@ impl Log {
         let mut txns = Transactions::default();
         let (mut mapped_to, truncated_at) = (parts.first_dirty, parts.truncated_at);
         for (segment, end) in &parts.dirty {
-            txns.add_aborted(self.aborted_in(segment.base_offset, *end)?);
-            let fully_mapped = cleaner.map_segment(segment, parts.first_dirty, &mut map, &mut txns)?;
+            let mapped = self.aborted_in(segment.base_offset, *end).and_then(|aborted| {
+                txns.add_aborted(aborted);
+                cleaner.map_segment(segment, parts.first_dirty, &mut map, &mut txns)
+            });
+            if self.has_deleted(segment, truncated_at) {
+                txns = Transactions::default();
+                continue;
+            }
+            let fully_mapped = mapped?;
             mapped_to =
                 if fully_mapped { *end } else { map.latest().map_or(mapped_to, |latest| latest + 1).max(mapped_to) };
             if !fully_mapped {
@@ -243,12 +277,25 @@ impl Log {
         let segments = parts.clean.into_iter().chain(parts.dirty);
         let segments = segments.filter(|(segment, _)| segment.base_offset < mapped_to).collect();
         let mut txns = Transactions::default();
-        for group in groups(segments, config.segment_limit()) {
-            if !self.rewrite(&group, cleaner, (Selection::Latest(&map), &mut txns), truncated_at)? {
-                return Ok(None);
+        for mut group in groups(segments, config.segment_limit()) {
+            while let Some((first, _)) = group.first() {
+                match self.rewrite(&group, cleaner, (Selection::Latest(&map), &mut txns), truncated_at) {
+                    Ok(true) => break,
+                    Err(error @ CleanError::Write(_)) => return Err(error),
+                    // The rest of the group now starts the log.
+                    _ if self.has_deleted(first, truncated_at) => txns = Transactions::default(),
+                    stopped => return stopped.map(|_| None),
+                }
+                group.retain(|(segment, _)| !self.has_deleted(segment, truncated_at));
             }
         }
         Ok(Some(mapped_to))
+    }
+
+    /// Returns whether retention has deleted the segment. It does not wait for a run, which continues with the rest.
+    fn has_deleted(&self, segment: &Segment, truncated_at: u64) -> bool {
+        let state = self.state.lock();
+        state.truncated_at == truncated_at && segment.base_offset < state.first_base_offset()
     }
 
     /// Replaces a group of segments with one that has the selected records. Returns false if the log changed meanwhile.

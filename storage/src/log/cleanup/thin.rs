@@ -48,7 +48,8 @@ impl Log {
     pub fn thin(&self, offsets: Range<i64>, options: &Thinning<'_>) -> Result<Option<Compacted>, LogError> {
         let _compaction = self.compaction.lock();
         // As for compaction, a producer snapshot and the recovery point must be later than every removed batch.
-        let bound = options.high_watermark.min(self.checkpoint(options.now_ms)?);
+        self.checkpoint_after_writes(options.now_ms)?;
+        let bound = options.high_watermark.min(self.recovery_point());
         let (mut group, stable, truncated_at) = {
             let mut state = self.state.lock();
             self.check_writable(&state)?;
@@ -60,7 +61,9 @@ impl Log {
         if !is_whole || offsets.end > bound.min(stable) || self.is_compaction_paused() {
             return Ok(None);
         }
-        let mut throttle = |_| self.check_writable(&self.state.lock()).is_ok() && !(options.is_stopping)();
+        let mut throttle = |_| {
+            self.check_writable(&self.state.lock()).is_ok() && !self.is_compaction_paused() && !(options.is_stopping)()
+        };
         let mut cleaner = self.cleaner(options.now_ms, options.max_message_bytes, &mut throttle);
         let bytes: u64 = group.iter().map(|(segment, _)| segment.size()).sum();
         let fits = bytes <= i32::MAX as u64 && relative(offsets.start, offsets.end - 1).is_some();

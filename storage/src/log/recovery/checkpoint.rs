@@ -20,7 +20,7 @@ const WRITE_BACK_MARGIN_BYTES: u64 = 2 << 20;
 /// Number of writeback passes. Each covers the data appended during the previous one.
 const WRITE_BACK_PASSES: usize = 3;
 
-/// How long retention waits for the writes that keep a log from its checkpoint.
+/// How long retention and compaction wait for the writes that keep a log from its checkpoint.
 const RETENTION_WAIT: Duration = Duration::from_secs(5);
 
 /// The state that a checkpoint writes, captured under the lock.

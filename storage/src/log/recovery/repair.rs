@@ -95,10 +95,10 @@ impl RepairFlag {
 
 impl Log {
     /// Pauses compaction, so that the log changes only at its ends, by appends, truncation and deletion. Blocks until a
-    /// running compaction finishes.
+    /// running compaction has stopped.
     pub fn hold_compaction(self: &Arc<Self>) -> CompactionPause {
-        let _no_compaction = self.compaction.lock();
         self.compaction_pauses.fetch_add(1, Ordering::AcqRel);
+        let _no_compaction = self.compaction.lock();
         CompactionPause(self.clone())
     }
 

@@ -1,5 +1,6 @@
 //! Tests compaction against a naive model, and with a power loss at each of its disk operations.
 
+mod changes;
 mod checks;
 mod model;
 mod simulation;

@@ -42,6 +42,7 @@ fn copy(from: &Arc<Log>, to: &Log) {
     let options = AppendOptions { leader_epoch: -1, origin: Origin::Replication, now_ms: 0 };
     let batches = split(&bytes_of(from).into()).collect::<Result<Vec<_>, _>>().unwrap();
     to.append(batches, options).unwrap();
+    to.advance_start_offset(from.log_start_offset(), i64::MAX).unwrap();
 }
 
 /// Moves `t-0` from one directory to the other. Returns the moved log and its content.
@@ -76,6 +77,7 @@ fn a_crash_at_any_point_leaves_the_log_intact() {
     let dirs = open_both(&disk);
     let log = dirs[0].open_log(request("t", 0), 0).unwrap();
     append_many(&log, RECORDS, b"before it moves");
+    log.advance_start_offset(3, 3).unwrap();
     dirs[0].checkpoint(0).unwrap();
     let before = bytes_of(&log);
     armed.store(true, Ordering::Relaxed);
@@ -92,7 +94,7 @@ fn a_crash_at_any_point_leaves_the_log_intact() {
         let disk: Arc<dyn Disk> = Arc::new(image);
         let dirs = open_both(&disk);
         let log = current_dir(&dirs).open_log(request("t", 0), 0).unwrap();
-        assert!(bytes_of(&log) == before, "crash {at}: {log:?}");
+        assert!(bytes_of(&log) == before && log.log_start_offset() == 3, "crash {at}: {log:?}");
     }
 }
 

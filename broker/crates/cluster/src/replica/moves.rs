@@ -56,6 +56,8 @@ enum MoveError {
     Gone,
     #[error("the source or destination log directory has failed")]
     Failed,
+    #[error("the replica has emptied its log to copy it from the leader")]
+    Restarted,
     #[error("not enough free space in the destination directory")]
     OutOfSpace,
     #[error("the future log cannot keep up with appends")]
@@ -99,6 +101,15 @@ struct Move {
     to: usize,
     dir: Arc<LogDir>,
     future: FutureLog,
+    /// The log's restart count when the move began.
+    restarts: usize,
+}
+
+impl Move {
+    /// Fails if the log has restarted. The copy may then lack records, although its epochs agree with the log's.
+    fn check_source(&self, log: &Log) -> Result<(), MoveError> {
+        if log.restart_count() == self.restarts { Ok(()) } else { Err(MoveError::Restarted) }
+    }
 }
 
 impl Mover {
@@ -205,7 +216,8 @@ impl Mover {
         let (unique, now_ms) = (self.entropy.lock().uuid(), self.clock.wall_ms());
         let future = self.offload.run(move || destination.begin_future(request, unique, now_ms)).await?;
         self.directories.register_future_log(name, to, future.log().clone());
-        let moving = Arc::new(Move { name: name.clone(), partition, to, dir, future });
+        let restarts = partition.log().restart_count();
+        let moving = Arc::new(Move { name: name.clone(), partition, to, dir, future, restarts });
         let moved = self.copy(&moving).await;
         if !matches!(moved, Ok(true)) {
             let discarded = self.offload.run(move || moving.dir.discard_future(&moving.future)).await;
@@ -225,6 +237,7 @@ impl Mover {
             if moving.dir.health().is_poisoned() || moving.partition.is_failed() {
                 return Err(MoveError::Failed);
             }
+            moving.check_source(&moving.partition.log())?;
             if !moving.dir.health().has_space() {
                 return Err(MoveError::OutOfSpace);
             }
@@ -295,6 +308,7 @@ impl Mover {
     /// Copies the remaining records and promotes the future log. Appends must be blocked.
     fn replace(&self, moving: &Move, source: &LogDir, log: &Arc<Log>) -> Result<Arc<Log>, MoveError> {
         let (topic, partition) = (&*moving.name.0, moving.name.1);
+        moving.check_source(log)?;
         let copy = moving.future.log();
         let now_ms = self.clock.wall_ms();
         let mut chunks = 0;

@@ -1,6 +1,6 @@
 //! Rewrites a group of segments without the superseded records.
 
-use std::{collections::BTreeMap, io::IoSlice, sync::Arc};
+use std::{cell::Cell, collections::BTreeMap, io::IoSlice, sync::Arc};
 
 use goatq_protocol::record::{
     Batch, BatchBuilder, BatchError, BatchHeader, BatchOptions, BuildError, Limits, RecordView,
@@ -194,6 +194,8 @@ impl Cleaner<'_> {
         let file = out.segment.log.get_or_create().map_err(CleanError::Write)?;
         file.truncate(0).map_err(CleanError::Write)?;
         let mut sink = Sink { io: self.log.health().io(IoClass::Cleaner), file, buffer: Vec::new(), at: 0 };
+        // The bytes written since the last call of the throttle.
+        let written = Cell::new(0);
         for (segment, aborted) in group {
             txns.add_aborted(aborted.iter().copied());
             self.stats.bytes_before += segment.size();
@@ -208,16 +210,21 @@ impl Cleaner<'_> {
                 limits: self.limits,
                 memory_limit: self.memory_limit,
             };
-            for_each_batch(self.log, segment, self.throttle, &mut |batch| {
+            let mut throttle = |read: u64| (self.throttle)(read + written.take());
+            for_each_batch(self.log, segment, &mut throttle, &mut |batch| {
                 let discard = matches!(selection, Selection::Latest(_)) && is_discardable(txns, &batch);
                 stats.records_before += u64::try_from(batch.header().record_count).unwrap_or(0);
                 if let Some(kept) = rules.filter(&batch, discard)? {
                     stats.records_after += u64::try_from(kept.header().record_count).unwrap_or(0);
                     sink.write(&mut out, &kept).map_err(CleanError::Write)?;
+                    written.set(kept.size() as u64);
                 }
                 Ok(true)
             })?;
             self.stats = stats;
+        }
+        if !(self.throttle)(written.take()) {
+            return Err(CleanError::Stopped);
         }
         sink.flush().map_err(CleanError::Write)?;
         self.stats.bytes_after += out.size();

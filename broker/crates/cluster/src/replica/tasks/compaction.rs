@@ -37,37 +37,46 @@ pub(super) async fn run(parts: TaskParts) {
     }
     // The worker count is fixed at startup; the other cleaner settings are reread for each log.
     let workers = parts.config.current().cleaner.threads;
-    futures_util::future::join_all((0..workers).map(|worker| work(&parts, &schedule, worker as u64))).await;
+    let rate = Arc::new(Mutex::new(RateLimiter::new(f64::MAX, Duration::ZERO)));
+    futures_util::future::join_all((0..workers).map(|worker| work(&parts, &schedule, &rate, worker as u64))).await;
 }
 
-async fn work(parts: &TaskParts, schedule: &Mutex<Schedule>, worker: u64) {
+async fn work(parts: &TaskParts, schedule: &Mutex<Schedule>, rate: &Arc<Mutex<RateLimiter>>, worker: u64) {
     let mut round = worker;
     while !parts.stopping() {
         let cleaner = parts.config.current().cleaner.clone();
         let is_paused = parts.partitions.is_compaction_paused(parts.clock.monotonic());
         let next = if cleaner.enabled && !is_paused { choose(parts, schedule) } else { None };
+        let backoff = cleaner.backoff.max(Duration::from_millis(10));
         let Some(partition) = next else {
-            tokio::select! {
-                () = parts.cancel.cancelled() => return,
-                () = tokio::time::sleep(cleaner.backoff.max(Duration::from_millis(10))) => {}
-            }
+            rest(parts, backoff).await;
             continue;
         };
         round = round.wrapping_add(1 << 32);
         let name = partition.log().name().to_owned();
-        let (work, seed) = (parts.clone(), round);
-        let result = parts.offload.run(move || compact(&work, &partition, &cleaner, seed)).await;
+        let first_dirty_offset = partition.log().first_dirty_offset();
+        let work = parts.clone();
+        let rate = rate.clone();
+        let result = parts.offload.run(move || compact(&work, &partition, &cleaner, &rate, round)).await;
         schedule.lock().busy.remove(&name);
         match result {
-            Ok(done) => report(&name, &done),
+            Ok(done) if done.first_dirty_offset != first_dirty_offset => report(&name, &done),
+            Ok(_) => {
+                tracing::info!(log = name, "log compaction stopped early; the cleaner resumes after a backoff");
+                rest(parts, backoff).await;
+            }
             Err(error) => {
                 tracing::warn!(log = name, %error, "log compaction failed; the cleaner resumes after a backoff");
-                tokio::select! {
-                    () = parts.cancel.cancelled() => return,
-                    () = tokio::time::sleep(Duration::from_secs(15)) => {}
-                }
+                rest(parts, Duration::from_secs(15)).await;
             }
         }
+    }
+}
+
+async fn rest(parts: &TaskParts, duration: Duration) {
+    tokio::select! {
+        () = parts.cancel.cancelled() => {}
+        () = tokio::time::sleep(duration) => {}
     }
 }
 
@@ -119,13 +128,15 @@ fn compact(
     parts: &TaskParts,
     partition: &Partition,
     cleaner: &CleanerConfig,
+    rate: &Mutex<RateLimiter>,
     seed: u64,
 ) -> Result<Compacted, LogError> {
     let share = cleaner.dedupe_buffer_bytes as f64 / cleaner.threads.max(1) as f64;
     let map_bytes = (share * cleaner.load_factor) as usize;
-    let mut rate = RateLimiter::new(cleaner.max_bytes_per_second, parts.clock.monotonic());
+    // Idle time earns no credit.
+    *rate.lock() = RateLimiter::new(cleaner.max_bytes_per_second, parts.clock.monotonic());
     let mut throttle = |bytes: u64| {
-        let pause = rate.on_bytes(bytes, parts.clock.monotonic());
+        let pause = rate.lock().on_bytes(bytes, parts.clock.monotonic());
         if !pause.is_zero() && !parts.stopping() {
             parts.pause(pause);
         }
@@ -147,7 +158,7 @@ fn compact(
     partition.log().compact_within(options, partition.config().max_message_bytes, keeps_tombstones)
 }
 
-/// Limits the cleaner's bytes per second.
+/// Limits the bytes per second of all cleaner threads together.
 struct RateLimiter {
     limit: f64,
     start: Duration,

@@ -54,3 +54,31 @@ fn a_reversal_waits_for_the_space_that_its_diverged_records_need() {
     rewind().expect("room");
     assert_eq!(partition.log_end_offset(), 100);
 }
+
+#[test]
+fn a_truncation_after_an_unclean_election_lowers_the_high_watermark_on_its_second_attempt() {
+    let fixture = leading(Durability::Fsync);
+    for _ in 0..4 {
+        fixture.produce(batch(&["a"])).expect("appended");
+        fixture.sync();
+    }
+    let Fixture { disk, dir, partition } = &fixture;
+    dir.checkpoint(NOW).expect("written");
+    let assignment = Assignment {
+        leader: 2,
+        leader_epoch: 6,
+        partition_epoch: 1,
+        replicas: &[1, 2],
+        isr: &[2],
+        adding: &[],
+        unclean_epoch: 6,
+    };
+    partition.assign(assignment, Duration::ZERO);
+    let position = partition.next_fetch(Duration::ZERO).expect("a follower");
+    let rejection = FetchRejection::Diverging { epoch: 5, end_offset: 2 };
+    disk.set_capacity(0);
+    partition.on_fetch_rejected(&position, rejection, Duration::ZERO).expect_err("no room");
+    disk.set_capacity(1 << 40);
+    partition.on_fetch_rejected(&position, rejection, Duration::ZERO).expect("room");
+    assert_eq!((partition.log_end_offset(), partition.high_watermark()), (2, 2));
+}
