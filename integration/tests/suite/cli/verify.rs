@@ -192,6 +192,25 @@ fn an_operator_decides_a_tie() {
 }
 
 #[test]
+fn a_compacted_replica_that_lacks_a_key_is_not_intact() {
+    let (mut cluster, cli) = three_nodes();
+    cli.ok("topic create t -p 1 -r 3 -c cleanup.policy=compact -c durability=page-cache");
+    for key in 0..4 {
+        cli.pipe("topic produce t --key-separator :", format!("{key}:v\n"));
+    }
+    cluster.node(3).terminate().unwrap();
+    let good = fs::read(segment(&cluster.nodes[0], "t")).unwrap();
+    let size = BatchHeader::parse(&good).unwrap().size();
+    fs::write(segment(&cluster.nodes[2], "t"), [&good[..size], &good[2 * size..]].concat()).unwrap();
+    cluster.node(3).restart().unwrap();
+    cli.ok("cluster wait --brokers 3 --healthy");
+    let report = failed_verify(&cli, "t", 7);
+    assert_eq!(cli.shows(DOCTOR, "t-0 differs at offset 1"), Some(7));
+    cli.ok(&remedy(&report).replace("ID", "1 --yes"));
+    assert!(are_equal(&cluster, "t", &good));
+}
+
+#[test]
 fn replicas_that_compact_at_different_times_raise_no_alarm() {
     let (mut cluster, cli) = three_nodes();
     cluster.node(3).terminate().unwrap();

@@ -10,12 +10,14 @@
 //! | `scan` | Checks one replica, for both kinds of pass |
 //! | `read` | Disk access that survives a stalled directory |
 //! | `compare` | The rules: where replicas must be equal, and which one is right |
+//! | `keys` | Compares the records of compacted replicas, in a run |
 //! | `checkpoint` | `.goatq-scrub`, from which a pass resumes after a restart |
 //! | `status` | The report for metrics and commands |
 
 mod background;
 mod checkpoint;
 mod compare;
+mod keys;
 mod read;
 mod run;
 mod scan;

@@ -132,10 +132,15 @@ impl Scrubber {
     /// Only such replicas compare themselves, within one epoch. After an unclean election, the others may hold an
     /// abandoned history below their high watermarks, and must not outvote the leader.
     pub(super) fn in_sync_epoch(&self, partition: &Partition) -> Option<i32> {
+        self.in_sync_epoch_of(partition, self.parts.node_id)
+    }
+
+    /// Like [`Self::in_sync_epoch`], for any broker's replica.
+    pub(super) fn in_sync_epoch_of(&self, partition: &Partition, broker: i32) -> Option<i32> {
         let image = self.parts.applied.image();
         let assigned = image.topics.any_by_id(&partition.topic_id())?.partition(partition.index())?;
         let is_current = assigned.leader_epoch == partition.leader_epoch();
-        (is_current && assigned.isr.contains(&self.parts.node_id)).then_some(assigned.leader_epoch)
+        (is_current && assigned.isr.contains(&broker)).then_some(assigned.leader_epoch)
     }
 
     /// Lists the first batches of a range for another replica.

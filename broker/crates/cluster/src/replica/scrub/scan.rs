@@ -1,12 +1,12 @@
 //! Checks a replica chunk by chunk, and compares each chunk with the other replicas.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use goatq_partition::Partition;
-use goatq_rpc::scrub::{BatchDigest, Listing, Operation, ScrubRequest, VERSION};
+use goatq_rpc::scrub::{BatchDigest, Listing, Operation, ScrubRequest, Tie, VERSION};
 use goatq_runtime::telemetry::log_limiter::log_limited;
 
 use super::compare::{Verdict, judge};
@@ -31,11 +31,13 @@ pub(super) struct Scan {
     previous: Option<BatchDigest>,
     /// Whether the scan has asked for a copy. Later chunks may be in the same segment.
     is_replacing: bool,
+    /// The peers whose batches are not the same as the local ones, if only through compaction.
+    unequal_peers: BTreeSet<i32>,
 }
 
 impl Scan {
     pub(super) fn new(id: ReplicaId, offsets: Range<i64>) -> Self {
-        Self { id, offsets, finding: None, previous: None, is_replacing: false }
+        Self { id, offsets, finding: None, previous: None, is_replacing: false, unequal_peers: BTreeSet::new() }
     }
 }
 
@@ -90,7 +92,58 @@ impl<'a> Scanner<'a> {
         if let Some(kind) = found {
             scan.finding.get_or_insert(Finding { offset, kind, since: self.scrubber.now() });
         }
+        if scan.offsets.is_empty() && scan.finding.is_none() && has_latest_values(&partition) {
+            let compared = Box::pin(self.compare_keys(&partition, scan)).await;
+            let found = compared.unwrap_or_else(|reason| Some(FindingKind::Unchecked(reason)));
+            scan.finding = found.map(|kind| Finding { offset: 0, kind, since: self.scrubber.now() });
+        }
         !scan.offsets.is_empty()
+    }
+
+    /// Looks for a key whose latest value a replica lacks. Only a run does, because it transfers the peer's whole log.
+    async fn compare_keys(&self, partition: &Arc<Partition>, scan: &Scan) -> Result<Option<FindingKind>, String> {
+        let Some(run) = self.run else { return Ok(None) };
+        let mut peers = self.peers_of(scan.id);
+        peers.retain(|peer| run.source.map_or(scan.unequal_peers.contains(peer), |source| source == *peer));
+        for peer in peers {
+            let failure = |error: ScrubError| format!("no comparison of keys with broker {peer}: {error}");
+            let shared_epoch =
+                || self.scrubber.in_sync_epoch(partition).and(self.scrubber.in_sync_epoch_of(partition, peer));
+            let epoch = shared_epoch();
+            let Some(offset) = self.scrubber.unmatched_value(partition, peer).await.map_err(failure)? else { continue };
+            if epoch.is_none() || epoch != shared_epoch() {
+                return Err(failure(ScrubError::NotInSync));
+            }
+            if run.source.is_none() {
+                log_limited!(
+                    partition.log_limiter,
+                    error,
+                    ?partition,
+                    offset,
+                    peer,
+                    "only one of two replicas has the latest value of a key; run `goatq cluster doctor` for the remedy"
+                );
+                return Ok(Some(FindingKind::Tie(Tie { offset, brokers: vec![peer] })));
+            }
+            self.scrubber.replacements.lock().on_request(scan.id, offset);
+            // All segments, and the newest first, so that no value arrives without its tombstone.
+            for (offsets, _) in partition.log().segment_spans().iter().rev() {
+                let start = offsets.start.max(partition.log().log_start_offset());
+                if start < offsets.end {
+                    partition.replace_from(peer, start);
+                }
+            }
+            return Ok(Some(FindingKind::Outvoted));
+        }
+        Ok(None)
+    }
+
+    /// Returns whether a difference that [`Self::compare_keys`] has found may remain.
+    async fn keys_still_differ(&self, partition: &Arc<Partition>, finding: &Finding) -> bool {
+        let FindingKind::Tie(Tie { offset, brokers }) = &finding.kind else { return false };
+        let peers = self.peers_of(ReplicaId::of(partition));
+        let Some(peer) = peers.into_iter().find(|peer| brokers.contains(peer)) else { return false };
+        has_latest_values(partition) && self.scrubber.is_unmatched(partition, peer, *offset).await.unwrap_or(true)
     }
 
     /// Scans from a finding up to the next, and returns that.
@@ -102,6 +155,9 @@ impl<'a> Scanner<'a> {
         let mut scan = Scan::new(id, finding.offset..i64::MAX);
         scan.finding = self.scrubber.check_files(id).await.map(|found| Finding { offset: finding.offset, ..found });
         while scan.finding.is_none() && self.step(&mut scan).await {}
+        if scan.finding.is_none() && self.run.is_none() && Box::pin(self.keys_still_differ(&partition, finding)).await {
+            return Some(finding.clone());
+        }
         scan.finding
             .map(|next| if next.offset == finding.offset { Finding { since: finding.since, ..next } } else { next })
     }
@@ -180,7 +236,12 @@ impl<'a> Scanner<'a> {
         let (mut listings, mut failure, mut is_confirmed) = (BTreeMap::new(), None, false);
         for peer in &peers {
             match self.fetch_listing(*peer, request.clone()).await {
-                Ok(listing) => drop(listings.insert(*peer, listing)),
+                Ok(listing) => {
+                    if listing.batches != local.batches {
+                        scan.unequal_peers.insert(*peer);
+                    }
+                    listings.insert(*peer, listing);
+                }
                 Err(reason) => failure = Some(format!("no comparison with broker {peer}: {reason}")),
             }
             let equal = listings.values().filter(|listing| listing.batches == local.batches).count();
@@ -251,6 +312,11 @@ impl<'a> Scanner<'a> {
         }
         Ok(whole)
     }
+}
+
+/// Returns whether the log is compacted, and must keep the latest value of each key.
+fn has_latest_values(partition: &Partition) -> bool {
+    partition.config().log.cleanup_policy.compact && partition.queue_config().is_none()
 }
 
 /// Returns whether offsets are missing where no cleaner has been. Any one replica may have them.
