@@ -492,6 +492,9 @@ impl Journal {
         let buffer = builder.finish(stamp);
         let (file, position) = (state.slots[slot].file.clone(), state.position);
         state.position += buffer.len() as u64;
+        debug_assert!(state.started, "the incarnation is durable before its first frame");
+        debug_assert_eq!(state.slots[slot].phase, SlotPhase::Active, "a frame overwrites no data that is still needed");
+        debug_assert!(state.position <= u64::from(self.limits.slot_bytes), "a frame ends within its slot");
         state.next_sequence += 1;
         state.in_flight = true;
         (routes, Some(Frame { file, buffer, position }))
@@ -516,6 +519,7 @@ impl Journal {
             state.active = state.slots.iter().position(|slot| slot.phase == SlotPhase::Free);
             state.position = 0;
             if let Some(slot) = state.active {
+                debug_assert_eq!(state.covered.count_in(slot), 0, "no segment depends on a free slot");
                 state.slots[slot].phase = SlotPhase::Active;
                 if slot >= BASE_SLOTS {
                     state.quiet_ticks = 0;
@@ -557,6 +561,7 @@ impl Journal {
         self.counters.frames.fetch_add(1, Ordering::Relaxed);
         self.counters.bytes.fetch_add(buffer.len() as u64, Ordering::Relaxed);
         let mut state = self.state.lock();
+        debug_assert!(state.in_flight, "a slot is not sealed before the logs know of its last frame");
         state.in_flight = false;
         let first = state.position == buffer.len() as u64;
         let sequence = state.next_sequence - 1;

@@ -265,8 +265,25 @@ impl State {
             "start {start}, recovery point {recovery_point}, written {written}, synced {synced}, durable {durable}, end {end}"
         );
         debug_assert!(
+            !self.staging.has_unstored_below(*durable.max(synced)),
+            "acknowledged records are in a file or in the journal"
+        );
+        debug_assert!(self.abandoned || !self.staging.is_idle() || written == end, "records are staged or written");
+        debug_assert!(
             self.sealed.last_key_value().is_none_or(|(base, _)| *base < self.writer.segment.base_offset),
             "the active segment is not the last"
+        );
+    }
+
+    /// Checks the invariants that only a truncation, a checkpoint or the removal of segments can break.
+    pub(super) fn debug_check_structure(&self) {
+        self.debug_check_offsets();
+        debug_assert!(self.first_dirty <= self.end, "only stored offsets count as compacted");
+        debug_assert!(self.durable_snapshot <= self.end, "the durable snapshot is within the log");
+        debug_assert!(self.snapshots.last().is_none_or(|at| *at <= self.end), "no snapshot covers truncated records");
+        debug_assert!(
+            self.epochs.entries().last().is_none_or(|(_, start)| *start <= self.end),
+            "no leader epoch starts after the log end"
         );
     }
 
@@ -295,6 +312,7 @@ impl State {
         if batch.generation < self.truncated_at {
             return;
         }
+        debug_assert!(batch.end <= self.end, "a sync covers only what was appended before it began");
         if !batch.staged.is_empty() {
             self.staging.mark_journaled(batch.end);
         }

@@ -232,6 +232,12 @@ impl AppendValidator<'_> {
 
     /// Returns the combined changes of all batches.
     pub(crate) fn finish(self) -> Changes {
+        let epoch_before = |id: &i64| self.state.producers.get(id).map(|producer| producer.epoch);
+        debug_assert!(
+            self.origin != Origin::Client
+                || self.changes.producers.iter().all(|(id, new)| epoch_before(id) <= Some(new.epoch)),
+            "a client never lowers a producer's epoch"
+        );
         self.changes
     }
 }
@@ -345,6 +351,7 @@ impl ProducerState {
             self.unreplicated[1].0 = self.unreplicated[0].0;
             self.unreplicated.pop_front();
         }
+        debug_assert!(self.unreplicated.len() < MAX_UNREPLICATED, "unreplicated transactions are bounded");
         self.unreplicated.push_back((txn.first_offset, txn.last_offset));
     }
 

@@ -77,6 +77,7 @@ impl GroupCommit {
         };
         let arrived = self.shared.arrived_memory.load(Ordering::Relaxed);
         self.shared.flow.lock().on_round(arrived, frame.as_ref().map_or(0, Frame::len) as u64);
+        debug_assert_eq!(routes.len(), staged.len(), "a round leaves out no log with staged data");
         let mut round = Round { frame, sync_only, ..Round::default() };
         for (dirty_log, route) in staged.into_iter().zip(routes) {
             match route {
@@ -85,6 +86,7 @@ impl GroupCommit {
                 Route::NextRound => self.shared.mark(&dirty_log.slot),
             }
         }
+        debug_assert_eq!(round.frame.is_none(), round.journaled.is_empty(), "a frame commits the journaled logs");
         round
     }
 

@@ -106,6 +106,7 @@ impl Journal {
     pub(crate) async fn blank(&self, due: &DueSlots) -> io::Result<()> {
         let write = |slot: usize| {
             let state = self.state.lock();
+            debug_assert_eq!(state.slots[slot].phase, SlotPhase::Sealed, "only a sealed slot is blanked");
             let file = state.slots[slot].file.clone();
             let slot = u32::try_from(slot).unwrap_or(u32::MAX);
             let stamp = Stamp { incarnation: state.incarnation, sequence: state.next_sequence, slot, position: 0 };
@@ -129,7 +130,7 @@ impl Journal {
         self.counters.files.fetch_add(state.due_files as u64, Ordering::Relaxed);
         for slot in &due.slots {
             let slot = &mut state.slots[*slot];
-            debug_assert_eq!(slot.phase, SlotPhase::Sealed);
+            debug_assert_eq!(slot.phase, SlotPhase::Sealed, "only a sealed slot is freed");
             slot.phase = SlotPhase::Free;
         }
         state.growth_ticks = 0;

@@ -397,6 +397,12 @@ impl Log {
         // The tail cache must not serve removed records.
         state.tail.drop_before(end);
         self.drop_snapshots(&mut state);
+        debug_assert!(end <= state.end_of(cleaned), "a rewritten segment does not overlap the next one");
+        debug_assert!(
+            self.repairing.is_set() || !(0..end).contains(&state.durable_snapshot),
+            "a durable snapshot follows compacted records"
+        );
+        state.debug_check_structure();
         Ok(true)
     }
 

@@ -243,6 +243,9 @@ impl Log {
             false => self.poison("removing a segment", error),
         })?;
         let mut state = self.state.lock();
+        debug_assert_eq!(segment.base_offset, state.first_base_offset(), "retention removes the oldest segment");
+        debug_assert!(segment.base_offset < state.start, "the log start offset passes a segment before its removal");
+        debug_assert!(segment.base_offset < state.durable_snapshot, "producer state outlives deleted records");
         state.sealed.remove(&segment.base_offset);
         state.uncheckpointed.retain(|other| !Arc::ptr_eq(other, segment));
         let first = state.first_base_offset();
@@ -252,6 +255,7 @@ impl Log {
         state.epochs.truncate_start(first);
         self.schedule_deletion(&mut state, segment.clone(), now_ms);
         self.drop_snapshots(&mut state);
+        state.debug_check_structure();
         self.publish(&state);
         Ok(())
     }

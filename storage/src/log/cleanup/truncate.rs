@@ -81,6 +81,7 @@ impl Log {
                 self.clear_epochs(&mut state)?;
                 self.remove_all(&mut state, start, ProducerState::default())?;
             }
+            state.debug_check_structure();
             Ok(())
         });
         self.publish(&state);
@@ -144,6 +145,7 @@ impl Log {
         if restart.has_producers {
             state.snapshots.insert(offset);
         }
+        state.debug_check_structure();
         Ok(())
     }
 
@@ -213,6 +215,7 @@ impl Log {
         point: TruncationPoint,
         truncation: &mut Truncation<'_>,
     ) -> io::Result<()> {
+        debug_assert!(state.recovery_point <= point.offset, "the recovery point is lowered before a truncation");
         // Sync the data that is kept, so that only the truncation itself remains to be synced.
         for unsynced in std::mem::take(&mut state.unsynced) {
             unsynced.file.sync_now()?;
@@ -285,6 +288,7 @@ impl Log {
     /// Deletes the segments that start at or after `offset`, newest first so that a crash leaves no gap. Their files
     /// are removed immediately, because truncated data must not be read.
     fn delete_segments_from(&self, state: &mut State, offset: i64) -> io::Result<()> {
+        debug_assert!(state.staging.is_idle(), "no staged write can land after a truncation");
         let segments: Vec<Arc<Segment>> = state.segments().cloned().collect();
         let disk = self.resources.disk();
         for segment in segments.iter().rev().filter(|segment| segment.base_offset >= offset) {

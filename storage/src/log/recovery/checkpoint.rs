@@ -152,6 +152,8 @@ impl Log {
                 return Err(LogError::Poisoned);
             }
             let end = plan.batch.end;
+            debug_assert!(plan.batch.generation >= state.truncated_at, "no truncation overlaps a checkpoint");
+            debug_assert!(state.recovery_point <= end, "only a truncation lowers the recovery point");
             state.epochs_on_disk = plan.epochs.or(state.epochs_on_disk.take());
             state.snapshots.insert(end);
             state.durable_snapshot = end;
@@ -163,6 +165,7 @@ impl Log {
             state.uncheckpointed_bytes = state.uncheckpointed_bytes.saturating_sub(plan.bytes);
             state.last_checkpoint_ms = now_ms;
             self.drop_snapshots(&mut state);
+            state.debug_check_structure();
             plan.batch
         };
         let end = batch.end;
@@ -253,6 +256,7 @@ fn sync_plan(plan: &CheckpointPlan) -> io::Result<()> {
 }
 
 fn plan(state: &mut State) -> io::Result<CheckpointPlan> {
+    debug_assert!(state.staging.is_idle(), "a checkpoint covers only written records");
     state.writer.write_indexes()?;
     let mut segments = state.uncheckpointed.clone();
     segments.push(state.writer.segment.clone());

@@ -170,6 +170,7 @@ impl Log {
         };
         after_unlock.bytes += summary.bytes;
         state.writer.segment.touch(options.now_ms);
+        debug_assert!(state.end < next, "an append raises the log end offset");
         state.end = next;
         let pinned = if written { i64::MAX } else { state.written };
         for (batch, held) in run.iter().zip(encoded) {
@@ -217,6 +218,7 @@ impl Log {
             self.stage(state, run, encoded, now_ms)?;
             return Ok(false);
         }
+        debug_assert!(state.staging.is_idle(), "batches reach the files in log order");
         let segment = &state.writer.segment;
         let (file, position) = (segment.log.get()?, state.writer.size());
         let slices: Vec<IoSlice<'_>> = run.iter().flat_map(Batch::chunks).map(IoSlice::new).collect();
@@ -283,6 +285,7 @@ impl Log {
         let writer = SegmentWriter::new(segment.into(), builder, (0, 0), now_ms);
         let old = std::mem::replace(&mut state.writer, writer);
         if old.size() > 0 {
+            debug_assert!(old.segment.base_offset <= base_offset, "segments ascend");
             state.uncheckpointed.push(old.segment.clone());
             state.sealed.insert(old.segment.base_offset, old.segment);
         } else {

@@ -267,6 +267,7 @@ impl Log {
             }
         }
         state.staging.out_of_space = false;
+        debug_assert!(state.written <= end, "staged data is written in log order");
         state.written = end;
         if mode == DirectMode::Durable {
             state.synced = state.synced.max(end);

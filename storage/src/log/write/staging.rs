@@ -104,6 +104,11 @@ impl Staging {
         self.current_write.iter().flat_map(InFlightWrite::runs).find(|run| !run.journaled).map(|run| run.from)
     }
 
+    /// Returns whether a run that is only in memory starts below `offset`.
+    pub(in crate::log) fn has_unstored_below(&self, offset: i64) -> bool {
+        self.all().take_while(|run| run.from < offset).any(|run| !run.journaled && !run.partly_journaled)
+    }
+
     /// Returns whether a segment has staged data.
     pub(in crate::log) fn has_data_for(&self, segment: &Arc<Segment>) -> bool {
         self.all().any(|run| Arc::ptr_eq(&run.segment, segment))
@@ -171,6 +176,7 @@ impl Staging {
     /// Takes the runs to write, given the log end offset `end`. Also returns the offset at which the remaining runs
     /// start.
     pub(in crate::log) fn take(&mut self, scope: WriteScope, end: i64) -> (Vec<Run>, i64) {
+        debug_assert!(self.current_write.is_none(), "one thread at a time writes a log's staged data");
         let count = match scope {
             WriteScope::All => self.runs.len(),
             WriteScope::Journaled => self.runs.iter().take_while(|run| run.journaled || run.partly_journaled).count(),
@@ -218,6 +224,7 @@ impl Log {
             !run.offered && run.len.saturating_add(len) <= MAX_RUN_BYTES && run.ends_at(&segment, position)
         });
         if !can_extend {
+            debug_assert!(staging.runs.last().is_none_or(|run| run.from < from), "staged runs are in log order");
             let file = segment.log.get()?;
             let charge = StagedBytes::new(self.health().staged().clone());
             let (chunks, offered, journaled, partly_journaled) = (Vec::new(), false, false, false);

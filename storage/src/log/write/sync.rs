@@ -120,7 +120,9 @@ impl Log {
         if !state.staging.is_idle() {
             return Err(io::Error::other("staged data must be written before its journal entries are invalidated"));
         }
-        state.history = self.mark.begin_history();
+        let history = self.mark.begin_history();
+        debug_assert!(state.history < history, "a new history voids all earlier journal entries");
+        state.history = history;
         let mut ended = EndedHistory { files: Vec::new(), next: state.history };
         if self.mark.journal().is_some_and(|journal| journal.has_started()) {
             let segments = state.uncheckpointed.iter().chain(std::iter::once(&state.writer.segment));
