@@ -14,7 +14,6 @@ use goatq_partition::Partition;
 use goatq_protocol::record::control::end_txn_marker;
 use goatq_protocol::record::{BatchError, Limits, memory_limit, split};
 use goatq_rpc::read_replica::{ReadReplicaRequest, VERSION};
-use goatq_storage::io::IoClass;
 
 use super::Scrubber;
 use super::read::ScrubError;
@@ -191,8 +190,8 @@ impl Scrubber {
         let stored = log.log_start_offset()..log.log_end_offset();
         let mut batches = Bytes::new();
         if stored.contains(&offset) {
-            let read = move || log.read(offset, PAGE_BYTES, i64::MAX, true)?.scheduled(IoClass::Scrubber).load_now();
-            batches = self.directory_of(partition)?.run(read).await??.concat().into();
+            let read = move || log.read(offset, PAGE_BYTES, i64::MAX, true)?.batches_now();
+            batches = self.directory_of(partition)?.run(read).await?.map_err(std::io::Error::other)?.to_bytes();
         }
         self.page(partition, stored, offset, batches).await
     }
