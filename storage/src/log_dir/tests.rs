@@ -1,6 +1,8 @@
 //! Tests of directory identity and discovery. The `log_dir` integration test covers the logs.
 
 use std::io::IoSlice;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use goatq_protocol::record::{BatchBuilder, BatchOptions, NewRecord};
 
@@ -10,7 +12,7 @@ use crate::commit::journal::JournalLimits;
 use crate::config::LogConfig;
 use crate::io::block_on::block_on;
 use crate::io::sim::SimDisk;
-use crate::io::{Disk, OpenMode};
+use crate::io::{DirectMode, Disk, OpenMode};
 use crate::log::{AppendOptions, Origin};
 
 const DIR: &str = "/data/logs";
@@ -262,6 +264,47 @@ fn append(log: &Log, size: usize) {
     builder.push(NewRecord { value: Some(&vec![0; size]), ..NewRecord::default() }).unwrap();
     let options = AppendOptions { leader_epoch: 0, origin: Origin::Client, now_ms: 0 };
     log.append(vec![builder.build_batch().unwrap()], options).unwrap();
+}
+
+#[test]
+fn retention_needs_few_reads_for_a_segment_that_ends_in_a_large_batch() {
+    let disk = SimDisk::new(1);
+    let dir = open(&disk).unwrap();
+    let config = LogConfig { retention_bytes: 0, ..LogConfig::default() };
+    let log = dir.open_log(LogRequest { config, topic_id: Some(Uuid([9; 16])), ..request(0) }, 0).unwrap();
+    append(&log, 1_000_000);
+    log.checkpoint(0).unwrap();
+    let before = disk.counters().reads;
+    assert_eq!(log.retain(0, 1).unwrap().segments, 1);
+    let reads = disk.counters().reads - before;
+    assert!((1..20).contains(&reads), "{reads} reads, each of which would queue at a busy disk");
+}
+
+#[test]
+fn retention_outlasts_a_write_for_which_a_checkpoint_gives_up() {
+    let journal = JournalLimits { slot_bytes: 1 << 20, patience: 1, ..JournalLimits::default() };
+    let dir = LogDir::open(Arc::new(SimDisk::new(1)), Path::new(DIR), LogDirConfig { journal, ..config() }).unwrap();
+    let config = LogConfig { segment_bytes: 1_000, ..LogConfig::default() };
+    let log = dir.open_log(LogRequest { config, ..request(0) }, 0).unwrap();
+    for _ in 0..2 {
+        append(&log, 600);
+        block_on(dir.commit().commit_round());
+    }
+    dir.maintain(0).unwrap();
+    append(&log, 100);
+    log.advance_start_offset(1, 1).unwrap();
+    log.begin_write(WriteScope::All).unwrap().unwrap();
+    assert_eq!(log.checkpoint(0).unwrap(), 0);
+    let writing = Arc::downgrade(&log);
+    let ticks = AtomicU64::new(0);
+    let _reads = log.health().scheduler().run(Box::new(move || {
+        let now = Duration::from_millis(100 * ticks.fetch_add(1, Ordering::Relaxed));
+        if now == Duration::from_secs(2) {
+            writing.upgrade().unwrap().complete_write(Ok(DirectMode::Plain)).unwrap();
+        }
+        now
+    }));
+    assert_eq!(log.retain(0, 1).unwrap().segments, 1);
 }
 
 #[test]

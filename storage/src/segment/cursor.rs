@@ -295,12 +295,12 @@ impl Cursor {
         }
     }
 
-    /// Checks the CRC of a batch, reading it in pieces.
+    /// Checks the CRC of a batch. It reads large chunks whatever the window, because each read queues at a busy disk.
     pub(crate) async fn check_crc(&mut self, found: &ScannedBatch) -> Result<(), ScanError> {
         let mut at = found.position + CRC_START;
         let mut crc = 0;
         while at < found.end() {
-            let len = (found.end() - at).min(self.window_len as u64);
+            let len = (found.end() - at).min(self.window_len.max(FULL_SCAN_WINDOW) as u64);
             let bytes = self.fill(at, len).await?;
             crc = crc32c::crc32c_append(crc, &bytes);
             at += len;
