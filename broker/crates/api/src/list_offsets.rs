@@ -22,7 +22,7 @@ use goatq_storage::log::TimestampOffset;
 use tokio::time::{Instant, timeout_at};
 
 use super::RequestContext;
-use super::common::partition_error::{find_leader_partition, find_replica, read_code};
+use super::common::partition_error::{find_replica, leader_code, read_code};
 
 /// Replica id of consumers.
 const CONSUMER: i32 = -1;
@@ -125,11 +125,22 @@ async fn find(
     if min_version_for(requested.timestamp).is_none_or(|since| cx.api_version < since) {
         return Err(ErrorCode::UnsupportedVersion);
     }
-    let partition = match any_replica {
-        true => find_replica(cx, topic, requested.partition_index, requested.current_leader_epoch)?,
-        false => find_leader_partition(cx, topic, requested.partition_index, requested.current_leader_epoch)?,
-    };
-    let is_earliest = matches!(requested.timestamp, EARLIEST_TIMESTAMP | EARLIEST_LOCAL_TIMESTAMP);
+    let partition = find_replica(cx, topic, requested.partition_index, requested.current_leader_epoch)?;
+    let lookup = find_in(cx, &partition, requested.timestamp, isolation, remote_deadline);
+    if any_replica {
+        return lookup.await;
+    }
+    partition.while_leading(requested.current_leader_epoch, lookup).await.map_err(leader_code)?
+}
+
+async fn find_in(
+    cx: &RequestContext,
+    partition: &Partition,
+    timestamp: i64,
+    isolation: Isolation,
+    remote_deadline: Instant,
+) -> Result<Option<TimestampOffset>, ErrorCode> {
+    let is_earliest = matches!(timestamp, EARLIEST_TIMESTAMP | EARLIEST_LOCAL_TIMESTAMP);
     if isolation != Isolation::LogEnd && !is_earliest && !partition.knows_what_is_committed() {
         // A new leader's high watermark may trail the old leader's, so the offset could appear to go backwards
         // (KIP-207).
@@ -138,7 +149,7 @@ async fn find(
             _ => ErrorCode::LeaderNotAvailable,
         });
     }
-    let lookup = look_up(&partition, requested.timestamp, isolation);
+    let lookup = look_up(partition, timestamp, isolation);
     let found = match partition.is_tiered() {
         true => timeout_at(remote_deadline, lookup).await.map_err(|_| ErrorCode::RequestTimedOut)?,
         false => lookup.await,

@@ -9,27 +9,28 @@ use goatq_protocol::message::offset_for_leader_epoch::{
 };
 
 use super::RequestContext;
-use super::common::partition_error::find_leader_partition;
+use super::common::partition_error::{find_replica, leader_code};
 
 pub(crate) async fn handle(cx: &RequestContext, request: OffsetForLeaderEpochRequest) -> OffsetForLeaderEpochResponse {
-    let topics = request.topics.into_iter().map(|topic| {
-        let partitions = topic.partitions.iter().map(|requested| {
+    let mut topics = Vec::with_capacity(request.topics.len());
+    for topic in request.topics {
+        let mut partitions = Vec::with_capacity(topic.partitions.len());
+        for requested in &topic.partitions {
             let partition = requested.partition;
-            match end_of_epoch(cx, &topic.topic, requested) {
+            partitions.push(match end_of_epoch(cx, &topic.topic, requested).await {
                 Ok(Some((leader_epoch, end_offset))) => {
                     EpochEndOffset { error_code: ErrorCode::None.code(), partition, leader_epoch, end_offset }
                 }
                 Ok(None) => EpochEndOffset { partition, ..EpochEndOffset::default() },
                 Err(error) => EpochEndOffset { partition, error_code: error.code(), ..EpochEndOffset::default() },
-            }
-        });
-        let partitions = partitions.collect();
-        OffsetForLeaderTopicResult { topic: topic.topic, partitions }
-    });
-    OffsetForLeaderEpochResponse { topics: topics.collect(), ..OffsetForLeaderEpochResponse::default() }
+            });
+        }
+        topics.push(OffsetForLeaderTopicResult { topic: topic.topic, partitions });
+    }
+    OffsetForLeaderEpochResponse { topics, ..OffsetForLeaderEpochResponse::default() }
 }
 
-fn end_of_epoch(
+async fn end_of_epoch(
     cx: &RequestContext,
     topic: &str,
     requested: &OffsetForLeaderPartition,
@@ -38,6 +39,7 @@ fn end_of_epoch(
     if !cx.may_on_cluster(AclOperation::ClusterAction) {
         cx.check_topic(AclOperation::Describe, topic)?;
     }
-    let partition = find_leader_partition(cx, topic, requested.partition, requested.current_leader_epoch)?;
-    Ok(partition.end_of_epoch(requested.leader_epoch))
+    let partition = find_replica(cx, topic, requested.partition, requested.current_leader_epoch)?;
+    let lookup = async { partition.end_of_epoch(requested.leader_epoch) };
+    partition.while_leading(requested.current_leader_epoch, lookup).await.map_err(leader_code)
 }

@@ -1,6 +1,7 @@
 //! Implements the coordinator log on top of a local partition.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -19,13 +20,15 @@ const MIN_BATCH_LIMIT: usize = 16 << 20;
 pub(crate) struct PartitionLog {
     partition: Arc<Partition>,
     epoch: i32,
+    /// The highest one seen in that epoch.
+    high_watermark: AtomicI64,
 }
 
 impl PartitionLog {
     /// Wraps the partition, or returns `None` if this node does not lead it in `epoch`.
     pub(crate) fn new(partition: Arc<Partition>, epoch: i32) -> Option<Self> {
-        let log = Self { partition, epoch };
-        log.check_leader().is_ok().then_some(log)
+        let high_watermark = AtomicI64::new(partition.high_watermark_in(epoch)?);
+        Some(Self { partition, epoch, high_watermark })
     }
 
     fn check_leader(&self) -> Result<(), WriteError> {
@@ -65,7 +68,10 @@ impl CoordinatorLog for PartitionLog {
     }
 
     fn high_watermark(&self) -> i64 {
-        self.partition.high_watermark()
+        if let Some(current) = self.partition.high_watermark_in(self.epoch) {
+            self.high_watermark.fetch_max(current, Ordering::Relaxed);
+        }
+        self.high_watermark.load(Ordering::Relaxed)
     }
 
     fn committed(&self, end: i64) -> BoxFuture<'_, Result<(), WriteError>> {

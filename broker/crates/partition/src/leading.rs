@@ -11,6 +11,7 @@ use goatq_protocol::Uuid;
 use goatq_runtime::purgatory::{Signal, Watcher};
 use parking_lot::MutexGuard;
 
+use crate::LeaderError;
 use crate::disk::IsrSummary;
 use crate::partition::{Assignment, NONE, Partition};
 use crate::replication::follower::Follower;
@@ -68,6 +69,8 @@ impl Partition {
             if leader.is_some() {
                 *self.deposed_at.lock() = now;
             }
+            // A reader without the lock must not see this node lead in another's epoch.
+            self.is_leader.fetch_and(leads, Ordering::AcqRel);
             self.leader_id.store(assignment.leader, Ordering::Release);
             self.leader_epoch.store(assignment.leader_epoch, Ordering::Release);
             self.is_leader.store(leads, Ordering::Release);
@@ -203,7 +206,29 @@ impl Partition {
     /// Returns whether the high watermark has reached the start of this leader's epoch. Until then, more may be
     /// committed than the leader knows (KIP-207).
     pub fn knows_what_is_committed(&self) -> bool {
-        self.leader.lock().as_ref().is_some_and(|leader| leader.high_watermark() >= leader.epoch_start())
+        // Readers get the published high watermark, which trails that of the state machine.
+        self.leader.lock().as_ref().is_some_and(|leader| self.high_watermark() >= leader.epoch_start())
+    }
+
+    /// Returns the result of `lookup` if this node leads in one epoch from its start to its end. Otherwise the lookup
+    /// may have seen a truncated log, or the records of another leader.
+    ///
+    /// # Errors
+    /// See [`Self::check_leader`].
+    #[doc(hidden)]
+    pub async fn while_leading<T>(&self, client_epoch: i32, lookup: impl Future<Output = T>) -> Result<T, LeaderError> {
+        let epoch = self.leader_epoch();
+        self.check_leader(client_epoch)?;
+        let found = lookup.await;
+        self.check_leader(client_epoch)?;
+        if self.leads_in(epoch) { Ok(found) } else { Err(LeaderError::NotLeader) }
+    }
+
+    /// Returns the high watermark while this node leads in `leader_epoch`. Later it may cover another leader's records.
+    #[doc(hidden)]
+    pub fn high_watermark_in(&self, leader_epoch: i32) -> Option<i64> {
+        let high_watermark = self.high_watermark();
+        self.leads_in(leader_epoch).then_some(high_watermark)
     }
 
     /// Records a follower fetch whose position has been validated against the log. `status` is the follower's broker

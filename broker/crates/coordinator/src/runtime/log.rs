@@ -54,7 +54,7 @@ pub trait CoordinatorLog: Send + Sync + 'static {
     /// Returns the log end offset.
     fn end_offset(&self) -> i64;
 
-    /// Returns the high watermark.
+    /// Returns the high watermark. It stops when the epoch ends, because a later leader may commit other records.
     fn high_watermark(&self) -> i64;
 
     /// Completes when everything below `end` is committed. Fails when this node stops leading in this epoch.

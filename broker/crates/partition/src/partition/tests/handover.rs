@@ -1,6 +1,7 @@
-//! What producers learn when the leader changes.
+//! What producers, lookups and coordinators learn when the leader changes.
 
 use super::*;
+use crate::replication::leader::FollowerFetch;
 
 /// Has uncommitted records at offsets 0 and 1, from epoch 5.
 fn with_uncommitted_records() -> Fixture {
@@ -69,4 +70,45 @@ async fn a_new_epoch_of_the_same_leader_fails_no_append() {
     assert!(tokio::time::timeout(Duration::from_secs(20), &mut outcome).await.is_err());
     fixture.lead(7);
     assert!(outcome.await);
+}
+
+#[tokio::test]
+async fn a_lookup_that_spans_a_leader_change_fails() {
+    for (client_epoch, error) in [(-1, LeaderError::NotLeader), (5, LeaderError::Fenced)] {
+        for leaders in [&[2][..], &[2, NODE]] {
+            let fixture = with_uncommitted_records();
+            let partition = &fixture.partition;
+            assert_eq!(partition.while_leading(client_epoch, async { partition.log_end_offset() }).await, Ok(2));
+            let elections = async {
+                for (leader, epoch) in leaders.iter().zip(6..) {
+                    fixture.assign_to(*leader, epoch, &[NODE, 2]);
+                }
+            };
+            assert_eq!(partition.while_leading(client_epoch, elections).await, Err(error));
+        }
+    }
+}
+
+#[test]
+fn a_new_leader_knows_what_is_committed_only_once_readers_see_it() {
+    let fixture = with_uncommitted_records();
+    let partition = &fixture.partition;
+    fixture.assign_to(NODE, 6, &[NODE, 2]);
+    let fetch = FollowerFetch { node: 2, broker_epoch: 1, offset: 2, log_start: 0 };
+    let effects = partition.leader.lock().as_mut().expect("the leader").on_fetch(fetch, 2, None, Duration::ZERO);
+    assert!(!partition.knows_what_is_committed(), "ListOffsets would return offset 0");
+    partition.publish(effects.expect("a replica").high_watermark);
+    assert!(partition.knows_what_is_committed());
+}
+
+#[test]
+fn the_commits_of_a_successor_do_not_count_for_an_earlier_epoch() {
+    let fixture = with_uncommitted_records();
+    let partition = &fixture.partition;
+    assert_eq!(partition.high_watermark_in(5), Some(0));
+    fixture.assign_to(2, 6, &[NODE, 2]);
+    partition.publish(Some(2));
+    assert_eq!(partition.high_watermark_in(5), None);
+    fixture.lead(7);
+    assert_eq!([5, 7].map(|epoch| partition.high_watermark_in(epoch)), [None, Some(2)]);
 }
