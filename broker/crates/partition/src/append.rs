@@ -182,6 +182,7 @@ impl Partition {
         let leader = self.leader.lock();
         let Some(state) = leader.as_ref().filter(|_| !self.is_mirrored()) else { return Err(AppendError::NotLeader) };
         let (epoch, alone) = (state.epoch(), state.is_alone());
+        debug_assert_eq!(self.leader(), (self.context.node_id, epoch), "only the current leader appends to {self:?}");
         if origin == Origin::Client && self.is_handing_over(epoch) {
             return Err(AppendError::HandsOver { leader_epoch: epoch });
         }

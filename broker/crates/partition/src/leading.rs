@@ -63,6 +63,10 @@ impl Partition {
         *self.isr_summary.lock() = IsrSummary { has_local, in_sync: isr.len(), replicas: replicas.len() };
         let replicas = Replicas { partition_epoch, replicas, isr };
         let effects = if assignment.leader_epoch == current_epoch {
+            debug_assert!(
+                current_epoch == NONE || assignment.leader == self.leader().0,
+                "{self:?} has one leader per epoch: {assignment:?}"
+            );
             self.update_leader(&mut leader, |leader| leader.on_replicas(replicas, now))
         } else {
             let leads = assignment.leader == self.context.node_id;

@@ -145,6 +145,10 @@ impl Partition {
         self.confirm_opened_end();
         let Progress { high_watermark, log_start } =
             follower.on_appended(response.high_watermark, response.log_start, &Replica(&self.log()));
+        debug_assert!(
+            high_watermark.is_none_or(|moved| moved <= response.high_watermark.min(self.log_end_offset())),
+            "{self:?} commits only records that it has, and that its leader has committed"
+        );
         if let Some(start) = log_start {
             self.log().advance_start_offset(start, follower.high_watermark())?;
         }
@@ -169,6 +173,14 @@ impl Partition {
         };
         batches.truncate(range.end);
         batches.drain(..range.start.min(batches.len()));
+        debug_assert!(
+            !self.is_leader() && requested.leader_epoch == self.leader_epoch(),
+            "{self:?} takes records only from its current leader: {requested:?}"
+        );
+        debug_assert!(
+            batches.iter().all(|batch| batch.header().partition_leader_epoch <= self.leader_epoch()),
+            "{self:?} stores no batch of an epoch that it does not know"
+        );
         self.align_log_start(batches.first(), leader_start)?;
         if !batches.is_empty() {
             let options = AppendOptions { leader_epoch: requested.leader_epoch, origin: Origin::Replication, now_ms };
@@ -233,6 +245,7 @@ impl Partition {
         let _work = log.health().stall().begin_work();
         let is_in_doubt = matches!(rejection, FetchRejection::Diverging { .. }) && log.has_doubtful_epochs();
         let rejection = if is_in_doubt { FetchRejection::Failed } else { rejection };
+        let committed = follower.high_watermark();
         let step = follower.on_rejection(requested, rejection, &Replica(&self.log()), now);
         let divergence =
             Divergence { opened: self.opened_end(), is_committed: matches!(step, Step::Stop(_)), comparison: None };
@@ -244,6 +257,11 @@ impl Partition {
             return Ok(());
         }
         if let Step::Truncate(offset) | Step::StartOver(offset) = step {
+            debug_assert!(!self.is_leader(), "the leader of {self:?} truncates nothing");
+            debug_assert!(
+                offset >= committed.min(log.log_end_offset()),
+                "only an unclean election truncates {self:?} below {committed}: {step:?}"
+            );
             self.save_before_truncation(offset);
         }
         let truncated = match step {

@@ -364,6 +364,7 @@ impl Leader {
             |straggler: &i32| remaining.iter().all(|id| id == straggler || self.may_lead(*id, status(*id)));
         if let Some(straggler) = straggler.filter(others_can_lead) {
             removed.extend(remaining.extract_if(.., |id| *id == straggler));
+            debug_assert!(remaining.len() >= self.needed_in_sync(), "a replica leaves early only if enough remain");
         }
         let proposal = (!removed.is_empty() && !self.isr.is_pending()).then(|| self.propose(&remaining, None));
         Effects { high_watermark: self.advance(), proposal }
@@ -403,6 +404,15 @@ impl Leader {
     }
 
     fn propose(&mut self, isr: &[i32], added: Option<i32>) -> IsrProposal {
+        debug_assert!(!self.isr.is_pending(), "one ISR proposal is in flight at a time: {self:?}");
+        debug_assert!(
+            isr.iter().all(|id| self.isr.contains(*id) || added == Some(*id)),
+            "every replica in {isr:?} counts for the high watermark: {self:?}"
+        );
+        debug_assert!(
+            added.is_none_or(|id| self.synced(id) >= self.high_watermark.max(self.epoch_start)),
+            "a replica joins the ISR only with all that any leader has committed: {self:?}"
+        );
         let epoch = |id: &i32| self.followers.get(id).map_or(UNKNOWN_EPOCH, |follower| follower.broker_epoch);
         let isr = isr.iter().map(|id| (*id, epoch(id))).collect();
         self.isr.propose(self.epoch, Pending { isr, added, attempt: 1 })
@@ -429,8 +439,8 @@ impl Leader {
         let end = counted.map(|(_, follower)| follower.end.unwrap_or(-1)).fold(self.durable_end, i64::min);
         (end > self.high_watermark).then(|| {
             debug_assert!(
-                self.isr().iter().all(|id| !self.followers.contains_key(id) || self.synced(*id) >= end),
-                "offset {end} would be committed without an in-sync replica: {self:?}"
+                self.followers.keys().all(|id| !self.isr.may_contain(*id) || self.synced(*id) >= end),
+                "offset {end} would be committed without a replica of the maximal ISR: {self:?}"
             );
             self.high_watermark = end;
             end
