@@ -251,6 +251,10 @@ impl SharePartition {
                 let whole = request.found.iter().find(|batch| batch.last >= last).map_or(last, |batch| batch.last);
                 last = whole.min(run.last);
             }
+            debug_assert!(
+                self.records.within(run.first, last).all(|run| run.value.state == RecordState::Available),
+                "a locked or finished record is not delivered"
+            );
             let state = RecordState::Acquired { member: request.member.clone(), until: now.saturating_add(rules.lock) };
             self.records.set(run.first, last, Record { count: run.value.saturating_add(1), state });
             remaining -= last - run.first + 1;
@@ -434,6 +438,7 @@ impl SharePartition {
 
     /// Handles the result of a save. On failure, its records revert to acquired.
     pub(crate) fn on_saved(&mut self, save: u64, is_saved: bool, rules: &ShareRules, now: Duration) {
+        debug_assert_eq!(self.saving, Some(save), "a share partition has one write at a time");
         self.saving = None;
         self.is_dirty |= !is_saved;
         if self.start >= self.end {
@@ -458,6 +463,7 @@ impl SharePartition {
     fn advance_start(&mut self) {
         let passed = self.records.iter().take_while(|run| run.value.is_done()).last().map(|run| run.last + 1);
         if let Some(start) = passed {
+            debug_assert!((self.start..=self.end).contains(&start), "the start offset passes only tracked records");
             self.start = start;
             // Also persist a start offset that only skipped undeliverable records, or the group would appear to lag.
             self.is_dirty |= start > self.sent_start;

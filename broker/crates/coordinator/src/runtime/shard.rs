@@ -188,6 +188,7 @@ impl<M: StateMachine> ShardCore<M> {
     /// committed.
     pub(super) fn end_transaction(&mut self, end: &TxnEnd, time_ms: i64) -> Result<i64, WriteError> {
         let offset = self.log.end_transaction(end, time_ms)?;
+        debug_assert!(offset >= self.appended, "a marker follows the records that the shard has replayed");
         self.machine.on_committed(self.log.high_watermark());
         self.machine.replay_transaction_end(offset, end.producer.id, end.committed);
         self.appended = offset.saturating_add(1);
@@ -313,6 +314,10 @@ impl<M: StateMachine> ShardCore<M> {
         }
         if written.is_some() || !parked.is_empty() {
             let deadline = now.monotonic.saturating_add(self.limits.write_timeout);
+            debug_assert!(
+                self.in_flight.back().is_none_or(|last| last.end <= self.appended),
+                "responses wait for their commits in log order"
+            );
             self.in_flight.push_back(InFlight { end: self.appended, deadline, written, replies: parked });
         }
         Ok(())
@@ -332,6 +337,8 @@ impl<M: StateMachine> ShardCore<M> {
                 batch::encode_next(records.as_slice().iter().map(M::encode), divisible, self.log.max_batch_bytes())?;
             let bytes = batch::build(&part, producer, now.wall_ms).ok_or(WriteError::TooLarge)?;
             let mut offset = self.log.append(bytes, admission, now.wall_ms)?;
+            debug_assert!(offset >= self.appended, "a log keeps the records that its shard has replayed");
+            debug_assert!(divisible || part.len() == records.len(), "the records of an event are one atomic batch");
             self.machine.on_committed(self.log.high_watermark());
             for record in records.by_ref().take(part.len()) {
                 self.machine.replay(Position { offset, producer_id: producer.map(|producer| producer.id) }, record);

@@ -158,6 +158,11 @@ impl ShareState {
     }
 
     fn next(&self, progress: ShareProgress, now_ms: i64) -> Self {
+        debug_assert!(progress.leader_epoch >= self.progress.leader_epoch, "a fenced leader stays fenced");
+        debug_assert!(
+            progress.state_epoch == self.progress.state_epoch && progress.start_offset >= self.progress.start_offset,
+            "a leader's update does not reset a share partition: {self:?} to {progress:?}"
+        );
         let snapshot_epoch = self.snapshot_epoch.saturating_add(1);
         Self { progress, snapshot_epoch, created_ms: self.created_ms, written_ms: now_ms }
     }

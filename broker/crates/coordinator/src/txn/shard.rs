@@ -92,10 +92,6 @@ fn respond(call: CallId, response: TxnResponse) -> Effects<TxnShard> {
     Effects { replies: vec![(call, response, Release::Committed)], ..Effects::default() }
 }
 
-fn record(id: &ByteString, txn: Txn) -> TxnRecord {
-    TxnRecord { id: own(id), txn: Some(Box::new(txn)) }
-}
-
 impl TxnShard {
     /// Creates an empty shard for the given leader epoch.
     pub fn new(rules: Arc<TxnRules>, epoch: i32) -> Self {
@@ -114,6 +110,15 @@ impl TxnShard {
 
     fn get(&self, id: &str) -> Option<&Txn> {
         self.ids.get(id).map(|entry| &entry.txn)
+    }
+
+    fn record(&self, id: &ByteString, txn: Txn) -> TxnRecord {
+        if cfg!(debug_assertions)
+            && let Some(before) = self.get(id)
+        {
+            before.debug_assert_precedes(&txn);
+        }
+        TxnRecord { id: own(id), txn: Some(Box::new(txn)) }
     }
 
     fn init(&mut self, call: CallId, request: &InitRequest, now: Now) -> Effects<Self> {
@@ -213,7 +218,7 @@ impl TxnShard {
     /// Writes the id's new state and responds once it is committed.
     fn change(&self, call: CallId, id: &ByteString, txn: Txn, response: TxnResponse) -> Effects<Self> {
         let written = txn.state.is_prepared().then_some(PrepareWritten);
-        Effects { records: vec![record(id, txn)], written, ..respond(call, response) }
+        Effects { records: vec![self.record(id, txn)], written, ..respond(call, response) }
     }
 
     fn list(&self, filter: &TxnFilter, now: Now) -> Vec<ListedTxn> {
@@ -247,6 +252,7 @@ impl TxnShard {
 
     fn prepared_txn(&self, number: u64, id: &ByteString) -> Option<PreparedTxn> {
         let txn = self.get(id)?;
+        debug_assert!(txn.state.is_prepared(), "only a decided transaction gets markers: {txn:?}");
         let end = TxnEnd {
             producer: txn.producer,
             committed: txn.state == TxnState::PrepareCommit,
@@ -277,7 +283,7 @@ impl TxnShard {
 
     fn on_markers_written(&self, call: CallId, id: &ByteString, number: u64, now: Now) -> Effects<Self> {
         let entry = self.ids.get(id).filter(|entry| entry.prepared_number == Some(number));
-        let records = entry.map(|entry| record(id, entry.txn.complete(now.wall_ms)));
+        let records = entry.map(|entry| self.record(id, entry.txn.complete(now.wall_ms)));
         let timers = entry.map(|_| TimerChange::Cancel(TxnTimer::Timeout(id.clone()))).into_iter().collect();
         Effects { records: records.into_iter().collect(), timers, ..respond(call, TxnResponse::Completed) }
     }
@@ -292,6 +298,7 @@ impl TxnShard {
         for (id, entry) in pass {
             seen = (seen.0 + 1, Some(id));
             if now.may_expire && entry.txn.is_expired(before) {
+                debug_assert!(entry.prepared_number.is_none(), "an id does not expire before its markers are written");
                 records.push(TxnRecord { id: id.clone(), txn: None });
             }
         }
@@ -356,7 +363,7 @@ impl StateMachine for TxnShard {
         // This timer retries the abort if the write fails.
         let retry = TimerChange::Set(TxnTimer::Timeout(id.clone()), now.monotonic.saturating_add(RETRY_BACKOFF));
         Effects {
-            records: vec![record(&id, fenced)],
+            records: vec![self.record(&id, fenced)],
             written: Some(PrepareWritten),
             timers: vec![retry],
             ..Effects::default()

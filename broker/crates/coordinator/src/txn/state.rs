@@ -343,6 +343,36 @@ impl Txn {
         }
     }
 
+    /// Asserts that the coordinator may write `next` after this state.
+    pub(super) fn debug_assert_precedes(&self, next: &Self) {
+        use TxnState::{CompleteAbort, CompleteCommit, Empty, Ongoing, PrepareAbort, PrepareCommit};
+        debug_assert!(
+            next.producer.id != self.producer.id || next.producer.epoch >= self.producer.epoch,
+            "a producer's epoch only grows: {self:?} to {next:?}"
+        );
+        match self.state {
+            PrepareCommit => debug_assert_eq!(next.state, CompleteCommit, "a decision is final"),
+            PrepareAbort => debug_assert_eq!(next.state, CompleteAbort, "a decision is final"),
+            Ongoing => {
+                debug_assert!(
+                    next.state != Empty && next.partitions.is_superset(&self.partitions),
+                    "a transaction keeps its partitions until each has a marker: {self:?} to {next:?}"
+                );
+                debug_assert!(
+                    !(next.state.is_prepared() && next.bumps_epoch)
+                        || next.producer.epoch == self.producer.epoch.saturating_add(1),
+                    "markers of version 2 have a higher epoch than their records: {self:?} to {next:?}"
+                );
+            }
+            Empty | CompleteCommit | CompleteAbort => {
+                debug_assert!(
+                    !matches!(next.state, PrepareCommit | CompleteCommit),
+                    "only an open transaction commits: {self:?} to {next:?}"
+                );
+            }
+        }
+    }
+
     /// Returns whether the id has no active transaction and has been unused since `before_ms`.
     pub(super) fn is_expired(&self, before_ms: i64) -> bool {
         !self.state.is_prepared() && self.state != TxnState::Ongoing && self.updated_ms <= before_ms

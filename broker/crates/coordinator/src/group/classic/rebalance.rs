@@ -45,6 +45,7 @@ impl Group {
         cx.cancel_timer(GroupTimer::Sync(self.id.clone()));
         let initial = self.state == GroupState::Empty;
         self.enter(GroupState::PreparingRebalance, cx.now.wall_ms);
+        debug_assert!(self.members().all(|member| member.syncing.is_none()), "no SyncGroup outlasts its generation");
         if initial {
             let delay = cx.rules.initial_rebalance_delay;
             self.schedule_initial_delay(cx, delay, self.rebalance_timeout().saturating_sub(delay));
@@ -92,6 +93,7 @@ impl Group {
             cx.set_timer(GroupTimer::Join(self.id.clone()), self.rebalance_timeout().max(MIN_STATIC_REJOIN_WAIT));
             return;
         }
+        debug_assert_eq!(self.state, GroupState::PreparingRebalance, "only a rebalance forms a generation");
         self.generation = self.generation.checked_add(1).unwrap_or(0);
         self.protocol = self.elect_protocol();
         self.update_topics();
@@ -136,6 +138,8 @@ impl Group {
             }
             self.pending_syncs.insert(id);
         }
+        debug_assert_eq!(self.joining_count(), 0, "a new generation responds to every JoinGroup");
+        debug_assert!(self.members().any(|member| self.is_leader(&member.id)), "a generation has a leader");
         cx.set_timer(GroupTimer::Sync(self.id.clone()), self.rebalance_timeout());
     }
 
@@ -167,6 +171,7 @@ impl Group {
 
     /// Distributes the assignments and marks the group stable.
     pub(super) fn assign(&mut self, cx: &mut EventContext<'_>, assignments: &Assignments) {
+        debug_assert_eq!(self.assigned, Some(self.generation), "members get only a stored assignment");
         let group = self.id.clone();
         let (protocol_type, protocol) = (self.protocol_type.clone(), self.protocol.clone());
         for id in self.member_ids() {

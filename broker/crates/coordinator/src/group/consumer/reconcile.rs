@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use goatq_protocol::Uuid;
 
 use crate::group::state::consumer::{CurrentAssignment, MemberState};
-use crate::group::state::partitions::Partitions;
+use crate::group::state::partitions::{Partitions, is_subset, iter_partitions};
 
 /// A member's target assignment and its epoch.
 pub(super) struct TargetAssignment<'a> {
@@ -26,8 +26,24 @@ pub(super) fn reconcile_member(
     let next = match current.state {
         MemberState::Stable if current.epoch == goal.epoch => return current.clone(),
         MemberState::Revoking if owns_any(owned, &current.revoking) => revoke_unsubscribed(current, goal),
-        _ => next_assignment(current, goal, owned, is_taken),
+        _ => next_assignment(current, goal, owned, &is_taken),
     };
+    debug_assert!(
+        iter_partitions(&next.assigned)
+            .all(|(topic, index)| contains(&current.assigned, topic, index) || !is_taken(topic, index)),
+        "no partition has two owners: {current:?} to {next:?}"
+    );
+    debug_assert!(
+        next.revoking.is_empty() || (next.epoch == current.epoch && is_subset(&next.assigned, &current.assigned)),
+        "a member revokes partitions before it receives any: {current:?} to {next:?}"
+    );
+    debug_assert!(
+        iter_partitions(&current.assigned).all(|(topic, index)| {
+            let is_released = owned.is_some_and(|owned| !contains(owned, topic, index));
+            is_released || contains(&next.assigned, topic, index) || contains(&next.revoking, topic, index)
+        }),
+        "a member owns a partition until it reports otherwise: {current:?} to {next:?}"
+    );
     next.with_assignment_epochs()
 }
 
@@ -81,6 +97,10 @@ fn owns_any(owned: Option<&Partitions>, candidates: &Partitions) -> bool {
             .any(|(topic, partitions)| owned.get(topic).is_some_and(|known| !known.is_disjoint(partitions)))
     };
     owned.is_none_or(has)
+}
+
+fn contains(partitions: &Partitions, topic: Uuid, index: i32) -> bool {
+    partitions.get(&topic).is_some_and(|indexes| indexes.contains(&index))
 }
 
 fn insert_non_empty(all: &mut Partitions, topic: &Uuid, partitions: BTreeSet<i32>) {

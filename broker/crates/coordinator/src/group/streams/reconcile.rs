@@ -25,14 +25,37 @@ impl StreamsGroup {
             return Some(current.next(epoch, kept, revoking));
         }
         let assigned = self.add_released_tasks(member, kept, &target);
+        debug_assert!(
+            assigned
+                .active
+                .difference(&current.assigned.active)
+                .all(|task| self.held_by_others(member).all(|(_, held)| !held.active.contains(task))),
+            "a task is active on at most one member: {member} gets {assigned:?}"
+        );
+        debug_assert!(
+            assigned.active.union(&assigned.standby).filter(|task| !current.assigned.contains(task)).all(|task| self
+                .held_by_others(member)
+                .all(|(id, held)| !(held.contains(task) && self.are_siblings(id, member)))),
+            "a process holds a task at most once: {member} gets {assigned:?}"
+        );
         let is_waiting = assigned != *target;
         let next = CurrentAssignment { is_waiting, ..current.next(target_epoch, assigned, Tasks::default()) };
         (next != *current).then_some(next)
     }
 
+    fn held_by_others(&self, member: &ByteString) -> impl Iterator<Item = (&ByteString, &Tasks)> {
+        let others = self.assignments.iter().filter(move |(id, _)| *id != member);
+        others.flat_map(|(id, other)| [(id, &other.assigned), (id, &other.revoking)])
+    }
+
+    /// Returns whether two members run in one process.
+    fn are_siblings(&self, one: &ByteString, other: &ByteString) -> bool {
+        let process = |id: &ByteString| self.members.get(id).map(|member| &member.process_id);
+        process(one) == process(other)
+    }
+
     /// Adds the tasks of `target` that the member can take without breaking the group's invariants.
     fn add_released_tasks(&self, member: &ByteString, mut tasks: Tasks, target: &Tasks) -> Tasks {
-        let process = |id: &ByteString| self.members.get(id).map(|member| &member.process_id);
         let (mut active, mut standby) = (&target.active - &tasks.active, &target.standby - &tasks.standby);
         // As in Kafka, a task whose revocation this heartbeat acknowledges returns with the next one at the earliest.
         let current = self.assignment(member);
@@ -41,7 +64,7 @@ impl StreamsGroup {
             if active.is_empty() && standby.is_empty() {
                 break;
             }
-            let is_sibling = process(id) == process(member);
+            let is_sibling = self.are_siblings(id, member);
             for held in [&other.assigned, &other.revoking] {
                 active.retain(|task| if is_sibling { !held.contains(task) } else { !held.active.contains(task) });
                 standby.retain(|task| !(is_sibling && held.contains(task)));
