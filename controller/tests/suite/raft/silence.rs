@@ -67,6 +67,17 @@ async fn gaps_under_a_second_change_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn queues_that_delay_every_packet_beyond_the_timeout_fence_no_node() {
+    let (quorum, leader) = start(Some(DEFAULT)).await;
+    for delay_ms in (1..=15).map(|step| step * 100).chain([1500; 10]) {
+        *quorum.network.delay.lock() = Duration::from_millis(delay_ms);
+        sleep(Duration::from_millis(200)).await;
+        assert!(NODES.into_iter().all(|node| quorum.node(node).silent_nodes().is_empty()), "at {delay_ms} ms");
+        assert!(fenced(&quorum, leader).is_empty(), "at {delay_ms} ms");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_node_that_opts_out_or_sends_no_beacons_keeps_its_timeouts() {
     for config in [None, Some(SilenceConfig { fences: false, elects: false, ..DEFAULT })] {
         let (quorum, leader) = start(config).await;
