@@ -14,6 +14,7 @@
 //!
 //! A single stuck replica leaves sooner if enough others remain: a leader or follower is removed if it syncs nothing for
 //! a quarter of the lag time, while all other ISR members have more. If it is the leader, one of the others takes over.
+//! A follower that still fetches is not stuck: on a full link, its partitions take turns in the responses.
 //!
 //! The state lives for one leader epoch. A deposed leader drops it, which fails all its waiters.
 
@@ -150,6 +151,7 @@ struct Straggler {
     node: i32,
     /// The offset at which it has stayed.
     end: i64,
+    /// When it was found there, or last fetched.
     since: Duration,
 }
 
@@ -322,6 +324,9 @@ impl Leader {
             return Err(FollowerRefusal::StaleBroker);
         }
         follower.on_fetch(fetch_offset, fetch, LeaderOffsets { log_end, high_watermark: self.high_watermark, at: now });
+        if let Some(straggler) = self.straggler.as_mut().filter(|straggler| straggler.node == fetch.node) {
+            straggler.since = now;
+        }
         let outside = !self.isr.contains(fetch.node);
         let eligible = follower.is_eligible(status);
         follower.joining = outside && eligible && follower.is_about_to_join(log_end, self.max_lag, now);

@@ -59,6 +59,13 @@ fn followers_stay_in_sync_behind_a_pipeline_but_not_while_they_fall_back() {
 }
 
 #[test]
+fn a_follower_that_fetches_may_wait_for_its_turn_as_long_as_in_kafka() {
+    let every_fourth_response = |end| [end, end / 40 * 40];
+    assert_eq!(first_proposal(&mut leader(&[1, 2, 3]), 5, every_fourth_response), None);
+    assert_eq!(first_proposal(&mut leader(&[1, 2, 3]), 5, |end| [end, 10]), Some((35, 2)));
+}
+
+#[test]
 fn a_follower_within_one_slow_response_of_the_high_watermark_joins() {
     assert_eq!(first_proposal(&mut leader(&[1, 2]), 3, |end| [end - 60, end - 70]), Some((9, 3)));
     let mut behind = leader(&[1, 2]);
