@@ -2,14 +2,15 @@
 
 use std::{collections::BTreeSet, io, sync::Arc};
 
+use goatq_storage::io::sim::delays::run_job;
 use parking_lot::Mutex;
 
-/// Runs a disk call on the blocking pool. Without `offload`, as in simulations, runs it in place.
+/// Runs a disk call on the blocking pool. Without `offload`, as in simulations, runs it on this thread.
 pub(crate) async fn blocking<T: Send + 'static>(
     offload: bool,
     call: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
-    if offload { tokio::task::spawn_blocking(call).await.map_err(io::Error::other)? } else { call() }
+    if offload { tokio::task::spawn_blocking(call).await.map_err(io::Error::other)? } else { run_job(call).await }
 }
 
 /// Numbers the unfinished writes to the metadata log. Clones share them.

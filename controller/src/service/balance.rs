@@ -187,7 +187,7 @@ impl Controller {
         };
         match self.running.offload {
             true => tokio::task::spawn_blocking(work).await.unwrap_or_default(),
-            false => work(),
+            false => goatq_storage::io::sim::delays::run_job(work).await,
         }
     }
 

@@ -1,6 +1,7 @@
 //! Clients that only some kinds of simulation run. [`goatq_traffic`] has those that all runs share.
 
 pub(crate) mod bulk;
+pub(crate) mod churn;
 pub(crate) mod combined;
 pub(crate) mod damage_table;
 pub(crate) mod fail_back;

@@ -50,6 +50,12 @@ impl Defect {
         ("cut-overlapping-segment", Self::Node(Planted::CutOverlappingSegment)),
         #[cfg(feature = "planted")]
         ("refusal-when-behind", Self::Node(Planted::RefusalWhenBehind)),
+        #[cfg(feature = "planted")]
+        ("aborts-after-retention", Self::Node(Planted::AbortsAfterRetention)),
+        #[cfg(feature = "planted")]
+        ("empty-read-after-move", Self::Node(Planted::EmptyReadAfterMove)),
+        #[cfg(feature = "planted")]
+        ("split-coordinator-batch", Self::Node(Planted::SplitCoordinatorBatch)),
     ];
 
     /// Looks up a defect by name.
@@ -85,6 +91,13 @@ impl Defect {
     /// Whether the defect shows only under overload. Each of these turns off the admission rule of connections.
     pub fn needs_overload(self) -> bool {
         self == Self::UnboundedPipeline || self.planted().is_some_and(Planted::refuses_when_behind)
+    }
+
+    /// Whether the defect shows only when reads race with changes of their logs.
+    pub fn needs_racing_reads(self) -> bool {
+        self.planted().is_some_and(|planted| {
+            planted.overlooks_retention() || planted.reads_gap_after_move() || planted.parses_split_batches()
+        })
     }
 
     /// Returns the defect to plant in the nodes, if any.

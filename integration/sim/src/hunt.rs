@@ -39,6 +39,9 @@ fn symptoms(defect: Defect) -> &'static [&'static str] {
         "cut-overlapping-segment" => &["the last copy is destroyed"],
         "unbounded-pipeline" => &["without a fault, a replica left the ISR"],
         "refusal-when-behind" => &["records out of order"],
+        "aborts-after-retention" => &["an aborted record was delivered"],
+        "empty-read-after-move" => &["never reached a worker", "neither accepted nor dead-lettered"],
+        "split-coordinator-batch" => &["a coordinator cannot load an intact log"],
         _ => &[],
     }
 }

@@ -4,7 +4,9 @@
 pub(super) mod accounted;
 pub(super) mod back_pressure;
 pub(crate) mod backup;
+pub mod coordinator_loads;
 pub mod coordinators;
+pub(super) mod delivered;
 pub(super) mod false_alarm;
 pub(super) mod good_copy;
 pub mod high_watermark;

@@ -8,6 +8,7 @@
 //!   change. [`crash_budget`]: limits on crashes.
 //! - [`machine`]: a node with its disk and clocks. `disk_faults`: injected disk faults. [`net`], [`clock`]: the
 //!   simulated network and clock. `store`: a faulty object store. `damage`: damaged files.
+//! - `delays`: how long reads and blocking jobs take. [`overlaps`]: counts the reads whose log changed meanwhile.
 //! - [`operator`]: runs in which an operator wipes, swaps or restores disks and files, and scripted runs.
 //! - [`lasting`]: the topologies, faults and checks of runs in which a fault lasts.
 //! - [`goatq_traffic`]: clients, their history and the checks on it. `clients`: the clients of special runs.
@@ -19,6 +20,7 @@ pub mod clock;
 pub mod crash_budget;
 mod damage;
 pub mod defect;
+mod delays;
 mod disk_faults;
 pub mod hunt;
 pub mod invariants;
@@ -28,5 +30,6 @@ pub mod machine;
 pub mod nemesis;
 pub mod net;
 pub mod operator;
+pub mod overlaps;
 pub mod simulation;
 mod store;

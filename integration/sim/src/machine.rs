@@ -33,6 +33,8 @@ use super::store::FaultyStore;
 pub const PORT: u16 = 9092;
 /// The log directory.
 pub(super) const DATA: &str = "/data";
+/// Another log directory, which never fails.
+pub(super) const SECOND_DATA: &str = "/second";
 /// The metadata log directory, when it is separate from the data.
 pub(super) const METADATA: &str = "/metadata";
 pub(super) const CLUSTER_ID: &str = "goats-goats-goats-goaw";
@@ -61,6 +63,8 @@ pub(super) struct State {
     pub(super) has_been_full: bool,
     /// Whether a file was ever damaged.
     pub(super) has_damage: bool,
+    /// Whether the node keeps running on [`SECOND_DATA`] when [`DATA`] fails.
+    pub(super) has_second_disk: bool,
     seeds: StdRng,
     pub(super) incarnation: u32,
     running: Option<Running>,
@@ -75,6 +79,7 @@ impl State {
             disk_status: DiskStatus::Healthy,
             has_been_full: false,
             has_damage: false,
+            has_second_disk: false,
             seeds,
             incarnation: 0,
             running: None,
@@ -243,7 +248,7 @@ impl Machine {
             }
             Err(error) => anyhow::bail!("{} failed to start: {error:#}", self.host),
         };
-        anyhow::ensure!(!is_failed, "{} started on a failed disk", self.host);
+        anyhow::ensure!(!is_failed || self.state.lock().has_second_disk, "{} started on a failed disk", self.host);
         let health = node.health().clone();
         let (pauses, mut requested) = mpsc::channel(1);
         self.state.lock().running = Some(Running { node: node.node().clone(), health: health.clone(), pauses });

@@ -8,12 +8,15 @@ use anyhow::Context;
 use clap::{Args, Parser, Subcommand};
 use goatq_sim::defect::Defect;
 use goatq_sim::hunt::expected_violation;
+use goatq_sim::invariants::coordinator_loads;
 use goatq_sim::lasting::log_lines;
 use goatq_sim::operator::{run_files, run_script};
+use goatq_sim::overlaps::Overlaps;
 use goatq_sim::simulation::{
     Options, Report, run, run_backup, run_busy, run_combined, run_damage, run_damage_table, run_lasting, run_mirror,
     run_queue, run_scarce, run_tiered,
 };
+use parking_lot::Mutex;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
@@ -103,6 +106,7 @@ impl Mode {
             Some(planted) if planted.skips_missing_head() => Self::Damage,
             Some(planted) if planted.cuts_overlapping_segments() => Self::Files,
             _ if matches!(defect.name(), "isr-without-epoch" | "ack-before-sync") => Self::Scripted,
+            _ if defect.needs_racing_reads() => Self::Combined,
             _ if defect.needs_overload() => Self::Busy,
             _ if defect.needs_tiering() => Self::Tiered,
             _ if defect.needs_lasting_fault() => Self::Lasting,
@@ -217,7 +221,10 @@ fn main() -> anyhow::Result<ExitCode> {
     ];
     anyhow::ensure!(modes.iter().filter(|(is_set, _)| *is_set).count() <= 1, "give at most one kind of simulation");
     let mode = modes.into_iter().find_map(|(is_set, mode)| is_set.then_some(mode)).unwrap_or(Mode::Faults);
-    let (run_once, run_twice) = (|seed| run_once(seed, mode), |seed| run_twice(seed, mode));
+    let overlaps = Mutex::default();
+    let run_once = |seed| run_once(seed, mode, &overlaps);
+    let run_twice = |seed| run_twice(seed, mode);
+    let sums_overlaps = combined && matches!(command, Task::Run(_) | Task::Soak { .. });
     let passed = match command {
         Task::Replay { seed, loud, defect } => return Ok(replay(seed, mode, Options { loud, defect })),
         Task::Hunt { defect, within, first } => hunt(defect, first, within)?,
@@ -225,6 +232,9 @@ fn main() -> anyhow::Result<ExitCode> {
         Task::Soak { first, jobs } => run_seeds(first, u64::MAX - first, jobs, OnFailure::Stop, run_once)?,
         Task::Meta(SeedArgs { seeds, first, jobs }) => run_seeds(first, seeds, jobs, OnFailure::Continue, run_twice)?,
     };
+    if sums_overlaps {
+        println!("In all runs, {}", overlaps.lock());
+    }
     Ok(if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
@@ -235,6 +245,7 @@ fn replay(seed: u64, mode: Mode, options: Options) -> ExitCode {
     tracing_subscriber::registry()
         .with(printed.with_filter(EnvFilter::from_default_env()))
         .with(matches!(mode, Mode::Lasting | Mode::Scripted).then(log_lines::layer))
+        .with(matches!(mode, Mode::Combined).then(coordinator_loads::layer))
         .init();
     let mut scenario = None;
     let mut described = |(report, line): (Report, String)| {
@@ -257,9 +268,10 @@ fn replay(seed: u64, mode: Mode, options: Options) -> ExitCode {
         Mode::Files => described(run_files(seed, options)),
         Mode::Scripted => described(run_script(seed, options)),
     };
-    let Report { trace, elapsed: lasted, faults, acked, violations, lines, .. } = report;
+    let Report { trace, elapsed: lasted, faults, acked, overlaps, violations, lines, .. } = report;
     let verdict = if violations.is_empty() { "good" } else { "BAD" };
     println!("seed {seed}: {verdict}, trace {trace:016x}, {lasted:?}, {faults} faults, {acked} records acknowledged");
+    overlaps.iter().for_each(|overlaps| println!("  {overlaps}"));
     if violations.is_empty() {
         return ExitCode::SUCCESS;
     }
@@ -272,10 +284,11 @@ fn replay(seed: u64, mode: Mode, options: Options) -> ExitCode {
     ExitCode::FAILURE
 }
 
-/// Runs one simulation in a child process.
-fn run_once(seed: u64, mode: Mode) -> anyhow::Result<bool> {
+/// Runs one simulation in a child process, and adds its counts to `overlaps`.
+fn run_once(seed: u64, mode: Mode, overlaps: &Mutex<Overlaps>) -> anyhow::Result<bool> {
     let output = child(seed, mode, None)?;
     let text = String::from_utf8_lossy(&output.stdout);
+    text.lines().for_each(|line| overlaps.lock().add_line(line));
     if output.status.success() {
         print!("{text}");
         return Ok(true);
@@ -306,7 +319,7 @@ fn hunt(defect: Defect, first: u64, within: u64) -> anyhow::Result<bool> {
         let output = child(seed, mode, Some(defect))?;
         if let Some(violation) = expected_violation(defect, &output) {
             println!("{}: found with seed {seed}: {violation}\nWithout the defect:", defect.name());
-            return run_once(seed, mode);
+            return run_once(seed, mode, &Mutex::default());
         }
         if !output.status.success() {
             let text = String::from_utf8_lossy(&output.stdout);

@@ -52,6 +52,7 @@ use super::isr_race::IsrRace;
 use super::machine::{ClusterSpec, CrashKind, DiskMode, Machine};
 use super::nemesis::{Fault, Injection, Nemesis, Roles};
 use super::net::SimClientEnv;
+use super::overlaps::{Overlaps, ReadWatch};
 use super::store::FaultyStore;
 use goatq_traffic::checks;
 use goatq_traffic::checks::Replicas;
@@ -85,6 +86,8 @@ pub struct Report {
     pub faults: usize,
     /// Records that were acknowledged.
     pub acked: usize,
+    /// In a combined run, the reads during which their log changed.
+    pub overlaps: Option<Overlaps>,
     /// Invariant violations.
     pub violations: Vec<String>,
     /// The last trace lines.
@@ -125,6 +128,7 @@ impl Report {
             elapsed,
             faults,
             acked: history.acked_count(),
+            overlaps: None,
             violations: history.violations.clone(),
             lines: history.trace.lines().map(str::to_owned).collect(),
         }
@@ -165,6 +169,7 @@ struct Simulation {
     damage: Option<damage::Schedule>,
     /// In a busy run, the network and the load on the disks and links.
     bandwidths: Option<busy::Bandwidths>,
+    reads: ReadWatch,
     is_queue: bool,
     /// How much longer than usual the faults last.
     extra_load: Duration,
@@ -262,6 +267,7 @@ impl Simulation {
             neighbors: None,
             damage: None,
             bandwidths: None,
+            reads: ReadWatch::default(),
             is_queue: false,
             extra_load: Duration::ZERO,
             clock_jump: |by_ms| by_ms,
@@ -331,6 +337,7 @@ impl Simulation {
         self.sim.step().map_err(|error| format!("a node or client failed: {error:#}"))?;
         let now = self.sim.elapsed();
         self.now.set(now);
+        self.reads.step(&self.machines, now);
         self.expire_faults(now);
         if now >= self.last_check + CHECK_INTERVAL {
             self.last_check = now;
@@ -344,6 +351,7 @@ impl Simulation {
             self.step_mistakes(now);
             self.check_invariants(&nodes)?;
             self.check_silence(&nodes, now)?;
+            invariants::coordinator_loads::check(!self.disks.has_lost() && !nodes.iter().any(|view| view.has_damage))?;
             if !self.disks.is_any_slow() && self.store.is_none() && self.bandwidths.is_none() {
                 poll_to_completion(self.coordinators.check(&nodes, false)).unwrap_or(Ok(()))?;
             }

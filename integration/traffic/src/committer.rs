@@ -19,17 +19,33 @@ pub const GROUP: &str = "group";
 /// Retries for the final offset to become visible.
 const FINAL_RETRIES: u32 = 50;
 
+/// What a committer commits. A run has at most one committer.
+#[derive(Debug, Clone, Copy)]
+pub struct Commits {
+    /// The group id.
+    pub group: &'static str,
+    /// The topic whose first partition gets the offsets.
+    pub topic: &'static str,
+    /// The size of the metadata in every second commit.
+    pub metadata_bytes: usize,
+}
+
 pub(super) async fn run(shared: Rc<Shared>, task: Task) {
     let mut client = Client::once_ready(&shared, task.rng).await;
+    commit_until_drained(&shared, &mut client, Commits { group: GROUP, topic: LOAD, metadata_bytes: 0 }).await;
+}
+
+/// Commits and checks offsets, the last one after the faults.
+pub async fn commit_until_drained(shared: &Shared, client: &mut Client, commits: Commits) {
     let mut offset = 0;
     loop {
         let last = shared.draining();
         offset += 1;
-        commit(&shared, &mut client, offset).await;
+        commit(shared, client, commits, offset).await;
         if last {
-            check(&shared, &mut client, FINAL_RETRIES).await;
+            check(shared, client, commits, FINAL_RETRIES).await;
         } else if client.rng.random_bool(0.25) {
-            check(&shared, &mut client, 0).await;
+            check(shared, client, commits, 0).await;
         }
         if last {
             return;
@@ -39,11 +55,15 @@ pub(super) async fn run(shared: Rc<Shared>, task: Task) {
 }
 
 /// Retries a commit until it is acknowledged.
-async fn commit(shared: &Shared, client: &mut Client, offset: i64) {
-    let committer = Committer { group: GROUP, member: ByteString::new(), generation: -1 };
+async fn commit(shared: &Shared, client: &mut Client, commits: Commits, offset: i64) {
+    let committer = Committer { group: commits.group, member: ByteString::new(), generation: -1 };
+    let mut request = group::commit_request(&committer, (commits.topic, 0, offset));
+    if offset % 2 == 1 {
+        request.topics[0].partitions[0].committed_metadata = Some("m".repeat(commits.metadata_bytes).into());
+    }
     loop {
-        let node = coordinator(client, GROUP).await;
-        let code = group::commit(client, node, &committer, (LOAD, 0, offset)).await;
+        let node = coordinator(client, commits.group).await;
+        let code = group::send_commit(client, node, &request).await;
         {
             let mut history = shared.history.borrow_mut();
             history.trace.note(shared.now(), format_args!("commit {offset} at {node}: {code:?}"));
@@ -65,11 +85,11 @@ async fn commit(shared: &Shared, client: &mut Client, offset: i64) {
 
 /// Checks that the group has the last acknowledged offset. A stale one is retried up to `retries` times. If `retries`
 /// is 0, it is accepted from a node that acknowledged no later commit.
-async fn check(shared: &Shared, client: &mut Client, mut retries: u32) {
+async fn check(shared: &Shared, client: &mut Client, commits: Commits, mut retries: u32) {
     let during_faults = retries == 0;
     loop {
-        let node = coordinator(client, GROUP).await;
-        if let Some(found) = committed(client, node, GROUP, (LOAD, 0)).await {
+        let node = coordinator(client, commits.group).await;
+        if let Some(found) = committed(client, node, commits.group, (commits.topic, 0)).await {
             let mut history = shared.history.borrow_mut();
             let acked = history.committed;
             history.trace.note(shared.now(), format_args!("committed {found}"));

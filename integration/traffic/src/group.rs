@@ -48,7 +48,11 @@ pub async fn commit(
     committer: &Committer,
     offset: (&str, i32, i64),
 ) -> Option<ErrorCode> {
-    let response = client.request(node, &commit_request(committer, offset), OFFSET_COMMIT).await.ok()?;
+    send_commit(client, node, &commit_request(committer, offset)).await
+}
+
+pub(super) async fn send_commit(client: &mut Client, node: i32, request: &OffsetCommitRequest) -> Option<ErrorCode> {
+    let response = client.request(node, request, OFFSET_COMMIT).await.ok()?;
     let partition = response.topics.into_iter().next()?.partitions.into_iter().next()?;
     ErrorCode::from_code(partition.error_code)
 }

@@ -75,6 +75,8 @@ pub struct History {
     pub content: BTreeMap<PartitionKey, BTreeMap<i64, Value>>,
     /// The partitions and outcome of each transaction, keyed by the value it wrote.
     pub transactions: BTreeMap<Value, (Vec<i32>, TxnOutcome)>,
+    /// The values of those transactions that a `read_committed` consumer got.
+    pub delivered: BTreeSet<Value>,
     /// A node's wall clock has jumped, so transactions may time out early.
     pub clock_jumped: bool,
     /// Topics whose creation was acknowledged.

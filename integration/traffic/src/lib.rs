@@ -19,7 +19,7 @@ mod deleter;
 pub mod group;
 pub mod history;
 mod member;
-mod mover;
+pub mod mover;
 pub mod producer;
 pub mod share_consumer;
 pub mod trace;

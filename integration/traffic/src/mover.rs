@@ -26,11 +26,11 @@ pub(super) async fn run(shared: Rc<Shared>, task: Task) {
         } else {
             let partition = client.rng.random_range(0..PARTITIONS);
             let replicas = random_replicas(&shared, &mut client);
-            reassign(&shared, &mut client, partition, replicas).await;
+            reassign(&shared, &mut client, (LOAD, partition), replicas).await;
         }
     }
     for partition in 0..PARTITIONS {
-        while !reassign(&shared, &mut client, partition, shared.config.nodes.clone()).await {
+        while !reassign(&shared, &mut client, (LOAD, partition), shared.config.nodes.clone()).await {
             random_sleep(&mut client.rng, 200).await;
         }
     }
@@ -55,9 +55,14 @@ async fn elect(shared: &Shared, client: &mut Client) {
 }
 
 /// Requests a reassignment and returns whether it was accepted.
-async fn reassign(shared: &Shared, client: &mut Client, partition: i32, replicas: Vec<i32>) -> bool {
+pub async fn reassign(
+    shared: &Shared,
+    client: &mut Client,
+    (name, partition): (&str, i32),
+    replicas: Vec<i32>,
+) -> bool {
     let part = ReassignablePartition { partition_index: partition, replicas: Some(replicas.clone()) };
-    let topic = ReassignableTopic { name: LOAD.into(), partitions: vec![part] };
+    let topic = ReassignableTopic { name: name.into(), partitions: vec![part] };
     let request = AlterPartitionReassignmentsRequest {
         timeout_ms: 1_000,
         topics: vec![topic],
@@ -68,6 +73,6 @@ async fn reassign(shared: &Shared, client: &mut Client, partition: i32, replicas
     let response = response.and_then(|response| response.responses.into_iter().next()?.partitions.into_iter().next());
     let code = response.map(|response| response.error_code);
     let mut history = shared.history.borrow_mut();
-    history.trace.note(shared.now(), format_args!("move {partition} to {replicas:?} at {node}: {code:?}"));
+    history.trace.note(shared.now(), format_args!("move {name}-{partition} to {replicas:?} at {node}: {code:?}"));
     code == Some(0)
 }

@@ -62,11 +62,16 @@ pub(super) async fn run(shared: Rc<Shared>, task: Task) {
 
 /// Sets the group's start offsets to 0 before any member joins. Returns the topic's id.
 pub async fn reset_offsets(client: &mut Client, topic: &str, partitions: i32) -> Uuid {
+    reset_group_offsets(client, GROUP, topic, partitions).await
+}
+
+/// Like [`reset_offsets`], for another group.
+pub async fn reset_group_offsets(client: &mut Client, group: &'static str, topic: &str, partitions: i32) -> Uuid {
     let partition = |partition_index| AlterSharePartition { partition_index, start_offset: 0 };
     let topic = AlterShareTopic { topic_name: topic.into(), partitions: (0..partitions).map(partition).collect() };
-    let request = AlterShareGroupOffsetsRequest { group_id: GROUP.into(), topics: vec![topic] };
+    let request = AlterShareGroupOffsetsRequest { group_id: group.into(), topics: vec![topic] };
     loop {
-        let node = coordinator(client, GROUP).await;
+        let node = coordinator(client, group).await;
         if let Ok(response) = client.request(node, &request, ALTER_OFFSETS).await
             && response.error_code == 0
             && !response.responses.is_empty()

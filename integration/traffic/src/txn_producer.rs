@@ -111,6 +111,25 @@ impl TxnProducer {
         BatchOptions { producer_id, producer_epoch, base_sequence, transactional: true, ..BatchOptions::default() }
     }
 
+    /// Returns the transactional id.
+    pub fn id(&self) -> ByteString {
+        self.id.clone()
+    }
+
+    /// Begins a transaction whose batches the caller sends, as a producer that bumps its epoch.
+    pub fn begin(&mut self, shared: &Shared) {
+        self.started = shared.now();
+    }
+
+    /// Ends the transaction, and gets ready for the next.
+    pub async fn finish(&mut self, shared: &Shared, client: &mut Client, commits: bool) -> TxnOutcome {
+        let outcome = self.end(shared, client, commits).await;
+        if self.needs_init {
+            self.init(shared, client).await;
+        }
+        outcome
+    }
+
     /// Runs a transaction of one batch, as a producer that bumps its epoch.
     pub async fn write_one(
         &mut self,
@@ -119,18 +138,13 @@ impl TxnProducer {
         (target, batch): (&PartitionKey, Bytes),
         commits: bool,
     ) -> TxnOutcome {
-        self.started = shared.now();
-        let outcome = match produce_batch(client, Some(self.id.clone()), target, batch, PRODUCE[1]).await {
-            Ok(_) => self.end(shared, client, commits).await,
-            Err(error) => {
-                self.check_failure(shared, ApiKey::Produce, error);
-                TxnOutcome::Aborted
-            }
-        };
-        if self.needs_init {
+        self.begin(shared);
+        if let Err(error) = produce_batch(client, Some(self.id()), target, batch, PRODUCE[1]).await {
+            self.check_failure(shared, ApiKey::Produce, error);
             self.init(shared, client).await;
+            return TxnOutcome::Aborted;
         }
-        outcome
+        self.finish(shared, client, commits).await
     }
 
     /// Sends a request to the coordinator, finding it first if needed. Returns `None` if there is no response.

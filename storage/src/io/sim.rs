@@ -26,6 +26,8 @@ use super::{DirectFile, Disk, DiskFile, Entry, FileLock, OpenMode, Space, same_d
 mod bandwidth;
 mod crash;
 mod damage;
+#[doc(hidden)]
+pub mod delays;
 mod direct;
 mod file;
 mod node;

@@ -2,12 +2,13 @@
 
 pub(crate) mod configs;
 pub(crate) mod maintenance;
+pub(crate) mod moves;
 pub(crate) mod purger;
 pub(crate) mod schemas;
 pub(crate) mod table;
 pub(crate) mod topics;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -50,12 +51,20 @@ pub(crate) struct Ledger {
     pub(crate) purged: RefCell<BTreeMap<PartitionKey, BTreeMap<i64, StoredRecord>>>,
     /// The key and value at each offset of the compacted topic.
     pub(crate) table: RefCell<BTreeMap<i64, (u8, Option<Value>)>>,
+    /// Whether reads are slow, logs move and the churn topics change. That outlasts the faults a little.
+    pub(crate) is_racing: Cell<bool>,
 }
 
 impl Ledger {
     pub(crate) fn new(shared: Rc<Shared>, partitions: impl IntoIterator<Item = PartitionKey>) -> Rc<Self> {
         let accounts = RefCell::new(partitions.into_iter().map(|key| (key, Account::default())).collect());
-        Rc::new(Self { shared, accounts, purged: RefCell::default(), table: RefCell::default() })
+        Rc::new(Self {
+            shared,
+            accounts,
+            purged: RefCell::default(),
+            table: RefCell::default(),
+            is_racing: Cell::new(true),
+        })
     }
 
     pub(crate) fn partitions(&self) -> Vec<PartitionKey> {

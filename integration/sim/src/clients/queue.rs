@@ -1,6 +1,6 @@
 //! A work queue: its settings, its jobs and the clients' history.
 
-mod operator;
+pub(super) mod operator;
 mod producers;
 pub(crate) mod sqs;
 mod worker;

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use goatq_protocol::message::fetch::{FetchPartition, FetchRequest, FetchTopic, PartitionData};
+use goatq_protocol::message::fetch::{AbortedTransaction, FetchPartition, FetchRequest, FetchTopic, PartitionData};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
-use goatq_traffic::checks::{Replica, TxnRole};
+use goatq_traffic::checks::{Replica, StoredRecord, TxnRole};
 use goatq_traffic::client::Client;
 use goatq_traffic::history::PartitionKey;
 use goatq_traffic::{LOAD, Shared, TXN_TOPIC, partitions_of, random_sleep};
@@ -56,16 +56,17 @@ impl Scan {
     fn add(&mut self, shared: &Shared, key: &PartitionKey, data: PartitionData) -> Result<(), String> {
         let mut fetched = Replica::default();
         let end = fetched.add_batches(&data.records.unwrap_or_default().into_bytes())?;
-        let (mut listed, mut aborting) = (data.aborted_transactions.unwrap_or_default(), BTreeSet::new());
-        for (offset, stored) in fetched.records.split_off(&self.next) {
+        let records = fetched.records.split_off(&self.next);
+        self.dropped.extend(aborted_offsets(&records, data.aborted_transactions.unwrap_or_default()));
+        for (offset, stored) in records {
             // Deduplication leaves gaps in a queue.
             if offset != self.next && [LOAD, TXN_TOPIC].contains(&key.0.as_str()) {
                 return Err(format!("record lost: offset {offset} came in place of {}", self.next));
             }
-            aborting.extend(listed.extract_if(.., |txn| txn.first_offset <= offset).map(|txn| txn.producer_id));
             match (stored.txn_role, stored.value) {
-                (Some(TxnRole::Abort(producer)), _) => drop(aborting.remove(&producer)),
-                (Some(TxnRole::Data(producer)), _) if aborting.contains(&producer) => drop(self.dropped.insert(offset)),
+                (Some(TxnRole::Data(_)), Some(value)) if !self.dropped.contains(&offset) => {
+                    shared.history.borrow_mut().delivered.insert(value);
+                }
                 (None, Some(value)) => shared.history.borrow_mut().seen(shared.now(), key, offset, value),
                 _ => {}
             }
@@ -94,6 +95,24 @@ impl Scan {
             }
         }
     }
+}
+
+/// Returns the offsets that a consumer drops from a response that lists these aborted transactions.
+pub(super) fn aborted_offsets(
+    records: &BTreeMap<i64, StoredRecord>,
+    mut listed: Vec<AbortedTransaction>,
+) -> BTreeSet<i64> {
+    let mut aborting = BTreeSet::new();
+    let mut dropped = BTreeSet::new();
+    for (offset, stored) in records {
+        aborting.extend(listed.extract_if(.., |txn| txn.first_offset <= *offset).map(|txn| txn.producer_id));
+        match stored.txn_role {
+            Some(TxnRole::Abort(producer)) => drop(aborting.remove(&producer)),
+            Some(TxnRole::Data(producer)) if aborting.contains(&producer) => drop(dropped.insert(*offset)),
+            _ => {}
+        }
+    }
+    dropped
 }
 
 /// Keeps reading old records until the load ends.

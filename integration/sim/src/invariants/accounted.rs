@@ -43,10 +43,11 @@ impl RemovedByRule {
         if ends.back().is_none_or(|(_, last)| end != *last) {
             ends.push_back((now_ms, end));
         }
-        let retention = |view: &NodeView| {
-            view.node.image().configs.value(&ConfigResource::topic(&key.0), RETENTION)?.parse::<i64>().ok()
-        };
-        let Some(retention_ms) = nodes.iter().filter_map(retention).min() else { return };
+        // A broker publishes its image only after its replicas have got the new configs.
+        let images = nodes.iter().flat_map(|view| [view.node.image(), view.node.controller().image()]);
+        let resource = ConfigResource::topic(&key.0);
+        let retentions = images.filter_map(|image| image.configs.value(&resource, RETENTION)?.parse::<i64>().ok());
+        let Some(retention_ms) = retentions.min() else { return };
         while let Some((_, end)) = ends.pop_front_if(|(time_ms, _)| *time_ms <= now_ms - retention_ms + SAMPLING_MS) {
             self.ledger.allow_removal(key, end, now_ms);
         }

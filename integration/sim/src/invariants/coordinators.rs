@@ -48,4 +48,4 @@ impl StateMatchesLog {
 }
 
 /// The internal topics of the group, transaction and share coordinators.
-const TOPICS: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
+pub(crate) const TOPICS: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];

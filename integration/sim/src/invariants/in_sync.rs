@@ -27,7 +27,8 @@ impl Invariant for IsrHasCommitted {
                 *highest = (*highest).max(partition.high_watermark());
             }
         }
-        let images = nodes.iter().map(|view| view.node.image());
+        // A leader acts on an ISR change before its broker has finished applying that metadata.
+        let images = nodes.iter().map(|view| view.node.controller().image());
         if let Some(image) = images
             .max_by_key(|image| image.applied_index)
             .filter(|image| image.applied_index > self.newest.applied_index)

@@ -26,8 +26,9 @@ pub(crate) async fn check(load: &QueueLoad, nodes: &[NodeView], log: Option<&Rep
     }
     let mut letters = Vec::new();
     while (letters.len() as i64) < dead.high_watermark() {
-        let chunks =
-            dead.read_committed_batches(letters.len() as i64, 1 << 20).await.map_err(|error| error.to_string())?;
+        // Past the I/O scheduler, which does not run between steps.
+        let slice = dead.log().read(letters.len() as i64, 1 << 20, dead.high_watermark(), true);
+        let chunks = slice.map_err(|error| error.to_string())?.load().await.map_err(|error| error.to_string())?;
         for record in split(&Bytes::from(chunks.concat())).flatten().flat_map(|batch| batch.records(Limits::default()))
         {
             letters.push(record.map_err(|error| error.to_string())?);

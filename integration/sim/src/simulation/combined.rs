@@ -4,6 +4,7 @@
 
 mod backups;
 mod mistakes;
+mod races;
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -19,10 +20,11 @@ pub(super) use self::mistakes::Mistakes;
 use super::damage::Schedule;
 use super::scarce::Scarcity;
 use super::{MACHINES, MAX_PAUSE_MS, Options, Report, Simulation, add_host, new_network, tiered};
+use crate::clients::churn;
 use crate::clients::combined::maintenance;
 use crate::clients::combined::table::TABLE;
 use crate::clients::combined::{Ledger, configs, purger, schemas, table, topics};
-use crate::clients::queue::{DEAD_LETTERS, LOCK_MS, QueueLoad, Shape, sqs};
+use crate::clients::queue::{DEAD_LETTERS, QueueLoad, Shape, sqs};
 use crate::clients::tiered::{reread, tiered_partitions};
 use crate::clock::wall_ms_at;
 use crate::invariants::NodeView;
@@ -59,6 +61,7 @@ enum Feature {
     Scarcity,
     Damage,
     Maintenance,
+    DiskMoves,
     /// New replicas skip uploaded records, and uploads are delayed.
     LeanTiering,
 }
@@ -89,7 +92,7 @@ pub fn run_combined(seed: u64, options: Options) -> (Report, String) {
     features.extend((seed % 2 == 1).then_some(Feature::Schemas));
     features.extend((seed % 2 == 1 && features.contains(&Feature::Queue)).then_some(Feature::Sqs));
     features.extend(seed.is_multiple_of(7).then_some(Feature::Scarcity));
-    features.extend((seed % 5 == 4).then_some(Feature::Damage));
+    features.push(if seed % 5 == 4 { Feature::Damage } else { Feature::DiskMoves });
     features.extend((seed % 11 == 10).then_some(Feature::Maintenance));
     features.extend((seed % 11 >= 9 && features.contains(&Feature::Tiering)).then_some(Feature::LeanTiering));
     let line = format!("{features:?}");
@@ -97,8 +100,9 @@ pub fn run_combined(seed: u64, options: Options) -> (Report, String) {
     run.simulation.note(&line);
     run.start_clients(options);
     let outcome = run.simulation.run_faults().and_then(|()| run.verify());
-    let Simulation { shared, sim, injections, .. } = &run.simulation;
-    (Report::new(seed, shared, sim.elapsed(), *injections, outcome), line)
+    let Simulation { shared, sim, injections, reads, .. } = &run.simulation;
+    let report = Report::new(seed, shared, sim.elapsed(), *injections, outcome);
+    (Report { overlaps: Some(reads.overlaps.clone()), ..report }, line)
 }
 
 struct CombinedRun {
@@ -126,33 +130,9 @@ impl CombinedRun {
             None => Machine::new(id, &spec, rng.random()),
         };
         let machines: Vec<_> = (1..=MACHINES).map(machine).collect();
-        for machine in &machines {
-            let mut state = machine.state.lock();
-            state.operator.settings = vec![
-                ("group.share.min.record.lock.duration.ms", LOCK_MS.to_string()),
-                ("deleted.topic.retention.ms", "86400000".to_owned()),
-                ("log.initial.task.delay.ms", "500".to_owned()),
-            ];
-            if machine.id == 3 {
-                state.operator.settings.push(("log.journal.dir", "/journal".to_owned()));
-            }
-            if has(Feature::Tiering) {
-                state.operator.settings.extend(tiered::SETTINGS.map(|(name, value)| (name, value.to_owned())));
-                state.store = Some(store.mount());
-            }
-            if has(Feature::LeanTiering) {
-                state.operator.settings.push(("follower.fetch.last.tiered.offset.enable", "true".to_owned()));
-                state.operator.settings.push(("log.remote.copy.lag.ms", "500".to_owned()));
-            }
-            if has(Feature::Schemas) {
-                state.operator.settings.push(("schema.registry.listener", "127.0.0.1:8081".to_owned()));
-            }
-            if has(Feature::Sqs) {
-                state.operator.settings.extend(sqs::SETTINGS.map(|(name, value)| (name, value.to_owned())));
-            }
-            drop(state);
-            add_host(&mut sim, machine);
-        }
+        machines.iter().for_each(|machine| configure(machine, &features, &store));
+        races::prepare(&machines, has(Feature::DiskMoves), &mut rng);
+        machines.iter().for_each(|machine| add_host(&mut sim, machine));
         let single = [(Feature::Compaction, TABLE), (Feature::Queue, JOBS)];
         let single = single.into_iter().filter(|(feature, _)| has(*feature)).map(|(_, topic)| (topic.to_owned(), 0));
         let ledger = Ledger::new(shared.clone(), tiered_partitions().into_iter().chain(single));
@@ -223,6 +203,7 @@ impl CombinedRun {
 
     fn start_clients(&mut self, options: Options) {
         let clients = FuturesUnordered::from_iter(self.clients());
+        clients.push(self.racing_clients());
         let (ledger, queue) = (self.ledger.clone(), self.queue.clone());
         clients.push(Box::pin(async move {
             topics::create(&ledger).await;
@@ -271,6 +252,8 @@ impl CombinedRun {
         }
         let (nodes, originals) = (self.simulation.nodes(), Originals::new(&self.ledger, &logs));
         self.check_start_offsets(&nodes)?;
+        super::poll_to_completion(self.simulation.coordinators.check(&nodes, true))
+            .ok_or("the audit blocked on a disk")??;
         let (local, accounts) = (read_from_start(&nodes)?, self.ledger.accounts.borrow().clone());
         let whole = |key: &PartitionKey| Expected::new(&accounts[key], &accounts[key], promoted_ms);
         if self.has(Feature::Compaction) {
@@ -307,6 +290,36 @@ impl CombinedRun {
     }
 }
 
+fn configure(machine: &Machine, features: &[Feature], store: &FaultyStore) {
+    let has = |feature| features.contains(&feature);
+    let mut state = machine.state.lock();
+    let mut settings =
+        vec![("group.share.min.record.lock.duration.ms", churn::LOCK_MS), ("log.initial.task.delay.ms", "500")];
+    if machine.id == 3 {
+        settings.push(("log.journal.dir", "/journal"));
+    }
+    if !has(Feature::Damage) {
+        settings.push(("log.scrub.interval.ms", "9000"));
+    }
+    if has(Feature::Undelete) {
+        settings.push(("deleted.topic.retention.ms", "86400000"));
+    }
+    if has(Feature::Tiering) {
+        settings.extend(tiered::SETTINGS);
+        state.store = Some(store.mount());
+    }
+    if has(Feature::LeanTiering) {
+        settings.extend([("follower.fetch.last.tiered.offset.enable", "true"), ("log.remote.copy.lag.ms", "500")]);
+    }
+    if has(Feature::Schemas) {
+        settings.push(("schema.registry.listener", "127.0.0.1:8081"));
+    }
+    if has(Feature::Sqs) {
+        settings.extend(sqs::SETTINGS);
+    }
+    state.operator.settings = settings.into_iter().map(|(name, value)| (name, value.to_owned())).collect();
+}
+
 fn traffic_config(rng: &mut StdRng, is_tiered: bool, has_retention: bool) -> TrafficConfig {
     let mut load_configs = vec![("segment.ms", rng.random_range(200..800).to_string())];
     if is_tiered {
@@ -320,7 +333,7 @@ fn traffic_config(rng: &mut StdRng, is_tiered: bool, has_retention: bool) -> Tra
         nodes: (1..=MACHINES).collect(),
         newcomer: None,
         replication: 3,
-        max_pause_ms: 2 * MAX_PAUSE_MS,
+        max_pause_ms: 4 * MAX_PAUSE_MS,
         padding: 0,
         extra_clients: true,
         load_configs,

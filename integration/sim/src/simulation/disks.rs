@@ -125,6 +125,7 @@ impl Simulation {
     /// Advances or ends the active disk fault.
     pub(super) fn step_disk_faults(&mut self, now: Duration) {
         self.check_survivor(now);
+        self.stop_for_replacement();
         let Some((id, fault, until)) = self.disks.active else { return };
         if now >= until {
             return self.clear_disk_fault();
@@ -134,6 +135,15 @@ impl Simulation {
             && self.disks.steps.checked_rem(steps) == Some(0)
         {
             self.machine(id).step_slow_disk();
+        }
+    }
+
+    /// Sooner or later, stops a node that runs on its second disk, so that it gets a new first one.
+    fn stop_for_replacement(&mut self) {
+        let Some(machine) = self.disks.lost.map(|id| self.machine(id)) else { return };
+        let has_second_disk = machine.state.lock().has_second_disk;
+        if has_second_disk && machine.has_failed_disk() && machine.is_poisoned() && self.rng.random_bool(0.005) {
+            self.stop(machine.id);
         }
     }
 

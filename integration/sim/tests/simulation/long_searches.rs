@@ -1,5 +1,7 @@
 //! The simulations that take minutes together. `scripts/test` runs them only with `--long`.
 
+use goatq_sim::overlaps::{CHANGES, Overlaps};
+
 use super::simulator;
 
 #[test]
@@ -33,8 +35,17 @@ fn a_queue_accounts_for_every_record() {
 }
 
 #[test]
-fn combined_features_lose_and_revive_nothing() {
-    simulator(&["run", "--combined", "--seeds", "3"]);
+fn combined_features_lose_and_revive_nothing_while_reads_overlap_each_change() {
+    let mut overlaps = Overlaps::default();
+    // A seed's run changes with the code, so go on until the runs have reached every case.
+    for first in (1..30).step_by(3) {
+        let output = simulator(&["run", "--combined", "--first", &first.to_string(), "--seeds", "3"]);
+        overlaps.add_line(output.lines().last().unwrap());
+        if CHANGES.iter().all(|change| overlaps.total(change) > 0) {
+            return;
+        }
+    }
+    panic!("some kind of change never met a read; {overlaps}");
 }
 
 #[test]

@@ -16,13 +16,14 @@ use goatq_sim::hunt::expected_violation;
 use goatq_sim::operator::SCRIPT_COUNT;
 
 /// Runs the simulator at the lowest priority. It keeps every core busy, while other tests have real timeouts.
-fn simulator(arguments: &[&str]) {
+fn simulator(arguments: &[&str]) -> String {
     let mut command = Command::new("nice");
     command.args(["-n", "19", env!("CARGO_BIN_EXE_goatq-sim")]).args(arguments);
     let output = command.output().expect("the simulator starts");
     let text = String::from_utf8_lossy(&output.stdout);
     println!("{text}");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    text.into_owned()
 }
 
 #[test]

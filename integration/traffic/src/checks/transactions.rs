@@ -19,6 +19,9 @@ pub fn check(history: &History, replicas: &Replicas) -> Vec<String> {
         violations.extend(open.map(|offset| format!("hanging transaction in {partition:?} at offset {offset}")));
     }
     for (value, (partitions, outcome)) in &history.transactions {
+        if *outcome == TxnOutcome::Aborted && history.delivered.contains(value) {
+            violations.push(format!("an aborted record was delivered: {value:?} in {partitions:?}"));
+        }
         let found = found.remove(value).unwrap_or_default();
         let (whole, none) = (found == *partitions, found.is_empty());
         let consistent = match outcome {

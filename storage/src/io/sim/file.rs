@@ -52,6 +52,10 @@ impl SimFile {
         Ok(read)
     }
 
+    fn delayed<T: 'static>(&self, read: impl Future<Output = io::Result<T>> + Send + 'static) -> IoFuture<T> {
+        self.disk.delay_read(&self.node.lock().path, Box::pin(read))
+    }
+
     /// Completes a sync that covers the first `upto` changes.
     fn finish_sync(&self, upto: u64) -> io::Result<()> {
         let mut state = self.disk.state()?;
@@ -110,7 +114,7 @@ impl DiskFile for SimFile {
 
     fn read(&self, offset: u64, len: usize) -> IoFuture<Bytes> {
         let file = self.clone_handle();
-        Box::pin(SimOp::new(
+        self.delayed(SimOp::new(
             self.disk.clone(),
             move || (),
             move |()| {
@@ -133,7 +137,7 @@ impl DiskFile for SimFile {
         let aligned =
             offset.is_multiple_of(ALIGNMENT as u64) && len.is_multiple_of(ALIGNMENT) && len <= buffer.capacity();
         let file = self.clone_handle();
-        Box::pin(SimOp::new(
+        self.delayed(SimOp::new(
             self.disk.clone(),
             move || (),
             move |()| {

@@ -1,5 +1,6 @@
 //! Runs blocking work on dedicated threads, or inline when execution must be deterministic.
 
+use goatq_storage::io::sim::delays::run_job;
 use tokio::sync::Semaphore;
 
 /// Where blocking work runs.
@@ -7,7 +8,7 @@ use tokio::sync::Semaphore;
 pub enum Offload {
     /// On tokio's blocking thread pool.
     Threads,
-    /// In the caller. For simulations, where the disk never really blocks.
+    /// On the caller's thread. For simulations, where the disk never really blocks. They may delay the work.
     Inline,
 }
 
@@ -15,7 +16,7 @@ impl Offload {
     /// Runs `work` to completion, even if the caller is cancelled. A panic propagates to the caller.
     pub async fn run<T: Send + 'static>(self, work: impl FnOnce() -> T + Send + 'static) -> T {
         match self {
-            Self::Inline => work(),
+            Self::Inline => run_job(work).await,
             Self::Threads => match tokio::task::spawn_blocking(work).await {
                 Ok(result) => result,
                 Err(error) => match error.try_into_panic() {

@@ -36,9 +36,19 @@ pub(crate) async fn run(ledger: &Ledger, key: PartitionKey) {
 
 /// Sends one DeleteRecords request. The offset -1 stands for the high watermark.
 pub(crate) async fn delete_records(client: &mut Client, key: &PartitionKey, offset: i64) -> Option<ErrorCode> {
+    let leader = client.leader(key).await?;
+    delete_records_at(client, leader.node, key, offset).await
+}
+
+pub(crate) async fn delete_records_at(
+    client: &mut Client,
+    node: i32,
+    key: &PartitionKey,
+    offset: i64,
+) -> Option<ErrorCode> {
     let partitions = vec![DeleteRecordsPartition { partition_index: key.1, offset }];
     let topics = vec![DeleteRecordsTopic { name: key.0.as_str().into(), partitions }];
-    let (leader, request) = (client.leader(key).await?, DeleteRecordsRequest { topics, timeout_ms: 2_500 });
-    let response = client.request_within(Duration::from_secs(3), leader.node, &request, 2).await.ok()?;
+    let request = DeleteRecordsRequest { topics, timeout_ms: 2_500 };
+    let response = client.request_within(Duration::from_secs(3), node, &request, 2).await.ok()?;
     ErrorCode::from_code(response.topics.first()?.partitions.first()?.error_code)
 }

@@ -3,8 +3,6 @@
 use std::time::Duration;
 
 use goatq_protocol::message::DeleteTopicsRequest;
-use goatq_protocol::message::MetadataRequest;
-use goatq_protocol::message::metadata::MetadataRequestTopic;
 use goatq_protocol::{ErrorCode, Uuid};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -12,6 +10,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::Ledger;
 use super::table::TABLE;
+use crate::clients::churn::describe;
 use crate::clients::undeleter::UndeleteRequest;
 use goatq_traffic::client::Client;
 use goatq_traffic::{LOAD, PARTITIONS, TXN_TOPIC, creator, random_sleep};
@@ -40,8 +39,8 @@ pub(crate) async fn delete_and_undelete(ledger: &Ledger) {
     let (mut client, mut topics) = (ledger.client(3).await, Vec::new());
     for name in ledger.topics() {
         let id = loop {
-            match topic_id(&mut client, &name).await {
-                Some(id) => break id,
+            match describe(&mut client, &name).await {
+                Some(topic) => break topic.topic_id,
                 None => random_sleep(&mut client.rng, 200).await,
             }
         };
@@ -61,13 +60,6 @@ pub(crate) async fn delete_and_undelete(ledger: &Ledger) {
     for (name, id) in &topics {
         undelete(ledger, &mut client, name, *id).await;
     }
-}
-
-async fn topic_id(client: &mut Client, name: &str) -> Option<Uuid> {
-    let topic = MetadataRequestTopic { name: Some(name.into()), ..Default::default() };
-    let (node, request) = (client.random_node(), MetadataRequest { topics: Some(vec![topic]), ..Default::default() });
-    let response = client.request(node, &request, 12).await.ok()?;
-    response.topics.first().map(|topic| topic.topic_id).filter(|id| !id.is_zero())
 }
 
 /// Retries until the topic is not deleted. It forces the undelete, because the final checks find any loss.

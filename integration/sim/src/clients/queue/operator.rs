@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use goatq_protocol::ErrorCode;
 use goatq_protocol::message::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use goatq_protocol::message::delete_topics::{DeleteTopicState, DeleteTopicsRequest};
 use goatq_protocol::message::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 use goatq_protocol::message::metadata::MetadataRequestTopic;
 use goatq_protocol::message::{IncrementalAlterConfigsRequest, MetadataRequest};
+use goatq_protocol::{ErrorCode, Uuid};
 use rand::RngExt;
 use tokio::time::sleep;
 
@@ -23,18 +23,7 @@ const POLL: Duration = Duration::from_millis(20);
 impl QueueLoad {
     pub(super) async fn set_configs(&self, client: &mut Client, settings: &[(&str, &str)]) {
         self.shared.history.borrow_mut().trace.note(self.shared.now(), format_args!("group configs: {settings:?}"));
-        let configs = settings.iter().map(|&(name, value)| AlterableConfig {
-            name: name.into(),
-            config_operation: 0,
-            value: Some(value.into()),
-        });
-        let (resource_type, resource_name) = (GROUP_RESOURCE, GROUP.into());
-        let resources = vec![AlterConfigsResource { resource_type, resource_name, configs: configs.collect() }];
-        let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
-        creator::retry_until(client, &request, 1, |_, response| {
-            response.is_some_and(|response| response.responses[0].error_code == 0)
-        })
-        .await;
+        set_group_configs(client, GROUP, settings).await;
     }
 
     /// Waits until the topic has another id than the known one.
@@ -88,14 +77,7 @@ impl QueueLoad {
             Ok(verified.ok_or("the verification failed")?)
         };
         let backup = operator.retry("backup", create).await;
-        // By id, so that a delayed request cannot delete the restored topic.
-        let topics = vec![DeleteTopicState { name: None, topic_id: self.topic_id.get() }];
-        let request = DeleteTopicsRequest { topics, timeout_ms: 1_000, ..Default::default() };
-        let gone = [ErrorCode::None, ErrorCode::UnknownTopicId].map(ErrorCode::code);
-        creator::retry_until(&mut client, &request, 6, |_, response| {
-            response.is_some_and(|response| gone.contains(&response.responses[0].error_code))
-        })
-        .await;
+        delete_topic(&mut client, self.topic_id.get()).await;
         let (old, topic) = (self.topic_id.get(), self.topic);
         while self.topic_id.get() == old || !self.is_writable(&mut client).await {
             // A broker that still lists the old topic makes the command report that it exists.
@@ -118,6 +100,32 @@ impl QueueLoad {
         let response = client.request(leader.node, &DeleteRecordsRequest { topics, timeout_ms: 1_000 }, 2).await;
         response.is_ok_and(|response| response.topics[0].partitions[0].error_code == 0)
     }
+}
+
+pub(crate) async fn set_group_configs(client: &mut Client, group: &str, settings: &[(&str, &str)]) {
+    let configs = settings.iter().map(|&(name, value)| AlterableConfig {
+        name: name.into(),
+        config_operation: 0,
+        value: Some(value.into()),
+    });
+    let (resource_type, resource_name) = (GROUP_RESOURCE, group.into());
+    let resources = vec![AlterConfigsResource { resource_type, resource_name, configs: configs.collect() }];
+    let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
+    creator::retry_until(client, &request, 1, |_, response| {
+        response.is_some_and(|response| response.responses[0].error_code == 0)
+    })
+    .await;
+}
+
+/// Deletes by id, so that a delayed request cannot delete a later topic of the same name.
+pub(crate) async fn delete_topic(client: &mut Client, topic_id: Uuid) {
+    let topics = vec![DeleteTopicState { name: None, topic_id }];
+    let request = DeleteTopicsRequest { topics, timeout_ms: 1_000, ..Default::default() };
+    let gone = [ErrorCode::None, ErrorCode::UnknownTopicId].map(ErrorCode::code);
+    creator::retry_until(client, &request, 6, |_, response| {
+        response.is_some_and(|response| gone.contains(&response.responses[0].error_code))
+    })
+    .await;
 }
 
 /// A client that a restore has to wait for.
