@@ -200,7 +200,7 @@ impl Partition {
                     break;
                 }
                 drop(state);
-                for batch in partition.next_batches(&mut next, partition.log_end_offset())? {
+                for batch in partition.next_batches(&mut next)? {
                     replay(&mut known, &batch, partition.decode(&batch), now_ms);
                     known.evict_excess();
                 }
@@ -218,10 +218,10 @@ impl Partition {
         }
     }
 
-    /// Reads some batches between `next` and `end`, and moves `next` past them. Blocks.
-    fn next_batches(&self, next: &mut i64, end: i64) -> Result<Vec<Batch>, PartitionReadError> {
+    /// Reads some batches from `next` on, and moves `next` past them. Blocks.
+    fn next_batches(&self, next: &mut i64) -> Result<Vec<Batch>, PartitionReadError> {
         let log = self.log();
-        let read = match log.read(log.log_start_offset().max(*next), READ_BYTES, end, true)?.batches_now() {
+        let read = match log.read(log.log_start_offset().max(*next), READ_BYTES, i64::MAX, true)?.batches_now() {
             Err(ViewError::LogChanged) => return Ok(Vec::new()),
             read => read?,
         };

@@ -160,6 +160,17 @@ fn batch(values: &[&str]) -> Bytes {
 }
 
 #[test]
+fn retention_of_a_queue_stops_at_a_job_in_the_middle_of_a_batch() {
+    let fixture = leading(Durability::Fsync);
+    fixture.produce(batch(&["finished", "unfinished"])).expect("appended");
+    fixture.sync();
+    fixture.partition.set_queue_config(Some(goatq_config::queue::TopicQueue::default()));
+    let reads = std::cell::Cell::new(0);
+    let is_stuck = || reads.replace(reads.get() + 1) > 10;
+    assert_eq!(fixture.partition.deletable_end(1, 0, NOW, is_stuck).expect("readable"), 1);
+}
+
+#[test]
 fn append_is_committed_once_durable() {
     let fixture = leading(Durability::Fsync);
     let partition = &fixture.partition;

@@ -102,11 +102,13 @@ impl Partition {
         let from = self.log().log_start_offset().max(if before.inputs == inputs { before.next } else { 0 });
         let claim = |record: RecordView| {
             let until_ms = claims.kept_until_ms(&record, by_size)?;
-            (record.offset >= from && until_ms > now_ms).then_some((record.offset, until_ms))
+            ((from..end).contains(&record.offset) && until_ms > now_ms).then_some((record.offset, until_ms))
         };
         let mut scan = Scan { inputs, next: from, is_held: false, ..before };
-        while scan.next < end && !scan.is_held && !is_stopping() {
-            let batches = self.next_batches(&mut scan.next, end).map_err(std::io::Error::other)?;
+        while scan.next < end.min(self.log_end_offset()) && !scan.is_held && !is_stopping() {
+            let batches = self.next_batches(&mut scan.next).map_err(std::io::Error::other)?;
+            // The first unfinished job may be in the middle of a batch.
+            scan.next = scan.next.min(end);
             let data = batches.iter().filter(|batch| !batch.header().is_control());
             let held = data.flat_map(|batch| self.decode(batch).flatten()).find_map(claim);
             if let Some((offset, until_ms)) = held {
