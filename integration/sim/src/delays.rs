@@ -26,7 +26,7 @@ const SLOW_JOB_MS: u64 = 50;
 const SLOW_READ_MS: u64 = 400;
 const SLOW_SHARE: f64 = 0.02;
 /// The share of slow reads in the topics that change most.
-const SLOW_SHARE_IN_CHURN: f64 = 0.2;
+const SLOW_SHARE_IN_CHURN: f64 = 0.3;
 
 /// A read of a partition's file.
 pub(crate) struct DelayedRead {

@@ -11,6 +11,7 @@ pub(crate) mod topics;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::time::Duration;
 
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -53,6 +54,8 @@ pub(crate) struct Ledger {
     pub(crate) table: RefCell<BTreeMap<i64, (u8, Option<Value>)>>,
     /// Whether reads are slow, logs move and the churn topics change. That outlasts the faults a little.
     pub(crate) is_racing: Cell<bool>,
+    /// At which node and since when the worker of the churn queue waits for jobs that are committed.
+    pub(crate) waiting_worker: Cell<Option<(i32, Duration)>>,
 }
 
 impl Ledger {
@@ -64,6 +67,7 @@ impl Ledger {
             purged: RefCell::default(),
             table: RefCell::default(),
             is_racing: Cell::new(true),
+            waiting_worker: Cell::new(None),
         })
     }
 

@@ -11,7 +11,7 @@ use goatq_traffic::random_sleep;
 use goatq_traffic::txn_producer::TxnProducer;
 use rand::RngExt;
 
-use super::{Incarnation, leader};
+use super::{Incarnation, QUEUE, leader};
 
 const KEYS: u8 = 12;
 /// What a batch of one large record needs besides the value.
@@ -56,7 +56,8 @@ impl Writer<'_> {
             // The marker often lands in a later segment.
             random_sleep(&mut self.client.rng, 150).await;
         }
-        let commits = self.client.rng.random_bool(0.6);
+        // A queue needs jobs that it could lose, and a consumer aborted records that it could get.
+        let commits = self.client.rng.random_bool(if self.topic.churn.name == QUEUE { 0.75 } else { 0.3 });
         self.record_outcome(&values, if commits { TxnOutcome::InDoubt } else { TxnOutcome::Aborted });
         let outcome = producer.finish(shared, &mut self.client, commits).await;
         self.record_outcome(&values, outcome);

@@ -15,7 +15,7 @@ use goatq_traffic::random_sleep;
 use goatq_traffic::share_consumer::ACCEPT;
 use rand::RngExt;
 
-use super::{Incarnation, leader};
+use super::{Incarnation, QUEUE, leader};
 use crate::clients::tiered::aborted_offsets;
 use crate::invariants::delivered::{Deliveries, Reader};
 
@@ -25,7 +25,7 @@ impl Incarnation<'_> {
         let mut client = self.churn.client();
         let mut is_out_of_range = false;
         loop {
-            random_sleep(&mut client.rng, 150).await;
+            random_sleep(&mut client.rng, if is_out_of_range { 20 } else { 150 }).await;
             let node = client.random_node();
             let Deliveries { log_start, end, .. } = *self.deliveries.borrow();
             let offset = match client.rng.random_range(0..4) {
@@ -43,7 +43,7 @@ impl Incarnation<'_> {
     }
 
     async fn fetch(&self, client: &mut Client, node: i32, fetch_offset: i64) -> Option<PartitionData> {
-        let partition_max_bytes = 1 << client.rng.random_range(6..18);
+        let partition_max_bytes = if client.rng.random_bool(0.2) { 1 } else { 1 << client.rng.random_range(10..18) };
         let partitions = vec![FetchPartition { fetch_offset, partition_max_bytes, ..Default::default() }];
         let topics = vec![FetchTopic { topic_id: self.id, partitions, ..Default::default() }];
         let request = FetchRequest { max_wait_ms: 100, min_bytes: 1, isolation_level: 1, topics, ..Default::default() };
@@ -61,6 +61,12 @@ impl Incarnation<'_> {
         }
     }
 
+    fn report_waiting(&self, node: Option<i32>) {
+        if self.churn.name == QUEUE {
+            self.churn.ledger.waiting_worker.set(node.map(|node| (node, self.churn.shared.now())));
+        }
+    }
+
     /// Returns at the first error.
     async fn run_session(&self, client: &mut Client, node: i32) -> Option<()> {
         let member = format!("worker-{}", client.rng.random::<u32>());
@@ -74,11 +80,14 @@ impl Incarnation<'_> {
                 share_session_epoch,
                 max_wait_ms: 300,
                 min_bytes: 1,
-                max_records: if is_draining { 100 } else { client.rng.random_range(1..10) },
+                max_records: if is_draining { 100 } else { client.rng.random_range(1..6) },
                 topics: vec![ShareFetchTopic { topic_id: self.id, partitions }],
                 ..ShareFetchRequest::default()
             };
-            let mut response = client.request(node, &request, 1).await.ok().filter(|all| all.error_code == 0)?;
+            self.report_waiting(self.deliveries.borrow().first_awaited().map(|_| node));
+            let response = client.request(node, &request, 1).await;
+            self.report_waiting(None);
+            let mut response = response.ok().filter(|all| all.error_code == 0)?;
             let data = response.responses.pop().and_then(|mut topic| topic.partitions.pop()).unwrap_or_default();
             let runs = Vec::from_iter(data.acquired_records.iter().map(|run| (run.first_offset, run.last_offset)));
             self.churn.note(format_args!("acquired {runs:?} at node {node}: {}", data.error_code));
@@ -93,7 +102,7 @@ impl Incarnation<'_> {
             };
             accepts = runs.into_iter().map(accept).collect();
             // A slow worker falls behind, to where retention acts.
-            random_sleep(&mut client.rng, if is_draining { 1 } else { 200 }).await;
+            random_sleep(&mut client.rng, if is_draining { 1 } else { 100 }).await;
         }
         None
     }

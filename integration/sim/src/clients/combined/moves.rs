@@ -1,5 +1,7 @@
 //! Moves replicas between their node's log directories, and coordinators between nodes.
 
+use std::time::Duration;
+
 use goatq_protocol::message::alter_replica_log_dirs::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic, AlterReplicaLogDirsRequest,
 };
@@ -9,11 +11,15 @@ use goatq_traffic::client::Client;
 use goatq_traffic::{mover, random_sleep};
 use rand::RngExt;
 use rand::seq::SliceRandom;
+use tokio::time::sleep;
 
 use super::Ledger;
 use crate::clients::churn::{self, describe};
 use crate::invariants::coordinators::TOPICS as COORDINATOR_TOPICS;
 use crate::machine::{DATA, SECOND_DATA};
+
+/// How long a ShareFetch takes without a slow read.
+const USUAL_DELIVERY: Duration = Duration::from_millis(50);
 
 /// Prefers leaders, which have the most readers.
 pub(crate) async fn move_logs(ledger: &Ledger) {
@@ -22,24 +28,41 @@ pub(crate) async fn move_logs(ledger: &Ledger) {
     others.extend(COORDINATOR_TOPICS.map(str::to_owned));
     others.extend(["_schemas", crate::clients::queue::DEAD_LETTERS].map(str::to_owned));
     while ledger.is_racing.get() {
-        random_sleep(&mut client.rng, 400).await;
-        let name = match client.rng.random_range(0..5) {
-            0..2 => churn::QUEUE,
-            2 => churn::STREAM,
+        random_sleep(&mut client.rng, 500).await;
+        let name = match client.rng.random_range(0..4) {
+            0 => churn::QUEUE,
+            1 => churn::STREAM,
             _ => &others[client.rng.random_range(0..others.len())],
         };
         let mut partitions = describe(&mut client, name).await.unwrap_or_default().partitions;
         partitions.shuffle(&mut client.rng);
         let Some(partition) = partitions.iter().find(|partition| partition.leader_id > 0) else { continue };
         let node = if client.rng.random_bool(0.8) { partition.leader_id } else { client.random_node() };
-        let index = partition.partition_index;
-        let Some(path) = other_dir(&mut client, node, name, index).await else { continue };
-        let topics = vec![AlterReplicaLogDirTopic { name: name.into(), partitions: vec![index] }];
-        let request = AlterReplicaLogDirsRequest { dirs: vec![AlterReplicaLogDir { path: path.into(), topics }] };
-        let response = client.request(node, &request, 2).await.ok();
-        let code = response.and_then(|response| Some(response.results.first()?.partitions.first()?.error_code));
-        ledger.note(format_args!("move {name}-{index} on node {node} to {path}: {code:?}"));
+        move_log(ledger, &mut client, node, name, partition.partition_index).await;
     }
+}
+
+/// Moves the queue's log whenever its worker waits for committed jobs, because the leader is probably reading them.
+pub(crate) async fn move_awaited_log(ledger: &Ledger) {
+    let mut client = ledger.client(22).await;
+    while ledger.is_racing.get() {
+        sleep(USUAL_DELIVERY / 2).await;
+        if let Some((node, since)) = ledger.waiting_worker.get()
+            && ledger.shared.now() > since + USUAL_DELIVERY
+        {
+            ledger.waiting_worker.set(None);
+            move_log(ledger, &mut client, node, churn::QUEUE, 0).await;
+        }
+    }
+}
+
+async fn move_log(ledger: &Ledger, client: &mut Client, node: i32, name: &str, index: i32) {
+    let Some(path) = other_dir(client, node, name, index).await else { return };
+    let topics = vec![AlterReplicaLogDirTopic { name: name.into(), partitions: vec![index] }];
+    let request = AlterReplicaLogDirsRequest { dirs: vec![AlterReplicaLogDir { path: path.into(), topics }] };
+    let response = client.request(node, &request, 2).await.ok();
+    let code = response.and_then(|response| Some(response.results.first()?.partitions.first()?.error_code));
+    ledger.note(format_args!("move {name}-{index} on node {node} to {path}: {code:?}"));
 }
 
 /// Returns the log directory that does not have a replica.

@@ -25,10 +25,10 @@ const SCARCE_BATCH_BYTES: usize = 8 << 10;
 /// With the most metadata that a broker allows, a commit is large enough for the tail cache to split it.
 const COMMITS: Commits = Commits { group: "bookmarks", topic: "bookmarked", metadata_bytes: 4_096 };
 
-/// Delays reads and jobs, and makes most reads miss the caches. One node keeps its whole tail cache.
+/// Delays reads and jobs, and makes most reads miss the caches. In most runs, one node keeps its whole tail cache.
 pub(super) fn prepare(machines: &[Arc<Machine>], has_moves: bool, rng: &mut StdRng) {
     delays::start(rng.random());
-    let caching = rng.random_range(0..machines.len());
+    let caching = rng.random_range(0..=machines.len());
     for (index, machine) in machines.iter().enumerate() {
         machine.disk().set_uncached(rng.random_range(50..=100));
         let mut state = machine.state.lock();
@@ -77,6 +77,7 @@ impl CombinedRun {
             clients.push(Box::pin(end_races(&ledger)));
             if has_moves {
                 clients.push(Box::pin(moves::move_logs(&ledger)));
+                clients.push(Box::pin(moves::move_awaited_log(&ledger)));
             }
             clients.count().await;
             ledger.shared.working.update(|working| working - 1);
