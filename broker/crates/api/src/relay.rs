@@ -7,9 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use goatq_cluster::inter_broker::{InterBrokerClient, PartitionId};
+use goatq_cluster::inter_broker::InterBrokerClient;
 use goatq_controller::image::{AclOperation, ResourceType};
 use goatq_node::Node;
+use goatq_protocol::PartitionId;
 use goatq_protocol::frame::PREFIX_LEN;
 use goatq_rpc::forward::{ForwardRequest, ForwardResponse, VERSION};
 use parking_lot::Mutex;

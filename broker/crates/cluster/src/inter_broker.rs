@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use goatq_controller::image::{ConfigResource, MetadataImage};
 use goatq_net::pool::{ConnectionPool, Resend};
-use goatq_protocol::Uuid;
+use goatq_protocol::PartitionId;
 use goatq_protocol::wire::Request;
 use parking_lot::Mutex;
 use tokio::time::timeout;
@@ -17,9 +17,6 @@ use permits::Permits;
 
 /// By default, the connections to a broker that all requests share. Its partitions may have as many of their own.
 const MAX_IN_FLIGHT: usize = 256;
-
-/// A topic's id and a partition's index.
-pub type PartitionId = (Uuid, i32);
 
 /// Why [`InterBrokerClient::send_once`] has no response.
 #[derive(Debug)]

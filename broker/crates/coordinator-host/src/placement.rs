@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use goatq_cluster::inter_broker::PartitionId;
 use goatq_config::internal_topic::InternalTopic;
 use goatq_controller::image::{MetadataImage, TopicImage};
 use goatq_coordinator::runtime::Runtime;
 use goatq_coordinator::runtime::machine::StateMachine;
 use goatq_coordinator::runtime::shard::CallError;
 use goatq_partition::PartitionRegistry;
+use goatq_protocol::PartitionId;
 use goatq_protocol::Uuid;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;

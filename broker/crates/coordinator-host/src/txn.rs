@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytestring::ByteString;
-use goatq_cluster::inter_broker::{InterBrokerClient, PartitionId};
+use goatq_cluster::inter_broker::InterBrokerClient;
 use goatq_config::broker::TransactionConfig;
 use goatq_config::internal_topic::InternalTopic;
 use goatq_controller::image::MetadataImage;
@@ -24,6 +24,7 @@ use goatq_coordinator::txn::memory::TxnMemory;
 use goatq_coordinator::txn::request::{AddRequest, InitRequest, ListedTxn, TxnFilter, TxnRequest, TxnResponse};
 use goatq_coordinator::txn::shard::{TxnRules, TxnShard};
 use goatq_coordinator::txn::state::{EndRequest, Txn, TxnState};
+use goatq_protocol::PartitionId;
 use goatq_runtime::clock::Clock;
 use goatq_runtime::resources::{Holder, Pool};
 use goatq_storage::transaction::ProducerEpoch;

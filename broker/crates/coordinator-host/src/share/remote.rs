@@ -2,7 +2,7 @@
 
 use bytestring::ByteString;
 use futures_util::future::BoxFuture;
-use goatq_cluster::inter_broker::{InterBrokerClient, PartitionId};
+use goatq_cluster::inter_broker::InterBrokerClient;
 use goatq_coordinator::share::error::ShareStateError;
 use goatq_coordinator::share::queue::QueueState;
 use goatq_coordinator::share::records::{from_batches, to_batch};
@@ -10,6 +10,7 @@ use goatq_coordinator::share::runs::{Run, Runs};
 use goatq_coordinator::share::shard::{ShareReply, ShareRequest, ShareStateResult};
 use goatq_coordinator::share::state::{ShareKey, ShareProgress, StateChange, UNINITIALIZED_START_OFFSET};
 use goatq_protocol::ErrorCode;
+use goatq_protocol::PartitionId;
 use goatq_protocol::message::delete_share_group_state::{
     DeleteShareGroupStateRequest, DeleteStatePartition, DeleteStateTopic,
 };
