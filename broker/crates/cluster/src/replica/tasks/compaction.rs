@@ -29,7 +29,7 @@ struct DueLog {
 }
 
 pub(super) async fn run(parts: TaskParts) {
-    let schedule = Mutex::default();
+    let schedule = Arc::default();
     let delay = parts.config.current().log.initial_task_delay.min(parts.config.current().cleaner.backoff);
     tokio::select! {
         () = parts.cancel.cancelled() => return,
@@ -41,12 +41,18 @@ pub(super) async fn run(parts: TaskParts) {
     futures_util::future::join_all((0..workers).map(|worker| work(&parts, &schedule, &rate, worker as u64))).await;
 }
 
-async fn work(parts: &TaskParts, schedule: &Mutex<Schedule>, rate: &Arc<Mutex<RateLimiter>>, worker: u64) {
+async fn work(parts: &TaskParts, schedule: &Arc<Mutex<Schedule>>, rate: &Arc<Mutex<RateLimiter>>, worker: u64) {
     let mut round = worker;
     while !parts.stopping() {
         let cleaner = parts.config.current().cleaner.clone();
         let is_paused = parts.partitions.is_compaction_paused(parts.clock.monotonic());
-        let next = if cleaner.enabled && !is_paused { choose(parts, schedule) } else { None };
+        let next = if cleaner.enabled && !is_paused {
+            let work = parts.clone();
+            let schedule = schedule.clone();
+            parts.offload.run(move || choose(&work, &schedule)).await
+        } else {
+            None
+        };
         let backoff = cleaner.backoff.max(Duration::from_millis(10));
         let Some(partition) = next else {
             rest(parts, backoff).await;
@@ -57,9 +63,13 @@ async fn work(parts: &TaskParts, schedule: &Mutex<Schedule>, rate: &Arc<Mutex<Ra
         let first_dirty_offset = partition.log().first_dirty_offset();
         let work = parts.clone();
         let rate = rate.clone();
-        let result = parts.offload.run(move || compact(&work, &partition, &cleaner, &rate, round)).await;
-        schedule.lock().busy.remove(&name);
-        match result {
+        let schedule = schedule.clone();
+        let run = move || {
+            let result = compact(&work, &partition, &cleaner, &rate, round);
+            schedule.lock().busy.remove(partition.log().name());
+            result
+        };
+        match parts.offload.run(run).await {
             Ok(done) if done.first_dirty_offset != first_dirty_offset => report(&name, &done),
             Ok(_) => {
                 tracing::info!(log = name, "log compaction stopped early; the cleaner resumes after a backoff");
@@ -92,7 +102,7 @@ fn report(log: &str, done: &Compacted) {
     );
 }
 
-/// Picks the next log that is due and not already being compacted, and marks it as busy.
+/// Picks the next log that is due and not already being compacted, and marks it as busy. Blocks.
 fn choose(parts: &TaskParts, schedule: &Mutex<Schedule>) -> Option<Arc<Partition>> {
     // The time decides when a tombstone goes and when a segment is old enough.
     let now_ms = parts.clock.retention_ms()?;
@@ -133,8 +143,7 @@ fn compact(
 ) -> Result<Compacted, LogError> {
     let share = cleaner.dedupe_buffer_bytes as f64 / cleaner.threads.max(1) as f64;
     let map_bytes = (share * cleaner.load_factor) as usize;
-    // Idle time earns no credit.
-    *rate.lock() = RateLimiter::new(cleaner.max_bytes_per_second, parts.clock.monotonic());
+    rate.lock().on_run_started(cleaner.max_bytes_per_second, parts.clock.monotonic());
     let mut throttle = |bytes: u64| {
         let pause = rate.lock().on_bytes(bytes, parts.clock.monotonic());
         if !pause.is_zero() && !parts.stopping() {
@@ -173,6 +182,13 @@ const MAX_PAUSE: Duration = Duration::from_secs(1);
 impl RateLimiter {
     fn new(limit: f64, now: Duration) -> Self {
         Self { limit, start: now, bytes: 0.0 }
+    }
+
+    /// Idle time earns no credit, but what other threads owe stays.
+    fn on_run_started(&mut self, limit: f64, now: Duration) {
+        if limit != self.limit || self.on_bytes(0, now).is_zero() {
+            *self = Self::new(limit, now);
+        }
     }
 
     /// Records I/O and returns how long to pause before doing more.
