@@ -18,6 +18,7 @@ use std::io;
 
 use goatq_protocol::record::{Batch, BatchHeader, Limits, RecordView, add_sequence};
 use goatq_storage::error::{AppendError as LogAppendError, ReadError};
+use goatq_storage::log::ViewError;
 
 use crate::validate::memory::{codec_bytes, largest_record};
 use crate::validate::{Refusal, RefusalKind, Reserve, ValidationMode};
@@ -114,11 +115,12 @@ impl Partition {
         let is_inline = mode == ValidationMode::InPassing;
         let read = match self.log().read(original.base_offset, 1, original.last_offset + 1, true) {
             Ok(slice) if is_inline && slice.in_memory().is_none() => return Err(needs_offload()),
-            slice => slice.and_then(|slice| Ok(slice.batches_now()?)),
+            slice => slice.map_err(ViewError::from).and_then(|slice| slice.batches_now()),
         };
         let batches = match read {
             Ok(batches) => batches,
-            Err(ReadError::OutOfRange { .. }) => return Ok(true),
+            Err(ViewError::LogChanged) => return self.matches_stored(batch, original, mode, reserve),
+            Err(ViewError::Failed(ReadError::OutOfRange { .. })) => return Ok(true),
             Err(error) => return Err(io_error(error)),
         };
         let Some(span) = batches.spans().next() else { return Ok(true) };
