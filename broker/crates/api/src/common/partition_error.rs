@@ -88,6 +88,8 @@ pub(crate) fn report_read_error(partition: &Partition, error: &PartitionReadErro
         PartitionReadError::Corrupt { segment, .. } if partition.report_corruption(*segment) => {
             ErrorCode::KafkaStorageError
         }
+        // The replica has left this node since the request began.
+        _ if partition.log_end_gate().is_closed() && !partition.is_failed() => ErrorCode::NotLeaderOrFollower,
         error => read_code(error),
     }
 }

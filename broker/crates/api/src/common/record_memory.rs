@@ -26,9 +26,14 @@ impl RecordMemory {
         self.lease.bytes().saturating_add(self.lease.pool().room(self.lease.holder())).max(ALLOWANCE)
     }
 
+    /// Returns the limit of all responses together.
+    pub(crate) fn limit(&self) -> usize {
+        self.lease.pool().limit()
+    }
+
     /// Returns whether the client alone holds more than the pool's limit.
     pub(crate) fn is_overdrawn(&self) -> bool {
-        self.lease.pool().held_by(self.lease.holder()) > self.lease.pool().limit()
+        self.lease.pool().held_by(self.lease.holder()) > self.limit()
     }
 
     /// Reserves `bytes` for the next read, if the client has room.

@@ -464,10 +464,11 @@ fn check_and_read(
         Err(error) => {
             // The tiering task reports an object store that is down.
             let is_remote = matches!(error, PartitionReadError::Storage(_)) && offset < partition.local_start_offset();
-            if !is_remote && !matches!(error, PartitionReadError::OutOfRange { .. }) {
+            let code = report_read_error(partition, &error);
+            if !is_remote && !matches!(code, ErrorCode::OffsetOutOfRange | ErrorCode::NotLeaderOrFollower) {
                 log_limited!(partition.log_limiter, error, ?partition, offset, %error, "failed to read the log for Fetch; returning an error for the partition");
             }
-            Err(report_read_error(partition, &error))
+            Err(code)
         }
     }
 }

@@ -72,8 +72,8 @@ struct Candidate<'a> {
 
 impl Candidate<'_> {
     /// Returns the memory to reserve. The size of a batch on disk is unknown until it is read.
-    fn read_bytes(&self) -> usize {
-        if self.slice.in_memory().is_some() { self.slice.max_len() } else { MAX_READ_BYTES }
+    fn read_bytes(&self, memory: &RecordMemory) -> usize {
+        if self.slice.in_memory().is_some() { self.slice.max_len() } else { MAX_READ_BYTES.min(memory.limit()) }
     }
 
     /// Returns whether waiting would not add to the read. A remote read returns one chunk at most.
@@ -185,6 +185,10 @@ impl Reader<'_> {
         if matches!(loaded, Err(LoadError::Memory(_))) {
             tokio::time::sleep(REFUSAL_DELAY).await;
         }
+        if loaded.is_err() {
+            // The topic may have been deleted during the load, along with its share state.
+            self.find(topic, index)?;
+        }
         Ok((partition, loaded.map_err(to_wire_error)?))
     }
 
@@ -258,11 +262,7 @@ impl Reader<'_> {
                 }
                 // Retention deleted the records first. Poll again from the new log start offset.
                 Err(PartitionReadError::OutOfRange { .. }) => share_partition.notify(),
-                Err(error) => {
-                    log_limited!(partition.log_limiter, error, ?partition, offset, %error, "failed to read the log for ShareFetch; returning an error for the partition");
-                    let code = report_read_error(partition, &error);
-                    fail((code, code.name().into()));
-                }
+                Err(error) => fail(load_error(partition, &error)),
             }
         }
         (candidates, found)
@@ -275,7 +275,7 @@ impl Reader<'_> {
         }
         let (mut found, mut remaining) = (Vec::new(), self.params.max_records);
         for open_partition in candidates {
-            if remaining <= 0 || !memory.try_reserve(open_partition.read_bytes()) {
+            if remaining <= 0 || !memory.try_reserve(open_partition.read_bytes(memory)) {
                 break;
             }
             let (topic, partition) = (open_partition.partition.topic_id(), open_partition.partition.index());
@@ -339,7 +339,9 @@ fn describe(batches: &Batches, from: i64) -> Vec<Batch> {
 }
 
 fn load_error(partition: &Partition, error: &PartitionReadError) -> WireError {
-    log_limited!(partition.log_limiter, error, ?partition, %error, "failed to load records for ShareFetch; returning an error for the partition");
     let code = report_read_error(partition, error);
+    if code != ErrorCode::NotLeaderOrFollower {
+        log_limited!(partition.log_limiter, error, ?partition, %error, "failed to load records for ShareFetch; returning an error for the partition");
+    }
     (code, ByteString::from_static(code.name()))
 }
