@@ -23,7 +23,7 @@ use tokio::time::{Instant, timeout};
 use super::RequestContext;
 use super::common::authorized;
 use super::common::cluster_view::{advertised_controller, offline_replicas};
-use super::common::current_metadata::await_new_topics;
+use super::common::current_metadata::{await_new_topics, awaits_log};
 use super::common::mutation_quota::MutationQuota;
 use super::common::partition_error::is_internal;
 use super::common::topic_error::auto_create_code;
@@ -222,7 +222,7 @@ fn describe(cx: &RequestContext, image: &MetadataImage, topic: &TopicImage) -> M
     let awaits_disks = cx.node.applied.awaits_disks();
     let partitions = (0..).zip(&topic.partitions).map(|(index, partition)| {
         let described = describe_partition(cx, image, index, partition);
-        if awaits_disks && partition.leader == cx.node.id && cx.node.partitions.get_by_id(topic.id, index).is_none() {
+        if awaits_disks && awaits_log(cx, topic, index, partition) {
             // Producers hold their records until the log is open. With `acks=0`, a refusal would lose them.
             let error_code = ErrorCode::LeaderNotAvailable.code();
             return MetadataResponsePartition { error_code, leader_id: -1, ..described };
