@@ -17,6 +17,7 @@ fn every_defect_is_found() {
 fn first_seed(defect: &str) -> &'static str {
     match defect {
         "shared-follower-budget" | "incomplete-backup" => "2",
+        "aborts-after-retention" => "3",
         "form-without-proof" => "30",
         "retry-storm" | "refusal-when-behind" => "4",
         "truncation-to-high-watermark" | "spreading-log-start" => "5",
