@@ -117,6 +117,9 @@ async fn a_topic_is_recreated_while_its_log_opens() {
     until(|| node.node().applied.awaits_disks()).await;
     decide(&node, deletion("slow")).await;
     decide(&node, creation("slow")).await;
+    // The deletion waits for the log, but the applier does not.
+    let index = node.node().controller.image().applied_index;
+    until(|| node.node().image().applied_index >= index).await;
     disk.0.resume();
     let partition = until_led(&node, "slow").await;
     assert_eq!(partition.log().topic_id(), Some(partition.topic_id()));

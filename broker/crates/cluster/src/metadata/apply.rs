@@ -3,9 +3,10 @@
 //! A single task applies images in order. [`AppliedMetadata`] exposes its progress. Creating and deleting logs takes
 //! several syncs, so an image is published before its removed logs are deleted, and waits only briefly for new ones.
 
+mod close;
 mod open;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -20,7 +21,7 @@ use goatq_controller::decide::directories::PlacedReplica;
 use goatq_controller::decide::log_starts::LogStart;
 use goatq_controller::decide::mirrors::reversal::Rewind;
 use goatq_controller::entropy::Entropy;
-use goatq_controller::image::{ConfigResource, LOST_DIRECTORY, MetadataImage, PartitionImage};
+use goatq_controller::image::{ConfigResource, MetadataImage, PartitionImage};
 use goatq_controller::topic_name::is_hidden;
 use goatq_partition::directories::{Directories, LogLocation, recovery_thread_count};
 use goatq_partition::remote::{RemoteLog, RemoteStore};
@@ -102,6 +103,8 @@ struct Parts {
     opener: Opener,
     /// Partitions whose logs a slow disk is still opening, each with the last index that did not need it.
     opening: Mutex<BTreeMap<PartitionKey, i64>>,
+    /// Deletions and renames that wait for such a log, oldest first.
+    postponed: Mutex<VecDeque<close::Closed>>,
     /// Partitions to open or update later, for lack of file descriptors or disk space, or because their disk hangs.
     pending_open: Mutex<BTreeSet<PartitionKey>>,
     /// Those of them that lack room to truncate their logs, and what to report about each.
@@ -138,6 +141,7 @@ impl Applier {
             offload: parts.offload,
             opener: Opener::default(),
             opening: Mutex::default(),
+            postponed: Mutex::default(),
             pending_open: Mutex::default(),
             awaiting_space: Mutex::default(),
         };
@@ -166,7 +170,7 @@ impl Applier {
         loop {
             let image = images.borrow_and_update().clone();
             self.advance(image).await;
-            let is_opening = !self.parts.opening.lock().is_empty();
+            let is_opening = self.parts.opening_since().is_some();
             let has_pending = is_opening || !self.parts.pending_open.lock().is_empty();
             if !has_pending {
                 retry_at = Instant::now() + RETRY_BACKOFF;
@@ -183,7 +187,11 @@ impl Applier {
         }
         // The node closes its logs next.
         let parts = self.parts.clone();
-        self.parts.offload.run(move || parts.opener.finish_unless_stalled()).await;
+        let finish = move || {
+            parts.opener.finish_unless_stalled();
+            parts.finish_postponed();
+        };
+        self.parts.offload.run(finish).await;
     }
 
     /// Retries the logs that are not open yet.
@@ -217,7 +225,7 @@ impl Applier {
             let after = after.clone();
             closed = self.parts.offload.run(move || parts.execute(steps, &before, &after)).await;
         }
-        let opening_since = self.parts.opening.lock().values().min().copied();
+        let opening_since = self.parts.opening_since();
         let removing_since = (!closed.is_empty()).then_some(before.applied_index);
         self.disks_at.send_replace(opening_since.or(removing_since));
         self.published.send_replace(after.clone());
@@ -231,7 +239,7 @@ impl Applier {
 
 impl Parts {
     /// Returns the closed partitions whose logs are left for [`Self::remove`].
-    fn execute(&self, steps: Plan, before: &MetadataImage, image: &MetadataImage) -> Vec<PartitionKey> {
+    fn execute(&self, steps: Plan, before: &Arc<MetadataImage>, image: &Arc<MetadataImage>) -> Vec<PartitionKey> {
         if steps.quotas {
             self.quotas.update(image);
         }
@@ -250,19 +258,7 @@ impl Parts {
             partition.set_schema_validation(SchemaValidation::of(image, partition.topic()));
             partition.raise_min_insync(config.min_insync_replicas);
         }
-        for key in steps.remove.iter().chain(&steps.rename) {
-            self.opening.lock().remove(key);
-        }
-        for key in &steps.remove {
-            self.partitions.remove(key.id, key.index);
-        }
-        let is_in_the_way = |key: &PartitionKey| {
-            let is_name_reused = image.topics.any_by_name(&key.topic).is_some_and(|topic| topic.id != key.id);
-            is_name_reused || self.reconciler.awaits_rename(key)
-        };
-        let (in_the_way, closed): (Vec<_>, Vec<_>) = steps.remove.into_iter().partition(is_in_the_way);
-        self.remove(Transition { before, after: image }, &in_the_way);
-        self.rename(&steps.rename, image);
+        let closed = self.close(steps.remove, steps.rename, before, image);
         for topic in &steps.deleted_topics {
             // The topic may have been recreated under the same name.
             if image.topics.by_name(topic).is_none() {
@@ -286,10 +282,10 @@ impl Parts {
         closed
     }
 
-    /// Deletes or quarantines the logs of closed partitions.
-    fn remove(&self, images: Transition<'_>, keys: &[PartitionKey]) {
-        keys.iter().for_each(|key| self.opener.forget(key));
-        self.reconciler.remove(images, keys);
+    /// While logs are being opened, returns the last index that needs none of them.
+    fn opening_since(&self) -> Option<i64> {
+        let postponed_since = self.postponed.lock().front().map(|closed| closed.before.applied_index);
+        self.opening.lock().values().copied().chain(postponed_since).min()
     }
 
     /// Waits until a partition can be updated. If its disk hangs, leaves the update to a retry and returns false.
@@ -309,18 +305,6 @@ impl Parts {
             partition.topic(),
             (partition.topic_id(), partition.index()),
         ));
-    }
-
-    /// Closes the partitions of hidden or undeleted topics and renames their logs, along with any that failed before.
-    fn rename(&self, keys: &[PartitionKey], image: &MetadataImage) {
-        for key in keys {
-            self.opener.forget(key);
-            self.reconciler.queue_rename(key, self.partitions.remove(key.id, key.index).as_deref(), image);
-        }
-        for (topic_id, partition) in self.reconciler.rename_queued(image) {
-            // Another replica can lead until a retry succeeds.
-            self.misplaced.send(PlacedReplica { topic_id, partition, directory: LOST_DIRECTORY, anew: false }).ok();
-        }
     }
 
     fn topic_config(&self, topic: &str, image: &MetadataImage) -> Arc<TopicConfig> {

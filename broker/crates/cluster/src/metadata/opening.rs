@@ -81,12 +81,15 @@ impl Opener {
 
     /// Waits for the call that opens this log and drops its result, before the log is renamed or removed.
     pub(super) fn forget(&self, key: &PartitionKey) {
+        self.wait_for(key, Duration::MAX);
+        self.opened.lock().remove(key);
+    }
+
+    /// Waits for the call that opens this log, if there is one. Returns false if it is still running.
+    pub(super) fn wait_for(&self, key: &PartitionKey, timeout: Duration) -> bool {
         let opens_it = |call: &Call| call.keys.iter().any(|it| it.index == key.index && it.id == key.id);
         let busy = self.running.lock().iter().find(|(_, call)| opens_it(call)).map(|(index, _)| *index);
-        if let Some(dir_index) = busy {
-            self.collect(dir_index, Duration::MAX);
-        }
-        self.opened.lock().remove(key);
+        busy.is_none_or(|dir_index| self.collect(dir_index, timeout))
     }
 
     /// Waits until each call has ended or its directory has stalled.

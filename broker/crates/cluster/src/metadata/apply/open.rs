@@ -77,6 +77,10 @@ impl Parts {
         let mut counts = None;
         for key in keys.iter().filter(|key| self.partitions.any_by_id(key.id, key.index).is_none()) {
             let since = self.opening.lock().remove(key).unwrap_or(previous_index);
+            if self.is_postponed(key) {
+                self.opening.lock().insert(key.clone(), since);
+                continue;
+            }
             if self.reconciler.awaits_rename(key) {
                 self.pending_open.lock().insert(key.clone());
                 continue;
