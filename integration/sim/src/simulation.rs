@@ -351,7 +351,8 @@ impl Simulation {
             self.step_mistakes(now);
             self.check_invariants(&nodes)?;
             self.check_silence(&nodes, now)?;
-            invariants::coordinator_loads::check(!self.disks.has_lost() && !nodes.iter().any(|view| view.has_damage))?;
+            let has_damage = self.machines.iter().any(|machine| machine.state.lock().has_damage);
+            invariants::coordinator_loads::check(!self.disks.has_lost() && !has_damage)?;
             if !self.disks.is_any_slow() && self.store.is_none() && self.bandwidths.is_none() {
                 poll_to_completion(self.coordinators.check(&nodes, false)).unwrap_or(Ok(()))?;
             }
