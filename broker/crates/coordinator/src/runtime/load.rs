@@ -40,7 +40,12 @@ pub(super) async fn load<M: StateMachine>(
     machine.on_committed(end);
     let mut loader = Loader { machine, loaded: Loaded { records: 0, corrupt: 0, end }, position: log.start_offset() };
     while loader.position < end {
-        let batches = log.read(loader.position, max_bytes).await?;
+        let read = log.read(loader.position, max_bytes).await;
+        if read.is_err() {
+            // A read also fails when the epoch ends, which is no fault of the log.
+            log.committed(end).await?;
+        }
+        let batches = read?;
         loader.replay(&batches).map_err(|error| LogReadError(error.to_string()))?;
         // Yield so that a log with millions of records does not starve the thread's other tasks.
         tokio::task::yield_now().await;
