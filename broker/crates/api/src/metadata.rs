@@ -23,7 +23,7 @@ use tokio::time::{Instant, timeout};
 use super::RequestContext;
 use super::common::authorized;
 use super::common::cluster_view::{advertised_controller, offline_replicas};
-use super::common::current_metadata::{await_new_topics, awaits_log};
+use super::common::current_metadata::{await_new_topics, awaits_log, is_opening};
 use super::common::mutation_quota::MutationQuota;
 use super::common::partition_error::is_internal;
 use super::common::topic_error::auto_create_code;
@@ -50,7 +50,9 @@ pub(crate) async fn handle(cx: &RequestContext, request: MetadataRequest) -> Met
         }
         None => {
             let image = cx.node.image();
-            let visible = image.topics.iter().filter(|topic| cx.may_list_topic(&topic.name));
+            // librdkafka fails an offset lookup at once if a listed partition has no leader.
+            let is_unready = |topic: &TopicImage| cx.node.applied.is_new(&topic.id) && is_opening(cx, topic);
+            let visible = image.topics.iter().filter(|topic| cx.may_list_topic(&topic.name) && !is_unready(topic));
             visible.map(|topic| describe(cx, &image, topic)).collect()
         }
         Some(requested) => describe_requested(cx, requested, request.allow_auto_topic_creation).await,

@@ -92,6 +92,7 @@ async fn other_changes_do_not_wait_for_new_logs() {
     disk.0.stall_dir("/data/slow-0");
     decide(&node, creation("slow")).await;
     assert_eq!(admin.topic("slow").await.unwrap().partitions[0].leader, None);
+    assert!(admin.topics(None).await.unwrap().iter().all(|topic| topic.name != "slow"));
     assert_eq!(node.node().applied.wait_for(node.node().image().applied_index).now_or_never(), None);
 
     decide(&node, creation("next")).await;

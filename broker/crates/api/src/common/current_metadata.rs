@@ -59,8 +59,7 @@ pub(crate) fn await_new_topics<'a>(
     let received = cx.node.controller.image();
     let index = received.applied_index;
     let is_new = |name| received.topics.id_of(name).is_some_and(|id| published.topics.id_of(name) != Some(id));
-    let is_opening = |topic: &TopicImage| (0..).zip(&topic.partitions).any(|(at, it)| awaits_log(cx, topic, at, it));
-    let is_pending = |name| is_new(name) || published.topics.by_name(name).is_some_and(|topic| is_opening(topic));
+    let is_pending = |name| is_new(name) || published.topics.by_name(name).is_some_and(|topic| is_opening(cx, topic));
     let is_current = published.applied_index >= index && !cx.node.applied.awaits_disks();
     if is_current || !names.any(is_pending) {
         return None.into();
@@ -70,6 +69,11 @@ pub(crate) fn await_new_topics<'a>(
         timeout(NEW_TOPIC_TIMEOUT, applied.wait_for(index)).await.ok();
     };
     Some(wait.boxed()).into()
+}
+
+/// Returns whether any partition of the topic [awaits its log](awaits_log).
+pub(crate) fn is_opening(cx: &RequestContext, topic: &TopicImage) -> bool {
+    (0..).zip(&topic.partitions).any(|(index, partition)| awaits_log(cx, topic, index, partition))
 }
 
 /// Returns whether this node is to lead a partition whose log is not open.

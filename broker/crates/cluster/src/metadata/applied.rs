@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use goatq_controller::image::MetadataImage;
+use goatq_protocol::Uuid;
 use tokio::sync::watch;
 
 /// There is no point in waiting longer, because the client retries.
@@ -14,8 +15,8 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug, Clone)]
 pub struct AppliedMetadata {
     images: watch::Receiver<Arc<MetadataImage>>,
-    /// While logs are being created or deleted, the last index that needs none of that work.
-    disks_at: watch::Receiver<Option<i64>>,
+    /// While logs are being created or deleted, the last image that needs none of that work.
+    disks_at: watch::Receiver<Option<Arc<MetadataImage>>>,
 }
 
 impl AppliedMetadata {
@@ -24,13 +25,18 @@ impl AppliedMetadata {
         Self { images, disks_at: watch::channel(None).1 }
     }
 
-    pub(super) fn with_disks_at(self, disks_at: watch::Receiver<Option<i64>>) -> Self {
+    pub(super) fn with_disks_at(self, disks_at: watch::Receiver<Option<Arc<MetadataImage>>>) -> Self {
         Self { disks_at, ..self }
     }
 
     /// Returns whether logs are still being created or deleted.
     pub fn awaits_disks(&self) -> bool {
         self.disks_at.borrow().is_some()
+    }
+
+    /// Returns whether a topic is newer than the last image whose logs are all open.
+    pub fn is_new(&self, topic_id: &Uuid) -> bool {
+        self.disks_at.borrow().as_ref().is_some_and(|image| image.topics.by_id(topic_id).is_none())
     }
 
     /// Returns the currently applied image.
@@ -50,7 +56,7 @@ impl AppliedMetadata {
         let mut disks_at = self.disks_at.clone();
         let reached = async {
             images.wait_for(|image| image.applied_index >= index).await.map(drop)?;
-            disks_at.wait_for(|at| at.is_none_or(|at| at >= index)).await.map(drop)
+            disks_at.wait_for(|at| at.as_ref().is_none_or(|at| at.applied_index >= index)).await.map(drop)
         };
         matches!(tokio::time::timeout(APPLY_TIMEOUT, reached).await, Ok(Ok(())))
     }

@@ -80,7 +80,7 @@ pub struct ApplyParts {
 pub struct Applier {
     parts: Arc<Parts>,
     published: watch::Sender<Arc<MetadataImage>>,
-    disks_at: watch::Sender<Option<i64>>,
+    disks_at: watch::Sender<Option<Arc<MetadataImage>>>,
 }
 
 struct Parts {
@@ -101,8 +101,8 @@ struct Parts {
     /// A node that is only a controller never registers, so its image may be stale: it touches no partition log.
     is_broker: bool,
     opener: Opener,
-    /// Partitions whose logs a slow disk is still opening, each with the last index that did not need it.
-    opening: Mutex<BTreeMap<PartitionKey, i64>>,
+    /// Partitions whose logs a slow disk is still opening, each with the last image that did not need it.
+    opening: Mutex<BTreeMap<PartitionKey, Arc<MetadataImage>>>,
     /// Deletions and renames that wait for such a log, oldest first.
     postponed: Mutex<VecDeque<close::Closed>>,
     /// Partitions to open or update later, for lack of file descriptors or disk space, or because their disk hangs.
@@ -226,8 +226,8 @@ impl Applier {
             closed = self.parts.offload.run(move || parts.execute(steps, &before, &after)).await;
         }
         let opening_since = self.parts.opening_since();
-        let removing_since = (!closed.is_empty()).then_some(before.applied_index);
-        self.disks_at.send_replace(opening_since.or(removing_since));
+        let removing_since = (!closed.is_empty()).then(|| before.clone());
+        self.disks_at.send_replace(opening_since.clone().or(removing_since));
         self.published.send_replace(after.clone());
         if !closed.is_empty() {
             let parts = self.parts.clone();
@@ -265,7 +265,7 @@ impl Parts {
                 self.metrics.topics.remove(topic);
             }
         }
-        self.open(&steps.keep, before.applied_index, image);
+        self.open(&steps.keep, before, image);
         for key in &steps.keep {
             self.assign(key, image);
         }
@@ -282,10 +282,10 @@ impl Parts {
         closed
     }
 
-    /// While logs are being opened, returns the last index that needs none of them.
-    fn opening_since(&self) -> Option<i64> {
-        let postponed_since = self.postponed.lock().front().map(|closed| closed.before.applied_index);
-        self.opening.lock().values().copied().chain(postponed_since).min()
+    /// While logs are being opened, returns the last image that needs none of them.
+    fn opening_since(&self) -> Option<Arc<MetadataImage>> {
+        let postponed_since = self.postponed.lock().front().map(|closed| closed.before.clone());
+        self.opening.lock().values().chain(&postponed_since).min_by_key(|image| image.applied_index).cloned()
     }
 
     /// Waits until a partition can be updated. If its disk hangs, leaves the update to a retry and returns false.

@@ -70,13 +70,13 @@ impl Parts {
         Some(dir_index)
     }
 
-    pub(super) fn open(&self, keys: &[PartitionKey], previous_index: i64, image: &MetadataImage) {
+    pub(super) fn open(&self, keys: &[PartitionKey], before: &Arc<MetadataImage>, image: &MetadataImage) {
         let mut configs = BTreeMap::new();
         let mut by_dir: BTreeMap<usize, Vec<_>> = BTreeMap::new();
         let restorable = LazyCell::new(|| self.reconciler.restorable());
         let mut counts = None;
         for key in keys.iter().filter(|key| self.partitions.any_by_id(key.id, key.index).is_none()) {
-            let since = self.opening.lock().remove(key).unwrap_or(previous_index);
+            let since = self.opening.lock().remove(key).unwrap_or_else(|| before.clone());
             if self.is_postponed(key) {
                 self.opening.lock().insert(key.clone(), since);
                 continue;
