@@ -28,7 +28,12 @@ impl Drop for SlowDisk {
 }
 
 async fn start() -> (RunningNode, SlowDisk, Admin) {
+    start_with_undelete("0").await
+}
+
+async fn start_with_undelete(retention_ms: &str) -> (RunningNode, SlowDisk, Admin) {
     let extra = [
+        ("deleted.topic.retention.ms", retention_ms),
         ("log.dir.stall.timeout.ms", "0"),
         ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
         ("allow.everyone.if.no.acl.found", "true"),
@@ -79,6 +84,11 @@ async fn block_on_a_deletion(node: &RunningNode, disk: &SlowDisk) {
     wait_for_isr(node, &[FOLLOWER]).await;
 }
 
+async fn until_published(node: &RunningNode) {
+    let index = node.node().controller.image().applied_index;
+    until(|| node.node().image().applied_index >= index).await;
+}
+
 async fn until_led(node: &RunningNode, topic: &str) -> Arc<Partition> {
     let id = node.node().controller.image().topics.id_of(topic).unwrap();
     let find = || node.node().partitions.get_by_id(id, 0).filter(|partition| partition.is_leader());
@@ -118,9 +128,10 @@ async fn a_topic_is_recreated_while_its_log_opens() {
     until(|| node.node().applied.awaits_disks()).await;
     decide(&node, deletion("slow")).await;
     decide(&node, creation("slow")).await;
-    // The deletion waits for the log, but the applier does not.
-    let index = node.node().controller.image().applied_index;
-    until(|| node.node().image().applied_index >= index).await;
+    // The deletion waits for the log, but neither the applier nor another deletion does.
+    until_published(&node).await;
+    decide(&node, deletion("local")).await;
+    until(|| node.node().directories.open()[0].folder("local", 0).is_none()).await;
     disk.0.resume();
     let partition = until_led(&node, "slow").await;
     assert_eq!(partition.log().topic_id(), Some(partition.topic_id()));
@@ -183,5 +194,23 @@ async fn an_idle_fetch_session_gets_no_records_after_a_revocation() {
     node.node().submit(denial("local")).await.unwrap().unwrap();
     commit(&*until_led(&node, "local").await, "secret").await;
     assert_eq!(fetch(2, 30_000).await[0].partitions[0].error_code, ErrorCode::TopicAuthorizationFailed.code());
+    node.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn other_changes_do_not_wait_for_the_logs_of_a_hidden_topic() {
+    let (node, disk, _) = start_with_undelete("3600000").await;
+    let old = until_led(&node, "local").await;
+    commit(&old, "a").await;
+    disk.0.stall_dir("/data/local-0");
+    decide(&node, deletion("local")).await;
+    until_published(&node).await;
+    decide(&node, creation("local")).await;
+    until_published(&node).await;
+    assert!(node.node().applied.awaits_disks());
+
+    disk.0.resume();
+    assert_eq!(until_led(&node, "local").await.log_end_offset(), 0);
+    until(|| node.node().partitions.any_by_id(old.topic_id(), 0).is_some_and(|it| it.log_end_offset() == 1)).await;
     node.shutdown().await;
 }

@@ -6,7 +6,7 @@
 mod close;
 mod open;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -103,8 +103,7 @@ struct Parts {
     opener: Opener,
     /// Partitions whose logs a slow disk is still opening, each with the last image that did not need it.
     opening: Mutex<BTreeMap<PartitionKey, Arc<MetadataImage>>>,
-    /// Deletions and renames that wait for such a log, oldest first.
-    postponed: Mutex<VecDeque<close::Closed>>,
+    closing: Mutex<close::Closing>,
     /// Partitions to open or update later, for lack of file descriptors or disk space, or because their disk hangs.
     pending_open: Mutex<BTreeSet<PartitionKey>>,
     /// Those of them that lack room to truncate their logs, and what to report about each.
@@ -141,7 +140,7 @@ impl Applier {
             offload: parts.offload,
             opener: Opener::default(),
             opening: Mutex::default(),
-            postponed: Mutex::default(),
+            closing: Mutex::default(),
             pending_open: Mutex::default(),
             awaiting_space: Mutex::default(),
         };
@@ -189,7 +188,7 @@ impl Applier {
         let parts = self.parts.clone();
         let finish = move || {
             parts.opener.finish_unless_stalled();
-            parts.finish_postponed();
+            parts.run_postponed(&mut parts.closing.lock(), Duration::MAX);
         };
         self.parts.offload.run(finish).await;
     }
@@ -239,7 +238,12 @@ impl Applier {
 
 impl Parts {
     /// Returns the closed partitions whose logs are left for [`Self::remove`].
-    fn execute(&self, steps: Plan, before: &Arc<MetadataImage>, image: &Arc<MetadataImage>) -> Vec<PartitionKey> {
+    fn execute(
+        self: &Arc<Self>,
+        steps: Plan,
+        before: &Arc<MetadataImage>,
+        image: &Arc<MetadataImage>,
+    ) -> Vec<PartitionKey> {
         if steps.quotas {
             self.quotas.update(image);
         }
@@ -282,10 +286,10 @@ impl Parts {
         closed
     }
 
-    /// While logs are being opened, returns the last image that needs none of them.
+    /// While logs are being opened or renamed, returns the last image that needs none of them.
     fn opening_since(&self) -> Option<Arc<MetadataImage>> {
-        let postponed_since = self.postponed.lock().front().map(|closed| closed.before.clone());
-        self.opening.lock().values().chain(&postponed_since).min_by_key(|image| image.applied_index).cloned()
+        let closing = self.closing.lock();
+        self.opening.lock().values().chain(closing.since()).min_by_key(|image| image.applied_index).cloned()
     }
 
     /// Waits until a partition can be updated. If its disk hangs, leaves the update to a retry and returns false.

@@ -17,8 +17,8 @@ use super::plan::PartitionKey;
 
 /// How often the waiting applier checks whether the directory has stalled.
 const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// How long an image waits for a directory's new logs. Leader changes and ACLs wait behind it.
-const OPEN_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long an image waits for a directory's new logs, or for a rename. Leader changes and ACLs wait behind it.
+pub(super) const DISK_TIMEOUT: Duration = Duration::from_millis(500);
 
 type OpenedLog = Result<Arc<Log>, OpenLogError>;
 type OpenedLogs = Vec<OpenedLog>;
@@ -65,7 +65,7 @@ impl Opener {
         {
             self.running.lock().insert(dir_index, Call { dir: dir.clone(), keys, results });
             if self.has_started.load(Ordering::Relaxed) {
-                self.collect(dir_index, OPEN_TIMEOUT);
+                self.collect(dir_index, DISK_TIMEOUT);
             } else {
                 self.finish_unless_stalled();
             }

@@ -77,7 +77,7 @@ impl Parts {
         let mut counts = None;
         for key in keys.iter().filter(|key| self.partitions.any_by_id(key.id, key.index).is_none()) {
             let since = self.opening.lock().remove(key).unwrap_or_else(|| before.clone());
-            if self.is_postponed(key) {
+            if self.closing.lock().holds_back(key) {
                 self.opening.lock().insert(key.clone(), since);
                 continue;
             }
