@@ -8,6 +8,7 @@ use goatq_controller::decide::acls::CreateAcls;
 use goatq_controller::decide::brokers::{BrokerChange, ChangeBroker};
 use goatq_controller::decide::reassign::AlterPartitionReassignments;
 use goatq_controller::decide::topics::{CreateTopics, DeleteTopics, ManualAssignment, NewTopic, TopicReference};
+use goatq_controller::decide::undelete::HideTopics;
 use goatq_controller::image::{Acl, AclOperation, PatternType, ResourceType};
 use goatq_controller::service::calls::LeaderRequest;
 use goatq_protocol::ErrorCode;
@@ -28,12 +29,7 @@ impl Drop for SlowDisk {
 }
 
 async fn start() -> (RunningNode, SlowDisk, Admin) {
-    start_with_undelete("0").await
-}
-
-async fn start_with_undelete(retention_ms: &str) -> (RunningNode, SlowDisk, Admin) {
     let extra = [
-        ("deleted.topic.retention.ms", retention_ms),
         ("log.dir.stall.timeout.ms", "0"),
         ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
         ("allow.everyone.if.no.acl.found", "true"),
@@ -199,11 +195,12 @@ async fn an_idle_fetch_session_gets_no_records_after_a_revocation() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn other_changes_do_not_wait_for_the_logs_of_a_hidden_topic() {
-    let (node, disk, _) = start_with_undelete("3600000").await;
+    let (node, disk, _) = start().await;
     let old = until_led(&node, "local").await;
     commit(&old, "a").await;
     disk.0.stall_dir("/data/local-0");
-    decide(&node, deletion("local")).await;
+    let now_ms = node.node().clock.wall_ms();
+    decide(&node, HideTopics { delete: deletion("local"), now_ms, retention_ms: 3_600_000 }).await;
     until_published(&node).await;
     decide(&node, creation("local")).await;
     until_published(&node).await;
