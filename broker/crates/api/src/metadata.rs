@@ -23,7 +23,7 @@ use tokio::time::{Instant, timeout};
 use super::RequestContext;
 use super::common::authorized;
 use super::common::cluster_view::{advertised_controller, offline_replicas};
-use super::common::current_metadata::{await_new_topics, awaits_log, is_opening};
+use super::common::current_metadata::await_new_topics;
 use super::common::mutation_quota::MutationQuota;
 use super::common::partition_error::is_internal;
 use super::common::topic_error::auto_create_code;
@@ -51,8 +51,11 @@ pub(crate) async fn handle(cx: &RequestContext, request: MetadataRequest) -> Met
         None => {
             let image = cx.node.image();
             // librdkafka fails an offset lookup at once if a listed partition has no leader.
-            let is_unready = |topic: &TopicImage| cx.node.applied.is_new(&topic.id) && is_opening(cx, topic);
-            let visible = image.topics.iter().filter(|topic| cx.may_list_topic(&topic.name) && !is_unready(topic));
+            let is_opening = |topic: &TopicImage| {
+                cx.node.applied.is_new(&topic.id)
+                    && (0..).zip(&topic.partitions).any(|(index, partition)| awaits_log(cx, topic, index, partition))
+            };
+            let visible = image.topics.iter().filter(|topic| cx.may_list_topic(&topic.name) && !is_opening(topic));
             visible.map(|topic| describe(cx, &image, topic)).collect()
         }
         Some(requested) => describe_requested(cx, requested, request.allow_auto_topic_creation).await,
@@ -239,6 +242,11 @@ fn describe(cx: &RequestContext, image: &MetadataImage, topic: &TopicImage) -> M
         partitions: partitions.collect(),
         ..MetadataResponseTopic::default()
     }
+}
+
+/// Returns whether this node is to lead a partition whose log is not open.
+fn awaits_log(cx: &RequestContext, topic: &TopicImage, index: i32, partition: &PartitionImage) -> bool {
+    partition.leader == cx.node.id && cx.node.partitions.get_by_id(topic.id, index).is_none()
 }
 
 fn describe_partition(

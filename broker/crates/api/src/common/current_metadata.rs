@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, OptionFuture};
-use goatq_controller::image::{PartitionImage, TopicImage};
 use goatq_protocol::ErrorCode;
 use goatq_runtime::backoff::ExponentialBackoff;
 use tokio::time::{sleep, sleep_until, timeout};
@@ -49,8 +48,8 @@ pub(crate) async fn await_current_acls(cx: &RequestContext) {
     }
 }
 
-/// Waits if this node has received the creation of one of these topics, and has yet to publish it or to open the logs
-/// that it leads. Clients expect to find a topic that they have created through another broker, and its leaders.
+/// Waits if this node has received the creation of one of these topics, and has yet to publish it. Kafka publishes an
+/// image before it creates any log, so clients expect to find a topic that they have created through another broker.
 pub(crate) fn await_new_topics<'a>(
     cx: &RequestContext,
     mut names: impl Iterator<Item = &'a str>,
@@ -59,26 +58,14 @@ pub(crate) fn await_new_topics<'a>(
     let received = cx.node.controller.image();
     let index = received.applied_index;
     let is_new = |name| received.topics.id_of(name).is_some_and(|id| published.topics.id_of(name) != Some(id));
-    let is_pending = |name| is_new(name) || published.topics.by_name(name).is_some_and(|topic| is_opening(cx, topic));
-    let is_current = published.applied_index >= index && !cx.node.applied.awaits_disks();
-    if is_current || !names.any(is_pending) {
+    if published.applied_index >= index || !names.any(is_new) {
         return None.into();
     }
-    let applied = cx.node.applied.clone();
+    let mut images = cx.node.applied.watch();
     let wait = async move {
-        timeout(NEW_TOPIC_TIMEOUT, applied.wait_for(index)).await.ok();
+        timeout(NEW_TOPIC_TIMEOUT, images.wait_for(|image| image.applied_index >= index)).await.ok();
     };
     Some(wait.boxed()).into()
-}
-
-/// Returns whether any partition of the topic [awaits its log](awaits_log).
-pub(crate) fn is_opening(cx: &RequestContext, topic: &TopicImage) -> bool {
-    (0..).zip(&topic.partitions).any(|(index, partition)| awaits_log(cx, topic, index, partition))
-}
-
-/// Returns whether this node is to lead a partition whose log is not open.
-pub(crate) fn awaits_log(cx: &RequestContext, topic: &TopicImage, index: i32, partition: &PartitionImage) -> bool {
-    partition.leader == cx.node.id && cx.node.partitions.get_by_id(topic.id, index).is_none()
 }
 
 async fn until_current(cx: &RequestContext) {

@@ -1,5 +1,6 @@
 //! Tracks how much of the metadata this node has applied.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,33 +11,41 @@ use tokio::sync::watch;
 /// There is no point in waiting longer, because the client retries.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The logs that are still being created, renamed or deleted.
+#[derive(Debug, Clone)]
+pub(super) struct DiskWork {
+    /// The last index that needs none of that work.
+    pub(super) since: i64,
+    /// The topics whose first logs are among them.
+    pub(super) new_topics: BTreeSet<Uuid>,
+}
+
 /// A handle to the applied image, whose leaders, configs and ACLs are in effect. A slow disk may still be creating or
 /// deleting its logs.
 #[derive(Debug, Clone)]
 pub struct AppliedMetadata {
     images: watch::Receiver<Arc<MetadataImage>>,
-    /// While logs are being created or deleted, the last image that needs none of that work.
-    disks_at: watch::Receiver<Option<Arc<MetadataImage>>>,
+    disk_work: watch::Receiver<Option<DiskWork>>,
 }
 
 impl AppliedMetadata {
     /// Creates a handle that tracks `images`.
     pub fn new(images: watch::Receiver<Arc<MetadataImage>>) -> Self {
-        Self { images, disks_at: watch::channel(None).1 }
+        Self { images, disk_work: watch::channel(None).1 }
     }
 
-    pub(super) fn with_disks_at(self, disks_at: watch::Receiver<Option<Arc<MetadataImage>>>) -> Self {
-        Self { disks_at, ..self }
+    pub(super) fn with_disk_work(self, disk_work: watch::Receiver<Option<DiskWork>>) -> Self {
+        Self { disk_work, ..self }
     }
 
     /// Returns whether logs are still being created or deleted.
     pub fn awaits_disks(&self) -> bool {
-        self.disks_at.borrow().is_some()
+        self.disk_work.borrow().is_some()
     }
 
-    /// Returns whether a topic is newer than the last image whose logs are all open.
+    /// Returns whether the first logs of a topic are still opening.
     pub fn is_new(&self, topic_id: &Uuid) -> bool {
-        self.disks_at.borrow().as_ref().is_some_and(|image| image.topics.by_id(topic_id).is_none())
+        self.disk_work.borrow().as_ref().is_some_and(|work| work.new_topics.contains(topic_id))
     }
 
     /// Returns the currently applied image.
@@ -53,10 +62,10 @@ impl AppliedMetadata {
     /// timeout or shutdown.
     pub async fn wait_for(&self, index: i64) -> bool {
         let mut images = self.images.clone();
-        let mut disks_at = self.disks_at.clone();
+        let mut disk_work = self.disk_work.clone();
         let reached = async {
             images.wait_for(|image| image.applied_index >= index).await.map(drop)?;
-            disks_at.wait_for(|at| at.as_ref().is_none_or(|at| at.applied_index >= index)).await.map(drop)
+            disk_work.wait_for(|work| work.as_ref().is_none_or(|work| work.since >= index)).await.map(drop)
         };
         matches!(tokio::time::timeout(APPLY_TIMEOUT, reached).await, Ok(Ok(())))
     }

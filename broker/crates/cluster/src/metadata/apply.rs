@@ -37,7 +37,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use super::applied::AppliedMetadata;
+use super::applied::{AppliedMetadata, DiskWork};
 use super::opening::Opener;
 use super::plan::{PartitionKey, Plan, plan};
 use super::reconcile::{Reconciler, Transition};
@@ -80,7 +80,7 @@ pub struct ApplyParts {
 pub struct Applier {
     parts: Arc<Parts>,
     published: watch::Sender<Arc<MetadataImage>>,
-    disks_at: watch::Sender<Option<Arc<MetadataImage>>>,
+    disk_work: watch::Sender<Option<DiskWork>>,
 }
 
 struct Parts {
@@ -144,12 +144,12 @@ impl Applier {
             pending_open: Mutex::default(),
             awaiting_space: Mutex::default(),
         };
-        Self { parts: Arc::new(parts), published, disks_at: watch::Sender::new(None) }
+        Self { parts: Arc::new(parts), published, disk_work: watch::Sender::new(None) }
     }
 
     /// Subscribes to applied images.
     pub fn applied(&self) -> AppliedMetadata {
-        AppliedMetadata::new(self.published.subscribe()).with_disks_at(self.disks_at.subscribe())
+        AppliedMetadata::new(self.published.subscribe()).with_disk_work(self.disk_work.subscribe())
     }
 
     /// Applies the first image and reconciles the log directories with it. Returns when all partitions are open.
@@ -169,7 +169,7 @@ impl Applier {
         loop {
             let image = images.borrow_and_update().clone();
             self.advance(image).await;
-            let is_opening = self.parts.opening_since().is_some();
+            let is_opening = self.disk_work.borrow().is_some();
             let has_pending = is_opening || !self.parts.pending_open.lock().is_empty();
             if !has_pending {
                 retry_at = Instant::now() + RETRY_BACKOFF;
@@ -224,14 +224,15 @@ impl Applier {
             let after = after.clone();
             closed = self.parts.offload.run(move || parts.execute(steps, &before, &after)).await;
         }
-        let opening_since = self.parts.opening_since();
-        let removing_since = (!closed.is_empty()).then(|| before.clone());
-        self.disks_at.send_replace(opening_since.clone().or(removing_since));
+        let background = self.parts.background_work();
+        let removal =
+            (!closed.is_empty()).then(|| DiskWork { since: before.applied_index, new_topics: BTreeSet::new() });
+        self.disk_work.send_replace(background.clone().or(removal));
         self.published.send_replace(after.clone());
         if !closed.is_empty() {
             let parts = self.parts.clone();
             self.parts.offload.run(move || parts.remove(Transition { before: &before, after: &after }, &closed)).await;
-            self.disks_at.send_replace(opening_since);
+            self.disk_work.send_replace(background);
         }
     }
 }
@@ -283,13 +284,17 @@ impl Parts {
         for partition in steps.manifests.iter().filter_map(|(id, index)| self.partitions.any_by_id(*id, *index)) {
             self.set_remote(&partition, image);
         }
+        // Last, so that new logs get their turn between two renames.
+        self.run_postponed(&mut self.closing.lock(), Duration::ZERO);
         closed
     }
 
-    /// While logs are being opened or renamed, returns the last image that needs none of them.
-    fn opening_since(&self) -> Option<Arc<MetadataImage>> {
+    fn background_work(&self) -> Option<DiskWork> {
         let closing = self.closing.lock();
-        self.opening.lock().values().chain(closing.since()).min_by_key(|image| image.applied_index).cloned()
+        let opening = self.opening.lock();
+        let since = opening.values().chain(closing.since()).map(|image| image.applied_index).min()?;
+        let first_logs = opening.iter().filter(|(key, before)| before.topics.by_id(&key.id).is_none());
+        Some(DiskWork { since, new_topics: first_logs.map(|(key, _)| key.id).collect() })
     }
 
     /// Waits until a partition can be updated. If its disk hangs, leaves the update to a retry and returns false.

@@ -3,8 +3,8 @@
 //! The applier goes on with leader changes while a slow disk holds such a step up:
 //!
 //! - A step is postponed while one of its logs is still opening, or an earlier step concerns the same topic or name.
-//! - Renames keep the order of their images. They sync every log, so they run on a thread of their own. Meanwhile no
-//!   other log is opened or deleted.
+//! - Renames keep the order of their images. They sync every log, so they run on a thread of their own. Other logs are
+//!   opened and deleted between two renames.
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
@@ -90,13 +90,16 @@ impl Parts {
         let renamed = rename.iter().map(|key| (key.clone(), close(key))).collect();
         let closed = Closed { before: before.clone(), after: after.clone(), removed: remove, renamed };
         let mut closing = self.closing.lock();
-        self.run_postponed(&mut closing, Duration::ZERO);
-        if closing.since().is_some() || !closed.renamed.is_empty() || self.is_opening(&closed) {
+        closing.wait_for_rename(Duration::ZERO);
+        if closing.since().is_some() {
             if closed.keys().next().is_some() {
                 closing.postponed.push(closed);
-                let timeout = if closing.renaming.is_none() { DISK_TIMEOUT } else { Duration::ZERO };
-                self.run_postponed(&mut closing, timeout);
             }
+            return Vec::new();
+        }
+        if !closed.renamed.is_empty() || self.is_opening(&closed) {
+            closing.postponed.push(closed);
+            self.run_postponed(&mut closing, DISK_TIMEOUT);
             return Vec::new();
         }
         let is_in_the_way = |key: &PartitionKey| {
@@ -125,6 +128,8 @@ impl Parts {
             closed.keys().for_each(|key| self.opener.forget(key));
             if closed.renamed.is_empty() {
                 self.remove(Transition { before: &closed.before, after: &closed.after }, &closed.removed);
+                // A new log may have waited for the name.
+                self.opener.finished.notify_one();
             } else if self.offload == Offload::Threads
                 && let Ok(end) = self.clone().start_rename(closed.clone())
             {
