@@ -53,6 +53,8 @@ fn delete(bench: &Bench) {
 }
 
 fn compact_twice(bench: &Bench) {
+    // The cleaner keeps the last batch of a known producer, and with it the marker.
+    assert_eq!(bench.log.expire_producers(i64::MAX), 2);
     for now_ms in [2_000, 3_000] {
         for _ in 0..2 {
             append_at(bench, bench.log.log_end_offset(), plain());
