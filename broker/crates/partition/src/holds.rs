@@ -12,8 +12,7 @@ use goatq_storage::error::ReadError;
 use goatq_storage::io::IoClass;
 use goatq_storage::log::{Batches, ViewError};
 
-use crate::fetch::planner::ReadBounds;
-use crate::read::ReadRange;
+use crate::fetch::planner::{ReadBounds, ReadRange};
 use crate::remote::RemoteLog;
 use crate::{Partition, PartitionReadError};
 

@@ -11,7 +11,7 @@ use goatq_protocol::record::split;
 use goatq_storage::io::IoClass;
 use goatq_storage::log::{Batches, Log, LogSlice, ViewError};
 
-use crate::fetch::planner::{Isolation, ReadBounds};
+use crate::fetch::planner::{Isolation, ReadBounds, ReadRange};
 use crate::replica::Replica;
 use crate::{Partition, PartitionReadError};
 
@@ -34,21 +34,6 @@ impl PartitionRead {
     /// Returns an upper bound on the size of the loaded records.
     pub fn max_len(&self) -> usize {
         self.slice.as_ref().map_or(0, LogSlice::max_len)
-    }
-}
-
-/// Selects whole batches that end at or below `upper_bound`, starting with the one that contains `offset`.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct ReadRange {
-    pub(crate) offset: i64,
-    pub(crate) upper_bound: i64,
-    pub(crate) bounds: ReadBounds,
-    pub(crate) wants_aborted: bool,
-}
-
-impl ReadRange {
-    pub(crate) fn new(offset: i64, upper_bound: i64, bounds: ReadBounds, isolation: Isolation) -> Self {
-        Self { offset, upper_bound, bounds, wants_aborted: isolation == Isolation::LastStableOffset }
     }
 }
 

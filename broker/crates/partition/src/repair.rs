@@ -8,8 +8,7 @@ use goatq_controller::planted::Planted;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::fetch::planner::ReadBounds;
-use crate::read::ReadRange;
+use crate::fetch::planner::{ReadBounds, ReadRange};
 use crate::replication::log_end::OpenedEnd;
 use crate::{Corruption, Partition, PartitionReadError, tiered};
 

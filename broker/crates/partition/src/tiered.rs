@@ -11,7 +11,7 @@ use goatq_storage::log::{Batches, TimestampOffset};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
-use crate::read::ReadRange;
+use crate::fetch::planner::ReadRange;
 use crate::remote::RemoteLog;
 use crate::replication::follower::{FetchPosition, FetchRejection, Step};
 use crate::{Assignment, Partition, PartitionReadError, Replica};

@@ -25,6 +25,21 @@ pub struct ReadBounds {
     pub min_one_batch: bool,
 }
 
+/// Selects whole batches that end at or below `upper_bound`, starting with the one that contains `offset`.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ReadRange {
+    pub(crate) offset: i64,
+    pub(crate) upper_bound: i64,
+    pub(crate) bounds: ReadBounds,
+    pub(crate) wants_aborted: bool,
+}
+
+impl ReadRange {
+    pub(crate) fn new(offset: i64, upper_bound: i64, bounds: ReadBounds, isolation: Isolation) -> Self {
+        Self { offset, upper_bound, bounds, wants_aborted: isolation == Isolation::LastStableOffset }
+    }
+}
+
 /// Divides the bytes of one response among its partitions.
 #[derive(Debug, Clone)]
 pub struct Planner {

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 
 use super::cache::{Load, PartId, READER_TTL};
 use super::{RemoteLog, RemoteStore, Result, is_damage};
-use crate::read::ReadRange;
+use crate::fetch::planner::ReadRange;
 
 /// The most that one range request reads. Many readers get smaller chunks, so that the cache holds two for each.
 const MAX_CHUNK_BYTES: u64 = 4 << 20;
