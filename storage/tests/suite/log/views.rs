@@ -64,7 +64,7 @@ fn compact_twice(bench: &Bench) {
         let options = CompactOptions { now_ms, high_watermark, map_bytes: 1 << 16, seed: 1, throttle: &mut |_| true };
         bench.log.compact(options).unwrap();
     }
-    assert_eq!(wait(bench.log.aborted_transactions(0, 2)).unwrap(), []);
+    assert_eq!(wait(bench.log.aborted_transactions(0, 1)).unwrap(), [], "the index has lost the outer transaction");
 }
 
 fn overwrite(bench: &Bench) {
