@@ -1,7 +1,8 @@
 """A model of a cloud volume: XFS on a loop device, on a FUSE file in memory whose replies are held back.
 
 Reads and writes share one bandwidth, whereas nbdkit's rate filter and cgroups give each direction its own.
-Run as a program, this serves the file in its argument, and reads lines of "LATENCY_S BYTES_PER_S" until its input ends.
+Run as a program, this serves the file in its argument, and reads lines of "LATENCY_S BYTES_PER_S IOPS" until its input
+ends.
 """
 
 import ctypes
@@ -23,6 +24,10 @@ from launcher.waiting import until
 # Large enough for a journal of 2 GiB by default.
 SIZE = 40 << 30
 MAX_REQUEST_BYTES, MAX_IN_FLIGHT = 1 << 20, 1024
+# As on gp3, a larger request counts as several operations.
+OPERATION_BYTES = 256 << 10
+# Unused operations stay available for this long, so their limit adds no latency to a light load.
+OPERATION_CREDIT_S = 0.05
 # From linux/fuse.h.
 GETATTR, OPEN, READ, WRITE, STATFS, INIT, FALLOCATE = 3, 14, 15, 16, 17, 26, 43
 FORGET, INTERRUPT, BATCH_FORGET = 2, 36, 42
@@ -42,7 +47,9 @@ class Device:
     def __init__(self, path: str) -> None:
         self.fuse, self.content = os.open("/dev/fuse", os.O_RDWR), os.memfd_create("volume")
         os.ftruncate(self.content, SIZE)
-        self.latency_s, self.bytes_per_s, self.busy_until = 0.0, math.inf, 0.0
+        self.latency_s, self.bytes_per_s, self.iops = 0.0, math.inf, math.inf
+        # When each limit has admitted all requests so far.
+        self.bytes_due = self.operations_due = 0.0
         # The due time, request id and body of each reply.
         self.held: deque[tuple[float, int, bytes]] = deque()
         options = f"fd={self.fuse},rootmode=100000,user_id=0,group_id=0,allow_other"
@@ -56,12 +63,15 @@ class Device:
         operation, request_id = struct.unpack_from("4xIQ", request)
         if operation in (READ, WRITE):
             offset, size = struct.unpack_from("8xQI", request, HEADER_BYTES)
-            self.busy_until = max(self.busy_until, time.monotonic()) + size / self.bytes_per_s
+            now = time.monotonic()
+            self.bytes_due = max(self.bytes_due, now) + size / self.bytes_per_s
+            operations = math.ceil(size / OPERATION_BYTES)
+            self.operations_due = max(self.operations_due, now - OPERATION_CREDIT_S) + operations / self.iops
             if operation == READ:
                 body = os.pread(self.content, size, offset)
             else:
                 body = struct.pack("I4x", os.pwrite(self.content, request[WRITE_HEADER_BYTES:], offset))
-            self.held.append((self.busy_until + self.latency_s, request_id, body))
+            self.held.append((max(self.bytes_due, self.operations_due) + self.latency_s, request_id, body))
         elif operation == FALLOCATE:
             offset, size, mode = struct.unpack_from("8xQQI", request, HEADER_BYTES)
             failed = LIBC.fallocate(self.content, mode, ctypes.c_int64(offset), ctypes.c_int64(size))
@@ -88,7 +98,7 @@ class Device:
             if 0 in ready:
                 if not (words := os.read(0, 4096).split()):
                     return
-                self.latency_s, self.bytes_per_s = map(float, words[-2:])
+                self.latency_s, self.bytes_per_s, self.iops = map(float, words[-3:])
             if self.fuse in ready:
                 self.handle(buffer[: os.readv(self.fuse, [buffer])])
             while self.held and self.held[0][0] <= time.monotonic():
@@ -128,15 +138,15 @@ class Volume:
         output("sync", "--file-system", self.directory)
 
     @contextmanager
-    def limited(self, mb_per_s: float, latency_s: float = 0.001) -> Iterator[None]:
+    def limited(self, mb_per_s: float, latency_s: float = 0.001, iops: float = math.inf) -> Iterator[None]:
         self.sync()
         # Frees the memory of deleted files.
         output("fstrim", self.directory)
-        print(latency_s, mb_per_s * 1e6, file=self.control, flush=True)
+        print(latency_s, mb_per_s * 1e6, iops, file=self.control, flush=True)
         try:
             yield
         finally:
-            print(0, math.inf, file=self.control, flush=True)
+            print(0, math.inf, math.inf, file=self.control, flush=True)
 
 
 if __name__ == "__main__":

@@ -185,6 +185,19 @@ READING = [
     ),
 ]
 VOLUME = [
+    *(
+        Row(
+            f"java-{producers}",
+            f"{name}, 100 partitions, on a 50 MB/s volume",
+            partial(cloud.java_producers, producers=producers, keyed=keyed),
+            ("MB/s", "disk bytes per byte", "disk writes/s"),
+        )
+        for name, producers, keyed in [
+            ("1 Java producer", 1, False),
+            ("4 Java producers with keys", 4, True),
+            ("16 Java producers with keys", 16, True),
+        ]
+    ),
     Row("response", "A lagging consumer asks for 24 MiB", cloud.response_size, ("MiB per response", "MB/s")),
     Row("large-batches", "64 batches of 140 kB on an idle volume", cloud.large_batches, ("latencies",)),
     Row(
@@ -401,12 +414,16 @@ TABLES = [
 SELECTIONS = {
     "storage": {"headline", "writes", "reads", "limited", "journal-1000", "recovery", "container"},
     "manual": {
+        *("java-1", "java-4", "java-16"),
         *("openmessaging", "steady-rf3", "bandwidth", "replay", "lagging", "burst", "write-1000", "fetch", "cold-10"),
         *("latency", "librdkafka", "transactions", "tls", "follower", "fail-over", "recovery", "ceilings"),
     },
 }
 # The rows of the README's table by section, and their measures.
 README = {
+    "java-1": ("MB/s",),
+    "java-4": ("MB/s", "disk bytes per byte"),
+    "java-16": ("MB/s",),
     "bandwidth": ("MB/s", "disk bytes per byte"),
     "replay": ("p50 ms", "MB/s read"),
     "lagging": LAGGING,

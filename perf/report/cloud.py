@@ -5,6 +5,7 @@ import os
 import re
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from pathlib import Path
 from statistics import median
 from tempfile import TemporaryDirectory
@@ -20,9 +21,15 @@ from processes import wait_until
 from producers import RECORD_BYTES
 from results import Sample
 from servers import Broker, Goatq
-from storage import RECORDS_PER_GIB, drop_caches, fill, journal_mib, restart, sum_offsets
+from storage import RECORDS_PER_GIB, Meter, drop_caches, fill, journal_mib, restart, sum_offsets
 
-MB_PER_S = 125
+# The baseline of a gp3 volume, and a smaller volume with its proportions, which two cores can fill.
+GP3 = {"mb_per_s": 125, "iops": 3000}
+SMALL_GP3 = {"mb_per_s": 50, "iops": 1200}
+# Twice what the smaller volume takes.
+OFFERED_RECORDS_PER_S = 100_000
+# Linux's default is a fifth of the available memory, which could take minutes to fill.
+DIRTY_MIB = 256
 RECORDS_PER_MIB = RECORDS_PER_GIB // 1024
 
 
@@ -38,7 +45,7 @@ def write_backlog(loads: Loads, broker: Broker, topic: str, mib: int, batch: str
 def response_size(loads: Loads, broker: Broker) -> Sample:
     with loads.topic(broker, 24) as topic:
         records = write_backlog(loads, broker, topic, 96, "20k")
-        with broker.volume.limited(MB_PER_S):
+        with broker.volume.limited(**GP3):
             # The last responses of the whole backlog would be short.
             sample = loads.measure(broker, "consume --sessions", topic=topic, records=records * 2 // 3)
         return sample | {"MiB per response": sample["MB/s"] * sample["measured s"] * 1e6 / 2**20 / sample["requests"]}
@@ -49,7 +56,7 @@ def replay(loads: Loads, broker: Broker) -> Sample:
     with loads.topic(broker, 16) as history, loads.topic(broker, 1) as topic, ThreadPoolExecutor() as pool:
         write_backlog(loads, broker, history, 1024)
         window: dict[str, Any] = {"warm_up": 1.5 * loads.scale, "duration": max(0.3, 5 * loads.scale)}
-        with broker.volume.limited(MB_PER_S):
+        with broker.volume.limited(**GP3):
             alone = loads.measure(broker, "produce", topic=topic, rate=50, duration=1)
             consumers = pool.submit(loads.measure, broker, "consume", topic=history, connections=16, **window)
             sample = loads.measure(broker, "produce", topic=topic, rate=50, **window)
@@ -82,7 +89,7 @@ def bandwidth(loads: Loads, broker: Broker) -> Sample:
     records = loads.scaled(384 * RECORDS_PER_MIB)
     with loads.topic(broker, 100) as topic:
         write_backlog(loads, broker, topic, 384, "16k")
-        with broker.volume.limited(50):
+        with broker.volume.limited(**SMALL_GP3):
             before = disks.counters(broker.volumes)
             acknowledged = fill(loads, broker, topic, records)
             started = time.monotonic() - acknowledged["measured s"]
@@ -99,12 +106,32 @@ def bandwidth(loads: Loads, broker: Broker) -> Sample:
         }
 
 
+def java_producers(loads: Loads, broker: Broker, producers: int, keyed: bool) -> Sample:
+    """The lead-in fills the page cache and the producers' buffers, so a broker takes only what the volume does."""
+    seconds, java = loads.duration(30), loads.java
+    with loads.topic(broker, 100) as topic:
+        load = (broker, topic, producers, keyed, OFFERED_RECORDS_PER_S)
+        if broker.is_jvm:
+            with java.offering(*load):
+                time.sleep(seconds / 3)
+        # The limits end first, so that the producers soon empty their buffers.
+        with ExitStack() as running, broker.volume.limited(**SMALL_GP3):
+            running.enter_context(disks.dirty_limit(broker.volume.directory, DIRTY_MIB))
+            running.enter_context(java.offering(*load))
+            time.sleep(seconds / 2)
+            first, started, meter = java.acknowledged(), time.monotonic(), Meter(broker)
+            time.sleep(seconds)
+            if not (records := java.acknowledged() - first):
+                raise RuntimeError(f"no record was acknowledged in {seconds:g} s")
+            return meter.read(records, time.monotonic() - started)
+
+
 def downtime(loads: Loads, broker: Broker, clean: bool) -> Sample:
     """Times a clean stop, or a start after kill -9, after a load as large as the journal."""
     partitions, records = loads.scaled(1000), loads.scaled(2 * RECORDS_PER_GIB)
     [node] = broker.nodes
     with loads.topic(broker, partitions) as topic:
-        with broker.volume.limited(MB_PER_S):
+        with broker.volume.limited(**GP3):
             fill(loads, broker, topic, records)
             sample = {"journal MiB": journal_mib(node)}
             if clean:

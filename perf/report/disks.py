@@ -4,7 +4,7 @@ import os
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 from processes import output
@@ -63,6 +63,26 @@ def freed_in_parallel(directories: Iterable[Path]) -> Iterator[None]:
     finally:
         with ThreadPoolExecutor(32) as pool:
             pool.map(os.close, descriptors)
+
+
+@contextmanager
+def dirty_limit(directory: Path, mib: int) -> Iterator[None]:
+    """Makes writers wait once the page cache owes this much to the directory's disk. Needs root and Linux 6.2.
+
+    A memory cgroup of version 1 would not do, because the kernel's write-back ignores it.
+    """
+    settings = device_of(directory) / "bdi"
+    if not (settings / "max_bytes").exists():
+        raise RuntimeError("limiting a disk's dirty pages needs Linux 6.2 or later")
+    with ExitStack() as restore:
+        # The kernel stores the sizes as ratios, and a loop device keeps them for its next user.
+        for name in ("strict_limit", "max_ratio_fine", "min_ratio_fine"):
+            restore.callback((settings / name).write_text, (settings / name).read_text())
+        (settings / "strict_limit").write_text("1")
+        (settings / "max_bytes").write_text(str(mib << 20))
+        # Otherwise a disk that was idle starts with a far smaller share.
+        (settings / "min_ratio_fine").write_text((settings / "max_ratio_fine").read_text())
+        yield
 
 
 def evict(directory: Path) -> None:

@@ -2,8 +2,11 @@
 
 import json
 import random
+import re
 import subprocess
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from functools import cache
 
 from confluent_kafka import Producer
@@ -30,9 +33,9 @@ class Stopwatch:
         return taken | {"MB/s": size / 1e6 / taken["s"], "CPU s/GB": taken["CPU s"] / (size / 1e9)}
 
 
-def java_command(source: str) -> list[str]:
+def java_command(source: str, heap: str = "512M") -> list[str]:
     logging = f"-Dlog4j2.configurationFile={ROOT}/integration/kafka/log4j2.properties"
-    jvm = ["env", "LOG=error", "java", "-Xmx512M", "-XX:+UseSerialGC", logging, "-cp", f"{install('kafka')}/*"]
+    jvm = ["env", "LOG=error", "java", f"-Xmx{heap}", "-XX:+UseSerialGC", logging, "-cp", f"{install('kafka')}/*"]
     return [*jvm, str(HERE / source)]
 
 
@@ -42,20 +45,45 @@ class JavaProducer:
     process: subprocess.Popen[str] | None = None
 
     def produce(self, server: Server, topic: str, records: int, per_transaction: int) -> Sample:
-        if self.process is None:
-            command = java_command("JavaLoad.java")
-            self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
-        print(server.address(), topic, records, per_transaction, file=self.process.stdin, flush=True)
+        self.send("produce", server.address(), topic, records, per_transaction)
         self.expect("started")
         stopwatch = Stopwatch(server)
         self.expect("done")
         return stopwatch.throughput(records * RECORD_BYTES)
 
-    def expect(self, line: str) -> None:
+    @contextmanager
+    def offering(self, server: Server, topic: str, producers: int, keyed: bool, rate: int) -> Iterator[None]:
+        """Offers `rate` records a second during the block, and then waits until those sent are acknowledged."""
+        self.send("offer", server.address(), topic, producers, keyed, rate)
+        self.expect("started")
+        try:
+            yield
+        except BaseException:
+            self.stop()
+            raise
+        self.send("stop")
+        self.expect("done")
+
+    def acknowledged(self) -> int:
+        """Returns the number of records that the server has acknowledged since `offering` began."""
+        self.send("count")
+        return int(self.expect(r"\d+"))
+
+    def send(self, *words: object) -> None:
+        if self.process is None:
+            # Each producer buffers up to 32 MiB.
+            command = java_command("JavaLoad.java", heap="2G")
+            self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        with suppress(BrokenPipeError):  # `expect` reports that the program has ended.
+            print(*words, file=self.process.stdin, flush=True)
+
+    def expect(self, pattern: str) -> str:
         assert self.process and self.process.stdout
-        if self.process.stdout.readline().strip() != line:
+        line: str = self.process.stdout.readline().strip()
+        if not re.fullmatch(pattern, line):
             self.stop()
             raise RuntimeError("the Java producer failed; its exception is on standard error")
+        return line
 
     def stop(self) -> None:
         if self.process:
