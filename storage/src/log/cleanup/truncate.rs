@@ -35,6 +35,8 @@ struct TruncationPoint {
     position: u64,
     /// Everything at or after this offset is removed.
     offset: i64,
+    /// The end of the previous batch, if the lookup has passed it. Otherwise a lower bound, or `None` in a hole.
+    floor: Option<i64>,
 }
 
 impl Log {
@@ -59,7 +61,8 @@ impl Log {
             return self.restart_at(offset, ProducerState::default());
         }
         // The batch that contains `offset` is removed whole, so the next append may start below `offset`.
-        let point = self.truncation_point(&segment, view, offset).inspect_err(|_| self.suspect_segment(&segment))?;
+        let point =
+            self.truncation_point(&segment, view.clone(), offset).inspect_err(|_| self.suspect_segment(&segment))?;
         if point.offset < start {
             return self.restart_at(start, ProducerState::default());
         }
@@ -67,7 +70,8 @@ impl Log {
         let truncation = segment.prepare_truncation(self.resources.disk().as_ref(), point.position);
         let mut truncation = truncation.map_err(|error| self.on_preparation_error(error))?;
         if point.offset < recovery_point {
-            self.lower_recovery_point(point.offset)?;
+            // Recovery would take a recovery point in a gap for a sign of damage.
+            self.lower_recovery_point(self.gap_before(point, &segment, view).unwrap_or(point.offset))?;
         }
         self.truncate_epoch_file(point.offset)?;
         let mut state = self.state.lock();
@@ -78,8 +82,7 @@ impl Log {
             self.checkpoints.lower_recovery_point(&self.name, state.end)?;
             unless_exhausted(self.checkpoints.lower_first_dirty(&self.name, state.end))?;
             if state.end < start {
-                self.clear_epochs(&mut state)?;
-                self.remove_all(&mut state, start, ProducerState::default())?;
+                self.restart_locked(&mut state, start, ProducerState::default()).map_err(io::Error::other)?;
             }
             state.debug_check_structure();
             Ok(())
@@ -131,15 +134,20 @@ impl Log {
         let mut state = self.state.lock();
         self.write_all_staged(&mut state)?;
         self.invalidate_journal_for_truncation(&mut state)?;
+        self.restart_locked(&mut state, offset, producers)
+    }
+
+    /// The caller has lowered the recovery point and invalidated the journal's entries.
+    fn restart_locked(&self, state: &mut State, offset: i64, producers: ProducerState) -> Result<(), LogError> {
         let disk = self.resources.disk().as_ref();
         let restart = Restart { disk, dir: &self.dir, offset, has_producers: producers.len() > 0 };
-        if let Err(error) = restart.begin(&snapshot::encode(&producers)).and_then(|()| self.clear_epochs(&mut state)) {
+        if let Err(error) = restart.begin(&snapshot::encode(&producers)).and_then(|()| self.clear_epochs(state)) {
             let error = self.on_preparation_error(error);
             restart.cancel().map_err(|error| self.poison("truncation", error))?;
             return Err(error);
         }
-        let removed = self.remove_all(&mut state, offset, producers);
-        self.publish(&state);
+        let removed = self.remove_all(state, offset, producers);
+        self.publish(state);
         let restarted = removed.and_then(|()| restart.finish(&*self.checkpoints, &self.name));
         restarted.map_err(|error| self.poison("truncation", error))?;
         if restart.has_producers {
@@ -267,7 +275,7 @@ impl Log {
         let expected = self.state.lock().expected(segment);
         let span = match Span::around(segment, offset, expected) {
             Err(ReadError::Corrupt { position, segment, .. }) => {
-                return Ok(TruncationPoint { segment, position, offset });
+                return Ok(TruncationPoint { segment, position, offset, floor: None });
             }
             span => span?,
         };
@@ -278,11 +286,22 @@ impl Log {
             };
             let mut cursor = reader.open(&view, &span, offset, None, HEADER_WINDOW).await?;
             let position = cursor.position();
+            let floor = Some(cursor.floor());
             let next = cursor.next().await.map_err(|error| to_read_error(segment, offset, error))?;
             let offset = next.map_or(offset, |found| found.header.base_offset.min(offset));
-            Ok(TruncationPoint { segment: segment.base_offset, position, offset })
+            Ok(TruncationPoint { segment: segment.base_offset, position, offset, floor })
         });
         Ok(found?)
+    }
+
+    /// Returns the start of the gap in the offsets before `point`, if its segment is known to have one.
+    fn gap_before(&self, point: TruncationPoint, segment: &Arc<Segment>, view: Option<View>) -> Option<i64> {
+        if point.floor? >= point.offset {
+            return None;
+        }
+        // The index may have led straight to the first removed batch. A lookup in the gap passes the previous one.
+        let earlier = self.truncation_point(segment, view, point.offset - 1).ok()?;
+        if earlier.position == point.position { earlier.floor } else { None }
     }
 
     /// Deletes the segments that start at or after `offset`, newest first so that a crash leaves no gap. Their files

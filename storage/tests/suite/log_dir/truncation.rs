@@ -119,3 +119,25 @@ fn a_copied_file_of_an_earlier_restart_removes_no_records() {
     replace_file(&disk, &log.dir().join(format!("{:020}.snapshot.swap", 0)), b"").unwrap();
     assert_eq!(describe(&open_on(Arc::new(disk.crash())).1), describe(&log));
 }
+
+#[test]
+fn a_truncation_into_a_gap_around_the_log_start_survives_a_crash() {
+    let disk = CrashImageDisk::new(SimDisk::new(1));
+    let (dir, log) = open_on(disk.disk());
+    fill(&dir, &log, 7);
+    let options = BatchOptions { base_offset: 12, partition_leader_epoch: 2, ..BatchOptions::default() };
+    let after_gap = bench::batch(options, 1, &[(Some("key"), Some("value"))]);
+    log.append(vec![after_gap], AppendOptions { leader_epoch: 2, origin: Origin::Replication, now_ms: 0 }).unwrap();
+    dir.checkpoint(0).unwrap();
+    // This offset is not saved, so a crash may bring back the records below it, but not just some of them.
+    log.advance_start_offset(9, 13).unwrap();
+    disk.arm();
+    log.truncate_to(10).unwrap();
+    assert_eq!((log.log_start_offset(), log.log_end_offset()), (9, 9));
+    for (step, image) in disk.disarm().into_iter().enumerate() {
+        let (_dir, log) = open_on(Arc::new(image));
+        let offsets = (log.log_start_offset(), log.log_end_offset());
+        assert!(matches!(offsets, (0, 7 | 13) | (9, 9)), "step {step}: {}", describe(&log));
+        assert!(!log.is_damaged() && log.loss().is_none(), "step {step}: {}", describe(&log));
+    }
+}
