@@ -281,6 +281,22 @@ impl Log {
         Ok(scan)
     }
 
+    /// Takes over what the batches of a whole copy do not show: how far they are compacted, the producers of deleted
+    /// ones, and the transactions whose markers are above the high watermark. Neither log may change meanwhile. Blocks.
+    #[doc(hidden)]
+    pub fn inherit_state(&self, original: &Log) {
+        debug_assert_eq!(self.log_end_offset(), original.log_end_offset(), "a copy ends where its original does");
+        let producers = original.state.lock().producers.uncharged_copy();
+        let first_dirty = original.first_dirty_offset();
+        let _structure = self.structure.lock();
+        let mut state = self.state.lock();
+        state.first_dirty = first_dirty;
+        if producers.missed_from.is_none() {
+            state.set_producers(producers, &self.resources);
+            state.durable_snapshot = -1;
+        }
+    }
+
     /// Replays the producer state again if it has missed batches that are now intact or deleted. Blocks.
     pub(super) fn on_repaired(&self, intact: Range<i64>) {
         let is_due = |state: &State| {

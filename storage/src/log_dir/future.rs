@@ -132,7 +132,8 @@ impl LogDir {
         replace_file(&*self.disk, &future.path.join(MOVES_FILE), format!("{moves}\n").as_bytes())
             .map_err(create_error)?;
         self.disk.rename(&future.path, &self.path.join(&name)).map_err(create_error)?;
-        let offsets = CheckpointedOffsets { recovery_point: Some(end), log_start_offset, first_dirty_offset: 0 };
+        let first_dirty_offset = future.log.first_dirty_offset();
+        let offsets = CheckpointedOffsets { recovery_point: Some(end), log_start_offset, first_dirty_offset };
         let opened = self.sync_entries().map_err(create_error).and_then(|()| {
             let opened = self.open_one(name.clone(), request, now_ms, offsets);
             self.sync_opened(vec![opened]).pop().unwrap_or(Err(OpenLogError::UnusableName(name.clone())))

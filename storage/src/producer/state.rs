@@ -302,6 +302,18 @@ impl ProducerState {
         state
     }
 
+    /// Returns a copy that no account is charged for.
+    pub(crate) fn uncharged_copy(&self) -> ProducerState {
+        ProducerState {
+            producers: self.producers.clone(),
+            open: self.open.clone(),
+            unreplicated: self.unreplicated.clone(),
+            min_timestamp: self.min_timestamp,
+            account: None,
+            missed_from: self.missed_from,
+        }
+    }
+
     /// Starts validating the batches of one append.
     pub(crate) fn stage(&self, origin: Origin) -> AppendValidator<'_> {
         AppendValidator { state: self, origin, changes: Changes::default() }

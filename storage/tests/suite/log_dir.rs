@@ -75,6 +75,14 @@ fn append(log: &Log, value: &[u8]) -> i64 {
     append_as(log, value, Origin::Client).unwrap()
 }
 
+/// Appends a record of an idempotent producer.
+fn append_sequence(log: &Log, base_sequence: i32) -> Result<i64, AppendError> {
+    let options = BatchOptions { producer_id: 7, producer_epoch: 0, base_sequence, ..BatchOptions::default() };
+    let batch = crate::bench::batch(options, 1, &[(Some("key"), Some("value"))]);
+    let options = AppendOptions { leader_epoch: 0, origin: Origin::Client, now_ms: 0 };
+    log.append(vec![batch], options).map(|appended| appended.base_offset)
+}
+
 fn append_many(log: &Log, count: usize, value: &[u8]) {
     for _ in 0..count {
         append(log, value);

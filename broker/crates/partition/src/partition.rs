@@ -272,6 +272,7 @@ impl Partition {
         }
         let old = self.log();
         let replaced = replace(&old).map(|log| {
+            log.inherit_state(&old);
             *self.log.write() = log;
             retire(&old);
         });

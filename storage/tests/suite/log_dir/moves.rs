@@ -16,7 +16,7 @@ use goatq_storage::{
 };
 use parking_lot::Mutex;
 
-use super::{append_many, config, hooked_disk::HookedDisk, request};
+use super::{append_many, append_sequence, config, hooked_disk::HookedDisk, request};
 
 const RECORDS: usize = 40;
 
@@ -50,6 +50,7 @@ fn move_log(from: &LogDir, to: &LogDir) -> (Arc<Log>, Vec<u8>) {
     let log = from.log("t", 0).unwrap();
     let future = to.begin_future(request("t", 0), Uuid([5; 16]), 0).unwrap();
     copy(&log, future.log());
+    future.log().inherit_state(&log);
     let moved = to.promote_future(&future, from.moves("t", 0) + 1, request("t", 0), 0).unwrap();
     from.delete_logs(&[("t", 0)], 0, || Uuid([6; 16])).unwrap();
     to.write_checkpoint_files().unwrap();
@@ -135,4 +136,21 @@ fn an_unfinished_future_log_is_ignored() {
     assert_eq!(future.log().log_end_offset(), 0);
     dirs[1].discard_future(&future).unwrap();
     assert!(disk.list(Path::new("/b")).unwrap().iter().all(|entry| !entry.name.contains("future")));
+}
+
+#[test]
+fn a_move_keeps_the_first_dirty_offset_and_the_producers_of_deleted_batches() {
+    let sim = SimDisk::new(1);
+    let disk: Arc<dyn Disk> = Arc::new(sim.clone());
+    let dirs = open_both(&disk);
+    let log = dirs[0].open_log(request("t", 0), 0).unwrap();
+    append_sequence(&log, 0).unwrap();
+    append_many(&log, RECORDS, b"without a producer");
+    log.advance_start_offset(3, 3).unwrap();
+    move_log(&dirs[0], &dirs[1]);
+    let disk: Arc<dyn Disk> = Arc::new(sim.crash());
+    let dirs = open_both(&disk);
+    let moved = dirs[1].open_log(request("t", 0), 0).unwrap();
+    assert_eq!(moved.first_dirty_offset(), 3);
+    assert_eq!(moved.last_batch_offset(7), Some(0));
 }

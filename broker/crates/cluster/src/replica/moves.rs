@@ -330,8 +330,16 @@ impl Mover {
         if log.log_start_offset() > copy.log_start_offset() {
             copy.advance_start_offset(log.log_start_offset(), log.log_end_offset())?;
         }
+        // The promotion saves this state, except for what only memory holds.
+        copy.inherit_state(log);
         let moves = source.moves(topic, partition).saturating_add(1);
-        Ok(moving.dir.promote_future(&moving.future, moves, request(&moving.partition), now_ms)?)
+        let moved = moving.dir.promote_future(&moving.future, moves, request(&moving.partition), now_ms)?;
+        if moving.partition.is_replicated() {
+            // The periodic checkpoint waits for a high watermark to change.
+            let committed = moving.partition.high_watermark().min(moved.durable_end());
+            moving.dir.set_high_watermarks(std::iter::once((moved.name(), committed)));
+        }
+        Ok(moved)
     }
 
     /// Deletes the original log, which the future log has replaced.

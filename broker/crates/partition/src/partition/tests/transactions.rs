@@ -144,3 +144,22 @@ fn aborts_come_by_first_offset_and_never_go_missing_with_their_segment() {
     assert_eq!(partition.log().retain(NOW, 4).unwrap().segments, 1);
     assert!(matches!(aborted(), Err(PartitionReadError::OutOfRange { start: 4, .. })));
 }
+
+#[test]
+fn a_transaction_stays_unstable_across_a_move_until_its_marker_is_committed() {
+    let fixture = leader();
+    fixture.open_transaction(1, 0).unwrap();
+    fixture.sync();
+    fixture.assign_to(NODE, 6, &[NODE, 2]);
+    fixture.write_marker(1, false).unwrap();
+    fixture.sync();
+    let partition = &fixture.partition;
+    // Like a moved log, this one starts from a snapshot at its end.
+    fixture.dir.checkpoint(NOW).unwrap();
+    let reopened = fixture_on(fixture.disk.crash_image(), Durability::Fsync, usize::MAX);
+    assert_eq!(reopened.partition.log().last_stable_offset(1), 1);
+    let replaced = partition.replace_log(|_| Ok::<_, ()>(reopened.partition.log()), |_| ());
+    assert_eq!(replaced, Some(Ok(())));
+    assert_eq!((partition.high_watermark(), partition.last_stable_offset()), (1, 0));
+    assert_eq!(partition.log().last_stable_offset(2), 2);
+}
