@@ -38,13 +38,15 @@ impl Log {
 
     /// Returns the producer state before the batch at `offset`, in the format of a snapshot file. Blocks.
     pub fn producer_snapshot_at(self: &Arc<Self>, offset: i64) -> Result<Vec<u8>, LogError> {
-        let snapshots: Vec<i64> = self.state.lock().snapshots.range(..=offset).rev().copied().collect();
-        let (mut next, mut producers) = (self.log_start_offset(), ProducerState::default());
+        let mut next = self.log_start_offset().min(offset);
+        let mut producers = ProducerState::default();
+        // An earlier snapshot misses the batches that were deleted since.
+        let snapshots: Vec<i64> = self.state.lock().snapshots.range(next..=offset).rev().copied().collect();
         for at in snapshots {
             if let Some(found) =
                 files::read_snapshot(self.resources.disk().as_ref(), &self.dir, at, &mut LoadPermit::default())?
             {
-                (next, producers) = (next.max(at), found);
+                (next, producers) = (at, found);
                 break;
             }
         }

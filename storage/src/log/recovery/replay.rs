@@ -16,7 +16,7 @@ use crate::log::state::State;
 use crate::log::write::append::end_marker;
 use crate::log::{AbortedTxn, files};
 use crate::producer::account::LoadPermit;
-use crate::producer::state::{EndMarker, Producer, ProducerState};
+use crate::producer::state::{EndMarker, ProducerState};
 use crate::segment::cursor::{Cursor, Expected, HEADER_WINDOW, ScanError};
 use crate::segment::index::txn;
 use crate::segment::reader::View;
@@ -86,8 +86,8 @@ pub(in crate::log) fn rebuild_producers(
 }
 
 /// Loads the snapshot to start from and returns it with its offset. Prefers the newest one in `first..=checkpointed`,
-/// then the next one above that range. A snapshot below `first` is the last resort, because it misses the records
-/// deleted since. Returns empty state if there is none.
+/// then the next one above that range. Returns empty state if there is none. A snapshot below `first` misses the
+/// batches deleted since, so it would refuse their producers' next ones.
 pub(in crate::log) fn load_snapshot(
     disk: &dyn Disk,
     dir: &std::path::Path,
@@ -99,17 +99,9 @@ pub(in crate::log) fn load_snapshot(
     let snapshots = &state.snapshots;
     let inside = snapshots.range(first..=checkpointed.max(first)).rev();
     let after = snapshots.range(checkpointed.max(first).saturating_add(1)..);
-    let before = snapshots.range(..first).rev();
-    let offsets: Vec<i64> = inside.chain(after).chain(before).copied().collect();
+    let offsets: Vec<i64> = inside.chain(after).copied().collect();
     for offset in offsets {
         if let Some(producers) = files::read_snapshot(disk, dir, offset, permit)? {
-            if offset < first {
-                // The markers of its open transactions may have been deleted. Any remaining batch reopens one.
-                let closed = producers
-                    .iter()
-                    .map(|(id, known)| (id, Box::new(Producer { txn_first_offset: None, ..known.clone() })));
-                return Ok((offset, ProducerState::from_producers(closed)));
-            }
             return Ok((offset, producers));
         }
     }
