@@ -22,6 +22,7 @@ pub(super) mod recycled;
 pub(crate) mod repair;
 pub(super) mod replay;
 pub(super) mod restart;
+pub(super) mod start_marker;
 
 use std::{collections::BTreeMap, sync::Arc};
 

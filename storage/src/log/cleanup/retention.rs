@@ -6,6 +6,7 @@ use crate::config::LogConfig;
 use crate::error::LogError;
 use crate::io::block_on::block_on;
 use crate::io::{is_out_of_descriptors, unless_exhausted};
+use crate::log::recovery::start_marker;
 use crate::log::state::{DeletedSegment, State};
 use crate::log::{Log, Retained};
 use crate::segment::Segment;
@@ -178,7 +179,8 @@ impl Log {
         let mut retained = Retained::default();
         let Some((_, new_start)) = retention_view.segments[..count].last() else { return Ok(Some(retained)) };
         self.advance_start_offset(*new_start, *new_start)?;
-        self.save_log_start()?;
+        let saved = self.checkpoints.save_log_start(&self.name, self.log_start_offset());
+        start_marker::write_unless_saved(saved, self.resources.disk().as_ref(), &self.dir, *new_start)?;
         for (segment, _) in retention_view.segments.iter().take(count) {
             self.remove_oldest(segment, now_ms)?;
             retained.segments += 1;
@@ -188,11 +190,6 @@ impl Log {
         // A lack of space must not keep the log from freeing some.
         unless_exhausted(self.save_epochs()).map_err(|error| self.poison("writing the leader epochs", error))?;
         Ok(Some(retained))
-    }
-
-    /// Saves the log start offset, unless the disk is full. The caller holds the structure lock.
-    pub(super) fn save_log_start(&self) -> io::Result<()> {
-        unless_exhausted(self.checkpoints.save_log_start(&self.name, self.log_start_offset()))
     }
 
     fn retention_view(&self) -> Result<RetentionView, LogError> {
@@ -236,6 +233,7 @@ impl Log {
         let disk = self.resources.disk();
         self.purge_pending_at(std::iter::once(segment.base_offset))?;
         self.keep_if_returned(segment)?;
+        start_marker::remove(disk.as_ref(), &self.dir, segment.base_offset)?;
         let renamed = segment.rename_deleted(&self.dir).and_then(|()| disk.sync_dir(&self.dir));
         renamed.map_err(|error| match is_out_of_descriptors(&error) {
             // The segment is renamed but still part of the log. The next run finishes the removal.

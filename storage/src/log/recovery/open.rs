@@ -13,7 +13,7 @@ use std::{
 
 use super::loss::Loss;
 use super::restart::Restart;
-use super::{Recovered, loss, recycled, replay};
+use super::{Recovered, loss, recycled, replay, start_marker};
 use crate::cache::tail::Tail;
 use crate::error::OpenError;
 use crate::io::block_on::block_on;
@@ -125,7 +125,10 @@ impl Loader<'_> {
     /// Removes leftover files, completes pending compaction swaps, and returns the live files.
     fn inventory(&self, Listing { files: mut names, has_loss, .. }: Listing) -> Result<Inventory, OpenError> {
         let found = names.len();
-        let leftover = |name: &FileName| matches!(name.suffix, Suffix::Deleted | Suffix::Cleaned | Suffix::Tmp);
+        let marker = start_marker::find(&names);
+        let leftover = |name: &FileName| {
+            matches!(name.suffix, Suffix::Deleted | Suffix::Cleaned | Suffix::Tmp) && Some(*name) != marker
+        };
         for (name, _) in names.iter().filter(|(name, _)| leftover(name)) {
             self.remove(*name)?;
         }
@@ -294,8 +297,9 @@ pub(in crate::log) fn load(
     let names = list_after_restart(resources, checkpoints, name, &mut options, hints)?;
     let loader = Loader { resources, options: &options, now_ms };
     let may_have_reports = names.may_have_reports;
+    let is_start_saved = hints.is_start_saved && start_marker::find(&names.files).is_none();
     let mut inventory = loader.inventory(names)?;
-    let missing_from = if hints.is_start_saved { loader.missing_head(&inventory)? } else { None };
+    let missing_from = if is_start_saved { loader.missing_head(&inventory)? } else { None };
     let recovered = recovery::recover(&loader, &mut inventory, hints)?;
     let Recovered { mut sealed, writer, end, syncs, loss, .. } = recovered;
     if options.first_dirty_offset > end {

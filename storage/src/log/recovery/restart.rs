@@ -11,6 +11,7 @@
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 
+use super::start_marker;
 use crate::io::{Disk, OpenMode, unless_exhausted};
 use crate::log::epochs::{EPOCHS_FILE, Epochs};
 use crate::log::{Checkpoints, OpenOptions, files};
@@ -63,7 +64,12 @@ impl<'a> Restart<'a> {
 
     /// Checkpoints the new offsets, unless the disk is full, and runs step 3.
     pub(in crate::log) fn finish(&self, checkpoints: &dyn Checkpoints, log: &str) -> io::Result<()> {
-        unless_exhausted(checkpoints.save_log_start(log, self.offset))?;
+        start_marker::write_unless_saved(
+            checkpoints.save_log_start(log, self.offset),
+            self.disk,
+            self.dir,
+            self.offset,
+        )?;
         unless_exhausted(checkpoints.lower_first_dirty(log, self.offset))?;
         let pending = self.snapshot_path(Suffix::Swap);
         if self.has_producers {

@@ -350,3 +350,45 @@ fn thinning_leaves_no_empty_batch_beside_a_record() {
     assert_eq!(first_offset(0), 6);
     assert!(first_offset(7) > 7);
 }
+
+#[test]
+fn segments_that_retention_deletes_on_a_full_disk_are_not_missing() {
+    let (mut disk, _) = written();
+    let has_marker = |disk: &SimDisk, base| disk.exists(&segment(base).with_extension("snapshot.cleaned")).unwrap();
+    for start in [4, 8] {
+        let (_dir, log) = open_log(&disk);
+        log.checkpoint(0).unwrap();
+        disk.set_capacity(0);
+        assert_eq!(log.retain(1_000, start).unwrap().segments, 1);
+        assert!(has_marker(&disk, start) && !has_marker(&disk, start - 4));
+        disk.set_capacity(1 << 40);
+        // The second crash comes before a checkpoint too.
+        for _ in 0..2 {
+            disk = disk.crash();
+            let (_dir, log) = open_log(&disk);
+            assert_eq!((log.log_start_offset(), log.is_damaged()), (start, false));
+        }
+        disk = disk.crash();
+    }
+    disk.remove_file(&segment(8)).unwrap();
+    assert!(open_log(&disk).1.is_damaged(), "a marker does not cover its own segment");
+}
+
+#[test]
+fn a_snapshot_that_misses_deleted_batches_refuses_no_producer() {
+    let disk = SimDisk::new(1);
+    let (dir, log) = open_log(&disk);
+    let no_producers = log.producer_snapshot_at(0).unwrap();
+    for sequence in 0..2 {
+        append_sequence(&log, sequence).unwrap();
+        log.checkpoint(0).unwrap();
+    }
+    assert_eq!(log.retain(1_000, 2).unwrap().segments, 1);
+    dir.close_clean(1, 0).unwrap();
+    let disk = disk.restart();
+    assert!(disk.exists(&segment(1).with_extension("snapshot")).unwrap());
+    disk.flip_bit(&segment(2).with_extension("snapshot"), 3, 0).unwrap();
+    let (_dir, log) = open_log(&disk);
+    assert_eq!(log.producer_snapshot_at(2).unwrap(), no_producers);
+    assert_eq!(append_sequence(&log, 2).unwrap(), 2);
+}
