@@ -32,7 +32,8 @@ pub(super) struct Follower {
     goal: Option<LeaderOffsets>,
     /// The follower has all records that the leader had at this time.
     pub(super) caught_up: Option<Duration>,
-    /// The time of the fetch before the last, if the last one has reached what was committed then.
+    /// The time of the fetch before the last, if the last one has reached what was committed then. Only progress
+    /// renews it.
     kept_pace: Option<Duration>,
     /// Whether the follower is outside the ISR but keeping up, so that the high watermark waits for it.
     pub(super) joining: bool,
@@ -68,7 +69,12 @@ impl Follower {
             self.was_too_slow = false;
             self.last_fetch = None;
         }
-        self.kept_pace = self.last_fetch.filter(|last| fetch_offset >= last.high_watermark).map(|last| last.at);
+        let kept_pace = self.last_fetch.filter(|last| fetch_offset >= last.high_watermark).map(|last| last.at);
+        self.kept_pace = match (self.kept_pace, kept_pace) {
+            // A stuck follower stays level with a high watermark that waits for it.
+            (Some(earlier), Some(_)) if self.end == Some(fetch.offset) => Some(earlier),
+            _ => kept_pace,
+        };
         self.last_fetch = Some(current);
         self.end = Some(fetch.offset);
         self.broker_epoch = fetch.broker_epoch;

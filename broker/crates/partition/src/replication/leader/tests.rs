@@ -74,6 +74,22 @@ fn a_follower_within_one_slow_response_of_the_high_watermark_joins() {
 }
 
 #[test]
+fn the_high_watermark_stops_waiting_for_a_stuck_follower_outside_the_isr() {
+    let mut leader = leader(&[1, 2]);
+    // The follower cannot join at offset 10, because the epoch starts later.
+    leader.epoch_start = 20;
+    leader.on_durable(20);
+    drop(leader.on_fetch(fetch(3, 10), 20, KNOWN, NOW));
+    let committed_after = (1..60).find(|seconds| {
+        let now = NOW + Duration::from_secs(*seconds);
+        drop(leader.on_fetch(fetch(3, 10), 20, KNOWN, now));
+        drop(leader.on_fetch(fetch(2, 20), 20, KNOWN, now));
+        leader.high_watermark() == 20
+    });
+    assert_eq!(committed_after, Some(8));
+}
+
+#[test]
 fn leader_with_slow_disk_leaves_the_isr() {
     let mut leader = leader(&[1, 2, 3]);
     let at = |seconds| NOW + Duration::from_secs(seconds);
