@@ -32,6 +32,8 @@ pub(crate) struct Condition {
     pub(crate) epoch_corrections: u8,
     /// Whether it is known not to cover the next segment.
     pub(crate) is_overlap_checked: bool,
+    /// A truncation has made it the active segment. Reads that began earlier may still take it for sealed.
+    pub(super) is_reopened: bool,
     /// The space that the next repair waits for, after one has run out of it.
     pub(crate) repair_bytes: u64,
     /// The bytes below this position may have come from the disk.
@@ -83,6 +85,7 @@ impl Condition {
     pub(crate) fn on_truncated(&mut self, size: u64) {
         *self = Self {
             is_suspect: !self.is_sound(),
+            is_reopened: true,
             empty_batches: self.empty_batches.clone(),
             ..Self::unverified(self.unverified_end.min(size))
         };

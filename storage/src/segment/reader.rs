@@ -295,7 +295,6 @@ impl<'a> Reader<'a> {
         };
         if segment.summary().is_none() {
             view.summary = self.verify_or_rebuild(&mut view).await?;
-            segment.set_summary(Some(view.summary));
         }
         Ok(view)
     }

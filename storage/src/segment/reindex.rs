@@ -26,6 +26,17 @@ const STALE_BYTES: u64 = 64 * 4096;
 /// Approximate number of index entries to verify against their batches.
 const PROBES: u64 = 16;
 
+/// Lets a reader go on by the batches alone.
+const WITHOUT_INDEXES: IndexSummary =
+    IndexSummary { offset_entries: 0, time_entries: 0, max_timestamp: i64::MAX, max_timestamp_offset: -1 };
+
+impl View {
+    /// Returns whether a truncation has overtaken this view of a sealed segment. The indexes are then the writer's.
+    fn is_outdated(&self) -> bool {
+        self.segment.condition.lock().is_reopened || self.end != self.segment.size()
+    }
+}
+
 impl Reader<'_> {
     /// Runs once per segment. The box keeps its code and state out of the future of every read.
     pub(super) fn verify_or_rebuild<'b>(
@@ -33,10 +44,14 @@ impl Reader<'_> {
         view: &'b mut View,
     ) -> BoxFuture<'b, Result<IndexSummary, ReadError>> {
         Box::pin(async move {
-            match self.verify(view).await? {
-                Some(summary) => Ok(summary),
-                None => self.rebuild(view).await,
+            let verified = self.verify(view).await?;
+            if view.is_outdated() {
+                return Ok(WITHOUT_INDEXES);
             }
+            // Another reader, or a roll after a truncation, may have been faster.
+            let Some(summary) = view.segment.summary().or(verified) else { return self.rebuild(view).await };
+            view.segment.set_summary(Some(summary));
+            Ok(summary)
         })
     }
 
@@ -177,7 +192,7 @@ impl Reader<'_> {
     /// log.
     pub(super) fn on_wrong_entry<'b>(&'b self, view: &'b View) -> BoxFuture<'b, Result<(), ReadError>> {
         Box::pin(async move {
-            if view.sealed && !view.segment.has_suspect_indexes() {
+            if view.sealed && !view.is_outdated() && !view.segment.has_suspect_indexes() {
                 self.rebuild(view).await?;
             }
             view.segment.set_suspect_indexes(true);
@@ -212,6 +227,9 @@ impl Reader<'_> {
                 }
                 Err(ScanError::Io(error)) => return Err(error.into()),
             }
+        }
+        if view.is_outdated() {
+            return Ok(WITHOUT_INDEXES);
         }
         builder.add_time();
         let mut summary = builder.summary();

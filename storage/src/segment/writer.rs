@@ -307,6 +307,7 @@ impl SegmentWriter {
             max_timestamp,
             max_timestamp_offset,
         }));
+        self.segment.condition.lock().is_reopened = false;
         Ok(())
     }
 }

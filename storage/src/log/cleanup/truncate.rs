@@ -328,8 +328,8 @@ impl Log {
         position: u64,
     ) -> io::Result<(SegmentWriter, i64)> {
         let file = segment.log.get_or_create()?;
-        file.truncate(position)?;
         segment.condition.lock().on_truncated(position);
+        file.truncate(position)?;
         segment.reserve(&state.config)?;
         file.sync_now()?;
         segment.close();

@@ -159,3 +159,12 @@ fn a_read_of_a_deleted_log_neither_uses_nor_rebuilds_files() {
     assert!(wait(bench.log.offset_for_timestamp(0)).is_err());
     assert_eq!(bench.files(), files);
 }
+
+#[test]
+fn a_read_leaves_the_indexes_of_a_segment_that_a_truncation_has_made_active() {
+    let bench = log_with_aborts(0);
+    let slice = bench.log.read(0, 1 << 20, 2, true).unwrap();
+    bench.log.truncate_to(2).unwrap();
+    assert!(matches!(slice.batches_now(), Err(ViewError::LogChanged)));
+    assert_eq!(bench.log.resources().damage_counts().found, 0);
+}
