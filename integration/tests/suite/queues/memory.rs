@@ -36,3 +36,21 @@ fn a_share_fetch_waits_for_memory_before_it_acquires() {
         wait_until("a record is acquired", || Ok(acquires(3).then_some(()))).unwrap();
     }
 }
+
+#[test]
+fn a_share_fetch_reads_from_disk_while_another_response_holds_most_of_a_small_pool() {
+    let settings = ["memory.limits=responses:1000000", "log.tail.cache.bytes=0", "socket.send.buffer.bytes=16384"];
+    let nodes = [Node::start(&[&SMALL_INTERNAL_TOPICS[..], &settings].concat()).unwrap()];
+    let node = &nodes[0];
+    create(node, TOPIC, &[1], "queue.enable=false");
+    let topic_id = subscribe(&nodes);
+    let fetch = |member| ShareFetchRequest { max_wait_ms: 30_000, ..fetch_request(member, topic_id) };
+    produce(&nodes, &[&"x".repeat(600_000)]);
+    let mut unread = Peer::connect(node.address()).unwrap();
+    unread.send(1, &fetch(1), 1).unwrap();
+    assert_eq!(unread.stream().peek(&mut [0]).unwrap(), 1);
+    produce(&nodes, &["small"]);
+    let response = send_request(node, &fetch(2), 1).unwrap();
+    assert_eq!(response.responses[0].partitions[0].acquired_records[0].first_offset, 1);
+    assert!(metric(node, USED) > 500_000, "the fetch has waited until the other connection was closed");
+}

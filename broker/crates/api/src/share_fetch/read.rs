@@ -32,6 +32,9 @@ use crate::common::submit::WireError;
 
 /// Maximum bytes per partition read, unless the first batch is larger.
 const MAX_READ_BYTES: usize = 1 << 20;
+/// A batch of unknown size reserves at most this fraction of the memory for responses. A larger part may never be free
+/// beside a client that holds all that it may.
+const UNKNOWN_BATCH_DIVISOR: usize = 16;
 /// Delays the refusal of a share partition, or the client would retry in a tight loop.
 const REFUSAL_DELAY: Duration = Duration::from_millis(100);
 
@@ -73,7 +76,10 @@ struct Candidate<'a> {
 impl Candidate<'_> {
     /// Returns the memory to reserve. The size of a batch on disk is unknown until it is read.
     fn read_bytes(&self, memory: &RecordMemory) -> usize {
-        if self.slice.in_memory().is_some() { self.slice.max_len() } else { MAX_READ_BYTES.min(memory.limit()) }
+        if self.slice.in_memory().is_some() {
+            return self.slice.max_len();
+        }
+        self.slice.max_len().max(MAX_READ_BYTES.min(memory.limit() / UNKNOWN_BATCH_DIVISOR))
     }
 
     /// Returns whether waiting would not add to the read. A remote read returns one chunk at most.
@@ -279,7 +285,7 @@ impl Reader<'_> {
                 break;
             }
             let (topic, partition) = (open_partition.partition.topic_id(), open_partition.partition.index());
-            let outcome = self.acquire_partition(open_partition, remaining).await;
+            let outcome = self.acquire_partition(open_partition, remaining, memory).await;
             if outcome.as_ref().is_ok_and(|(_, acquired)| acquired.is_empty()) {
                 continue;
             }
@@ -295,6 +301,7 @@ impl Reader<'_> {
         &self,
         open_partition: Candidate<'_>,
         records: i64,
+        memory: &mut RecordMemory,
     ) -> Result<AcquiredBatches, WireError> {
         let Candidate { share_partition, partition, offset, slice, _fetch_lock } = open_partition;
         let batches = match slice.scheduled(IoClass::Queue).batches().await {
@@ -305,6 +312,10 @@ impl Reader<'_> {
             }
             Err(ViewError::Failed(error)) => return Err(load_error(&partition, &error.into())),
         };
+        // The first batch may exceed the reservation. The request then waits for its size, and reads it again.
+        if !memory.try_reserve(batches.len()) {
+            return Ok((Vec::new(), Vec::new()));
+        }
         let found = describe(&batches, offset);
         let ShareFetchParams { member, strict_limit, batch_size, ref rules, .. } = self.params;
         let request = AcquireRequest { member, records, exact: strict_limit, batch_size, from: offset, found: &found };
