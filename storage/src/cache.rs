@@ -12,6 +12,7 @@ pub(crate) mod ahead;
 pub(crate) mod blocks;
 pub(crate) mod direct_reads;
 pub(crate) mod files;
+mod readers;
 pub(crate) mod reads;
 pub(crate) mod spares;
 pub(crate) mod tail;

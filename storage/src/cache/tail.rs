@@ -6,8 +6,8 @@
 //! its own log on the next append or read, or by a sweep over all logs. Buffers that arrived together (and may share an
 //! allocation) are therefore evicted together.
 //!
-//! Batches in the [`Arena`] may use the whole budget if their log has a reader. Fresh memory costs CPU time, so those of
-//! other logs reuse a small part. Batches outside the arena are in the page cache too, or came during a light load. They
+//! Batches in the [`Arena`] may use the whole budget until their log's [`Readers`] have them. Fresh memory costs CPU time,
+//! so others reuse a small part. Batches outside the arena are in the page cache too, or came during a light load. They
 //! stay in the producers' buffers, and only serve readers near the log end.
 
 use std::{
@@ -19,6 +19,7 @@ use bytes::Bytes;
 use goatq_protocol::record::Batch;
 use parking_lot::Mutex;
 
+use super::readers::Readers;
 use crate::io::arena::{Arena, MAX_AGE_TICKS};
 
 /// Batches up to this size are copied into their own allocation, so that a small slice does not pin a large request
@@ -31,7 +32,7 @@ const NEAR_END_BYTES: u64 = 4 << 20;
 /// Approximate bookkeeping overhead of a cached batch, in bytes.
 pub(crate) const OVERHEAD: u64 = 160;
 
-/// Batches outside the arena or without a reader may use a quarter of the budget, up to this size. Memory pressure
+/// Batches outside the arena or that no reader awaits may use a quarter of the budget, up to this size. Memory pressure
 /// leaves as much.
 const BASE_BYTES: u64 = 64 << 20;
 
@@ -132,6 +133,7 @@ struct CachedBatch {
     stamp: u64,
     /// The log's total appended bytes, up to and including this batch.
     appended_bytes: u64,
+    reads: u16,
     chunks: [Bytes; 2],
     is_in_arena: bool,
 }
@@ -161,6 +163,7 @@ pub(crate) struct Tail {
     unread: u64,
     /// The budget's front at that read.
     read_at: Option<u64>,
+    readers: Readers,
     /// Total bytes appended, including the per-batch overhead.
     appended_bytes: u64,
 }
@@ -191,6 +194,7 @@ impl Tail {
             last_offset,
             stamp,
             appended_bytes: self.appended_bytes,
+            reads: 0,
             chunks,
             is_in_arena,
         });
@@ -203,13 +207,17 @@ impl Tail {
         let near_end =
             if self.unread > NEAR_END_BYTES { u64::MAX } else { self.appended_bytes.saturating_sub(NEAR_END_BYTES) };
         let has_reader = self.read_at.is_some_and(|at| at >= budget.expired.load(Ordering::Relaxed));
-        let is_evictable = |cached: &CachedBatch| {
+        let is_evictable = |cached: &CachedBatch, readers: &Readers| {
             let is_unwanted = !cached.is_in_arena && cached.appended_bytes <= near_end;
             let is_oversized = cached.len() as u64 + OVERHEAD > budget.limit();
-            let is_old = cached.stamp <= budget.floor(cached.is_in_arena && has_reader);
+            let is_awaited = has_reader && !readers.have_all_read(cached.reads);
+            let is_old = cached.stamp <= budget.floor(cached.is_in_arena && is_awaited);
             cached.base_offset < pinned && (is_unwanted || is_oversized || is_old)
         };
-        while self.batches.front().is_some_and(is_evictable) {
+        while let Some(oldest) = self.batches.front()
+            && is_evictable(oldest, &self.readers)
+        {
+            self.readers.on_eviction(oldest.reads, oldest.stamp, budget.base());
             self.batches.pop_front();
         }
         if self.batches.len() < self.batches.capacity() / 4 {
@@ -237,7 +245,7 @@ impl Tail {
     /// `max_bytes`, except that `min_one_batch` admits a larger first batch. Returns `None` if the cache does not reach
     /// back to `offset`; it always covers `pinned` and later offsets.
     pub(crate) fn read(
-        &self,
+        &mut self,
         offset: i64,
         max_bytes: usize,
         upper_bound: i64,
@@ -245,17 +253,19 @@ impl Tail {
         pinned: i64,
     ) -> Option<TailRead> {
         if offset < pinned && self.batches.front().is_none_or(|first| first.base_offset > offset) {
+            self.readers.on_miss();
             return None;
         }
         let start = self.batches.partition_point(|cached| cached.last_offset < offset);
         let first_offset = self.batches.get(start).map_or(upper_bound, |first| first.base_offset.min(upper_bound));
         let mut read = TailRead { next_offset: first_offset.max(offset), ..TailRead::default() };
-        for cached in self.batches.range(start..).take_while(|cached| cached.last_offset < upper_bound) {
+        for cached in self.batches.range_mut(start..).take_while(|cached| cached.last_offset < upper_bound) {
             let fits = read.len + cached.len() <= max_bytes || (read.len == 0 && min_one_batch);
             if !fits {
                 read.is_partial = true;
                 break;
             }
+            cached.reads = cached.reads.saturating_add(1);
             read.len += cached.len();
             read.next_offset = cached.last_offset + 1;
             read.chunks.extend(cached.chunks.iter().filter(|chunk| !chunk.is_empty()).cloned());
@@ -294,7 +304,7 @@ mod tests {
         );
         assert_eq!(tail.read(115, 10, 1000, true, i64::MAX).unwrap().len, 1061, "the first batch ignores max_bytes");
         assert_eq!(tail.read(115, 10, 1000, false, i64::MAX).unwrap().len, 0);
-        let is_partial =
+        let mut is_partial =
             |upper_bound, max_bytes| tail.read(180, max_bytes, upper_bound, true, i64::MAX).unwrap().is_partial;
         assert!(is_partial(200, 1061) && !is_partial(190, 1061) && !is_partial(200, 2122));
         assert_eq!(tail.read(180, 1 << 20, 190, true, i64::MAX).unwrap().len, 1061, "190 is beyond the bound");
@@ -380,6 +390,34 @@ mod tests {
         assert_eq!(kept(), 64);
         assert!(budget.tick() && !budget.tick());
         assert_eq!(kept(), 0);
+    }
+
+    #[test]
+    fn the_arena_keeps_only_what_a_reader_still_needs() {
+        let budget = TailBudget::new(1 << 30);
+        let megabyte = Held { is_in_arena: true, ..batch(1 << 20) };
+        let read = |tail: &mut Tail, offsets: std::ops::Range<i64>| {
+            tail.record_read(&budget);
+            tail.read(offsets.start, usize::MAX, offsets.end, true, i64::MAX).is_some()
+        };
+        let run = |tail: &mut Tail, offsets: std::ops::Range<i64>, readers| {
+            for at in offsets {
+                tail.push(&budget, (at, at), megabyte.clone(), i64::MAX);
+                assert!((0..readers).all(|_| read(tail, at..at + 1)));
+            }
+            tail.len()
+        };
+        let tail = &mut Tail::default();
+        assert_eq!(run(tail, 0..400, 3), 64);
+        assert!(read(tail, 390..400));
+        assert_eq!(run(tail, 400..600, 3), 64, "a repeated fetch is no further reader");
+        assert_eq!(run(tail, 600..900, 2), 300, "one reader pauses");
+        assert!(read(tail, 600..900));
+        assert_eq!(run(tail, 900..1000, 3), 64);
+        assert!(!read(tail, 0..1));
+        assert_eq!(run(tail, 1000..1200, 3), 264, "a fourth reader is behind the cache");
+        assert_eq!(run(tail, 1200..1970, 3), 1024, "the budget takes only its oldest batches");
+        assert_eq!(run(tail, 1970..2500, 3), 64, "it has left");
     }
 
     #[test]
