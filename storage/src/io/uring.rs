@@ -85,7 +85,7 @@ impl SharedRing {
             let (wake, inbox) = (wake.clone(), inbox.clone());
             move || {
                 // Create the ring on the thread that will be its only issuer.
-                let (ring, outcome) = match Ring::new(MAX_IN_FLIGHT, wake) {
+                let (ring, outcome) = match Ring::new(MAX_IN_FLIGHT, wake, false) {
                     Ok(ring) => (Some(ring), Ok(())),
                     Err(error) => (None, Err(error)),
                 };

@@ -18,9 +18,9 @@ use std::{
 
 use tokio::sync::Semaphore;
 
-use super::ring::Ring;
+use super::ring::{Operation, Ring};
 use super::{MAX_IN_FLIGHT, Pending, finish, new_eventfd, signal};
-use crate::io::block_on;
+use crate::io::{DirectMode, block_on};
 
 const RUNNING: u8 = 0;
 const NOTIFIED: u8 = 1;
@@ -34,6 +34,7 @@ struct OwnRing {
     ring: Ring,
     slots: Arc<Semaphore>,
     sleeper: Arc<Sleeper>,
+    completed: Vec<(Pending, io::Result<usize>)>,
 }
 
 /// Wakes the thread, with a system call only if it sleeps.
@@ -54,23 +55,22 @@ impl Wake for Sleeper {
 impl OwnRing {
     fn open() -> io::Result<OwnRing> {
         let eventfd = new_eventfd()?;
-        let ring = Ring::new(MAX_IN_FLIGHT, eventfd.clone())?;
+        let ring = Ring::new(MAX_IN_FLIGHT, eventfd.clone(), true)?;
         if !ring.has_timeouts() {
             return Err(io::Error::new(io::ErrorKind::Unsupported, "the kernel is older than Linux 5.11"));
         }
         let sleeper = Arc::new(Sleeper { state: AtomicU8::new(RUNNING), eventfd });
-        Ok(OwnRing { ring, slots: Arc::new(Semaphore::new(MAX_IN_FLIGHT as usize)), sleeper })
+        Ok(OwnRing { ring, slots: Arc::new(Semaphore::new(MAX_IN_FLIGHT as usize)), sleeper, completed: Vec::new() })
     }
 
     /// Waits for a completion or a waker, and sends the results to their callers.
     fn turn(&mut self, timeout: Option<Duration>) -> io::Result<()> {
-        let mut completed = Vec::new();
-        if self.ring.wait(&mut completed, timeout)? {
+        if self.ring.wait(&mut self.completed, timeout)? {
             self.ring.listen();
         }
         // The results wake this thread's own future, which needs no system call.
         self.sleeper.state.swap(NOTIFIED, Ordering::AcqRel);
-        for (pending, result) in completed {
+        for (pending, result) in self.completed.drain(..) {
             if let Some(unfinished) = finish(pending, result) {
                 self.ring.submit(unfinished);
             }
@@ -104,6 +104,8 @@ fn poll_until_done(mut future: Pin<&mut dyn Future<Output = ()>>, sleeper: &Arc<
         }
         if sleeper.state.compare_exchange(RUNNING, SLEEPING, Ordering::AcqRel, Ordering::Acquire).is_ok() {
             OWN.with_borrow_mut(|own| own.as_mut().map_or(Ok(()), |own| own.turn(None)))?;
+        } else {
+            OWN.with_borrow_mut(|own| own.iter_mut().for_each(|own| own.ring.flush()));
         }
     }
 }
@@ -114,12 +116,18 @@ pub(super) fn slots() -> Option<Arc<Semaphore>> {
 }
 
 /// Starts an operation in this thread's ring, or returns it if there is none. It starts at once, because the thread
-/// may copy or block before it next sleeps.
+/// may copy or block before it next sleeps. A lone commit is what the thread waits for next, so one system call
+/// starts it and sleeps.
 pub(super) fn submit(pending: Pending) -> Option<Pending> {
     OWN.with_borrow_mut(|own| {
         let Some(own) = own else { return Some(pending) };
+        let is_commit =
+            matches!(&pending.operation, Operation::Write { write, .. } if write.mode == DirectMode::Durable);
+        let starts_with_sleep = is_commit && !own.ring.has_operations();
         own.ring.submit(pending);
-        own.ring.flush();
+        if !starts_with_sleep {
+            own.ring.flush();
+        }
         None
     })
 }

@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use io_uring::{IoUring, Probe, opcode, squeue, types};
+use io_uring::{IoUring, Probe, cqueue, opcode, squeue, types};
 use rustix::{
     event::PollFlags,
     io::{Errno, ReadWriteFlags},
@@ -54,11 +54,13 @@ pub(super) struct Ring {
     in_flight: HashMap<u64, Pending>,
     next_id: u64,
     listening: bool,
+    /// The poll of the eventfd reports every signal, so nothing has to reset the eventfd or to poll it again.
+    is_multishot: bool,
 }
 
 impl Ring {
-    /// Sets up a ring that listens for the eventfd.
-    pub(super) fn new(entries: u32, wake: Arc<OwnedFd>) -> io::Result<Ring> {
+    /// Sets up a ring that listens for the eventfd. One that `always_listens` may never become idle.
+    pub(super) fn new(entries: u32, wake: Arc<OwnedFd>, always_listens: bool) -> io::Result<Ring> {
         // Single issuer and deferred task work need Linux 6.1; without them the same code only runs somewhat slower.
         let ring = match IoUring::builder().setup_single_issuer().setup_defer_taskrun().build(entries) {
             Err(error) if error.raw_os_error() == Some(Errno::INVAL.raw_os_error()) => IoUring::new(entries)?,
@@ -72,15 +74,21 @@ impl Ring {
         if !needed.into_iter().all(|code| probe.is_supported(code)) {
             return Err(Errno::NOSYS.into());
         }
-        let mut ring = Ring { ring, wake, in_flight: HashMap::new(), next_id: 0, listening: false };
+        // Multishot polls are older than single issuers.
+        let is_multishot = always_listens && ring.params().is_setup_single_issuer();
+        let mut ring = Ring { ring, wake, in_flight: HashMap::new(), next_id: 0, listening: false, is_multishot };
         ring.listen();
         Ok(ring)
     }
 
-    /// Arms a one-shot poll of the eventfd.
+    /// Arms the poll of the eventfd, unless it is still armed.
     pub(super) fn listen(&mut self) {
+        if self.listening {
+            return;
+        }
         let flags = u32::from(PollFlags::IN.bits());
-        self.push(&opcode::PollAdd::new(types::Fd(self.wake.as_raw_fd()), flags).build().user_data(WAKE));
+        let poll = opcode::PollAdd::new(types::Fd(self.wake.as_raw_fd()), flags).multi(self.is_multishot);
+        self.push(&poll.build().user_data(WAKE));
         self.listening = true;
     }
 
@@ -101,7 +109,9 @@ impl Ring {
 
     /// Hands the queued operations to the kernel. An error recurs in [`Ring::wait`], which reports it.
     pub(super) fn flush(&mut self) {
-        let _ = self.ring.submit();
+        if !self.ring.submission().is_empty() {
+            let _ = self.ring.submit();
+        }
     }
 
     /// Queues an operation; the next [`Ring::wait`] submits it.
@@ -181,14 +191,14 @@ impl Ring {
         for completion in self.ring.completion() {
             if completion.user_data() == WAKE {
                 woken = true;
+                self.listening = cqueue::more(completion.flags());
             } else if let Some(pending) = self.in_flight.remove(&completion.user_data()) {
                 let result = completion.result();
                 let result = usize::try_from(result).map_err(|_| io::Error::from_raw_os_error(-result));
                 completed.push((pending, result));
             }
         }
-        if woken {
-            self.listening = false;
+        if woken && !self.listening {
             // Reset the eventfd before the inbox is drained. It may already be zero.
             let _ = rustix::io::read(&*self.wake, &mut [0; 8]);
         }
