@@ -14,7 +14,8 @@ use tokio::time::{Instant, timeout};
 
 use super::transport::{SaslSession, Stream};
 
-const INITIAL_BUFFER_BYTES: usize = 16 << 10;
+/// A response with one batch of the producers' default `batch.size` takes one read, and is not copied.
+const INITIAL_BUFFER_BYTES: usize = 20 << 10;
 /// How much a length prefix alone may allocate. A fetch response of the default size fits, so it is never copied.
 const MAX_PREALLOCATED_BYTES: usize = 16 << 20;
 /// The share of a SASL session's lifetime after which the client authenticates again.

@@ -124,18 +124,14 @@ impl Waiter {
 }
 
 impl Waiters {
-    fn take_up_to(&mut self, offset: i64) -> BTreeMap<(i64, u64), Waiter> {
-        match offset.checked_add(1) {
-            // The common case: no waiter's target has been reached.
-            Some(_) if self.watchers.first_key_value().is_none_or(|((target, _), _)| *target > offset) => {
-                BTreeMap::new()
-            }
-            Some(after) => {
-                let later = self.watchers.split_off(&(after, 0));
-                std::mem::replace(&mut self.watchers, later)
-            }
-            None => std::mem::take(&mut self.watchers),
+    fn take_up_to(&mut self, offset: i64) -> Vec<Waiter> {
+        let mut reached = Vec::new();
+        while let Some(first) = self.watchers.first_entry()
+            && first.key().0 <= offset
+        {
+            reached.push(first.remove());
         }
+        reached
     }
 }
 
@@ -184,10 +180,10 @@ impl OffsetGate {
     fn wake_up_to(&self, offset: i64, publish: impl FnOnce()) {
         let mut waiters = self.waiters.lock();
         let woken = waiters.take_up_to(offset);
-        woken.values().for_each(Waiter::report);
+        woken.iter().for_each(Waiter::report);
         publish();
         drop(waiters);
-        woken.values().for_each(Waiter::wake);
+        woken.iter().for_each(Waiter::wake);
     }
 
     /// Registers a watcher that fires when `target` is reached or the gate closes. Returns `None` if that has already
