@@ -267,6 +267,12 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
     /// support.
     fn preallocate(&self, len: u64) -> io::Result<()>;
 
+    /// Like [`Self::preallocate`], for a file that already has its space below `part`.
+    #[doc(hidden)]
+    fn preallocate_part(&self, part: std::ops::Range<u64>) -> io::Result<()> {
+        self.preallocate(part.end)
+    }
+
     /// Returns the modification time in milliseconds since 1970, or `None` if the disk keeps none.
     fn modified_ms(&self) -> io::Result<Option<i64>> {
         Ok(None)

@@ -87,6 +87,8 @@ pub(crate) struct Segment {
     pub(crate) checked_end: AtomicI64,
     /// The position up to which readers have read the segment with direct I/O.
     pub(crate) direct_read_end: AtomicU64,
+    /// The position up to which commits have allocated the file ahead of their writes.
+    pub(crate) allocated_end: AtomicU64,
     exposed: Mutex<Exposed>,
     pub(crate) condition: Mutex<Condition>,
     pub(crate) unindexed: Mutex<UnindexedTimes>,
@@ -113,6 +115,7 @@ impl Segment {
             has_suspect_indexes: AtomicBool::new(false),
             checked_end: AtomicI64::new(-1),
             direct_read_end: AtomicU64::new(0),
+            allocated_end: AtomicU64::new(0),
             exposed: Mutex::default(),
             condition: Mutex::new(Condition::unverified(size)),
             unindexed: Mutex::default(),
@@ -162,9 +165,9 @@ impl Segment {
         self.modified_ms.fetch_max(time_ms, Ordering::Relaxed);
     }
 
-    /// Removes the zeros after the batches from its file. Returns whether there were any.
+    /// Removes the zeros and the space allocated after the batches from its file. Returns whether there were any.
     pub(crate) fn trim(&self, file: &dyn DiskFile) -> io::Result<bool> {
-        let has_padding = file.len()? > self.size();
+        let has_padding = file.len()?.max(self.allocated_end.swap(0, Ordering::Relaxed)) > self.size();
         if has_padding {
             file.truncate(self.size())?;
             self.on_written();

@@ -5,7 +5,8 @@
 //! The staged data of all logs goes into one frame of the [`Journal`], a single write. When a log's work has succeeded,
 //! the loop notifies it ([`Syncable::complete_sync`]). Appends that arrive meanwhile form the next round. Data that the
 //! journal does not accept is written to the segment files concurrently with the rounds, separately for each log
-//! (`file_commit`), so that it delays neither other logs nor the next round.
+//! (`file_commit`), so that it delays neither other logs nor the next round. `shortage` decides when small commits
+//! take that route too.
 //!
 //! *Write-back* moves journaled data to the segments, and may run on another thread. It writes single logs that have
 //! enough data (`deferred`), and all of them when memory or journal slots must be freed (`pass`). `flow` keeps commits
@@ -24,7 +25,7 @@ use std::{
     fmt, io,
     sync::{
         Arc, Weak,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
 };
 
@@ -46,6 +47,8 @@ mod file_commit;
 mod flow;
 mod pass;
 mod round;
+mod routing;
+mod shortage;
 #[cfg(test)]
 mod tests;
 
@@ -53,6 +56,7 @@ pub use blocks::BlockWrite;
 use blocks::Buffers;
 use file_commit::{FileCommit, FileCommits};
 use flow::Flow;
+use shortage::{RecentBytes, Shortage};
 
 /// How long the directories' queues of dirty logs have been locked.
 pub static QUEUE_HOLD_TIME: HoldTime = HoldTime::zero();
@@ -192,6 +196,7 @@ impl DirtyMark {
 
     /// Records a staged append of `bytes`, which takes `memory` with its bookkeeping.
     pub(crate) fn record_arrival(&self, bytes: u64, memory: u64) {
+        self.slot.recent_bytes.lock().add(bytes as usize);
         self.shared.arrived.fetch_add(bytes, Ordering::Relaxed);
         self.shared.arrived_memory.fetch_add(memory, Ordering::Relaxed);
     }
@@ -215,6 +220,11 @@ impl DirtyMark {
     /// Returns the minimum write size for which direct I/O pays off.
     pub(crate) fn min_direct_bytes(&self) -> u64 {
         self.shared.journal.as_ref().map_or(u64::MAX, |journal| journal.limits().direct_bytes)
+    }
+
+    /// Returns whether the log's commit is a small one that skips the journal to save bandwidth.
+    pub(crate) fn is_bypassing(&self) -> bool {
+        self.slot.is_bypassing.load(Ordering::Relaxed)
     }
 
     /// Preserves the journal for the next startup, because this log is being dropped with data that only the journal
@@ -264,6 +274,9 @@ struct Slot {
     /// The log is in [`Queue::write_urgent`].
     write_urgent: AtomicBool,
     journaled_since_pass: AtomicU64,
+    /// The log's last commit was small, and skipped the journal.
+    is_bypassing: AtomicBool,
+    recent_bytes: Mutex<RecentBytes>,
     file_commit: Mutex<FileCommit>,
     /// Held while the log's staged data is being written.
     writing: tokio::sync::Mutex<()>,
@@ -288,6 +301,10 @@ struct Shared {
     health: Arc<DirHealth>,
     journal: Option<Arc<Journal>>,
     flow: Mutex<Flow>,
+    shortage: Mutex<Shortage>,
+    /// The logs that write-back is writing with direct I/O.
+    write_backs: AtomicUsize,
+    route_changes: AtomicU64,
     /// Wakes the pass loop.
     pass_due: Notify,
     /// Held during a pass.
@@ -380,6 +397,9 @@ impl GroupCommit {
                 health,
                 journal,
                 flow: Mutex::default(),
+                shortage: Mutex::default(),
+                write_backs: AtomicUsize::new(0),
+                route_changes: AtomicU64::new(0),
                 pass_due: Notify::new(),
                 passing: tokio::sync::Mutex::new(()),
                 running: Arc::new(Semaphore::new(0)),
@@ -416,6 +436,8 @@ impl GroupCommit {
             write_due,
             write_urgent,
             journaled_since_pass: AtomicU64::new(0),
+            is_bypassing: AtomicBool::new(false),
+            recent_bytes: Mutex::default(),
             file_commit: Mutex::new(FileCommit::None),
             writing: tokio::sync::Mutex::new(()),
         });

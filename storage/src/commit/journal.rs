@@ -49,8 +49,8 @@ mod replay;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use choice::Route;
-use choice::{Capacity, Thresholds};
+pub(crate) use choice::{BypassRoom, Route};
+use choice::{Capacity, OfferedBytes, Thresholds};
 use covered::CoveredFiles;
 pub(crate) use external::Link;
 use frame::{FrameBuilder, HEADER_LEN, Location, Stamp};
@@ -80,6 +80,7 @@ pub struct JournalLimits {
     /// Segment writes of at least this size use direct I/O.
     pub direct_bytes: u64,
     /// If a log has at least this many bytes for one round, they bypass the journal and go straight to its segment.
+    /// While the disk is short of bandwidth, so does more than twice `small_bytes`.
     pub file_bytes: usize,
     /// Maximum size of a frame.
     pub frame_bytes: usize,
@@ -159,6 +160,9 @@ pub(crate) struct Offer<'a> {
     pub(crate) owner: u64,
     /// All of its staged data that is not journaled yet.
     pub(crate) staged: &'a [StagedWrite],
+    /// The journaled bytes that a commit to its file would have to write first. `None` keeps a small offer in the
+    /// journal.
+    pub(crate) journaled_bytes: Option<u64>,
 }
 
 /// A frame that is ready to be written.
@@ -450,21 +454,22 @@ impl Journal {
     }
 
     /// Chooses a route for each offer and builds a frame from those routed to the journal. No offer may be empty.
-    pub(crate) fn admit(&self, offers: &[Offer<'_>]) -> (Vec<Route>, Option<Frame>) {
+    pub(crate) fn admit(&self, offers: &[Offer<'_>], room: BypassRoom) -> (Vec<Route>, Option<Frame>) {
         let mut state = self.state.lock();
-        let all_to_files = vec![Route::Files; offers.len()];
+        let all_to_files = || (vec![Route::Files; offers.len()], None);
         let sizes = || offers.iter().map(|offer| offer.staged.iter().map(StagedWrite::len).sum::<usize>());
-        let (Some(smallest), false) = (sizes().min(), state.closed) else { return (all_to_files, None) };
+        let (Some(smallest), false) = (sizes().min(), state.closed) else { return all_to_files() };
         if state.in_flight {
             // A round was cancelled, and its frame may still reach the slot at any time.
             state.seal();
         }
         if smallest > self.max_payload_bytes() {
-            return (all_to_files, None);
+            return all_to_files();
         }
-        let Some(slot) = self.find_slot(&mut state, HEADER_LEN + smallest) else { return (all_to_files, None) };
+        let Some(slot) = self.find_slot(&mut state, HEADER_LEN + smallest) else { return all_to_files() };
         let capacity = self.capacity(&state);
-        let routes = choice::choose(sizes(), self.thresholds(), capacity);
+        let offered = sizes().zip(offers).map(|(new, offer)| OfferedBytes { new, journaled: offer.journaled_bytes });
+        let routes = choice::choose(offered, self.thresholds(), capacity, room);
         let payload_bytes: usize =
             sizes().zip(&routes).filter(|(_, route)| **route == Route::Frame).map(|(size, _)| size).sum();
         if payload_bytes == 0 {
@@ -479,7 +484,7 @@ impl Journal {
         {
             if !builder.push(&staged_write.location(), &staged_write.data) {
                 // The name is too long to belong to a valid log.
-                return (all_to_files, None);
+                return all_to_files();
             }
             state.covered.insert(slot, offer.owner, &staged_write.file);
         }

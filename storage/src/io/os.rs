@@ -446,10 +446,16 @@ impl<D: Driver> DiskFile for OsFile<D> {
 
     #[cfg(target_os = "linux")]
     fn preallocate(&self, len: u64) -> io::Result<()> {
-        if len == 0 {
+        self.preallocate_part(0..len)
+    }
+
+    #[cfg(target_os = "linux")]
+    fn preallocate_part(&self, part: std::ops::Range<u64>) -> io::Result<()> {
+        if part.is_empty() {
             return Ok(());
         }
-        match retry(|| rustix::fs::fallocate(self.file.as_fd(), FallocateFlags::KEEP_SIZE, 0, len)) {
+        let len = part.end - part.start;
+        match retry(|| rustix::fs::fallocate(self.file.as_fd(), FallocateFlags::KEEP_SIZE, part.start, len)) {
             Err(error) if error.raw_os_error() == Some(Errno::OPNOTSUPP.raw_os_error()) => Ok(()),
             result => result,
         }

@@ -21,6 +21,7 @@ mod queue;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use limit::QUEUE_DELAY;
 pub use queue::IoClass;
 use queue::{Queue, Started};
 

@@ -164,6 +164,12 @@ impl LiveConfig {
         self.setting("log.journal.bytes").ok()
     }
 
+    /// Returns `log.journal.bypass.enable`, if it is set.
+    #[doc(hidden)]
+    pub fn journal_bypass(&self) -> Option<bool> {
+        self.with_layers(|layers| layers.flag("log.journal.bypass.enable")).ok()
+    }
+
     /// Returns `num.replica.fetchers`.
     #[doc(hidden)]
     pub fn replica_fetchers(&self) -> u32 {

@@ -106,6 +106,11 @@ impl View {
                     total(|dir| dir.commit().journal().map_or(0, |journal| journal.size())),
                 ),
                 (
+                    "goatq_log_dirs_short_of_bandwidth",
+                    "Log directories whose small commits skip the journal to save bandwidth.",
+                    total(|dir| dir.commit().is_short_of_bandwidth().into()),
+                ),
+                (
                     "goatq_log_bulk_io_limit_bytes",
                     "Bytes that the I/O schedulers allow in flight beside commits.",
                     total(|dir| dir.bulk_io_limit()),
@@ -126,7 +131,10 @@ impl View {
                     total(|dir| dir.resources().cache_bytes()),
                 ),
             ],
-        )
+        )?;
+        let changes = dirs.iter().map(|dir| dir.commit().route_changes()).sum();
+        let help = "Times that a log began or ceased to skip the journal to save bandwidth.";
+        Metric::counter(encoder, "goatq_log_route_changes", help)?.count(&[], changes)
     }
 
     /// Writes the bytes read by source, and the recycled segment count.

@@ -13,7 +13,7 @@ use crate::io::{BufferPool, DirectFile, DirectMode};
 const MAX_PIECE_BYTES: usize = 1 << 20;
 
 /// The sizes of the buffers. The I/O scheduler counts a write as its buffer's size, and so bounds their memory.
-const BUFFER_BYTES: [usize; 3] = [MAX_PIECE_BYTES / 4, MAX_PIECE_BYTES / 2, MAX_PIECE_BYTES];
+const BUFFER_BYTES: [usize; 4] = [MAX_PIECE_BYTES / 16, MAX_PIECE_BYTES / 4, MAX_PIECE_BYTES / 2, MAX_PIECE_BYTES];
 const HUGE_PAGE_BYTES: usize = 2 << 20;
 
 /// Who writes a log's staged data, and which part.
@@ -47,9 +47,13 @@ pub struct BlockWrite {
 }
 
 impl BlockWrite {
+    pub(super) fn len(&self) -> usize {
+        self.chunks.iter().map(Bytes::len).sum()
+    }
+
     /// Returns the index of the smallest of [`BUFFER_BYTES`] that holds this piece.
     fn buffer_index(&self) -> usize {
-        let len: usize = self.chunks.iter().map(Bytes::len).sum();
+        let len = self.len();
         BUFFER_BYTES.partition_point(|bytes| *bytes < len)
     }
 

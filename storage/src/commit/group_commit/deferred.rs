@@ -12,12 +12,13 @@ use std::{
 
 use futures_util::{StreamExt, stream};
 
-use super::blocks::{Progress, Writer};
+use super::blocks::{BlockWrite, Progress, Writer};
 use super::pass::LOG_GROUP;
 use super::round::DirtyLog;
 use super::{DirtyMark, GroupCommit, MIN_STAGING_BYTES, Shared, Slot, Syncable};
 use crate::commit::journal::Journal;
 use crate::io::block_on::block_on;
+use crate::io::direct::ALIGNMENT;
 use crate::io::{DirectMode, IoClass};
 
 /// Guards an in-flight write, and reports it as interrupted if dropped before completion.
@@ -46,7 +47,7 @@ impl GroupCommit {
     /// Schedules a deferred write for each log of a frame that has accumulated enough journaled data.
     pub(super) fn schedule_due_writes(&self, logs: &[DirtyLog], journal: &Journal) {
         let write_back_bytes = journal.limits().late_bytes;
-        for DirtyLog { slot, log, batch } in logs {
+        for DirtyLog { slot, log, batch, .. } in logs {
             let added = batch.staged.iter().map(|write| write.len() as u64).sum();
             slot.journaled_since_pass.fetch_add(added, Ordering::Relaxed);
             if log.journaled_bytes() >= write_back_bytes {
@@ -81,6 +82,7 @@ impl GroupCommit {
     pub(crate) fn maintain(&self, memory: u64) {
         let shared = &self.shared;
         shared.buffers.trim();
+        drop(shared.update_shortage());
         let memory = memory.max(MIN_STAGING_BYTES).min(shared.staging_memory.load(Ordering::Relaxed));
         shared.flow.lock().on_tick(memory, self.staged_bytes() > 0);
         if let Some(journal) = self.journal() {
@@ -134,6 +136,7 @@ impl Shared {
 
     async fn write_locked(&self, slot: &Slot, writer: Writer, progress: Progress<'_>) -> bool {
         let log = slot.log.upgrade();
+        let journaled_bytes = log.as_ref().map_or(0, |log| log.journaled_bytes());
         let begun = log.as_ref().map_or(Ok(None), |log| log.begin_write(writer.scope));
         let has_failed = begun.is_err();
         let (Some(log), Ok(Some(blocks))) = (log, begun) else {
@@ -141,7 +144,20 @@ impl Shared {
             return !has_failed;
         };
         let writing = WriteGuard { log: &*log, ended: false };
-        let result = self.buffers.write(blocks, self.health.scheduler(), writer, progress).await;
+        // A write repeats up to a block of the previous one.
+        let bytes = blocks.iter().map(BlockWrite::len).sum::<usize>().saturating_sub(ALIGNMENT) as u64;
+        let is_write_back = writer != Writer::COMMIT;
+        let written_back_bytes = if is_write_back { bytes } else { bytes.min(journaled_bytes) };
+        let _writing_back = (is_write_back && bytes > 0).then(|| self.begin_write_back());
+        let progress = |part: f64| {
+            progress(part);
+            let traffic = &mut self.shortage.lock().traffic;
+            traffic.written_back_bytes += part * written_back_bytes as f64;
+            let is_small = slot.is_bypassing.load(Ordering::Relaxed);
+            let written_once = if is_small { &mut traffic.bypassed_bytes } else { &mut traffic.large_bytes };
+            *written_once += part * (bytes - written_back_bytes) as f64;
+        };
+        let result = self.buffers.write(blocks, self.health.scheduler(), writer, &progress).await;
         self.blocks_written.fetch_add(1, Ordering::Relaxed);
         writing.end(result).is_ok()
     }

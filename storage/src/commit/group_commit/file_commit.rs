@@ -1,14 +1,18 @@
 //! File commits: a log with enough staged data gets its own write and sync, which run concurrently with the commit
 //! rounds.
+//!
+//! Small commits run a group at a time. A group shares the file system's syncs, and a log that waits for its turn
+//! collects further appends. So the fewer operations a disk has, the larger its writes become.
 
+use std::collections::VecDeque;
 use std::sync::{
     Arc,
-    atomic::{AtomicUsize, Ordering},
+    atomic::{AtomicU64, AtomicUsize, Ordering},
 };
 
 use futures_util::{
     StreamExt,
-    future::{join_all, select},
+    future::{Either, join_all, select},
     pin_mut,
     stream::FuturesUnordered,
 };
@@ -16,8 +20,10 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::blocks::Writer;
+use super::pass::LOG_GROUP;
 use super::round::DirtyLog;
 use super::{GroupCommit, Shared, Slot};
+use crate::commit::journal::BypassRoom;
 
 /// A log joins no round during its file commit.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -42,9 +48,13 @@ impl FileCommit {
 #[derive(Default)]
 pub(super) struct FileCommits {
     queued: Mutex<Vec<DirtyLog>>,
+    queued_small: Mutex<VecDeque<DirtyLog>>,
     wake: Notify,
     /// The number of queued and running file commits.
     logs: AtomicUsize,
+    /// The small ones among them, and the journaled bytes that those also write.
+    small_logs: AtomicUsize,
+    small_journaled_bytes: AtomicU64,
 }
 
 /// Guards a log's file commit. When the commit completes or is cancelled, the log takes part in rounds again. It joins
@@ -68,6 +78,14 @@ impl Drop for FileCommitGuard<'_> {
 }
 
 impl FileCommits {
+    /// Returns the room that the queued and running small commits leave.
+    pub(super) fn left_of(&self, room: BypassRoom) -> BypassRoom {
+        BypassRoom {
+            logs: room.logs.saturating_sub(self.small_logs.load(Ordering::Relaxed)),
+            journaled_bytes: room.journaled_bytes.saturating_sub(self.small_journaled_bytes.load(Ordering::Relaxed)),
+        }
+    }
+
     pub(super) fn is_idle(&self) -> bool {
         self.logs.load(Ordering::Acquire) == 0
     }
@@ -75,38 +93,59 @@ impl FileCommits {
 
 impl Shared {
     /// Queues file commits for these logs. A log joins no round until its file commit ends.
-    pub(super) fn queue_file_commits(&self, logs: Vec<DirtyLog>) {
-        if logs.is_empty() {
+    pub(super) fn queue_file_commits(&self, large: Vec<DirtyLog>, small: Vec<DirtyLog>) {
+        if large.is_empty() && small.is_empty() {
             return;
         }
-        logs.iter().for_each(|member| *member.slot.file_commit.lock() = FileCommit::Running);
-        self.file_commits.logs.fetch_add(logs.len(), Ordering::AcqRel);
-        self.file_commits.queued.lock().extend(logs);
-        self.file_commits.wake.notify_one();
+        for member in large.iter().chain(&small) {
+            *member.slot.file_commit.lock() = FileCommit::Running;
+            // The commit writes the log's journaled data too.
+            member.slot.write_due.store(false, Ordering::Release);
+        }
+        let commits = &self.file_commits;
+        commits.logs.fetch_add(large.len() + small.len(), Ordering::AcqRel);
+        commits.small_logs.fetch_add(small.len(), Ordering::Relaxed);
+        let journaled_bytes = small.iter().filter_map(|member| member.journaled_bytes).sum();
+        commits.small_journaled_bytes.fetch_add(journaled_bytes, Ordering::Relaxed);
+        commits.queued.lock().extend(large);
+        commits.queued_small.lock().extend(small);
+        commits.wake.notify_one();
     }
 }
 
 impl GroupCommit {
     /// Runs file commits as they are queued. Never returns.
     pub(super) async fn file_commit_loop(&self) {
-        let mut in_flight = FuturesUnordered::new();
+        let commits = &self.shared.file_commits;
+        let guard = |log: &DirtyLog| FileCommitGuard { shared: &self.shared, slot: Arc::clone(&log.slot) };
+        let mut large = FuturesUnordered::new();
+        let mut small = FuturesUnordered::new();
         loop {
-            let next = std::mem::take(&mut *self.shared.file_commits.queued.lock());
-            in_flight.extend(next.into_iter().map(|log| {
-                let guard = FileCommitGuard { shared: &self.shared, slot: Arc::clone(&log.slot) };
-                self.run_file_commit(log, guard)
-            }));
-            let woken = self.shared.file_commits.wake.notified();
-            if in_flight.is_empty() {
-                woken.await;
-            } else {
-                pin_mut!(woken);
-                select(woken, in_flight.next()).await;
+            for log in std::mem::take(&mut *commits.queued.lock()) {
+                large.push(self.run_file_commit(guard(&log), log));
             }
+            // After a failed attempt, taking turns would only keep the rest waiting.
+            while (small.len() < LOG_GROUP || !self.is_short_of_bandwidth())
+                && let Some(log) = commits.queued_small.lock().pop_front()
+            {
+                small.push(self.run_small_commit(guard(&log), log));
+            }
+            let woken = commits.wake.notified();
+            pin_mut!(woken);
+            select(woken, select(next_completion(&mut large), next_completion(&mut small))).await;
         }
     }
 
-    async fn run_file_commit(&self, log: DirtyLog, _guard: FileCommitGuard<'_>) {
+    async fn run_small_commit(&self, guard: FileCommitGuard<'_>, log: DirtyLog) {
+        let journaled_bytes = log.journaled_bytes.unwrap_or(0);
+        self.run_file_commit(guard, log).await;
+        let commits = &self.shared.file_commits;
+        commits.small_logs.fetch_sub(1, Ordering::Relaxed);
+        commits.small_journaled_bytes.fetch_sub(journaled_bytes, Ordering::Relaxed);
+        self.shared.shortage.lock().traffic.small_commits += 1;
+    }
+
+    async fn run_file_commit(&self, _guard: FileCommitGuard<'_>, log: DirtyLog) {
         let _work = self.shared.health.stall().begin_work();
         let committed = self.commit_files(vec![log]).await;
         self.shared.rounds.fetch_add(committed as u64, Ordering::Relaxed);
@@ -124,11 +163,16 @@ impl GroupCommit {
         let mut to_sync = Vec::with_capacity(logs.len());
         for (DirtyLog { slot, log, .. }, written) in logs.into_iter().zip(written) {
             match log.begin_files() {
-                Some(batch) => to_sync.push(DirtyLog { slot, log, batch }),
+                Some(batch) => to_sync.push(DirtyLog { slot, log, batch, journaled_bytes: None }),
                 None => durable += usize::from(written),
             }
         }
         self.shared.commits.fetch_add(durable as u64, Ordering::Relaxed);
         durable + self.sync_files(to_sync).await
     }
+}
+
+/// Waits for one of the commits, or for ever if there is none.
+fn next_completion<F: Future>(commits: &mut FuturesUnordered<F>) -> impl Future + Unpin {
+    if commits.is_empty() { Either::Left(std::future::pending()) } else { Either::Right(commits.next()) }
 }

@@ -10,7 +10,7 @@ use futures_util::FutureExt;
 use futures_util::future::{join, join_all, join3};
 
 use super::{GroupCommit, Slot, SyncBatch, Syncable};
-use crate::commit::journal::{Frame, Journal, Offer, Route};
+use crate::commit::journal::{Frame, Journal, Route};
 use crate::io::scheduler::Permit;
 use crate::io::{DiskFile, is_out_of_space};
 
@@ -19,6 +19,8 @@ pub(super) struct DirtyLog {
     pub(super) slot: Arc<Slot>,
     pub(super) log: Arc<dyn Syncable>,
     pub(super) batch: SyncBatch,
+    /// See [`Offer::journaled_bytes`](crate::commit::journal::Offer::journaled_bytes).
+    pub(super) journaled_bytes: Option<u64>,
 }
 
 /// The work of one commit round.
@@ -31,6 +33,8 @@ struct Round {
     sync_only: Vec<DirtyLog>,
     /// Logs whose staged data is written to their own files.
     to_files: Vec<DirtyLog>,
+    /// The same, for small commits.
+    to_files_in_turn: Vec<DirtyLog>,
 }
 
 impl GroupCommit {
@@ -38,7 +42,8 @@ impl GroupCommit {
     /// of logs committed, which is 0 if none was dirty or the directory is poisoned. For tests; [`GroupCommit::run`]
     /// does the same without waiting for file commits.
     pub async fn commit_round(&self) -> usize {
-        let Round { journaled, frame, sync_only, to_files } = self.begin_round();
+        let Round { journaled, frame, sync_only, mut to_files, to_files_in_turn } = self.begin_round();
+        to_files.extend(to_files_in_turn);
         let (first, second, third) =
             join3(self.commit_frame(journaled, frame), self.sync_files(sync_only), self.commit_files(to_files)).await;
         self.end_round(first + second + third).await
@@ -48,12 +53,12 @@ impl GroupCommit {
     /// written.
     pub(super) async fn commit_round_pipelined(&self) {
         let _work = self.shared.health.stall().begin_work();
-        let Round { journaled, frame, mut sync_only, mut to_files } = self.begin_round();
+        let Round { journaled, frame, mut sync_only, mut to_files, to_files_in_turn } = self.begin_round();
         if self.journal().is_some_and(|journal| journal.is_ready()) {
             // The sync of a `page-cache` topic's segment can take seconds, and must not delay frames.
             to_files.append(&mut sync_only);
         }
-        self.shared.queue_file_commits(to_files);
+        self.shared.queue_file_commits(to_files, to_files_in_turn);
         let (first, second) = join(self.commit_frame(journaled, frame), self.sync_files(sync_only)).await;
         self.end_round(first + second).await;
     }
@@ -62,16 +67,16 @@ impl GroupCommit {
     fn begin_round(&self) -> Round {
         // Readiness must be checked before the logs' data is collected.
         let ready = self.shared.journal.as_ref().filter(|journal| journal.is_ready());
-        let logs = self.take_dirty_logs();
+        let mut logs = self.take_dirty_logs();
         if let (None, Some(journal), false) = (ready, &self.shared.journal, logs.is_empty()) {
             journal.missed();
         }
-        let (staged, sync_only): (Vec<DirtyLog>, Vec<DirtyLog>) =
-            logs.into_iter().partition(|dirty_log| !dirty_log.batch.staged.is_empty());
+        let sync_only = Vec::from_iter(logs.extract_if(.., |dirty_log| dirty_log.batch.staged.is_empty()));
+        let mut staged = logs;
         let (routes, frame) = match ready {
             Some(journal) if !staged.is_empty() => {
                 journal.keep_up(&self.shared.health);
-                journal.admit(&offers(&staged))
+                self.shared.route(journal, &mut staged)
             }
             _ => (vec![Route::Files; staged.len()], None),
         };
@@ -83,6 +88,7 @@ impl GroupCommit {
             match route {
                 Route::Frame => round.journaled.push(dirty_log),
                 Route::Files => round.to_files.push(dirty_log),
+                Route::FilesInTurn => round.to_files_in_turn.push(dirty_log),
                 Route::NextRound => self.shared.mark(&dirty_log.slot),
             }
         }
@@ -116,6 +122,7 @@ impl GroupCommit {
             Err(_) => return 0,
         };
         let committed = self.complete(&logs);
+        self.shared.shortage.lock().traffic.frame_bytes += buffer.len() as f64;
         journal.complete_frame(buffer);
         self.shared.journaled.fetch_add(committed as u64, Ordering::Relaxed);
         self.schedule_due_writes(&logs, journal);
@@ -180,7 +187,7 @@ impl GroupCommit {
                 continue;
             }
             if let Some(batch) = log.begin_sync() {
-                logs.push(DirtyLog { slot, log, batch });
+                logs.push(DirtyLog { slot, log, batch, journaled_bytes: None });
             }
         }
         logs
@@ -201,8 +208,4 @@ impl GroupCommit {
         }
         self.shared.health.write_poison_marker().await;
     }
-}
-
-fn offers(logs: &[DirtyLog]) -> Vec<Offer<'_>> {
-    logs.iter().map(|dirty_log| Offer { owner: dirty_log.slot.id, staged: &dirty_log.batch.staged }).collect()
 }

@@ -55,7 +55,10 @@ fn staged_write(disk: &SimDisk, name: &str, history: u64, position: u64, data: &
 
 /// Writes one frame. Returns whether the journal accepted the data.
 fn commit(journal: &Journal, staged_write: &StagedWrite) -> bool {
-    let (routes, frame) = journal.admit(&[Offer { owner: 7, staged: std::slice::from_ref(staged_write) }]);
+    let (routes, frame) = journal.admit(
+        &[Offer { owner: 7, staged: std::slice::from_ref(staged_write), journaled_bytes: None }],
+        BypassRoom::NONE,
+    );
     let Some(frame) = frame else { return false };
     journal.complete_frame(block_on(frame.write()).unwrap());
     routes == [Route::Frame]

@@ -9,7 +9,7 @@ pub(super) const MIN_BYTES: u64 = 1 << 20;
 /// Bulk I/O may add this much to a commit, or half of the disk's own latency if that is more.
 const COMMIT_DELAY: Duration = Duration::from_millis(4);
 /// Large commits may add this much to a small one, such as an offset commit or a write of the quorum.
-const QUEUE_DELAY: Duration = Duration::from_millis(250);
+pub(crate) const QUEUE_DELAY: Duration = Duration::from_millis(250);
 /// Bulk I/O may queue for this much longer on a disk without commits.
 const IDLE_DELAY: Duration = Duration::from_millis(50);
 /// A disk counts as one without commits after this long.

@@ -7,13 +7,17 @@
 //! A segment file can therefore end in zero padding. It is trimmed when the segment is sealed or the log is idle or
 //! closed, and crash recovery recognizes it.
 
-use std::{io, sync::Arc};
+use std::{
+    io,
+    ops::Range,
+    sync::{Arc, atomic::Ordering},
+};
 
 use bytes::Bytes;
 
 use super::run::{BLOCK, Run, merge_adjacent, write};
 use crate::commit::group_commit::{BlockWrite, WriteScope};
-use crate::io::{DirectFile, DirectMode, OpenMode, is_resource_exhausted};
+use crate::io::{DirectFile, DirectMode, DiskFile, OpenMode, is_out_of_descriptors, is_resource_exhausted};
 use crate::log::Log;
 use crate::log::state::State;
 
@@ -53,7 +57,7 @@ impl InFlightWrite {
 #[derive(Debug)]
 pub(in crate::log) struct DirectTarget {
     segment: i64,
-    /// Stays open only between file commits.
+    /// Stays open only between large file commits.
     file: Option<Arc<dyn DirectFile>>,
     /// End position of the last direct write.
     end: u64,
@@ -88,7 +92,37 @@ impl Log {
     /// write.
     pub(in crate::log) fn begin_staged_write(&self, scope: WriteScope) -> io::Result<Option<Vec<BlockWrite>>> {
         let mut state = self.state.lock();
-        let state = &mut *state;
+        let blocks = self.begin_runs(&mut state, scope)?;
+        let allocation =
+            if scope == WriteScope::All && self.mark.is_bypassing() { self.next_allocation(&state) } else { None };
+        drop(state);
+        if let Some((file, part)) = allocation
+            && self.health().can_spare(part.end - part.start)
+            && let Err(error) = file.preallocate_part(part)
+        {
+            tracing::debug!(log = %self.name, %error, "failed to allocate a segment ahead; its writes allocate their own space");
+        }
+        Ok(blocks)
+    }
+
+    /// Returns the space to allocate before the in-flight commit: as much as write-back would write at once. Otherwise
+    /// each small write gets an extent of its own, takes a second operation for its partial block, and costs every
+    /// later reader one too.
+    fn next_allocation(&self, state: &State) -> Option<(Arc<dyn DiskFile>, Range<u64>)> {
+        let InFlightRun { run, direct: Some(_), .. } = state.staging.current_write.as_ref()?.runs.last()? else {
+            return None;
+        };
+        let step = self.mark.journal()?.limits().late_bytes;
+        let allocated_end = &run.segment.allocated_end;
+        if state.config.preallocate || run.len >= step / 2 || run.end() <= allocated_end.load(Ordering::Relaxed) {
+            return None;
+        }
+        let end = run.end().saturating_add(step).min(state.config.segment_limit()).max(run.end());
+        allocated_end.store(end, Ordering::Relaxed);
+        Some((run.file.clone(), run.position..end))
+    }
+
+    fn begin_runs(&self, state: &mut State, scope: WriteScope) -> io::Result<Option<Vec<BlockWrite>>> {
         // Requeue the runs of an abandoned write, if any.
         state.staging.requeue();
         let (mut runs, end) = state.staging.take(scope, state.end);
@@ -125,13 +159,15 @@ impl Log {
 
     fn begin_run(&self, state: &mut State, run: &Run, scope: WriteScope) -> io::Result<Option<BlockWrite>> {
         let partial_block = state.staging.partial_block_before(run);
-        let use_direct = run.len >= self.mark.min_direct_bytes().max(BLOCK);
+        let is_bypassing = scope == WriteScope::All && self.mark.is_bypassing();
+        let min_bytes = if is_bypassing { BLOCK } else { self.mark.min_direct_bytes() };
+        let use_direct = run.len >= min_bytes.max(BLOCK);
         let direct = if use_direct { self.open_direct(state, run)? } else { None };
         let Some(file) = direct else {
             run.write(&partial_block.unwrap_or_default())?;
             return Ok(None);
         };
-        if scope == WriteScope::Journaled {
+        if scope == WriteScope::Journaled || run.len < self.mark.min_direct_bytes() {
             state.staging.target.iter_mut().for_each(DirectTarget::close);
         }
         if let Some(partial_block) = partial_block {
@@ -182,6 +218,8 @@ impl Log {
             }
             // Retention has deleted or renamed the segment.
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            // The run already holds a descriptor for buffered writes.
+            Err(error) if is_out_of_descriptors(&error) => Ok(None),
             Err(error) if error.kind() != io::ErrorKind::Unsupported => Err(error),
             _ => {
                 self.resources.disable_direct_writes();

@@ -41,6 +41,7 @@ pub(crate) struct Coverage {
     replayed: u64,
     rewritten: u64,
     blocks_written: u64,
+    route_changes: u64,
 }
 
 impl Coverage {
@@ -63,6 +64,7 @@ impl Coverage {
             (&mut self.replayed, other.replayed),
             (&mut self.rewritten, other.rewritten),
             (&mut self.blocks_written, other.blocks_written),
+            (&mut self.route_changes, other.route_changes),
         ];
         pairs.into_iter().for_each(|(sum, more)| *sum += more);
     }
@@ -86,6 +88,7 @@ impl Coverage {
             self.replayed,
             self.rewritten,
             self.blocks_written,
+            self.route_changes,
         ];
         assert!(all.iter().all(|count| *count > 0), "a scenario is no longer exercised: {self:?}");
     }
@@ -404,6 +407,8 @@ impl Simulation {
         }
         let Some(rng) = &mut self.journal_rng else { return };
         let (prepare, write, free) = (rng.random_bool(0.3), rng.random_bool(0.3), rng.random_bool(0.5));
+        let bypasses = rng.random_bool(0.4);
+        self.bench().commit.configure_bypass(Some(bypasses));
         if prepare {
             // An injected fault only delays the creation of the journal.
             let _ = self.bench().commit.journal().expect("the harness always has a journal").prepare();
@@ -606,6 +611,7 @@ impl Simulation {
         self.coverage.frames += stats.journal.frames;
         self.coverage.freed += stats.journal.checkpoints;
         self.coverage.blocks_written += stats.blocks_written;
+        self.coverage.route_changes += bench.commit.route_changes();
         let staged = bench.log.staged_bytes();
         let bench = bench.reopen(end).unwrap();
         self.coverage.replayed += bench.replayed.frames;

@@ -107,6 +107,82 @@ fn a_sustained_load_stays_within_its_limits_and_survives_crashes() {
 }
 
 #[test]
+fn logs_that_change_their_route_survive_crashes() {
+    for seed in seeds::chosen(2) {
+        let mut rng = StdRng::seed_from_u64(seed);
+        let disk = SimDisk::new(seed);
+        disk.set_slowness(3);
+        let dir = open_at(&disk, None, 7).unwrap();
+        let logs = open_all(&dir);
+        let mut running = pin!(dir.run(()));
+        let mut step = || assert!(running.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        for round in 0..30 {
+            dir.commit().configure_bypass(Some(round % 6 < 4));
+            logs.iter().enumerate().for_each(|(partition, log)| _ = append(log, &value(partition, round)));
+            (0..rng.random_range(1..40)).for_each(|_| step());
+            dir.commit().journal().unwrap().prepare().unwrap();
+            if round % 7 == 6 {
+                let acknowledged = Vec::from_iter(logs.iter().map(|log| log.durable_end()));
+                assert_content(&open_all(&open_at(&disk.crash_image(), None, 8).unwrap()), &acknowledged, seed);
+            }
+        }
+        (0..10_000).for_each(|_| step());
+        assert!(logs.iter().all(|log| log.durable_end() == 30), "seed {seed}");
+        assert!(dir.commit().route_changes() >= 4, "seed {seed}");
+    }
+}
+
+/// Offers 8 MB/s to a disk of 10 MB/s, and then a tenth of that. Returns whether the disk was short of bandwidth.
+fn shortage_under_load_and_after(root: Option<&str>) -> [bool; 2] {
+    let disk = SimDisk::new(1);
+    let dir = open_at(&disk, root, 7).unwrap();
+    dir.commit().journal().unwrap().allow_external();
+    fill(&dir);
+    let logs = Vec::from_iter((0..10).map(|partition| dir.open_log(request("u", partition), 0).unwrap()));
+    disk.set_bandwidth(Some(10_000_000));
+    let time_ms = Arc::new(AtomicU64::new(0));
+    let clock_ms = time_ms.clone();
+    let clock = move || Duration::from_millis(clock_ms.load(Ordering::Relaxed));
+    let mut running = pin!(join(dir.run(()), dir.run_scheduler(Box::new(clock))));
+    [4, 40].map(|interval_ms| {
+        for ms in 0..4500 {
+            let log = &logs[ms / interval_ms % logs.len()];
+            if ms % interval_ms == 0 && log.log_end_offset() - log.durable_end() < 3 {
+                append(log, &[7; 32_000]);
+            }
+            time_ms.fetch_add(1, Ordering::Relaxed);
+            disk.advance(Duration::from_millis(1));
+            for _ in 0..3 {
+                assert!(running.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+            }
+        }
+        dir.commit().is_short_of_bandwidth()
+    })
+}
+
+#[test]
+fn small_commits_skip_a_journal_that_fills_their_disk() {
+    assert_eq!(shortage_under_load_and_after(None), [true, false]);
+    assert_eq!(shortage_under_load_and_after(Some("/fast")), [false, false]);
+}
+
+#[test]
+fn an_idle_log_returns_the_space_that_its_commits_allocated() {
+    let disk = SimDisk::new(1);
+    let dir = open_at(&disk, None, 7).unwrap();
+    fill(&dir);
+    let log = dir.open_log(request("u", 0), 0).unwrap();
+    let available = || disk.space(Path::new(DIR)).unwrap().available;
+    let before = available();
+    dir.commit().configure_bypass(Some(true));
+    append(&log, &[7; 10_000]);
+    assert!(pin!(dir.commit().commit_round()).poll(&mut Context::from_waker(Waker::noop())).is_ready());
+    assert!(before - available() > 64 << 10);
+    (0..2).for_each(|_| _ = goatq_storage::commit::group_commit::Syncable::upkeep(&*log));
+    assert!(before - available() <= 64 << 10);
+}
+
+#[test]
 fn at_the_staging_limit_a_bulk_load_waits_and_a_light_one_passes() {
     let dir = open_at(&SimDisk::new(1), None, 7).unwrap();
     let logs = Vec::from_iter((0..10).map(|partition| dir.open_log(request("t", partition), 0).unwrap()));

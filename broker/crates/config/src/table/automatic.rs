@@ -15,6 +15,7 @@ const DEFAULTS: &[(&str, &str)] = &[
         "log.group.commit.interval.us",
         "chosen for each round: 0 on an idle node, 1000 while small appends keep arriving",
     ),
+    ("log.journal.bypass.enable", "true while a log directory's disk is short of bandwidth"),
     ("log.journal.bytes", "a sixteenth of the data disk and at most half of a journal disk, from 128 MiB to 2 GiB"),
     ("log.scrub.bytes.per.second", "enough for a pass in about two weeks, and at least 4 MiB"),
     ("log.tail.cache.bytes", "an eighth of the memory"),

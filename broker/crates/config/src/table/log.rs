@@ -55,6 +55,9 @@ keys! { pub(super) KEYS:
         "Maximum size of an index file. The segment rolls when its index is full.";
     "log.initial.task.delay.ms" Long Some("30000"), Low ReadOnly AtLeast(0), Honoured
         "Delay after startup before background log tasks begin.";
+    "log.journal.bypass.enable" Boolean None, Low Cluster Any, Honoured
+        "Whether writes of 8 to 128 KiB skip the journal. That saves disk bandwidth, and takes more disk operations. \
+         Durability is unchanged.";
     "log.journal.bytes" Long None, Low ReadOnly Between(33554432, 17179869184), Honoured
         "Largest size of each log directory's journal, which grows only under load. A larger journal needs fewer syncs \
          with many partitions, but a start after a crash takes longer.";

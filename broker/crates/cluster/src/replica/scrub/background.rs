@@ -48,7 +48,11 @@ impl Scrubber {
     pub(super) async fn pause(&self, bytes: u64) {
         let _turn = self.pause_turn.lock().await;
         let cost = bytes.max(MIN_READ_COST).saturating_mul(1_000_000);
-        let rate = || self.parts.config.scrub_rate_for(self.stored_bytes.load(Ordering::Relaxed));
+        let stored_bytes = self.stored_bytes.load(Ordering::Relaxed);
+        let is_busy = self.dirs.iter().any(|dir| dir.log_dir.commit().is_short_of_bandwidth());
+        let config = &self.parts.config;
+        let rate =
+            || if is_busy { config.busy_scrub_rate_for(stored_bytes) } else { config.scrub_rate_for(stored_bytes) };
         self.rest(|| Duration::from_micros(cost.div_ceil(rate().max(1)))).await;
     }
 

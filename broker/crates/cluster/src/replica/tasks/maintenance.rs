@@ -68,6 +68,7 @@ fn maintain(parts: &TaskParts, dir: &LogDir, log_limiter: &SharedLogLimiter) {
     if let Some(journal) = dir.commit().journal() {
         journal.allow_files(journal_files(parts));
     }
+    dir.commit().configure_bypass(parts.config.journal_bypass());
     if let Some(bytes) = spare_memory(parts, dir) {
         dir.resources().set_spare_memory(bytes);
     }
