@@ -139,6 +139,16 @@ impl Node {
         (Ipv4Addr::LOCALHOST, self.http_port).into()
     }
 
+    /// Returns the sum of a metric's series, which must exist.
+    pub fn metric(&self, name: &str) -> anyhow::Result<u64> {
+        let text = self.get("/metrics")?;
+        let series = text.lines().filter(|line| line.split(['{', ' ']).next() == Some(name));
+        let values: Vec<u64> =
+            series.filter_map(|line| line.rsplit(' ').next()).map(str::parse).collect::<Result<_, _>>()?;
+        anyhow::ensure!(!values.is_empty(), "the node has no metric {name}");
+        Ok(values.iter().sum())
+    }
+
     /// Sends an HTTP GET for `path` and returns the response, including headers.
     pub fn get(&self, path: &str) -> anyhow::Result<String> {
         let mut stream = TcpStream::connect(self.http())?;

@@ -148,6 +148,7 @@ fn add(all: &mut Outcome, one: Outcome) {
     all.double_crashes += one.double_crashes;
     all.restarts += one.restarts;
     all.batches += one.batches;
+    all.route_changes += one.route_changes;
     all.required += one.required;
     all.lost += one.lost;
     all.failures.extend(one.failures);
@@ -160,6 +161,7 @@ fn summarize(outcome: &Outcome) -> String {
         double_crashes: twice,
         restarts,
         batches,
+        route_changes,
         required: demanded,
         lost,
         failures: broken,
@@ -168,9 +170,9 @@ fn summarize(outcome: &Outcome) -> String {
     let each = |spent: &Duration| spent.as_millis() / (*images).max(1) as u128;
     let [copied, started, verified] = spent.each_ref().map(each);
     format!(
-        "{images} images ({twice} crashed twice), {restarts} restarts, {batches} batches, {lost} of {demanded} \
-         records lost, {} images with a violation; per image {copied} ms to copy, {started} to start, {verified} \
-         to verify",
+        "{images} images ({twice} crashed twice), {restarts} restarts, {batches} batches, {route_changes} route \
+         changes, {lost} of {demanded} records lost, {} images with a violation; per image {copied} ms to copy, \
+         {started} to start, {verified} to verify",
         broken.len()
     )
 }

@@ -22,6 +22,8 @@ const LOAD_SETTINGS: &[&str] = &[
     "log.cleaner.backoff.ms=100",
     "log.dir.reserve.bytes=0",
     "log.initial.task.delay.ms=50",
+    // The batches vary in size, so the logs keep changing their route.
+    "log.journal.bypass.enable=true",
     "log.retention.check.interval.ms=300",
     "offsets.topic.num.partitions=4",
 ];
@@ -33,6 +35,7 @@ const RECOVERY_SETTINGS: &[&str] = &[
     "log.initial.task.delay.ms=600000",
     "offsets.topic.num.partitions=4",
 ];
+const ROUTE_CHANGES: &str = "goatq_log_route_changes_total";
 /// Maximum batches between two images.
 const MAX_BATCHES: u64 = 1_000;
 /// Timeout for producing those batches.
@@ -66,6 +69,8 @@ pub struct Outcome {
     pub restarts: usize,
     /// Batches acknowledged.
     pub batches: u64,
+    /// Times that a log began or ceased to skip the journal.
+    pub route_changes: u64,
     /// Records required to be present, summed over all images.
     pub required: u64,
     /// Required records that were missing.
@@ -94,12 +99,19 @@ pub fn run(folder: &Path, plan: &Plan) -> anyhow::Result<Outcome> {
         load.spawn(scope, plan.seed);
         // Stop the threads on every exit path.
         let _stop = StopOnDrop(&load);
+        let started = Instant::now();
         let outcome = Outcome::default();
         let mut campaign =
             Campaign { plan, store: &store, image: &image, mounted: &mounted, load: &load, node, rng, outcome };
+        while plan.durability == "fsync" && campaign.node.metric(ROUTE_CHANGES)? == 0 {
+            load.resume();
+            campaign.wait_for_batches()?;
+            ensure!(!load.is_stopped() && started.elapsed() < LOAD_TIMEOUT, "no log has changed its route");
+        }
         for number in 0..plan.images {
             campaign.step(number).with_context(|| format!("image {number}, {plan:?}"))?;
         }
+        campaign.outcome.route_changes += campaign.node.metric(ROUTE_CHANGES)?;
         campaign.outcome.batches = load.history().batches;
         // Stop the node before unmounting.
         let Campaign { outcome, node, .. } = campaign;
@@ -195,6 +207,7 @@ impl Campaign<'_> {
 
     fn restart(&mut self, end: impl FnOnce(&mut Node) -> anyhow::Result<()>) -> anyhow::Result<()> {
         self.outcome.restarts += 1;
+        self.outcome.route_changes += self.node.metric(ROUTE_CHANGES)?;
         end(&mut self.node)?;
         self.node.restart()?;
         self.wait_for_batches()

@@ -99,7 +99,9 @@ pub fn run_combined(seed: u64, options: Options) -> (Report, String) {
     let mut run = CombinedRun::new(rng, features, options);
     run.simulation.note(&line);
     run.start_clients(options);
-    let outcome = run.simulation.run_faults().and_then(|()| run.verify());
+    let outcome = run.simulation.run_faults();
+    let line = format!("{line}; route changes: {}", run.route_changes());
+    let outcome = outcome.and_then(|()| run.verify());
     let Simulation { shared, sim, injections, reads, .. } = &run.simulation;
     let report = Report::new(seed, shared, sim.elapsed(), *injections, outcome);
     (Report { overlaps: Some(reads.overlaps.clone()), ..report }, line)
@@ -230,6 +232,12 @@ impl CombinedRun {
         self.simulation.sim.client("clients", clients.count().map(|_| Ok(())));
     }
 
+    /// Returns how often logs have begun or ceased to skip the journal, since their nodes last started.
+    fn route_changes(&self) -> u64 {
+        let nodes = self.simulation.nodes();
+        nodes.iter().flat_map(|view| view.node.directories.open()).map(|dir| dir.commit().route_changes()).sum()
+    }
+
     fn verify(&mut self) -> Result<(), String> {
         let mut partitions = self.ledger.partitions();
         self.simulation
@@ -295,6 +303,10 @@ fn configure(machine: &Machine, features: &[Feature], store: &FaultyStore) {
     let mut state = machine.state.lock();
     let mut settings =
         vec![("group.share.min.record.lock.duration.ms", churn::LOCK_MS), ("log.initial.task.delay.ms", "500")];
+    if machine.id != 2 {
+        // Batches vary in size, so logs keep changing their route.
+        settings.push(("log.journal.bypass.enable", "true"));
+    }
     if machine.id == 3 {
         settings.push(("log.journal.dir", "/journal"));
     }

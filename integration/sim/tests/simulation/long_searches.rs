@@ -37,15 +37,17 @@ fn a_queue_accounts_for_every_record() {
 #[test]
 fn combined_features_lose_and_revive_nothing_while_reads_overlap_each_change() {
     let mut overlaps = Overlaps::default();
+    let mut has_changed_routes = false;
     // A seed's run changes with the code, so go on until the runs have reached every case.
     for first in (1..30).step_by(3) {
         let output = simulator(&["run", "--combined", "--first", &first.to_string(), "--seeds", "3"]);
         overlaps.add_line(output.lines().last().unwrap());
-        if CHANGES.iter().all(|change| overlaps.total(change) > 0) {
+        has_changed_routes |= output.split("route changes: ").skip(1).any(|count| !count.starts_with('0'));
+        if has_changed_routes && CHANGES.iter().all(|change| overlaps.total(change) > 0) {
             return;
         }
     }
-    panic!("some kind of change never met a read; {overlaps}");
+    panic!("no log changed its route, or some kind of change never met a read; {overlaps}");
 }
 
 #[test]

@@ -50,9 +50,7 @@ pub(crate) fn delete(node: &Node, topic: &str) {
 
 /// The sum of all series of a metric.
 pub(crate) fn metric(node: &Node, name: &str) -> u64 {
-    let text = node.get("/metrics").unwrap();
-    let series = text.lines().filter(|line| line.split(['{', ' ']).next() == Some(name));
-    series.map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).reduce(|a, b| a + b).expect(name)
+    node.metric(name).unwrap()
 }
 
 /// Checks that the node has found no damage since its start, and finds none now.

@@ -1,4 +1,4 @@
-//! The format level, and a directory that release 0.1 left after kill -9 (`integration/upgrade/make_fixture.py`).
+//! The format level, and directories that releases left after kill -9 (`integration/upgrade/make_fixture.py`).
 
 use std::process::Command;
 
@@ -15,10 +15,10 @@ use crate::data_safety::support::{assert_undamaged, metric, strays, wait_ready, 
 
 const FORMAT_LEVEL: &str = "goatq_format_level";
 
-fn start_on_fixture() -> Node {
+fn start_on_fixture(release: &str) -> Node {
     let folder = tempfile::tempdir().unwrap();
-    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/a26beba-killed.tar.gz");
-    assert!(Command::new("tar").args(["-xzf", archive]).current_dir(&folder).status().unwrap().success());
+    let archive = format!("{}/testdata/{release}-killed.tar.gz", env!("CARGO_MANIFEST_DIR"));
+    assert!(Command::new("tar").args(["-xzf", &archive]).current_dir(&folder).status().unwrap().success());
     let settings = [
         "sasl.enabled.mechanisms=SCRAM-SHA-256",
         r#"sasl.jaas.config=ScramLoginModule required username="admin" password="first";"#,
@@ -69,7 +69,7 @@ fn assert_whole(node: &Node) {
 
 #[test]
 fn data_of_a26beba_opens_whole_and_keeps_its_level_until_it_is_raised() {
-    let mut node = start_on_fixture();
+    let mut node = start_on_fixture("a26beba");
     let producer: BaseProducer = client::config(&node).set("transactional.id", "payer").create().unwrap();
     producer.init_transactions(CLIENT_TIMEOUT).unwrap();
     producer.begin_transaction().unwrap();
@@ -94,5 +94,18 @@ fn a_new_cluster_gets_the_newest_level() {
     for node in &Cluster::start(3).unwrap().nodes {
         wait_ready(node);
         assert_eq!(metric(node, FORMAT_LEVEL), metric(node, "goatq_format_level_supported"));
+    }
+}
+
+/// Release 0.3 writes the journal of 0.2, and 0.4 that of 0.5.
+#[test]
+fn the_journal_of_each_release_replays() {
+    for release in ["a26beba", "65933ad", "54e47ec"] {
+        let node = start_on_fixture(release);
+        assert!(node.log().contains("replayed journal"), "{release}: {}", node.log());
+        assert_undamaged(&node);
+        if release != "65933ad" {
+            assert_eq!(read_all(&client::config(&node), "orders", 2).unwrap().len(), 400, "{release}");
+        }
     }
 }
