@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use parking_lot::MutexGuard;
 
 use super::round::DirtyLog;
-use super::shortage::Shortage;
+use super::shortage::{Shortage, WriteBack};
 use super::{GroupCommit, Shared};
 use crate::commit::journal::{Frame, Journal, Offer, Route};
 
@@ -30,9 +30,16 @@ impl Shared {
     pub(super) fn update_shortage(&self) -> MutexGuard<'_, Shortage> {
         // A journal on another disk takes no bandwidth from write-back, so skipping it would save none.
         let shares_disk = self.journal.as_ref().is_some_and(|journal| journal.external_dir().is_none());
+        let write_back = if !shares_disk || self.write_backs.load(Ordering::Relaxed) == 0 {
+            WriteBack::Idle
+        } else if self.health.scheduler().waiting_bulk() > 0 || self.flow.lock().is_behind() {
+            WriteBack::Queued
+        } else {
+            WriteBack::Running
+        };
         let mut shortage = self.shortage.lock();
         if let Some(now) = self.health.scheduler().now() {
-            shortage.advance(now, shares_disk && self.write_backs.load(Ordering::Relaxed) > 0);
+            shortage.advance(now, write_back);
         }
         shortage
     }

@@ -29,9 +29,18 @@ fn open_at(disk: &SimDisk, root: Option<&str>, process: u8) -> Result<Arc<LogDir
         patience: 0,
         ..JournalLimits::default()
     };
+    open_with_limits(disk, root, process, journal)
+}
+
+fn open_with_limits(
+    disk: &SimDisk,
+    root: Option<&str>,
+    process: u8,
+    journal: JournalLimits,
+) -> Result<Arc<LogDir>, String> {
     let mut options = JournalOptions::default();
     options.dir = root.map(PathBuf::from);
-    options.bytes = Some(SLOTS * SLOT_BYTES);
+    options.bytes = Some(SLOTS * u64::from(journal.slot_bytes));
     let config = LogDirConfig { journal, fresh_directory_id: Uuid([process; 16]), ..config() };
     let dir = LogDir::open_with(Arc::new(disk.clone()), Path::new(DIR), config, Some(&options));
     dir.map_err(|error| error.to_string())
@@ -135,7 +144,7 @@ fn logs_that_change_their_route_survive_crashes() {
 /// Offers 8 MB/s to a disk of 10 MB/s, and then a tenth of that. Returns whether the disk was short of bandwidth.
 fn shortage_under_load_and_after(root: Option<&str>) -> [bool; 2] {
     let disk = SimDisk::new(1);
-    let dir = open_at(&disk, root, 7).unwrap();
+    let dir = open_with_limits(&disk, root, 7, JournalLimits { patience: 0, ..JournalLimits::default() }).unwrap();
     dir.commit().journal().unwrap().allow_external();
     fill(&dir);
     let logs = Vec::from_iter((0..10).map(|partition| dir.open_log(request("u", partition), 0).unwrap()));
@@ -145,7 +154,7 @@ fn shortage_under_load_and_after(root: Option<&str>) -> [bool; 2] {
     let clock = move || Duration::from_millis(clock_ms.load(Ordering::Relaxed));
     let mut running = pin!(join(dir.run(()), dir.run_scheduler(Box::new(clock))));
     [4, 40].map(|interval_ms| {
-        for ms in 0..4500 {
+        for ms in 0..7000 {
             let log = &logs[ms / interval_ms % logs.len()];
             if ms % interval_ms == 0 && log.log_end_offset() - log.durable_end() < 3 {
                 append(log, &[7; 32_000]);
