@@ -22,6 +22,7 @@ use goatq_storage::log::TimestampOffset;
 use tokio::time::{Instant, timeout_at};
 
 use super::RequestContext;
+use super::common::current_metadata::await_new_topics;
 use super::common::partition_error::{find_replica, leader_code, read_code};
 
 /// Replica id of consumers.
@@ -37,6 +38,7 @@ const OFFSET_NOT_AVAILABLE_VERSION: i16 = 5;
 const MAX_REMOTE_LOOKUPS: usize = 32;
 
 pub(crate) async fn handle(cx: &RequestContext, request: ListOffsetsRequest) -> ListOffsetsResponse {
+    await_new_topics(cx, request.topics.iter().map(|topic| &*topic.name)).await;
     let isolation = match (request.replica_id, request.isolation_level) {
         (CONSUMER, 1) => Isolation::LastStableOffset,
         (CONSUMER, _) => Isolation::HighWatermark,
