@@ -297,6 +297,17 @@ impl Log {
         }
     }
 
+    /// Takes the place of the log that this one was copied from, which accepts no further change. Retention may have
+    /// advanced its start offset since the copy. Blocks.
+    #[doc(hidden)]
+    pub fn succeed(&self, original: &Log) {
+        original.state.lock().closed = true;
+        self.inherit_state(original);
+        let mut state = self.state.lock();
+        state.start = state.start.max(original.log_start_offset());
+        self.publish(&state);
+    }
+
     /// Replays the producer state again if it has missed batches that are now intact or deleted. Blocks.
     pub(super) fn on_repaired(&self, intact: Range<i64>) {
         let is_due = |state: &State| {

@@ -118,7 +118,7 @@ fn delete(
     if is_tiered {
         return Ok(Deleted { partition, offset, leader_epoch, is_tiered });
     }
-    partition.log().advance_start_offset(offset, high_watermark).map_err(|error| match error {
+    partition.advance_start_offset(offset).map_err(|error| match error {
         LogError::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
         error => {
             log_limited!(partition.log_limiter, error, ?partition, %error, "DeleteRecords failed to advance the log start offset; returning KAFKA_STORAGE_ERROR");

@@ -25,6 +25,7 @@ use goatq_runtime::telemetry::log_limiter::SharedLogLimiter;
 use goatq_runtime::telemetry::metrics::replication::ReplicationCounts;
 use goatq_runtime::telemetry::metrics::topics::TopicCounts;
 use goatq_storage::config::Durability;
+use goatq_storage::error::LogError;
 use goatq_storage::log::Log;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::mpsc;
@@ -272,7 +273,7 @@ impl Partition {
         }
         let old = self.log();
         let replaced = replace(&old).map(|log| {
-            log.inherit_state(&old);
+            log.succeed(&old);
             *self.log.write() = log;
             retire(&old);
         });
@@ -285,6 +286,14 @@ impl Partition {
             self.nudge_readers();
         }
         Some(replaced)
+    }
+
+    /// Advances the log start offset for DeleteRecords. Like an append, it waits for [`Self::replace_log`], so that the
+    /// caller saves the offset in the directory that a restart will use.
+    #[doc(hidden)]
+    pub fn advance_start_offset(&self, offset: i64) -> Result<i64, LogError> {
+        let _leader = self.leader.lock();
+        self.log().advance_start_offset(offset, self.high_watermark())
     }
 
     /// Returns the topic config.

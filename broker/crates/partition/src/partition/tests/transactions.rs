@@ -163,3 +163,22 @@ fn a_transaction_stays_unstable_across_a_move_until_its_marker_is_committed() {
     assert_eq!((partition.high_watermark(), partition.last_stable_offset()), (1, 0));
     assert_eq!(partition.log().last_stable_offset(2), 2);
 }
+
+#[test]
+fn the_log_start_offset_advances_across_a_move() {
+    let fixture = leader();
+    fixture.open_transaction(1, 0).unwrap();
+    fixture.write_marker(1, true).unwrap();
+    fixture.sync();
+    let copy = fixture_on(fixture.disk.crash_image(), Durability::Fsync, usize::MAX).partition.log();
+    let partition = &fixture.partition;
+    std::thread::scope(|scope| {
+        let replace = |old: &Arc<goatq_storage::log::Log>| {
+            scope.spawn(|| partition.advance_start_offset(2).unwrap());
+            // As retention does.
+            old.advance_start_offset(1, 2).map(|_| copy.clone())
+        };
+        partition.replace_log(replace, |_| assert_eq!(copy.log_start_offset(), 1)).unwrap().unwrap();
+    });
+    assert_eq!(partition.log_start_offset(), 2);
+}
