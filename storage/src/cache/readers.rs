@@ -8,8 +8,14 @@ pub(super) struct Readers {
     count: u16,
     /// The reads of the batch that was evicted last.
     last_reads: u16,
-    /// The stamp since which every evicted batch had other than `count` reads.
-    differs_since: Option<u64>,
+    deviation: Option<Deviation>,
+}
+
+/// Consecutive evicted batches whose reads differed from the count.
+#[derive(Debug)]
+struct Deviation {
+    first_stamp: u64,
+    fewest_reads: u16,
 }
 
 impl Readers {
@@ -19,17 +25,24 @@ impl Readers {
 
     /// Records a read below the cached batches, by a reader for which the cache did not wait.
     pub(super) fn on_miss(&mut self) {
-        self.count = self.last_reads.saturating_add(1);
-        self.differs_since = None;
+        self.count = self.count.max(self.last_reads.saturating_add(1));
+        self.deviation = None;
     }
 
-    /// Records an eviction. The count changes only after batches whose stamps are `min_span` apart, because a client may
-    /// repeat a fetch, and a single batch may go early.
+    /// Records an eviction. A known count changes only after batches whose stamps are `min_span` apart, because a client
+    /// may repeat a fetch, and a single batch may go early.
     pub(super) fn on_eviction(&mut self, reads: u16, stamp: u64, min_span: u64) {
         self.last_reads = reads;
-        if reads == self.count || stamp - *self.differs_since.get_or_insert(stamp) > min_span {
-            self.count = reads.min(self.count.saturating_add(1));
-            self.differs_since = None;
+        if reads == self.count || self.count == 0 {
+            self.count = reads;
+            self.deviation = None;
+            return;
+        }
+        let deviation = self.deviation.get_or_insert(Deviation { first_stamp: stamp, fewest_reads: reads });
+        deviation.fewest_reads = deviation.fewest_reads.min(reads);
+        if stamp - deviation.first_stamp > min_span {
+            self.count = deviation.fewest_reads;
+            self.deviation = None;
         }
     }
 }

@@ -407,6 +407,9 @@ mod tests {
             }
             tail.len()
         };
+        let young = &mut Tail::default();
+        run(young, 0..10, 3);
+        assert_eq!(run(young, 10..200, 2), 190, "one reader pauses before the first eviction");
         let tail = &mut Tail::default();
         assert_eq!(run(tail, 0..400, 3), 64);
         assert!(read(tail, 390..400));
