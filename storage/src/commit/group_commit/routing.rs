@@ -49,7 +49,7 @@ impl Shared {
         let shortage = self.update_shortage();
         let room = self.file_commits.left_of(shortage.bypass_room());
         let window = shortage.window;
-        let busy_bytes = if shortage.configured.is_some() { 0 } else { journal.limits().file_bytes };
+        let busy_bytes = if shortage.configured.is_some() { 0 } else { journal.limits().file_bytes / 2 };
         drop(shortage);
         for DirtyLog { slot, log, batch, journaled_bytes } in &mut *logs {
             // Other logs would save little bandwidth, and keep the journal's latency.

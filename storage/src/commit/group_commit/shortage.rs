@@ -100,6 +100,8 @@ pub(super) struct Shortage {
     bandwidth: Option<Bandwidth>,
     lifetime: Duration,
     short_since: Option<Duration>,
+    /// The last window carried less than the journal would. On a slow disk, one such window may be chance.
+    was_worse: bool,
     small_commits_per_second: f64,
     backoff: Duration,
     next_attempt: Duration,
@@ -120,6 +122,7 @@ impl Default for Shortage {
             bandwidth: None,
             lifetime: MIN_LIFETIME,
             short_since: None,
+            was_worse: false,
             small_commits_per_second: 0.0,
             backoff: WINDOW,
             next_attempt: Duration::ZERO,
@@ -197,12 +200,14 @@ impl Shortage {
         let Some(since) = self.short_since else {
             if traffic.frame_bytes > journal_capacity * FULL_SHARE && now >= self.next_attempt {
                 self.short_since = Some(now);
+                self.was_worse = false;
             }
             return;
         };
         // The first commits mostly write what their logs had journaled, which is no failure.
         let through_journal = traffic.frame_bytes.max(traffic.written_back_bytes);
-        if traffic.bypassed_bytes + through_journal / FULL_SHARE > journal_capacity {
+        let is_worse = traffic.bypassed_bytes + through_journal / FULL_SHARE <= journal_capacity;
+        if !std::mem::replace(&mut self.was_worse, is_worse) || !is_worse {
             return;
         }
         if now >= since + SETTLED_AFTER {

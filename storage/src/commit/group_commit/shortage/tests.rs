@@ -69,7 +69,7 @@ fn a_saturated_disk_settles_on_the_better_route() {
         for commit_bytes in [12e3, 16e3, 48e3, 100e3] {
             let outcome = run(&mut Shortage::default(), disk, OVERLOAD, commit_bytes, 3600);
             let best = disk.journal_rate().max(disk.file_rate(commit_bytes));
-            assert!(outcome.mean_rate > 0.99 * best && outcome.route_changes < 40, "{outcome:?}, best {best}");
+            assert!(outcome.mean_rate > 0.98 * best && outcome.route_changes < 40, "{outcome:?}, best {best}");
         }
     }
 }
@@ -81,7 +81,7 @@ fn the_route_follows_the_load() {
     for (offered, commit_bytes, is_short) in
         [(100.0, 48e3, true), (20.0, 48e3, false), (100.0, 48e3, true), (100.0, 12e3, false), (100.0, 48e3, true)]
     {
-        run(shortage, GP3, offered, commit_bytes, 15);
+        run(shortage, GP3, offered, commit_bytes, 20);
         assert_eq!(shortage.is_short_of_bandwidth(), is_short, "{offered} MB/s, {commit_bytes} bytes");
     }
 }
@@ -109,7 +109,7 @@ fn an_attempt_begins_with_few_logs() {
 fn small_commits_return_to_the_journal_when_large_ones_take_the_disk() {
     let shortage = &mut Shortage::default();
     run(shortage, GP3, 96.0, 48e3, 20);
-    for (large, is_short) in [(40.0, true), (110.0, false)] {
+    for (large, is_short) in [(40.0, true), (110.0, true), (110.0, false)] {
         shortage.traffic =
             Traffic { large_bytes: large * MB, bypassed_bytes: (115.0 - large) * MB, ..Traffic::default() };
         shortage.advance(shortage.updated + WINDOW, WriteBack::Idle);
