@@ -134,6 +134,11 @@ impl Machine {
         self.state.lock().disk.exists(&Path::new(DATA).join(POISON_MARKER)).unwrap_or(false)
     }
 
+    /// Whether the node has given up its data directory. One that fails to open gets no poison marker.
+    pub(super) fn has_offline_dir(&self) -> bool {
+        self.is_poisoned() || self.node().is_some_and(|(_, node)| !node.directories.failed().is_empty())
+    }
+
     /// Replaces the data disk with an empty one.
     pub(super) fn replace_disk(&self) {
         let mut state = self.state.lock();

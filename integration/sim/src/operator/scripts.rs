@@ -8,7 +8,7 @@ use goatq_broker::BackupCommand;
 use goatq_protocol::message::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use goatq_protocol::record::{BatchOptions, split};
 use goatq_storage::io::Disk;
-use goatq_storage::io::sim::SimDisk;
+use goatq_storage::io::sim::{Fault, SimDisk};
 use goatq_traffic::client::Client;
 use goatq_traffic::history::Value;
 use goatq_traffic::{LOAD, Stage};
@@ -21,7 +21,7 @@ use crate::invariants::Invariant;
 use crate::invariants::good_copy::check_repaired;
 use crate::invariants::in_sync::IsrHasCommitted;
 use crate::lasting::log_lines::has_logged;
-use crate::machine::{CrashKind, DATA, DiskMode, host};
+use crate::machine::{CrashKind, DATA, DiskMode, SECOND_DATA, host};
 use crate::simulation::backup::Operator;
 use crate::simulation::{Options, Report, running_nodes};
 
@@ -42,7 +42,7 @@ type Nodes = [i32; 3];
 type Script = (&'static str, &'static [(&'static str, &'static str)], fn(&mut Run, Nodes) -> Result<(), String>);
 
 /// This many consecutive seeds run every script.
-pub const SCRIPT_COUNT: usize = 9;
+pub const SCRIPT_COUNT: usize = 10;
 const SCRIPTS: [Script; SCRIPT_COUNT] = [
     ("a restore that starts inside a batch", &[], restore_inside_a_batch),
     ("a late ISR expansion", LONG_SESSIONS, late_isr_expansion),
@@ -53,6 +53,7 @@ const SCRIPTS: [Script; SCRIPT_COUNT] = [
     ("a last batch with a wrong epoch", NO_CHECKPOINTS, |run, nodes| wrong_header(run, nodes, LEADER_EPOCH)),
     ("a leader with incomplete producer state", FREQUENT_CHECKPOINTS, incomplete_producers),
     ("power failures after acknowledgements", &[], power_failures),
+    ("a new disk that fails at once", &[], failing_new_disk),
 ];
 
 /// Runs the script that a seed selects, and also returns its name.
@@ -76,6 +77,23 @@ fn power_failures(run: &mut Run, [_, leader, _]: Nodes) -> Result<(), String> {
         finish(run)?;
     }
     Ok(())
+}
+
+/// A new disk fails while the node opens it. The node runs on its other disk until it gets a third.
+fn failing_new_disk(run: &mut Run, [_, leader, follower]: Nodes) -> Result<(), String> {
+    create_and_write(run, &[leader, follower])?;
+    let machine = run.machine(follower);
+    run.kill(follower);
+    machine.replace_disk();
+    machine.state.lock().operator.settings.push(("log.dirs", format!("{DATA},{SECOND_DATA}")));
+    run.start_one(follower);
+    machine.disk().inject(Fault::FailSync(format!("{DATA}/meta.properties")));
+    run.reach("the node runs on its other disk", |_| machine.is_serving() && machine.has_offline_dir())?;
+    ensure(!machine.is_poisoned(), "the directory has failed only after it was opened")?;
+    run.kill(follower);
+    machine.replace_disk();
+    run.start_one(follower);
+    finish(run)
 }
 
 /// A follower loses its records and restarts while its leader's request to add it to the ISR is in flight.

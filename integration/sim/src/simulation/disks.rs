@@ -142,7 +142,7 @@ impl Simulation {
     fn stop_for_replacement(&mut self) {
         let Some(machine) = self.disks.lost.map(|id| self.machine(id)) else { return };
         let has_second_disk = machine.state.lock().has_second_disk;
-        if has_second_disk && machine.has_failed_disk() && machine.is_poisoned() && self.rng.random_bool(0.005) {
+        if has_second_disk && machine.has_failed_disk() && machine.has_offline_dir() && self.rng.random_bool(0.005) {
             self.stop(machine.id);
         }
     }
@@ -150,7 +150,8 @@ impl Simulation {
     /// Marks a disk healthy again if its node survives because nothing depended on the failed I/O. The usual durability
     /// checks apply to its later writes.
     fn check_survivor(&mut self, now: Duration) {
-        let survives = |machine: &Machine| machine.has_failed_disk() && machine.is_serving() && !machine.is_poisoned();
+        let survives =
+            |machine: &Machine| machine.has_failed_disk() && machine.is_serving() && !machine.has_offline_dir();
         let Some(machine) = self.machines.iter().find(|machine| survives(machine)).cloned() else {
             self.disks.survivor = None;
             return;
