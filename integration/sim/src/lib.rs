@@ -31,5 +31,6 @@ pub mod nemesis;
 pub mod net;
 pub mod operator;
 pub mod overlaps;
+mod routes;
 pub mod simulation;
 mod store;

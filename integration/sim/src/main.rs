@@ -268,10 +268,11 @@ fn replay(seed: u64, mode: Mode, options: Options) -> ExitCode {
         Mode::Files => described(run_files(seed, options)),
         Mode::Scripted => described(run_script(seed, options)),
     };
-    let Report { trace, elapsed: lasted, faults, acked, overlaps, violations, lines, .. } = report;
+    let Report { trace, elapsed: lasted, faults, acked, overlaps, route_changes, violations, lines, .. } = report;
     let verdict = if violations.is_empty() { "good" } else { "BAD" };
     println!("seed {seed}: {verdict}, trace {trace:016x}, {lasted:?}, {faults} faults, {acked} records acknowledged");
     overlaps.iter().for_each(|overlaps| println!("  {overlaps}"));
+    route_changes.iter().for_each(|count| println!("  route changes: {count}"));
     if violations.is_empty() {
         return ExitCode::SUCCESS;
     }

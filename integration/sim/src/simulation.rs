@@ -53,6 +53,7 @@ use super::machine::{ClusterSpec, CrashKind, DiskMode, Machine};
 use super::nemesis::{Fault, Injection, Nemesis, Roles};
 use super::net::SimClientEnv;
 use super::overlaps::{Overlaps, ReadWatch};
+use super::routes::RouteWatch;
 use super::store::FaultyStore;
 use goatq_traffic::checks;
 use goatq_traffic::checks::Replicas;
@@ -88,6 +89,8 @@ pub struct Report {
     pub acked: usize,
     /// In a combined run, the reads during which their log changed.
     pub overlaps: Option<Overlaps>,
+    /// In a combined run, how often a log began or ceased to skip the journal.
+    pub route_changes: Option<u64>,
     /// Invariant violations.
     pub violations: Vec<String>,
     /// The last trace lines.
@@ -129,6 +132,7 @@ impl Report {
             faults,
             acked: history.acked_count(),
             overlaps: None,
+            route_changes: None,
             violations: history.violations.clone(),
             lines: history.trace.lines().map(str::to_owned).collect(),
         }
@@ -170,6 +174,7 @@ struct Simulation {
     /// In a busy run, the network and the load on the disks and links.
     bandwidths: Option<busy::Bandwidths>,
     reads: ReadWatch,
+    routes: RouteWatch,
     is_queue: bool,
     /// How much longer than usual the faults last.
     extra_load: Duration,
@@ -268,6 +273,7 @@ impl Simulation {
             damage: None,
             bandwidths: None,
             reads: ReadWatch::default(),
+            routes: RouteWatch::default(),
             is_queue: false,
             extra_load: Duration::ZERO,
             clock_jump: |by_ms| by_ms,
@@ -340,6 +346,7 @@ impl Simulation {
         self.reads.step(&self.machines, now);
         self.expire_faults(now);
         if now >= self.last_check + CHECK_INTERVAL {
+            self.routes.step(&self.machines);
             self.last_check = now;
             let nodes = self.nodes();
             if (self.crash_budget != CrashBudget::Unused || self.disks.has_lost()) && self.fully_replicated() {

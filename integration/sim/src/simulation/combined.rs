@@ -99,12 +99,10 @@ pub fn run_combined(seed: u64, options: Options) -> (Report, String) {
     let mut run = CombinedRun::new(rng, features, options);
     run.simulation.note(&line);
     run.start_clients(options);
-    let outcome = run.simulation.run_faults();
-    let line = format!("{line}; route changes: {}", run.route_changes());
-    let outcome = outcome.and_then(|()| run.verify());
-    let Simulation { shared, sim, injections, reads, .. } = &run.simulation;
+    let outcome = run.simulation.run_faults().and_then(|()| run.verify());
+    let Simulation { shared, sim, injections, reads, routes, .. } = &run.simulation;
     let report = Report::new(seed, shared, sim.elapsed(), *injections, outcome);
-    (Report { overlaps: Some(reads.overlaps.clone()), ..report }, line)
+    (Report { overlaps: Some(reads.overlaps.clone()), route_changes: Some(routes.changes), ..report }, line)
 }
 
 struct CombinedRun {
@@ -230,12 +228,6 @@ impl CombinedRun {
         self.simulation.mistakes = Some(mistakes);
         // One host for all clients, because each host adds to the cost of a step.
         self.simulation.sim.client("clients", clients.count().map(|_| Ok(())));
-    }
-
-    /// Returns how often logs have begun or ceased to skip the journal, since their nodes last started.
-    fn route_changes(&self) -> u64 {
-        let nodes = self.simulation.nodes();
-        nodes.iter().flat_map(|view| view.node.directories.open()).map(|dir| dir.commit().route_changes()).sum()
     }
 
     fn verify(&mut self) -> Result<(), String> {
