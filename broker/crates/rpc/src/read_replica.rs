@@ -34,4 +34,7 @@ pub struct ReadReplicaResponse {
     /// Whether the requested offset is in or after a gap that may come from a damaged base offset.
     #[field(tag = 0)]
     pub is_unconfirmed: bool,
+    /// Without batches: whether the replica knows that the object store has the offset.
+    #[field(tag = 1)]
+    pub is_uploaded: bool,
 }

@@ -24,6 +24,7 @@ use crate::lasting::log_lines::has_logged;
 use crate::machine::{CrashKind, DATA, DiskMode, SECOND_DATA, host};
 use crate::simulation::backup::Operator;
 use crate::simulation::{Options, Report, running_nodes};
+use crate::store::FaultyStore;
 
 /// The positions of the lowest byte of fields in a batch header.
 const BASE_OFFSET: usize = 7;
@@ -35,6 +36,9 @@ const ELECTION_TIMEOUT: Duration = Duration::from_millis(300);
 const LONG_SESSIONS: &[(&str, &str)] = &[("broker.session.timeout.ms", "20000"), ("node.silence.timeout.ms", "10000")];
 const FREQUENT_CHECKPOINTS: &[(&str, &str)] = &[("replica.high.watermark.checkpoint.interval.ms", "100")];
 const NO_CHECKPOINTS: &[(&str, &str)] = &[("replica.high.watermark.checkpoint.interval.ms", "600000")];
+const TIERING: (&str, &str) = ("remote.log.storage.system.enable", "true");
+const TIERED_WITH_LONG_SESSIONS: &[(&str, &str)] =
+    &[TIERING, ("remote.log.manager.task.interval.ms", "200"), LONG_SESSIONS[0], LONG_SESSIONS[1]];
 
 /// The active controller, and the other two nodes.
 type Nodes = [i32; 3];
@@ -42,7 +46,7 @@ type Nodes = [i32; 3];
 type Script = (&'static str, &'static [(&'static str, &'static str)], fn(&mut Run, Nodes) -> Result<(), String>);
 
 /// This many consecutive seeds run every script.
-pub const SCRIPT_COUNT: usize = 10;
+pub const SCRIPT_COUNT: usize = 11;
 const SCRIPTS: [Script; SCRIPT_COUNT] = [
     ("a restore that starts inside a batch", &[], restore_inside_a_batch),
     ("a late ISR expansion", LONG_SESSIONS, late_isr_expansion),
@@ -54,12 +58,19 @@ const SCRIPTS: [Script; SCRIPT_COUNT] = [
     ("a leader with incomplete producer state", FREQUENT_CHECKPOINTS, incomplete_producers),
     ("power failures after acknowledgements", &[], power_failures),
     ("a new disk that fails at once", &[], failing_new_disk),
+    ("damage after an unknown upload", TIERED_WITH_LONG_SESSIONS, unknown_upload),
 ];
 
 /// Runs the script that a seed selects, and also returns its name.
 pub fn run_script(seed: u64, options: Options) -> (Report, String) {
     let (name, settings, script) = SCRIPTS[(seed % SCRIPT_COUNT as u64) as usize];
     let mut run = Run::idle(seed, options, NODES, DiskMode::Failing, settings);
+    if settings.contains(&TIERING) {
+        let store = FaultyStore::new(seed, 0.0);
+        for machine in &run.machines {
+            machine.state.lock().store = Some(store.clone());
+        }
+    }
     let outcome = run.reach("the cluster has started", |run| run.is_in_sync() && all_vote(run)).and_then(|()| {
         let controller = running_nodes(&run.machines)[0].node.controller().status().leader.ok_or("no controller")?;
         script(&mut run, [controller, controller % NODES + 1, (controller + 1) % NODES + 1])
@@ -94,6 +105,32 @@ fn failing_new_disk(run: &mut Run, [_, leader, follower]: Nodes) -> Result<(), S
     machine.replace_disk();
     run.start_one(follower);
     finish(run)
+}
+
+/// A follower finds damage in records that only the object store has, before its metadata lists their upload.
+fn unknown_upload(run: &mut Run, [controller, leader, follower]: Nodes) -> Result<(), String> {
+    let configs = [("remote.storage.enable", "true"), ("local.retention.bytes", "0"), ("segment.ms", "100")];
+    run.create(vec![topic(LOAD, &[leader, follower], &configs)])?;
+    run.reach("the store is in use", |run| has_logged("has adopted its object store") && run.is_in_sync())?;
+    run.sim.hold(host(follower), host(controller));
+    for _ in 0..2 {
+        ensure(run.write(&[LOAD], 0)?, "a write has failed")?;
+        run.pause(200)?;
+    }
+    let machine = run.machine(follower);
+    run.reach("only the follower has the first segment", |run| {
+        run.replica(leader, LOAD).is_some_and(|it| it.local_start_offset() > 0)
+            && machine.disk().inspect(&first_segment()).is_ok_and(|content| !content.is_empty())
+    })?;
+    machine.state.lock().has_damage = true;
+    machine.disk().overwrite(&first_segment(), &[]).map_err(|error| error.to_string())?;
+    let replica = run.replica(follower, LOAD).ok_or("the follower has stopped")?;
+    let has_loss = || !replica.repair_status().lost.is_empty();
+    run.reach("a repair has failed", |_| has_loss() || replica.repair_status().error.is_some())?;
+    ensure(replica.remote_end_offset().is_none(), "the follower knows of the upload")?;
+    ensure(!has_loss(), "uploaded records are reported as lost")?;
+    run.sim.release(host(follower), host(controller));
+    run.reach("the damage is gone", |run| run.is_in_sync() && !replica.needs_repair())
 }
 
 /// A follower loses its records and restarts while its leader's request to add it to the ISR is in flight.

@@ -54,11 +54,14 @@ pub(super) struct Sources<'a> {
     /// The sources that are not asked again.
     failures: BTreeMap<Source, String>,
     last_good: Option<Source>,
+    /// Where the uploaded records ended in this node's metadata, before the attempt read the store.
+    remote_end: i64,
 }
 
 impl<'a> Sources<'a> {
     pub(super) fn new(repairer: &'a SegmentRepairer, partition: &'a Partition, assigned: PartitionImage) -> Self {
-        Self { repairer, partition, assigned, failures: BTreeMap::new(), last_good: None }
+        let remote_end = partition.remote_end_offset().unwrap_or(0);
+        Self { repairer, partition, assigned, failures: BTreeMap::new(), last_good: None, remote_end }
     }
 
     pub(super) fn is_local_in_sync(&self) -> bool {
@@ -120,6 +123,9 @@ impl<'a> Sources<'a> {
         if response.log_start_offset > offset {
             let deleted = is_in_sync.then_some(Found::Deleted { until: response.log_start_offset });
             return deleted.ok_or_else(|| format!("it has deleted offset {offset}, but is not in sync"));
+        }
+        if response.is_uploaded && offset >= self.remote_end {
+            return Err(format!("offset {offset} is in the object store, but not yet in this node's metadata"));
         }
         let has_copy = !response.batches.is_empty();
         let batches = self.accepted(response.batches, if is_in_sync { response.high_watermark } else { 0 })?;
