@@ -46,7 +46,7 @@ impl Partition {
             self.high_watermark.restart(self.high_watermark().min(offset));
             let file = log.save_diverged(offset)?;
             log.give_up_committed(offset)?;
-            log.truncate_to(offset).map(|()| file)
+            self.truncate_to(offset).map(|()| file)
         };
         match set_aside() {
             Ok(file) => {
@@ -60,7 +60,6 @@ impl Partition {
             }
         }
         self.high_watermark.restart(self.high_watermark().min(log.log_end_offset()));
-        self.last_stable.restart(log.last_stable_offset(self.high_watermark()));
         Ok(())
     }
 

@@ -70,7 +70,10 @@ impl Partition {
         loop {
             let placement = self.placement();
             let read = self.plan(&placement, offset, bounds, isolation);
-            if self.still_holds(&placement, offset, &read) {
+            // A truncation may have removed a transaction's marker meanwhile.
+            let is_unstable = isolation == Isolation::LastStableOffset
+                && read.as_ref().is_ok_and(|read| read.last_stable_offset > self.last_stable_offset());
+            if !is_unstable && self.still_holds(&placement, offset, &read) {
                 return read;
             }
         }

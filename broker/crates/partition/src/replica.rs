@@ -267,7 +267,7 @@ impl Partition {
         let truncated = match step {
             Step::Truncate(offset) => {
                 tracing::info!(partition = ?self, offset, end = self.log().log_end_offset(), "follower log diverged; truncating to match the leader");
-                self.log().truncate_to(offset)
+                self.truncate_to(offset)
             }
             Step::CutAfterUnclean { offset, high_watermark } => {
                 self.truncate_after_unclean(follower, offset, high_watermark)
@@ -285,6 +285,17 @@ impl Partition {
         self.publish(Some(follower.high_watermark()));
         self.restart_durable();
         Ok(())
+    }
+
+    /// Truncates the log. That may reopen a transaction which counted as stable, because a producer snapshot does not
+    /// say which markers were uncommitted.
+    pub(crate) fn truncate_to(&self, offset: i64) -> Result<(), LogError> {
+        let log = self.log();
+        // Meanwhile, readers get the last stable offset from the log.
+        self.last_stable.restart(0);
+        let truncated = log.truncate_to(offset);
+        self.last_stable.restart(log.last_stable_offset(self.high_watermark().min(log.log_end_offset())));
+        truncated
     }
 
     fn restart_durable(&self) {
@@ -307,7 +318,7 @@ impl Partition {
         }
         let start = log.log_start_offset();
         self.save_before_truncation(from);
-        log.truncate_to(from)?;
+        self.truncate_to(from)?;
         self.restart_durable();
         let options = AppendOptions { leader_epoch: self.leader_epoch(), origin: Origin::Replication, now_ms };
         let refill = || -> Result<_, ReplicaAppendError> {
@@ -317,6 +328,7 @@ impl Partition {
         };
         // The replica must not lead without those records.
         refill().inspect_err(|_| self.halt())?;
+        self.publish(Some(self.high_watermark()));
         self.on_durable();
         Ok(true)
     }
@@ -371,7 +383,7 @@ impl Partition {
             self.log().truncate_fully_and_start_at(new_end)?;
             follower.on_restarted(new_end);
         } else {
-            self.log().truncate_to(new_end)?;
+            self.truncate_to(new_end)?;
         }
         self.context.counts.lost_records.add(u64::try_from(lost).unwrap_or(0));
         tracing::warn!(partition = ?self, bytes = bytes.saturating_sub(self.log().size()), "truncated log after unclean leader election");

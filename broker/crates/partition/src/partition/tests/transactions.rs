@@ -165,6 +165,25 @@ fn a_transaction_stays_unstable_across_a_move_until_its_marker_is_committed() {
 }
 
 #[test]
+fn a_transaction_is_unstable_again_once_a_restarted_replica_truncates_its_marker() {
+    let fixture = leader();
+    fixture.open_transaction(1, 0).unwrap();
+    fixture.write_marker(1, false).unwrap();
+    fixture.sync();
+    fixture.dir.checkpoint(NOW).unwrap();
+    let restarted = fixture_on(fixture.disk.crash_image(), Durability::Fsync, usize::MAX);
+    let partition = &restarted.partition;
+    partition.remember_committed(1, true);
+    restarted.assign_to(2, 6, &[NODE, 2]);
+    assert_eq!(partition.last_stable_offset(), 1);
+    let position = partition.next_fetch(Duration::ZERO).unwrap();
+    let diverged = FetchRejection::Diverging { epoch: 5, end_offset: 1 };
+    partition.on_fetch_rejected(&position, diverged, Duration::ZERO).unwrap();
+    assert_eq!((partition.log_end_offset(), partition.high_watermark(), partition.last_stable_offset()), (1, 1, 0));
+    assert_eq!(restarted.read(0, Isolation::LastStableOffset).unwrap(), 0);
+}
+
+#[test]
 fn the_log_start_offset_advances_across_a_move() {
     let fixture = leader();
     fixture.open_transaction(1, 0).unwrap();
