@@ -38,7 +38,7 @@ const FREQUENT_CHECKPOINTS: &[(&str, &str)] = &[("replica.high.watermark.checkpo
 const NO_CHECKPOINTS: &[(&str, &str)] = &[("replica.high.watermark.checkpoint.interval.ms", "600000")];
 const TIERING: (&str, &str) = ("remote.log.storage.system.enable", "true");
 const TIERED_WITH_LONG_SESSIONS: &[(&str, &str)] =
-    &[TIERING, ("remote.log.manager.task.interval.ms", "200"), LONG_SESSIONS[0], LONG_SESSIONS[1]];
+    &[TIERING, ("remote.log.manager.task.interval.ms", "200"), LONG_SESSIONS[0], LONG_SESSIONS[1], NO_CHECKPOINTS[0]];
 
 /// The active controller, and the other two nodes.
 type Nodes = [i32; 3];
@@ -46,7 +46,7 @@ type Nodes = [i32; 3];
 type Script = (&'static str, &'static [(&'static str, &'static str)], fn(&mut Run, Nodes) -> Result<(), String>);
 
 /// This many consecutive seeds run every script.
-pub const SCRIPT_COUNT: usize = 11;
+pub const SCRIPT_COUNT: usize = 12;
 const SCRIPTS: [Script; SCRIPT_COUNT] = [
     ("a restore that starts inside a batch", &[], restore_inside_a_batch),
     ("a late ISR expansion", LONG_SESSIONS, late_isr_expansion),
@@ -59,6 +59,7 @@ const SCRIPTS: [Script; SCRIPT_COUNT] = [
     ("power failures after acknowledgements", &[], power_failures),
     ("a new disk that fails at once", &[], failing_new_disk),
     ("damage after an unknown upload", TIERED_WITH_LONG_SESSIONS, unknown_upload),
+    ("an upload that a replica cannot place", TIERED_WITH_LONG_SESSIONS, unrecognized_upload),
 ];
 
 /// Runs the script that a seed selects, and also returns its name.
@@ -108,7 +109,54 @@ fn failing_new_disk(run: &mut Run, [_, leader, follower]: Nodes) -> Result<(), S
 }
 
 /// A follower finds damage in records that only the object store has, before its metadata lists their upload.
-fn unknown_upload(run: &mut Run, [controller, leader, follower]: Nodes) -> Result<(), String> {
+fn unknown_upload(run: &mut Run, nodes @ [controller, _, follower]: Nodes) -> Result<(), String> {
+    upload_unnoticed(run, nodes)?;
+    run.machine(follower).disk().overwrite(&first_segment(), &[]).map_err(|error| error.to_string())?;
+    await_postponed_repair(run, follower, "not yet in this node's metadata")?;
+    run.sim.release(host(follower), host(controller));
+    await_repair(run, follower)
+}
+
+/// A follower reads the only copy of its missing records before it knows their epoch or the high watermark.
+fn unrecognized_upload(run: &mut Run, nodes @ [controller, leader, follower]: Nodes) -> Result<(), String> {
+    upload_unnoticed(run, nodes)?;
+    run.kill(follower);
+    let machine = run.machine(follower);
+    let damaged = after_journal_replay(&machine.disk()).and_then(|disk| {
+        disk.remove_file(&first_segment())?;
+        disk.remove_file(&first_segment().with_file_name("leader-epoch-checkpoint")).map(|()| disk)
+    });
+    machine.state.lock().disk = damaged.map_err(|error| error.to_string())?;
+    run.sim.release(host(follower), host(controller));
+    run.sim.hold(host(follower), host(leader));
+    run.start_one(follower);
+    run.reach("the damage is found", |run| run.replica(follower, LOAD).is_some_and(|it| it.needs_repair()))?;
+    // The repair asks the store once the leader has been silent for a while.
+    run.pause(500)?;
+    run.sim.release(host(follower), host(leader));
+    await_postponed_repair(run, follower, "not yet known to be committed")?;
+    await_repair(run, follower)
+}
+
+fn await_postponed_repair(run: &mut Run, node: i32, reason: &str) -> Result<(), String> {
+    let replica = run.replica(node, LOAD).ok_or("the node has stopped")?;
+    run.reach("a repair has failed", |_| {
+        let status = replica.repair_status();
+        status.error.is_some() || !status.lost.is_empty()
+    })?;
+    let status = replica.repair_status();
+    let is_postponed = status.lost.is_empty() && status.error.as_ref().is_some_and(|error| error.contains(reason));
+    ensure(is_postponed, &format!("the repair has ended with {status:?}"))
+}
+
+fn await_repair(run: &mut Run, node: i32) -> Result<(), String> {
+    run.reach("the damage is gone", |run| {
+        run.is_in_sync() && run.replica(node, LOAD).is_some_and(|it| !it.needs_repair())
+    })
+}
+
+/// Holds the follower's metadata back, while the leader uploads and deletes its first segment.
+fn upload_unnoticed(run: &mut Run, [controller, leader, follower]: Nodes) -> Result<(), String> {
     let configs = [("remote.storage.enable", "true"), ("local.retention.bytes", "0"), ("segment.ms", "100")];
     run.create(vec![topic(LOAD, &[leader, follower], &configs)])?;
     run.reach("the store is in use", |run| has_logged("has adopted its object store") && run.is_in_sync())?;
@@ -123,14 +171,7 @@ fn unknown_upload(run: &mut Run, [controller, leader, follower]: Nodes) -> Resul
             && machine.disk().inspect(&first_segment()).is_ok_and(|content| !content.is_empty())
     })?;
     machine.state.lock().has_damage = true;
-    machine.disk().overwrite(&first_segment(), &[]).map_err(|error| error.to_string())?;
-    let replica = run.replica(follower, LOAD).ok_or("the follower has stopped")?;
-    let has_loss = || !replica.repair_status().lost.is_empty();
-    run.reach("a repair has failed", |_| has_loss() || replica.repair_status().error.is_some())?;
-    ensure(replica.remote_end_offset().is_none(), "the follower knows of the upload")?;
-    ensure(!has_loss(), "uploaded records are reported as lost")?;
-    run.sim.release(host(follower), host(controller));
-    run.reach("the damage is gone", |run| run.is_in_sync() && !replica.needs_repair())
+    Ok(())
 }
 
 /// A follower loses its records and restarts while its leader's request to add it to the ISR is in flight.

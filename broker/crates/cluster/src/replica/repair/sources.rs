@@ -127,11 +127,7 @@ impl<'a> Sources<'a> {
         if response.is_uploaded && offset >= self.remote_end {
             return Err(format!("offset {offset} is in the object store, but not yet in this node's metadata"));
         }
-        let has_copy = !response.batches.is_empty();
-        let batches = self.accepted(response.batches, if is_in_sync { response.high_watermark } else { 0 })?;
-        if batches.is_empty() && has_copy {
-            return Err(format!("its copy of offset {offset} is not yet known to be committed"));
-        }
+        let batches = self.accepted(offset, response.batches, if is_in_sync { response.high_watermark } else { 0 })?;
         if batches.is_empty() {
             return Ok(Found::Missing { until: response.missing_until });
         }
@@ -140,19 +136,22 @@ impl<'a> Sources<'a> {
 
     async fn read_store(&self, offset: i64) -> Result<Found, String> {
         let read = self.partition.read_stored_copy(offset).await.map_err(|error| error.to_string())?;
-        let batches = self.accepted(read, i64::MAX)?;
+        let batches = self.accepted(offset, read, i64::MAX)?;
         let copy = GoodCopy { source: Source::Store, batches, first_dirty_offset: i64::MAX };
         Ok(if copy.batches.is_empty() { Found::Missing { until: i64::MAX } } else { Found::Copy(copy) })
     }
 
-    /// Returns the leading batches that belong to the local log's history.
-    fn accepted(&self, batches: Bytes, committed_at_source: i64) -> Result<Vec<Batch>, String> {
+    /// Returns the leading batches that belong to the local log's history. Fails if there are only others.
+    fn accepted(&self, offset: i64, batches: Bytes, committed_at_source: i64) -> Result<Vec<Batch>, String> {
         let log = self.partition.log();
         // An unclean election replaces committed records.
         let is_current = log.latest_epoch().unwrap_or(-1) >= self.assigned.unclean_epoch;
         let committed = if is_current { committed_at_source.min(self.partition.high_watermark()) } else { 0 };
         let belongs = |batch: &Batch| batch.header().base_offset < committed || log.recognizes(batch.header());
         let batches = verified_batches(Records::from_iter([batches])).map_err(|error| error.to_string())?;
+        if batches.first().is_some_and(|first| !belongs(first)) {
+            return Err(format!("its copy of offset {offset} is not yet known to be committed"));
+        }
         Ok(batches.into_iter().take_while(belongs).collect())
     }
 }
