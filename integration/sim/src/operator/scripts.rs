@@ -124,7 +124,11 @@ fn unrecognized_upload(run: &mut Run, nodes @ [controller, leader, follower]: No
     let machine = run.machine(follower);
     let damaged = after_journal_replay(&machine.disk()).and_then(|disk| {
         disk.remove_file(&first_segment())?;
-        disk.remove_file(&first_segment().with_file_name("leader-epoch-checkpoint")).map(|()| disk)
+        let epochs = first_segment().with_file_name("leader-epoch-checkpoint");
+        if disk.exists(&epochs)? {
+            disk.remove_file(&epochs)?;
+        }
+        Ok(disk)
     });
     machine.state.lock().disk = damaged.map_err(|error| error.to_string())?;
     run.sim.release(host(follower), host(controller));
