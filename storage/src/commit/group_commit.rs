@@ -302,8 +302,8 @@ struct Shared {
     journal: Option<Arc<Journal>>,
     flow: Mutex<Flow>,
     shortage: Mutex<Shortage>,
-    /// The logs that write-back is writing with direct I/O.
-    write_backs: AtomicUsize,
+    /// The logs whose segments are being written with direct I/O.
+    segment_writes: AtomicUsize,
     route_changes: AtomicU64,
     /// Wakes the pass loop.
     pass_due: Notify,
@@ -398,7 +398,7 @@ impl GroupCommit {
                 journal,
                 flow: Mutex::default(),
                 shortage: Mutex::default(),
-                write_backs: AtomicUsize::new(0),
+                segment_writes: AtomicUsize::new(0),
                 route_changes: AtomicU64::new(0),
                 pass_due: Notify::new(),
                 passing: tokio::sync::Mutex::new(()),

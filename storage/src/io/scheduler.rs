@@ -93,6 +93,11 @@ impl IoScheduler {
         self.queue.lock().waiting_bulk()
     }
 
+    /// Returns whether an operation of any class waits.
+    pub(crate) fn has_waiting(&self) -> bool {
+        self.queue.lock().has_waiting()
+    }
+
     /// Joins the queue at once. The caller must keep polling until it has dropped the permit.
     pub(crate) fn acquire(
         self: &Arc<Self>,

@@ -148,7 +148,7 @@ impl Shared {
         let bytes = blocks.iter().map(BlockWrite::len).sum::<usize>().saturating_sub(ALIGNMENT) as u64;
         let is_write_back = writer != Writer::COMMIT;
         let written_back_bytes = if is_write_back { bytes } else { bytes.min(journaled_bytes) };
-        let _writing_back = (is_write_back && bytes > 0).then(|| self.begin_write_back());
+        let _counted = (bytes > 0).then(|| self.begin_segment_write());
         let progress = |part: f64| {
             progress(part);
             let traffic = &mut self.shortage.lock().traffic;

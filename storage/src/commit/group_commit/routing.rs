@@ -5,41 +5,41 @@ use std::sync::atomic::Ordering;
 use parking_lot::MutexGuard;
 
 use super::round::DirtyLog;
-use super::shortage::{Shortage, WriteBack};
+use super::shortage::{SegmentWrites, Shortage};
 use super::{GroupCommit, Shared};
 use crate::commit::journal::{Frame, Journal, Offer, Route};
 
-/// Counts a direct write of write-back, until it is dropped.
-pub(super) struct WritingBack<'a>(&'a Shared);
+/// Counts a direct write to a segment, until it is dropped.
+pub(super) struct CountedWrite<'a>(&'a Shared);
 
-impl Drop for WritingBack<'_> {
+impl Drop for CountedWrite<'_> {
     fn drop(&mut self) {
         drop(self.0.update_shortage());
-        self.0.write_backs.fetch_sub(1, Ordering::Relaxed);
+        self.0.segment_writes.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
 impl Shared {
-    pub(super) fn begin_write_back(&self) -> WritingBack<'_> {
+    pub(super) fn begin_segment_write(&self) -> CountedWrite<'_> {
         drop(self.update_shortage());
-        self.write_backs.fetch_add(1, Ordering::Relaxed);
-        WritingBack(self)
+        self.segment_writes.fetch_add(1, Ordering::Relaxed);
+        CountedWrite(self)
     }
 
     /// Brings the measurement up to the present.
     pub(super) fn update_shortage(&self) -> MutexGuard<'_, Shortage> {
         // A journal on another disk takes no bandwidth from write-back, so skipping it would save none.
         let shares_disk = self.journal.as_ref().is_some_and(|journal| journal.external_dir().is_none());
-        let write_back = if !shares_disk || self.write_backs.load(Ordering::Relaxed) == 0 {
-            WriteBack::Idle
-        } else if self.health.scheduler().waiting_bulk() > 0 || self.flow.lock().is_behind() {
-            WriteBack::Queued
+        let writes = if !shares_disk || self.segment_writes.load(Ordering::Relaxed) == 0 {
+            SegmentWrites::Idle
+        } else if self.health.scheduler().has_waiting() {
+            SegmentWrites::Queued
         } else {
-            WriteBack::Running
+            SegmentWrites::Running
         };
         let mut shortage = self.shortage.lock();
         if let Some(now) = self.health.scheduler().now() {
-            shortage.advance(now, write_back);
+            shortage.advance(now, writes);
         }
         shortage
     }

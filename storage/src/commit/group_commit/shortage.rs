@@ -3,7 +3,7 @@
 //! The journal spends bandwidth to save operations: it carries half of what the disk can write. A commit to the log's
 //! own file writes its bytes once, and takes an operation or more.
 //!
-//! 1. While write-back has work all the time, and often a queue, the disk shows its bandwidth.
+//! 1. While segments are written all the time, often with a queue, the disk shows its bandwidth.
 //! 2. When frames take about half of what large commits leave of that, the disk is short of bandwidth. The small commits
 //!    of busy logs then go to their files.
 //! 3. They return when they carry less than the journal would: the load has fallen, or the disk is short of operations.
@@ -18,9 +18,9 @@ use crate::io::scheduler::QUEUE_DELAY;
 
 /// The shortest time over which rates are measured.
 const WINDOW: Duration = Duration::from_secs(1);
-/// Write-back fills the disk if it writes for this part of a window. Its syncs take the rest.
+/// Writes to segments fill the disk if they run for this part of a window. Their syncs take the rest.
 const BUSY_SHARE: f64 = 0.75;
-/// It must also wait for this part, because a disk with a high latency always has writes in flight.
+/// They must also queue for this part, because a disk with a high latency always has writes in flight.
 const QUEUED_SHARE: f64 = 0.25;
 /// The part of the journal's capacity at which commits leave it.
 const FULL_SHARE: f64 = 0.9;
@@ -36,12 +36,12 @@ const BACKOFF_FACTOR: u32 = 4;
 const MAX_BACKOFF: Duration = Duration::from_secs(256);
 const MAX_LIFETIME: Duration = Duration::from_secs(3600);
 
-/// What write-back is doing.
+/// The state of the writes to segments, by write-back and by commits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum WriteBack {
+pub(super) enum SegmentWrites {
     Idle,
     Running,
-    /// It runs, and further operations wait for the disk.
+    /// Some run, and further operations wait for the disk.
     Queued,
 }
 
@@ -92,10 +92,10 @@ pub(super) struct Shortage {
     pub(super) window: u32,
     window_start: Duration,
     updated: Duration,
-    write_back_time: Duration,
+    busy_time: Duration,
     queued_time: Duration,
     last_rate: f64,
-    /// Write-back filled the disk in the last window. One such window may be a stall.
+    /// The disk was full in the last window. One such window may be a stall.
     was_full: bool,
     bandwidth: Option<Bandwidth>,
     lifetime: Duration,
@@ -115,7 +115,7 @@ impl Default for Shortage {
             window: 0,
             window_start: Duration::ZERO,
             updated: Duration::ZERO,
-            write_back_time: Duration::ZERO,
+            busy_time: Duration::ZERO,
             queued_time: Duration::ZERO,
             last_rate: 0.0,
             was_full: false,
@@ -148,13 +148,13 @@ impl Shortage {
         }
     }
 
-    /// Lets time pass. `write_back` stands for the time since the last call.
-    pub(super) fn advance(&mut self, now: Duration, write_back: WriteBack) {
-        if write_back == WriteBack::Queued {
+    /// Lets time pass. `writes` stands for the time since the last call.
+    pub(super) fn advance(&mut self, now: Duration, writes: SegmentWrites) {
+        if writes == SegmentWrites::Queued {
             self.queued_time += now.saturating_sub(self.updated);
         }
-        if write_back != WriteBack::Idle {
-            self.write_back_time += now.saturating_sub(self.updated);
+        if writes != SegmentWrites::Idle {
+            self.busy_time += now.saturating_sub(self.updated);
         }
         self.updated = self.updated.max(now);
         let elapsed = now.saturating_sub(self.window_start);
@@ -173,10 +173,10 @@ impl Shortage {
         let bytes = traffic.frame_bytes + traffic.written_back_bytes + traffic.bypassed_bytes + traffic.large_bytes;
         let rate = bytes / elapsed.as_secs_f64();
         let mean_rate = rate.midpoint(std::mem::replace(&mut self.last_rate, rate));
-        let is_busy = std::mem::take(&mut self.write_back_time) >= elapsed.mul_f64(BUSY_SHARE);
+        let is_busy = std::mem::take(&mut self.busy_time) >= elapsed.mul_f64(BUSY_SHARE);
         let has_queued = std::mem::take(&mut self.queued_time) >= elapsed.mul_f64(QUEUED_SHARE);
         // Small commits may use up the operations first, and so hide the bandwidth.
-        let is_full = is_busy && has_queued && traffic.written_back_bytes > 0.0 && traffic.small_commits == 0;
+        let is_full = is_busy && has_queued && bytes > traffic.frame_bytes && traffic.small_commits == 0;
         if std::mem::replace(&mut self.was_full, is_full) && is_full {
             self.bandwidth = Some(Bandwidth { bytes_per_second: mean_rate, measured_at: self.updated });
         }

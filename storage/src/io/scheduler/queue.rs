@@ -114,6 +114,10 @@ impl<T> Queue<T> {
         IoClass::BULK.iter().map(|class| self.waiting[*class as usize].len()).sum()
     }
 
+    pub(super) fn has_waiting(&self) -> bool {
+        self.waiting.iter().any(|waiting| !waiting.is_empty())
+    }
+
     pub(super) fn submit(&mut self, class: IoClass, bytes: u64, operation: T) {
         self.waiting[class as usize].push_back((bytes.max(MIN_COST_BYTES), operation));
     }

@@ -55,8 +55,8 @@ fn run(shortage: &mut Shortage, disk: Disk, offered: f64, commit_bytes: f64, sec
             true => Traffic { bypassed_bytes: rate, small_commits: (rate / commit_bytes) as u32, ..Traffic::default() },
             false => Traffic { frame_bytes: rate, written_back_bytes: rate, ..Traffic::default() },
         };
-        let write_back = if !was_short && offered * MB >= limit { WriteBack::Queued } else { WriteBack::Running };
-        shortage.advance(shortage.updated + WINDOW, write_back);
+        let writes = if !was_short && offered * MB >= limit { SegmentWrites::Queued } else { SegmentWrites::Running };
+        shortage.advance(shortage.updated + WINDOW, writes);
         outcome.mean_rate += rate / f64::from(seconds);
         outcome.route_changes += u32::from(was_short != shortage.is_short_of_bandwidth());
     }
@@ -112,7 +112,7 @@ fn small_commits_return_to_the_journal_when_large_ones_take_the_disk() {
     for (large, is_short) in [(40.0, true), (110.0, true), (110.0, false)] {
         shortage.traffic =
             Traffic { large_bytes: large * MB, bypassed_bytes: (115.0 - large) * MB, ..Traffic::default() };
-        shortage.advance(shortage.updated + WINDOW, WriteBack::Idle);
+        shortage.advance(shortage.updated + WINDOW, SegmentWrites::Idle);
         assert_eq!(shortage.is_short_of_bandwidth(), is_short);
     }
 }
