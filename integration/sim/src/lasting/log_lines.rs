@@ -21,7 +21,7 @@ impl<S: Subscriber> Layer<S> for Counter {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         *LINES.lock().entry(event.metadata().name()).or_default() += 1;
         event.record(&mut |field: &Field, value: &dyn Debug| {
-            if field.name() == "message" {
+            if matches!(field.name(), "message" | "error") {
                 MESSAGES.lock().insert(format!("{value:?}"));
             }
         });
@@ -34,7 +34,7 @@ pub fn layer<S: Subscriber + for<'a> LookupSpan<'a>>() -> impl Layer<S> {
     Counter.with_filter(filter.with_target("turmoil", LevelFilter::OFF))
 }
 
-/// Returns whether any node has logged a message with this text.
+/// Returns whether any node has logged a message or an error with this text.
 pub(crate) fn has_logged(text: &str) -> bool {
     MESSAGES.lock().iter().any(|message| message.contains(text))
 }

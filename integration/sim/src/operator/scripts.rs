@@ -134,11 +134,12 @@ fn unrecognized_upload(run: &mut Run, nodes @ [controller, leader, follower]: No
     run.sim.release(host(follower), host(controller));
     run.sim.hold(host(follower), host(leader));
     run.start_one(follower);
-    run.reach("the damage is found", |run| run.replica(follower, LOAD).is_some_and(|it| it.needs_repair()))?;
+    run.reach("the damage is found", |_| has_logged("found a damaged segment"))?;
     // The repair asks the store once the leader has been silent for a while.
-    run.pause(500)?;
+    run.pause(300)?;
     run.sim.release(host(follower), host(leader));
-    await_postponed_repair(run, follower, "not yet known to be committed")?;
+    // That happens before the node serves, so only its log shows it.
+    run.reach("the repair is postponed", |_| has_logged("not yet known to be committed"))?;
     await_repair(run, follower)
 }
 
