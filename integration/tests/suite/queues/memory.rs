@@ -45,7 +45,7 @@ fn a_share_fetch_reads_from_disk_while_another_response_holds_most_of_a_small_po
     create(node, TOPIC, &[1], "queue.enable=false");
     let topic_id = subscribe(&nodes);
     let fetch = |member| ShareFetchRequest { max_wait_ms: 30_000, ..fetch_request(member, topic_id) };
-    produce(&nodes, &[&"x".repeat(600_000)]);
+    produce(&nodes, &[&"x".repeat(300_000)]);
     let mut unread = Peer::connect(node.address()).unwrap();
     unread.send(1, &fetch(1), 1).unwrap();
     assert_eq!(unread.stream().peek(&mut [0]).unwrap(), 1);

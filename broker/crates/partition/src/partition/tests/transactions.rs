@@ -187,7 +187,7 @@ fn a_transaction_is_unstable_again_once_a_restarted_replica_truncates_its_marker
 fn the_log_start_offset_advances_across_a_move() {
     let fixture = leader();
     fixture.open_transaction(1, 0).unwrap();
-    fixture.write_marker(1, true).unwrap();
+    fixture.write_marker(1, false).unwrap();
     fixture.sync();
     let copy = fixture_on(fixture.disk.crash_image(), Durability::Fsync, usize::MAX).partition.log();
     let partition = &fixture.partition;
