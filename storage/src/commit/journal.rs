@@ -87,8 +87,8 @@ pub struct JournalLimits {
     /// Maximum number of segment files with journaled, unsynced data. The journal holds them open.
     /// [`Journal::allow_files`] raises this limit.
     pub files: usize,
-    /// The journal is created only after this many commit rounds could have used it, so a mostly idle directory gets
-    /// none.
+    /// The journal is created only after this many commits could have used it, so a mostly idle directory gets none.
+    /// A round with many logs creates it at once.
     pub patience: u64,
 }
 
@@ -290,10 +290,12 @@ pub struct Journal {
     state: Mutex<State>,
     /// Held while the head file is written. Lock it before `state`.
     invalidations: Mutex<Invalidations>,
-    /// Commit rounds that could have used the journal before it existed.
+    /// Commits that could have used the journal before it existed.
     missed: AtomicU64,
     /// More slots should be created.
     needs_slots: AtomicBool,
+    /// The rounds need the slot that is being filled with zeros.
+    is_slot_awaited: AtomicBool,
     /// The number of usable slots, so that [`Journal::is_ready`] needs no lock.
     ready: AtomicUsize,
     /// Segment files synced during replay, by log name and base offset.
@@ -349,6 +351,7 @@ impl Journal {
             invalidations: Mutex::new(Invalidations { head, ..Invalidations::default() }),
             missed: AtomicU64::new(0),
             needs_slots: AtomicBool::new(false),
+            is_slot_awaited: AtomicBool::new(false),
             ready: AtomicUsize::new(0),
             synced: Mutex::new(synced),
             counters: Counters::default(),
@@ -446,7 +449,7 @@ impl Journal {
         self.state.lock().started
     }
 
-    /// Records that a commit round had to sync files because there is no journal.
+    /// Records that a log had to sync its files because there is no journal.
     pub(crate) fn missed(&self) {
         if self.missed.fetch_add(1, Ordering::Relaxed) + 1 >= self.limits.patience && self.limits.slots > 0 {
             self.needs_slots.store(true, Ordering::Relaxed);

@@ -136,7 +136,9 @@ impl Shared {
 
     async fn write_locked(&self, slot: &Slot, writer: Writer, progress: Progress<'_>) -> bool {
         let log = slot.log.upgrade();
-        let journaled_bytes = log.as_ref().map_or(0, |log| log.journaled_bytes());
+        let is_write_back = writer != Writer::COMMIT;
+        let journaled_bytes =
+            if is_write_back { u64::MAX } else { log.as_ref().map_or(0, |log| log.journaled_bytes()) };
         let begun = log.as_ref().map_or(Ok(None), |log| log.begin_write(writer.scope));
         let has_failed = begun.is_err();
         let (Some(log), Ok(Some(blocks))) = (log, begun) else {
@@ -146,8 +148,7 @@ impl Shared {
         let writing = WriteGuard { log: &*log, ended: false };
         // A write repeats up to a block of the previous one.
         let bytes = blocks.iter().map(BlockWrite::len).sum::<usize>().saturating_sub(ALIGNMENT) as u64;
-        let is_write_back = writer != Writer::COMMIT;
-        let written_back_bytes = if is_write_back { bytes } else { bytes.min(journaled_bytes) };
+        let written_back_bytes = bytes.min(journaled_bytes);
         let _counted = (bytes > 0).then(|| self.begin_segment_write());
         let progress = |part: f64| {
             progress(part);

@@ -9,6 +9,7 @@ use std::{
 use futures_util::FutureExt;
 use futures_util::future::{join, join_all, join3};
 
+use super::pass::LOG_GROUP;
 use super::{GroupCommit, Slot, SyncBatch, Syncable};
 use crate::commit::journal::{Frame, Journal, Route};
 use crate::io::scheduler::Permit;
@@ -68,8 +69,12 @@ impl GroupCommit {
         // Readiness must be checked before the logs' data is collected.
         let ready = self.shared.journal.as_ref().filter(|journal| journal.is_ready());
         let mut logs = self.take_dirty_logs();
-        if let (None, Some(journal), false) = (ready, &self.shared.journal, logs.is_empty()) {
-            journal.missed();
+        if let (None, Some(journal)) = (ready, &self.shared.journal) {
+            logs.iter().for_each(|_| journal.missed());
+            // Rounds that sync this many files fill the disk's queue, and the metadata log would wait behind them.
+            if logs.len() >= LOG_GROUP {
+                journal.keep_up(&self.shared.health);
+            }
         }
         let sync_only = Vec::from_iter(logs.extract_if(.., |dirty_log| dirty_log.batch.staged.is_empty()));
         let mut staged = logs;

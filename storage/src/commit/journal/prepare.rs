@@ -8,7 +8,7 @@ use std::{
 
 use super::{BASE_SLOTS, Journal, Slot, SlotPhase, head, replay};
 use crate::health::DirHealth;
-use crate::io::{DirectFile, Disk, OpenMode, is_out_of_space};
+use crate::io::{DirectFile, OpenMode, is_out_of_space};
 
 /// Bytes of zeros written and synced per step, which bounds the delay for commit rounds. A whole slot at once would
 /// stall them for tens of milliseconds.
@@ -20,7 +20,8 @@ pub(super) const SHRINK_TICKS: u32 = 300;
 /// How a new slot gets its blocks.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Fill {
-    /// Written once, so that no frame has to wait for the file system to record anything.
+    /// Written once, so that no frame has to wait for the file system to record anything. The filling ends early if
+    /// the rounds need the slot.
     Zeros,
     /// Only allocated. Under load, zeros would take half of the disk's bandwidth.
     Nothing,
@@ -57,13 +58,18 @@ impl Journal {
         if is_wanted { self.grow(Fill::Zeros, health) } else { Ok(()) }
     }
 
-    /// Adds a slot if the next frame may find no room. Blocks for two syncs.
+    /// Adds a slot if the next frame may find no room. Blocks for two syncs, or a few more for the first slot.
     pub(crate) fn keep_up(&self, health: &DirHealth) {
-        let Some(_resizing) = self.resizing.try_lock() else { return };
+        let resizing = self.resizing.try_lock();
         let mut state = self.state.lock();
         let slot_bytes = u64::from(self.limits.slot_bytes);
         let has_room = state.active.is_some() && state.position < slot_bytes / 4 * 3;
-        if has_room || state.slots.len() >= self.possible_slots(&state) || state.count(SlotPhase::Free) > 0 {
+        let can_grow = !state.closed && state.slots.len() < self.possible_slots(&state);
+        if has_room || !can_grow || state.count(SlotPhase::Free) > 0 {
+            return;
+        }
+        if resizing.is_none() {
+            self.is_slot_awaited.store(true, Ordering::Relaxed);
             return;
         }
         state.has_grown = true;
@@ -100,6 +106,7 @@ impl Journal {
 
     fn grow(&self, fill: Fill, health: Option<&DirHealth>) -> io::Result<()> {
         let outcome = self.add_slot(fill, health);
+        self.is_slot_awaited.store(false, Ordering::Relaxed);
         let had_failed = std::mem::replace(&mut self.state.lock().cannot_grow, outcome.is_err());
         match outcome {
             Err(error) if error.kind() == io::ErrorKind::Unsupported => {
@@ -189,7 +196,7 @@ impl Journal {
             return Err(io::ErrorKind::StorageFull.into());
         }
         self.claim(slot + 1)?;
-        Self::allocate(&*self.disk, &path, len, fill)?;
+        self.allocate(&path, len, fill)?;
         let file: Arc<dyn DirectFile> = self.disk.open_direct(&path, OpenMode::Create)?;
         self.disk.sync_dir(self.dir())?;
         // The head follows the first slot, so a head without one means that it was lost.
@@ -218,8 +225,8 @@ impl Journal {
 
     /// Gives a slot file its blocks and its final length. An existing file of the right size is reused as is, since it
     /// has no valid frames.
-    fn allocate(disk: &dyn Disk, path: &Path, len: u64, fill: Fill) -> io::Result<()> {
-        let file = disk.open(path, OpenMode::Create)?;
+    fn allocate(&self, path: &Path, len: u64, fill: Fill) -> io::Result<()> {
+        let file = self.disk.open(path, OpenMode::Create)?;
         if file.len()? == len {
             // A killed process may not have synced the length.
             return file.sync_now();
@@ -227,16 +234,16 @@ impl Journal {
         file.truncate(0)?;
         if let Err(error) = file.preallocate(len) {
             // A partial allocation would keep the last free bytes.
-            disk.remove_file(path)?;
+            self.disk.remove_file(path)?;
             return Err(error);
-        }
-        if fill == Fill::Nothing {
-            file.truncate(len)?;
-            return file.sync_now();
         }
         let zeros = vec![0; ZERO_FILL_STEP_BYTES];
         let mut at = 0;
         while at < len {
+            if fill == Fill::Nothing || self.is_slot_awaited.load(Ordering::Relaxed) {
+                file.truncate(len)?;
+                return file.sync_now();
+            }
             let count = (len - at).min(ZERO_FILL_STEP_BYTES as u64);
             file.write_at(&[IoSlice::new(&zeros[..usize::try_from(count).unwrap_or(ZERO_FILL_STEP_BYTES)])], at)?;
             file.sync_now()?;

@@ -46,11 +46,26 @@ fn append_round_robin((_, dir): &(SimDisk, Arc<LogDir>)) -> CommitStats {
     dir.commit().stats()
 }
 
+#[tokio::test]
+async fn a_round_with_many_logs_starts_the_journal_at_once() {
+    for (partitions, journaled) in [(15, 0), (16, 16)] {
+        let journal = JournalLimits { slot_bytes: 512 << 10, ..JournalLimits::default() };
+        let (disk, dir) = with_logs(partitions, LogDirConfig { journal, ..config() });
+        dir.commit().commit_round().await;
+        for log in &dir.logs() {
+            append(log, b"x");
+        }
+        dir.commit().commit_round().await;
+        assert_eq!(dir.commit().stats().journaled, journaled);
+        let recovered = LogDir::open(Arc::new(disk.crash_image()), Path::new(DIR), config()).unwrap();
+        assert_eq!(recovered.open_log(request("a", 0), 0).unwrap().log_end_offset(), 2);
+    }
+}
+
 #[test]
 fn the_journal_is_freed_at_its_open_file_limit() {
     let stats = append_round_robin(&with_logs(20, limited(8)));
-    // All commits are journaled except those of the first round (no journal yet) and the second (the only slot is being
-    // freed).
+    // All commits are journaled except the first (no journal yet) and those while the only slot is being freed.
     assert!(stats.journaled >= 160, "{stats:?}");
     // After every six new files, the earlier ones are synced.
     assert!(stats.journal.checkpoints >= 23 && stats.journal.files <= 7 * stats.journal.checkpoints, "{stats:?}");
@@ -72,7 +87,7 @@ fn a_raised_limit_saves_the_syncs_until_it_is_lowered() {
     let journal = dir.commit().journal().unwrap();
     journal.allow_files(28);
     let stats = append_round_robin(&fixture);
-    assert_eq!((stats.journaled, stats.journal.files), (180, 0));
+    assert_eq!((stats.journaled, stats.journal.files), (199, 0));
     let free = || tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(dir.commit().free_journal());
     assert_eq!(free(), 0);
     journal.allow_files(0);

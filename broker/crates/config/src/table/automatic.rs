@@ -17,7 +17,7 @@ const DEFAULTS: &[(&str, &str)] = &[
     ),
     ("log.journal.bypass.enable", "true while a log directory's disk is short of bandwidth"),
     ("log.journal.bytes", "a sixteenth of the data disk and at most half of a journal disk, from 128 MiB to 2 GiB"),
-    ("log.scrub.bytes.per.second", "enough for a pass in about two weeks, and at least 4 MiB"),
+    ("log.scrub.bytes.per.second", "enough for a pass in about two weeks, and at least 4 MiB (256 KiB on a busy disk)"),
     ("log.tail.cache.bytes", "an eighth of the memory"),
     ("max.connections", "three quarters of the open file limit"),
     ("metadata.log.dir", "the first log directory"),
