@@ -155,7 +155,9 @@ def key_order(queue: Queue) -> Steps:
     values = other.take(3)
     yield
     values += other.take(9) + queue.drain(other)
-    equal((holder.seen[0].value, values[0]), ("a0", "b0"))
+    # Java fetches once more if a poll coincides with a response. The holder may then lock b0 too, until that expires.
+    was_b0_held = any(delivery.value == "b0" and delivery.count > 1 for delivery in other.confirmed)
+    equal((holder.seen[0].value, values[0]), ("a0", "c0" if was_b0_held else "b0"))
     equal(sorted(values, key=lambda value: value[0]), [f"{key}{n}" for key in "abc" for n in range(4)])
     not_before(other, "a", sent + LOCK_S)
 
