@@ -28,8 +28,18 @@ def leader_kill(cluster: Cluster) -> None:
     cluster.nodes[LEADER].kill()
 
 
-def run(cluster: Cluster, clients: Clients, fault: Callable[[Cluster], None], pattern: str) -> list[bool]:
-    """Returns for each scenario whose name matches whether it passed."""
+def log_failure(folder: Path, queue: Queue, error: BaseException) -> None:
+    text = f"FAILED {queue.name}\n{''.join(traceback.format_exception(error))}"
+    report(text)
+    with (folder / "failures.log").open("a", encoding="utf-8") as log:
+        log.write(text)
+        for index, worker in enumerate(queue.workers):
+            log.write(f"worker {index} saw {worker.seen}\nworker {index} confirmed {worker.confirmed}\n")
+
+
+def run(cluster: Cluster, folder: Path, clients: Clients, fault: Callable[[Cluster], None], pattern: str) -> None:
+    """Runs the scenarios whose names match. Their errors also go to failures.log, beside the logs of the nodes."""
+    failures: list[str] = []
     running = {}
     for client, factory in clients.items():
         for scenario in SCENARIOS:
@@ -37,8 +47,7 @@ def run(cluster: Cluster, clients: Clients, fault: Callable[[Cluster], None], pa
             if re.search(pattern, queue.name):
                 running[queue] = scenario(queue)
     queues = list(running)
-    if not queues:
-        return []
+    check(queues, f"no scenario matches {pattern}")
     admin = AdminClient({"bootstrap.servers": cluster.bootstrap, "log_level": 0})
     topics = [NewTopic(queue.name, 1, replica_assignment=[[LEADER, 2, 3]]) for queue in queues]
     for created in admin.create_topics(topics).values():
@@ -47,7 +56,8 @@ def run(cluster: Cluster, clients: Clients, fault: Callable[[Cluster], None], pa
     def advance() -> None:
         for queue, step in [(queue, pool.submit(next, steps, None)) for queue, steps in running.items()]:
             if error := step.exception():
-                report(f"FAILED {queue.name}\n{''.join(traceback.format_exception(error))}")
+                failures.append(f"{queue.name}: {error!r}")
+                log_failure(folder, queue, error)
                 del running[queue]
 
     with ThreadPoolExecutor(len(queues)) as pool:
@@ -61,15 +71,12 @@ def run(cluster: Cluster, clients: Clients, fault: Callable[[Cluster], None], pa
         advance()
         list(pool.map(lambda worker: worker.close(), [worker for queue in queues for worker in queue.workers]))
     report(f"{len(running)} of {len(queues)} scenarios passed across the {fault.__name__}")
-    return [queue in running for queue in queues]
+    check(not failures, "; ".join(failures))
 
 
 @pytest.mark.parametrize("fault", [full_restart, leader_kill])
 def test_features(
     folder: Path, clients: Clients, fault: Callable[[Cluster], None], pytestconfig: pytest.Config
 ) -> None:
-    pattern = pytestconfig.getoption("only")
     with Cluster(folder, SETTINGS) as cluster:
-        results = run(cluster, clients, fault, pattern)
-    check(results, f"no scenario matches {pattern}")
-    check(all(results), f"{results.count(False)} scenarios failed")
+        run(cluster, folder, clients, fault, pytestconfig.getoption("only"))
