@@ -108,6 +108,14 @@ impl Followed {
 
 type Partitions = BTreeMap<PartitionId, Followed>;
 
+/// The fetch that a response answers.
+#[derive(Clone, Copy)]
+struct SentFetch {
+    round: u64,
+    /// The response shows the source as of this time or later. It may arrive much later.
+    wall_ms: i64,
+}
+
 /// The task for a share of one source broker's partitions.
 pub(crate) struct Fetcher {
     pub(crate) mirrors: Arc<Mirrors>,
@@ -182,11 +190,12 @@ impl Fetcher {
                 continue;
             }
             let has_ids = request.topics.iter().all(|topic| !topic.topic_id.is_zero());
+            round += 1;
+            let sent = SentFetch { round, wall_ms: self.mirrors.clock.wall_ms() };
             let response =
                 connection.send(&request, if has_ids { TOPIC_ID_VERSION } else { TOPIC_ID_VERSION - 1 }).await?;
             check(response.error_code, "a fetch")?;
             backoff.reset();
-            round += 1;
             let throttle = Duration::from_millis(response.throttle_time_ms.try_into().unwrap_or(0));
             let throttled_until = Instant::now() + throttle;
             if response.responses.is_empty() && !throttle.is_zero() {
@@ -207,7 +216,7 @@ impl Fetcher {
                 let _ = partition.wait_durable(partition.log_end_offset() - 1, *leader_epoch).await;
             }
             let fetcher = self.clone();
-            partitions = self.mirrors.offload.run(move || fetcher.append_all(partitions, results, round)).await;
+            partitions = self.mirrors.offload.run(move || fetcher.append_all(partitions, results, sent)).await;
             if throttled_until > Instant::now() {
                 tokio::time::sleep_until(throttled_until).await;
             }
@@ -309,11 +318,11 @@ impl Fetcher {
         &self,
         mut partitions: Partitions,
         results: Vec<(PartitionId, PartitionData)>,
-        round: u64,
+        sent: SentFetch,
     ) -> Partitions {
         for (id, data) in results {
             if let Some(followed) = partitions.get_mut(&id)
-                && let Err(error) = self.append(followed, data, round)
+                && let Err(error) = self.append(followed, data, sent)
             {
                 self.retry(followed, MirrorState::Retrying, error.message);
             }
@@ -321,7 +330,7 @@ impl Fetcher {
         partitions
     }
 
-    fn append(&self, followed: &mut Followed, data: PartitionData, round: u64) -> Result<(), MirrorError> {
+    fn append(&self, followed: &mut Followed, data: PartitionData, sent: SentFetch) -> Result<(), MirrorError> {
         check(data.error_code, "a fetch")?;
         let (image, topic) = (self.mirrors.applied.image(), &followed.assigned.topic.name);
         self.mirrors.owners.check_mirror(&image, &self.link.mirror, topic).map_err(MirrorError::unavailable)?;
@@ -357,7 +366,8 @@ impl Fetcher {
             }
             let appended = partition.append_mirrored(batches, leader_epoch, end, self.mirrors.clock.wall_ms());
             appended.map_err(MirrorError::unavailable)?;
-            (followed.previous_end, followed.served_in) = (end, round);
+            followed.previous_end = end;
+            followed.served_in = sent.round;
             self.link.bytes.fetch_add(bytes, Ordering::Relaxed);
         }
         followed.failures = 0;
@@ -367,8 +377,7 @@ impl Fetcher {
         let (state, source_end, seen_at) = (MirrorState::Mirroring, Some(fetched.high_watermark), Some(Instant::now()));
         let mut all = self.link.progress.lock();
         let progress = all.entry(id).or_default();
-        let caught_up_ms =
-            (new_end >= fetched.high_watermark).then(|| self.mirrors.clock.wall_ms()).or(progress.caught_up_ms);
+        let caught_up_ms = if new_end >= fetched.high_watermark { Some(sent.wall_ms) } else { progress.caught_up_ms };
         *progress = Progress { leader_epoch, state, message: None, source_epoch, source_end, seen_at, caught_up_ms };
         Ok(())
     }
