@@ -18,10 +18,10 @@ jobs:
     # A binary that is built on the runner itself needs a newer glibc than RHEL 9 has.
     container: rust:1.95-bookworm
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - run: git config --global --add safe.directory "$PWD"
       - run: packaging/downloads "$GITHUB_REF_NAME" packages
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: packages-${{ matrix.runner }}
           path: target/dist
@@ -35,13 +35,13 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 20
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/download-artifact@v4
+      - uses: actions/checkout@v7
+      - uses: actions/download-artifact@v8
         with:
           name: packages-${{ matrix.runner }}
           path: target/dist
       - run: sudo packaging/downloads "$GITHUB_REF_NAME" images
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: images-${{ matrix.runner }}
           path: target/dist/*-image-*
@@ -58,8 +58,8 @@ jobs:
       REGISTRY: ghcr.io/${{ github.repository_owner }}
       GH_TOKEN: ${{ github.token }}
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/download-artifact@v4
+      - uses: actions/checkout@v7
+      - uses: actions/download-artifact@v8
         with:
           path: target/dist
           merge-multiple: true

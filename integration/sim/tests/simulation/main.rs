@@ -5,7 +5,7 @@
 #![allow(clippy::disallowed_methods, reason = "starts the simulator")]
 
 mod long_searches;
-#[cfg(feature = "planted")]
+#[cfg(any(feature = "planted", clippy))]
 mod planted;
 
 use std::os::unix::process::ExitStatusExt;

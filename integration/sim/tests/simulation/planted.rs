@@ -1,5 +1,5 @@
 //! The simulator finds every planted defect within a few runs. Run with
-//! `./scripts/test -p goatq-sim --features planted planted::`.
+//! `./scripts/test --long -p goatq-sim --features planted planted::`.
 
 use goatq_sim::defect::Defect;
 
