@@ -18,8 +18,8 @@ use std::process::ExitCode;
 use clap::{Args, CommandFactory, Parser, Subcommand};
 use goatq_cli::exit::format_error_chain;
 use goatq_cli::{
-    acl, backup, cluster, connect, group, mirror, output, profile, queue, quota, running_config, schema, signals,
-    topic, transaction, user,
+    acl, backup, cluster, connect, execute, group, mirror, output, profile, queue, quota, running_config, schema,
+    signals, topic, transaction, user,
 };
 
 /// A log broker that speaks the Kafka protocol.
@@ -188,16 +188,16 @@ pub fn main() -> ExitCode {
         Some(Command::Dev(arguments)) => dev::run(&arguments),
         Some(Command::DevNode(settings)) => dev::run_node(&settings),
         Some(Command::JobGuard) => queue::guard::run(),
-        Some(Command::Topic(remote)) => remote.run(topic::run),
-        Some(Command::Group(remote)) => remote.run(group::run),
-        Some(Command::Queue(remote)) => remote.run(queue::run),
-        Some(Command::Schema(remote)) => remote.run(schema::run),
-        Some(Command::User(remote)) => remote.run(user::run),
-        Some(Command::Acl(remote)) => remote.run(acl::run),
+        Some(Command::Topic(remote)) => execute::topic(&remote),
+        Some(Command::Group(remote)) => execute::group(&remote),
+        Some(Command::Queue(remote)) => execute::queue(&remote),
+        Some(Command::Schema(remote)) => execute::schema(&remote),
+        Some(Command::User(remote)) => execute::user(&remote),
+        Some(Command::Acl(remote)) => execute::acl(&remote),
         Some(Command::Backup(arguments)) => backup::run(&arguments),
-        Some(Command::Mirror(remote)) => remote.run(mirror::run),
-        Some(Command::Quota(remote)) => remote.run(quota::run),
-        Some(Command::Transaction(remote)) => remote.run(transaction::run),
+        Some(Command::Mirror(remote)) => execute::mirror(&remote),
+        Some(Command::Quota(remote)) => execute::quota(&remote),
+        Some(Command::Transaction(remote)) => execute::transaction(&remote),
         Some(Command::Profile(remote)) => remote.run_locally(profile::run),
         Some(Command::Config { command: ConfigCommand::Show(command) }) => command.run(),
         Some(Command::Cluster { command: ClusterCommand::Remote(command) }) => cluster::run(&command),

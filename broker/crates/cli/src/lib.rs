@@ -11,6 +11,7 @@ pub mod acl;
 pub mod backup;
 pub mod cluster;
 pub mod connect;
+pub mod execute;
 pub mod exit;
 pub mod group;
 pub mod mirror;
