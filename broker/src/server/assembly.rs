@@ -24,6 +24,7 @@ mod sasl;
 mod schemas;
 mod scrub;
 mod settings;
+mod spawn;
 mod sqs;
 pub mod start;
 mod storage;

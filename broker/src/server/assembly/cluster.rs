@@ -196,7 +196,7 @@ pub(super) async fn start_controller(
         spawn_poller(starting, config, &own_endpoints(config, addresses), peers.clone(), controller.clone());
     }
     let report = report_problems(controller.clone(), dirs.metadata.clone(), starting.health.clone());
-    starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(report));
+    starting.spawn_until_cancelled(report);
     Ok((controller, peers))
 }
 
@@ -228,7 +228,7 @@ fn spawn_poller(
         }
         poller::run(peers, controller, configured).await;
     };
-    starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(polling));
+    starting.spawn_until_cancelled(polling);
 }
 
 /// Returns whether the leader soon falls silent. It may have reached a broker only at that broker's former address.

@@ -100,13 +100,13 @@ pub(super) fn start(
     let auto_create = AutoCreate::new(controller.clone(), starting.config.clone(), applied.clone());
     let setup = QueueSetup { groups: groups.clone(), auto_create, lock: Default::default() };
     let shares = shares(starting, &share_states, applied, (dead_letters, setup));
-    let (tracker, cancel) = (&starting.tracker, &starting.cancel);
-    tracker.spawn(placement::follow(groups.clone(), partitions.clone(), applied.watch(), cancel.clone()));
-    tracker.spawn(placement::follow(txns.clone(), partitions.clone(), applied.watch(), cancel.clone()));
-    tracker.spawn(placement::follow(share_states.clone(), partitions.clone(), applied.watch(), cancel.clone()));
-    tracker.spawn(shares.clone().keep_queues_loaded(partitions.clone(), starting.health.clone()));
+    let cancel = &starting.cancel;
+    starting.spawn(placement::follow(groups.clone(), partitions.clone(), applied.watch(), cancel.clone()));
+    starting.spawn(placement::follow(txns.clone(), partitions.clone(), applied.watch(), cancel.clone()));
+    starting.spawn(placement::follow(share_states.clone(), partitions.clone(), applied.watch(), cancel.clone()));
+    starting.spawn(shares.clone().keep_queues_loaded(partitions.clone(), starting.health.clone()));
     let growing = internal_topics::run(controller.clone(), starting.config.clone());
-    tracker.spawn(cancel.clone().run_until_cancelled_owned(growing));
+    starting.spawn_until_cancelled(growing);
     Coordinators { groups, txns, share_states, shares, markers, inter_broker, producer_ids }
 }
 

@@ -32,7 +32,7 @@ pub(super) fn watch(starting: &StartupContext) {
             health.set_problems("descriptors", Vec::from_iter(is_low.then(|| problem(limit))));
         }
     };
-    starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(checks));
+    starting.spawn_until_cancelled(checks);
 }
 
 fn is_near_limit(open: i64, limit: i64, was_near: bool) -> bool {

@@ -89,7 +89,7 @@ impl StartedHttp {
             console: Console::new(&self.config, brokers, starting.cancel.clone()),
             logins: Authenticator::new(node, self.config, starting.seed()),
         });
-        starting.tracker.spawn(sample_activity(node.clone(), starting.health.clone(), starting.cancel.clone()));
+        starting.spawn(sample_activity(node.clone(), starting.health.clone(), starting.cancel.clone()));
         self.address
     }
 }

@@ -48,7 +48,7 @@ pub(super) fn bind(
 ) -> Result<(Bound, Addresses, Addresses), StartError> {
     starting.metrics.collect_from(starting.audit.clone());
     starting.metrics.collect_from(starting.certificates.clone());
-    starting.tracker.spawn(starting.certificates.clone().watch(starting.offload, starting.cancel.clone()));
+    starting.spawn(starting.certificates.clone().watch(starting.offload, starting.cancel.clone()));
     let (mut clients, client_addresses) = bind_all(starting, config, &config.network.listeners)?;
     let resources = &starting.metrics.resources;
     clients.set_resources(resources.clone(), !config.quorum.is_standalone(config.identity.node_id));
@@ -122,7 +122,7 @@ pub(super) fn serve(
     }
     let (live, client_server) = (node.config.clone(), clients.clone());
     let cancel = starting.cancel.clone();
-    starting.tracker.spawn(async move {
+    starting.spawn(async move {
         let mut changes = live.changes();
         loop {
             tokio::select! {

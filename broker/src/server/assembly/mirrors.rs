@@ -47,6 +47,6 @@ pub(super) fn start(
         owners: Owners::new(starting.access.clone(), starting.audit.clone()),
         links: Links::default(),
     });
-    starting.tracker.spawn(mirrors.clone().run(starting.cancel.clone()));
+    starting.spawn(mirrors.clone().run(starting.cancel.clone()));
     mirrors
 }

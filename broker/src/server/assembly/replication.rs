@@ -56,7 +56,7 @@ pub(super) fn start(
     workers: &Arc<Workers>,
     (proposed, corruptions): (UnboundedReceiver<PartitionProposal>, UnboundedReceiver<Corruption>),
 ) -> Arc<SegmentRepairer> {
-    let (tracker, cancel) = (&starting.tracker, &starting.cancel);
+    let cancel = &starting.cancel;
     let in_sync = IsrUpdater {
         node_id: node.id,
         controller: node.controller.clone(),
@@ -66,7 +66,7 @@ pub(super) fn start(
         max_lag: node.config.current().replication.max_lag,
         injected_bug: starting.injected_bug,
     };
-    tracker.spawn(in_sync.run(proposed, cancel.clone()));
+    starting.spawn(in_sync.run(proposed, cancel.clone()));
     let routing = (starting.dialer.clone(), node.applied.clone(), node.lost_brokers.clone());
     // Release 0.3 closes the connection on ReadReplica, which must not make it count as lost.
     let repair_routing = (starting.dialer.clone(), node.applied.clone(), LostBrokers::default());
@@ -74,7 +74,7 @@ pub(super) fn start(
         InterBrokerClient::new(peers(&node.config.current(), repair_routing, ("repair", Duration::ZERO)));
     let peers: Arc<dyn Peers> =
         Arc::new(peers(&node.config.current(), routing, ("fetcher", node.config.current().replication.fetch_max_wait)));
-    tracker.spawn(fetchers(node, peers, workers.clone()).run(cancel.clone()));
+    starting.spawn(fetchers(node, peers, workers.clone()).run(cancel.clone()));
     let repairer = Arc::new(SegmentRepairer {
         node_id: node.id,
         controller: node.controller.clone(),
@@ -84,8 +84,8 @@ pub(super) fn start(
         offload: node.offload,
         counts: node.metrics.replication.clone(),
     });
-    tracker.spawn(repairer.clone().run(corruptions, cancel.clone()));
-    tracker.spawn(watch_throttle_rates(node.config.clone(), node.throttles.clone(), cancel.clone()));
+    starting.spawn(repairer.clone().run(corruptions, cancel.clone()));
+    starting.spawn(watch_throttle_rates(node.config.clone(), node.throttles.clone(), cancel.clone()));
     repairer
 }
 
@@ -96,11 +96,11 @@ pub(super) fn start_fault_reports(starting: &StartupContext, node: &Node) {
         peers(&node.config.current(), routing, ("probe", Duration::ZERO))
     };
     let probes = probes::run(node.id, node.controller.clone(), node.lost_brokers.clone(), probe_peers());
-    starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(probes));
+    starting.spawn_until_cancelled(probes);
     let asking = fencing::ask_brokers(node.id, node.controller.clone(), probe_peers());
-    starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(asking));
+    starting.spawn_until_cancelled(asking);
     let report = fencing::report(node.id, node.controller.clone(), node.applied.clone(), starting.health.clone());
-    starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(report));
+    starting.spawn_until_cancelled(report);
 }
 
 /// Starts the task that moves replicas between log directories. It reports their new locations on `misplaced`.
@@ -116,7 +116,7 @@ pub(super) fn start_moves(starting: &mut StartupContext, node: &Node, misplaced:
         entropy: Mutex::new(Entropy::from_seed(starting.seed())),
         max_concurrent: node.config.current().replication.moves_at_once,
     };
-    starting.tracker.spawn(mover.run(starting.cancel.clone()));
+    starting.spawn(mover.run(starting.cancel.clone()));
 }
 
 /// Applies dynamic changes to the replication throttle rates.

@@ -44,7 +44,7 @@ pub(super) fn follow_usage(starting: &StartupContext, node: Arc<Node>) {
             tokio::time::sleep(SAMPLE_INTERVAL).await;
         }
     };
-    starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(follow));
+    starting.spawn_until_cancelled(follow);
 }
 
 /// Reports exhausted pools, and measures the main and network threads.
@@ -54,7 +54,7 @@ pub(super) fn watch(starting: &StartupContext, workers: &Workers) {
         for worker in 0..workers.count() {
             metrics.threads.add(format!("net-{worker}"), workers.activity(worker).turns.longest.clone());
         }
-        starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(metrics.threads.sampler("main")));
+        starting.spawn_until_cancelled(metrics.threads.sampler("main"));
     }
     let samples = async move {
         let mut reports = Resource::ALL.map(|_| ShortageReport::default());
@@ -68,7 +68,7 @@ pub(super) fn watch(starting: &StartupContext, workers: &Workers) {
             metrics.threads.rotate();
         }
     };
-    starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(samples));
+    starting.spawn_until_cancelled(samples);
 }
 
 pub(super) fn fetch_state(starting: &mut StartupContext) -> FetchState {

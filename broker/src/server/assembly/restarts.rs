@@ -17,14 +17,14 @@ pub(super) fn start(starting: &StartupContext, node: &Node) -> Option<StopTurn> 
     let (config, controller) = (node.config.current(), &node.controller);
     if !controller.votes_alone() {
         let hold = hold_readiness(controller.clone(), config.quorum.auto_join, starting.health.clone());
-        starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(hold));
+        starting.spawn_until_cancelled(hold);
     }
     let max_wait = node.config.max_stop_wait();
     if max_wait.is_zero() || !config.quorum.is_broker {
         return None;
     }
     let turn = StopTurn::new(controller.clone(), max_wait, node.config.dns_cache_time());
-    starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(turn.clone().watch_brokers()));
+    starting.spawn_until_cancelled(turn.clone().watch_brokers());
     Some(turn)
 }
 

@@ -56,7 +56,7 @@ pub(super) async fn start(starting: &StartupContext, node: &Arc<Node>) -> Result
     }
     if let Some(tokens) = &node.sasl.users.config.tokens {
         let (controller, clock, interval) = (node.controller.clone(), node.clock.clone(), tokens.check_interval);
-        starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(async move {
+        starting.spawn_until_cancelled(async move {
             loop {
                 tokio::time::sleep(interval).await;
                 let Some(now_ms) = clock.deletion_ms() else { continue };
@@ -66,7 +66,7 @@ pub(super) async fn start(starting: &StartupContext, node: &Arc<Node>) -> Result
                     tracing::info!(count, "deleted expired delegation tokens");
                 }
             }
-        }));
+        });
     }
     Ok(())
 }

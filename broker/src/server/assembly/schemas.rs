@@ -50,7 +50,7 @@ pub(super) fn start(
         health: starting.health.clone(),
         resources: starting.metrics.resources.clone(),
     });
-    starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(schemas.clone().run()));
+    starting.spawn_until_cancelled(schemas.clone().run());
     schemas
 }
 

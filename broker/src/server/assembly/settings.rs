@@ -36,7 +36,7 @@ pub(super) fn watch(starting: &StartupContext, applied: &AppliedMetadata) {
             }
         }
     };
-    starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(Box::pin(checks)));
+    starting.spawn_until_cancelled(checks);
 }
 
 fn problems(config: &LiveConfig, image: &MetadataImage) -> Vec<Problem> {

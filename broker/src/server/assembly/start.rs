@@ -248,7 +248,7 @@ async fn start_all(options: NodeOptions, mut starting: StartupContext) -> Result
         restarts::abandon_start(&starting, &controller, peers, &dirs).await;
         return Ok(None);
     };
-    starting.tracker.spawn(applier.run(controller.watch(), starting.cancel.clone()));
+    starting.spawn(applier.run(controller.watch(), starting.cancel.clone()));
     applied.wait_for(controller.image().applied_index).await;
     starting.certificates.reload(starting.offload).await;
     let node = node(&mut starting, directories, controller, partitions, applied, options.loggers);
@@ -292,7 +292,7 @@ async fn start_all(options: NodeOptions, mut starting: StartupContext) -> Result
 fn supervise_workers(starting: &StartupContext, workers: &Arc<Workers>) {
     super::resources::watch(starting, workers);
     let follow = super::threads::follow_config(starting.config.clone(), workers.clone());
-    starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(follow));
+    starting.spawn_until_cancelled(follow);
 }
 
 /// Starts the tasks that report to the controller, and waits until the broker is unfenced. A standalone node serves
@@ -304,13 +304,13 @@ async fn start_broker_lifecycle(
     repairer: Arc<SegmentRepairer>,
     (misplaced, losses): (mpsc::UnboundedReceiver<PlacedReplica>, mpsc::UnboundedReceiver<DetectedLoss>),
 ) -> Result<(), StartError> {
-    let (tracker, cancel) = (&starting.tracker, &starting.cancel);
-    tracker.spawn(report_directories(registration.clone(), misplaced, cancel.clone()));
-    tracker.spawn(report_later_losses(registration.clone(), losses, starting.offload, cancel.clone()));
+    let cancel = &starting.cancel;
+    starting.spawn(report_directories(registration.clone(), misplaced, cancel.clone()));
+    starting.spawn(report_later_losses(registration.clone(), losses, starting.offload, cancel.clone()));
     if node.config.current().quorum.is_standalone(node.id) {
         return Ok(());
     }
-    tracker.spawn(report::run(node.clone(), cancel.clone()));
+    starting.spawn(report::run(node.clone(), cancel.clone()));
     replication::start_fault_reports(starting, node);
     starting.enter("unfencing");
     // A sole voter has registered as unfenced, and must send heartbeats.
@@ -318,8 +318,8 @@ async fn start_broker_lifecycle(
         starting.stop.run_until_cancelled(repairer.restore_uncertain_ends()).await;
     }
     starting.stop.run_until_cancelled(wait_unfenced(registration)).await.transpose()?;
-    tracker.spawn(cancel.clone().run_until_cancelled_owned(repairer.restore_lost_ends()));
-    tracker.spawn(send_heartbeats(registration.clone(), starting.health.clone(), cancel.clone()));
+    starting.spawn_until_cancelled(repairer.restore_lost_ends());
+    starting.spawn(send_heartbeats(registration.clone(), starting.health.clone(), cancel.clone()));
     Ok(())
 }
 
@@ -350,7 +350,7 @@ async fn enter_cluster(
         controller.listen_for_older_cluster().await?;
     }
     let compare = clocks::run(starting.checked_clock.clone(), controller.clone(), starting.health.clone());
-    starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(compare));
+    starting.spawn_until_cancelled(compare);
     let sole_voter = controller.votes_alone();
     if sole_voter {
         starting.enter("partitions");
@@ -547,8 +547,8 @@ async fn open_directories(
 /// Starts the background tasks and registers the metrics collector.
 fn start_background_tasks(starting: &StartupContext, node: &Arc<Node>, dirs: &OpenDirs) {
     let (images, health) = (node.applied.watch(), starting.health.clone());
-    starting.tracker.spawn(catch_up(images, node.id, health, starting.cancel.clone()));
-    starting.tracker.spawn(format_marker::maintain(node.applied.watch(), dirs.all(), starting.offload));
+    starting.spawn(catch_up(images, node.id, health, starting.cancel.clone()));
+    starting.spawn(format_marker::maintain(node.applied.watch(), dirs.all(), starting.offload));
     let parts = TaskParts {
         config: node.config.clone(),
         clock: node.clock.clone(),
@@ -564,15 +564,15 @@ fn start_background_tasks(starting: &StartupContext, node: &Arc<Node>, dirs: &Op
     };
     tasks::start(&parts, &starting.tracker);
     let purges = tasks::purge::run(parts, node.applied.clone(), node.directories.clone());
-    starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(purges));
+    starting.spawn_until_cancelled(purges);
     let quorum = &node.config.current().quorum;
     if quorum.is_controller && !quorum.is_standalone(node.id) {
         let elections = UncleanElections::new(&node.config).run(node.controller.clone());
-        starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(elections));
+        starting.spawn_until_cancelled(elections);
     }
     super::descriptors::watch(starting);
     node.metrics.collect_from(StateCollector::new(Arc::downgrade(node)));
-    starting.tracker.spawn(watch_controller(node.controller.clone(), starting.health.clone(), starting.cancel.clone()));
+    starting.spawn(watch_controller(node.controller.clone(), starting.health.clone(), starting.cancel.clone()));
     super::resources::follow_usage(starting, node.clone());
 }
 
