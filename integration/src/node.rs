@@ -14,6 +14,22 @@ use rustix::process::Signal;
 /// Time allowed for a node to open its port or exit.
 const PROCESS_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Settings that spare a test the wait for its coordinators. The test's own settings override them.
+const QUICK_COORDINATORS: [&str; 4] = [
+    "group.initial.rebalance.delay.ms=0",
+    "offsets.topic.num.partitions=3",
+    "transaction.state.log.num.partitions=3",
+    "share.coordinator.state.topic.num.partitions=3",
+];
+
+/// Settings that give a test node the coordinators of a node in production.
+pub const DEFAULT_COORDINATORS: [&str; 4] = [
+    "group.initial.rebalance.delay.ms=3000",
+    "offsets.topic.num.partitions=50",
+    "transaction.state.log.num.partitions=50",
+    "share.coordinator.state.topic.num.partitions=50",
+];
+
 /// A node process that can be stopped and restarted with the same data and port.
 pub struct Node {
     folder: tempfile::TempDir,
@@ -58,7 +74,7 @@ impl Node {
         extra_listener: Option<&str>,
         settings: &[&str],
     ) -> anyhow::Result<Self> {
-        let settings = settings.iter().map(|s| s.to_string()).collect();
+        let settings = QUICK_COORDINATORS.iter().chain(settings).map(|s| s.to_string()).collect();
         let (ports, extra_listener) = (free_ports(2)?, extra_listener.map(str::to_owned));
         let mut node =
             Self { folder, data, port: ports[0], http_port: ports[1], settings, extra_listener, process: None };

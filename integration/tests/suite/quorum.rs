@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use goatq_integration::client::{self, CLIENT_TIMEOUT};
 use goatq_integration::cluster::{CLUSTER_ID, Cluster, create_topic, metadata, quorum, wait_for_brokers, wait_until};
-use goatq_integration::node::{Node, free_port};
+use goatq_integration::node::{DEFAULT_COORDINATORS, Node, free_port};
 use goatq_integration::peer::Peer;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::describe_quorum::DescribeQuorumPartition;
@@ -41,7 +41,7 @@ fn await_directory_ids(node: &Node) -> DescribeQuorumPartition {
 
 #[test]
 fn three_nodes_form_a_cluster() {
-    let cluster = Cluster::start(3).unwrap();
+    let cluster = Cluster::start_with(3, &DEFAULT_COORDINATORS).unwrap();
     for node in &cluster.nodes {
         wait_for_brokers(node, 3).unwrap();
     }

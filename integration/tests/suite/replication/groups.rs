@@ -2,7 +2,7 @@
 
 use goatq_integration::client::{self, CLIENT_TIMEOUT};
 use goatq_integration::cluster::{send_request, wait_until};
-use goatq_integration::node::Node;
+use goatq_integration::node::{DEFAULT_COORDINATORS, Node};
 use goatq_integration::workload::{Writer, value};
 use goatq_protocol::message::FindCoordinatorRequest;
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
@@ -67,7 +67,7 @@ fn committed(consumer: &BaseConsumer) -> Vec<i64> {
 
 #[test]
 fn group_survives_coordinator_failover() {
-    let mut cluster = cluster(&[]);
+    let mut cluster = cluster(&DEFAULT_COORDINATORS);
     let writer = Writer::start(client::config_of(&cluster.nodes), TOPIC, PARTITIONS).unwrap();
     let consumer = member(&cluster.nodes);
     let mut next = vec![0; PARTITIONS as usize];
