@@ -2,7 +2,6 @@
 //! catches up on the failed work once the limit is raised.
 
 use std::net::TcpStream;
-use std::time::Duration;
 
 use goatq_integration::client;
 use goatq_integration::cluster::{create_topic, wait_for_brokers, wait_until};
@@ -41,8 +40,10 @@ fn node_survives_a_lowered_open_file_limit() {
     let writer = Writer::start(client::config(&node), TOPIC, PARTITIONS).unwrap();
     writer.wait_for_acks(300).unwrap();
     limit(&node, LOW_LIMIT);
-    // Wait long enough for many segment rolls and checkpoints to become due.
-    std::thread::sleep(Duration::from_secs(4));
+    // Storage fails to open a file, and the shortage lasts until the node's periodic check reports it.
+    for line in ["too many open files; using reserved", "file descriptors are running out"] {
+        wait_until(line, || Ok(node.log().contains(line).then_some(()))).unwrap();
+    }
     limit(&node, HIGH_LIMIT);
     writer.wait_for_acks(300).unwrap();
     create(&node, "other");

@@ -27,6 +27,9 @@ const FETCH_VERSION: i16 = 12;
 /// A segment size that keeps the middle clear of the last 16 KiB. The broker reads those to verify the indexes on first
 /// access, which puts them in the page cache, and cached bytes are sent without a CRC check.
 const MIN_SEGMENT_BYTES: u64 = 64 << 10;
+/// Rolls a segment after 39 index entries, which are at least 4 KiB apart. The size of a segment that rolls by time
+/// would depend on the machine's load, and `log.segment.bytes` is at least 1 MiB.
+const ROLL_BY_SIZE: &str = "log.index.size.max.bytes=480";
 
 /// Flips a bit on disk in the batch in the middle of a segment, and returns that batch's base offset. Uses the batch's
 /// last byte, because the CRC does not cover the whole header.
@@ -87,7 +90,7 @@ fn write_segments(cluster: &mut Cluster, min_segments: usize, bytes: u64) -> (Wr
 
 #[test]
 fn corrupt_segments_are_repaired_from_replicas() {
-    let mut cluster = cluster(&[RACKS[0], RACKS[1], "log.roll.ms=6000", "min.insync.replicas=2"]);
+    let mut cluster = cluster(&[RACKS[0], RACKS[1], ROLL_BY_SIZE, "min.insync.replicas=2"]);
     let (writer, data) = write_segments(&mut cluster, 2, MIN_SEGMENT_BYTES);
     let mut ledger = Ledger::default();
     writer.finish().unwrap().iter().for_each(|&(value, place)| ledger.acknowledge(value, place));
