@@ -2,6 +2,8 @@
 
 mod committed;
 mod members;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -9,7 +11,9 @@ use std::fmt;
 use futures_util::future::join_all;
 use goatq_config::internal_topic::InternalTopic;
 use goatq_protocol::ErrorCode;
-use goatq_protocol::message::{DeleteGroupsRequest, DescribeClusterRequest, FindCoordinatorRequest, ListGroupsRequest};
+use goatq_protocol::message::{
+    DeleteGroupsRequest, DescribeClusterRequest, DescribeGroupsRequest, FindCoordinatorRequest, ListGroupsRequest,
+};
 use serde::Serialize;
 
 use super::offsets::Offsets;
@@ -194,8 +198,33 @@ impl Admin {
     async fn find_groups(&self, names: &[String]) -> Result<Vec<GroupListing>> {
         let brokers = self.coordinators(names).await?;
         let mut listings = self.listings(brokers).await?;
-        let missing = |name| AdminError::from(ErrorCode::GroupIdNotFound).about(format_args!("group {name}"));
-        BTreeSet::from_iter(names).into_iter().map(|name| listings.remove(name).ok_or_else(|| missing(name))).collect()
+        let mut found = Vec::new();
+        for name in BTreeSet::from_iter(names) {
+            found.push(match listings.remove(name) {
+                Some(listing) => listing,
+                None => self.find_unlisted_group(name).await?,
+            });
+        }
+        Ok(found)
+    }
+
+    /// ListGroups silently leaves out a group whose coordinator is moving. The group is absent only if a broker that
+    /// coordinates it before and after the request does not list it.
+    async fn find_unlisted_group(&self, name: &str) -> Result<GroupListing> {
+        let broker = single(self.coordinators(&[name.to_owned()]).await?)?;
+        self.confirm_coordinator(broker, name).await?;
+        if let Some(listing) = self.listings(vec![broker]).await?.remove(name) {
+            return Ok(listing);
+        }
+        self.confirm_coordinator(broker, name).await?;
+        Err(AdminError::from(ErrorCode::GroupIdNotFound).about(format_args!("group {name}")))
+    }
+
+    /// Fails with a transient error unless the broker coordinates the group, which need not exist.
+    async fn confirm_coordinator(&self, broker: i32, name: &str) -> Result<()> {
+        let request = DescribeGroupsRequest { groups: vec![name.into()], ..Default::default() };
+        let response = self.send(Target::Broker(broker), &request, 5).await?;
+        check(single(response.groups)?.error_code, None).map_err(|error| error.about(format_args!("group {name}")))
     }
 
     /// Describes the named groups, or all that the user may describe, sorted by name.
