@@ -198,6 +198,24 @@ impl LogDir {
         check_identity(disk, path, (cluster_id, node_id), is_empty)
     }
 
+    /// Like [`LogDir::check`], but also accepts a directory that this node is running on.
+    #[doc(hidden)]
+    pub fn check_for_restart(
+        disk: &dyn Disk,
+        path: &Path,
+        cluster_id: &str,
+        node_id: i32,
+    ) -> Result<Option<Uuid>, LogDirError> {
+        match Self::check(disk, path, cluster_id, node_id) {
+            Err(LogDirError::Locked { .. }) => {
+                check_not_poisoned(disk, path)?;
+                // A running node has written its identity, unless it is just creating the directory.
+                check_identity(disk, path, (cluster_id, node_id), true)
+            }
+            checked => checked,
+        }
+    }
+
     /// Opens a log directory, creating it if it is missing. Takes its lock, rejects it if it is marked as failed or
     /// belongs to another cluster or node, and lists its partitions. [`LogDir::open_logs`] opens the logs.
     pub fn open(disk: Arc<dyn Disk>, path: &Path, config: LogDirConfig) -> Result<Arc<LogDir>, LogDirError> {

@@ -22,7 +22,7 @@ pub(crate) fn dry_run(live: LiveConfig) -> Vec<Problem> {
     let mut report = |key: &str, what: String| {
         problems.push(Problem { key: key.to_owned(), origin: live.settings().origin(key).cloned(), what });
     };
-    if let Err(error) = preflight::check(&*disk, &config) {
+    if let Err(error) = preflight::check_for_restart(&*disk, &config) {
         report("log.dirs", error.to_string());
     } else if let Err(error) = check_writable(&config.log.metadata_dir) {
         report("log.dirs", format!("cannot write to {}: {error}", config.log.metadata_dir.display()));

@@ -63,12 +63,22 @@ impl Contents {
 
 /// Checks that the configured directories belong to this node and fit together. Blocks.
 pub(super) fn check(disk: &dyn Disk, config: &BrokerConfig) -> Result<(), StartError> {
+    check_directories(disk, config, false)
+}
+
+/// Like [`check`], but the node may be running.
+pub(super) fn check_for_restart(disk: &dyn Disk, config: &BrokerConfig) -> Result<(), StartError> {
+    check_directories(disk, config, true)
+}
+
+fn check_directories(disk: &dyn Disk, config: &BrokerConfig, may_be_running: bool) -> Result<(), StartError> {
+    let check_directory = if may_be_running { LogDir::check_for_restart } else { LogDir::check };
     check_not_kafkas(disk, config).map_err(refusal)?;
     // Without a known cluster id no directory has one to compare.
     let cluster_id = configured_or_known_cluster(disk, config)?.unwrap_or_default();
     let (mut all, mut ids) = (Vec::new(), BTreeMap::new());
     for path in paths(config) {
-        let checked = LogDir::check(disk, &path, &cluster_id, config.identity.node_id);
+        let checked = check_directory(disk, &path, &cluster_id, config.identity.node_id);
         let (directory_id, contents) = match checked.and_then(|id| Ok((id, Contents::read(disk, &path)?))) {
             Err(error) if path != config.log.metadata_dir && is_disk_failure(&error) => continue,
             checked => checked?,

@@ -99,3 +99,12 @@ fn providers_resolve_before_validation() {
     Host::new("GOATQ_MY_ID=7").file("server", text).accepts("server --set broker.id=7", &["node.id = [hidden]"]);
     properties(text).rejects("-c server", &["node.id (server:3): cannot resolve ${env:GOATQ_MY_ID}"]);
 }
+
+#[test]
+fn a_check_beside_a_running_node_accepts_only_that_nodes_configuration() {
+    let node = goatq_integration::node::Node::start(&[]).unwrap();
+    let host = Host::new("");
+    let args = format!("--set log.dirs={}", node.data().display());
+    host.accepts(&args, &["ok: "]);
+    host.run(&format!("config check {args} --set node.id=7"), false, &["belongs to node"]);
+}
