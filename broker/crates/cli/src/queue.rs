@@ -4,6 +4,7 @@ mod alter;
 mod create;
 mod dead_letters;
 pub mod guard;
+mod line_feed;
 mod receive;
 mod redrive;
 mod remove;

@@ -86,6 +86,30 @@ fn the_exit_status_settles_a_job_and_its_content_stays_data() {
 }
 
 #[test]
+fn a_read_loop_gets_whole_lines_and_other_commands_get_exact_bytes() {
+    let (_node, cli) = start();
+    cli.ok("queue create jobs");
+    let expect = |job: &[u8], flags: &str, command: &[&str], output: &str, warns: bool| {
+        cli.pipe("queue send jobs --file -", job);
+        let text = cli.spawn(&format!("queue work jobs -n 1{flags}"), command).ends_with(0);
+        assert!(text.starts_with(&format!("{output}job jobs-0@")), "{command:?}: {text}");
+        assert_eq!(text.contains("--line-feed"), warns, "{command:?}: {text}");
+    };
+    let lines = "while read -r job; do echo got $job; done";
+    let folder = tempfile::tempdir().unwrap();
+    let script = folder.path().join("script");
+    std::fs::write(&script, lines).unwrap();
+    expect(b"a\nb", "", &["sh", "-ec", lines], "got a\ngot b\n", false);
+    expect(b"a\n", "", &["sh", "-c", lines], "got a\n", false);
+    expect(b"a", "", &["sh", script.to_str().unwrap()], "got a\n", false);
+    expect(b"\xff", "", &["sh", "-c", lines], "", true);
+    expect(b"a", "", &["env", "sh", "-c", lines], "", true);
+    expect(b"a", " --line-feed", &["env", "sh", "-c", lines], "got a\n", false);
+    expect(b"one", "", &["cat"], "one", true);
+    expect(b"a\0b", " --raw", &["cat"], "a\0b", false);
+}
+
+#[test]
 fn a_long_job_keeps_its_lock_across_a_failover_and_a_signal() {
     let (mut cluster, cli) = start_cluster(&[]);
     let folder = tempfile::tempdir().unwrap();
@@ -206,7 +230,7 @@ fn a_release_takes_each_job_once_and_a_shorter_lock_is_renewed_sooner() {
     cli.ok("queue create jobs --backoff 0 --lock-duration 15s");
     cli.ok("queue send jobs a");
     assert_eq!(cli.ok("queue receive jobs -n 9 --outcome release --idle-timeout 1s"), "a\n");
-    let worker = cli.spawn("queue work jobs -j 2 --idle-timeout 1s", &["sh", "-c", "cat; echo; sleep 11"]);
+    let worker = cli.spawn("queue work jobs -j 2 --idle-timeout 1s --raw", &["sh", "-c", "cat; echo; sleep 11"]);
     worker.prints("a\n");
     cli.ok("queue alter jobs --lock-duration 4s");
     assert_eq!(worker.ends_with(0), "a\njob jobs-0@0 accepted (exit status: 0, delivery 2)\n");

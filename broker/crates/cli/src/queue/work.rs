@@ -26,6 +26,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::guard::{Guard, signal_group};
+use super::line_feed::LineFeed;
 use super::receive::{JsonJob, next_jobs, renewal_interval};
 use super::topics_of;
 use crate::connect::ClientArgs;
@@ -69,9 +70,23 @@ pub struct Work {
     /// Pass each job as JSON with its key and headers, instead of its value alone.
     #[arg(long)]
     json_input: bool,
+    /// End each value with a line feed, as a shell's `read` needs. A `while read` script gets one after text anyway.
+    #[arg(long, conflicts_with_all = ["raw", "json_input"])]
+    line_feed: bool,
+    /// Pass each value unchanged, and do not warn about a missing line feed.
+    #[arg(long, conflicts_with = "json_input")]
+    raw: bool,
 }
 
 type Exit = oneshot::Receiver<io::Result<ExitStatus>>;
+
+/// A command that has ended.
+struct Ended {
+    group: Pid,
+    /// The result of [`wait_for_exit`].
+    status: Option<ExitStatus>,
+    warning: Option<&'static str>,
+}
 
 /// What the workers of one command share.
 struct Run<'a> {
@@ -81,6 +96,7 @@ struct Run<'a> {
     /// Ends the commands at once.
     abort: CancellationToken,
     guard: Guard,
+    line_feed: LineFeed,
     /// The jobs that may still be asked for.
     remaining: Cell<u64>,
     running: Cell<u16>,
@@ -98,12 +114,15 @@ fn report(line: impl Display) {
 }
 
 /// Returns a nameless file. From a pipe, the command would read a part of its job if the worker ended.
-fn input_file(content: &[u8]) -> io::Result<File> {
+fn input_file(content: &[u8], add_line_feed: bool) -> io::Result<File> {
     #[cfg(target_os = "linux")]
     let mut file = File::from(rustix::fs::memfd_create("job", rustix::fs::MemfdFlags::CLOEXEC)?);
     #[cfg(not(target_os = "linux"))]
     let mut file = tempfile::tempfile()?;
     file.write_all(content)?;
+    if add_line_feed {
+        file.write_all(b"\n")?;
+    }
     file.rewind()?;
     Ok(file)
 }
@@ -133,7 +152,8 @@ fn interpreter_of(script: &Path) -> Option<String> {
 impl Work {
     pub(super) async fn run(&self, admin: &Admin, args: &ClientArgs) -> anyhow::Result<ExitCode> {
         // A worker that is restarted with a mistyped program must not even take jobs.
-        if let Some(interpreter) = interpreter_of(&find(&self.command[0])?) {
+        let program = find(&self.command[0])?;
+        if let Some(interpreter) = interpreter_of(&program) {
             find(interpreter.as_ref()).with_context(|| format!("the first line of {}", self.command[0].display()))?;
         }
         let guard = Guard::start().context("cannot start the process that ends the commands with the worker")?;
@@ -148,6 +168,7 @@ impl Work {
             stop,
             abort,
             guard,
+            line_feed: self.line_feed_for(&program),
             remaining,
             running: Cell::new(0),
             last_finished: Cell::new(None),
@@ -161,8 +182,18 @@ impl Work {
         Ok(ExitCode::SUCCESS)
     }
 
+    fn line_feed_for(&self, program: &Path) -> LineFeed {
+        if self.line_feed {
+            LineFeed::Always
+        } else if self.raw || self.json_input {
+            LineFeed::Never
+        } else {
+            LineFeed::for_command(program, &self.command[1..])
+        }
+    }
+
     /// Starts the command in a process group of its own, so that Ctrl-C lets it finish.
-    fn start(&self, job: &Job, guard: &Guard) -> anyhow::Result<(Pid, Exit)> {
+    fn start(&self, job: &Job, input: File, guard: &Guard) -> anyhow::Result<(Pid, Exit)> {
         let (program, record) = (&self.command[0], &job.record);
         let mut command = Command::new(program);
         command.args(&self.command[1..]);
@@ -174,11 +205,7 @@ impl Work {
         if let Some(key) = record.key.as_ref().filter(|key| key.len() <= MAX_VARIABLE_BYTES && !key.contains(&0)) {
             command.env("GOATQ_JOB_KEY", OsStr::from_bytes(key));
         }
-        let input = match self.json_input {
-            true => (serde_json::to_string(&JsonJob::from(job))? + "\n").into(),
-            false => record.value.clone().unwrap_or_default(),
-        };
-        command.stdin(input_file(&input).context("cannot store the job for the command")?);
+        command.stdin(input);
         let mut child = guard.spawn(&mut command).with_context(|| format!("cannot run {}", program.display()))?;
         let group = Pid::from_child(&child);
         let (exited, exit) = oneshot::channel();
@@ -224,10 +251,16 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Returns the command's group, and the result of [`wait_for_exit`]. An error is a fault of the worker.
-    async fn attempt(&self, worker: &mut Worker<'_>, job: &Job) -> anyhow::Result<(Pid, Option<ExitStatus>)> {
+    /// Runs the command. An error is a fault of the worker.
+    async fn attempt(&self, worker: &mut Worker<'_>, job: &Job) -> anyhow::Result<Ended> {
         ensure!(!self.abort.is_cancelled(), ABORTED);
-        let (group, exit) = self.flags.start(job, &self.guard)?;
+        let value = job.record.value.as_deref().unwrap_or_default();
+        let input = match self.flags.json_input {
+            true => input_file(&serde_json::to_vec(&JsonJob::from(job))?, true),
+            false => input_file(value, self.line_feed.is_added_to(value)),
+        };
+        let mut input = input.context("cannot store the job for the command")?;
+        let (group, exit) = self.flags.start(job, input.try_clone()?, &self.guard)?;
         let finished = CancellationToken::new();
         let wait = async {
             let _finish = finished.drop_guard_ref();
@@ -243,11 +276,14 @@ impl Run<'_> {
         {
             bail!("the command failed ({status}) while the worker's output is closed; restart the worker");
         }
-        Ok((group, status))
+        // The command shares the file's position.
+        let has_read = input.stream_position().is_ok_and(|position| position > 0);
+        let warning = if has_read { self.line_feed.warning_after(value) } else { None };
+        Ok(Ended { group, status, warning })
     }
 
     async fn run_job(&self, worker: &mut Worker<'_>, job: Job) -> anyhow::Result<()> {
-        let (group, status) = match self.attempt(worker, &job).await {
+        let Ended { group, status, warning } = match self.attempt(worker, &job).await {
             Ok(ended) => ended,
             Err(fault) => {
                 self.stop.cancel();
@@ -275,8 +311,11 @@ impl Run<'_> {
             report(json!({
                 "topic": job.topic, "partition": partition, "offset": offset, "delivery_count": job.deliveries,
                 "exit_code": status.and_then(|status| status.code()), "outcome": outcome, "error": error,
+                "warning": warning,
             }));
-        } else if let Some(error) = error {
+            return Ok(());
+        }
+        if let Some(error) = error {
             let error = escape(&error.to_string());
             report(format_args!(
                 "warning: {} ({cause}) could not be {outcome}, and may run again: {error}",
@@ -284,6 +323,9 @@ impl Run<'_> {
             ));
         } else {
             report(format_args!("{} {outcome} ({cause}, delivery {})", name_of(&job), job.deliveries));
+        }
+        if let Some(warning) = warning {
+            report(format_args!("warning: {}: {warning}", name_of(&job)));
         }
         Ok(())
     }
