@@ -552,7 +552,11 @@ impl Controller {
         if let Some(mut writer) = self.running.writer.lock().await.take() {
             // Without a majority the write never completes, so stop Raft to unblock the writer. A panicked writer
             // counts as stopped.
-            let stopped = tokio::time::timeout(SHUTDOWN_GRACE, &mut writer).await.is_ok();
+            let stopped = tokio::select! {
+                biased;
+                ended = tokio::time::timeout(SHUTDOWN_GRACE, &mut writer) => ended.is_ok(),
+                () = self.majority_unreachable() => false,
+            };
             self.running.raft.shutdown().await.ok();
             if !stopped {
                 writer.await.ok();

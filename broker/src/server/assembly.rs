@@ -41,7 +41,7 @@ use std::time::Duration;
 pub(crate) use dry_run::dry_run;
 pub use error::StartError;
 use futures_util::future::OptionFuture;
-use goatq_cluster::lifecycle::{Registration, controlled_shutdown};
+use goatq_cluster::lifecycle::{Registration, controlled_shutdown, left_alone};
 use goatq_cluster::replica::tasks::high_watermarks::checkpoint;
 use goatq_cluster::restarts::StopTurn;
 use goatq_node::Node;
@@ -157,7 +157,13 @@ impl RunningNode {
             }
         }
         self.health.enter(Phase::Stopping);
-        self.leave_cluster().await;
+        tokio::select! {
+            biased;
+            () = self.leave_cluster() => {}
+            () = left_alone(&self.node.controller, self.node.id) => {
+                tracing::info!("stopping without a handover, because the other brokers and the quorum are gone");
+            }
+        }
         self.node.fetch.stopping.cancel();
         // Stop the coordinators while draining, or members waiting for a rebalance would keep their connections open.
         let drained = self.servers.clients.drain(DRAIN_TIMEOUT);

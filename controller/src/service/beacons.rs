@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, sync::OnceLock, time::Duration};
 
+use futures_util::future::{BoxFuture, join_all};
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
 use tokio::time::MissedTickBehavior;
@@ -16,6 +17,8 @@ use crate::{
 
 /// Shorter timeouts count as this one.
 const MIN_TIMEOUT: Duration = Duration::from_millis(50);
+/// How often a stopping node asks whether the voters are still there.
+const PROBES_PER_ELECTION_TIMEOUT: u32 = 10;
 
 /// How this node takes part in detecting silent nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -119,6 +122,29 @@ impl Controller {
     pub(super) async fn responds(&self, target: u64, node: &QuorumNode, timeout: Duration) -> bool {
         let client = NodeClient { transport: &*self.running.transport, target, node, timeout };
         client.call::<()>(BeaconCall::NAME, &BeaconCall::None).await.is_ok()
+    }
+
+    /// Returns once no majority of the voters responds to this node.
+    #[doc(hidden)]
+    pub fn majority_unreachable(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            loop {
+                tokio::time::sleep(self.running.election_timeout / PROBES_PER_ELECTION_TIMEOUT).await;
+                let voters: Vec<u64> = self.running.server_metrics().membership_config.voter_ids().collect();
+                let responses = join_all(voters.into_iter().map(|id| self.voter_responds(id))).await;
+                if responses.iter().filter(|responds| **responds).count() * 2 <= responses.len() {
+                    return;
+                }
+            }
+        })
+    }
+
+    async fn voter_responds(&self, id: u64) -> bool {
+        if id == *self.running.raft.node_id() {
+            return true;
+        }
+        let Some(node) = self.running.members.get(id) else { return false };
+        self.responds(id, &node, self.running.election_timeout).await
     }
 
     fn is_member(&self, id: i32) -> bool {

@@ -352,3 +352,17 @@ pub async fn controlled_shutdown(registration: &Registration, election_timeout: 
         );
     }
 }
+
+/// Returns once a handover has no use: the quorum is gone, and no other broker could take over if it came back.
+pub async fn left_alone(controller: &Controller, node: i32) {
+    let has_successor = || controller.image().brokers.iter().any(|broker| broker.id != node && broker.may_lead());
+    controller.majority_unreachable().await;
+    if has_successor() {
+        tracing::info!(
+            "waiting for the metadata quorum to hand over this node's leaderships; most voters do not respond"
+        );
+    }
+    while has_successor() {
+        controller.majority_unreachable().await;
+    }
+}

@@ -56,6 +56,24 @@ fn the_last_brokers_serve_until_one_that_was_down_is_back() {
 }
 
 #[test]
+fn a_node_without_a_quorum_waits_for_it_unless_it_is_the_last() {
+    let mut cluster = cluster(&[]);
+    assert!(cluster.node(1).terminate().unwrap().success());
+    await_isr_size(&cluster.nodes, 2);
+    cluster.node(3).signal(Signal::STOP).unwrap();
+    cluster.node(2).signal(Signal::TERM).unwrap();
+    await_log(cluster.node(2), "waiting for the metadata quorum to hand over", 1);
+    cluster.node(3).signal(Signal::CONT).unwrap();
+    await_log(cluster.node(2), r#""message":"stopped""#, 1);
+    assert!(cluster.node(2).terminate().unwrap().success());
+    await_isr_size(&cluster.nodes, 1);
+
+    assert!(cluster.node(3).terminate().unwrap().success());
+    assert!(cluster.node(3).log().contains("stopping without a handover"));
+    assert!(cluster.node(3).data().join(".kafka_cleanshutdown").exists());
+}
+
+#[test]
 fn a_node_that_waits_for_the_quorum_stops_cleanly() {
     let mut cluster = Cluster::start(3).unwrap();
     await_readyz(cluster.node(1), "200 OK");
