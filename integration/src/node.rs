@@ -167,8 +167,13 @@ impl Node {
 
     /// Sends an HTTP GET for `path` and returns the response, including headers.
     pub fn get(&self, path: &str) -> anyhow::Result<String> {
+        self.get_with_headers(path, "")
+    }
+
+    /// Like [`Node::get`], with further header lines that each end in CRLF.
+    pub fn get_with_headers(&self, path: &str, headers: &str) -> anyhow::Result<String> {
         let mut stream = TcpStream::connect(self.http())?;
-        write!(stream, "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")?;
+        write!(stream, "GET {path} HTTP/1.1\r\nHost: localhost\r\n{headers}Connection: close\r\n\r\n")?;
         let mut response = String::new();
         stream.read_to_string(&mut response)?;
         Ok(response)

@@ -165,6 +165,9 @@ impl ConfigCommand for IncrementalAlterConfigs {
         decide_each(self.resources, self.validate_only, cx, quorum, |cx, resource, changes| {
             check_unique(changes.iter().map(|change| &change.key))?;
             let mut after = cx.image.config(resource).cloned().unwrap_or_default();
+            if resource.kind == ConfigKind::ScramUser && !changes.is_empty() {
+                after.retain(|_, stored| !is_paired_credential(stored));
+            }
             for change in changes {
                 apply(cx, resource, change, &mut after)?;
             }
@@ -177,6 +180,14 @@ impl ConfigCommand for IncrementalAlterConfigs {
             Ok(after)
         })
     }
+}
+
+/// Whether a stored SCRAM credential is one of two that goatQ has derived from one password. Any change to the user
+/// deletes both, because the other would keep the old password valid.
+#[doc(hidden)]
+pub fn is_paired_credential(stored: &str) -> bool {
+    // The salt starts with "goatQpair", in Base64.
+    stored.starts_with("salt=Z29hdFFwYWly")
 }
 
 /// Decides each resource independently. `after` computes the new config of a valid resource.

@@ -8,6 +8,7 @@ mod groups;
 mod leadership;
 mod locations;
 mod losses;
+mod passwords;
 mod profiles;
 mod queues;
 mod records;

@@ -2,6 +2,7 @@
 
 pub mod integrity;
 mod nodes;
+mod passwords;
 mod replication;
 mod reports;
 mod tiering;
@@ -28,7 +29,7 @@ use super::topics::Topic;
 use super::{Admin, AdminError, ErrorKind, Result, Target, check, single};
 
 /// The values of [`Finding::check`].
-pub const CHECKS: [&str; 20] = [
+pub const CHECKS: [&str; 21] = [
     "quorum",
     "brokers",
     "addresses",
@@ -45,6 +46,7 @@ pub const CHECKS: [&str; 20] = [
     "memory",
     "transactions",
     "certificates",
+    passwords::CHECK,
     "mirrors",
     "schemas",
     tiering::CHECK,
@@ -120,7 +122,7 @@ impl Admin {
         Ok(self.doctor_with_notes().await?.0)
     }
 
-    /// Also returns lines about the scrubber that are no risks.
+    /// Also returns lines about the scrubber and passwords that are no risks.
     pub async fn doctor_with_notes(&self) -> Result<(Vec<Finding>, Vec<String>)> {
         let (survey, topics) = (self.survey().await?, self.topics(None).await?);
         let (cluster, serving) = (&survey.cluster, survey.serving());
@@ -149,9 +151,10 @@ impl Admin {
         findings.extend(integrity::findings(&scrubbers));
         findings.extend(integrity::schedules(&scrubbers));
         findings.extend(integrity::revivals(&scrubbers));
+        findings.extend(passwords::finding(&survey));
         findings.sort_by_key(|finding| finding.severity);
         let notes = integrity::activity(&scrubbers).into_iter().chain(integrity::notes(&scrubbers, &topics));
-        Ok((findings, notes.collect()))
+        Ok((findings, notes.chain(passwords::note(&survey)).collect()))
     }
 
     /// Finds what is wrong with the nodes themselves.

@@ -111,7 +111,7 @@ fn address(cluster: &Cluster, id: i32) -> Option<(&str, u16)> {
 }
 
 fn without_checks(node_id: i32) -> NodeHealth {
-    NodeHealth { node_id, metadata_offset: -1, checks: BTreeMap::new() }
+    NodeHealth { node_id, metadata_offset: -1, checks: BTreeMap::new(), passwords: None }
 }
 
 fn decode(id: i32, json: &[u8]) -> Result<NodeHealth> {

@@ -5,6 +5,7 @@ use std::num::NonZeroU32;
 use std::ops::RangeInclusive;
 
 use aws_lc_rs::{digest, pbkdf2};
+use goatq_auth::pairs::{SALT_BYTES, paired_salt};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::alter_user_scram_credentials::{ScramCredentialDeletion, ScramCredentialUpsertion};
 use goatq_protocol::message::{AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest};
@@ -14,7 +15,6 @@ use super::{Admin, AdminError, ErrorKind, Result, Target, check, single};
 
 /// The iteration counts that brokers accept.
 const ITERATIONS: RangeInclusive<i32> = 4_096..=16_384;
-const SALT_BYTES: usize = 32;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ScramMechanism {
@@ -39,7 +39,7 @@ pub struct CredentialInfo {
 impl ScramMechanism {
     pub const ALL: [Self; 2] = [Self::Sha256, Self::Sha512];
 
-    fn upsertion(self, name: &str, password: &str, iterations: i32) -> Result<ScramCredentialUpsertion> {
+    fn upsertion(self, name: &str, password: &str, salt: &[u8], iterations: i32) -> Result<ScramCredentialUpsertion> {
         let rounds = NonZeroU32::new(iterations.unsigned_abs()).filter(|_| ITERATIONS.contains(&iterations));
         let rounds = rounds.ok_or_else(|| {
             let (min, max) = ITERATIONS.into_inner();
@@ -49,11 +49,15 @@ impl ScramMechanism {
             Self::Sha256 => (pbkdf2::PBKDF2_HMAC_SHA256, digest::SHA256_OUTPUT_LEN),
             Self::Sha512 => (pbkdf2::PBKDF2_HMAC_SHA512, digest::SHA512_OUTPUT_LEN),
         };
-        let (mut salt, mut salted) = (vec![0; SALT_BYTES], vec![0; length]);
-        aws_lc_rs::rand::fill(&mut salt).map_err(|_| AdminError::new(ErrorKind::Failed, "cannot generate a salt"))?;
-        pbkdf2::derive(algorithm, rounds, &salt, password.as_bytes(), &mut salted);
-        let (salt, salted_password) = (salt.into(), salted.into());
-        Ok(ScramCredentialUpsertion { name: name.into(), mechanism: self as i8, iterations, salt, salted_password })
+        let mut salted = vec![0; length];
+        pbkdf2::derive(algorithm, rounds, salt, password.as_bytes(), &mut salted);
+        Ok(ScramCredentialUpsertion {
+            name: name.into(),
+            mechanism: self as i8,
+            iterations,
+            salt: salt.to_vec().into(),
+            salted_password: salted.into(),
+        })
     }
 }
 
@@ -88,7 +92,7 @@ impl Admin {
     }
 
     /// Creates a user or replaces its password. Deletes its credentials for other mechanisms, which would keep the old
-    /// password valid.
+    /// password valid. With both mechanisms, the credentials are a [pair](goatq_auth::pairs).
     pub async fn set_password(
         &self,
         name: &str,
@@ -100,9 +104,22 @@ impl Admin {
             return Err(AdminError::new(ErrorKind::Invalid, "a user needs a password and a mechanism"));
         }
         let (set, unset): (Vec<_>, Vec<_>) = ScramMechanism::ALL.into_iter().partition(|it| mechanisms.contains(it));
-        for mechanism in set {
-            let upsertions = vec![mechanism.upsertion(name, password, iterations)?];
-            self.alter_credential(&AlterUserScramCredentialsRequest { upsertions, deletions: Vec::new() }).await?;
+        let mut random = [0; SALT_BYTES];
+        aws_lc_rs::rand::fill(&mut random).map_err(|_| AdminError::new(ErrorKind::Failed, "cannot generate a salt"))?;
+        let salt = if unset.is_empty() { paired_salt(&random) } else { random.to_vec() };
+        let upsertions = set.into_iter().map(|mechanism| mechanism.upsertion(name, password, &salt, iterations));
+        let upsertions = upsertions.collect::<Result<Vec<_>>>()?;
+        let request = AlterUserScramCredentialsRequest { upsertions, deletions: Vec::new() };
+        match self.alter_credential(&request).await {
+            // Kafka allows only one change per user in a request.
+            Err(error) if error.code == Some(ErrorCode::DuplicateResource) => {
+                for upsertion in &request.upsertions {
+                    let upsertions = vec![upsertion.clone()];
+                    self.alter_credential(&AlterUserScramCredentialsRequest { upsertions, deletions: Vec::new() })
+                        .await?;
+                }
+            }
+            result => result?,
         }
         self.delete_credentials(name, &unset).await
     }
@@ -123,7 +140,6 @@ impl Admin {
         Ok(())
     }
 
-    /// Kafka allows only one change per user in a request.
     async fn alter_credential(&self, request: &AlterUserScramCredentialsRequest) -> Result<()> {
         self.call(Target::Any, request, 0, |response| {
             let result = single(response.results)?;

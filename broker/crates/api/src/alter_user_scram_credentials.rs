@@ -1,13 +1,15 @@
 //! AlterUserScramCredentials (key 51, version 0; KIP-554): creates, updates and deletes SCRAM credentials.
 //!
-//! Deleting a user's last credential also revokes its access keys.
+//! Deleting a user's last credential also revokes its access keys. A change to one half of a
+//! [pair](goatq_auth::pairs) deletes the other.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytestring::ByteString;
+use goatq_auth::pairs::{Risk, risk};
 use goatq_auth::scram::{Credential, Hash, ITERATIONS};
 use goatq_auth::users::{credential, resource, store_credential};
-use goatq_controller::decide::configs::{ConfigChange, ConfigOperation, IncrementalAlterConfigs};
+use goatq_controller::decide::configs::{ConfigChange, ConfigOperation, IncrementalAlterConfigs, is_paired_credential};
 use goatq_controller::image::{AclOperation, MetadataImage};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::alter_user_scram_credentials::{
@@ -64,8 +66,8 @@ pub(crate) async fn handle(
     .await;
     let results = users.into_iter().map(|(user, changes)| {
         let error = changes.as_ref().err().cloned().or_else(|| outcome(&result, &resource(&user)));
-        for change in changes.iter().flatten().filter(|_| error.is_none()) {
-            cx.log_change("altered SCRAM credential", &user, format_args!("{:?} {}", change.operation, change.key));
+        if let (Ok(changes), None) = (&changes, &error) {
+            log_changes(cx, &image, &user, changes);
         }
         AlteredScramUser {
             error_code: error.as_ref().map_or(ErrorCode::None, |(code, _)| *code).code(),
@@ -76,9 +78,37 @@ pub(crate) async fn handle(
     AlterUserScramCredentialsResponse { throttle_time_ms: 0, results: results.collect() }
 }
 
+fn is_named(changes: &[ConfigChange], mechanism: &str) -> bool {
+    changes.iter().any(|change| &*change.key == mechanism)
+}
+
+/// Also logs what has become of a credential that the request did not name.
+fn log_changes(cx: &RequestContext, before: &MetadataImage, user: &str, changes: &[ConfigChange]) {
+    for change in changes {
+        cx.log_change("altered SCRAM credential", user, format_args!("{:?} {}", change.operation, change.key));
+    }
+    let after = cx.node.image();
+    let target = resource(user);
+    for mechanism in Hash::ALL.into_iter().map(Hash::mechanism).filter(|mechanism| !is_named(changes, mechanism)) {
+        let Some(stored) = before.configs.value(&target, mechanism) else { continue };
+        if is_paired_credential(stored) && after.configs.value(&target, mechanism).is_none() {
+            cx.log_change("altered SCRAM credential", user, format_args!("Delete {mechanism}"));
+        } else if risk(&after, user) == Some(Risk::Leftover) {
+            tracing::warn!(
+                user,
+                mechanism,
+                "the user's old password may still work with this mechanism; run `goatq user update` or \
+                 `goatq user delete`"
+            );
+        }
+    }
+}
+
 fn deletes_user(image: &MetadataImage, user: &str, changes: &[ConfigChange]) -> bool {
-    let stored = image.config(&resource(user)).map_or(0, BTreeMap::len);
-    changes.len() >= stored && changes.iter().all(|change| change.operation == ConfigOperation::Delete)
+    let target = resource(user);
+    let mut stored = image.config(&target).into_iter().flatten();
+    stored.all(|(mechanism, text)| is_named(changes, mechanism) || is_paired_credential(text))
+        && changes.iter().all(|change| change.operation == ConfigOperation::Delete)
 }
 
 fn reject(code: ErrorCode, message: impl Into<ByteString>) -> Change {

@@ -1,9 +1,10 @@
 //! DescribeActivity, a private request: a broker's recent throughput and latency, and its
 //! current problems.
 
-use goatq_controller::image::AclOperation;
+use goatq_auth::pairs::{Risk, risk};
+use goatq_controller::image::{AclOperation, ConfigKind, MetadataImage};
 use goatq_protocol::ErrorCode;
-use goatq_rpc::describe_activity::{DescribeActivityResponse, NodeHealth};
+use goatq_rpc::describe_activity::{DescribeActivityResponse, NodeHealth, PasswordRisks};
 use goatq_runtime::telemetry::health::Problem;
 use goatq_runtime::telemetry::metrics::activity::Activity;
 use serde::Serialize;
@@ -18,6 +19,21 @@ struct Body<'a> {
     health: NodeHealth,
 }
 
+fn password_risks(image: &MetadataImage) -> PasswordRisks {
+    let mut risks = PasswordRisks::default();
+    for (user, _) in image.configs.of_kind(ConfigKind::ScramUser) {
+        let names = match risk(image, &user.name) {
+            Some(Risk::Leftover) => &mut risks.leftover,
+            Some(Risk::Unpaired) => &mut risks.unpaired,
+            None => continue,
+        };
+        if names.len() < PasswordRisks::MAX_USERS {
+            names.push(format!("{:.255}", user.name));
+        }
+    }
+    risks
+}
+
 fn encode(cx: &RequestContext) -> Result<Vec<u8>, ErrorCode> {
     let node = &cx.node;
     let metadata_offset = node.image().applied_index;
@@ -25,7 +41,8 @@ fn encode(cx: &RequestContext) -> Result<Vec<u8>, ErrorCode> {
     // The stored problems follow a timer, and would still report a quorum as missing just after it has formed.
     checks.insert("quorum".to_owned(), node.controller.problems().into_iter().map(Problem::degraded).collect());
     checks.retain(|_, problems| !problems.is_empty());
-    let health = NodeHealth { node_id: node.id, metadata_offset, checks };
+    let health =
+        NodeHealth { node_id: node.id, metadata_offset, checks, passwords: Some(password_risks(&node.image())) };
     serde_json::to_vec(&Body { activity: &node.metrics.activity.lock(), health })
         .map_err(|_| ErrorCode::UnknownServerError)
 }

@@ -166,7 +166,7 @@ fn export(cx: &RequestContext, kinds: &[ConfigKind], known: &str) -> Result<Expo
                 .map_err(|code| denied(code, "group configs needs DescribeConfigs on all groups"))?;
         }
     }
-    let exported = standby::export(&image, kinds, known);
+    let exported = standby::export(&image, &cx.node.mirrors.users, kinds, known);
     if has_users && exported.configs.is_some() {
         cx.log_change("exported settings for a mirror", &image.cluster_id, "with SCRAM credentials");
     }

@@ -15,6 +15,7 @@ pub mod keyring;
 pub mod login;
 pub mod mechanisms;
 pub mod owners;
+pub mod pairs;
 pub mod quotas;
 pub mod scram;
 pub mod tls;

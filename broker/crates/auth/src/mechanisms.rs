@@ -1,6 +1,6 @@
 //! The SASL mechanisms that a node has enabled, with what each needs to verify a client.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,6 +22,8 @@ pub struct SaslConfig {
     pub listeners: BTreeMap<String, Vec<Arc<EnabledMechanism>>>,
     /// The mechanisms whose users may log in to the HTTP port.
     pub http: Vec<Arc<EnabledMechanism>>,
+    /// The SCRAM credentials against which the HTTP port checks a password.
+    pub http_hashes: BTreeSet<Hash>,
     /// The SCRAM users that the node creates once.
     pub bootstrap_users: BTreeMap<String, BTreeMap<Hash, Secret>>,
     /// `None` disables delegation tokens.

@@ -22,14 +22,13 @@ use rand::rngs::StdRng;
 
 use super::Secret;
 use super::mechanisms::{EnabledMechanism, SaslConfig, Verifier};
+use super::pairs::{SALT_BYTES, paired_salt};
 use super::scram::{Challenge, Credential, Hash, ScramError, constant_time_eq};
 
 /// The error that a client with an invalid bearer token receives (RFC 7628).
 pub const INVALID_TOKEN: &str = r#"{"status":"invalid_token"}"#;
 /// Random bytes per nonce.
 const NONCE: usize = 18;
-/// Salt length in bytes.
-const SALT: usize = 16;
 
 /// The state of a SASL exchange.
 #[derive(Debug)]
@@ -165,7 +164,7 @@ impl Users {
         Ok(SaslStep::Complete(response.into(), Identity { principal, expiry_ms, is_delegated: true }))
     }
 
-    /// Whether a SCRAM user, or a PLAIN user of the HTTP port, has this password.
+    /// Whether the user has this password for one of the HTTP port's mechanisms.
     pub fn has_password(&self, user: &str, password: &str, image: &MetadataImage) -> bool {
         let in_config = |enabled: &Arc<EnabledMechanism>| match &enabled.verifier {
             Verifier::Plain(users) => is_plain_password(users, user, password),
@@ -173,7 +172,7 @@ impl Users {
         };
         let in_metadata =
             |hash| credential(image, hash, user).unwrap_or_else(|| self.dummy_credential(user)).matches(hash, password);
-        self.config.http.iter().any(in_config) || Hash::ALL.into_iter().any(in_metadata)
+        self.config.http.iter().any(in_config) || self.config.http_hashes.iter().copied().any(in_metadata)
     }
 
     /// Returns the subject of a bearer token that is valid for the HTTP port. May block.
@@ -184,9 +183,15 @@ impl Users {
         })
     }
 
-    /// Generates a salt for a new password.
-    pub fn salt(&self) -> Vec<u8> {
-        self.random::<SALT>().to_vec()
+    /// Builds the config changes that create a bootstrap user. One password for both mechanisms becomes a pair.
+    pub fn store_passwords(&self, passwords: &BTreeMap<Hash, Secret>) -> Vec<ConfigChange> {
+        let random = self.random::<SALT_BYTES>();
+        let is_pair = passwords.get(&Hash::Sha256) == passwords.get(&Hash::Sha512);
+        let salt = if is_pair { paired_salt(&random) } else { random.to_vec() };
+        let change = |(&hash, Secret(password)): (&Hash, &Secret)| {
+            store_credential(hash, &Credential::from_password(hash, password, salt.clone()))
+        };
+        passwords.iter().map(change).collect()
     }
 
     pub fn random<const N: usize>(&self) -> [u8; N] {
@@ -195,9 +200,11 @@ impl Users {
         bytes
     }
 
+    /// Its salt looks like that of a user from `goatq user create`.
     fn dummy_credential(&self, name: &str) -> Credential {
-        let salt = hmac::sign(&self.key, name.as_bytes());
-        Credential::dummy(salt.as_ref().iter().copied().take(SALT).collect())
+        let tag = hmac::sign(&self.key, name.as_bytes());
+        let random: Vec<u8> = tag.as_ref().iter().copied().take(SALT_BYTES).collect();
+        Credential::dummy(paired_salt(&random))
     }
 }
 

@@ -11,6 +11,7 @@ use goatq_auth::mechanisms::{EnabledMechanism, SaslConfig, Verifier};
 use goatq_auth::scram::Hash;
 use goatq_auth::tokens::TokenConfig;
 use goatq_auth::{Mechanism, Secret};
+use goatq_controller::image::{ConfigKind, ConfigResource};
 use goatq_security::Properties;
 use goatq_security::sasl::SaslError;
 use goatq_security::sasl::gssapi::Acceptor;
@@ -27,6 +28,7 @@ pub(super) const JAAS: &str = "sasl.jaas.config";
 pub(super) const MECHANISMS: &str = "sasl.enabled.mechanisms";
 /// The listener name under which the HTTP port takes overrides.
 const HTTP: &str = "HTTP";
+const HTTP_MECHANISMS: &str = "listener.name.http.sasl.enabled.mechanisms";
 
 fn invalid(key: &str, value: &str, why: impl ToString) -> InvalidValue {
     InvalidValue { key: key.to_owned(), value: value.to_owned(), why: why.to_string() }
@@ -90,10 +92,19 @@ fn is_internal(config: &BrokerConfig, listener: &str) -> bool {
 /// The users of a node's static config.
 #[derive(Debug, Default)]
 pub struct ConfiguredUsers {
-    /// The logins of the nodes themselves. Each cluster has its own passwords for them.
+    /// The logins of the nodes themselves, and the bootstrap user. Each cluster has its own passwords for them.
     pub nodes: BTreeSet<String>,
+    /// Those of `nodes` with which this node really logs in to others. Their credentials never leave the cluster.
+    pub inter_node: BTreeSet<String>,
     /// Those of the options `user_NAME`.
     pub listed: BTreeSet<String>,
+}
+
+impl ConfiguredUsers {
+    /// Whether the resource holds credentials that backups and mirrors must not carry.
+    pub fn is_inter_node(&self, resource: &ConfigResource) -> bool {
+        resource.kind == ConfigKind::ScramUser && self.inter_node.contains(&resource.name)
+    }
 }
 
 /// The settings of one mechanism on one listener.
@@ -270,12 +281,37 @@ impl LiveConfig {
                 users.listed.extend(entry.modules.iter().flat_map(listed_users).map(|(name, _)| name));
             }
         }
+        for listener in between_nodes {
+            let has_sasl = self.listener_protocol(listener).is_some_and(|protocol| protocol.has_sasl());
+            if has_sasl && !config.quorum.is_standalone(config.identity.node_id) {
+                let (_, mechanism) = self.peer_mechanism(listener);
+                let own = self.with_layers(|layers| Entry::read(layers, listener, &mechanism).ok()?.own_user());
+                users.inter_node.extend(own.map(|(name, _)| name));
+            }
+        }
         users
     }
 
     /// Loads the JAAS file, key sets and keytabs. Blocks.
     pub fn load_sasl(&self) -> Result<SaslConfig, InvalidValue> {
-        self.with_layers(|layers| load(layers, &self.current(), false))
+        let mut sasl = self.with_layers(|layers| load(layers, &self.current(), false))?;
+        sasl.http_hashes = self.http_hashes(&sasl);
+        Ok(sasl)
+    }
+
+    /// Returns the SCRAM mechanisms that are on for clients, and therefore for the HTTP port.
+    fn http_hashes(&self, sasl: &SaslConfig) -> BTreeSet<Hash> {
+        let config = self.current();
+        let mut names = self.http().and_then(|http| http.mechanisms).unwrap_or_default();
+        names.extend(sasl.http.iter().map(|enabled| enabled.name().to_owned()));
+        // A node that is only a controller has no client listeners, so its general setting stands for them.
+        if !config.quorum.is_broker || self.settings().get(HTTP_MECHANISMS).is_some() {
+            names.extend(self.sasl_mechanisms(HTTP));
+        }
+        let is_on = |hash: &Hash| names.iter().any(|name| name == hash.mechanism());
+        let hashes: BTreeSet<Hash> = Hash::ALL.into_iter().filter(is_on).collect();
+        // Where Kafka clients do not use SCRAM at all, stored users exist for the HTTP port.
+        if hashes.is_empty() { BTreeSet::from(Hash::ALL) } else { hashes }
     }
 
     /// Like [`Self::load_sasl`], but an unreachable identity provider is an error too.

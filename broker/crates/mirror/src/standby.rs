@@ -10,6 +10,7 @@ use aws_lc_rs::digest;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use goatq_auth::access_keys::AccessKey;
+use goatq_config::ConfiguredUsers;
 use goatq_config::queue::registry;
 use goatq_controller::decide::mirrors::{MirrorChange, SettingChange, copied_settings};
 use goatq_controller::decide::sqs::SwapSqsValue;
@@ -53,9 +54,10 @@ pub(crate) fn digest_of(value: &impl Serialize) -> String {
 }
 
 /// Responds to [`MirrorCall::Export`].
-pub fn export(image: &MetadataImage, kinds: &[ConfigKind], known: &str) -> Exported {
+pub fn export(image: &MetadataImage, users: &ConfiguredUsers, kinds: &[ConfigKind], known: &str) -> Exported {
     let is_included = |kind| kinds.contains(&kind) && StateKind::from(kind).in_mirror() == Carried::OnRequest;
-    let configs: Vec<_> = image.configs.iter().filter(|(resource, _)| is_included(resource.kind)).collect();
+    let configs: Vec<_> =
+        image.configs.iter().filter(|(it, _)| is_included(it.kind) && !users.is_inter_node(it)).collect();
     let mut access_keys = if is_included(ConfigKind::ScramUser) { AccessKey::export(image) } else { Values::new() };
     let digest = digest_of(&(&configs, &access_keys));
     access_keys.retain(|_, _| digest != known);

@@ -28,4 +28,21 @@ pub struct NodeHealth {
     /// The last metadata entry that the node has applied.
     pub metadata_offset: i64,
     pub checks: BTreeMap<String, Vec<Problem>>,
+    /// Release 0.5 and earlier do not send it.
+    #[serde(default)]
+    pub passwords: Option<PasswordRisks>,
+}
+
+/// The SCRAM users whose old password may outlive a change.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct PasswordRisks {
+    /// One of their two credentials has been changed or deleted.
+    pub leftover: Vec<String>,
+    /// A change to one of their credentials would leave the other.
+    pub unpaired: Vec<String>,
+}
+
+impl PasswordRisks {
+    /// The most names in each list.
+    pub const MAX_USERS: usize = 200;
 }

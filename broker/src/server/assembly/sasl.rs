@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use aws_lc_rs::digest;
 use goatq_auth::Secret;
-use goatq_auth::scram::{Credential, Hash};
-use goatq_auth::users::{Users, resource, store_credential};
+use goatq_auth::scram::Hash;
+use goatq_auth::users::{Users, resource};
 use goatq_config::LiveConfig;
 use goatq_config::settings::{ConfigErrors, Problem};
 use goatq_controller::decide::configs::IncrementalAlterConfigs;
@@ -90,10 +90,7 @@ async fn create_user(node: &Node, user: &str, passwords: &BTreeMap<Hash, Secret>
     if is_known() {
         return Ok(());
     }
-    let change = |(&hash, Secret(password)): (&Hash, &Secret)| {
-        store_credential(hash, &Credential::from_password(hash, password, node.sasl.users.salt()))
-    };
-    let resources = vec![(resource(user), passwords.iter().map(change).collect())];
+    let resources = vec![(resource(user), node.sasl.users.store_passwords(passwords))];
     let command = IncrementalAlterConfigs { resources, validate_only: false };
     for (_, outcome) in node.submit(command).await?.resources {
         outcome.map_err(|error| StartError::FirstUser(user.to_owned(), error.to_string()))?;

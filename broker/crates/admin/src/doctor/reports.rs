@@ -93,7 +93,7 @@ mod tests {
     fn survey(has_majority: bool, reports: &[(i32, &str, &str)]) -> Survey {
         let contact = |&(node_id, check, text): &(i32, &str, &str)| {
             let checks = [(check.to_owned(), vec![Problem::degraded(text)])].into();
-            (node_id, Contact::Responds(Ok(NodeHealth { node_id, metadata_offset: 0, checks })))
+            (node_id, Contact::Responds(Ok(NodeHealth { node_id, metadata_offset: 0, checks, passwords: None })))
         };
         let quorum = Quorum { leader: 2, epoch: 1, high_watermark: 1, has_majority, voters: vec![], observers: vec![] };
         let cluster = Cluster { id: String::new(), brokers: Vec::new() };

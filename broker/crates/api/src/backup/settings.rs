@@ -28,7 +28,8 @@ fn is_portable(resource: &ConfigResource) -> bool {
 
 pub(super) fn export(node: &Node) -> Settings {
     let (image, validator) = (node.image(), TableValidator::new(node.config.clone()));
-    let configs = image.configs.iter().filter(|(resource, _)| is_portable(resource)).map(|(resource, values)| {
+    let is_exported = |resource: &ConfigResource| is_portable(resource) && !node.mirrors.users.is_inter_node(resource);
+    let configs = image.configs.iter().filter(|(resource, _)| is_exported(resource)).map(|(resource, values)| {
         let mut values = values.clone();
         values.retain(|key, _| resource.kind == ConfigKind::ScramUser || !validator.is_sensitive(resource.kind, key));
         values.retain(|key, _| !is_site_key(key));
@@ -62,6 +63,10 @@ pub(super) fn missing(node: &Node, mut settings: Settings, restored_topics: usiz
             values.retain(|key, _| !is_kept(key));
         }
         if values.is_empty() {
+            continue;
+        }
+        if resource.kind == ConfigKind::ScramUser && node.mirrors.users.nodes.contains(&resource.name) {
+            warnings.push(format!("{}: not restored: this cluster's nodes log in with it", label(&resource)));
             continue;
         }
         if is_cluster && image.topics.iter().filter(|topic| !is_internal(&topic.name)).count() > restored_topics {

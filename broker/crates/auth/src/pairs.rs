@@ -1,0 +1,88 @@
+//! Paired credentials: one password that goatQ has stored for both SCRAM mechanisms.
+//!
+//! Kafka's tools change one mechanism at a time, so the other half of a pair would keep the old password valid. The
+//! controller therefore deletes both halves with any change to the user. Credentials that a client has set through
+//! Kafka's API are independent, as in Kafka.
+//!
+//! The halves share a salt that starts with a marker. Every release, backup and mirror keeps a salt as it is, so pairs
+//! need no format level.
+
+use goatq_controller::image::MetadataImage;
+
+use super::scram::Hash;
+use super::users::credential;
+
+/// Random bytes per salt. It differs from the [`LEGACY_SALT_BYTES`].
+pub const SALT_BYTES: usize = 24;
+/// The salt lengths of bootstrap users and of `goatq user`, up to release 0.5.
+const LEGACY_SALT_BYTES: [usize; 2] = [16, 32];
+const MARKER: &[u8] = b"goatQpair";
+
+/// Returns the salt for both halves of a pair.
+pub fn paired_salt(random: &[u8]) -> Vec<u8> {
+    [MARKER, random].concat()
+}
+
+/// Why an old password may outlive a change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Risk {
+    /// One of two credentials that goatQ stored has been replaced or deleted, and the other remains.
+    Leftover,
+    /// An older release stored both credentials, so a change to one would leave the other.
+    Unpaired,
+}
+
+/// Judges a user by its salts. Another tool may use the same lengths, so the result is only fit for a report.
+pub fn risk(image: &MetadataImage, user: &str) -> Option<Risk> {
+    let salts: Vec<_> = Hash::ALL.into_iter().filter_map(|hash| Some(credential(image, hash, user)?.salt)).collect();
+    risk_of_salts(&salts, image.configs.was_user_deleted(user))
+}
+
+fn risk_of_salts(salts: &[Vec<u8>], had_deletion: bool) -> Option<Risk> {
+    let is_legacy = |salt: &Vec<u8>| LEGACY_SALT_BYTES.contains(&salt.len());
+    match salts {
+        [first, second] if first == second => None,
+        // The controller of an older release has changed half of a pair.
+        _ if salts.iter().any(|salt| salt.starts_with(MARKER)) => Some(Risk::Leftover),
+        [first, second] if is_legacy(first) && first.len() == second.len() => Some(Risk::Unpaired),
+        [first, second] if is_legacy(first) || is_legacy(second) => Some(Risk::Leftover),
+        [only] if is_legacy(only) && had_deletion => Some(Risk::Leftover),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use goatq_controller::decide::configs::is_paired_credential;
+
+    use super::*;
+    use crate::scram::Credential;
+
+    #[test]
+    fn the_controller_recognizes_a_stored_pair() {
+        let stored = |salt| Credential::dummy(salt).to_text();
+        assert!(is_paired_credential(&stored(paired_salt(&[255; SALT_BYTES]))));
+        assert!(!is_paired_credential(&stored(vec![255; SALT_BYTES])));
+    }
+
+    #[test]
+    fn salts_show_who_may_have_an_old_password() {
+        let paired = || paired_salt(&[1; SALT_BYTES]);
+        let java = |byte: u8| vec![byte; 26];
+        let cases = [
+            (vec![paired(), paired()], true, None),
+            (vec![java(1), java(2)], true, None),
+            (vec![vec![1; SALT_BYTES]], true, None),
+            (vec![vec![1; 32]], false, None),
+            (vec![vec![1; 16], vec![2; 16]], false, Some(Risk::Unpaired)),
+            (vec![vec![1; 32], vec![2; 32]], true, Some(Risk::Unpaired)),
+            (vec![vec![1; 32]], true, Some(Risk::Leftover)),
+            (vec![vec![1; 16], java(1)], false, Some(Risk::Leftover)),
+            (vec![java(1), paired()], false, Some(Risk::Leftover)),
+            (vec![paired()], false, Some(Risk::Leftover)),
+        ];
+        for (salts, had_deletion, expected) in cases {
+            assert_eq!(risk_of_salts(&salts, had_deletion), expected, "{salts:?}");
+        }
+    }
+}
