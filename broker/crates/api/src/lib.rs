@@ -292,6 +292,9 @@ impl Dispatcher {
             cx.api_version = 0;
             return Ok(Started::Done(cx.reply(&api_versions::unsupported())));
         }
+        if api_version < api.versions.min {
+            common::old_clients::log(&cx, api_key, api.versions.min);
+        }
         Err(CloseReason::UnsupportedVersion { key: api_key.code(), version: api_version })
     }
 }
