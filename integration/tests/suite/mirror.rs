@@ -1,6 +1,7 @@
 //! Mirrors between two goatQ nodes, through the `goatq mirror` command. `integration/migration` mirrors Kafka.
 
 mod access;
+mod defaults;
 mod gaps;
 
 use std::process::Command;

@@ -13,8 +13,8 @@ use goatq_controller::decide::mirrors::CreateMirror;
 use goatq_controller::record::{MirrorRecord, SourceProperty};
 use goatq_protocol::ErrorCode;
 use goatq_rpc::mirror::{
-    COPY_PROPERTY, Difference, MirrorCall, MirrorState, MirrorStatus, PartitionStatus, Promote, Promotion, Removal,
-    Remove, Survey, UNKNOWN_CALL, is_secret,
+    COPY_PROPERTY, Difference, MirrorCall, MirrorState, MirrorStatus, PIN_PROPERTY, PartitionStatus, Promote,
+    Promotion, Removal, Remove, Survey, UNKNOWN_CALL, is_secret,
 };
 use goatq_security::providers::{Providers, read_file};
 use goatq_security::{Properties, properties};
@@ -100,7 +100,11 @@ pub struct CreateArgs {
     /// If the mirror exists, replace all its settings, for example to change a password.
     #[arg(long)]
     replace: bool,
-    /// List what would be copied and what cannot be, compare the clusters' safety settings, and change nothing.
+    /// Change no default of this cluster, and set the source's on each topic instead. Terraform and Strimzi remove
+    /// such configs unless you declare them, which can delete records.
+    #[arg(long)]
+    pin_defaults: bool,
+    /// List what would be copied and what cannot be, compare the clusters' settings, and change nothing.
     #[arg(long)]
     dry_run: bool,
 }
@@ -191,10 +195,12 @@ fn read_source_config(path: &Path, resolves_secrets: bool) -> anyhow::Result<Pro
     Ok(settings)
 }
 
-fn difference_text(Difference { name, source, here, risk }: &Difference) -> String {
+fn difference_lines(Difference { name, source, here, risk, remedy }: &Difference) -> Vec<String> {
     let [source, here] = [source, here].map(|value| if value.is_empty() { "not set" } else { value });
     let risk = risk.as_ref().map_or(String::new(), |risk| format!(". RISK: {risk}"));
-    format!("{name}: {source} on the source, {here} here{risk}")
+    let mut lines = vec![format!("{name}: {source} on the source, {here} here{risk}")];
+    lines.extend(remedy.iter().map(|remedy| format!("  To match: {remedy}")));
+    lines
 }
 
 /// Joins comma-separated patterns into one.
@@ -242,6 +248,9 @@ fn source_properties(properties: Properties) -> Vec<SourceProperty> {
 fn creation(arguments: &CreateArgs, mut properties: Properties) -> MirrorCall {
     properties.remove(COPY_PROPERTY);
     properties.extend((!arguments.copy.is_empty()).then(|| (COPY_PROPERTY.to_owned(), arguments.copy.join(","))));
+    if arguments.pin_defaults {
+        properties.insert(PIN_PROPERTY.to_owned(), "true".to_owned());
+    }
     let mirror = MirrorRecord {
         name: arguments.name.clone().into(),
         source: arguments.source.clone().into(),
@@ -264,11 +273,12 @@ async fn create(client: &ClientArgs, admin: &Admin, arguments: &CreateArgs) -> a
         "the broker runs an earlier release and ignored --copy; upgrade the cluster, and repeat with --replace"
     );
     client.print(&survey, || {
-        let differences: Vec<_> = survey.differences.iter().map(difference_text).collect();
+        let differences: Vec<_> = survey.differences.iter().flat_map(difference_lines).collect();
+        let adopted: Vec<_> = survey.adopted_defaults.iter().map(|(key, value)| format!("{key}={value}")).collect();
         let topics = survey.topics.iter().filter(|_| arguments.dry_run);
         let topics: Vec<_> = topics.map(|(name, partitions)| format!("{name}: {partitions} partition(s)")).collect();
         format!(
-            "Mirror {} {} {} new topic(s), {} group(s) and {} ACL(s) from cluster {}.\n{}{}{}{}{}",
+            "Mirror {} {} {} new topic(s), {} group(s) and {} ACL(s) from cluster {}.\n{}{}{}{}{}{}{}{}",
             arguments.name,
             if arguments.dry_run { "would copy" } else { "is copying" },
             survey.topics.len(),
@@ -278,11 +288,14 @@ async fn create(client: &ClientArgs, admin: &Admin, arguments: &CreateArgs) -> a
             section("Topics", &topics),
             section("Access changes", if arguments.dry_run { &survey.access_changes } else { &[] }),
             section("Not copied", &survey.not_copied),
-            section("Safety settings that differ", &differences),
+            section("Defaults of the source that become cluster-wide configs", &adopted),
+            section("Settings that differ", &differences),
+            section("Settings and plugins without an equivalent", &survey.unsupported),
             section("Warnings", &survey.warnings),
+            section("Settle these first, or accept them with --pin-defaults", &survey.blockers),
         )
     })?;
-    Ok(ExitCode::SUCCESS)
+    Ok(ExitCode::from(u8::from(!survey.blockers.is_empty())))
 }
 
 fn status_text(mirror: &MirrorStatus, by_partition: bool) -> String {

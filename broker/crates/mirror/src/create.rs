@@ -14,14 +14,16 @@ use goatq_protocol::ErrorCode;
 use goatq_protocol::message::list_groups::ListedGroup;
 use goatq_protocol::message::{DescribeClientQuotasRequest, DescribeUserScramCredentialsRequest};
 use goatq_rpc::inventory::StateKind;
-use goatq_rpc::mirror::{COPY_PROPERTY, MirrorError, Survey};
+use goatq_rpc::mirror::{COPY_PROPERTY, MirrorError, PIN_PROPERTY, Survey};
 use goatq_security::providers::PROVIDERS_KEY;
 
 use super::access::AccessChange;
+use super::defaults::{Pin, Requester};
 use super::link::{Link, pattern, shortened};
 use super::offsets::{is_share_group, list_groups};
 use super::source::{SourceMetadata, check};
-use super::{Mirrors, reverse, safety, security, standby};
+use super::topics::TopicPlan;
+use super::{Mirrors, reverse, safety, security, standby, unsupported};
 
 const MAX_PROPERTIES: usize = 100;
 const MAX_VALUE_BYTES: usize = i16::MAX as usize;
@@ -89,7 +91,13 @@ async fn quotas(link: &Link, source: &SourceMetadata) -> Result<Option<String>, 
 
 impl Mirrors {
     /// Surveys the source and, unless the command only validates, creates the mirror.
-    pub async fn create(&self, mut command: CreateMirror, caller: &str) -> Result<Survey, MirrorError> {
+    pub async fn create(
+        &self,
+        mut command: CreateMirror,
+        caller: &str,
+        requester: &dyn Requester,
+    ) -> Result<Survey, MirrorError> {
+        let pins_defaults = command.mirror.properties.iter().any(|it| &*it.key == PIN_PROPERTY && &*it.value == "true");
         validate(&mut command.mirror, &self.config)?;
         if !self.applied.image().features.allows(Gate::Mirrors) {
             // The active controller may be too old to know the command.
@@ -104,8 +112,15 @@ impl Mirrors {
         let link = Link::new(self, Arc::new(command.mirror.clone()))?;
         let source = link.refresh().await?;
         command.mirror.source_cluster_id = source.cluster_id.clone();
-        let mut survey = Box::pin(self.survey(&link, &source)).await?;
+        let mut plan = Box::pin(self.plan_topics(&link, &source, None)).await?;
+        let pins: Vec<Pin> = std::mem::take(&mut plan.pins).into_values().collect();
+        let mut survey = Box::pin(self.survey(&link, &source, plan)).await?;
         let handover = Box::pin(self.plan_rebuild(&link, &source, caller, &mut survey.warnings)).await?;
+        if pins_defaults {
+            survey.warnings.extend(pins.iter().filter_map(Pin::risk));
+        } else {
+            Box::pin(self.settle_defaults(&command, &pins, requester, &mut survey)).await?;
+        }
         let is_dry_run = command.validate_only;
         self.store(command).await?;
         if !is_dry_run && !handover.is_empty() {
@@ -118,6 +133,38 @@ impl Mirrors {
         Ok(survey)
     }
 
+    /// Adopts the defaults that this cluster can, and refuses a new mirror whose records would still depend on a pin.
+    async fn settle_defaults(
+        &self,
+        command: &CreateMirror,
+        pins: &[Pin],
+        requester: &dyn Requester,
+        survey: &mut Survey,
+    ) -> Result<(), MirrorError> {
+        let plan = self.plan_defaults(pins, command.mirror.id, requester);
+        survey.adopted_defaults = plan.adopted;
+        if self.find(&command.mirror.name).is_ok() {
+            // A running mirror must be able to change its password.
+            survey.warnings.extend(plan.risks);
+        } else {
+            survey.blockers = plan.risks;
+        }
+        if command.validate_only {
+            return Ok(());
+        }
+        if !survey.blockers.is_empty() {
+            let risks = survey.blockers.join(".\n");
+            return Err(MirrorError::invalid(format!(
+                "{risks}.\nIf you have declared it, or use no such tool, create the mirror with --pin-defaults."
+            )));
+        }
+        if !survey.adopted_defaults.is_empty() {
+            self.store(CreateMirror { validate_only: true, ..command.clone() }).await?;
+            self.adopt_defaults(&survey.adopted_defaults, requester).await?;
+        }
+        Ok(())
+    }
+
     /// Stores a mirror's settings, and encrypts its secrets if the cluster can.
     pub async fn store(&self, mut command: CreateMirror) -> Result<(), MirrorError> {
         security::encrypt(&mut command.mirror, self.config.keyring(), &self.applied.image())?;
@@ -126,12 +173,14 @@ impl Mirrors {
         Ok(())
     }
 
-    async fn survey(&self, link: &Link, source: &SourceMetadata) -> Result<Survey, MirrorError> {
-        let plan = self.plan_topics(link, source, None).await?;
+    async fn survey(&self, link: &Link, source: &SourceMetadata, plan: TopicPlan) -> Result<Survey, MirrorError> {
         let mut notes = shortened(plan.problems);
-        for (config, topics) in &plan.ignored {
-            notes.extend(note(&format!("topic config {config}"), topics, "goatQ does not support it"));
+        for ((config, reason), topics) in &plan.ignored {
+            let remedy = format!("goatQ does not support it ({reason}), so remove it from your topic declarations");
+            notes.extend(note(&format!("topic config {config}"), topics, &remedy));
         }
+        let remedy = "the copies use local disks until you run `goatq topic alter TOPIC -c remote.storage.enable=true`";
+        notes.extend(note("tiered storage", &plan.tiered, remedy));
         let groups = list_groups(link, source, &mut notes).await;
         let queues = self.survey_queues(link, source).await.wanted;
         let is_left =
@@ -143,10 +192,19 @@ impl Mirrors {
             &shares,
             "after the promotion, start each with `goatq queue create NAME --from POSITION`",
         ));
-        let new_topics = plan.create.iter().map(|(topic, _)| (&*topic.name, topic.replication_factor));
+        let image = self.applied.image();
+        let mut factors: Vec<(&str, usize)> = Vec::new();
+        for (topic, _) in &plan.create {
+            factors.push((&*topic.name, topic.replication_factor.unsigned_abs().into()));
+        }
+        for copy in image.topics.mirrors().read_only_topics_of(link.mirror.id) {
+            let first = image.topics.by_id(&copy.topic_id).and_then(|topic| topic.partition(0));
+            factors.extend(first.map(|partition| (&*copy.name, partition.target_replicas().len())));
+        }
+        let differences = safety::replicas(source, factors);
         let mut survey = Survey {
             source_cluster_id: source.cluster_id.clone(),
-            differences: safety::replicas(source, new_topics),
+            differences,
             topics: plan.create.into_iter().map(|(topic, _)| (topic.name, topic.partitions)).collect(),
             groups: groups.into_iter().map(|group| group.group_id).collect(),
             not_copied: notes,
@@ -160,8 +218,11 @@ impl Mirrors {
         survey.warnings.extend(unmatched("--topics", &link.mirror.topics, source));
         survey.warnings.extend(unmatched("--exclude-topics", &link.mirror.excluded_topics, source));
         match safety::read(link, source).await {
-            Ok(values) => survey.source_values = Some(values),
-            Err(error) => survey.warnings.push(format!("the safety settings are not compared: {error}")),
+            Ok(configs) => {
+                survey.source_values = Some(safety::compared_values(&configs));
+                survey.unsupported = shortened(unsupported::list(&configs));
+            }
+            Err(error) => survey.warnings.push(format!("the broker settings are not compared: {error}")),
         }
         self.add_acls(&mut survey, link, source).await;
         self.add_settings(&mut survey, link, source).await?;

@@ -33,6 +33,7 @@ mod acls;
 mod boundary;
 mod create;
 mod cursor;
+mod defaults;
 mod fetcher;
 mod gaps;
 mod handover;
@@ -52,6 +53,7 @@ mod spread;
 pub mod standby;
 mod status;
 mod topics;
+mod unsupported;
 
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
@@ -81,6 +83,7 @@ use serde::de::DeserializeOwned;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
+pub use defaults::Requester;
 use goatq_coordinator_host::group::GroupCoordinator;
 use goatq_coordinator_host::txn::TxnCoordinator;
 use goatq_queues::Shares;

@@ -207,15 +207,22 @@ async fn record_stops(mirrors: &Mirrors, link: &Link) -> Result<(), MirrorError>
 
 /// Copies topics and ACLs while this broker has the lowest id.
 async fn copy_topics_and_acls(mirrors: &Mirrors, link: &Link) {
+    // Kept while the source is unreachable, for a forced promotion.
+    let mut risks = Vec::new();
     while let Some(metadata) = link.latest_metadata().await {
         let (mut topics, mut access) = (Ok(Vec::new()), Copied::default());
         if mirrors.applied.image().brokers.unfenced().map(|broker| broker.id).min() == Some(mirrors.node_id) {
             access = mirrors.copy_access(link, &metadata).await;
-            topics = mirrors.copy_topics(link, &metadata, None).await;
+            topics = mirrors.copy_topics(link, &metadata, None).await.map(|copied| {
+                risks = copied.risks;
+                copied.problems
+            });
+        } else {
+            risks.clear();
         }
         link.set_problems("copy topics", topics);
         link.set_problems("copy ACLs", Ok([access.problems, access.defects].concat()));
-        *link.notes.lock() = shortened(access.notes);
+        *link.notes.lock() = shortened([risks.clone(), access.notes].concat());
         sleep(SYNC_INTERVAL).await;
     }
 }

@@ -259,13 +259,14 @@ impl Attempt<'_> {
         require_none(if accept { Vec::new() } else { problems })
     }
 
-    /// Also returns where the ACLs and settings differ from the source's on purpose.
+    /// Also returns where the ACLs and settings differ from the source's on purpose, and the risks of pins.
     async fn copy_metadata(&self) -> Result<(Arc<SourceMetadata>, Vec<String>), Blockers> {
         let source = self.link.refresh().await?;
         let access = self.mirrors.copy_access(self.link, &source).await;
         require_none(access.problems)?;
-        require_none(self.mirrors.copy_topics(self.link, &source, self.only).await?)?;
-        Ok((source, [access.defects, access.notes].concat()))
+        let topics = self.mirrors.copy_topics(self.link, &source, self.only).await?;
+        require_none(topics.problems)?;
+        Ok((source, [topics.risks, access.defects, access.notes].concat()))
     }
 
     /// Requires that each leader has compared its log with the source's current leader, and has committed all of it.

@@ -29,6 +29,7 @@ use goatq_rpc::mirror::MirrorError;
 use goatq_rpc::restore::{Append, BeginRestore, Begun, TopicDescription};
 
 use super::cursor::{Cursor, LocalLog};
+use super::defaults::{POLICY, Pin, Requester};
 use super::link::shortened;
 use super::schemas::id_floor;
 use super::topics::{INHERITED_KEYS, creation_chunks};
@@ -115,21 +116,31 @@ impl Mirrors {
     }
 
     /// Creates the restore and the topics that it does not have yet, after validating all of them.
-    pub async fn begin_restore(&self, restore: &BeginRestore) -> Result<Begun, MirrorError> {
+    pub async fn begin_restore(&self, restore: &BeginRestore, requester: &dyn Requester) -> Result<Begun, MirrorError> {
         if !self.applied.image().features.allows(Gate::Mirrors) {
             return Err(MirrorChangeError::FormatLevel.into());
         }
         topic_name::check(&restore.name).map_err(MirrorError::invalid)?;
         check_size(restore)?;
-        let (missing, warnings) = self.plan_restore(restore)?;
+        let (mut missing, mut warnings) = self.plan_restore(restore)?;
         for chunk in creation_chunks(&missing) {
             let topics = chunk.iter().map(|(topic, _)| topic.clone()).collect();
             for (name, result) in self.controller.submit(CreateTopics { topics, validate_only: true }).await?.topics {
                 result.map_err(|error| MirrorError::invalid(format!("topic {name}: {error}")))?;
             }
         }
+        let earlier_id = self.find(&restore.name).map_or(Uuid::ZERO, |mirror| mirror.id);
+        let defaults = self.plan_defaults(&self.restored_pins(restore), earlier_id, requester);
+        warnings.extend(defaults.risks);
+        for (key, value) in &defaults.adopted {
+            warnings.push(format!("the backup's default {key}={value} becomes a cluster-wide config"));
+        }
         if restore.validate_only {
             return Ok(Begun { warnings, ..Begun::default() });
+        }
+        if !defaults.adopted.is_empty() {
+            self.adopt_defaults(&defaults.adopted, requester).await?;
+            missing = self.plan_restore(restore)?.0;
         }
         if !self.find(&restore.name).is_ok_and(|mirror| is_restore(&mirror)) {
             let mirror = MirrorRecord {
@@ -154,6 +165,24 @@ impl Mirrors {
         let topic_ids: Option<_> = restore.topics.iter().map(|topic| image.topics.id_of(&topic.name)).collect();
         let topic_ids = topic_ids.ok_or_else(|| MirrorError::unavailable("the topics are not created yet"))?;
         Ok(Begun { topic_ids, is_promoted: mirror.promoted, warnings })
+    }
+
+    /// Returns the backup's defaults that differ from this cluster's.
+    fn restored_pins(&self, restore: &BeginRestore) -> Vec<Pin> {
+        let own_defaults = self.topic_defaults();
+        let mut pins = Vec::new();
+        for (key, value) in &restore.topic_defaults {
+            if own_defaults.get(key) == Some(value) {
+                continue;
+            }
+            let mut pin = Pin::new(key, value, &own_defaults);
+            for topic in restore.topics.iter().filter(|topic| !topic.configs.contains_key(key)) {
+                let policy = topic.configs.get(POLICY).or(restore.topic_defaults.get(POLICY));
+                pin.add_topic(&topic.name, policy.map_or("delete", String::as_str));
+            }
+            pins.push(pin);
+        }
+        pins
     }
 
     /// Applies the limits of a later run to the topics that an earlier one created. Their records have aged since.

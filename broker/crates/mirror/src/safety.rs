@@ -1,10 +1,15 @@
-//! Compares the broker settings that decide who has access and which records survive.
+//! Compares the broker settings that decide who has access, which records survive and what clients may do.
 
 use std::collections::BTreeMap;
 
 use bytestring::ByteString;
+use goatq_config::key::{Key, Kind, Scope, Status};
+use goatq_config::layers::Source;
+use goatq_config::{describe, table};
 use goatq_controller::image::ConfigKind;
-use goatq_protocol::message::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
+use goatq_protocol::message::describe_configs::{
+    DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult,
+};
 use goatq_rpc::mirror::{Difference, MirrorError, Survey};
 
 use super::link::Link;
@@ -27,10 +32,16 @@ enum Weaker {
     Any,
 }
 
-const NEW_TOPICS: &str = "new topics keep fewer records; mirrored topics keep the source's value";
+const FEWER_RECORDS: &str = "topics without a value of their own keep fewer records";
+const TIMESTAMPS: &str = "topics without a value of their own refuse timestamps that the source accepts";
+
+/// Prefixes of further keys that clients notice. They are compared if the source's operator has set them.
+const CLIENT_KEYS: &str = "connections.max. delegation.token. fetch.max. group. log.cleaner.enable max.connection \
+    offset.metadata. producer.id. remote.log.storage.system. replica.selector. sasl.enabled. sasl.kerberos. \
+    sasl.oauthbearer. socket.request. ssl.client.auth ssl.principal. transactional.id.";
 
 /// Each key, with when it is weaker here and what follows from that.
-const SETTINGS: [(&str, Weaker, &str); 18] = [
+const SETTINGS: [(&str, Weaker, &str); 22] = [
     ("authorizer.class.name", Weaker::Is(""), "no ACL is enforced, so every client can read and write every topic"),
     ("allow.everyone.if.no.acl.found", Weaker::Is("true"), "every client can use a resource that has no ACL"),
     ("super.users", Weaker::Any, "other principals may bypass the ACLs"),
@@ -48,84 +59,187 @@ const SETTINGS: [(&str, Weaker, &str); 18] = [
     ("transaction.state.log.min.isr", Weaker::Lower, "transactions commit with fewer replicas"),
     ("transaction.max.timeout.ms", Weaker::Lower, "producers with a longer transaction timeout cannot start"),
     ("offsets.retention.minutes", Weaker::Lower, "idle groups lose their offsets sooner"),
-    (RETENTION, Weaker::Lower, NEW_TOPICS),
-    ("log.retention.bytes", Weaker::Lower, NEW_TOPICS),
-    ("log.cleanup.policy", Weaker::Any, "new topics remove other records; mirrored topics keep the source's value"),
-    ("log.cleaner.delete.retention.ms", Weaker::Lower, NEW_TOPICS),
-    ("message.max.bytes", Weaker::Lower, "new topics refuse batches that the source accepts"),
+    (RETENTION, Weaker::Lower, FEWER_RECORDS),
+    ("log.retention.bytes", Weaker::Lower, FEWER_RECORDS),
+    ("log.cleanup.policy", Weaker::Any, "topics without a value of their own remove other records"),
+    ("log.cleaner.delete.retention.ms", Weaker::Lower, FEWER_RECORDS),
+    ("message.max.bytes", Weaker::Lower, "topics without a value of their own refuse batches that the source accepts"),
+    ("log.cleaner.min.compaction.lag.ms", Weaker::Lower, FEWER_RECORDS),
+    ("log.message.timestamp.after.max.ms", Weaker::Lower, TIMESTAMPS),
+    ("log.message.timestamp.before.max.ms", Weaker::Lower, TIMESTAMPS),
+    ("num.partitions", Weaker::Lower, "new topics get fewer partitions"),
 ];
 
 /// Reads the settings of one source broker.
-pub(crate) async fn read(link: &Link, source: &SourceMetadata) -> Result<BrokerValues, MirrorError> {
+pub(crate) async fn read(
+    link: &Link,
+    source: &SourceMetadata,
+) -> Result<Vec<DescribeConfigsResourceResult>, MirrorError> {
     let (id, address) =
         source.brokers.first_key_value().ok_or_else(|| MirrorError::unavailable("it has no brokers"))?;
     let resource_name = ByteString::from(id.to_string());
     let broker =
         DescribeConfigsResource { resource_type: ConfigKind::Broker.id(), resource_name, configuration_keys: None };
     let request = DescribeConfigsRequest { resources: vec![broker], ..Default::default() };
-    let mut values = BrokerValues::new();
+    let mut configs = Vec::new();
     for result in link.source.send(address, &request, 4).await?.results {
         check(result.error_code, "its broker configs; grant DescribeConfigs on the cluster")?;
-        values.extend(result.configs.iter().filter_map(|config| {
-            let value = config.value.as_deref().or(config.is_sensitive.then_some(HIDDEN))?;
-            Some((config.name.to_string(), value.to_owned()))
-        }));
+        configs.extend(result.configs);
     }
-    Ok(values)
+    Ok(configs)
 }
 
-fn value(values: &BrokerValues, key: &str) -> Option<String> {
-    let scaled = |key: &str, factor: i64| {
-        let number: i64 = values.get(key)?.parse().ok()?;
-        Some(number.saturating_mul(factor).max(-1).to_string())
-    };
-    let found = values.get(key).map(|value| value.trim().to_owned());
-    match key {
-        RETENTION => found
-            .or_else(|| scaled("log.retention.minutes", 60_000))
-            .or_else(|| scaled("log.retention.hours", 3_600_000)),
-        "authorizer.class.name" | "super.users" => Some(found.unwrap_or_default()),
-        "allow.everyone.if.no.acl.found" => Some(found.unwrap_or_else(|| "false".to_owned())),
-        _ => found,
+/// Returns whether the source's operator has set a config.
+pub(crate) fn is_explicit(config: &DescribeConfigsResourceResult) -> bool {
+    [Source::DynamicBroker as i8, Source::DynamicDefault as i8, Source::Static as i8].contains(&config.config_source)
+}
+
+/// Returns the keys and units of the topic default that a broker key supplies, or nothing if it supplies none.
+fn units(name: &str) -> &'static [(&'static str, i64)] {
+    let mut all = table::topic_keys().map(|key| table::topic_synonyms(key.name));
+    all.find(|units| units.iter().any(|(unit, _)| *unit == name)).unwrap_or_default()
+}
+
+/// Selects the source's values that are worth comparing.
+pub(crate) fn compared_values(configs: &[DescribeConfigsResourceResult]) -> BrokerValues {
+    let mut values = BrokerValues::new();
+    for config in configs {
+        let name = &*config.name;
+        let is_compared = SETTINGS.iter().any(|(key, ..)| *key == name)
+            || !units(name).is_empty()
+            || (is_explicit(config) && CLIENT_KEYS.split(' ').any(|prefix| name.starts_with(prefix)));
+        if is_compared && let Some(value) = config.value.as_deref().or(config.is_sensitive.then_some(HIDDEN)) {
+            values.insert(name.to_owned(), value.to_owned());
+        }
     }
+    values
+}
+
+/// Returns a key's value. A setting with several units has one only under its first key.
+fn value(values: &BrokerValues, key: &Key) -> Option<String> {
+    let found = values.get(key.name).map(|value| describe::canonical(key, value));
+    match (key.name, units(key.name)) {
+        ("authorizer.class.name" | "super.users", _) => Some(found.unwrap_or_default()),
+        ("allow.everyone.if.no.acl.found", _) => Some(found.unwrap_or_else(|| "false".to_owned())),
+        (name, [(first, _), ..]) if name != *first => None,
+        (_, units) => found.or_else(|| {
+            units.iter().find_map(|(name, factor)| {
+                let number: i64 = values.get(*name)?.parse().ok()?;
+                Some(number.saturating_mul(*factor).max(-1).to_string())
+            })
+        }),
+    }
+}
+
+/// Parses a limit, where a negative number means none.
+pub(crate) fn limit(text: &str) -> Option<i64> {
+    text.parse::<i64>().ok().map(|number| if number < 0 { i64::MAX } else { number })
+}
+
+/// Returns the command that sets a cluster-wide config, quoted for a shell.
+pub(crate) fn set_command(key: &str, value: &str) -> String {
+    if value.chars().all(|c| c.is_ascii_alphanumeric() || ",.-:".contains(c)) {
+        format!("goatq cluster config set {key}={value}")
+    } else {
+        format!("goatq cluster config set {key}='{}'", value.replace('\'', r"'\''"))
+    }
+}
+
+/// Says how to give a key the source's value.
+fn remedy(key: &Key, value: &str) -> String {
+    let name = key.name;
+    if value == HIDDEN {
+        return format!("copy {name} from the source's file to each node's, and restart the nodes");
+    }
+    if !value.is_empty() && goatq_config::check::check(key, value).is_err() {
+        return format!("choose one of the values that `goatq config explain {name}` shows");
+    }
+    if key.scope == Scope::Cluster {
+        let reach = if units(name).is_empty() { "" } else { ", which also applies to this cluster's other topics" };
+        return format!("`{}`{reach}", set_command(name, value));
+    }
+    let restart = format!("restart each node with `{name}={value}` in its file");
+    let change = match name {
+        "offsets.topic.replication.factor" => "__consumer_offsets -r ",
+        "transaction.state.log.replication.factor" => "__transaction_state -r ",
+        "transaction.state.log.min.isr" => "__transaction_state -c min.insync.replicas=",
+        _ => return restart,
+    };
+    format!("`goatq topic alter {change}{value}` if that topic exists, or else {restart}")
 }
 
 /// Adds the differences between the source's settings and this broker's.
 pub fn add_differences(survey: &mut Survey, own: &BrokerValues) {
-    survey.differences.extend(survey.source_values.iter().flat_map(|source| compare(source, own)));
+    let mut own = own.clone();
+    own.extend(survey.adopted_defaults.clone());
+    survey.differences.extend(survey.source_values.iter().flat_map(|source| compare(source, &own)));
 }
 
 /// Lists the settings that differ, the weaker ones first.
 fn compare(source: &BrokerValues, here: &BrokerValues) -> Vec<Difference> {
-    let limit = |text: &str| text.parse::<i64>().ok().map(|number| if number < 0 { i64::MAX } else { number });
-    let differences = SETTINGS.iter().filter_map(|(key, weaker, risk)| {
-        let (source, here) = (value(source, key)?, value(here, key)?);
-        let is_weaker = match weaker {
-            Weaker::Lower => limit(&here) < limit(&source),
-            Weaker::Is(weak) => here == *weak,
-            Weaker::Any => !here.is_empty(),
-        };
-        let risk = is_weaker.then(|| (*risk).to_owned());
-        (source != here).then(|| Difference { name: (*key).to_owned(), source, here, risk })
+    let keys = table::broker_keys().filter(|key| key.status == Status::Honoured && key.kind != Kind::Password);
+    let differences = keys.filter_map(|key| {
+        let source = value(source, key)?;
+        let here = value(here, key).unwrap_or_default();
+        if source == here {
+            return None;
+        }
+        let risk = risk(key.name, &source, &here);
+        let remedy = Some(remedy(key, &source));
+        Some(Difference { name: key.name.to_owned(), source, here, risk, remedy })
     });
     let (weaker, others): (Vec<_>, Vec<_>) = differences.partition(|difference| difference.risk.is_some());
     weaker.into_iter().chain(others).collect()
 }
 
-/// Lists the replication factors that shrink. `topics` has each new topic with its factor in this cluster.
-pub(crate) fn replicas<'a>(source: &SourceMetadata, topics: impl Iterator<Item = (&'a str, i16)>) -> Vec<Difference> {
-    let mut counts: BTreeMap<_, usize> = BTreeMap::new();
+fn risk(name: &str, source: &str, here: &str) -> Option<String> {
+    let (_, weaker, risk) = SETTINGS.iter().find(|(key, ..)| *key == name)?;
+    let is_weaker = match weaker {
+        Weaker::Lower => limit(here) < limit(source),
+        Weaker::Is(weak) => here == *weak,
+        Weaker::Any => !here.is_empty(),
+    };
+    is_weaker.then(|| (*risk).to_owned())
+}
+
+/// Lists the replication factors that change. `topics` has each topic with its factor in this cluster.
+pub(crate) fn replicas(source: &SourceMetadata, topics: Vec<(&str, usize)>) -> Vec<Difference> {
+    let mut changed: BTreeMap<(usize, usize), Vec<&str>> = BTreeMap::new();
     for (name, here) in topics {
-        let there = source.partition(name, 0).map_or(0, |partition| partition.replica_nodes.len());
-        if usize::from(here.unsigned_abs()) < there {
-            *counts.entry((there, here)).or_default() += 1;
+        let partitions = source.topics.get(name).into_iter().flat_map(|topic| &topic.partitions);
+        let there = partitions.map(|partition| partition.replica_nodes.len()).min().unwrap_or(here);
+        if there != here {
+            changed.entry((there, here)).or_default().push(name);
         }
     }
-    let differences = counts.into_iter().map(|((there, here), count)| Difference {
-        name: format!("replication factor of {count} topic(s)"),
-        source: there.to_string(),
-        here: here.to_string(),
-        risk: Some("the copies survive fewer failures; add brokers first".to_owned()),
+    let differences = changed.into_iter().map(|((there, here), names)| {
+        let command = format!("`goatq topic alter -r {there} -- {}` once the copies exist", names.join(" "));
+        let (risk, remedy) = if here < there {
+            ("the copies survive fewer failures", format!("with at least {there} brokers, {command}"))
+        } else {
+            ("Terraform and Strimzi see a changed topic", format!("declare {here} replicas there, or {command}"))
+        };
+        Difference {
+            name: format!("replication factor of {} topic(s)", names.len()),
+            source: there.to_string(),
+            here: here.to_string(),
+            risk: Some(risk.to_owned()),
+            remedy: Some(remedy),
+        }
     });
     differences.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_default_is_compared_once_whatever_its_unit() {
+        let one = |key: &str, value: &str| BrokerValues::from([(key.to_owned(), value.to_owned())]);
+        assert!(compare(&one("log.roll.hours", "1"), &one("log.roll.ms", "3600000")).is_empty());
+        let found = compare(&one("log.roll.hours", "1"), &one("log.roll.hours", "2"));
+        assert_eq!(found.len(), 1);
+        assert!(found[0].remedy.as_ref().unwrap().contains("config set log.roll.ms=3600000`"));
+    }
 }

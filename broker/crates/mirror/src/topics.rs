@@ -22,6 +22,7 @@ use goatq_protocol::message::metadata::MetadataResponseTopic;
 use goatq_rpc::mirror::MirrorError;
 use goatq_runtime::re2::Pattern;
 
+use super::defaults::{POLICY, Pin};
 use super::link::Link;
 use super::source::{SourceMetadata, check};
 use super::{Mirrors, reverse};
@@ -31,7 +32,7 @@ pub(crate) const TOPICS_PER_REQUEST: usize = 100;
 /// The `config_source` of a value that is set on the topic.
 const TOPIC_OVERRIDE: i8 = 1;
 /// Configs that decide which records a topic accepts and keeps. If the source's default differs from this cluster's,
-/// the mirror sets it on the topic.
+/// the mirror [pins](super::defaults) it on the topic.
 pub(crate) const INHERITED_KEYS: [&str; 11] = [
     "cleanup.policy",
     "compression.type",
@@ -56,10 +57,25 @@ pub(crate) struct TopicPlan {
     configure: Vec<(ConfigResource, Vec<ConfigChange>)>,
     /// Topics that cannot be copied.
     pub(crate) problems: Vec<String>,
-    /// Configs that goatQ does not accept, each with its topics.
-    pub(crate) ignored: BTreeMap<String, Vec<ByteString>>,
+    /// Configs that goatQ does not accept and the reasons, each with its topics.
+    pub(crate) ignored: BTreeMap<(String, String), Vec<ByteString>>,
+    /// The source's defaults that become topic configs, by key.
+    pub(crate) pins: BTreeMap<String, Pin>,
+    /// New topics that use tiered storage on the source.
+    pub(crate) tiered: Vec<ByteString>,
     /// Caches whether a key and value differ from this cluster's default.
     differs: BTreeMap<(ByteString, ByteString), bool>,
+}
+
+/// The outcome of one round of copying topics.
+pub(crate) struct CopiedTopics {
+    pub(crate) problems: Vec<String>,
+    /// The pins whose removal would delete records.
+    pub(crate) risks: Vec<String>,
+}
+
+fn value_of<'a>(described: &'a DescribeConfigsResult, key: &str) -> Option<&'a str> {
+    described.configs.iter().find(|config| &*config.name == key)?.value.as_deref()
 }
 
 /// Splits new topics into groups that the controller accepts in one request.
@@ -69,14 +85,14 @@ pub(crate) fn creation_chunks(topics: &[(NewTopic, Uuid)]) -> std::slice::Chunks
 }
 
 impl Mirrors {
-    /// Copies the mirror's topics, or those that match `only`. Returns the problems.
+    /// Copies the mirror's topics, or those that match `only`.
     pub(crate) async fn copy_topics(
         &self,
         link: &Link,
         source: &SourceMetadata,
         only: Option<&Pattern>,
-    ) -> Result<Vec<String>, MirrorError> {
-        let TopicPlan { mut create, adopt, grow, configure, mut problems, .. } =
+    ) -> Result<CopiedTopics, MirrorError> {
+        let TopicPlan { mut create, adopt, grow, configure, mut problems, pins, .. } =
             self.plan_topics(link, source, only).await?;
         let image = self.applied.image();
         create.retain(|(topic, _)| {
@@ -96,7 +112,7 @@ impl Mirrors {
         for change in changes {
             problems.extend(self.change(link.mirror.id, change).await?);
         }
-        Ok(problems)
+        Ok(CopiedTopics { problems, risks: pins.values().filter_map(Pin::risk).collect() })
     }
 
     pub(crate) async fn plan_topics(
@@ -174,6 +190,9 @@ impl Mirrors {
             let replicas = i16::try_from(replicas.min(image.brokers.len())).unwrap_or(1);
             let replication_factor = replicas.max(default_replication_factor(&self.config.current(), image));
             configs.retain(|(_, value)| value.is_some());
+            if value_of(described, "remote.storage.enable") == Some("true") {
+                plan.tiered.push(name.clone());
+            }
             let new = NewTopic { name, partitions, replication_factor, assignments: Vec::new(), configs };
             return plan.create.push((new, topic.topic_id));
         };
@@ -210,11 +229,17 @@ impl Mirrors {
             let is_set = config.config_source == TOPIC_OVERRIDE
                 || INHERITED_KEYS.contains(&&**key)
                     && *plan.differs.entry((key.clone(), value.clone())).or_insert_with(differs);
-            if is_set && validator.validate(&resource, &alone(), &[key]).is_err() {
-                plan.ignored.entry(format!("{key}={value}")).or_default().push(described.resource_name.clone());
-            } else {
-                wanted.push((key.clone(), is_set.then(|| value.clone())));
+            if is_set && let Err(reason) = validator.validate(&resource, &alone(), &[key]) {
+                let topics = plan.ignored.entry((format!("{key}={value}"), reason.0)).or_default();
+                topics.push(described.resource_name.clone());
+                continue;
             }
+            if is_set && config.config_source != TOPIC_OVERRIDE {
+                let pin =
+                    plan.pins.entry(key.to_string()).or_insert_with(|| Pin::new(key, value, &self.topic_defaults()));
+                pin.add_topic(&described.resource_name, value_of(described, POLICY).unwrap_or("delete"));
+            }
+            wanted.push((key.clone(), is_set.then(|| value.clone())));
         }
         wanted
     }

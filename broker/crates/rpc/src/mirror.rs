@@ -19,6 +19,8 @@ use serde::{Deserialize, Serialize};
 pub const VERSION: i16 = 10_000;
 /// The property of a mirror that lists which of `users`, `quotas` and `group-configs` it copies.
 pub const COPY_PROPERTY: &str = "goatq.copy";
+/// The property with which a creation accepts pinned defaults and adopts none. It is not stored.
+pub const PIN_PROPERTY: &str = "goatq.pin.defaults";
 /// The message for a call that a broker cannot parse, as when it is of an earlier release.
 pub const UNKNOWN_CALL: &str = "Invalid mirror request. Use the goatq command of the broker's release.";
 
@@ -150,7 +152,16 @@ pub struct Survey {
     /// Each change to this cluster's ACLs, users, quotas and group configs.
     #[serde(default)]
     pub access_changes: Vec<String>,
-    /// The safety settings in which the clusters differ.
+    /// The source's defaults that become cluster-wide configs.
+    #[serde(default)]
+    pub adopted_defaults: BTreeMap<String, String>,
+    /// The source's broker settings and plugins that have no equivalent.
+    #[serde(default)]
+    pub unsupported: Vec<String>,
+    /// In a dry run, what prevents the creation.
+    #[serde(default)]
+    pub blockers: Vec<String>,
+    /// The settings in which the clusters differ.
     #[serde(default)]
     pub differences: Vec<Difference>,
     /// The settings of a source broker, which the API handler compares with its own.
@@ -214,7 +225,7 @@ pub struct Diverged {
     pub last_offset: i64,
 }
 
-/// A safety setting with different values in the two clusters.
+/// A setting with different values in the two clusters.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Difference {
     pub name: String,
@@ -222,6 +233,9 @@ pub struct Difference {
     pub here: String,
     /// What can go wrong in this cluster, if its value may be the less safe one.
     pub risk: Option<String>,
+    /// How to make this cluster match the source.
+    #[serde(default)]
+    pub remedy: Option<String>,
 }
 
 /// The options for deleting a mirror.

@@ -209,6 +209,7 @@ fn the_dry_run_compares_safety_settings() {
         "unclean.leader.election.enable: false on the source, true here. RISK",
         "log.retention.ms: -1 on the source, 3600000 here. RISK",
         "message.max.bytes: 100000 on the source, 1048588 here\n",
+        "`goatq cluster config set log.retention.ms=-1`",
     ] {
         assert!(output.contains(line), "{line}: {output}");
     }

@@ -1,14 +1,25 @@
 //! The rights that mirrors need besides ALTER on the cluster: those of changing their topics by hand.
 
+use goatq_controller::decide::configs::ConfigOperation;
 use goatq_controller::decide::mirrors::CreateMirror;
 use goatq_controller::decide::owners::SetMirrorOwner;
 use goatq_controller::image::AclOperation::{self, AlterConfigs, Create, Delete, Read, Write};
-use goatq_controller::image::ConfigKind;
-use goatq_mirror::{pattern, standby};
+use goatq_controller::image::{ConfigKind, ConfigResource};
+use goatq_mirror::{Requester, pattern, standby};
 use goatq_rpc::mirror::{MirrorCall, MirrorError, Remove, Reversal};
 
 use crate::RequestContext;
 use crate::common::submit::WireError;
+
+impl Requester for RequestContext {
+    fn may_alter_cluster_configs(&self) -> bool {
+        self.check_cluster(AlterConfigs).is_ok()
+    }
+
+    fn log_adoption(&self, key: &str, value: &str) {
+        self.log_config_change(&ConfigResource::all_brokers(), ConfigOperation::Set, key, Some(value));
+    }
+}
 
 /// Authorizes a call for the topics and groups that it affects now. The owner's rights decide about later ones.
 pub(super) async fn check(cx: &RequestContext, call: &MirrorCall) -> Result<(), MirrorError> {
@@ -19,7 +30,7 @@ pub(super) async fn check(cx: &RequestContext, call: &MirrorCall) -> Result<(), 
         MirrorCall::Create(command) => {
             check_settings(cx, &standby::kinds(&command.mirror))?;
             let trial = CreateMirror { validate_only: true, ..command.clone() };
-            let survey = Box::pin(cx.node.mirrors.create(trial, cx.connection.actor().principal)).await?;
+            let survey = Box::pin(cx.node.mirrors.create(trial, cx.connection.actor().principal, cx)).await?;
             for topic in survey.topics.keys() {
                 [Create, Write].into_iter().try_for_each(|right| cx.require_on_topic(right, topic, "A mirror"))?;
             }

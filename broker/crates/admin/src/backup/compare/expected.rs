@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use goatq_config::table::topic_synonyms;
 use goatq_controller::image::{ConfigKind, ConfigResource};
 use goatq_rpc::inventory::StateKind;
 
@@ -23,6 +24,14 @@ pub(super) fn items(here: &Side<'_>, there: &Side<'_>) -> Expected {
     for (resource, values) in ours.iter().chain(&there.manifest.settings.configs) {
         if resource.kind == ConfigKind::ScramUser && is_own(resource) {
             expected.extend(values.keys().map(|key| (StateKind::Users, format!("{resource}: {key}"))));
+        }
+    }
+    // One cluster's file may hold a default that the other has adopted as a cluster-wide config.
+    for (key, value) in &here.manifest.topic_defaults {
+        if there.manifest.topic_defaults.get(key) == Some(value)
+            && let Some((name, _)) = topic_synonyms(key).first()
+        {
+            expected.insert((StateKind::ClusterConfigs, format!("{}: {name}", ConfigResource::all_brokers())));
         }
     }
     if there.is_backup() {

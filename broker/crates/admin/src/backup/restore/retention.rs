@@ -63,7 +63,10 @@ impl Retention {
             let (name, excess) = (&self.name, if key == "retention.ms" { "older than" } else { "beyond" });
             let outcome = match is_chosen(options, key) {
                 true => "retention deletes them when the restore ends".to_owned(),
-                false => format!("to keep them, the restore raises it from {limit} to {raised}"),
+                false => format!(
+                    "to keep them, the restore raises it from {limit} to {raised}. Terraform and Strimzi undo \
+                     that unless you declare it"
+                ),
             };
             format!("topic {name} has records {excess} its {key}; {outcome}")
         });

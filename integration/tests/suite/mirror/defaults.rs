@@ -1,0 +1,74 @@
+//! What differs between the clusters: topic defaults, and the oldest clients that they serve.
+
+use std::io::{Read, Write};
+use std::net::TcpStream;
+
+use goatq_integration::cluster::wait_until;
+use goatq_integration::node::Node;
+
+use super::{create, fails, start, succeeds};
+
+const MONTH: &str = "log.retention.hours=720";
+const MONTH_MS: &str = "2592000000";
+const REMEDY: &str = "cluster config set log.retention.ms=2592000000";
+
+fn has_adopted(node: &Node) -> bool {
+    succeeds(node, "cluster config list").contains(MONTH_MS)
+}
+
+fn is_pinned(node: &Node) -> bool {
+    succeeds(node, "topic describe t").contains(MONTH_MS)
+}
+
+#[test]
+fn a_new_cluster_adopts_higher_defaults_from_a_mirror_or_a_backup() {
+    let source = start(&[MONTH, "log.retention.bytes=7654321"], &["t"]);
+    let node = start(&[], &[]);
+    assert!(succeeds(&node, &format!("{} --dry-run", create(&source))).contains("log.retention.ms=2592000000"));
+    assert!(!has_adopted(&node));
+    succeeds(&node, &create(&source));
+    succeeds(&node, "mirror promote m");
+
+    let folder = tempfile::tempdir().unwrap();
+    let restored = start(&[], &[]);
+    succeeds(&source, &format!("backup create {}", folder.path().display()));
+    succeeds(&restored, &format!("backup restore {}", folder.path().display()));
+    for copy in [&node, &restored] {
+        assert!(has_adopted(copy) && !is_pinned(copy));
+        assert!(!succeeds(copy, "cluster config list").contains("7654321"), "a lower limit stays on its topics");
+        succeeds(copy, &format!("cluster compare --with-cluster {}", source.bootstrap()));
+    }
+}
+
+#[test]
+fn a_default_that_is_chosen_or_in_use_needs_the_operators_decision() {
+    let source = start(&[MONTH], &["t"]);
+    let chosen = start(&["log.retention.hours=24"], &[]);
+    let in_use = start(&[], &["own"]);
+    for node in [&chosen, &in_use] {
+        fails(node, &format!("{} --dry-run", create(&source)), REMEDY);
+        fails(node, &create(&source), REMEDY);
+        assert!(!has_adopted(node));
+    }
+    succeeds(&in_use, &format!("{} --pin-defaults", create(&source)));
+    assert!(succeeds(&in_use, &format!("{} --replace", create(&source))).contains(REMEDY));
+    wait_until("the status names the pin", || {
+        Ok(super::goatq(&in_use, "mirror status").1.contains(REMEDY).then_some(()))
+    })
+    .unwrap();
+    assert!(is_pinned(&in_use));
+    succeeds(&in_use, REMEDY);
+    assert!(!succeeds(&in_use, "mirror promote m").contains(REMEDY));
+    assert!(!is_pinned(&in_use));
+}
+
+#[test]
+fn the_log_names_a_client_that_is_too_old() {
+    let node = start(&[], &[]);
+    let mut stream = TcpStream::connect(node.address()).unwrap();
+    // The header of Produce version 2, which the codec cannot write.
+    stream.write_all(b"\0\0\0\x11\0\0\0\x02\0\0\0\x01\0\x07billing").unwrap();
+    assert_eq!(stream.read(&mut [0]).unwrap(), 0);
+    let is_named = |line: &str| ["billing", "Produce", "upgrade its library"].iter().all(|part| line.contains(part));
+    wait_until("the log names the client", || Ok(node.log().lines().any(is_named).then_some(()))).unwrap();
+}
