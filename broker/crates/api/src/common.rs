@@ -24,6 +24,7 @@ pub(super) mod old_clients;
 pub(super) mod owners;
 pub(super) mod partition_error;
 pub(super) mod peer;
+pub(super) mod queue_topic;
 pub(super) mod record_memory;
 pub(super) mod replica_offsets;
 pub(super) mod request_quota;

@@ -2,6 +2,7 @@
 
 use goatq_integration::cluster::{CLUSTER_ID, send_request, wait_for_brokers};
 use goatq_protocol::ErrorCode;
+use goatq_protocol::message::alter_configs::{AlterConfigsRequest, AlterConfigsResource};
 use goatq_protocol::message::{DeleteTopicsRequest, UnregisterBrokerRequest};
 
 use super::cluster::start_cluster;
@@ -63,4 +64,23 @@ fn a_unix_time_is_no_offset() {
         cli.fails(&format!("group reset-offsets g --topic t --to {time} -y"), 2, &format!("@{time}"));
     }
     assert!(cli.ok("topic trim t --before 999999 -y").contains("Trimmed"));
+}
+
+#[test]
+fn a_queues_topic_keeps_its_protection_when_a_tool_removes_undeclared_configs() {
+    let (node, cli) = start();
+    cli.ok("queue create jobs -p 1");
+    cli.ok("topic create unread -p 1 -c queue.enable=true");
+    let remove_all = |topic: &str| {
+        let resources =
+            vec![AlterConfigsResource { resource_type: 2, resource_name: topic.into(), configs: Vec::new() }];
+        let response = send_request(&node, &AlterConfigsRequest { resources, validate_only: false }, 1).unwrap();
+        response.responses[0].error_code
+    };
+    assert_eq!(remove_all("jobs"), ErrorCode::PolicyViolation.code());
+    assert_eq!(remove_all("unread"), 0);
+    cli.ok("topic alter jobs --delete-config queue.strict.headers");
+    cli.fails("topic alter jobs --delete-config queue.enable", 1, "waiting jobs");
+    cli.ok("topic alter jobs -c queue.enable=false");
+    assert_eq!(remove_all("jobs"), 0);
 }

@@ -10,7 +10,7 @@ use goatq_protocol::ErrorCode;
 use super::distinct::duplicates;
 use super::owners::Claims;
 use super::submit::{WireError, refusal};
-use super::{cordons, schemas_topic, tls_update};
+use super::{cordons, queue_topic, schemas_topic, tls_update};
 use crate::RequestContext;
 
 /// Resource type of broker loggers, which are not stored in the cluster metadata.
@@ -101,6 +101,7 @@ pub(crate) async fn check_effects(
     replaces: bool,
 ) -> Result<bool, WireError> {
     cordons::check(cx, target, changes)?;
+    queue_topic::check(cx, target, changes, replaces)?;
     schemas_topic::check(cx, target, changes, replaces).await?;
     super::tiering_off::check(cx, target, changes, replaces).await?;
     tls_update::check(cx, target, changes, replaces).await
