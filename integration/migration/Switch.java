@@ -77,6 +77,7 @@ final class Switch {
             org.apache.kafka.common.security.scram.ScramLoginModule required;
             log.cleaner.backoff.ms=1000
             log.retention.hours=1000
+            num.io.threads=4
             """.formatted(store, PASSWORD));
         goatq = bed.startGoatq(SETTINGS);
     }
@@ -198,6 +199,9 @@ final class Switch {
             """.formatted(bed.work.resolve("ca.pem"), PASSWORD));
         var survey = bed.mirror("create", "m", "--source", secureAddress, "--source-config", config, "--dry-run");
         Testbed.check(survey.path("not_copied").toString().contains("SCRAM passwords: mirror;"), survey);
+        Testbed.check(survey.path("adopted_defaults").has("log.retention.ms"), survey);
+        Testbed.check(survey.path("differences").toString().contains("goatq topic alter -r 1"), survey);
+        Testbed.check(survey.path("unsupported").toString().contains("num.io.threads=4"), survey);
         Testbed.check(bed.mirror("status").isEmpty(), "the dry run created a mirror");
         bed.mirror("create", "m", "--source", secureAddress, "--source-config", config);
         long third = Testbed.total(kafka, "plain") / 3;
@@ -250,8 +254,7 @@ final class Switch {
         Testbed.createTopic(kafka, "small", 1, Map.of());
         try (var writer = Testbed.producer(bed.kafka, Map.of())) {
             writer.send(new ProducerRecord<>("large", new byte[900_000])).get();
-            var survey = bed.mirror("create", "q", "--source", bed.kafka, "--topics", "large,small", "--no-acls");
-            Testbed.check(survey.path("differences").toString().contains("log.retention.ms"), survey);
+            bed.mirror("create", "q", "--source", bed.kafka, "--topics", "large,small", "--no-acls");
             Testbed.until("the status names the quota",
                 () -> bed.mirror("status", "q").toString().contains("quota withholds"));
             writer.send(new ProducerRecord<>("small", new byte[1])).get();
@@ -267,6 +270,8 @@ final class Switch {
         var config = goatq.describeConfigs(List.of(PLAIN)).all().get().get(PLAIN);
         Testbed.check(config.get("max.message.bytes").value().equals("2000000"), config);
         Testbed.check(config.get("retention.ms").value().equals("3600000000"), config);
+        // Terraform and Strimzi would remove a topic config.
+        Testbed.check(config.get("retention.ms").source() != ConfigEntry.ConfigSource.DYNAMIC_TOPIC_CONFIG, config);
         Testbed.until("Kafka has written its abort marker", () ->
             Testbed.total(kafka, "transactional") >= Testbed.total(goatq, "transactional"));
         for (var topic : List.of("plain", "compacted", "transactional", "emptied", "later")) {
