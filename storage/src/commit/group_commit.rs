@@ -24,7 +24,7 @@ use std::{
     collections::{BTreeMap, VecDeque},
     fmt, io,
     sync::{
-        Arc, Weak,
+        Arc, OnceLock, Weak,
         atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
 };
@@ -323,6 +323,7 @@ struct Shared {
     next_history: AtomicU64,
     rounds: AtomicU64,
     syncs: AtomicU64,
+    flush_observer: OnceLock<round::FlushObserver>,
     commits: AtomicU64,
     journaled: AtomicU64,
     blocks_written: AtomicU64,
@@ -412,6 +413,7 @@ impl GroupCommit {
                 next_history: AtomicU64::new(0),
                 rounds: AtomicU64::new(0),
                 syncs: AtomicU64::new(0),
+                flush_observer: OnceLock::new(),
                 commits: AtomicU64::new(0),
                 journaled: AtomicU64::new(0),
                 blocks_written: AtomicU64::new(0),

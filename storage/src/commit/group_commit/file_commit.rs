@@ -147,7 +147,9 @@ impl GroupCommit {
 
     async fn run_file_commit(&self, _guard: FileCommitGuard<'_>, log: DirtyLog) {
         let _work = self.shared.health.stall().begin_work();
+        let started = self.shared.health.scheduler().now();
         let committed = self.commit_files(vec![log]).await;
+        self.record_flush(started, committed);
         self.shared.rounds.fetch_add(committed as u64, Ordering::Relaxed);
     }
 

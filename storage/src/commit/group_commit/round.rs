@@ -4,6 +4,7 @@
 use std::{
     io,
     sync::{Arc, atomic::Ordering},
+    time::Duration,
 };
 
 use futures_util::FutureExt;
@@ -14,6 +15,8 @@ use super::{GroupCommit, Slot, SyncBatch, Syncable};
 use crate::commit::journal::{Frame, Journal, Route};
 use crate::io::scheduler::Permit;
 use crate::io::{DiskFile, is_out_of_space};
+
+pub(super) type FlushObserver = Box<dyn Fn(Duration) + Send + Sync>;
 
 /// A log taking part in a commit round.
 pub(super) struct DirtyLog {
@@ -39,6 +42,22 @@ struct Round {
 }
 
 impl GroupCommit {
+    /// Reports how long each round and each file commit takes to make its logs durable. Only the first call has an
+    /// effect.
+    #[doc(hidden)]
+    pub fn observe_flushes(&self, observer: impl Fn(Duration) + Send + Sync + 'static) {
+        self.shared.flush_observer.get_or_init(|| Box::new(observer));
+    }
+
+    pub(super) fn record_flush(&self, started: Option<Duration>, committed_logs: usize) {
+        if committed_logs > 0
+            && let Some(observer) = self.shared.flush_observer.get()
+            && let Some((started, now)) = started.zip(self.shared.health.scheduler().now())
+        {
+            observer(now.saturating_sub(started));
+        }
+    }
+
     /// Runs one commit round, including its file commits, making all currently dirty logs durable. Returns the number
     /// of logs committed, which is 0 if none was dirty or the directory is poisoned. For tests; [`GroupCommit::run`]
     /// does the same without waiting for file commits.
@@ -60,7 +79,9 @@ impl GroupCommit {
             to_files.append(&mut sync_only);
         }
         self.shared.queue_file_commits(to_files, to_files_in_turn);
+        let started = self.shared.health.scheduler().now();
         let (first, second) = join(self.commit_frame(journaled, frame), self.sync_files(sync_only)).await;
+        self.record_flush(started, first + second);
         self.end_round(first + second).await;
     }
 

@@ -66,6 +66,19 @@ impl Log {
         Some(Cleanable { dirty_ratio, due })
     }
 
+    /// Returns how far the oldest cleanable segment is past `max.compaction.lag.ms`, or 0. Blocks.
+    #[doc(hidden)]
+    pub fn compaction_delay_ms(&self, now_ms: i64, high_watermark: i64) -> i64 {
+        let config = self.config();
+        let limit = now_ms.saturating_sub(config.max_compaction_lag_ms);
+        if limit <= 0 {
+            return 0;
+        }
+        let Ok(parts) = self.parts(&config, now_ms, high_watermark) else { return 0 };
+        let oldest = parts.dirty.iter().filter_map(|(segment, _)| first_timestamp(segment)).min();
+        oldest.map_or(0, |oldest| limit.saturating_sub(oldest).max(0))
+    }
+
     /// Returns whether records from `offset` on may have replaced earlier ones, which a truncation there would not bring
     /// back. Only the batches tell, because the log may be the copy of a compacted one. The result holds under
     /// [`Self::hold_compaction`]. Blocks.
