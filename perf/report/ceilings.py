@@ -21,7 +21,7 @@ def measure(loads: Loads, broker: MeteredGoatq, command: str, **options: Any) ->
         values = {"s": time.monotonic()} | {name: thread_seconds(broker.pids, part) for name, part in THREADS.items()}
         for lock, apis in LOCKS.items():
             values[lock] = broker.metric("goatq_lock_hold_seconds_total", f'lock="{lock}"')
-            values[apis] = broker.metric(REQUESTS, f'request="({apis})(Consumer)?"')
+            values[apis] = broker.metric(REQUESTS, f'request="({apis})"')
         return values
 
     with loads.topic(broker) as topic:

@@ -10,10 +10,13 @@ mod mirrors;
 pub(super) mod process;
 mod queues;
 mod quorum;
+mod quotas;
 mod schemas;
 mod scrub;
+pub(super) mod state;
 mod storage;
 mod tiering;
+mod transactions;
 mod waiting;
 
 use std::fmt;
@@ -256,6 +259,8 @@ impl Collector for StateCollector {
         view.schemas(&mut encoder)?;
         view.topic_gauges(&mut encoder)?;
         view.in_sync_gauges(&mut encoder)?;
+        view.transactions(&mut encoder)?;
+        view.quotas(&mut encoder)?;
         if any_blocked {
             return Ok(());
         }

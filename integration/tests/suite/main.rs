@@ -16,6 +16,7 @@ mod fetch_min_bytes;
 mod fetch_sessions;
 mod groups;
 mod http_limits;
+mod kafka_metrics;
 mod mirror;
 mod node_settings;
 mod output;

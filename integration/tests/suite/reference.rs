@@ -95,6 +95,8 @@ fn add_scrape(families: &mut BTreeMap<String, MetricFamily>, scrape: &str) {
 
 /// Replicates a record, consumes it in a group and causes an error, so that every metric has a sample.
 fn generate_traffic(node: &Node) -> BaseConsumer {
+    let quotas = "producer_byte_rate=1000000 consumer_byte_rate=1000000 request_percentage=1000";
+    crate::mirror::succeeds(node, &format!("quota set --user ANONYMOUS {quotas}"));
     assert_eq!(create_topic(node, "t", 1, 3).unwrap().0, 0);
     let producer: BaseProducer = client::config(node).set("enable.idempotence", "true").create().unwrap();
     producer.send(BaseRecord::<str, str>::to("t").payload("value")).unwrap();

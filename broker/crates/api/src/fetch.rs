@@ -30,12 +30,13 @@ use goatq_partition::fetch::session::{
     FINAL_EPOCH, Kind, NO_SESSION, Owner, PartitionKey, Position, SessionError, SessionPartition, SessionRequest,
     TopicKey,
 };
-use goatq_protocol::ErrorCode;
 use goatq_protocol::message::fetch::{FetchRequest, FetchResponse};
+use goatq_protocol::{ErrorCode, KafkaApi};
 use goatq_rpc::fetch_ahead::SyncingPartition;
 use goatq_runtime::budget::Charge;
+use goatq_runtime::telemetry::metrics::requests::Fetcher;
 
-use super::RequestContext;
+use super::{RequestContext, Stopwatch};
 use follower::FollowerReport;
 use memory::FetchMemory;
 use read::{FetchOperation, FetchParams, Follower};
@@ -54,8 +55,10 @@ const MAX_WAIT: Duration = Duration::from_secs(300);
 /// How long a fetch that has no memory to wait for records is delayed instead, so that its client does not spin.
 const POLL_DELAY: Duration = Duration::from_millis(100);
 
-pub(crate) async fn handle(cx: &RequestContext, request: FetchRequest) -> Outcome {
-    serve(cx, request, &[]).await
+pub(crate) async fn handle(cx: RequestContext, request: FetchRequest, watch: Stopwatch) -> Outcome {
+    let is_follower = request.replica_id >= 0 || request.replica_state.replica_id >= 0;
+    let fetcher = if is_follower { Fetcher::Follower } else { Fetcher::Consumer };
+    watch.sent_by(fetcher).run(serve(&cx, request, &[])).await
 }
 
 /// Serves a fetch. `syncing` lists the partitions for which a follower acknowledges less than its fetch offset.
@@ -111,7 +114,7 @@ pub(super) async fn serve(cx: &RequestContext, request: FetchRequest, syncing: &
             let cold = params.follower.is_none() && results.iter().any(|(_, result)| result.records.is_from_disk());
             let throttle_time_ms = match params.follower {
                 Some(_) => 0,
-                None => cx.record_quota_usage(QuotaType::Consumed, || {
+                None => cx.record_quota_usage(KafkaApi::Fetch, QuotaType::Consumed, || {
                     results.iter().map(|(_, result)| result.records.len()).sum()
                 }),
             };

@@ -6,6 +6,7 @@ use goatq_protocol::KafkaApi;
 use goatq_protocol::message::fetch::FetchRequest;
 use goatq_protocol::wire::Versioned;
 use goatq_rpc::fetch_ahead::{FETCH_VERSION, FetchAheadRequest, VERSION};
+use goatq_runtime::telemetry::metrics::requests::Fetcher;
 
 use super::{RequestContext, Stopwatch, fetch};
 
@@ -15,7 +16,10 @@ pub(super) async fn handle(cx: RequestContext, body: Bytes) -> Outcome {
         .and_then(|request| Ok((FetchRequest::from_bytes(request.fetch, FETCH_VERSION)?, request.syncing)));
     match decoded {
         Ok((request, syncing)) if request.replica_state.replica_id >= 0 => {
-            Stopwatch::start(&cx, KafkaApi::Fetch).run(fetch::serve(&cx, request, &syncing)).await
+            Stopwatch::start(&cx, KafkaApi::Fetch)
+                .sent_by(Fetcher::Follower)
+                .run(fetch::serve(&cx, request, &syncing))
+                .await
         }
         Ok(_) => Outcome::Close(CloseReason::InvalidRequest("only followers may send FetchAhead".to_owned())),
         Err(error) => Outcome::Close(CloseReason::InvalidRequest(error.to_string())),

@@ -124,6 +124,7 @@ use goatq_protocol::wire::{DECODED_FACTOR, EncodeError, Part, Response};
 use goatq_rpc::PrivateApi;
 use goatq_runtime::budget::Charge;
 use goatq_runtime::resources::{Holder, Resource};
+use goatq_runtime::telemetry::metrics::requests::Fetcher;
 use goatq_storage::log::FileRange;
 
 /// Per-request context passed to a handler.
@@ -154,12 +155,12 @@ impl RequestContext {
 
     /// Records traffic against the client's quota and returns the `throttle_time_ms` for the response. If the quota is
     /// exceeded, the connection is muted for that long after the response is sent.
-    fn record_quota_usage(&self, flow: QuotaType, bytes: impl FnOnce() -> u64) -> i32 {
+    fn record_quota_usage(&self, key: KafkaApi, flow: QuotaType, bytes: impl FnOnce() -> u64) -> i32 {
         if !self.node.quotas.are_set() {
             return 0;
         }
         let throttle_time = self.node.quotas.record(flow, self.quota_client(), bytes(), self.node.clock.monotonic());
-        self.throttle(throttle_time.max(self.request_throttle_time()))
+        self.throttle(key, throttle_time.max(self.request_throttle_time()))
     }
 
     /// Returns the principal and client id, which select the client's quotas.
@@ -174,9 +175,10 @@ impl RequestContext {
     }
 
     /// Mutes the connection after the response, and returns the time as `throttle_time_ms`.
-    fn throttle(&self, throttle_time: Duration) -> i32 {
+    fn throttle(&self, key: KafkaApi, throttle_time: Duration) -> i32 {
         if !throttle_time.is_zero() {
             self.connection.rest.request(throttle_time);
+            self.node.metrics.requests.record_throttle(key, throttle_time);
         }
         i32::try_from(throttle_time.as_millis()).unwrap_or(i32::MAX)
     }
@@ -338,11 +340,30 @@ struct Stopwatch {
     key: KafkaApi,
     version: i16,
     started_at: Duration,
+    fetcher: Option<Fetcher>,
 }
 
 impl Stopwatch {
     fn start(cx: &RequestContext, key: KafkaApi) -> Self {
-        Self { node: Arc::clone(&cx.node), key, version: cx.api_version, started_at: cx.node.clock.monotonic() }
+        Self {
+            node: Arc::clone(&cx.node),
+            key,
+            version: cx.api_version,
+            started_at: cx.node.clock.monotonic(),
+            fetcher: None,
+        }
+    }
+
+    fn sent_by(self, fetcher: Fetcher) -> Self {
+        Self { fetcher: Some(fetcher), ..self }
+    }
+
+    fn record(&self, worked: Duration, waited: Duration) {
+        let requests = &self.node.metrics.requests;
+        requests.record_times(self.key, self.version, worked, waited);
+        if let Some(fetcher) = self.fetcher {
+            requests.record_fetch_times(fetcher, self.version, worked, waited);
+        }
     }
 
     fn worked(&self) -> Duration {
@@ -351,7 +372,7 @@ impl Stopwatch {
 
     /// Records a request that completed without waiting.
     fn record_completed(&self) {
-        self.node.metrics.requests.record_times(self.key, self.version, self.worked(), Duration::ZERO);
+        self.record(self.worked(), Duration::ZERO);
     }
 
     /// Records the time so far as processing time and the time spent in `remaining` as wait time.
@@ -359,7 +380,7 @@ impl Stopwatch {
         let worked = self.worked();
         let outcome = remaining.await;
         let waited = self.worked().saturating_sub(worked);
-        self.node.metrics.requests.record_times(self.key, self.version, worked, waited);
+        self.record(worked, waited);
         outcome
     }
 
@@ -377,7 +398,7 @@ impl Stopwatch {
         .await;
         let total = self.worked();
         let worked = worked.unwrap_or(total);
-        self.node.metrics.requests.record_times(self.key, self.version, worked, total.saturating_sub(worked));
+        self.record(worked, total.saturating_sub(worked));
         outcome
     }
 }

@@ -28,13 +28,13 @@ use goatq_controller::image::AclOperation;
 use goatq_net::{CloseReason, Outcome};
 use goatq_partition::validate::{AppendTime, QuickCheck, RefusalKind, ValidationMode};
 use goatq_partition::{AppendError, Appended, ClientAppend, Partition, TopicPartitions};
-use goatq_protocol::ErrorCode;
 use goatq_protocol::message::produce::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceData, PartitionProduceResponse,
     ProduceRequest, ProduceResponse, TopicProduceData, TopicProduceResponse,
 };
 use goatq_protocol::record::BatchHeader;
 use goatq_protocol::wire::Records;
+use goatq_protocol::{ErrorCode, KafkaApi};
 use goatq_runtime::telemetry::metrics::topics::TopicCounts;
 use goatq_storage::transaction::ProducerEpoch;
 use tokio::time::Instant;
@@ -193,7 +193,7 @@ fn start_append(cx: RequestContext, request: ProduceRequest) -> Stage<impl Futur
             return Stage::Completed(cx.reply(&ProduceResponse { responses, ..ProduceResponse::default() }));
         }
     };
-    let throttle_time_ms = cx.record_quota_usage(QuotaType::Produced, || cx.size);
+    let throttle_time_ms = cx.record_quota_usage(KafkaApi::Produce, QuotaType::Produced, || cx.size);
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let transaction = request.transactional_id;
     let time = AppendTime { now_ms: cx.node.clock.wall_ms(), unchecked_ms: cx.node.clock.unchecked_ms() };
@@ -488,21 +488,24 @@ fn record_append_result(
     }
 }
 
+/// Counts a refused append by Kafka's rules.
 fn count_failure(counts: &TopicCounts, error: &AppendError, size: usize) {
-    match error {
-        // Not a failure: the append is retried on an offload thread.
-        error if needs_offload(error) => {}
-        AppendError::Refused(refusal) => {
-            counts.bytes_rejected.add(size as u64);
-            match refusal.kind {
-                RefusalKind::Corrupt => counts.invalid_crc.add(1),
-                RefusalKind::Magic => counts.invalid_magic.add(1),
-                RefusalKind::Invalid => counts.invalid_offset_or_sequence.add(1),
-                RefusalKind::Compression | RefusalKind::TooLarge | RefusalKind::Timestamp | RefusalKind::TakesLong => {}
-            }
+    use ErrorCode::{CorruptMessage, KafkaStorageError, MessageTooLarge, NotLeaderOrFollower, RecordListTooLarge};
+    // These appends are retried: on an offload thread, or once the coordinator confirms the transaction.
+    if needs_offload(error) || matches!(error, AppendError::NotInTransaction { .. }) {
+        return;
+    }
+    if let AppendError::Refused(refusal) = error {
+        match refusal.kind {
+            RefusalKind::TooLarge => counts.bytes_rejected.add(size as u64),
+            RefusalKind::Corrupt => counts.invalid_crc.add(1),
+            RefusalKind::Magic => counts.invalid_magic.add(1),
+            RefusalKind::Invalid if refusal.records.is_empty() => counts.invalid_offset_or_sequence.add(1),
+            _ => {}
         }
-        // Not a failure: the append is retried once the coordinator confirms it.
-        AppendError::NotInTransaction { .. } => {}
+    }
+    match append_code(error) {
+        CorruptMessage | KafkaStorageError | MessageTooLarge | NotLeaderOrFollower | RecordListTooLarge => {}
         _ => counts.failed_produce_requests.add(1),
     }
 }

@@ -17,7 +17,7 @@ use goatq_protocol::message::share_fetch::{
     ShareFetchRequest, ShareFetchResponse, ShareFetchedPartition, ShareFetchedTopic,
 };
 use goatq_protocol::wire::Records;
-use goatq_protocol::{ErrorCode, Uuid};
+use goatq_protocol::{ErrorCode, KafkaApi, Uuid};
 use goatq_queues::SessionGuard;
 use goatq_queues::session::{FINAL, FIRST, SessionError, ShareSessionRequest};
 
@@ -39,8 +39,9 @@ pub(crate) async fn handle(cx: &RequestContext, request: ShareFetchRequest) -> O
         Ok(mut response) => {
             let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
             let records = partitions.filter_map(|partition| partition.records.as_ref());
-            response.throttle_time_ms =
-                cx.record_quota_usage(QuotaType::Consumed, || records.map(|records| records.len() as u64).sum());
+            response.throttle_time_ms = cx.record_quota_usage(KafkaApi::ShareFetch, QuotaType::Consumed, || {
+                records.map(|records| records.len() as u64).sum()
+            });
             cx.reply_with_files(&response, Vec::new(), Some(memory.into_charge()))
         }
         Err((code, message)) => cx.reply(&ShareFetchResponse {

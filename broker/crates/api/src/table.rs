@@ -45,12 +45,13 @@ fn decode<M: Versioned>(body: Bytes, version: i16) -> Result<M, Outcome> {
     M::from_bytes(body, version).map_err(|error| Outcome::Close(CloseReason::InvalidRequest(error.to_string())))
 }
 
-/// Builds the table from the handler modules. Each entry has one of five kinds:
+/// Builds the table from the handler modules. Each entry has one of six kinds:
 ///
 /// - `plain`: the module exports `handle(&RequestContext, XRequest) -> XResponse`.
 /// - `admin`: like `plain`, for a change that the controller's current ACLs must allow.
 /// - `listing`: like `plain`, but a large [`Listing`] leaves the network thread.
 /// - `whole`: `handle` builds the [`Outcome`] itself, because it may have memory to account for.
+/// - `timed`: like `whole`, but `handle` also runs the [`Stopwatch`], because its labels depend on the request.
 /// - `staged`: the module exports `start(RequestContext, XRequest) -> Stage`, which creates a future only if the
 ///   request has to wait.
 ///
@@ -89,6 +90,15 @@ macro_rules! apis {
             }
         }
     };
+    (@handle $key:ident $module:ident timed) => {
+        |cx, body| {
+            let watch = Stopwatch::start(&cx, KafkaApi::$key);
+            match decode(body, cx.api_version) {
+                Ok(request) => Started::Running(super::$module::handle(cx, request, watch).boxed()),
+                Err(close) => Started::Done(close),
+            }
+        }
+    };
     (@handle $key:ident $module:ident $kind:ident) => {
         |cx, body| {
             let watch = Stopwatch::start(&cx, KafkaApi::$key);
@@ -116,7 +126,7 @@ macro_rules! apis {
 
 apis! {
     Produce => produce staged, pipelined = true;
-    Fetch => fetch whole;
+    Fetch => fetch timed;
     ListOffsets => list_offsets plain;
     Metadata => metadata listing;
     OffsetCommit => offset_commit plain, pipelined = true;

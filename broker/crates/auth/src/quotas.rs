@@ -7,6 +7,7 @@
 mod bucket;
 pub mod entity;
 mod meters;
+pub mod usage;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -15,13 +16,14 @@ use std::time::Duration;
 
 use bytestring::ByteString;
 use goatq_controller::image::{ConfigKind, ConfigResource, ConfigsImage, MetadataImage};
-use goatq_runtime::throttle::{Throttle, ThrottleConfig};
+use goatq_runtime::throttle::ThrottleConfig;
 use goatq_storage::timed_mutex::HoldTime;
 use parking_lot::{Mutex, RwLock};
 
 use bucket::TokenBucket;
 use entity::{Entity, EntityName, parse_ip};
 use meters::Meters;
+use usage::Meter;
 
 /// How long the shards of the quota meters have been locked.
 pub static METERS_HOLD_TIME: HoldTime = HoldTime::zero();
@@ -53,6 +55,11 @@ pub enum QuotaType {
 impl QuotaType {
     const ALL: [Self; 5] = [Self::Produced, Self::Consumed, Self::RequestTime, Self::Mutations, Self::Connections];
 
+    /// Returns what a meter counts per second for a configured value of 1.
+    fn unit(self) -> f64 {
+        if self == Self::RequestTime { NANOS_PER_PERCENT } else { 1.0 }
+    }
+
     /// Returns the quota's config key.
     pub fn key(self) -> &'static str {
         match self {
@@ -76,7 +83,7 @@ pub struct ClientQuotas {
     limits: RwLock<Limits>,
     /// The configs that `limits` reflects.
     loaded: Mutex<ConfigsImage>,
-    meters: Meters<Throttle>,
+    meters: Meters<Meter>,
     buckets: Meters<TokenBucket>,
 }
 
@@ -94,7 +101,7 @@ impl ClientQuotas {
             config,
             limits: RwLock::default(),
             loaded: Mutex::default(),
-            meters: Meters::new(config.window, |meter, now| meter.rate(now) > 0),
+            meters: Meters::new(config.window, |meter, now| meter.traffic.rate(now) > 0),
             buckets: Meters::new(config.window, |bucket, now| !bucket.is_full(now)),
         }
     }
@@ -149,8 +156,12 @@ impl ClientQuotas {
         // As in Kafka, one slow request or a pause of the process throttles for at most a window.
         let longest = if quota_type == QuotaType::RequestTime { self.config.window } else { Duration::MAX };
         self.with_meter(quota, now, |meter| {
-            meter.record(amount, now);
-            meter.throttle_time(now).min(longest)
+            meter.traffic.record(amount, now);
+            let delay = meter.traffic.throttle_time(now).min(longest);
+            if !delay.is_zero() {
+                meter.record_delay(delay, self.config, now);
+            }
+            delay
         })
     }
 
@@ -180,12 +191,12 @@ impl ClientQuotas {
     pub fn record_connection(&self, ip: IpAddr, now: Duration) -> Option<Duration> {
         let quota = self.are_set().then(|| self.limits.read().connection_quota(ip))??;
         self.with_meter(quota, now, |meter| {
-            let mut with_connection = meter.clone();
+            let mut with_connection = meter.traffic.clone();
             with_connection.record(1, now);
             let throttle_time = with_connection.throttle_time(now);
             // With a single window, even the first connection exceeds any rate.
-            if throttle_time.is_zero() || meter.rate(now) == 0 {
-                *meter = with_connection;
+            if throttle_time.is_zero() || meter.traffic.rate(now) == 0 {
+                meter.traffic = with_connection;
                 return None;
             }
             Some(throttle_time.min(self.config.window))
@@ -195,17 +206,17 @@ impl ClientQuotas {
     /// Bytes that a client can transfer now without being throttled; 0 while it is throttled.
     pub fn allowance(&self, quota_type: QuotaType, client: (&str, &str), now: Duration) -> u64 {
         let quota = self.limits.read().client_quota(quota_type, client);
-        quota.map_or(u64::MAX, |quota| self.with_meter(quota, now, |meter| meter.allowance(now)))
+        quota.map_or(u64::MAX, |quota| self.with_meter(quota, now, |meter| meter.traffic.allowance(now)))
     }
 
-    fn with_meter<R>(&self, quota: Quota, now: Duration, action: impl FnOnce(&mut Throttle) -> R) -> R {
-        let unit = if quota.own.0 == QuotaType::RequestTime { NANOS_PER_PERCENT } else { 1.0 };
-        let rate = (quota.limit * unit) as u64;
-        let with_rate = |meter: &mut Throttle| {
-            meter.set_rate(rate);
+    fn with_meter<R>(&self, quota: Quota, now: Duration, action: impl FnOnce(&mut Meter) -> R) -> R {
+        let rate = (quota.limit * quota.own.0.unit()) as u64;
+        let with_rate = |meter: &mut Meter| {
+            meter.traffic.set_rate(rate);
+            meter.used_at = now;
             action(meter)
         };
-        self.meters.with(quota, now, || Throttle::new(self.config), with_rate)
+        self.meters.with(quota, now, || Meter::new(self.config), with_rate)
     }
 }
 
@@ -342,6 +353,22 @@ mod tests {
             quotas.record(QuotaType::Consumed, ("User:ANONYMOUS", "a"), 1 << 40, Duration::ZERO),
             Duration::ZERO
         );
+    }
+
+    #[test]
+    fn usage_covers_the_windows_and_starts_with_throttled_clients() {
+        let quotas = quotas(&[("client-id", 1_000), ("client-id=large", 100_000)]);
+        for (client, bytes) in [("large", 50_000), ("a", 10_000), ("a", 1_000), ("a", 2_000)] {
+            quotas.record(QuotaType::Produced, ("User:ada", client), bytes, Duration::ZERO);
+        }
+        let after = |seconds| -> Vec<(f64, f64)> {
+            let usage = quotas.usage(QuotaType::Produced, Duration::from_secs(seconds));
+            usage.iter().map(|client| (client.rate, client.throttle_time_ms)).collect()
+        };
+        assert_eq!(after(0), [(1_300.0, 2_000.0), (5_000.0, 0.0)]);
+        assert_eq!(after(12), [(0.0, 0.0); 2]);
+        assert!(after(3_600).is_empty());
+        assert!(quotas.usage(QuotaType::Consumed, Duration::ZERO).is_empty());
     }
 
     #[test]

@@ -461,6 +461,20 @@ impl GroupCoordinator {
         all.sort_unstable_by(|one, other| one.group.cmp(&other.group));
         all
     }
+
+    /// Counts the classic groups by state.
+    #[doc(hidden)]
+    pub fn classic_group_counts(&self) -> BTreeMap<&'static str, usize> {
+        let mut counts = BTreeMap::new();
+        for state in ["Empty", "PreparingRebalance", "CompletingRebalance", "Stable", "Dead"] {
+            counts.insert(state, 0);
+        }
+        self.runtime.inspect(|shard| {
+            shard.classic_states().for_each(|state| *counts.entry(state).or_insert(0) += 1);
+            ControlFlow::Continue(())
+        });
+        counts
+    }
 }
 
 impl GroupSource for GroupCoordinator {

@@ -100,6 +100,7 @@ impl Partition {
             self.check_in_sync()?;
         }
         self.check_transaction(batch.header(), admission)?;
+        let received_bytes = batch.size() as u64;
         let accepted = validate_with(batch, &config, pace, time, quick_check, reserve)?;
         let now_ms = time.now_ms;
         let header = *accepted.batch.header();
@@ -123,7 +124,7 @@ impl Partition {
             appended = append(duplicate, Some(appended))?;
         }
         self.counts.messages_in.add(u64::try_from(header.record_count).unwrap_or(0));
-        self.counts.bytes_in.add(bytes);
+        self.counts.bytes_in.add(received_bytes);
         self.record_produced(bytes);
         if accepted.converted {
             self.counts.produce_conversions.add(1);
@@ -167,6 +168,22 @@ impl Partition {
         permit: impl FnOnce() -> Result<(), AppendError>,
     ) -> Result<Appended, AppendError> {
         self.append_reusing(batch, origin, None, now_ms, permit)
+    }
+
+    /// Like [`Self::append`], for a coordinator's batch or marker. As in Kafka, it counts as produced.
+    pub(crate) fn append_for_coordinator(
+        &self,
+        batch: Batch,
+        now_ms: i64,
+        permit: impl FnOnce() -> Result<(), AppendError>,
+    ) -> Result<Appended, AppendError> {
+        let records = u64::try_from(batch.header().record_count).unwrap_or(0);
+        let bytes = batch.size() as u64;
+        self.counts.produce_requests.add(1);
+        let appended = self.append(batch, Origin::Coordinator, now_ms, permit)?;
+        self.counts.messages_in.add(records);
+        self.counts.bytes_in.add(bytes);
+        Ok(appended)
     }
 
     /// Like [`Self::append`]. With `reuses`, the batch is stored although it has the sequence numbers of that append.
@@ -254,7 +271,7 @@ impl Partition {
         // Records that cannot be committed would pile up, both in the log and in the coordinator's state.
         self.check_in_sync()?;
         let header = *batch.header();
-        Ok(self.append(batch, Origin::Coordinator, now_ms, || self.check_transaction(&header, admission))?)
+        Ok(self.append_for_coordinator(batch, now_ms, || self.check_transaction(&header, admission))?)
     }
 
     /// Waits until the record at `offset`, which was appended in `leader_epoch`, is committed (high watermark >

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use goatq_protocol::record::control::EndTxnMarker;
 use goatq_protocol::record::{BatchHeader, NO_SEQUENCE};
 use goatq_storage::error::AppendError as LogAppendError;
-use goatq_storage::log::Origin;
 use goatq_storage::producer_account::ProducerAccount;
 use goatq_storage::transaction::{ProducerEpoch, TxnEnd, VerificationGuard};
 
@@ -159,7 +158,7 @@ impl Partition {
             self.admissions.lock().end(end);
             Ok(())
         };
-        Ok(self.track_marker(end, || self.append(marker, Origin::Coordinator, now_ms, permit))?)
+        Ok(self.track_marker(end, || self.append_for_coordinator(marker, now_ms, permit))?)
     }
 }
 

@@ -47,12 +47,29 @@ pub(super) fn follow_usage(starting: &StartupContext, node: Arc<Node>) {
     starting.spawn_until_cancelled(follow);
 }
 
+/// Keeps one network thread's part of the request queue's size current.
+fn sample_request_queue(starting: &StartupContext, workers: &Workers, worker: usize) {
+    let activity = workers.activity(worker);
+    let network = starting.metrics.network.clone();
+    let cancel = starting.cancel.clone();
+    workers.spawn_connection(worker, async move {
+        let mut reported = 0;
+        while !cancel.is_cancelled() {
+            let waiting = activity.turns.waiting_connections().await.cast_signed();
+            network.request_queue.add(waiting - reported);
+            reported = waiting;
+            tokio::time::sleep(SAMPLE_INTERVAL).await;
+        }
+    });
+}
+
 /// Reports exhausted pools, and measures the main and network threads.
 pub(super) fn watch(starting: &StartupContext, workers: &Workers) {
     let (metrics, health, clock) = (starting.metrics.clone(), starting.health.clone(), starting.clock.clone());
     if workers.are_threads() {
         for worker in 0..workers.count() {
             metrics.threads.add(format!("net-{worker}"), workers.activity(worker).turns.longest.clone());
+            sample_request_queue(starting, workers, worker);
         }
         starting.spawn_until_cancelled(metrics.threads.sampler("main"));
     }
@@ -66,6 +83,7 @@ pub(super) fn watch(starting: &StartupContext, workers: &Workers) {
                 health.set_problems(MEMORY_CHECK, texts.map(Problem::degraded).collect());
             }
             metrics.threads.rotate();
+            metrics.logs.flushes.rotate();
         }
     };
     starting.spawn_until_cancelled(samples);

@@ -67,6 +67,7 @@ use super::storage::{OpenDirs, configured_or_known_cluster, open_dirs};
 use super::{RunningNode, format_marker, preflight, replication, restarts, sasl};
 use crate::server::report;
 use crate::server::scrape::StateCollector;
+use crate::server::scrape::state::BrokerState;
 
 /// Maximum number of producer and coordinator writes waiting for commit at once.
 const MAX_COMMIT_WAITERS: usize = 1_000_000;
@@ -134,6 +135,10 @@ impl StartupContext {
         let (metrics, audit) = (Arc::new(Metrics::new()), Arc::new(AuditLog::new(options.clock.clone())));
         let clock = Arc::new(CheckedClock::new(options.clock.clone(), config.max_clock_skew_ms()));
         metrics.collect_from(ClockMetrics(clock.clone()));
+        let health = Arc::new(Health::default());
+        if initial_config.quorum.is_broker {
+            metrics.collect_from(BrokerState(health.clone()));
+        }
         let users = sasl::load_users(&config, options.offload, options.seed).await?;
         let sasl = SaslServer::new(users, clock.clone(), metrics.clone(), audit.clone(), options.offload);
         let certificates = options.offload.run(move || Certificates::new(live)).await?;
@@ -163,7 +168,7 @@ impl StartupContext {
             offload: options.offload,
             transport: options.transport.clone(),
             metrics,
-            health: Arc::default(),
+            health,
             entropy: Entropy::from_seed(next_seed(&mut seeds)),
             seeds,
             commit_purgatory: Purgatory::new(MAX_COMMIT_WAITERS),
@@ -562,6 +567,10 @@ fn start_background_tasks(starting: &StartupContext, node: &Arc<Node>, dirs: &Op
         health: starting.health.clone(),
         cancel: starting.cancel.clone(),
     };
+    for dir in &parts.dirs {
+        let logs = node.metrics.logs.clone();
+        dir.commit().observe_flushes(move |time| logs.flushes.observe(time));
+    }
     tasks::start(&parts, &starting.tracker);
     let purges = tasks::purge::run(parts, node.applied.clone(), node.directories.clone());
     starting.spawn_until_cancelled(purges);

@@ -31,7 +31,6 @@ const OMITTED_HELP: &str = "Groups without members that have no series, because 
 pub(super) struct Counts {
     groups: usize,
     offsets: usize,
-    states: BTreeMap<&'static str, usize>,
 }
 
 impl Counts {
@@ -39,7 +38,6 @@ impl Counts {
     fn add(&mut self, group: &GroupSnapshot, max_bytes: u64) -> bool {
         self.groups += 1;
         self.offsets += group.offsets.len();
-        *self.states.entry(group.state).or_default() += 1;
         group.members > 0 || (self.groups * GROUP_BYTES + self.offsets * OFFSET_BYTES) as u64 <= max_bytes
     }
 }
@@ -103,7 +101,7 @@ impl View {
         )?;
         let name = "kafka_server_group_coordinator_metrics_classic_group_count";
         let mut metric = Metric::gauge(encoder, name, "Classic groups by state.")?;
-        for (&state, &number) in &counts.states {
+        for (state, number) in self.node.groups.classic_group_counts() {
             metric.integer(&[("state", state)], count(number))?;
         }
         let mut metric = Metric::gauge(encoder, "kafka_consumergroup_members", "Members of the group.")?;

@@ -13,6 +13,7 @@ use super::{View, by_partition, count, gauges};
 impl View {
     pub(super) fn storage(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
         self.logs(encoder)?;
+        self.node.metrics.logs.encode(encoder, self.node.clock.monotonic())?;
         self.directories(encoder)?;
         self.write_back(encoder)?;
         self.reads(encoder)?;
@@ -155,8 +156,8 @@ impl View {
         let stats: Vec<_> = self.node.directories.open().iter().map(|dir| dir.commit().stats()).collect();
         let counters = [
             (
-                "kafka_log_logflushstats_logflushrateandtimems_count",
-                "Files synced to disk.",
+                "goatq_group_commit_synced_files",
+                "Files synced by commits.",
                 stats.iter().map(|stats| stats.syncs).sum::<u64>(),
             ),
             ("goatq_group_commit_turns", "Group commit rounds.", stats.iter().map(|stats| stats.turns).sum()),
@@ -192,12 +193,7 @@ impl View {
             ),
         ];
         for (name, help, value) in counters {
-            if name.ends_with("_count") {
-                // Kafka's reporters show the count of a timer as a plain number; a counter would get a suffix.
-                gauges(encoder, &[(name, help, i64::try_from(value).unwrap_or(i64::MAX))])?;
-            } else {
-                Metric::counter(encoder, name, help)?.count(&[], value)?;
-            }
+            Metric::counter(encoder, name, help)?.count(&[], value)?;
         }
         Ok(())
     }

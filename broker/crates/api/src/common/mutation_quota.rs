@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytestring::ByteString;
-use goatq_protocol::ErrorCode;
+use goatq_protocol::{ErrorCode, KafkaApi};
 
 use super::submit::WireError;
 use crate::RequestContext;
@@ -14,6 +14,7 @@ use crate::RequestContext;
 /// The mutations of one request.
 pub(crate) struct MutationQuota<'a> {
     cx: &'a RequestContext,
+    key: KafkaApi,
     /// Whether the client knows THROTTLING_QUOTA_EXCEEDED. Older clients are only delayed.
     is_strict: bool,
     has_rejected: bool,
@@ -21,8 +22,8 @@ pub(crate) struct MutationQuota<'a> {
 }
 
 impl<'a> MutationQuota<'a> {
-    pub(crate) fn new(cx: &'a RequestContext, is_strict: bool) -> Self {
-        Self { cx, is_strict, has_rejected: false, charged: BTreeMap::new() }
+    pub(crate) fn new(cx: &'a RequestContext, key: KafkaApi, is_strict: bool) -> Self {
+        Self { cx, key, is_strict, has_rejected: false, charged: BTreeMap::new() }
     }
 
     fn record(&self, partitions: f64, may_reject: bool) -> Option<Duration> {
@@ -45,6 +46,6 @@ impl<'a> MutationQuota<'a> {
         let failed = results.filter(|(_, code)| *code != 0 && *code != ErrorCode::RequestTimedOut.code());
         let refund: f64 = failed.filter_map(|(topic, _)| self.charged.remove(topic)).sum();
         let time = self.record(-refund, false).filter(|_| self.has_rejected || !self.is_strict);
-        self.cx.throttle(time.unwrap_or_default())
+        self.cx.throttle(self.key, time.unwrap_or_default())
     }
 }

@@ -59,7 +59,7 @@ impl RequestContext {
     /// Encodes `response` as a reply, and throttles a client that has exceeded its request quota.
     pub(crate) fn throttled_reply<R: Response>(&self, mut response: R) -> Outcome {
         if self.has_request_quota(R::API) {
-            response.throttle(self.throttle(self.request_throttle_time()));
+            response.throttle(self.throttle(R::API, self.request_throttle_time()));
         }
         self.reply(&response)
     }
@@ -89,7 +89,7 @@ pub(crate) fn start_private(handle: Handler, cx: RequestContext, body: Bytes) ->
     if !cx.has_request_quota(KafkaApi::Envelope) {
         return handle(cx, body);
     }
-    cx.throttle(cx.request_throttle_time());
+    cx.throttle(KafkaApi::Envelope, cx.request_throttle_time());
     start_metered(handle, cx, body)
 }
 

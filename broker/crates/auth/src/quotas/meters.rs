@@ -65,6 +65,16 @@ impl<T> Meters<T> {
         }))
     }
 
+    /// Visits the meters of one type, locking one shard at a time.
+    pub(super) fn for_each(&self, quota_type: QuotaType, mut visit: impl FnMut(&Entity, &T)) {
+        for shard in self.shards.iter().map(TimedMutex::lock) {
+            let from_first = shard.range((quota_type, Entity::default())..);
+            for ((_, entity), meter) in from_first.take_while(|(key, _)| key.0 == quota_type) {
+                visit(entity, meter);
+            }
+        }
+    }
+
     fn shard(&self, key: &Key) -> TimedGuard<'_, BTreeMap<Key, T>> {
         self.shards[BuildHasherDefault::<DefaultHasher>::default().hash_one(key) as usize % SHARDS].lock()
     }

@@ -11,6 +11,7 @@ pub mod encode;
 pub mod histogram;
 pub mod idle;
 pub mod lag;
+pub mod logs;
 pub mod network;
 pub mod plain_text;
 pub mod queues;
@@ -69,6 +70,8 @@ pub struct Metrics {
     pub resources: Arc<Resources>,
     #[doc(hidden)]
     pub threads: Arc<resources::ThreadMetrics>,
+    #[doc(hidden)]
+    pub logs: Arc<logs::LogMetrics>,
 }
 
 impl Metrics {
@@ -87,6 +90,7 @@ impl Metrics {
             remote_watermarks: RemoteWatermarks::default(),
             resources: Arc::default(),
             threads: Arc::default(),
+            logs: Arc::default(),
         };
         metrics.collect_from(metrics.requests.clone());
         metrics.collect_from(metrics.topics.clone());

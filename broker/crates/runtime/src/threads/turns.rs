@@ -7,6 +7,7 @@
 
 use std::future::poll_fn;
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
 use std::time::Duration;
@@ -56,11 +57,15 @@ type Queue = tokio::sync::Mutex<Duration>;
 /// The turns of one network thread.
 #[derive(Debug, Default)]
 pub struct Turns {
-    pub longest: std::sync::Arc<LongestTurn>,
+    pub longest: Arc<LongestTurn>,
     /// `network.thread.time.slice.us`. Zero turns the queue off.
     slice_us: AtomicU64,
     new: Queue,
     busy: Queue,
+    /// Each connection that waits in a queue holds a clone.
+    queued: Arc<()>,
+    /// The turns that connections have taken outside the queues.
+    direct_turns: AtomicU64,
     started: Mutex<Option<Instant>>,
 }
 
@@ -88,6 +93,15 @@ impl Turns {
         (result, turn)
     }
 
+    /// Counts the connections that wait for this thread, on which it must run. The runtime does not tell how many tasks
+    /// are ready, so this lets them go first and counts their turns.
+    pub async fn waiting_connections(&self) -> u64 {
+        let before = self.direct_turns.load(Ordering::Relaxed);
+        tokio::task::yield_now().await;
+        let queued = Arc::strong_count(&self.queued) - 1;
+        self.direct_turns.load(Ordering::Relaxed) - before + queued as u64
+    }
+
     /// Runs a task of the node itself, which is measured but never queues.
     pub async fn measure<F: Future>(&self, task: F) -> F::Output {
         let mut task = pin!(task);
@@ -103,6 +117,7 @@ impl Turns {
             let queue = if new_turns > 0 { Some(&self.new) } else { (debt > QUEUED_TURNS).then_some(&self.busy) };
             let mut place = None;
             if let Some(queue) = queue {
+                let _queued = Arc::clone(&self.queued);
                 let used = place.insert(queue.lock().await);
                 if self.exceeds_slice(**used) {
                     **used = Duration::ZERO;
@@ -113,6 +128,8 @@ impl Turns {
             let (poll, turn) = poll_fn(|cx| Poll::Ready(self.timed(|| pin!(&mut task).poll(cx)))).await;
             if let Some(mut used) = place {
                 *used += turn;
+            } else {
+                self.direct_turns.fetch_add(1, Ordering::Relaxed);
             }
             let is_client = on_turn(turn);
             new_turns = if is_client { new_turns.saturating_sub(1) } else { 0 };
@@ -134,8 +151,6 @@ async fn next_wake_up() {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use super::*;
 
     /// Returns the most turns that 20 busy connections take between two turns of another node's connection.
@@ -172,6 +187,23 @@ mod tests {
     async fn others_are_served_between_long_turns() {
         assert!(longest_wait(0).await >= 20);
         assert!((1..=4).contains(&longest_wait(10).await));
+    }
+
+    #[tokio::test]
+    async fn only_connections_with_work_count_as_waiting() {
+        let turns = Arc::new(Turns::default());
+        let connect = || {
+            let turns = turns.clone();
+            tokio::spawn(async move { turns.share(std::future::pending::<()>(), |_| true).await });
+        };
+        (0..5).for_each(|_| connect());
+        assert_eq!(turns.waiting_connections().await, 5);
+        assert_eq!(turns.waiting_connections().await, 0);
+
+        turns.set_slice_us(1);
+        let _ahead_in_the_queue = turns.new.lock().await;
+        (0..3).for_each(|_| connect());
+        assert_eq!(turns.waiting_connections().await, 3);
     }
 
     #[test]

@@ -7,6 +7,7 @@ use std::time::Duration;
 use goatq_config::broker::CleanerConfig;
 use goatq_partition::Partition;
 use goatq_protocol::Uuid;
+use goatq_runtime::telemetry::metrics::logs::CleanerBacklog;
 use goatq_storage::error::LogError;
 use goatq_storage::log::{Cleanable, CompactOptions, Compacted};
 use parking_lot::Mutex;
@@ -29,6 +30,7 @@ struct DueLog {
 }
 
 pub(super) async fn run(parts: TaskParts) {
+    *parts.metrics.logs.cleaner_ran_at.lock() = parts.clock.monotonic();
     let schedule = Arc::default();
     let delay = parts.config.current().log.initial_task_delay.min(parts.config.current().cleaner.backoff);
     tokio::select! {
@@ -107,26 +109,36 @@ fn choose(parts: &TaskParts, schedule: &Mutex<Schedule>) -> Option<Arc<Partition
     // The time decides when a tombstone goes and when a segment is old enough.
     let now_ms = parts.clock.retention_ms()?;
     let Schedule { busy, due } = &mut *schedule.lock();
-    let dirty_ratio = |partition: &Partition| {
-        let Cleanable { dirty_ratio, due } = partition.log().cleanable(now_ms, partition.high_watermark())?;
-        let must_wait = partition.is_deleted() || partition.defers_compaction(parts.clock.monotonic());
-        (due && !must_wait && !busy.contains(partition.log().name())).then_some(dirty_ratio)
+    *parts.metrics.logs.cleaner_ran_at.lock() = parts.clock.monotonic();
+    let cleanable = |partition: &Partition| {
+        if partition.is_deleted() || busy.contains(partition.log().name()) {
+            return None;
+        }
+        partition.log().cleanable(now_ms, partition.high_watermark())
     };
+    let may_start = |partition: &Partition| !partition.defers_compaction(parts.clock.monotonic());
     let next = |due: &mut Vec<DueLog>| {
         let logs = std::iter::from_fn(|| due.pop());
         let mut partitions = logs.filter_map(|log| parts.partitions.get_by_id(log.topic_id, log.index));
-        partitions.find(|partition| dirty_ratio(partition).is_some())
+        partitions.find(|partition| cleanable(partition).is_some_and(|log| log.due) && may_start(partition))
     };
     let partition = next(due).or_else(|| {
         let all = parts.partitions.snapshot();
         let compacted = all.iter().filter(|it| it.config().log.cleanup_policy.compact && !it.is_stalled());
-        due.extend(compacted.filter_map(|partition| {
-            Some(DueLog {
-                dirty_ratio: dirty_ratio(partition)?,
-                topic_id: partition.topic_id(),
-                index: partition.index(),
-            })
-        }));
+        let mut backlog = CleanerBacklog::default();
+        for partition in compacted {
+            let Some(Cleanable { dirty_ratio, due: is_due }) = cleanable(partition) else { continue };
+            backlog.max_dirty_ratio = backlog.max_dirty_ratio.max(dirty_ratio);
+            if !is_due {
+                continue;
+            }
+            let delay_ms = partition.log().compaction_delay_ms(now_ms, partition.high_watermark());
+            backlog.max_delay_ms = backlog.max_delay_ms.max(delay_ms);
+            if may_start(partition) {
+                due.push(DueLog { dirty_ratio, topic_id: partition.topic_id(), index: partition.index() });
+            }
+        }
+        *parts.metrics.logs.cleaner_backlog.lock() = backlog;
         due.sort_by(|a, b| a.dirty_ratio.total_cmp(&b.dirty_ratio));
         next(due)
     })?;

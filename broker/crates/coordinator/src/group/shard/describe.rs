@@ -57,6 +57,12 @@ impl GroupShard {
         classic.chain(consumers).chain(shares).chain(streams).filter(matches_filter).collect()
     }
 
+    /// Returns the state of each classic group, for metrics.
+    #[doc(hidden)]
+    pub fn classic_states(&self) -> impl Iterator<Item = &'static str> {
+        self.groups.values().map(|group| group.state.name())
+    }
+
     /// Returns snapshots of up to `max` groups, for metrics.
     pub fn snapshot(&self, max: usize) -> Vec<GroupSnapshot> {
         let classic = self.groups.values().map(|group| (&group.id, group.state.name(), group.member_count()));

@@ -11,6 +11,9 @@ const LINEAR: u64 = 2 * SUBS as u64;
 /// 2^36 microseconds are 19 hours; longer durations count as that.
 const MAX_EXPONENT: u32 = 36;
 const BUCKETS: usize = LINEAR as usize + (MAX_EXPONENT - SUB_BITS) as usize * SUBS;
+/// The quantiles reported for each histogram, matching Kafka's reporters.
+pub(super) const QUANTILES: [(f64, &str); 6] =
+    [(0.5, "0.50"), (0.75, "0.75"), (0.95, "0.95"), (0.98, "0.98"), (0.99, "0.99"), (0.999, "0.999")];
 
 /// Durations in microseconds, with an all-time count and sum and with recent quantiles.
 ///
@@ -110,20 +113,41 @@ impl Histogram {
     /// Returns recent quantiles in milliseconds, or 0 if there are no samples. `quantiles` must be ascending and
     /// between 0 and 1.
     pub fn quantiles_ms<const N: usize>(&self, quantiles: [f64; N]) -> [f64; N] {
-        let at =
-            |bucket: usize| -> u64 { self.windows.iter().map(|w| u64::from(w[bucket].load(Ordering::Relaxed))).sum() };
-        let total: u64 = (0..BUCKETS).map(at).sum();
+        self.quantiles_with_zeros(quantiles, 0)
+    }
+
+    /// Returns quantiles over the events of `all`, for a histogram that gets only their durations above zero.
+    pub(super) fn quantiles_ms_among<const N: usize>(&self, all: &Self, quantiles: [f64; N]) -> [f64; N] {
+        self.quantiles_with_zeros(quantiles, all.recent_count().saturating_sub(self.recent_count()))
+    }
+
+    /// Returns the mean over the events of `all`, for the same kind of histogram.
+    pub(super) fn mean_ms_among(&self, all: &Self) -> f64 {
+        self.sum_us.load(Ordering::Relaxed) as f64 / all.count().max(1) as f64 / 1000.0
+    }
+
+    fn recent_count(&self) -> u64 {
+        (0..BUCKETS).map(|bucket| self.recent_in(bucket)).sum()
+    }
+
+    fn recent_in(&self, bucket: usize) -> u64 {
+        self.windows.iter().map(|window| u64::from(window[bucket].load(Ordering::Relaxed))).sum()
+    }
+
+    fn quantiles_with_zeros<const N: usize>(&self, quantiles: [f64; N], zeros: u64) -> [f64; N] {
+        let total = zeros + self.recent_count();
         let mut result = [0.0; N];
         if total == 0 {
             return result;
         }
-        let (mut seen, mut bucket) = (at(0), 0);
+        let mut seen = zeros + self.recent_in(0);
+        let mut bucket = 0;
         for (slot, quantile) in result.iter_mut().zip(quantiles) {
             let rank = ((total as f64 * quantile).ceil() as u64).clamp(1, total);
             // Concurrent writers may have changed the counts since `total` was summed: stop at the last bucket.
             while seen < rank && bucket + 1 < BUCKETS {
                 bucket += 1;
-                seen += at(bucket);
+                seen += self.recent_in(bucket);
             }
             *slot = upper_bound(bucket) as f64 / 1000.0;
         }
@@ -143,6 +167,16 @@ impl Histogram {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn events_without_a_duration_count_as_zero() {
+        let all = Histogram::default();
+        (0..10).for_each(|_| all.observe(Duration::from_secs(1)));
+        let some = Histogram::default();
+        some.observe(Duration::from_micros(10));
+        assert_eq!(some.quantiles_ms_among(&all, [0.75, 0.99]), [0.0, 0.01]);
+        assert_eq!(some.mean_ms_among(&all), 0.001);
+    }
 
     #[test]
     fn every_value_lies_in_its_bucket() {

@@ -70,6 +70,9 @@ pub struct NetworkMetrics {
     listeners: RwLock<BTreeMap<String, Arc<ListenerCounts>>>,
     /// In-flight requests across all connections.
     pub requests_in_flight: Level,
+    /// Connections that wait for their thread.
+    #[doc(hidden)]
+    pub request_queue: Level,
     #[doc(hidden)]
     pub back_pressure: BackPressure,
     /// The memory budget for in-flight requests, set when the server starts.
@@ -132,7 +135,16 @@ impl Collector for NetworkMetrics {
         }
         let memory = self.request_memory.get().map_or(0, |budget| budget.pool().used());
         let levels = [
-            ("kafka_network_requestchannel_requestqueuesize", "Requests in flight.", self.requests_in_flight.get()),
+            (
+                "kafka_network_requestchannel_requestqueuesize",
+                "Connections with work that waits for a network thread, sampled each second.",
+                self.request_queue.get(),
+            ),
+            (
+                "goatq_requests_in_flight",
+                "Requests in flight, including fetches that wait for records.",
+                self.requests_in_flight.get(),
+            ),
             (
                 "goatq_request_memory_bytes",
                 "Bytes held by requests in flight.",

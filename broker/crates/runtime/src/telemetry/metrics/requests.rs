@@ -12,16 +12,21 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 
 use super::encode::Metric;
-use super::histogram::{Histogram, Snapshot};
+use super::histogram::{Histogram, QUANTILES, Snapshot};
 
 const KEYS: usize = KafkaApi::ALL[KafkaApi::ALL.len() - 1].code() as usize + 1;
 /// No API has more versions than this.
 const VERSIONS: usize = 32;
 /// Error codes start at -1. The highest comes just before `NONE` in the list.
 const ERRORS: usize = KafkaError::ALL[KafkaError::ALL.len() - 2].code() as usize + 2;
-/// The quantiles reported for each histogram, matching Kafka's reporters.
-const QUANTILES: [(f64, &str); 6] =
-    [(0.5, "0.50"), (0.75, "0.75"), (0.95, "0.95"), (0.98, "0.98"), (0.99, "0.99"), (0.999, "0.999")];
+
+/// The sender of a Fetch. As in Kafka, a Fetch also counts as `FetchConsumer` or `FetchFollower`.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy)]
+pub enum Fetcher {
+    Consumer,
+    Follower,
+}
 
 #[derive(Debug)]
 struct ApiMetrics {
@@ -30,6 +35,8 @@ struct ApiMetrics {
     total: Histogram,
     local: Histogram,
     remote: Histogram,
+    /// Only throttled requests write to it.
+    throttle: Histogram,
 }
 
 impl Default for ApiMetrics {
@@ -40,23 +47,34 @@ impl Default for ApiMetrics {
             total: Histogram::default(),
             local: Histogram::default(),
             remote: Histogram::default(),
+            throttle: Histogram::default(),
         }
     }
 }
 
 impl ApiMetrics {
-    fn histograms(&self) -> [&Histogram; 3] {
-        [&self.total, &self.local, &self.remote]
+    fn record(&self, version: i16, local: Duration, remote: Duration) {
+        if let Some(count) = usize::try_from(version).ok().and_then(|v| self.by_version.get(v)) {
+            count.fetch_add(1, Ordering::Relaxed);
+        }
+        self.total.observe(local + remote);
+        self.local.observe(local);
+        self.remote.observe(remote);
+    }
+
+    fn histograms(&self) -> [&Histogram; 4] {
+        [&self.total, &self.local, &self.remote, &self.throttle]
     }
 
     /// Returns Kafka's request phases, so that its dashboards work. Phases without a histogram do not exist here and
     /// report zero: one thread reads a request, handles it and writes the response.
-    fn phases(&self) -> [(&'static str, Option<&Histogram>); 6] {
+    fn phases(&self) -> [(&'static str, Option<&Histogram>); 7] {
         [
             ("totaltimems", Some(&self.total)),
             ("requestqueuetimems", None),
             ("localtimems", Some(&self.local)),
             ("remotetimems", Some(&self.remote)),
+            ("throttletimems", Some(&self.throttle)),
             ("responsequeuetimems", None),
             ("responsesendtimems", None),
         ]
@@ -67,6 +85,8 @@ impl ApiMetrics {
 /// keys, versions and error codes, so clients cannot add new ones.
 pub struct RequestMetrics {
     apis: [OnceLock<Box<ApiMetrics>>; KEYS],
+    consumer_fetches: ApiMetrics,
+    follower_fetches: ApiMetrics,
     rotated_at: Mutex<Duration>,
 }
 
@@ -81,7 +101,12 @@ impl fmt::Debug for RequestMetrics {
 
 impl Default for RequestMetrics {
     fn default() -> Self {
-        Self { apis: std::array::from_fn(|_| OnceLock::new()), rotated_at: Mutex::new(Duration::ZERO) }
+        Self {
+            apis: std::array::from_fn(|_| OnceLock::new()),
+            consumer_fetches: ApiMetrics::default(),
+            follower_fetches: ApiMetrics::default(),
+            rotated_at: Mutex::new(Duration::ZERO),
+        }
     }
 }
 
@@ -100,13 +125,36 @@ impl RequestMetrics {
     /// Like [`Self::record_completed`], for any API.
     #[doc(hidden)]
     pub fn record_times(&self, key: KafkaApi, version: i16, local: Duration, remote: Duration) {
-        let Some(api) = self.api(key) else { return };
-        if let Some(count) = usize::try_from(version).ok().and_then(|v| api.by_version.get(v)) {
-            count.fetch_add(1, Ordering::Relaxed);
+        if let Some(api) = self.api(key) {
+            api.record(version, local, remote);
         }
-        api.total.observe(local + remote);
-        api.local.observe(local);
-        api.remote.observe(remote);
+    }
+
+    /// Records a completed Fetch under its sender's name.
+    #[doc(hidden)]
+    pub fn record_fetch_times(&self, fetcher: Fetcher, version: i16, local: Duration, remote: Duration) {
+        self.fetches(fetcher).record(version, local, remote);
+    }
+
+    fn fetches(&self, fetcher: Fetcher) -> &ApiMetrics {
+        match fetcher {
+            Fetcher::Consumer => &self.consumer_fetches,
+            Fetcher::Follower => &self.follower_fetches,
+        }
+    }
+
+    /// Records that a quota has throttled a request.
+    #[doc(hidden)]
+    pub fn record_throttle(&self, key: KafkaApi, time: Duration) {
+        match key {
+            // Private requests have no request metrics.
+            KafkaApi::Envelope => return,
+            KafkaApi::Fetch => self.consumer_fetches.throttle.observe(time),
+            _ => {}
+        }
+        if let Some(api) = self.api(key) {
+            api.throttle.observe(time);
+        }
     }
 
     /// Counts the error codes of a response: its own, and that of each topic, partition or group in it.
@@ -157,7 +205,8 @@ impl RequestMetrics {
 
     fn used(&self) -> impl Iterator<Item = (&'static str, &ApiMetrics)> {
         let name = |key: usize| i16::try_from(key).ok().and_then(KafkaApi::from_code).map(|key| key.name());
-        self.apis.iter().enumerate().filter_map(move |(key, slot)| Some((name(key)?, slot.get()?.as_ref())))
+        let apis = self.apis.iter().enumerate().filter_map(move |(key, slot)| Some((name(key)?, slot.get()?.as_ref())));
+        apis.chain([("FetchConsumer", &self.consumer_fetches), ("FetchFollower", &self.follower_fetches)])
     }
 
     fn encode_counts(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
@@ -199,9 +248,10 @@ impl RequestMetrics {
             let family = format!("kafka_network_requestmetrics_{phase_name}");
             let mut gauge =
                 Metric::gauge(encoder, &family, "Time that requests spent in this phase, in milliseconds.")?;
-            for (name, _, histogram) in used.clone() {
+            for (name, api, histogram) in used.clone() {
                 let quantiles = QUANTILES.map(|(quantile, _)| quantile);
-                let values = histogram.map_or([0.0; QUANTILES.len()], |histogram| histogram.quantiles_ms(quantiles));
+                let values = histogram
+                    .map_or([0.0; QUANTILES.len()], |histogram| histogram.quantiles_ms_among(&api.total, quantiles));
                 for (value, (_, label)) in values.into_iter().zip(QUANTILES) {
                     gauge.value(&[("request", name), ("quantile", label)], value)?;
                 }
@@ -213,8 +263,8 @@ impl RequestMetrics {
             }
             let family = format!("kafka_network_requestmetrics_{phase_name}_mean");
             let mut mean = Metric::gauge(encoder, &family, "Mean since startup, in milliseconds.")?;
-            for (name, _, histogram) in used {
-                mean.value(&[("request", name)], histogram.map_or(0.0, Histogram::mean_ms))?;
+            for (name, api, histogram) in used {
+                mean.value(&[("request", name)], histogram.map_or(0.0, |times| times.mean_ms_among(&api.total)))?;
             }
         }
         Ok(())

@@ -33,19 +33,19 @@ impl Count {
 /// Counters of one topic on this node. Each partition keeps a handle, so updates need no lookup.
 #[derive(Debug, Default)]
 pub struct TopicCounts {
-    /// Records appended by producers.
+    /// Records appended by producers and coordinators.
     pub messages_in: Count,
-    /// Bytes of batches appended by producers.
+    /// Bytes of their batches, as received.
     pub bytes_in: Count,
     /// Bytes of batches sent to consumers.
     pub bytes_out: Count,
-    /// Bytes of rejected batches.
+    /// Bytes of batches that were too large.
     pub bytes_rejected: Count,
     /// Produce requests that named the topic.
     pub produce_requests: Count,
     /// Fetch requests that named the topic.
     pub fetch_requests: Count,
-    /// Produce requests that failed for the topic because of a broker or storage error.
+    /// Produce requests that failed for the topic, except with the errors that Kafka leaves out.
     pub failed_produce_requests: Count,
     /// Fetch requests that failed for the topic.
     pub failed_fetch_requests: Count,
@@ -60,7 +60,7 @@ pub struct TopicCounts {
 }
 
 impl TopicCounts {
-    fn all(&self) -> [(&'static str, &Count); 12] {
+    fn all(&self) -> [(&'static str, &Count); 11] {
         [
             ("messagesin", &self.messages_in),
             ("bytesin", &self.bytes_in),
@@ -73,7 +73,6 @@ impl TopicCounts {
             ("invalidmagicnumberrecords", &self.invalid_magic),
             ("invalidmessagecrcrecords", &self.invalid_crc),
             ("invalidoffsetorsequencerecords", &self.invalid_offset_or_sequence),
-            ("producemessageconversions", &self.produce_conversions),
         ]
     }
 
@@ -81,6 +80,7 @@ impl TopicCounts {
         for ((_, from), (_, to)) in self.all().into_iter().zip(other.all()) {
             to.add(from.get());
         }
+        other.produce_conversions.add(self.produce_conversions.get());
     }
 }
 
@@ -105,9 +105,11 @@ impl TopicMetrics {
         topics.entry(name.to_owned()).or_default().clone()
     }
 
-    /// Returns the bytes in, bytes out and records in of all topics together.
+    /// Returns the bytes in, bytes out and records in of all topics together, except the internal ones.
     pub(super) fn traffic(&self) -> [u64; 3] {
-        self.topics.read().values().chain([&self.overflow]).fold([0; 3], |[bytes_in, bytes_out, records], topic| {
+        let topics = self.topics.read();
+        let of_clients = topics.iter().filter(|(name, _)| !name.starts_with("__")).map(|(_, counts)| counts);
+        of_clients.chain([&self.overflow]).fold([0; 3], |[bytes_in, bytes_out, records], topic| {
             [bytes_in + topic.bytes_in.get(), bytes_out + topic.bytes_out.get(), records + topic.messages_in.get()]
         })
     }
@@ -137,6 +139,17 @@ impl Collector for TopicMetrics {
             for (topic, counts) in topics.iter() {
                 metric.count(&[("topic", topic)], counts.all()[index].1.get())?;
             }
+        }
+        let help = "Always 0: as in Kafka 4, there is only one message format.";
+        let mut metric =
+            Metric::counter(&mut encoder, "kafka_server_brokertopicmetrics_producemessageconversions", help)?;
+        metric.count(&[], 0)?;
+        topics.keys().try_for_each(|topic| metric.count(&[("topic", topic.as_str())], 0))?;
+        let help = "Produced batches that the broker rewrote, usually for the topic's compression.type.";
+        let mut metric = Metric::counter(&mut encoder, "goatq_rewritten_batches", help)?;
+        metric.count(&[], total.produce_conversions.get())?;
+        for (topic, counts) in topics.iter() {
+            metric.count(&[("topic", topic)], counts.produce_conversions.get())?;
         }
         Ok(())
     }
