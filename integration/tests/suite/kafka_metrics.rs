@@ -97,10 +97,9 @@ fn a_compacted_topic_shows_its_refusals_and_its_backlog() {
         ("bytesrejected", too_large),
         ("failedproducerequests", 1.0),
         ("invalidoffsetorsequencerecords", 0.0),
-        ("producemessageconversions", 0.0),
+        ("producemessageconversions", 2.0),
     ] {
         expect(&node, &format!("kafka_server_brokertopicmetrics_{name}_total{{topic=\"t\"}}"), |it| it == expected);
     }
-    expect(&node, "goatq_rewritten_batches_total", |batches| batches == 2.0);
     expect(&node, "kafka_log_logcleanermanager_max_dirty_percent", |percent| percent == 100.0);
 }

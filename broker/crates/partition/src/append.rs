@@ -123,11 +123,12 @@ impl Partition {
         {
             appended = append(duplicate, Some(appended))?;
         }
-        self.counts.messages_in.add(u64::try_from(header.record_count).unwrap_or(0));
+        let record_count = u64::try_from(header.record_count).unwrap_or(0);
+        self.counts.messages_in.add(record_count);
         self.counts.bytes_in.add(received_bytes);
         self.record_produced(bytes);
         if accepted.converted {
-            self.counts.produce_conversions.add(1);
+            self.counts.produce_conversions.add(record_count);
         }
         Ok(appended)
     }

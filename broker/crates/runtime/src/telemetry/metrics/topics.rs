@@ -55,12 +55,12 @@ pub struct TopicCounts {
     pub invalid_crc: Count,
     /// Batches rejected for invalid offsets or sequence numbers.
     pub invalid_offset_or_sequence: Count,
-    /// Produce requests whose batches had to be recompressed.
+    /// Records whose batches had to be recompressed.
     pub produce_conversions: Count,
 }
 
 impl TopicCounts {
-    fn all(&self) -> [(&'static str, &Count); 11] {
+    fn all(&self) -> [(&'static str, &Count); 12] {
         [
             ("messagesin", &self.messages_in),
             ("bytesin", &self.bytes_in),
@@ -73,6 +73,7 @@ impl TopicCounts {
             ("invalidmagicnumberrecords", &self.invalid_magic),
             ("invalidmessagecrcrecords", &self.invalid_crc),
             ("invalidoffsetorsequencerecords", &self.invalid_offset_or_sequence),
+            ("producemessageconversions", &self.produce_conversions),
         ]
     }
 
@@ -80,7 +81,6 @@ impl TopicCounts {
         for ((_, from), (_, to)) in self.all().into_iter().zip(other.all()) {
             to.add(from.get());
         }
-        other.produce_conversions.add(self.produce_conversions.get());
     }
 }
 
@@ -139,17 +139,6 @@ impl Collector for TopicMetrics {
             for (topic, counts) in topics.iter() {
                 metric.count(&[("topic", topic)], counts.all()[index].1.get())?;
             }
-        }
-        let help = "Always 0: as in Kafka 4, there is only one message format.";
-        let mut metric =
-            Metric::counter(&mut encoder, "kafka_server_brokertopicmetrics_producemessageconversions", help)?;
-        metric.count(&[], 0)?;
-        topics.keys().try_for_each(|topic| metric.count(&[("topic", topic.as_str())], 0))?;
-        let help = "Produced batches that the broker rewrote, usually for the topic's compression.type.";
-        let mut metric = Metric::counter(&mut encoder, "goatq_rewritten_batches", help)?;
-        metric.count(&[], total.produce_conversions.get())?;
-        for (topic, counts) in topics.iter() {
-            metric.count(&[("topic", topic)], counts.produce_conversions.get())?;
         }
         Ok(())
     }
