@@ -1,5 +1,7 @@
 //! Reads records without a group. A [`Cursor`] holds all of a reader's state.
 
+mod sweep;
+
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 use std::ops::RangeInclusive;
@@ -20,6 +22,7 @@ use serde::{Deserialize, Serialize, Serializer};
 use super::error::check_fetched;
 use super::offsets::Position;
 use super::{Admin, AdminError, ErrorKind, Result, check};
+pub use sweep::{BatchSizes, Sweep};
 
 /// The most that one fetch requests from one broker. A larger first batch is still returned.
 const MAX_FETCH_BYTES: usize = 4 << 20;
@@ -115,7 +118,13 @@ struct Decoded {
 
 impl Decoded {
     /// Appends the visible records from `resume` on, until there are `max_records` or `budget` bytes are used.
-    fn read(&mut self, data: PartitionData, max_records: usize, budget: &mut usize) -> Result<(), BatchError> {
+    fn read(
+        &mut self,
+        data: PartitionData,
+        max_records: usize,
+        budget: &mut usize,
+        sizes: &mut BatchSizes,
+    ) -> Result<(), BatchError> {
         let mut aborted = data.aborted_transactions.unwrap_or_default();
         aborted.sort_by_key(|transaction| Reverse(transaction.first_offset));
         let mut aborting = BTreeSet::new();
@@ -127,6 +136,7 @@ impl Decoded {
             };
             batch.verify_crc()?;
             let header = batch.header();
+            sizes.add_batch(batch.size(), header.last_offset_delta.unsigned_abs() + 1);
             while let Some(begun) = aborted.pop_if(|transaction| transaction.first_offset <= header.last_offset()) {
                 aborting.insert(begun.producer_id);
             }
@@ -145,7 +155,9 @@ impl Decoded {
                             return Err(BatchError::TooLarge { limit: MAX_DECODED_BYTES as u64 });
                         }
                         let record = ConsumedRecord::new(self.partition, record.into_record());
-                        *budget = budget.saturating_sub(record.size());
+                        let size = record.size();
+                        *budget = budget.saturating_sub(size);
+                        sizes.add_record(size);
                         self.resume = record.offset.saturating_add(1);
                         self.records.push_back(record);
                     }
@@ -166,7 +178,8 @@ pub(crate) fn decode_range(
     let mut decoded = Decoded { partition, records: VecDeque::new(), resume: *offsets.start() };
     let count = usize::try_from(offsets.end().abs_diff(*offsets.start())).unwrap_or(usize::MAX).saturating_add(1);
     // The fetch's own limits bound the records.
-    decoded.read(PartitionData { records: batches, ..Default::default() }, count, &mut { usize::MAX })?;
+    let data = PartitionData { records: batches, ..Default::default() };
+    decoded.read(data, count, &mut { usize::MAX }, &mut BatchSizes::default())?;
     Ok(decoded.records.into_iter().filter(|record| offsets.contains(&record.offset)).collect())
 }
 
@@ -244,10 +257,26 @@ impl Admin {
     /// Returns the next records, which may be none even before the end. A partition's failure is reported once the
     /// other partitions have no records to return.
     pub async fn fetch(&self, cursor: &mut Cursor, limits: FetchLimits) -> Result<Vec<ConsumedRecord>> {
+        self.fetch_within(cursor, limits, None).await
+    }
+
+    /// Like [`Self::fetch`], but returns all that it fetches, in about 16 MiB and at most 64 MiB.
+    pub async fn sweep(&self, cursor: &mut Cursor, wait: Duration, sweep: &mut Sweep) -> Result<Vec<ConsumedRecord>> {
+        let limits = FetchLimits { max_records: usize::MAX, max_bytes: usize::MAX, wait };
+        self.fetch_within(cursor, limits, Some(sweep)).await
+    }
+
+    async fn fetch_within(
+        &self,
+        cursor: &mut Cursor,
+        limits: FetchLimits,
+        mut sweep: Option<&mut Sweep>,
+    ) -> Result<Vec<ConsumedRecord>> {
         let mut backoff = self.backoff();
         loop {
             let mut failure = None;
-            let responses = self.fetch_from_leaders(cursor, limits, &mut failure).await?;
+            let responses = self.fetch_from_leaders(cursor, limits, sweep.as_deref(), &mut failure).await?;
+            let mut sizes = BatchSizes::default();
             let (mut fetched, mut budget) = (Vec::new(), MAX_DECODED_BYTES);
             for data in responses {
                 let partition = data.partition_index;
@@ -263,13 +292,18 @@ impl Admin {
                     let end = if cursor.read_committed { data.last_stable_offset } else { data.high_watermark };
                     cursor.end.insert(partition, end);
                     let mut decoded = Decoded { partition, records: VecDeque::new(), resume };
-                    if let Err(error) = decoded.read(data, limits.max_records, &mut budget) {
+                    let max_records =
+                        sweep.as_ref().map_or(limits.max_records, |it| it.offsets_left(partition, resume));
+                    if let Err(error) = decoded.read(data, max_records, &mut budget, &mut sizes) {
                         let message =
                             format!("cannot read {}-{partition} at {}: {error}", cursor.topic, decoded.resume);
                         failure = Some(AdminError::new(ErrorKind::Failed, message));
                     }
                     fetched.push(decoded);
                 }
+            }
+            if let Some(sweep) = &mut sweep {
+                sweep.sizes = sizes;
             }
             let records = cursor.advance(fetched, limits);
             match failure {
@@ -283,6 +317,7 @@ impl Admin {
         &self,
         cursor: &Cursor,
         limits: FetchLimits,
+        sweep: Option<&Sweep>,
         failure: &mut Option<AdminError>,
     ) -> Result<Vec<PartitionData>> {
         let topic = self.topic(&cursor.topic).await?;
@@ -296,7 +331,17 @@ impl Admin {
                 Err(error) => *failure = Some(error),
             }
         }
-        let requests = leaders.into_iter().map(|(id, offsets)| (id, cursor.request(offsets, limits))).collect();
+        let brokers = leaders.len();
+        let requests = leaders
+            .into_iter()
+            .map(|(id, offsets)| {
+                let mut request = cursor.request(offsets, limits);
+                if let Some(sweep) = sweep {
+                    sweep.fit(&mut request, brokers);
+                }
+                (id, request)
+            })
+            .collect();
         let mut partitions = Vec::new();
         for (_, response) in self.query_each(requests, 12).await {
             match response.and_then(|response| check(response.error_code, None).map(|()| response.responses)) {
