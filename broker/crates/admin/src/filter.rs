@@ -2,16 +2,23 @@
 //!
 //! The work and the memory per record are bounded: [`syntax`] refuses expressions whose cost could grow faster than
 //! the record, [`document`] limits the record, and [`functions`] limits the regular expressions.
+//!
+//! [`operands`] adapts an expression to records, whose numbers are often text. [`paths`] knows what it asks of a schema,
+//! and which of its fields no record had.
 
 mod document;
 mod functions;
+mod operands;
+mod paths;
+#[cfg(test)]
+mod reference_tests;
 mod syntax;
 #[cfg(test)]
 mod tests;
 mod text;
 
 use crate::consume::ConsumedRecord;
-use crate::schemas::codec::{Decoded, Decoder, Part};
+use crate::schemas::codec::{Decoded, Decoder, Encoded, Part};
 use crate::{AdminError, ErrorKind, Result};
 use syntax::Expression;
 use text::Text;
@@ -33,10 +40,16 @@ pub enum Verdict {
     Unchecked(AdminError),
 }
 
-/// A record, with the outcome for each part that names a schema.
+/// A record, with each part that names a schema.
 struct Candidate<'a> {
     record: &'a ConsumedRecord,
-    decoded: Vec<(Part, Decoded)>,
+    encoded: Vec<(Part, Encoded<'a>)>,
+}
+
+impl<'a> Candidate<'a> {
+    fn part(&self, part: Part) -> Option<&Encoded<'a>> {
+        self.encoded.iter().find(|(found, _)| *found == part).map(|(_, encoded)| encoded)
+    }
 }
 
 fn invalid(message: impl Into<String>) -> AdminError {
@@ -60,20 +73,31 @@ impl Filter {
         self.text.is_none() && self.expression.is_none()
     }
 
+    /// Returns the expression's paths that led nowhere in any record so far, or `None` until it has read a record.
+    pub fn missing_fields(&self) -> Option<Vec<String>> {
+        self.expression.as_ref()?.paths.missing()
+    }
+
     /// Decodes the parts that the filter reads, and applies it. Drops the decoder if the broker has no registry.
     pub async fn judge(&self, record: &ConsumedRecord, decoder: &mut Option<Decoder<'_>>) -> Verdict {
-        let mut candidate = Candidate { record, decoded: Vec::new() };
+        let mut candidate = Candidate { record, encoded: Vec::new() };
         for part in [Part::Key, Part::Value] {
             if self.text.is_some() || self.expression.as_ref().is_some_and(|expression| expression.reads(part)) {
-                candidate.decoded.extend(decode(decoder, record, part).await.map(|decoded| (part, decoded)));
+                let encoded = resolve(decoder, record, part).await;
+                candidate.encoded.extend(encoded.map(|encoded| (part, encoded)));
             }
         }
-        let by_text = self.text.as_ref().map_or(Ok(true), |text| text.is_in(&candidate));
-        if by_text == Ok(false) {
+        self.verdict(&candidate)
+    }
+
+    fn verdict(&self, candidate: &Candidate) -> Verdict {
+        let by_text = self.text.as_ref().map_or(Ok(true), |text| text.is_in(candidate));
+        // A record without the text may be the only one that has a field.
+        if by_text == Ok(false) && self.expression.as_ref().is_none_or(|expression| expression.paths.are_all_found()) {
             return Verdict::NoMatch;
         }
-        match (by_text, self.expression.as_ref().map_or(Ok(true), |expression| expression.holds_for(&candidate))) {
-            (_, Ok(false)) => Verdict::NoMatch,
+        match (by_text, self.expression.as_ref().map_or(Ok(true), |expression| expression.holds_for(candidate))) {
+            (Ok(false), _) | (_, Ok(false)) => Verdict::NoMatch,
             (Err(error), _) | (_, Err(error)) => Verdict::Unchecked(error),
             (Ok(_), Ok(true)) => Verdict::Match,
         }
@@ -82,10 +106,14 @@ impl Filter {
 
 /// Decodes a part that names a schema. Drops the decoder if the broker has no registry.
 pub async fn decode(decoder: &mut Option<Decoder<'_>>, record: &ConsumedRecord, part: Part) -> Option<Decoded> {
-    let decoded = decoder.as_mut()?.decode(record, part).await?;
-    if decoded.lacks_registry() {
+    Some(resolve(decoder, record, part).await?.decode())
+}
+
+async fn resolve<'r>(decoder: &mut Option<Decoder<'_>>, record: &'r ConsumedRecord, part: Part) -> Option<Encoded<'r>> {
+    let encoded = decoder.as_mut()?.resolve(record, part).await?;
+    if encoded.lacks_registry() {
         *decoder = None;
         return None;
     }
-    Some(decoded)
+    Some(encoded)
 }

@@ -26,7 +26,7 @@ use self::parse::Parser;
 use self::print::Form;
 use self::types::{Id, Shape, Types};
 use crate::document::{Document, Numbers, Syntax};
-use crate::{Dependency, InvalidSchema, InvalidValue};
+use crate::{Dependency, InvalidSchema, InvalidValue, View};
 
 pub(crate) struct AvroSchema {
     types: Types,
@@ -122,12 +122,12 @@ impl AvroSchema {
         Ok(validate::validate(&self.types, self.root, payload)?)
     }
 
-    pub(crate) fn decode(&self, payload: &[u8]) -> Result<String, InvalidValue> {
+    pub(crate) fn decode(&self, payload: &[u8], view: Option<&dyn View>) -> Result<String, InvalidValue> {
         if self.is_raw() {
             return Ok(decode::bytes(&self.types[self.root], payload).to_string());
         }
         self.validate(payload)?;
-        Ok(decode::decode(&self.types, self.root, payload)?)
+        Ok(decode::decode(&self.types, self.root, payload, view)?)
     }
 
     pub(crate) fn encode(&self, json: &str) -> Result<Vec<u8>, InvalidValue> {

@@ -90,6 +90,19 @@ impl fmt::Display for InvalidValue {
 
 impl std::error::Error for InvalidValue {}
 
+/// What a search asks of a value, beyond the JSON of [`Schema::decode`].
+pub trait View {
+    /// Whether the search uses this name. A Protobuf field then appears under its `.proto` name, and an Avro union with
+    /// such a branch names an ambiguous branch.
+    fn uses_name(&self, name: &str) -> bool;
+
+    /// Whether the search goes through the members of this field. An Avro union then names an ambiguous branch too.
+    fn lists_members(&self, field: &str) -> bool;
+
+    /// Whether a Protobuf field that is not set appears, with the default `json`.
+    fn reads_default(&self, field: &str, json: &str) -> bool;
+}
+
 /// A parsed schema. A *payload* is a record's key or value without its [framing]. It includes Protobuf's message
 /// indexes.
 pub struct Schema(Parsed);
@@ -197,7 +210,16 @@ impl Schema {
 
     /// Returns the payload as one line of JSON, which [`Self::encode`] accepts.
     pub fn decode(&self, payload: &[u8]) -> Result<String, InvalidValue> {
-        each_format!(self, schema => schema.decode(payload))
+        self.decode_for(payload, None)
+    }
+
+    /// Like [`Self::decode`], but with a view the JSON serves only that search.
+    pub fn decode_for(&self, payload: &[u8], view: Option<&dyn View>) -> Result<String, InvalidValue> {
+        match &self.0 {
+            Parsed::Avro(schema) => schema.decode(payload, view),
+            Parsed::Json(schema) => schema.decode(payload),
+            Parsed::Protobuf(schema) => schema.decode(payload, view),
+        }
     }
 
     /// Returns the payload for a JSON value. `message` selects a Protobuf message other than the first.

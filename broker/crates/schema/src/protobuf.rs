@@ -27,7 +27,7 @@ use self::names::{Names, Source};
 use self::payload::Codec;
 use self::print::Style;
 use crate::limits::MAX_PRINTED_PROTOBUF_BYTES;
-use crate::{Dependency, InvalidSchema, InvalidValue};
+use crate::{Dependency, InvalidSchema, InvalidValue, View};
 
 pub(crate) struct ProtobufSchema {
     root: Source,
@@ -105,9 +105,9 @@ impl ProtobufSchema {
         self.codec()?.validate(&name, body)
     }
 
-    pub(crate) fn decode(&self, payload: &[u8]) -> Result<String, InvalidValue> {
+    pub(crate) fn decode(&self, payload: &[u8], view: Option<&dyn View>) -> Result<String, InvalidValue> {
         let (name, body) = payload::indexes::read(&self.root.file, payload)?;
-        self.codec()?.decode(&name, body)
+        self.codec()?.decode(&name, body, view)
     }
 
     pub(crate) fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>, InvalidValue> {

@@ -30,6 +30,10 @@ fn consume_selects_by_text_key_header_and_field() {
     ] {
         assert_eq!(cli.ok(&format!("topic consume people --exit -f %k {flags}")), keys, "{flags}");
     }
+    let output = cli.output("topic consume people --exit --where @.value.nmae=='Li'||@.value.name=='Wu'", b"");
+    let notice = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() && notice.contains("no record had the field @.value.nmae (4 records"), "{notice}");
+    assert!(!notice.contains("@.value.name"), "{notice}");
     cli.fails("topic consume people --where @.name=='Li'", 2, "write @.value.name. An example");
 }
 

@@ -1,7 +1,11 @@
 //! Turns a record into the JSON object that an expression sees.
 
+use std::collections::BTreeSet;
+
+use goatq_schema::View;
 use serde_json::{Map, Value};
 
+use super::paths::WithoutDefaults;
 use super::syntax::{Expression, blank_strings};
 use super::{Candidate, invalid};
 use crate::Result;
@@ -24,7 +28,7 @@ pub(super) fn build(candidate: &Candidate, expression: &Expression) -> Result<Va
     let content = |part: Part, as_text: bool| match part.of(record) {
         None => Ok(Value::Null),
         Some(_) if !as_text && !expression.reads_json(part) => Ok(Value::Bool(true)),
-        Some(bytes) => content(candidate, part, bytes, as_text).map_err(|error| error.about(part)),
+        Some(bytes) => content(candidate, part, bytes, &expression.paths, as_text).map_err(|error| error.about(part)),
     };
     let values = [
         content(Part::Key, false)?,
@@ -41,6 +45,38 @@ pub(super) fn build(candidate: &Candidate, expression: &Expression) -> Result<Va
     Ok(fields.into())
 }
 
+/// Identifies a value within a document.
+pub(super) fn address(value: &Value) -> usize {
+    std::ptr::from_ref(value).addr()
+}
+
+/// Returns the addresses of the Protobuf defaults in the candidate's document, if the expression must tell them apart.
+pub(super) fn defaults(candidate: &Candidate, expression: &Expression, document: &Value) -> Result<BTreeSet<usize>> {
+    let mut defaults = BTreeSet::new();
+    for (part, encoded) in &candidate.encoded {
+        if expression.paths.tests_presence && expression.reads_json(*part) && encoded.is_protobuf() {
+            let bytes = part.of(candidate.record).unwrap_or_default();
+            let set = content(candidate, *part, bytes, &WithoutDefaults(&expression.paths), false)?;
+            add_surplus(&document[part.to_string()], Some(&set), &mut defaults);
+        }
+    }
+    Ok(defaults)
+}
+
+/// Adds the address of each value in `all` that `set` lacks.
+fn add_surplus(all: &Value, set: Option<&Value>, surplus: &mut BTreeSet<usize>) {
+    let Some(set) = set else {
+        surplus.insert(address(all));
+        return;
+    };
+    for (name, value) in all.as_object().into_iter().flatten() {
+        add_surplus(value, set.get(name), surplus);
+    }
+    for (index, value) in all.as_array().into_iter().flatten().enumerate() {
+        add_surplus(value, set.get(index), surplus);
+    }
+}
+
 /// The last header of a name counts.
 fn headers(Candidate { record, .. }: &Candidate) -> Result<Value> {
     if record.headers.len() > MAX_VALUES {
@@ -53,12 +89,11 @@ fn headers(Candidate { record, .. }: &Candidate) -> Result<Value> {
     Ok(headers.into())
 }
 
-fn content(candidate: &Candidate, part: Part, bytes: &[u8], as_text: bool) -> Result<Value> {
-    let decoded = candidate.decoded.iter().find(|(found, _)| *found == part).map(|(_, decoded)| decoded);
-    if let Some(error) = decoded.and_then(|decoded| decoded.error.clone()) {
-        return Err(error);
-    }
-    let json = decoded.and_then(|decoded| decoded.json.as_deref());
+fn content(candidate: &Candidate, part: Part, bytes: &[u8], view: &dyn View, as_text: bool) -> Result<Value> {
+    // The whole text is the one that the user sees.
+    let view = if as_text { None } else { Some(view) };
+    let json = candidate.part(part).map(|encoded| encoded.json(view)).transpose()?;
+    let json = json.as_deref();
     let text = json.or_else(|| str::from_utf8(bytes).ok().filter(|text| !text.starts_with('\0')));
     let text = text.ok_or_else(|| invalid("it is binary, and names no schema of this cluster's registry"))?;
     if text.len() > MAX_PART_BYTES {

@@ -3,14 +3,16 @@
 
 use std::cell::RefCell;
 use std::cmp::Ordering;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use regex::{Regex, RegexBuilder};
 use regex_syntax::hir::{Hir, HirKind};
-use serde_json::{Number, Value};
+use serde_json::Value;
 use serde_json_path::JsonPath;
-use serde_json_path::functions::{LogicalType, ValueType};
+use serde_json_path::functions::{LogicalType, NodesType, ValueType};
 
+use super::document::address;
 use super::invalid;
 use crate::Result;
 
@@ -55,6 +57,8 @@ fn positions(pattern: &Hir) -> usize {
 struct Evaluation {
     patterns: Arc<[Pattern]>,
     steps: usize,
+    /// The addresses of the Protobuf fields that are not set.
+    defaults: BTreeSet<usize>,
 }
 
 thread_local! {
@@ -63,8 +67,13 @@ thread_local! {
 }
 
 /// Returns whether the query selects anything. `patterns` has every pattern in the query.
-pub(super) fn evaluate(query: &JsonPath, patterns: &Arc<[Pattern]>, root: &Value) -> Result<bool> {
-    EVALUATION.set(Some(Evaluation { patterns: patterns.clone(), steps: 0 }));
+pub(super) fn evaluate(
+    query: &JsonPath,
+    patterns: &Arc<[Pattern]>,
+    root: &Value,
+    defaults: BTreeSet<usize>,
+) -> Result<bool> {
+    EVALUATION.set(Some(Evaluation { patterns: patterns.clone(), steps: 0, defaults }));
     let holds = !query.query(root).is_empty();
     if EVALUATION.take().is_some_and(|evaluation| evaluation.steps > MAX_STEPS) {
         return Err(invalid("its text is too long for the filter's patterns; use shorter ones, or search for text"));
@@ -75,7 +84,7 @@ pub(super) fn evaluate(query: &JsonPath, patterns: &Arc<[Pattern]>, root: &Value
 fn is_match(text: &ValueType, pattern: &ValueType, is_whole: bool) -> Option<bool> {
     let (text, source) = (text.as_value()?.as_str()?, pattern.as_value()?.as_str()?);
     EVALUATION.with_borrow_mut(|evaluation| {
-        let Evaluation { patterns, steps } = evaluation.as_mut()?;
+        let Evaluation { patterns, steps, .. } = evaluation.as_mut()?;
         let pattern = patterns.iter().find(|pattern| pattern.is_whole == is_whole && pattern.source == source)?;
         *steps = steps.saturating_add(pattern.positions.saturating_mul(text.len() + 1));
         Some(*steps <= MAX_STEPS && pattern.regex.is_match(text))
@@ -92,27 +101,71 @@ fn search(text: ValueType, pattern: ValueType) -> LogicalType {
     is_match(&text, &pattern, false).unwrap_or(false).into()
 }
 
+fn without_defaults(nodes: NodesType) -> usize {
+    EVALUATION.with_borrow(|evaluation| {
+        let is_default = |node: &Value| evaluation.as_ref().is_some_and(|it| it.defaults.contains(&address(node)));
+        nodes.into_iter().filter(|node| !is_default(node)).count()
+    })
+}
+
+#[serde_json_path::function]
+fn count_set(nodes: NodesType) -> ValueType<'static> {
+    ValueType::Value(without_defaults(nodes).into())
+}
+
+/// No 128-bit number needs more digits.
+const MAX_NUMBER_BYTES: usize = 64;
+
 /// Accepts a number in a string too, because keys, headers and Protobuf's 64-bit fields hold their numbers so.
-fn number(value: &ValueType) -> Option<Number> {
-    /// No 64-bit number needs more digits.
-    const MAX_BYTES: usize = 64;
-    match value.as_value()? {
-        Value::Number(number) => Some(number.clone()),
-        Value::String(text) if text.len() <= MAX_BYTES => text.parse().ok(),
-        _ => None,
+fn integer(value: &Value) -> Option<i128> {
+    match value {
+        Value::String(text) if text.len() <= MAX_NUMBER_BYTES => text.parse().ok(),
+        _ => value.as_number()?.as_i128(),
     }
 }
 
-fn order(left: &ValueType, right: &ValueType) -> Option<Ordering> {
-    let (left, right) = (number(left)?, number(right)?);
-    match (left.as_i128(), right.as_i128()) {
+fn float(value: &Value) -> Option<f64> {
+    match value.as_str() {
+        Some("Infinity") => Some(f64::INFINITY),
+        Some("-Infinity") => Some(f64::NEG_INFINITY),
+        Some(text) if text.len() <= MAX_NUMBER_BYTES => text.parse::<f64>().ok().filter(|number| number.is_finite()),
+        _ => value.as_f64(),
+    }
+}
+
+fn order_numbers(left: &Value, right: &Value) -> Option<Ordering> {
+    match (integer(left), integer(right)) {
         (Some(left), Some(right)) => Some(left.cmp(&right)),
-        _ => left.as_f64()?.partial_cmp(&right.as_f64()?),
+        _ => float(left)?.partial_cmp(&float(right)?),
     }
 }
 
-// Returns -1, 0 or 1, or nothing unless both arguments are numbers.
+/// Text counts as a number beside a number, and as a boolean beside a boolean.
+fn order(left: &ValueType, right: &ValueType) -> Option<Ordering> {
+    match (left.as_value()?, right.as_value()?) {
+        (Value::String(left), Value::String(right)) => Some(left.cmp(right)),
+        (Value::String(text), Value::Bool(flag)) | (Value::Bool(flag), Value::String(text)) => {
+            (text.parse::<bool>() == Ok(*flag)).then_some(Ordering::Equal)
+        }
+        (left, right) if left == right => Some(Ordering::Equal),
+        (left, right) => order_numbers(left, right),
+    }
+}
+
+/// Returns -1, 0 or 1, or nothing for values that have no order.
+fn sign(order: Option<Ordering>) -> ValueType<'static> {
+    order.map_or(ValueType::Nothing, |order| ValueType::Value((order as i8).into()))
+}
+
+#[serde_json_path::function]
+fn compare(left: ValueType, right: ValueType) -> ValueType<'static> {
+    let are_absent = left.as_value().is_none() && right.as_value().is_none();
+    sign(if are_absent { Some(Ordering::Equal) } else { order(&left, &right) })
+}
+
+// Orders two texts as numbers if both are numbers.
 #[serde_json_path::function]
 fn compare_numbers(left: ValueType, right: ValueType) -> ValueType<'static> {
-    order(&left, &right).map_or(ValueType::Nothing, |order| ValueType::Value((order as i8).into()))
+    let by_number = left.as_value().zip(right.as_value()).and_then(|(left, right)| order_numbers(left, right));
+    sign(by_number.or_else(|| order(&left, &right)))
 }

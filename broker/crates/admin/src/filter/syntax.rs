@@ -8,12 +8,14 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::{Arc, LazyLock};
 
-use regex::{Captures, Regex};
+use regex::Regex;
 use serde_json::Value;
 use serde_json_path::{JsonPath, ParseError};
 
 use super::document::{self, FIELDS, text_field};
 use super::functions::{self, Pattern};
+use super::operands::Operands;
+use super::paths::Paths;
 use super::{Candidate, invalid};
 use crate::Result;
 use crate::schemas::codec::Part;
@@ -25,12 +27,6 @@ const PREFIX: &str = "$[?";
 const MAX_NESTING: usize = 6;
 const MAX_PATTERNS: usize = 8;
 
-/// Two paths or numbers with an operator between them.
-static COMPARISON: LazyLock<Regex> = LazyLock::new(|| {
-    let operand = r"(@(?:\s*\.[[:word:][:^ascii:]]+|\s*\[[^\[\]]*\])*|value\([^()]*\)|-?[0-9][0-9.eE+-]*)";
-    Regex::new(&format!(r"{operand}\s*([=!<>]=|[<>])\s*{operand}")).expect("the pattern is valid")
-});
-
 /// The first segment of a path in the outline, if it is a name: `.key` or `['key']`.
 static FIRST_NAME: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r#"^(?:\.(\w+)|\[\s*['"](_*)['"]\s*\])"#).expect("the pattern is valid"));
@@ -38,6 +34,7 @@ static FIRST_NAME: LazyLock<Regex> =
 pub(super) struct Expression {
     query: JsonPath,
     patterns: Arc<[Pattern]>,
+    pub(super) paths: Paths,
     /// The fields of the record whose content matters.
     fields: BTreeSet<&'static str>,
 }
@@ -76,11 +73,13 @@ impl Expression {
             text.replace_range(at..=at, "@");
             outline.replace_range(at..=at, "@");
         }
+        let operands = Operands::find(&outline);
+        let paths = Paths::new(&text, &outline, &operands)?;
         for name in survey.texts {
             text[name].make_ascii_uppercase();
         }
-        let query = query(&compare_exactly(&text, &outline)).map_err(|error| error.message().to_owned())?;
-        Ok(Self { query, patterns: survey.patterns.into(), fields: survey.fields })
+        let query = query(&operands.rewrite(&text, &outline)).map_err(|error| error.message().to_owned())?;
+        Ok(Self { query, patterns: survey.patterns.into(), paths, fields: survey.fields })
     }
 
     pub(super) fn reads_field(&self, name: &str) -> bool {
@@ -96,23 +95,15 @@ impl Expression {
     }
 
     pub(super) fn holds_for(&self, candidate: &Candidate) -> Result<bool> {
-        functions::evaluate(&self.query, &self.patterns, &Value::Array(vec![document::build(candidate, self)?]))
-    }
-}
-
-/// Rewrites `@.id < 5` as `compare_numbers(@.id, 5) < 0`.
-fn compare_exactly(text: &str, outline: &str) -> String {
-    let (mut rewritten, mut copied) = (String::new(), 0);
-    for found in COMPARISON.captures_iter(outline) {
-        let range = |found: &Captures, group| found.get(group).map_or(0..0, |group| group.range());
-        let [left, operator, right] = [1, 2, 3].map(|group| &text[range(&found, group)]);
-        if [left, right].iter().any(|operand| !operand.starts_with(['@', 'v'])) {
-            rewritten += &text[copied..range(&found, 0).start];
-            rewritten += &format!("compare_numbers({left}, {right}) {operator} 0");
-            copied = range(&found, 0).end;
+        let root = Value::Array(vec![document::build(candidate, self)?]);
+        self.paths.observe(&root[0]);
+        let defaults = document::defaults(candidate, self, &root[0])?;
+        let holds = functions::evaluate(&self.query, &self.patterns, &root, defaults)?;
+        if !holds {
+            self.paths.check_headers(candidate.record)?;
         }
+        Ok(holds)
     }
-    rewritten + &text[copied..]
 }
 
 /// Says where the parser stopped, and names the likely mistake.
@@ -256,7 +247,7 @@ fn is_used_as_text(before: &str, after: &str) -> bool {
 }
 
 /// A string in single quotes differs from JSON's only in which quote it escapes.
-fn unquote(literal: &str) -> Option<String> {
+pub(super) fn unquote(literal: &str) -> Option<String> {
     let Some(inner) = literal.strip_prefix('\'') else { return serde_json::from_str(literal).ok() };
     let inner = inner.strip_suffix('\'')?.replace(r"\'", "'").replace('"', "\\\"");
     serde_json::from_str(&format!("\"{inner}\"")).ok()

@@ -148,3 +148,24 @@ fn the_deepest_expression_reads_the_deepest_record() {
     let expression = format!("@..*{}{}", "[?@.*".repeat(6), "]".repeat(6));
     assert_eq!(judge("", &expression, &record("k", "[".repeat(100) + &"]".repeat(100))), Verdict::Match);
 }
+
+#[test]
+fn a_filter_names_the_fields_that_no_record_had() {
+    let expression =
+        "$.value.nmae == 'a' || @.value.items[?@.skew || @.count > 9].sku || @.headers['a]'] || @.value.late";
+    let filter = Filter::new("in no record", expression).unwrap();
+    assert_eq!(filter.missing_fields(), None);
+    for value in [ORDER, r#"{"late": null}"#, "{}"] {
+        assert_eq!(filter.judge(&record("k", value), &mut None).now_or_never(), Some(Verdict::NoMatch));
+    }
+    assert_eq!(filter.missing_fields().unwrap(), ["@.value.nmae", "@.value.items[*].skew", "@.headers['a]']"]);
+}
+
+#[test]
+fn a_binary_header_is_unchecked_beside_a_number() {
+    let headers = vec![("tries".to_owned(), Some(Bytes::from_static(&[0, 0, 0, 4])))];
+    let record = ConsumedRecord { headers, ..record("k", "") };
+    assert!(matches!(judge("", "@.headers.tries > 3", &record), Verdict::Unchecked(_)));
+    assert_eq!(judge("", r"@.headers.tries == '\u0000\u0000\u0000\u0004'", &record), Verdict::Match);
+    assert_eq!(judge("", "!@.headers.tries", &record), Verdict::NoMatch);
+}

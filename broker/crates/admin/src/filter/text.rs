@@ -2,45 +2,73 @@
 
 use std::borrow::Cow;
 
+use goatq_schema::View;
 use regex::bytes::{Regex, RegexBuilder};
 
 use super::{Candidate, invalid};
-use crate::schemas::codec::Part;
+use crate::schemas::codec::{Encoded, Part};
 use crate::{ErrorKind, Result};
 
 /// An envelope often holds JSON in a JSON string, which escapes the escapes.
 const MAX_ESCAPE_LEVELS: usize = 3;
 
-pub(super) struct Text(Regex);
+pub(super) struct Text {
+    pattern: Regex,
+    lowercase: String,
+}
+
+impl View for Text {
+    fn uses_name(&self, name: &str) -> bool {
+        self.lowercase.contains('_') || self.lowercase.contains(name) || self.pattern.is_match(name.as_bytes())
+    }
+
+    fn lists_members(&self, _field: &str) -> bool {
+        true
+    }
+
+    /// A search for `error` must not find every record that lacks the field `error`.
+    fn reads_default(&self, field: &str, json: &str) -> bool {
+        self.pattern.is_match(json.as_bytes()) || !self.pattern.is_match(format!("\"{field}\":").as_bytes())
+    }
+}
 
 impl Text {
     pub(super) fn new(text: &str) -> Result<Self> {
         let built = RegexBuilder::new(&regex::escape(text)).case_insensitive(true).build();
-        built.map(Self).map_err(|error| invalid(format!("invalid filter: {error}")))
+        let pattern = built.map_err(|error| invalid(format!("invalid filter: {error}")))?;
+        Ok(Self { pattern, lowercase: text.to_lowercase() })
     }
 
     /// Fails if the text may be in a part that did not decode.
-    pub(super) fn is_in(&self, Candidate { record, decoded }: &Candidate) -> Result<bool> {
+    pub(super) fn is_in(&self, Candidate { record, encoded }: &Candidate) -> Result<bool> {
         let headers = record.raw_headers().flat_map(|(name, value)| [Some(name), value]);
-        let json = decoded.iter().map(|(_, decoded)| decoded.json.as_deref().map(str::as_bytes));
-        let mut fields = [record.key.as_deref(), record.value.as_deref()].into_iter().chain(headers).chain(json);
+        let mut fields = [record.key.as_deref(), record.value.as_deref()].into_iter().chain(headers);
         if fields.any(|field| field.is_some_and(|field| self.is_in_field(field))) {
             return Ok(true);
         }
-        for (part, decoded) in decoded {
-            // A key that is a binary number often seems to name a schema.
-            let is_number = |kind| *part == Part::Key && kind == ErrorKind::NotFound;
-            if let Some(error) = decoded.error.as_ref().filter(|error| !is_number(error.kind)) {
-                return Err(error.clone().about(part));
+        let mut failure = None;
+        for (part, encoded) in encoded {
+            match self.is_in_json(encoded) {
+                Ok(true) => return Ok(true),
+                Ok(false) => {}
+                // A key that is a binary number often seems to name a schema.
+                Err(error) if *part == Part::Key && error.kind == ErrorKind::NotFound => {}
+                Err(error) => failure = failure.or(Some(error.about(part))),
             }
         }
-        Ok(false)
+        failure.map_or(Ok(false), Err)
+    }
+
+    /// Reads the JSON as it is printed, and then with Protobuf's defaults and `.proto` names.
+    fn is_in_json(&self, encoded: &Encoded) -> Result<bool> {
+        Ok(self.is_in_field(encoded.json(None)?.as_bytes())
+            || (encoded.is_protobuf() && self.is_in_field(encoded.json(Some(self))?.as_bytes())))
     }
 
     fn is_in_field(&self, field: &[u8]) -> bool {
         let mut field = Cow::Borrowed(field);
         for _ in 0..MAX_ESCAPE_LEVELS {
-            if self.0.is_match(&field) {
+            if self.pattern.is_match(&field) {
                 return true;
             }
             if !field.contains(&b'\\') {
@@ -48,7 +76,7 @@ impl Text {
             }
             field = unescape(&field).into();
         }
-        self.0.is_match(&field)
+        self.pattern.is_match(&field)
     }
 }
 

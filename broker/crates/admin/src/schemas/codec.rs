@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
+use std::sync::Arc;
 
 use bytes::Bytes;
-use goatq_schema::Schema;
 use goatq_schema::framing::{self, Framed, KEY_HEADER, SchemaId, VALUE_HEADER};
+use goatq_schema::{Schema, SchemaType, View};
 use serde::{Serialize, Serializer};
 
 use super::Selector;
@@ -95,12 +96,45 @@ impl Decoded {
     }
 }
 
+/// A key or value that names a schema.
+pub(crate) struct Encoded<'a> {
+    pub(crate) framed: Framed<'a>,
+    pub(crate) schema: Result<Arc<Schema>>,
+}
+
+impl Encoded<'_> {
+    pub(crate) fn json(&self, view: Option<&dyn View>) -> Result<String> {
+        let json = match &self.schema {
+            Ok(schema) => schema.decode_for(&self.framed.payload(), view).map_err(|error| invalid(error.to_string())),
+            Err(error) => Err(error.clone()),
+        };
+        json.map_err(|error| error.about(format_args!("schema {}", self.framed.id)))
+    }
+
+    pub(crate) fn is_protobuf(&self) -> bool {
+        self.schema.as_ref().is_ok_and(|schema| schema.kind() == SchemaType::Protobuf)
+    }
+
+    pub(crate) fn lacks_registry(&self) -> bool {
+        self.schema.as_ref().is_err_and(is_off)
+    }
+
+    pub(crate) fn decode(&self) -> Decoded {
+        Decoded::new(Some(self.framed.id), self.json(None))
+    }
+}
+
+struct CachedSchema {
+    schema: Arc<Schema>,
+    bytes: usize,
+}
+
 /// Decodes the records of one topic.
 pub struct Decoder<'a> {
     admin: &'a Admin,
     topic: String,
     /// The part matters because its subject selects the context of an id.
-    cache: BTreeMap<(Part, SchemaId), Result<Resolved>>,
+    cache: BTreeMap<(Part, SchemaId), Result<CachedSchema>>,
 }
 
 impl<'a> Decoder<'a> {
@@ -110,21 +144,23 @@ impl<'a> Decoder<'a> {
 
     /// Returns `None` if the part is null or names no schema.
     pub async fn decode(&mut self, record: &ConsumedRecord, part: Part) -> Option<Decoded> {
+        Some(self.resolve(record, part).await?.decode())
+    }
+
+    /// Finds the part's schema, without decoding the part.
+    pub(crate) async fn resolve<'r>(&mut self, record: &'r ConsumedRecord, part: Part) -> Option<Encoded<'r>> {
         let framed = part.framed(record)?;
         let key = (part, framed.id);
         if !self.cache.contains_key(&key) {
-            let bytes: usize = self.cache.values().flatten().map(|resolved| resolved.bytes).sum();
+            let bytes: usize = self.cache.values().flatten().map(|cached| cached.bytes).sum();
             if self.cache.len() >= MAX_CACHED_SCHEMAS || bytes >= MAX_CACHED_BYTES {
                 self.cache.clear();
             }
             let fetched = self.fetch(part, framed.id).await;
             self.cache.insert(key, fetched);
         }
-        let json = self.cache[&key]
-            .as_ref()
-            .map_err(Clone::clone)
-            .and_then(|resolved| resolved.schema.decode(&framed.payload()).map_err(|error| invalid(error.to_string())));
-        Some(Decoded::new(Some(framed.id), json.map_err(|error| error.about(format_args!("schema {}", framed.id)))))
+        let schema = self.cache[&key].as_ref().map(|cached| cached.schema.clone()).map_err(Clone::clone);
+        Some(Encoded { framed, schema })
     }
 
     /// Makes the decoder ask again for the schemas that it could not get.
@@ -132,9 +168,11 @@ impl<'a> Decoder<'a> {
         self.cache.retain(|_, fetched| fetched.is_ok());
     }
 
-    async fn fetch(&self, part: Part, id: SchemaId) -> Result<Resolved> {
+    async fn fetch(&self, part: Part, id: SchemaId) -> Result<CachedSchema> {
         let stored = self.admin.schema(&Selector::Id { id, subject: Some(part.subject(&self.topic)) }).await?;
-        self.admin.resolve_schema(&stored.definition, stored.registration.subject.as_deref()).await
+        let Resolved { schema, bytes } =
+            self.admin.resolve_schema(&stored.definition, stored.registration.subject.as_deref()).await?;
+        Ok(CachedSchema { schema: Arc::new(schema), bytes })
     }
 }
 

@@ -131,6 +131,7 @@ impl Consume {
         let result = self.read(&mut sources, &mut printer, &stop).await;
         sources.close().await;
         printer.spool.finish().await;
+        printer.matching.report_missing_fields();
         result?;
         printer.matching.finish()?;
         printer.decodings.values().try_for_each(Decoding::finish)?;
@@ -170,6 +171,9 @@ impl Consume {
             }
             // A backlog may hold a match, however long its scan takes.
             let has_checked_all = !printer.matching.selects_all() && sources.is_caught_up() && !sources.is_finished();
+            if has_checked_all {
+                printer.matching.report_missing_fields();
+            }
             let is_over = |timeout| {
                 (is_idle && last_record.elapsed() >= timeout)
                     || (has_checked_all && began.checked_duration_since(last_match) >= Some(timeout))

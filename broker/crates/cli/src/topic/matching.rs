@@ -35,13 +35,22 @@ pub(super) struct Matching<'a> {
     scanned: usize,
     unchecked: usize,
     was_denied: bool,
+    has_reported_fields: bool,
 }
 
 impl<'a> Matching<'a> {
     pub(super) fn new(admin: &'a Admin, FilterArgs { contains, expression }: &FilterArgs) -> anyhow::Result<Self> {
         let filter = Filter::new(contains.as_deref().unwrap_or_default(), expression.as_deref().unwrap_or_default());
         let filter = filter.map_err(|error| usage(error.message))?;
-        Ok(Self { admin, filter, decoders: BTreeMap::new(), scanned: 0, unchecked: 0, was_denied: false })
+        Ok(Self {
+            admin,
+            filter,
+            decoders: BTreeMap::new(),
+            scanned: 0,
+            unchecked: 0,
+            was_denied: false,
+            has_reported_fields: false,
+        })
     }
 
     pub(super) fn selects_all(&self) -> bool {
@@ -77,6 +86,19 @@ impl<'a> Matching<'a> {
             eprintln!("goatq: cannot check {topic}-{partition} at offset {offset}: {}", escape(&error.message));
         } else if 10_usize.pow(self.unchecked.ilog10()) == self.unchecked {
             eprintln!("goatq: {} records could not be checked so far", self.unchecked);
+        }
+    }
+
+    /// Names the fields that no record had, once. Call this when there is nothing more to read for now.
+    pub(super) fn report_missing_fields(&mut self) {
+        if self.has_reported_fields {
+            return;
+        }
+        let Some(fields) = self.filter.missing_fields() else { return };
+        self.has_reported_fields = true;
+        let checked = count(self.scanned - self.unchecked, "record");
+        for field in fields {
+            eprintln!("goatq: no record had the field {} ({checked} checked); check its spelling", escape(&field));
         }
     }
 

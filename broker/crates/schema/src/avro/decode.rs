@@ -8,16 +8,17 @@ use super::steps::Steps;
 use super::types::{Id, Record, Shape, Type, Types};
 use super::union;
 use super::wire::{Fault, Input};
+use crate::View;
 use crate::document::{Document, Number, Object, Quoted};
 use crate::limits::MAX_STEPS;
 
 /// The JSON repeats names, so it can be far larger than the payload.
 const MAX_JSON_BYTES: usize = 64 << 20;
 
-pub(super) fn decode(types: &Types, root: Id, payload: &[u8]) -> Result<String, Fault> {
+pub(super) fn decode(types: &Types, root: Id, payload: &[u8], view: Option<&dyn View>) -> Result<String, Fault> {
     let steps = Steps::new(MAX_STEPS + payload.len());
-    let mut decoder = Decoder { types, input: Input(payload), json: String::new(), steps };
-    decoder.value(root, 0)?;
+    let mut decoder = Decoder { types, input: Input(payload), json: String::new(), steps, view };
+    decoder.value(root, None, 0)?;
     Ok(decoder.json)
 }
 
@@ -26,16 +27,18 @@ struct Decoder<'a> {
     input: Input<'a>,
     json: String,
     steps: Steps,
+    view: Option<&'a dyn View>,
 }
 
 impl Decoder<'_> {
-    fn value(&mut self, id: Id, depth: usize) -> Result<(), Fault> {
+    /// `field` is the record's field that holds the value directly, if any.
+    fn value(&mut self, id: Id, field: Option<&str>, depth: usize) -> Result<(), Fault> {
         if self.json.len() > MAX_JSON_BYTES {
             return Err(Fault::new(format!("the value's JSON exceeds the limit of {MAX_JSON_BYTES} bytes")));
         }
         let types = self.types;
         match &types[id].shape {
-            Shape::Union(branches) => self.union(branches, depth),
+            Shape::Union(branches) => self.union(branches, field, depth),
             Shape::Record(record) => self.record(record, Fault::deeper(depth)?),
             Shape::Array(item) => self.blocks(*item, false, Fault::deeper(depth)?),
             Shape::Map(value) => self.blocks(*value, true, Fault::deeper(depth)?),
@@ -62,7 +65,7 @@ impl Decoder<'_> {
         for field in &record.fields {
             self.separate();
             self.key(&field.name);
-            self.value(field.type_id, depth)?;
+            self.value(field.type_id, Some(field.name.as_str()), depth)?;
         }
         self.json.push('}');
         Ok(())
@@ -77,25 +80,32 @@ impl Decoder<'_> {
                     let key = self.input.string()?;
                     self.key(key);
                 }
-                self.value(item, depth)?;
+                self.value(item, None, depth)?;
             }
         }
         self.json.push(if has_keys { '}' } else { ']' });
         Ok(())
     }
 
-    fn union(&mut self, branches: &[Id], depth: usize) -> Result<(), Fault> {
+    fn union(&mut self, branches: &[Id], field: Option<&str>, depth: usize) -> Result<(), Fault> {
         union::count_steps(&mut self.steps, branches)?;
         let types = self.types;
         let branch = *self.input.choice(branches, "branches")?;
-        if !self.is_ambiguous(branches, &types[branch])? {
-            return self.value(branch, depth);
+        if !self.is_ambiguous(branches, &types[branch])? || !self.expects_branch_name(branches, field) {
+            return self.value(branch, None, depth);
         }
         self.json.push('{');
         self.key(types[branch].name());
-        self.value(branch, Fault::deeper(depth)?)?;
+        self.value(branch, None, Fault::deeper(depth)?)?;
         self.json.push('}');
         Ok(())
+    }
+
+    /// A search that does not mention the branches looks for the plain value.
+    fn expects_branch_name(&self, branches: &[Id], field: Option<&str>) -> bool {
+        let Some(view) = self.view else { return true };
+        field.is_some_and(|field| view.lists_members(field))
+            || branches.iter().any(|&branch| view.uses_name(self.types[branch].name()))
     }
 
     /// Whether the next value, as plain JSON, could select another branch or could look like a branch's name.

@@ -45,14 +45,14 @@ fn longs(values: &[i64]) -> Vec<u8> {
 fn round_trip(text: &str, values: &[&str]) {
     let schema = schema(text);
     for &json in values {
-        assert_eq!(schema.decode(&schema.encode(json).unwrap()).unwrap(), json);
+        assert_eq!(schema.decode(&schema.encode(json).unwrap(), None).unwrap(), json);
     }
 }
 
 #[test]
 fn payloads_match_another_implementation() {
     let order = schema(ORDER);
-    assert_eq!(order.decode(ORDER_PAYLOAD).unwrap(), ORDER_JSON);
+    assert_eq!(order.decode(ORDER_PAYLOAD, None).unwrap(), ORDER_JSON);
     assert_eq!(order.encode(ORDER_JSON).unwrap(), ORDER_PAYLOAD);
     assert_eq!(order.record_name(&[]).unwrap(), "shop.Order");
 }
@@ -60,7 +60,7 @@ fn payloads_match_another_implementation() {
 #[test]
 fn encoding_fills_defaults_and_accepts_named_branches() {
     let order = schema(ORDER);
-    let through = |json| order.decode(&order.encode(json).unwrap()).unwrap();
+    let through = |json| order.decode(&order.encode(json).unwrap(), None).unwrap();
     assert_eq!(through(r#"{"items":[],"id":1}"#), r#"{"id":1,"state":"NEW","items":[],"weights":{},"note":null}"#);
     assert!(through(r#"{"items":[],"id":1,"note":{"string":"x"}}"#).ends_with(r#""note":"x"}"#));
 }
@@ -123,7 +123,7 @@ fn wide_decimals_are_numbers_up_to_a_limit() {
     let text = r#"{"type": "bytes", "logicalType": "decimal", "precision": 2000000000, "scale": 38}"#;
     round_trip(text, &[&format!("19.99{}", "0".repeat(36))]);
     assert!(schema(text).encode("1e1000000000").unwrap_err().reason.contains("limit of 1000 digits"));
-    assert!(schema(text).decode(&[b'a'; 1000]).unwrap().starts_with("\"aaa"));
+    assert!(schema(text).decode(&[b'a'; 1000], None).unwrap().starts_with("\"aaa"));
 }
 
 #[test]
@@ -197,7 +197,7 @@ fn validation_names_the_field_and_refuses_other_lengths() {
 #[test]
 fn a_block_may_state_its_size() {
     let ints = schema(&array(r#""int""#));
-    assert_eq!(ints.decode(&longs(&[-2, 2, 7, 8, 1, 9, 0])).unwrap(), "[7,8,9]");
+    assert_eq!(ints.decode(&longs(&[-2, 2, 7, 8, 1, 9, 0]), None).unwrap(), "[7,8,9]");
     assert!(ints.validate(&longs(&[-2, 3, 7, 8, 0])).is_err());
 }
 
@@ -208,10 +208,10 @@ fn whatever_validates_also_decodes_and_encodes_again() {
         for byte in [0, 1, 2, 3, 0x7f, 0x80, 0xff] {
             let mut payload = ORDER_PAYLOAD.to_vec();
             payload[position] = byte;
-            let decoded = order.decode(&payload);
+            let decoded = order.decode(&payload, None);
             assert_eq!(decoded.is_ok(), order.validate(&payload).is_ok());
             if let Ok(json) = decoded {
-                assert_eq!(order.decode(&order.encode(&json).unwrap()).unwrap(), json);
+                assert_eq!(order.decode(&order.encode(&json).unwrap(), None).unwrap(), json);
             }
         }
     }
@@ -239,9 +239,9 @@ fn only_new_schemas_need_valid_names_and_defaults() {
     let text = ORDER.replace(r#""type": "string"}"#, r#""type": "string", "default": null}"#);
     let reason = "field items.sku: the default is null that does not fit the field's string; correct or remove it";
     assert_eq!(refusal(&text), reason);
-    assert_eq!(schema(&text).decode(ORDER_PAYLOAD).unwrap(), ORDER_JSON);
+    assert_eq!(schema(&text).decode(ORDER_PAYLOAD, None).unwrap(), ORDER_JSON);
     assert!(refusal(&record("my-record", &[])).starts_with(r#""my-record" is no valid name"#));
-    assert_eq!(schema(&record("my-record", &[])).decode(&[]).unwrap(), "{}");
+    assert_eq!(schema(&record("my-record", &[])).decode(&[], None).unwrap(), "{}");
 }
 
 /// Returns records `R0` to `R{count}`. Each holds the one before it in each of its `width` fields.
@@ -265,14 +265,14 @@ fn names_cannot_nest_types_without_limit() {
     let deepest = with_dependencies(r#""R99""#, &chain(99, 1)).unwrap();
     assert!(deepest.format("resolved").unwrap().contains(r#""name":"R0""#));
     assert_eq!(deepest.problems_reading(&deepest), [""; 0]);
-    assert_eq!(deepest.encode(&deepest.decode(&[]).unwrap()).unwrap(), b"");
+    assert_eq!(deepest.encode(&deepest.decode(&[], None).unwrap()).unwrap(), b"");
 }
 
 #[test]
 fn values_have_a_limit_on_depth() {
     let list = schema(&record("List", &[r#"["null","List"]"#]));
     let payload = |length| [vec![2; length - 1], vec![0]].concat();
-    assert_eq!(list.encode(&list.decode(&payload(MAX_DEPTH)).unwrap()).unwrap(), payload(MAX_DEPTH));
+    assert_eq!(list.encode(&list.decode(&payload(MAX_DEPTH), None).unwrap()).unwrap(), payload(MAX_DEPTH));
     assert!(list.validate(&payload(MAX_DEPTH + 1)).unwrap_err().reason.contains("limit of 100 levels"));
     let endless = schema(r#"{"type":"record","name":"R","fields":[{"name":"f","type":"R","default":{}}]}"#);
     assert!(endless.validate(&[]).is_err() && endless.encode("{}").is_err());
@@ -281,7 +281,7 @@ fn values_have_a_limit_on_depth() {
 #[test]
 fn values_without_bytes_have_a_limit() {
     let nulls = schema(&array(r#""null""#));
-    assert_eq!(nulls.decode(&longs(&[2, 0])).unwrap(), "[null,null]");
+    assert_eq!(nulls.decode(&longs(&[2, 0]), None).unwrap(), "[null,null]");
     assert!(nulls.validate(&longs(&[i64::MAX, 0])).unwrap_err().reason.contains("too complex"));
     let doubling = with_dependencies(r#""R60""#, &chain(60, 2)).unwrap();
     assert!(doubling.validate(&[]).unwrap_err().reason.contains("too complex"));

@@ -1,6 +1,7 @@
 //! Reads and writes the messages of a schema.
 
 mod check;
+mod defaults;
 mod from_json;
 pub(super) mod indexes;
 mod pool;
@@ -14,7 +15,7 @@ use prost_reflect::{Cardinality, DescriptorPool, FieldDescriptor, MessageDescrip
 use self::check::Check;
 use super::names::Names;
 use super::wire::{self, Raw};
-use crate::{InvalidSchema, InvalidValue};
+use crate::{InvalidSchema, InvalidValue, View};
 
 pub(super) struct Codec {
     pool: DescriptorPool,
@@ -42,10 +43,10 @@ impl Codec {
         Check { codec: self, opens_any: false }.message(&self.message(name)?, &[body], 0)
     }
 
-    pub(super) fn decode(&self, name: &str, body: &[u8]) -> Result<String, InvalidValue> {
+    pub(super) fn decode(&self, name: &str, body: &[u8], view: Option<&dyn View>) -> Result<String, InvalidValue> {
         let message = self.message(name)?;
         Check { codec: self, opens_any: true }.message(&message, &[body], 0)?;
-        to_json::print(&self.traits, &message, body)
+        to_json::print(&self.traits, &message, body, view)
     }
 
     pub(super) fn encode(&self, name: &str, json: &str) -> Result<Vec<u8>, InvalidValue> {

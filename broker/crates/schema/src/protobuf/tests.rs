@@ -71,7 +71,7 @@ fn json_round_trips() {
     for (schema, json) in [(parse(SHOP), order), (parse(LEGACY), outer)] {
         let payload = schema.encode(json, None).unwrap();
         assert_eq!(schema.validate(&payload), Ok(()));
-        assert_eq!(schema.decode(&payload).unwrap(), json);
+        assert_eq!(schema.decode(&payload, None).unwrap(), json);
     }
 }
 
@@ -123,7 +123,7 @@ fn a_refused_payload_names_the_field() {
 #[test]
 fn unusual_encodings_are_legal() {
     let unknown_and_unpacked = [delimited(99, b"\xff"), vec![0x7b, 0x08, 1, 0x7c], vec![0x55, 1, 0, 0, 0]].concat();
-    assert_eq!(parse(SHOP).decode(&of_first_message(&unknown_and_unpacked)).unwrap(), r#"{"codes":[1]}"#);
+    assert_eq!(parse(SHOP).decode(&of_first_message(&unknown_and_unpacked), None).unwrap(), r#"{"codes":[1]}"#);
     let in_two_parts = [delimited(1, &[0x08, 1]), delimited(1, &[0x10, 2])].concat();
     assert_eq!(parse(LEGACY).validate(&of_first_message(&in_two_parts)), Ok(()));
 }
@@ -181,7 +181,9 @@ fn a_value_is_kept_or_refused() {
              enum Closed {{ option features.enum_type = CLOSED; ONE = 1; }}"
         ));
         match (schema.encode(&format!(r#"{{"aB":{given}}}"#), None), kept) {
-            (Ok(payload), Some(kept)) => assert_eq!(schema.decode(&payload).unwrap(), format!(r#"{{"aB":{kept}}}"#)),
+            (Ok(payload), Some(kept)) => {
+                assert_eq!(schema.decode(&payload, None).unwrap(), format!(r#"{{"aB":{kept}}}"#))
+            }
             (Err(error), None) if error.field.starts_with("a_b") => {}
             (other, _) => panic!("{kind} {given}: {other:?}"),
         }
@@ -194,7 +196,7 @@ fn a_reference_can_replace_a_built_in_file() {
     let text = "syntax = 'proto3'; message M { google.type.Money a = 1; google.type.Date b = 2; }";
     let schema = ProtobufSchema::parse(text, &[Dependency { name: "google/type/money.proto", text: money }]).unwrap();
     let json = r#"{"a":{"text":"1"},"b":{"year":2026}}"#;
-    assert_eq!(schema.decode(&schema.encode(json, None).unwrap()).unwrap(), json);
+    assert_eq!(schema.decode(&schema.encode(json, None).unwrap(), None).unwrap(), json);
 }
 
 #[test]
@@ -202,7 +204,7 @@ fn similar_names_and_negative_constants_can_be_read() {
     let text = "syntax = 'proto3'; message M { E username = 1; E user_name = 2; } enum E { NONE = 0; BAD = -1; }";
     let schema = parse(&parse(text).normalize().unwrap());
     let json = r#"{"username":"BAD","userName":"BAD"}"#;
-    assert_eq!(schema.decode(&schema.encode(json, None).unwrap()).unwrap(), json);
+    assert_eq!(schema.decode(&schema.encode(json, None).unwrap(), None).unwrap(), json);
 }
 
 #[test]
@@ -353,12 +355,12 @@ fn deep_payloads_fit_the_stack_or_are_refused() {
     let schema = parse(SHOP);
     let parents = |depth| of_first_message(&(1..depth).fold(Vec::new(), |inner, _| delimited(13, &inner)));
     let deepest = parents(MAX_DEPTH);
-    assert_eq!(schema.encode(&schema.decode(&deepest).unwrap(), None).unwrap(), deepest);
+    assert_eq!(schema.encode(&schema.decode(&deepest, None).unwrap(), None).unwrap(), deepest);
     assert!(schema.validate(&parents(1000)).unwrap_err().reason.contains("nested deeper"));
     assert!(schema.validate(&of_first_message(&[0x7b; 10_000])).unwrap_err().reason.contains("nested too deeply"));
     let in_any = |inner: Vec<u8>, _| delimited(11, &[delimited(1, b"/shop.Order"), delimited(2, &inner)].concat());
     let anys = of_first_message(&(0..1000).fold(Vec::new(), in_any));
-    assert!(schema.decode(&anys).unwrap_err().reason.contains("nested deeper"));
+    assert!(schema.decode(&anys, None).unwrap_err().reason.contains("nested deeper"));
     let lists = format!(r#"{{"labels":{{"a":{}{}}}}}"#, "[".repeat(120), "]".repeat(120));
     assert!(schema.encode(&lists, None).is_err());
 }

@@ -28,6 +28,8 @@ pub(super) const NULL_VALUE: &str = "google.protobuf.NullValue";
 pub(super) struct Traits {
     /// The fields whose zero is not written, by the full name of their message.
     implicit: BTreeMap<String, BTreeSet<i32>>,
+    /// The text of each `[default = ...]`, by the full name of its field. The pool would refuse some that Confluent takes.
+    pub(super) defaults: BTreeMap<String, String>,
     pub(super) closed_enums: BTreeSet<String>,
     /// The text of a `proto2` descriptor has a message where the producer has a group.
     pub(super) proto2_files: BTreeSet<String>,
@@ -158,6 +160,11 @@ impl<'a> Builder<'a> {
             |field: &&Field| field.label.is_none() && self.features.with(&field.options).presence == Presence::Implicit;
         let implicit = message.fields.iter().filter(is_implicit).map(|field| field.number).collect();
         self.traits.implicit.insert(scope.to_owned(), implicit);
+        for field in &message.fields {
+            if let Some(text) = &field.default {
+                self.traits.defaults.insert(join(scope, &field.name), text.clone());
+            }
+        }
         for range in message.extensions.iter().flat_map(|statement| &statement.ranges) {
             // prost-reflect compares each range with each field.
             self.steps.add(out.field.len())?;

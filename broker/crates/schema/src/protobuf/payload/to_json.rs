@@ -7,22 +7,29 @@ use std::fmt::Write as _;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use prost::Message as _;
-use prost_reflect::{DynamicMessage, Kind, MapKey, MessageDescriptor, ReflectMessage as _, Value};
+use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MapKey, MessageDescriptor, ReflectMessage as _, Value};
 
 use super::check::Member;
 use super::pool::{NULL_VALUE, Traits};
-use super::{ANY_TYPE_URL, Form, any_content, invalid, within};
-use crate::InvalidValue;
+use super::{ANY_TYPE_URL, Form, any_content, defaults, invalid, within};
 use crate::protobuf::wire::{self, Raw};
+use crate::{InvalidValue, View};
 
 /// Field names make JSON far longer than its payload.
 const MAX_JSON_BYTES: usize = 64 << 20;
+/// Limits the declared fields of all the messages in a payload, which a search visits for their defaults.
+const MAX_DECLARED_FIELDS: usize = 4 << 20;
 
 type Done = Result<(), InvalidValue>;
 
 /// Prints a checked message.
-pub(super) fn print(traits: &Traits, message: &MessageDescriptor, bytes: &[u8]) -> Result<String, InvalidValue> {
-    let mut json = Json { text: String::new(), traits };
+pub(super) fn print(
+    traits: &Traits,
+    message: &MessageDescriptor,
+    bytes: &[u8],
+    view: Option<&dyn View>,
+) -> Result<String, InvalidValue> {
+    let mut json = Json { text: String::new(), traits, view, declared_fields: 0 };
     json.message(&decode(message, bytes)?)?;
     Ok(json.text)
 }
@@ -62,6 +69,8 @@ fn is_zero(value: &Value, kind: &Kind) -> bool {
 struct Json<'a> {
     text: String,
     traits: &'a Traits,
+    view: Option<&'a dyn View>,
+    declared_fields: usize,
 }
 
 impl Json<'_> {
@@ -85,17 +94,48 @@ impl Json<'_> {
 
     fn fields(&mut self, message: &DynamicMessage) -> Done {
         for (field, value) in message.fields() {
-            if is_zero(value, &field.kind())
-                && self.traits.omits_zero(field.parent_message().full_name(), field.number())
-            {
+            if self.is_omitted(&field, value) {
                 continue;
             }
-            self.key(field.json_name());
-            self.value(value, &field.kind()).map_err(|error| within(field.name(), error))?;
+            for name in names(&field, self.view).into_iter().flatten() {
+                self.key(name);
+                self.value(value, &field.kind()).map_err(|error| within(field.name(), error))?;
+            }
         }
+        self.unset_fields(message)?;
         for (field, value) in message.extensions() {
             self.key(field.json_name());
             self.value(value, &field.kind()).map_err(|error| within(field.json_name(), error))?;
+        }
+        Ok(())
+    }
+
+    fn is_omitted(&self, field: &FieldDescriptor, value: &Value) -> bool {
+        is_zero(value, &field.kind()) && self.traits.omits_zero(field.parent_message().full_name(), field.number())
+    }
+
+    /// Prints the defaults that the view reads.
+    fn unset_fields(&mut self, message: &DynamicMessage) -> Done {
+        let Some(view) = self.view else { return Ok(()) };
+        let descriptor = message.descriptor();
+        self.declared_fields += descriptor.fields().len();
+        if self.declared_fields > MAX_DECLARED_FIELDS {
+            return Err(invalid(format!("a filter reads up to {MAX_DECLARED_FIELDS} fields, set or not")));
+        }
+        for field in descriptor.fields() {
+            if message.has_field(&field) && !self.is_omitted(&field, &message.get_field(&field)) {
+                continue;
+            }
+            let Some(default) = defaults::of(self.traits, &field) else { continue };
+            for name in names(&field, self.view).into_iter().flatten() {
+                let key_start = self.text.len();
+                self.key(name);
+                let value_start = self.text.len();
+                self.value(&default, &field.kind())?;
+                if !view.reads_default(name, &self.text[value_start..]) {
+                    self.text.truncate(key_start);
+                }
+            }
         }
         Ok(())
     }
@@ -195,6 +235,16 @@ impl Json<'_> {
         if !self.text.ends_with(['{', '[']) {
             self.text.push(',');
         }
+    }
+}
+
+/// Returns the field's JSON name, its `.proto` name or both, as the view uses them. No field takes another's JSON name.
+fn names<'a>(field: &'a FieldDescriptor, view: Option<&dyn View>) -> [Option<&'a str>; 2] {
+    let is_used = |name: &str| view.is_some_and(|view| view.uses_name(name));
+    if is_used(field.name()) && field.parent_message().get_field_by_json_name(field.name()).is_none() {
+        [Some(field.name()), is_used(field.json_name()).then_some(field.json_name())]
+    } else {
+        [None, Some(field.json_name())]
     }
 }
 
