@@ -4,7 +4,7 @@ import { sentence } from "./format";
 import type { Failure } from "./types";
 
 /** Emits "changed" when the data on the page may be out of date. */
-const events = new EventTarget();
+export const events = new EventTarget();
 
 export const refresh = () => events.dispatchEvent(new Event("changed"));
 

@@ -51,8 +51,8 @@ const NotFound = () => (
 );
 
 function currentRoute() {
-  const [path, search] = location.hash.slice(2).split("?");
-  const query = new URLSearchParams(search);
+  const [path, ...search] = location.hash.slice(2).split("?");
+  const query = new URLSearchParams(search.join("?"));
   return { path: path || "overview", name: query.get("name") ?? "", tab: query.get("tab") ?? undefined, query };
 }
 

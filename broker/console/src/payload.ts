@@ -5,6 +5,9 @@ export const FORMATS = ["Auto", "JSON", "Text", "Hex"] as const;
 export type Format = (typeof FORMATS)[number];
 
 const MAX_INDENT = 32;
+/** About as many characters fit in a cell. */
+const VISIBLE_CHARACTERS = 60;
+const CHARACTERS_BEFORE_MATCH = 20;
 
 /** Returns the first `limit` bytes. */
 export function toBytes(payload: NonNullable<Payload>, limit = Infinity): Uint8Array<ArrayBuffer> {
@@ -39,8 +42,12 @@ export function showsAsHex(payload: Payload, format: Format): boolean {
 export const decodedJson = (decoded: Decoded | undefined, format: Format) =>
   format === "Auto" || format === "JSON" ? (decoded?.json ?? null) : null;
 
-/** Returns the start of a payload, for a table cell. */
-export function preview(payload: NonNullable<Payload>, format: Format): string {
+/** Returns the start of a payload, or the text around a later match, for a table cell. */
+export function preview(payload: NonNullable<Payload>, format: Format, pattern?: RegExp): string {
+  if (pattern && typeof payload === "string" && !showsAsHex(payload, format)) {
+    const at = payload.search(pattern);
+    if (at > VISIBLE_CHARACTERS) return `…${preview(payload.slice(at - CHARACTERS_BEFORE_MATCH), "Text")}`;
+  }
   const data = toBytes(payload, 300);
   return showsAsHex(payload, format) ? hex(data) : new TextDecoder().decode(data);
 }

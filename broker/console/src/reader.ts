@@ -37,6 +37,8 @@ export interface Read {
 export const lookback = ({ position }: Search) =>
   typeof position === "object" && "shift" in position ? -position.shift : 0;
 
+export const hasFilter = ({ filter, where }: Search) => Boolean(filter || where);
+
 const length = (payload: Payload) => (typeof payload === "string" ? payload : (payload?.base64 ?? "")).length;
 
 function size({ key, value, headers, decoded_key, decoded_value }: KafkaRecord) {
@@ -57,19 +59,21 @@ function append(earlier: Results | undefined, page: RecordPage): Results {
     scanned: earlier.scanned + page.scanned,
     unchecked: earlier.unchecked + page.unchecked,
     first_unchecked: [...earlier.first_unchecked, ...page.first_unchecked].slice(0, MAX_NAMED_UNCHECKED),
+    missing_fields:
+      earlier.missing_fields?.filter((field) => page.missing_fields?.includes(field) ?? true) ?? page.missing_fields,
   };
 }
 
-/** Returns where a tail continues. One that cannot keep up skips to the end. */
-function tailStart(page?: Results) {
-  if (!page?.at_end) return { position: "end", until: undefined, backward: undefined };
+/** Returns where a tail continues. One that cannot keep up skips to the end, unless it would miss matches. */
+function tailStart(search: Search, page?: Results) {
+  if (!page || !(page.at_end || hasFilter(search))) return { position: "end", until: undefined, backward: undefined };
   const { range, ...cursor } = page.cursor;
   return { cursor: { ...cursor, next: range?.end ?? cursor.next } };
 }
 
 function fetchPage(topic: string, { search, mode }: Read, earlier: Results | undefined, signal: AbortSignal) {
-  const start = mode === "tail" ? tailStart(earlier) : { cursor: earlier?.cursor };
-  const route = search.filter || search.where ? "records/search" : "records/read";
+  const start = mode === "tail" ? tailStart(search, earlier) : { cursor: earlier?.cursor };
+  const route = hasFilter(search) ? "records/search" : "records/read";
   const body = { ...search, ...start, limit: PAGE_RECORDS, decode: true };
   return call<RecordPage>("POST", url(route, { topic }), body, signal);
 }
@@ -106,7 +110,8 @@ export function useRecords(topic: string, read: Read) {
         failures = 0;
         const busy = continues(read, pages, page);
         setState({ page, busy });
-        if (busy) return void next();
+        const isBehind = read.mode === "tail" && hasFilter(read.search) && !last.at_end && last.scanned > 0;
+        if (busy || isBehind) return void next();
       } catch (thrown) {
         if (request.signal.aborted) return;
         const error = toFailure(thrown);

@@ -143,10 +143,19 @@ export interface RecordPage {
   /** How many of the scanned records the filter could not check. */
   unchecked: number;
   first_unchecked: { partition: number; offset: number; reason: string }[];
+  /** The fields of `where` that no scanned record had. Absent if `where` has read no record. */
+  missing_fields?: string[];
   at_end: boolean;
   /** In offsets. Only a read with an end has it. */
   progress?: { remaining: number; total: number };
   cursor: { next: Record<number, number>; range?: { end: Record<number, number> } };
+}
+
+export interface Right {
+  operation: "read" | "write" | "create" | "delete" | "alter" | "describe" | "describe_configs" | "alter_configs";
+  resource: "cluster" | "topic" | "group" | "subject";
+  /** Without a name, the right on any resource of this kind counts. */
+  name?: string;
 }
 
 interface GroupListing {

@@ -81,6 +81,12 @@ export class Tab {
     return this.page.locator("main:has(h1):not(:has([aria-busy]))").waitFor();
   }
 
+  /** Returns the labels of the page's buttons, once it knows the user's rights. */
+  async buttons() {
+    await this.loaded();
+    return this.page.locator("main button").allTextContents();
+  }
+
   /** Saves the page in both themes, if SCREENSHOTS names a directory. */
   async screenshot(name: string) {
     if (!process.env.SCREENSHOTS) return;

@@ -343,13 +343,8 @@ test("a user without permission sees nothing and changes nothing", async () => {
   }
   await guest.go("topics");
   await guest.see("No topics");
-  await guest.press("Create topic");
-  await guest.fill({ Name: "forbidden" });
-  await guest.press("Create");
-  await guest.page
-    .getByRole("alert")
-    .getByText(/permission denied/i)
-    .waitFor();
+  assert.ok(!(await guest.buttons()).includes("Create topic"));
+  assert.equal((await node.callAs("guest", "POST", "topics", { name: "forbidden" })).status, 403);
   await node.call("POST", "acls", [allow("guest", "describe", "orders")]);
   await guest.go("topic?name=orders");
   await guest.see("6 partitions");

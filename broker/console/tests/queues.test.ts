@@ -82,6 +82,7 @@ test("a user who may only look is refused every action", async () => {
   const calls: [string, string, unknown][] = [
     ["POST", "queues", { name: "other" }],
     ["PATCH", "queue?name=mail", { configs: { "queue.retry.backoff.ms": "5" } }],
+    ["POST", "queue/purge?name=mail", { confirmed: true }],
     ["GET", "queue/dead-letters?name=mail", undefined],
     ["POST", "queue/redrive?name=mail", [{ partition: 0, offset: 1 }]],
   ];
@@ -91,12 +92,8 @@ test("a user who may only look is refused every action", async () => {
   await guest.logIn("guest");
   await guest.follow("Queues");
   await guest.follow("mail");
-  await guest.press("Purge");
-  await guest.press("Purge");
-  await guest.page
-    .locator("dialog")
-    .getByText(/permission denied/i)
-    .waitFor();
+  await guest.see("dead letters go to");
+  assert.doesNotMatch((await guest.buttons()).join(), /Purge|Change settings|Redrive/);
   await guest.page.close();
   await hasDepth(3);
 });

@@ -1,7 +1,7 @@
 // Searches in the message browser and the API, against a node with the registry and ACLs.
 import assert from "node:assert/strict";
 import { setMaxListeners } from "node:events";
-import { writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { after, afterEach, before, test } from "node:test";
 import type { Browser, Route } from "playwright-core";
 import type { RecordPage } from "../src/types";
@@ -150,7 +150,7 @@ test("a restricted user counts and searches only what their ACLs allow", async (
     orders: 3,
   });
 
-  await search(guest, "events", { Contains: "Müller" });
+  await guest.go("topic?name=events&filter=Müller");
   await guest.see("Permission denied");
   const { cursor } = await node.call("POST", "records/search?topic=events", { until: "end", limit: 1 });
   const borrowed = await node.callAs("guest", "POST", "records/search?topic=events", { cursor, filter: "Müller" });
@@ -168,6 +168,85 @@ test("a restricted user counts and searches only what their ACLs allow", async (
     assert.deepEqual(await keys(guest), []);
   }
   await guest.page.close();
+});
+
+test("a search is kept in the URL, and its matches are marked", async () => {
+  await search(tab, "events", {
+    "Local time": "2020-01-01T00:00:05",
+    "End before": "2020-01-01T00:01",
+    Contains: "MÜLLER",
+  });
+  await tab.choose("Isolation", "Committed");
+  await tab.fill({ Where: "@.value.n < 9" });
+  await tab.press("Search");
+  assert.match(tab.page.url(), /at=2019-12-31T15%3A00%3A05/);
+  const link = tab.page.url();
+  await tab.page.reload();
+  await tab.see("1 record of 55 read");
+  assert.deepEqual(await tab.page.locator("mark").allTextContents(), ['"n":7', "M\\u00fcller"]);
+  await tab.screenshot("marked");
+  await tab.press(event(7).value);
+  await tab.page.locator("dialog mark", { hasText: "ller" }).waitFor();
+  await tab.press("Close");
+  await tab.press("Search");
+  assert.equal(tab.page.url(), link, "the form has every field of the link");
+  await tab.fill({ Contains: "" });
+  await tab.press("Search");
+  await tab.see("4 records of 55 read");
+  await tab.page.goBack();
+  await tab.see("1 record of 55 read");
+});
+
+test("a search names the field that no record had, and downloads what the CLI prints", async () => {
+  const where = "@.value.totl > 10 || @.value.total > 10";
+  await search(tab, "orders", { Where: where });
+  await tab.see("No record had the field @.value.totl.");
+  assert.equal(await tab.page.getByText("had the field").count(), 1);
+  await tab.screenshot("missing-field");
+  const [file] = await Promise.all([tab.page.waitForEvent("download"), tab.press("Download 1")]);
+  const printed = await command(node, ..."topic consume orders --json --decode --offset 1 --count 1".split(" "));
+  assert.deepEqual(JSON.parse(readFileSync(await file.path(), "utf8")), JSON.parse(printed.stdout));
+});
+
+test("a search fetches a topic about once", async () => {
+  const bytes = async (direction: string) => {
+    const series = new RegExp(`brokertopicmetrics_bytes${direction}_total\\{topic="events"\\} (\\S+)`);
+    return Number(series.exec((await node.request("/metrics")).body)?.[1]);
+  };
+  for (const direction of [{ until: "end" }, { backward: true }]) {
+    const before = await bytes("out");
+    await pagesOf("records/search", { ...direction, filter: "Müller", limit: 500 });
+    const times = ((await bytes("out")) - before) / (await bytes("in"));
+    assert.ok(times >= 1 && times < 1.5, `${times} times`);
+  }
+});
+
+test("a page offers an action only once the user has its right", async () => {
+  const onCluster = (operation: string) => ({ ...allow("ada", operation, "kafka-cluster"), resource_type: "cluster" });
+  await node.call("PUT", "user?name=ada", { password: PASSWORD });
+  await node.call("POST", "acls", [allow("ada", "describe", "*"), allow("ada", "describe_configs", "*")]);
+  const ada = await Tab.open(browser, node);
+  await ada.logIn("ada");
+  await ada.see("Brokers online");
+  for (const [route, label, acl] of [
+    ["overview", "Check for risks", onCluster("describe")],
+    ["topics", "Create topic", { ...allow("ada", "create", "ada-"), pattern_type: "prefixed" }],
+    ["topic?name=orders", "Search", allow("ada", "read", "orders")],
+    ["topic?name=orders", "Produce", allow("ada", "write", "orders")],
+    ["topic?name=orders", "Add partitions", allow("ada", "alter", "orders")],
+    ["topic?name=orders", "Delete topic", onCluster("delete")],
+    ["topic?name=orders&tab=configs", "Edit", allow("ada", "alter_configs", "orders")],
+    ["schemas", "Register schema", allow("ada", "write", "/subjects/orders-value")],
+    ["users", "Create user", onCluster("alter")],
+  ] as const) {
+    await ada.go(route);
+    await ada.page.reload();
+    assert.ok(!(await ada.buttons()).includes(label), label);
+    await node.call("POST", "acls", [acl]);
+    await ada.page.reload();
+    assert.ok((await ada.buttons()).includes(label), label);
+  }
+  await ada.page.close();
 });
 
 test("the pages of a search have each match once, in both directions", async () => {

@@ -8,6 +8,7 @@ mod produce;
 mod queues;
 mod range;
 mod records;
+mod rights;
 mod routes;
 mod schemas;
 mod session;

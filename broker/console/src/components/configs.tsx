@@ -1,6 +1,7 @@
 // The configs of a topic or a broker.
 import { call, url, useQuery } from "../api";
 import { words } from "../format";
+import { right } from "../rights";
 import type { ConfigEntry } from "../types";
 import { Action, Field, Form } from "./forms";
 import { Badge, Card, Loaded } from "./layout";
@@ -14,16 +15,17 @@ export function Configs({ kind, name }: { kind: "topic" | "broker"; name: string
     await call("PATCH", path, { [key]: value });
     return `Updated ${key}.`;
   };
+  const needs = [kind === "topic" ? right("alter_configs", "topic", name) : right("alter_configs", "cluster")];
   const buttons = (entry: ConfigEntry) => (
     <>
       {entry.source === kind && (
-        <Action label="Reset" title={`Reset ${entry.name}`}>
+        <Action label="Reset" title={`Reset ${entry.name}`} needs={needs}>
           <Form button="Reset" submit={() => set(entry.name, null)}>
             <p>The {kind} will use the default instead.</p>
           </Form>
         </Action>
       )}
-      <Action label="Edit" title={`Edit ${entry.name}`}>
+      <Action label="Edit" title={`Edit ${entry.name}`} needs={needs}>
         <Form button="Save" submit={(field) => set(entry.name, field("value"))}>
           <Field label="Value">
             {entry.sensitive ? (

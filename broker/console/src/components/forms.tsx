@@ -3,6 +3,7 @@ import type { ComponentChildren as Children } from "preact";
 import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { refresh, toFailure } from "../api";
 import { words } from "../format";
+import { type Need, useAllowed } from "../rights";
 import type { Failure } from "../types";
 import { Alert } from "./layout";
 import { announce } from "./toast";
@@ -88,24 +89,34 @@ export function Dialog({
   );
 }
 
-/** A button that opens a dialog. */
+/** Shows its children only to a user who meets all needs. */
+export function Allowed({ needs, children }: { needs: Need[]; children: Children }) {
+  const isAllowed = useAllowed(needs);
+  return isAllowed === undefined ? <span hidden aria-busy="true" /> : <>{isAllowed && children}</>;
+}
+
+/** A button that opens a dialog, for the users who have the rights. */
 export function Action({
   label,
   title = label,
   kind,
+  needs,
   children,
 }: {
   label: string;
   title?: string;
   kind?: "primary" | "danger";
+  needs: Need[];
   children: Children;
 }) {
   const [isOpen, setOpen] = useState(false);
   return (
     <>
-      <button class={kind} onClick={() => setOpen(true)}>
-        {label}
-      </button>
+      <Allowed needs={needs}>
+        <button class={kind} onClick={() => setOpen(true)}>
+          {label}
+        </button>
+      </Allowed>
       {isOpen && (
         <Dialog title={title} onClose={() => setOpen(false)}>
           {children}

@@ -6,13 +6,22 @@ import { Field, type Fields } from "./forms";
 
 const LABELS = { start: "Earliest", end: "Latest", offset: "Offset", timestamp: "Time", shift: "Relative" };
 
-export function PositionFields({ label, kinds }: { label: string; kinds: (keyof typeof LABELS)[] }) {
-  const [kind, setKind] = useState<string | undefined>(kinds[0]);
+export function PositionFields({
+  label,
+  kinds,
+  initial,
+}: {
+  label: string;
+  kinds: (keyof typeof LABELS)[];
+  initial?: Fields;
+}) {
+  const [kind, setKind] = useState<string | undefined>(kinds.find((it) => it === initial?.("position")) ?? kinds[0]);
+  const at = kind === initial?.("position") ? initial?.("at") : undefined;
   const [hourAgo] = useState(() => dateTime(Date.now() - 3_600_000).slice(0, 19));
   return (
     <>
       <Field label={label}>
-        <select name="position" onChange={(event) => setKind(event.currentTarget.value)}>
+        <select name="position" value={kind} onInput={(event) => setKind(event.currentTarget.value)}>
           {kinds.map((value) => (
             <option key={value} value={value}>
               {LABELS[value]}
@@ -22,7 +31,7 @@ export function PositionFields({ label, kinds }: { label: string; kinds: (keyof 
       </Field>
       {kind === "offset" && (
         <Field label="Offset">
-          <input name="at" type="number" min={0} required />
+          <input name="at" type="number" min={0} defaultValue={at} required />
         </Field>
       )}
       {kind === "shift" && (
@@ -32,7 +41,7 @@ export function PositionFields({ label, kinds }: { label: string; kinds: (keyof 
       )}
       {kind === "timestamp" && (
         <Field label="Local time">
-          <input name="at" type="datetime-local" step={1} defaultValue={hourAgo} required />
+          <input name="at" type="datetime-local" step={1} defaultValue={at ?? hourAgo} required />
         </Field>
       )}
     </>

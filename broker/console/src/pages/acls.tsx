@@ -4,6 +4,7 @@ import { Action, Choice, Field, type Fields, Form } from "../components/forms";
 import { Badge, Card, Empty, Loaded, Page } from "../components/layout";
 import { actions, Table, text } from "../components/table";
 import { words } from "../format";
+import { right } from "../rights";
 import type { Acl } from "../types";
 
 /** The operations that apply to each resource type. */
@@ -79,7 +80,7 @@ function DeleteAcl({ acl }: { acl: Acl }) {
     return "Deleted the ACL.";
   };
   return (
-    <Action label="Delete" title="Delete ACL" kind="danger">
+    <Action label="Delete" title="Delete ACL" kind="danger" needs={[right("alter", "cluster")]}>
       <Form button="Delete" destructive submit={submit}>
         <p>
           This deletes the ACL to {acl.permission} <strong>{acl.principal}</strong> the {words(acl.operation)} operation
@@ -106,7 +107,7 @@ export function Acls() {
       title="ACLs"
       actions={
         query.data && (
-          <Action label="Create ACL" kind="primary">
+          <Action label="Create ACL" kind="primary" needs={[right("alter", "cluster")]}>
             <AclForm />
           </Action>
         )

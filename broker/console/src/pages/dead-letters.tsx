@@ -6,7 +6,8 @@ import { Badge, Card, Empty, Loaded } from "../components/layout";
 import { number, Table, text } from "../components/table";
 import { dateTime, plural } from "../format";
 import { preview } from "../payload";
-import type { DeadLetter, DeadLetterPage, Payload, RedriveTotals } from "../types";
+import { right, useAllowed } from "../rights";
+import type { DeadLetter, DeadLetterPage, Payload, Queue, RedriveTotals } from "../types";
 
 /** The most dead letters that the node takes in one call. */
 const MAX_PER_CALL = 50;
@@ -14,7 +15,16 @@ const MAX_PER_CALL = 50;
 const id = ({ partition, offset }: DeadLetter) => `${partition}/${offset}`;
 const shown = (payload: Payload) => (payload === null ? null : preview(payload, "Auto"));
 
-function Letters({ queue, page }: { queue: string; page: DeadLetterPage }) {
+/** A redrive reads and writes a topic of the queue, and the topic that holds its progress. */
+const redriveNeeds = ({ topics, dead_letter_topic }: Queue) =>
+  (["read", "write"] as const).flatMap((operation) => [
+    topics.map((topic) => right(operation, "topic", topic)),
+    right(operation, "topic", `${dead_letter_topic}.redrives`),
+  ]);
+
+function Letters({ queue, page }: { queue: Queue; page: DeadLetterPage }) {
+  const needs = redriveNeeds(queue);
+  const mayRedrive = useAllowed(needs);
   const [chosenIds, setChosenIds] = useState<string[]>([]);
   const pending = page.letters.filter((letter) => !letter.redriven);
   const chosen = pending.filter((letter) => chosenIds.includes(id(letter)));
@@ -23,7 +33,7 @@ function Letters({ queue, page }: { queue: string; page: DeadLetterPage }) {
     const places = chosen.map(({ partition, offset }) => ({ partition, offset })).reverse();
     let [sent, unavailable] = [0, 0];
     for (let at = 0; at < places.length; at += MAX_PER_CALL) {
-      const path = url("queue/redrive", { name: queue });
+      const path = url("queue/redrive", { name: queue.name });
       const totals = await call<RedriveTotals>("POST", path, places.slice(at, at + MAX_PER_CALL));
       sent += totals.sent;
       unavailable += totals.unavailable;
@@ -36,19 +46,21 @@ function Letters({ queue, page }: { queue: string; page: DeadLetterPage }) {
     letter.redriven ? (
       <Badge>Redriven</Badge>
     ) : (
-      <input
-        type="checkbox"
-        aria-label={`Choose ${id(letter)}`}
-        checked={chosenIds.includes(id(letter))}
-        onChange={({ currentTarget: { checked } }) =>
-          setChosenIds((ids) => (checked ? [...ids, id(letter)] : ids.filter((other) => other !== id(letter))))
-        }
-      />
+      mayRedrive && (
+        <input
+          type="checkbox"
+          aria-label={`Choose ${id(letter)}`}
+          checked={chosenIds.includes(id(letter))}
+          onChange={({ currentTarget: { checked } }) =>
+            setChosenIds((ids) => (checked ? [...ids, id(letter)] : ids.filter((other) => other !== id(letter))))
+          }
+        />
+      )
     );
   const tools = (
     <div class="row">
       {pending.length > 0 && <button onClick={() => setChosenIds(pending.map(id))}>Choose all</button>}
-      <Action label="Redrive">
+      <Action label="Redrive" needs={needs}>
         <Form
           button="Redrive"
           submit={chosen.length > 0 ? redrive : () => Promise.reject(new Error("Choose some first."))}
@@ -63,10 +75,10 @@ function Letters({ queue, page }: { queue: string; page: DeadLetterPage }) {
       rows={page.letters}
       id={id}
       search="Search dead letters"
-      tools={page.letters.length > 0 && tools}
+      tools={page.letters.length > 0 && mayRedrive && tools}
       empty={<Empty title={page.older === null ? "No dead letters" : "No dead letters on this page"} />}
       columns={[
-        { title: "Choose", cell: choice },
+        { title: mayRedrive ? "Choose" : "State", cell: choice },
         text("Failed at", (letter) => dateTime(letter.timestamp)),
         { title: "Reason", class: "wrap", value: (letter) => letter.reason },
         number("Deliveries", (letter) => letter.deliveries),
@@ -77,9 +89,12 @@ function Letters({ queue, page }: { queue: string; page: DeadLetterPage }) {
   );
 }
 
-function LetterPage({ queue, before, go }: { queue: string; before?: number; go: (before?: number) => void }) {
+function LetterPage({ queue, before, go }: { queue: Queue; before?: number; go: (before?: number) => void }) {
   const query = useQuery<DeadLetterPage>(
-    url("queue/dead-letters", before === undefined ? { name: queue } : { name: queue, before: String(before) }),
+    url(
+      "queue/dead-letters",
+      before === undefined ? { name: queue.name } : { name: queue.name, before: String(before) },
+    ),
     10_000,
   );
   const older = query.data?.older ?? undefined;
@@ -96,7 +111,7 @@ function LetterPage({ queue, before, go }: { queue: string; before?: number; go:
   );
 }
 
-export function DeadLetters({ queue }: { queue: string }) {
+export function DeadLetters({ queue }: { queue: Queue }) {
   const [before, setBefore] = useState<number>();
   return <LetterPage key={before} queue={queue} before={before} go={setBefore} />;
 }

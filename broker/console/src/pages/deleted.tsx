@@ -4,6 +4,7 @@ import { Action, Field, type Fields, Form } from "../components/forms";
 import { Alert, Badge, Card } from "../components/layout";
 import { actions, number, Table, text } from "../components/table";
 import { count, dateTime } from "../format";
+import { right } from "../rights";
 import type { DeletedTopic } from "../types";
 
 function problem({ incomplete_partitions: incomplete, offline_partitions: offline }: DeletedTopic) {
@@ -12,6 +13,15 @@ function problem({ incomplete_partitions: incomplete, offline_partitions: offlin
 }
 
 const time = (ms: number) => dateTime(ms).replace(/\.\d+$/, "");
+
+/** A user who may read the topic can also undelete it under another name. */
+const undeleteNeeds = (name: string) => [
+  right("delete", "topic", name),
+  ...(["create", "write"] as const).flatMap((operation) => [
+    right(operation, "topic"),
+    [right(operation, "topic", name), right("read", "topic", name)],
+  ]),
+];
 
 function Actions({ topic }: { topic: DeletedTopic }) {
   const { id } = topic;
@@ -26,7 +36,7 @@ function Actions({ topic }: { topic: DeletedTopic }) {
   };
   return (
     <>
-      <Action label="Undelete" title={`Undelete ${topic.name}`}>
+      <Action label="Undelete" title={`Undelete ${topic.name}`} needs={undeleteNeeds(topic.name)}>
         <Form button="Undelete" submit={undelete}>
           <p>The topic returns with its records, configs and group offsets. If its name is taken, choose another.</p>
           <Field label="Name">
@@ -40,7 +50,7 @@ function Actions({ topic }: { topic: DeletedTopic }) {
           )}
         </Form>
       </Action>
-      <Action label="Purge" title={`Purge ${topic.name}`} kind="danger">
+      <Action label="Purge" title={`Purge ${topic.name}`} kind="danger" needs={[right("delete", "topic", topic.name)]}>
         <Form button="Purge" destructive submit={purge}>
           <p>
             This removes the records of the deleted topic <strong>{topic.name}</strong>. It cannot be undone.

@@ -8,6 +8,7 @@ import { PositionFields, positionOf } from "../components/position";
 import { number, Table, text } from "../components/table";
 import { compact, count, ids, plural } from "../format";
 import { lagHistory, recordLag } from "../lag";
+import { right } from "../rights";
 import type { Group, GroupOffset, Member, OffsetChange, ResetPlan } from "../types";
 
 function ResetForm({ group: { name, offsets, members } }: { group: Group }) {
@@ -63,6 +64,7 @@ function ResetForm({ group: { name, offsets, members } }: { group: Group }) {
 }
 
 function GroupActions({ group }: { group: Group }) {
+  const topics = [...new Set(group.offsets.map(({ topic }) => topic))];
   const remove = async () => {
     await call("DELETE", url("group", { name: group.name }));
     location.hash = "#/groups";
@@ -70,14 +72,18 @@ function GroupActions({ group }: { group: Group }) {
   };
   return (
     <>
-      <Action label="Delete group" kind="danger">
+      <Action label="Delete group" kind="danger" needs={[right("delete", "group", group.name)]}>
         <Form button="Delete" destructive submit={remove}>
           <p>
             This deletes <strong>{group.name}</strong> and its committed offsets.
           </p>
         </Form>
       </Action>
-      <Action label="Reset offsets" kind="primary">
+      <Action
+        label="Reset offsets"
+        kind="primary"
+        needs={[right("read", "group", group.name), topics.map((topic) => right("read", "topic", topic))]}
+      >
         <ResetForm group={group} />
       </Action>
     </>

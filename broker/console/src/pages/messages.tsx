@@ -1,12 +1,16 @@
 // The message browser.
-import { useEffect, useState } from "preact/hooks";
+import { useEffect, useMemo, useState } from "preact/hooks";
+import { savedSearch, saveSearch } from "../address";
 import { Field, type Fields, fieldsOf } from "../components/forms";
+import { Highlight, highlightOf } from "../components/highlight";
 import { Alert, Badge, Card, Empty, ErrorState, Loading } from "../components/layout";
 import { PositionFields, positionOf, timePosition } from "../components/position";
 import { Table, text } from "../components/table";
+import { download, jsonLine } from "../download";
 import { count, dateTime, plural } from "../format";
 import type { Format } from "../payload";
-import { lookback, PAGE_RECORDS, type Read, type Results, type Search, useRecords } from "../reader";
+import { hasFilter, lookback, PAGE_RECORDS, type Read, type Results, type Search, useRecords } from "../reader";
+import { right, useAllowed } from "../rights";
 import type { KafkaRecord } from "../types";
 import { FormatPicker, Preview, RecordDialog } from "./record";
 
@@ -23,12 +27,11 @@ function searchOf(field: Fields, partitionCount: number): Search {
 }
 
 function summary({ search, mode }: Read, { records, found, scanned, at_end, progress }: Results): string {
-  const shown = progress ? found : records.length;
+  const shown = progress || hasFilter(search) ? found : records.length;
   const result = plural(shown, "record") + (scanned > shown ? ` of ${count(scanned)} read` : "");
-  if (progress) {
-    const dropped = found > records.length ? ` The list has the last ${count(records.length)} found.` : "";
-    return `${result}.${at_end ? " The search is complete." : ""}${dropped}`;
-  }
+  const dropped = found > records.length ? ` The list has the last ${count(records.length)} found.` : "";
+  if (progress) return `${result}.${at_end ? " The search is complete." : ""}${dropped}`;
+  if (hasFilter(search)) return `${result}.${at_end ? "" : " Newer records follow."}${dropped}`;
   if (mode !== "page") return `${result}. The tail skips ahead when it cannot keep up.`;
   if (!at_end) return `${result}. Newer records follow.`;
   return lookback(search) ? `${result} from the last ${plural(lookback(search), "offset")} of each partition` : result;
@@ -61,6 +64,20 @@ function Unchecked({ page: { unchecked, first_unchecked } }: { page: Results }) 
       </ul>
     </details>
   );
+}
+
+function MissingFields({ page: { missing_fields, at_end } }: { page: Results }) {
+  return missing_fields?.map((field) => (
+    <p key={field} role="status" class="notice warn">
+      No record {!at_end && "so far "}had the field <code>{field}</code>. Check its spelling.
+    </p>
+  ));
+}
+
+function Download({ topic, records }: { topic: string; records: KafkaRecord[] }) {
+  // The log's order lets a user produce the file again.
+  const lines = () => records.toSorted((a, b) => a.partition - b.partition || a.offset - b.offset).map(jsonLine);
+  return <button onClick={() => download(lines(), `${topic}.jsonl`)}>Download {count(records.length)}</button>;
 }
 
 function RecordTable({
@@ -108,11 +125,22 @@ function RecordTable({
   );
 }
 
-export function Messages({ topic, partitions }: { topic: string; partitions: number }) {
-  const [read, setRead] = useState<Read>({ search: searchOf(() => "", partitions), mode: "page" });
+export function Messages({
+  topic,
+  partitions,
+  address,
+}: {
+  topic: string;
+  partitions: number;
+  address: URLSearchParams;
+}) {
+  const initial = savedSearch(address);
+  const [read, setRead] = useState<Read>({ search: searchOf(initial, partitions), mode: "page" });
   const [format, setFormat] = useState<Format>("Auto");
   const [selected, select] = useState<KafkaRecord>();
   const { page, error, busy } = useRecords(topic, read);
+  const highlight = useMemo(() => highlightOf(read.search), [read.search]);
+  const mayRead = useAllowed([right("read", "topic", topic)]);
   const isLive = read.mode === "tail";
   const hasBegun = read.search.until !== undefined && (busy || read.mode === "stopped");
   const isUnfinished = !isLive && (page ? page.progress !== undefined && !page.at_end : hasBegun);
@@ -125,6 +153,7 @@ export function Messages({ topic, partitions }: { topic: string; partitions: num
 
   const toggleTail = (form: HTMLFormElement | null) => {
     if (isLive || !form) return setRead({ ...read, earlier: page, mode: "paused" });
+    saveSearch(topic, fieldsOf(form));
     const search = searchOf(fieldsOf(form), partitions);
     setRead({
       search,
@@ -133,35 +162,57 @@ export function Messages({ topic, partitions }: { topic: string; partitions: num
     });
   };
 
+  if (mayRead === false)
+    return (
+      <Card>
+        <Empty title="Permission denied">To see the records, you need Read on the topic.</Empty>
+      </Card>
+    );
   return (
     <Card>
       <form
         class="toolbar fields"
         onSubmit={(event) => {
           event.preventDefault();
+          saveSearch(topic, fieldsOf(event.currentTarget));
           setRead({ search: searchOf(fieldsOf(event.currentTarget), partitions), mode: "page" });
         }}
       >
-        <PositionFields label="Start at" kinds={["end", "start", "offset", "timestamp"]} />
+        <PositionFields label="Start at" kinds={["end", "start", "offset", "timestamp"]} initial={initial} />
         <Field label="End before">
-          <input name="until" type="datetime-local" step={1} />
+          <input name="until" defaultValue={initial("until")} type="datetime-local" step={1} />
         </Field>
         <Field label="Partition">
-          <input name="partition" type="number" min={0} max={partitions - 1} placeholder="All" />
+          <input
+            name="partition"
+            defaultValue={initial("partition")}
+            type="number"
+            min={0}
+            max={partitions - 1}
+            placeholder="All"
+          />
         </Field>
         <Field label="Isolation">
           <select name="isolation">
             <option value="">Uncommitted</option>
-            <option value="committed">Committed</option>
+            <option value="committed" selected={initial("isolation") === "committed"}>
+              Committed
+            </option>
           </select>
         </Field>
         <div class="row filters">
           <Field label="Contains">
-            <input name="filter" type="search" placeholder="Text in the key, value or headers" />
+            <input
+              name="filter"
+              defaultValue={initial("filter")}
+              type="search"
+              placeholder="Text in the key, value or headers"
+            />
           </Field>
           <Field label="Where (JSONPath)">
             <input
               name="where"
+              defaultValue={initial("where")}
               type="search"
               spellcheck={false}
               placeholder="@.key == 'a' && @.headers.source == 'web' && @.value.total > 10"
@@ -197,22 +248,28 @@ export function Messages({ topic, partitions }: { topic: string; partitions: num
                 </button>
               )}
             </div>
-            <FormatPicker format={format} set={setFormat} />
+            <div class="row">
+              {page && page.records.length > 0 && <Download topic={topic} records={page.records} />}
+              <FormatPicker format={format} set={setFormat} />
+            </div>
           </div>
         </>
       )}
       {page && page.unchecked > 0 && <Unchecked page={page} />}
-      {page && (page.records.length > 0 || !isUnfinished) && (
-        <RecordTable
-          records={page.records}
-          format={format}
-          newestFirst={isLive || read.mode === "paused" || !!read.search.backward || lookback(read.search) > 0}
-          open={select}
-        />
-      )}
-      {selected && (
-        <RecordDialog topic={topic} record={selected} initialFormat={format} onClose={() => select(undefined)} />
-      )}
+      {page && <MissingFields page={page} />}
+      <Highlight.Provider value={highlight}>
+        {page && (page.records.length > 0 || !isUnfinished) && (
+          <RecordTable
+            records={page.records}
+            format={format}
+            newestFirst={isLive || read.mode === "paused" || !!read.search.backward || lookback(read.search) > 0}
+            open={select}
+          />
+        )}
+        {selected && (
+          <RecordDialog topic={topic} record={selected} initialFormat={format} onClose={() => select(undefined)} />
+        )}
+      </Highlight.Provider>
     </Card>
   );
 }

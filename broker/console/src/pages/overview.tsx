@@ -1,8 +1,10 @@
 import { useState } from "preact/hooks";
 import { refresh, useQuery } from "../api";
 import { ActivityCharts } from "../components/activity";
+import { Allowed } from "../components/forms";
 import { Badge, Card, Empty, ErrorState, Loaded, Page, Stats } from "../components/layout";
 import { count, plural, sentence } from "../format";
+import { right } from "../rights";
 import type { BrokerActivity, Cluster, Finding } from "../types";
 import { BrokerTable } from "./brokers";
 
@@ -71,7 +73,11 @@ export function Overview() {
     <Page
       title="Overview"
       note={`Cluster ${query.data?.id ?? ""}`}
-      actions={<button onClick={() => (showsRisks ? refresh() : setShowsRisks(true))}>Check for risks</button>}
+      actions={
+        <Allowed needs={[right("describe", "cluster")]}>
+          <button onClick={() => (showsRisks ? refresh() : setShowsRisks(true))}>Check for risks</button>
+        </Allowed>
+      }
     >
       <Loaded query={query}>
         {(cluster) => (

@@ -2,6 +2,7 @@ import { useState } from "preact/hooks";
 import { call, url } from "../api";
 import { Action, Field, type Fields, Form, optionalNumber, pairs } from "../components/forms";
 import { fromHex } from "../payload";
+import { right } from "../rights";
 
 type Part = "key" | "value";
 
@@ -66,7 +67,7 @@ export function Produce({ topic, partitions }: { topic: string; partitions: numb
     return `Produced to partition ${written.partition} at offset ${written.offset}.`;
   };
   return (
-    <Action label="Produce" title="Produce a record" kind="primary">
+    <Action label="Produce" title="Produce a record" kind="primary" needs={[right("write", "topic", topic)]}>
       <Form button="Produce" submit={submit}>
         <Field label="Key">
           <input name="key" placeholder="None" autocomplete="off" />

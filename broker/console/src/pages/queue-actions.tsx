@@ -4,6 +4,7 @@ import { useState } from "preact/hooks";
 import { call, url } from "../api";
 import { Action, Field, type Fields, Form, optionalNumber, pairs } from "../components/forms";
 import { plural } from "../format";
+import { right } from "../rights";
 import type { Queue, QueueOutcome } from "../types";
 
 const SETTINGS = [
@@ -88,7 +89,16 @@ export function CreateQueue() {
   });
   const done = (field: Fields) => `Created queue ${field("name").trim()}.`;
   return (
-    <Action label="Create queue" kind="primary">
+    <Action
+      label="Create queue"
+      kind="primary"
+      needs={[
+        right("alter_configs", "group"),
+        right("read", "group"),
+        right("read", "topic"),
+        [right("create", "topic"), right("alter_configs", "topic")],
+      ]}
+    >
       <ConfirmingForm button="Create" method="POST" path="queues" body={body} done={done}>
         <Field label="Name">
           <input name="name" required autocomplete="off" />
@@ -137,10 +147,15 @@ export function QueueActions({ queue }: { queue: Queue }) {
   };
   return (
     <>
-      <Action label="Change settings">
+      <Action label="Change settings" needs={[right("alter_configs", "group", queue.name)]}>
         <SettingsForm queue={queue} />
       </Action>
-      <Action label="Purge" title={`Purge ${queue.name}`} kind="danger">
+      <Action
+        label="Purge"
+        title={`Purge ${queue.name}`}
+        kind="danger"
+        needs={[right("read", "group", queue.name), ...queue.topics.map((topic) => right("read", "topic", topic))]}
+      >
         <Form button="Purge" destructive submit={purge}>
           <p>
             This discards {plural(queue.depth - queue.in_flight, "waiting job")}, without dead letters. Workers keep the

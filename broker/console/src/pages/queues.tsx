@@ -90,7 +90,7 @@ export function QueuePage({ name }: { name: string }) {
                 columns={[...PARTITION_COLUMNS, ...FIGURES]}
               />
             </Card>
-            {queue.dead_letter_topic && <DeadLetters queue={name} />}
+            {queue.dead_letter_topic && <DeadLetters queue={queue} />}
             <Card title="Settings">
               <Table<QueueConfig>
                 rows={queue.configs}

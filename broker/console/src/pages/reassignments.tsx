@@ -4,6 +4,7 @@ import { Card, Empty, Loaded, Page } from "../components/layout";
 import { TopicLink } from "../components/links";
 import { actions, Table, text } from "../components/table";
 import { ids } from "../format";
+import { right } from "../rights";
 import type { Partition, Reassignment } from "../types";
 
 export function Reassign({ topic, partition: { partition, replicas } }: { topic: string; partition: Partition }) {
@@ -15,7 +16,7 @@ export function Reassign({ topic, partition: { partition, replicas } }: { topic:
     return `Started to reassign ${topic}-${partition}.`;
   };
   return (
-    <Action label="Reassign" title={`Reassign ${topic}-${partition}`}>
+    <Action label="Reassign" title={`Reassign ${topic}-${partition}`} needs={[right("alter", "cluster")]}>
       <Form button="Reassign" submit={submit}>
         <Field label="Broker ids, preferred leader first">
           <input name="replicas" defaultValue={ids(replicas)} pattern="[0-9, ]+" required />
@@ -31,7 +32,7 @@ function Cancel({ topic, partition }: Reassignment) {
     return `Cancelled the reassignment of ${topic}-${partition}.`;
   };
   return (
-    <Action label="Revert" title="Revert reassignment" kind="danger">
+    <Action label="Revert" title="Revert reassignment" kind="danger" needs={[right("alter", "cluster")]}>
       <Form button="Revert" destructive submit={submit}>
         <p>
           Partition {partition} of <strong>{topic}</strong> returns to its original replicas.

@@ -1,9 +1,11 @@
 // Shows one record.
-import { useMemo, useState } from "preact/hooks";
+import { useContext, useMemo, useState } from "preact/hooks";
 import { Code } from "../components/code";
 import { Dialog } from "../components/forms";
+import { Highlight, Marked } from "../components/highlight";
 import { Badge } from "../components/layout";
 import { SchemaLink } from "../components/links";
+import { download } from "../download";
 import { bytes, dateTime, sentence } from "../format";
 import { decodedJson, type Format, FORMATS, hexDump, isJson, preview, showsAsHex, toBytes } from "../payload";
 import type { Decoded, KafkaRecord, Payload } from "../types";
@@ -31,6 +33,7 @@ interface PayloadProps {
 
 export function Preview({ payload, decoded, format }: PayloadProps) {
   const shown = decodedJson(decoded, format) ?? payload;
+  const pattern = useContext(Highlight);
   if (!shown) return <em class="muted">{shown === null ? "null" : "empty"}</em>;
   return (
     <>
@@ -39,15 +42,11 @@ export function Preview({ payload, decoded, format }: PayloadProps) {
           <Badge tone="warn">Not decoded</Badge>{" "}
         </>
       )}
-      <code>{preview(shown, format)}</code>
+      <code>
+        <Marked tokens={[{ text: preview(shown, format, pattern) }]} />
+      </code>
     </>
   );
-}
-
-function download(data: Uint8Array<ArrayBuffer>, name: string) {
-  const href = URL.createObjectURL(new Blob([data], { type: "application/octet-stream" }));
-  Object.assign(document.createElement("a"), { href, download: name }).click();
-  URL.revokeObjectURL(href);
 }
 
 /** Returns the text to show, and what the reader should know about it. */
@@ -80,7 +79,7 @@ function PayloadView({
               {bytes(data.length)}
               {remark}
             </span>
-            <button class="link" onClick={() => download(data, "record.bin")}>
+            <button class="link" onClick={() => download([data], "record.bin")}>
               Download
             </button>
           </>

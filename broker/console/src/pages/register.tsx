@@ -4,6 +4,7 @@ import { call, url } from "../api";
 import { Action, Field, type Fields, Form, pairs } from "../components/forms";
 import { TYPE_NAMES } from "../components/schema";
 import { words } from "../format";
+import { right } from "../rights";
 import type { Schema, SchemaCheck, SchemaReference } from "../types";
 
 function references(text: string): SchemaReference[] {
@@ -83,7 +84,11 @@ function RegisterForm(props: { subject?: string; from?: Schema }) {
 /** `from` is the version that the new one starts as. */
 export function Register({ subject, from }: { subject?: string; from?: Schema }) {
   return (
-    <Action label={subject === undefined ? "Register schema" : "Register version"} kind="primary">
+    <Action
+      label={subject === undefined ? "Register schema" : "Register version"}
+      kind="primary"
+      needs={[right("write", "subject", subject)]}
+    >
       <RegisterForm subject={subject} from={from} />
     </Action>
   );

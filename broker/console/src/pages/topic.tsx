@@ -4,6 +4,7 @@ import { Action, Field, type Fields, Form } from "../components/forms";
 import { Badge, Card, Loaded, Page } from "../components/layout";
 import { actions, number, Table, text } from "../components/table";
 import { bytes, ids, plural, sum } from "../format";
+import { right } from "../rights";
 import type { Partition, Topic } from "../types";
 import { GroupTable } from "./groups";
 import { Messages } from "./messages";
@@ -25,7 +26,7 @@ function TopicActions({ topic: { name, partitions } }: { topic: Topic }) {
   };
   return (
     <>
-      <Action label="Delete topic" kind="danger">
+      <Action label="Delete topic" kind="danger" needs={[right("delete", "topic", name)]}>
         <Form button="Delete" destructive submit={remove}>
           <p>
             This deletes <strong>{name}</strong> and all its records.
@@ -35,7 +36,7 @@ function TopicActions({ topic: { name, partitions } }: { topic: Topic }) {
           </Field>
         </Form>
       </Action>
-      <Action label="Add partitions">
+      <Action label="Add partitions" needs={[right("alter", "topic", name)]}>
         <Form button="Add" submit={grow}>
           <p>
             The topic has {plural(partitions.length, "partition")}. Adding more changes which partition a key maps to,
@@ -97,7 +98,15 @@ function summary({ partitions }: Topic) {
     .join(" · ");
 }
 
-export function TopicPage({ name, tab = "messages" }: { name: string; tab?: string }) {
+export function TopicPage({
+  name,
+  tab = "messages",
+  query: address,
+}: {
+  name: string;
+  tab?: string;
+  query: URLSearchParams;
+}) {
   const query = useQuery<Topic>(url("topic", { name }));
   return (
     <Page
@@ -116,7 +125,9 @@ export function TopicPage({ name, tab = "messages" }: { name: string; tab?: stri
                 </a>
               ))}
             </nav>
-            {tab === "messages" && <Messages topic={name} partitions={topic.partitions.length} />}
+            {tab === "messages" && (
+              <Messages key={address} address={address} topic={name} partitions={topic.partitions.length} />
+            )}
             {tab === "partitions" && <Partitions topic={topic} />}
             {tab === "groups" && <GroupTable topic={name} />}
             {tab === "configs" && <Configs kind="topic" name={name} />}

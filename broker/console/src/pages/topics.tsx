@@ -5,6 +5,7 @@ import { Badge, Card, Empty, Loaded, Page } from "../components/layout";
 import { TopicLink } from "../components/links";
 import { number, Table, text } from "../components/table";
 import { bytes, count } from "../format";
+import { right } from "../rights";
 import type { TopicSummary } from "../types";
 import { DeletedTopics } from "./deleted";
 
@@ -20,7 +21,7 @@ function CreateTopic() {
     return `Created topic ${name}.`;
   };
   return (
-    <Action label="Create topic" kind="primary">
+    <Action label="Create topic" kind="primary" needs={[right("create", "topic")]}>
       <Form button="Create" submit={submit}>
         <Field label="Name">
           <input name="name" required autocomplete="off" />

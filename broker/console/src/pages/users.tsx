@@ -2,6 +2,7 @@ import { call, url, useQuery } from "../api";
 import { Action, Field, type Fields, Form } from "../components/forms";
 import { Card, Empty, Loaded, Page } from "../components/layout";
 import { actions, Table, text } from "../components/table";
+import { right } from "../rights";
 import type { Quota, User } from "../types";
 
 const Password = () => (
@@ -25,12 +26,12 @@ function UserActions({ name, credentials }: User) {
   };
   return (
     <>
-      <Action label="Change password" title={`Change the password of ${name}`}>
+      <Action label="Change password" title={`Change the password of ${name}`} needs={[right("alter", "cluster")]}>
         <Form button="Save" submit={change}>
           <Password />
         </Form>
       </Action>
-      <Action label="Delete" title="Delete user" kind="danger">
+      <Action label="Delete" title="Delete user" kind="danger" needs={[right("alter", "cluster")]}>
         <Form button="Delete" destructive submit={remove}>
           <p>
             <strong>{name}</strong> will no longer be able to log in. The user's ACLs remain.
@@ -56,7 +57,7 @@ export function Users() {
     return `Created user ${name}.`;
   };
   const button = (
-    <Action label="Create user" kind="primary">
+    <Action label="Create user" kind="primary" needs={[right("alter", "cluster")]}>
       <Form button="Create" submit={create}>
         <Field label="Name">
           <input name="name" required autocomplete="off" />

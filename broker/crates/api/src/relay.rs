@@ -104,6 +104,13 @@ impl User {
         self.node.access.is_none() || self.context().is_authorized(operation, kind, name)
     }
 
+    /// Returns whether the ACLs allow an operation on some name that starts with `prefix`.
+    pub fn is_authorized_for_any(&self, operation: AclOperation, kind: ResourceType, prefix: &str) -> bool {
+        let cx = self.context();
+        cx.authorizer()
+            .is_none_or(|access| access.allows_any_with_prefix(cx.principal_context(), operation, kind, prefix))
+    }
+
     /// Like [`Self::is_authorized`], but writes a denial to the audit log.
     pub fn authorize(&self, operation: AclOperation, kind: ResourceType, name: &str) -> bool {
         self.node.access.is_none() || self.context().authorize(operation, kind, name)

@@ -236,6 +236,17 @@ impl Authorizer {
 
     /// Returns whether the client may perform the operation on any resource of this type, existing or not.
     pub fn allows_any(&self, client: PrincipalContext<'_>, operation: AclOperation, kind: ResourceType) -> bool {
+        self.allows_any_with_prefix(client, operation, kind, "")
+    }
+
+    /// Like [`Self::allows_any`], for the names that start with `prefix`.
+    pub fn allows_any_with_prefix(
+        &self,
+        client: PrincipalContext<'_>,
+        operation: AclOperation,
+        kind: ResourceType,
+        prefix: &str,
+    ) -> bool {
         let rules = Arc::clone(&self.rules.read());
         let patterns = [client.principal, WILDCARD_PRINCIPAL].into_iter().flat_map(|wanted| {
             rules.by_principal.equal_range(move |(principal, other, ..)| (&**principal, *other).cmp(&(wanted, kind)))
@@ -245,7 +256,7 @@ impl Authorizer {
             // Test each prefix with a suffix that no rule names.
             PatternType::Prefixed => format!("{name}{UNUSED_NAME}"),
         });
-        let mut names = names.chain([UNUSED_NAME.to_owned()]);
+        let mut names = names.filter(|name| name.starts_with(prefix)).chain([format!("{prefix}{UNUSED_NAME}")]);
         names.any(|name| self.allows(client, operation, kind, &name))
     }
 

@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 
 /// Windows double up to this many offsets per partition. Smaller ones would read large batches many times.
 const MAX_WINDOW: i64 = 50_000;
+/// A window starts within a batch, which the next window reads again. So it should span at least this many.
+const WINDOW_BATCHES: i64 = 8;
 
 pub(super) type Offsets = BTreeMap<i32, i64>;
 
@@ -22,6 +24,9 @@ pub(super) struct Range {
     width: Option<i64>,
     #[serde(default)]
     pub(super) times: Times,
+    /// Whether the window has had a match.
+    #[serde(default)]
+    pub(super) has_matches: bool,
 }
 
 /// The timestamps that a search selects. Producers set them, so they may be in any order.
@@ -46,7 +51,7 @@ pub(super) struct Progress {
 
 impl Range {
     pub(super) fn new(start: Offsets, end: Offsets, first_window: Option<i64>) -> Self {
-        Self { start, end, behind: 0, width: first_window, times: Times::default() }
+        Self { start, end, behind: 0, width: first_window, times: Times::default(), has_matches: false }
     }
 
     fn before_end(&self, partition: i32, distance: i64) -> i64 {
@@ -71,11 +76,14 @@ impl Range {
         sum(next.iter().map(|(partition, next)| self.window_end(*partition).saturating_sub(*next)))
     }
 
-    /// Moves to the previous window, and returns where that starts.
-    pub(super) fn step_back(&mut self) -> Offsets {
+    /// Moves to the previous window, and returns where that starts. Among matches the windows grow slowly, so that a
+    /// page has the latest ones.
+    pub(super) fn step_back(&mut self, batch_offsets: u32) -> Offsets {
+        let min_width =
+            if std::mem::take(&mut self.has_matches) { 1 } else { WINDOW_BATCHES * i64::from(batch_offsets) };
         if let Some(width) = &mut self.width {
             self.behind = self.behind.saturating_add(*width);
-            *width = width.saturating_mul(2).clamp(1, MAX_WINDOW);
+            *width = width.saturating_mul(2).max(min_width).clamp(1, MAX_WINDOW);
         }
         self.window_starts()
     }
@@ -108,7 +116,7 @@ mod tests {
             while remaining > 0 {
                 assert_eq!(range.progress(&next), Progress { remaining, total: 300_033 });
                 remaining -= range.left_in_window(&next);
-                let earlier = std::mem::replace(&mut next, range.step_back());
+                let earlier = std::mem::replace(&mut next, range.step_back(100));
                 assert!(first_window.is_none() || earlier.iter().all(|(id, start)| range.window_end(*id) == *start));
             }
             assert_eq!(remaining, 0);

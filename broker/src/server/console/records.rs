@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::response::Response;
 use bytes::Bytes;
 use goatq_admin::Admin;
-use goatq_admin::consume::{ConsumedRecord, Cursor, FetchLimits};
+use goatq_admin::consume::{BatchSizes, ConsumedRecord, Cursor, FetchLimits, Sweep};
 use goatq_admin::filter::{self, Filter, Verdict};
 use goatq_admin::offsets::Position;
 use goatq_admin::schemas::codec::{Decoded, Decoder, Part};
@@ -22,8 +22,6 @@ pub(super) const MAX_RECORDS: usize = 1000;
 const MAX_PAGE_BYTES: usize = 4 << 20;
 /// A page counts all unchecked records, and names this many.
 const MAX_NAMED_UNCHECKED: usize = 10;
-/// The records per fetch when a filter may discard most of them.
-const SCAN_RECORDS: usize = 100_000;
 /// A call starts no further fetch after this time.
 const SCAN_TIME: Duration = Duration::from_secs(1);
 /// A call ends its page within a fetch once it has worked this long on the fetched records.
@@ -59,6 +57,8 @@ struct PageCursor {
     end: Offsets,
     #[serde(skip_serializing_if = "Option::is_none")]
     range: Option<Range>,
+    #[serde(default)]
+    sizes: BatchSizes,
 }
 
 impl PageCursor {
@@ -66,8 +66,9 @@ impl PageCursor {
         let topic_id = Some(admin.topic(topic).await?.id);
         let seek = |position| admin.seek(topic, &request.partitions, position, request.read_committed);
         let Cursor { topic, read_committed, next, end, .. } = seek(request.position.unwrap_or(Position::Start)).await?;
+        let sizes = BatchSizes::default();
         let Some(until) = request.until.or(request.backward.then_some(Position::End)) else {
-            return Ok(Self { topic, topic_id, read_committed, next, end, range: None });
+            return Ok(Self { topic, topic_id, read_committed, next, end, range: None, sizes });
         };
         let first_window = request.backward.then(|| (limit / next.len().max(1)).max(1) as i64);
         let time = |position| if let Position::Timestamp(time) = position { Some(time) } else { None };
@@ -76,7 +77,7 @@ impl PageCursor {
         let last = if times.until.is_some() { end.clone() } else { seek(until).await?.next };
         let mut range = Range::new(next, last, first_window);
         range.times = times;
-        Ok(Self { topic, topic_id, read_committed, next: range.window_starts(), end, range: Some(range) })
+        Ok(Self { topic, topic_id, read_committed, next: range.window_starts(), end, range: Some(range), sizes })
     }
 
     fn progress(&self) -> Option<Progress> {
@@ -94,8 +95,9 @@ impl PageCursor {
         self.range.as_ref().is_some_and(|range| range.left_in_window(&self.next) == 0)
     }
 
-    async fn fetch(&mut self, admin: &Admin, max_records: usize) -> goatq_admin::Result<Vec<ConsumedRecord>> {
-        let mut limits = FetchLimits { max_records, max_bytes: MAX_PAGE_BYTES, wait: Duration::ZERO };
+    /// Without `max_records`, it fetches for a filter, which may discard most records.
+    async fn fetch(&mut self, admin: &Admin, max_records: Option<usize>) -> goatq_admin::Result<Vec<ConsumedRecord>> {
+        let mut sweep = Sweep { until: Offsets::new(), sizes: self.sizes };
         let mut cursor = Cursor {
             topic: self.topic.clone(),
             topic_id: self.topic_id.clone(),
@@ -104,7 +106,8 @@ impl PageCursor {
             end: self.end.clone(),
         };
         let Some(range) = &mut self.range else {
-            let records = admin.fetch(&mut cursor, limits).await?;
+            let records = fetch(admin, &mut cursor, max_records, Duration::ZERO, &mut sweep).await?;
+            self.sizes = sweep.sizes;
             (self.next, self.end) = (cursor.next, cursor.end);
             return Ok(records);
         };
@@ -112,15 +115,17 @@ impl PageCursor {
             return Ok(Vec::new());
         }
         if range.left_in_window(&self.next) == 0 {
-            self.next = range.step_back();
+            self.next = range.step_back(self.sizes.max_batch_offsets);
             cursor.next.clone_from(&self.next);
         }
         cursor.next.retain(|partition, next| *next < range.window_end(*partition));
         // The broker waits only for a cursor without known ends.
         cursor.end.clear();
-        limits.wait = LOAD_WAIT;
-        limits.max_records = max_records.min(range.left_in_window(&self.next).try_into().unwrap_or(usize::MAX));
-        let mut records = admin.fetch(&mut cursor, limits).await?;
+        sweep.until.extend(cursor.next.keys().map(|partition| (*partition, range.window_end(*partition))));
+        let left = usize::try_from(range.left_in_window(&self.next)).unwrap_or(usize::MAX);
+        let max_records = max_records.map(|records| records.min(left));
+        let mut records = fetch(admin, &mut cursor, max_records, LOAD_WAIT, &mut sweep).await?;
+        self.sizes = sweep.sizes;
         records.retain(|record| {
             record.offset < range.window_end(record.partition) && range.times.contains(record.timestamp)
         });
@@ -132,6 +137,19 @@ impl PageCursor {
         }
         self.end.extend(cursor.end);
         Ok(records)
+    }
+}
+
+async fn fetch(
+    admin: &Admin,
+    cursor: &mut Cursor,
+    max_records: Option<usize>,
+    wait: Duration,
+    sweep: &mut Sweep,
+) -> goatq_admin::Result<Vec<ConsumedRecord>> {
+    match max_records {
+        Some(max_records) => admin.fetch(cursor, FetchLimits { max_records, max_bytes: MAX_PAGE_BYTES, wait }).await,
+        None => admin.sweep(cursor, wait, sweep).await,
     }
 }
 
@@ -177,6 +195,9 @@ struct Page {
     scanned: usize,
     unchecked: usize,
     first_unchecked: Vec<UncheckedRecord>,
+    /// The expression's fields that no record of this call had. `None` if it has read no record.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    missing_fields: Option<Vec<String>>,
     at_end: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     progress: Option<Progress>,
@@ -188,7 +209,17 @@ struct Page {
 impl Page {
     fn new(cursor: PageCursor) -> Self {
         let (records, first_unchecked) = Default::default();
-        Self { records, scanned: 0, unchecked: 0, first_unchecked, at_end: false, progress: None, cursor, bytes: 0 }
+        Self {
+            records,
+            scanned: 0,
+            unchecked: 0,
+            first_unchecked,
+            missing_fields: None,
+            at_end: false,
+            progress: None,
+            cursor,
+            bytes: 0,
+        }
     }
 
     /// A backward search also ends its page with a window that has matches, so that the page has the latest ones.
@@ -224,6 +255,9 @@ impl Page {
                 let shown = ShownRecord { record, decoded_key, decoded_value };
                 self.bytes += shown.size();
                 self.records.push(shown);
+                if let Some(range) = &mut self.cursor.range {
+                    range.has_matches = true;
+                }
             }
             Verdict::Unchecked(error) => {
                 self.unchecked += 1;
@@ -259,7 +293,7 @@ async fn scan(call: &Call, mut request: ReadRequest) -> Result<Response> {
         None => PageCursor::seek(admin, topic, &request, limit).await?,
     });
     let ends_at_time = page.cursor.range.as_ref().is_some_and(|range| range.times.until.is_some());
-    let max_records = if filter.is_empty() && !ends_at_time { limit } else { SCAN_RECORDS };
+    let max_records = if filter.is_empty() && !ends_at_time { Some(limit) } else { None };
     let mut scan = Scan { filter, limit, decoder: request.decode.then(|| Decoder::new(admin, topic)) };
     let clock = &call.user.node.clock;
     let deadline = clock.monotonic() + SCAN_TIME;
@@ -277,5 +311,6 @@ async fn scan(call: &Call, mut request: ReadRequest) -> Result<Response> {
             break;
         }
     }
+    page.missing_fields = scan.filter.missing_fields();
     json(Ok(page))
 }

@@ -11,7 +11,7 @@ use goatq_protocol::Uuid;
 use serde::Deserialize;
 
 use super::call::{Call, invalid, json};
-use super::{API_PREFIX, SEARCH_ROUTE, produce, queues, records, schemas, summaries};
+use super::{API_PREFIX, SEARCH_ROUTE, produce, queues, records, rights, schemas, summaries};
 use crate::server::http::error::{HttpError, Result};
 
 /// The iteration counts that brokers accept. They are checked here because this node does the hashing.
@@ -60,6 +60,7 @@ struct NewPassword {
 pub(super) async fn dispatch(method: &str, route: &str, call: &Call) -> Result<Response> {
     let (admin, name) = (&call.admin, || call.parameter("name"));
     match (method, route) {
+        ("POST", "rights") => rights::check(call),
         ("GET", "cluster") => json(summaries::cluster(admin).await),
         ("GET", "activity") => json(summaries::activity(admin).await),
         ("GET", "quorum") => json(admin.quorum().await),

@@ -20,7 +20,7 @@ impl RequestContext {
         self.node.access.as_ref().filter(|access| !access.is_super_user(actor.principal, actor.listener))
     }
 
-    fn principal_context(&self) -> PrincipalContext<'_> {
+    pub(crate) fn principal_context(&self) -> PrincipalContext<'_> {
         let connection = &self.connection;
         PrincipalContext { principal: connection.login.principal(), address: connection.peer.ip().to_canonical() }
     }

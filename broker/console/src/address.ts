@@ -1,0 +1,28 @@
+// Keeps the search form in the URL. Its times are in UTC there, so that a link means the same in every zone.
+import { url } from "./api";
+import type { Fields } from "./components/forms";
+import { dateTime } from "./format";
+
+const FIELDS = ["position", "at", "until", "partition", "isolation", "filter", "where"];
+
+const isTime = (name: string, position: string | null) =>
+  name === "until" || (name === "at" && position === "timestamp");
+
+export function saveSearch(topic: string, field: Fields) {
+  const query: Record<string, string> = { name: topic };
+  for (const name of FIELDS.filter(field))
+    query[name] = isTime(name, field("position")) ? new Date(field(name)).toJSON() : field(name);
+  const hash = url("#/topic", query);
+  // Unlike a change of `location`, this leaves the page and its focus alone.
+  if (hash !== location.hash) history.pushState(null, "", hash);
+}
+
+export function savedSearch(address: URLSearchParams): Fields {
+  return (name) => {
+    const value = address.get(name) ?? "";
+    if (!value || !isTime(name, address.get("position"))) return value;
+    return dateTime(Math.max(0, Date.parse(value)))
+      .slice(0, 19)
+      .replace(" ", "T");
+  };
+}
