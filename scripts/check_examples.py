@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs the shell examples of Markdown pages: GOATQ=BINARY check_examples.py PAGE...
+"""Runs the shell examples of Markdown pages: GOATQ=BINARY check_examples.py PAGE[#PART]...
 
 All `sh` blocks of a page run in order in one shell, in an empty directory, and every command must succeed. `goatq` and
 `./scripts/run` both run BINARY, and `python3` is this interpreter. KAFKA_LIBS lists the folders whose jars the examples
@@ -8,23 +8,31 @@ find in `$KAFKA_HOME/libs`, separated by colons. A comment before a block change
     <!-- example: server -->        in the background, until the next server block or the end of the page
     <!-- example: background -->    in the background, until the end of the page
     <!-- example: skip: REASON -->  not at all
+
+`<!-- example: output -->` before a `text` block says that the `sh` block before it must print exactly this text.
+
+The blocks after `<!-- example: part: NAME -->`, up to the next `##` heading, do not run with the rest of the page. They
+run as PAGE#NAME, in a copy of docs/examples/NAME.
 """
 
 import os
 import re
 import shlex
+import shutil
 import signal
 import socket
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
 from markdown_it import MarkdownIt
 
 PAGE_TIMEOUT_SECONDS = 180
+# A part also installs programs.
+PART_TIMEOUT_SECONDS = 400
+EXAMPLE_FILES = Path(__file__).resolve().parents[1] / "docs/examples"
 DEFAULT_LISTENER = ("127.0.0.1", 9092)
 
 # A server block gets its own process group, as it would in a second terminal.
@@ -54,12 +62,23 @@ start_server() {
 """
 
 
-def examples(page: Path) -> Iterator[str]:
-    """Yields the shell code for each block that is not skipped."""
+def examples(page: Path) -> dict[str, list[str]]:
+    """Returns the shell code for each block that is not skipped, by part. The rest of the page has the empty name."""
+    parts: dict[str, list[str]] = {}
+    part = ""
     marker = ""
     for token in MarkdownIt().parse(page.read_text(encoding="utf-8")):
-        if token.type == "fence" and token.info.strip() == "sh" and not re.fullmatch(r"skip: \S.*", marker):
-            location = f"{page}:{(token.map or [0])[0] + 1}"
+        location = f"{page}:{(token.map or [0])[0] + 1}"
+        language = token.info.strip() if token.type == "fence" else None
+        if token.type == "heading_open" and token.tag == "h2":
+            part = ""
+        blocks = parts.setdefault(part, [])
+        if marker == "output":
+            if language != "text" or not blocks:
+                sys.exit(f"{location}: the marker 'output' belongs between an sh block and a text block")
+            expected = f"<(printf %s {shlex.quote(token.content)})"
+            blocks[-1] = f'{{\n{blocks[-1]}}} >"$TMPDIR/printed"\ndiff -u {expected} "$TMPDIR/printed"\n'
+        elif language == "sh" and not re.fullmatch(r"skip: \S.*", marker):
             forms = {
                 "": token.content,
                 "server": f"start_server {shlex.quote(token.content)}",
@@ -68,9 +87,13 @@ def examples(page: Path) -> Iterator[str]:
             if marker not in forms:
                 sys.exit(f"{location}: unknown marker '{marker}'; use 'server', 'background' or 'skip: REASON'")
             code = forms[marker]
-            yield f"echo == {shlex.quote(location)}\n{code}\n"
+            blocks.append(f"echo == {shlex.quote(location)} >&2\n{code}\n")
         match = re.fullmatch(r"\s*<!-- example: (.*) -->\s*", token.content)
         marker = match[1] if match else ""
+        if marker.startswith("part: "):
+            part = marker.removeprefix("part: ")
+            marker = ""
+    return parts
 
 
 def kill_session(shell: subprocess.Popen[bytes]) -> None:
@@ -83,10 +106,13 @@ def kill_session(shell: subprocess.Popen[bytes]) -> None:
     shell.wait()
 
 
-def run_page(page: Path, goatq: Path, scratch: Path) -> bool:
-    blocks = list(examples(page))
+def run_page(page: str, goatq: Path, scratch: Path) -> bool:
+    file, _, part = page.partition("#")
+    blocks = examples(Path(file)).get(part)
     if not blocks:
         sys.exit(f"{page}: no example to run")
+    if part:
+        shutil.copytree(EXAMPLE_FILES / part, scratch / "work")
     for link in (scratch / "bin/goatq", scratch / "work/scripts/run"):
         link.parent.mkdir(parents=True)
         link.symlink_to(goatq)
@@ -111,10 +137,11 @@ def run_page(page: Path, goatq: Path, scratch: Path) -> bool:
             stderr=output,
             start_new_session=True,
         )
+    timeout = PART_TIMEOUT_SECONDS if part else PAGE_TIMEOUT_SECONDS
     try:
-        result = "passed" if shell.wait(PAGE_TIMEOUT_SECONDS) == 0 else "failed"
+        result = "passed" if shell.wait(timeout) == 0 else "failed"
     except subprocess.TimeoutExpired:
-        result = f"timed out after {PAGE_TIMEOUT_SECONDS} s"
+        result = f"timed out after {timeout} s"
     finally:
         kill_session(shell)
     if result != "passed":
@@ -135,7 +162,7 @@ def main() -> int:
     passed = True
     for page in sys.argv[1:]:
         with tempfile.TemporaryDirectory(prefix="goatq-examples-") as scratch:
-            passed &= run_page(Path(page), goatq, Path(scratch))
+            passed &= run_page(page, goatq, Path(scratch))
     return 0 if passed else 1
 
 

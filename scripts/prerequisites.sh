@@ -133,6 +133,14 @@ require_seaweedfs() {
     fail "SeaweedFS is required; put its weed binary or micromamba on the PATH"
 }
 
+# Debian keeps the server's programs off the PATH.
+require_postgresql() {
+  if has initdb; then return; fi
+  local pattern='/usr/lib/postgresql/*/bin/initdb'
+  compgen -G "$pattern" >/dev/null || install_packages postgresql
+  PATH=$(dirname "$(compgen -G "$pattern" | sort -V | tail -n 1)"):$PATH
+}
+
 # What the gssapi feature needs to build, and a KDC and librdkafka's plugin to test it.
 require_kerberos() {
   PATH=$PATH:/usr/sbin
