@@ -159,7 +159,7 @@ impl ClientQuotas {
             meter.traffic.record(amount, now);
             let delay = meter.traffic.throttle_time(now).min(longest);
             if !delay.is_zero() {
-                meter.record_delay(delay, self.config, now);
+                meter.record_delay(delay, now);
             }
             delay
         })
@@ -366,7 +366,8 @@ mod tests {
             usage.iter().map(|client| (client.rate, client.throttle_time_ms)).collect()
         };
         assert_eq!(after(0), [(1_300.0, 2_000.0), (5_000.0, 0.0)]);
-        assert_eq!(after(12), [(0.0, 0.0); 2]);
+        assert_eq!(after(30), [(0.0, 2_000.0), (0.0, 0.0)]);
+        assert_eq!(after(61), [(0.0, 0.0); 2]);
         assert!(after(3_600).is_empty());
         assert!(quotas.usage(QuotaType::Consumed, Duration::ZERO).is_empty());
     }

@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
-use goatq_runtime::throttle::{Throttle, ThrottleConfig};
+use goatq_runtime::throttle::{Throttle, ThrottleConfig, UNLIMITED};
 
 use super::entity::Entity;
 use super::{ClientQuotas, QuotaType};
 
 /// As in Kafka, an idle client is reported for this long.
 const EXPIRY: Duration = Duration::from_secs(3600);
+/// Kafka's default sample windows. Those of a quota are shorter than the time between scrapes.
+const DELAY_WINDOWS: ThrottleConfig = ThrottleConfig { rate: UNLIMITED, windows: 2, window: Duration::from_secs(30) };
 
 /// The measurements of one client for one quota.
 #[derive(Debug)]
@@ -19,7 +21,7 @@ pub(super) struct Meter {
     delays: Option<Box<Delays>>,
 }
 
-/// Sums over the quota's windows.
+/// Sums over [`DELAY_WINDOWS`].
 #[derive(Debug)]
 struct Delays {
     millis: Throttle,
@@ -31,8 +33,8 @@ impl Meter {
         Self { traffic: Throttle::new(config), used_at: Duration::ZERO, delays: None }
     }
 
-    pub(super) fn record_delay(&mut self, delay: Duration, config: ThrottleConfig, now: Duration) {
-        let new = || Box::new(Delays { millis: Throttle::new(config), count: Throttle::new(config) });
+    pub(super) fn record_delay(&mut self, delay: Duration, now: Duration) {
+        let new = || Box::new(Delays { millis: Throttle::new(DELAY_WINDOWS), count: Throttle::new(DELAY_WINDOWS) });
         let delays = self.delays.get_or_insert_with(new);
         delays.millis.record(u64::try_from(delay.as_millis()).unwrap_or(u64::MAX), now);
         delays.count.record(1, now);
@@ -44,7 +46,7 @@ impl Meter {
     }
 }
 
-/// One client's figures over the quota's windows.
+/// One client's recent figures.
 #[derive(Debug)]
 pub struct Usage {
     /// The parts of the client that its quota names.
