@@ -17,7 +17,7 @@ fn has_adopted(node: &Node) -> bool {
 }
 
 fn is_pinned(node: &Node) -> bool {
-    succeeds(node, "topic describe t").contains(MONTH_MS)
+    succeeds(node, "topic describe t").lines().any(|line| line.contains(" topic ") && line.contains(MONTH_MS))
 }
 
 #[test]

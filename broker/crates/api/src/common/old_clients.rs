@@ -10,7 +10,7 @@ pub(crate) fn log(cx: &RequestContext, api: KafkaApi, oldest_version: i16) {
     log_limited!(
         cx.node.log_limiter,
         warn,
-        ?client_id,
+        client_id = client_id.as_str(),
         principal = cx.connection.login.principal(),
         peer = %cx.connection.peer,
         %api,
