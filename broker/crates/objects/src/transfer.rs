@@ -46,7 +46,10 @@ impl HttpService for TransferClient {
             let response = if request.method() == Method::PUT && request.body().content_length() > CHUNK_BYTES {
                 self.upload(request).await?
             } else {
-                timeout(self.timeout, self.client.call(request)).await.map_err(|_| stalled(self.timeout))??
+                let is_repeated = ![Method::POST, Method::DELETE].contains(request.method());
+                let result = timeout(self.timeout, self.client.call(request)).await;
+                let result = result.unwrap_or_else(|_| Err(stalled(self.timeout)));
+                if is_repeated { result? } else { result.map_err(repeatable)? }
             };
             Ok(response.map(|body| download(body, self.timeout)))
         })
@@ -104,6 +107,15 @@ fn download(body: HttpResponseBody, limit: Duration) -> HttpResponseBody {
         let frame = timeout(limit, body.frame()).await.map_err(|_| stalled(limit))?.transpose()?;
         Result::Ok(frame.map(|frame| (frame, body)))
     })))
+}
+
+/// `object_store` does not repeat a deletion that may have arrived. That is safe here, where a missing object counts as
+/// deleted.
+fn repeatable(error: HttpError) -> HttpError {
+    match error.kind() {
+        HttpErrorKind::Interrupted | HttpErrorKind::Timeout => HttpError::new(HttpErrorKind::Request, error),
+        _ => error,
+    }
 }
 
 fn stalled(limit: Duration) -> HttpError {

@@ -12,6 +12,10 @@ const STEP: Duration = Duration::from_millis(100);
 const OBJECT: &str = "etag: \"1\"\r\nlast-modified: Thu, 01 Jan 2026 00:00:00 GMT\r\nconnection: close";
 
 async fn store(timeout: &str) -> (TcpListener, Bucket, Key) {
+    store_with_retry(timeout, STEP).await
+}
+
+async fn store_with_retry(timeout: &str, retry: Duration) -> (TcpListener, Bucket, Key) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = format!("http://{}", listener.local_addr().unwrap());
     let options = [
@@ -23,7 +27,7 @@ async fn store(timeout: &str) -> (TcpListener, Bucket, Key) {
         ("timeout", timeout),
     ];
     let settings = StoreSettings::new("s3://bucket", options.map(|(name, value)| (name.into(), value.into())));
-    (listener, Bucket::open(&settings.unwrap().with_retry(STEP)).unwrap(), Key::from("object"))
+    (listener, Bucket::open(&settings.unwrap().with_retry(retry)).unwrap(), Key::from("object"))
 }
 
 /// Accepts a request and reads its head.
@@ -87,4 +91,21 @@ async fn a_silent_store_times_out_at_every_step() {
     for error in errors {
         assert!(error.to_string().contains("without progress"), "{error}");
     }
+}
+
+#[tokio::test]
+async fn a_deletion_is_repeated_after_a_reset_and_after_silence() {
+    let (listener, bucket, key) = store_with_retry("1s", Duration::from_secs(60)).await;
+    let server = tokio::spawn(async move {
+        // Closing a socket with unread bytes resets the connection.
+        listener.accept().await.unwrap().0.read_u8().await.unwrap();
+        let _silent = accept(&listener).await;
+        let mut stream = accept(&listener).await;
+        let body = "<DeleteResult><Deleted><Key>object</Key></Deleted></DeleteResult>";
+        let response = format!("HTTP/1.1 200 \r\ncontent-length: {}\r\n\r\n{body}", body.len());
+        stream.write_all(response.as_bytes()).await.unwrap();
+        stream
+    });
+    bucket.delete(&key).await.unwrap();
+    server.await.unwrap();
 }
