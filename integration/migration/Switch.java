@@ -201,7 +201,6 @@ final class Switch {
         Testbed.check(survey.path("not_copied").toString().contains("SCRAM passwords: mirror;"), survey);
         Testbed.check(survey.path("adopted_defaults").has("log.retention.ms"), survey);
         Testbed.check(survey.path("differences").toString().contains("goatq topic alter -r 1"), survey);
-        Testbed.check(survey.path("unsupported").toString().contains("num.io.threads=4"), survey);
         Testbed.check(bed.mirror("status").isEmpty(), "the dry run created a mirror");
         bed.mirror("create", "m", "--source", secureAddress, "--source-config", config);
         long third = Testbed.total(kafka, "plain") / 3;
@@ -254,7 +253,8 @@ final class Switch {
         Testbed.createTopic(kafka, "small", 1, Map.of());
         try (var writer = Testbed.producer(bed.kafka, Map.of())) {
             writer.send(new ProducerRecord<>("large", new byte[900_000])).get();
-            bed.mirror("create", "q", "--source", bed.kafka, "--topics", "large,small", "--no-acls");
+            var survey = bed.mirror("create", "q", "--source", bed.kafka, "--topics", "large,small", "--no-acls");
+            Testbed.check(survey.path("unsupported").toString().contains("num.io.threads=4"), survey);
             Testbed.until("the status names the quota",
                 () -> bed.mirror("status", "q").toString().contains("quota withholds"));
             writer.send(new ProducerRecord<>("small", new byte[1])).get();
