@@ -141,6 +141,16 @@ require_postgresql() {
   PATH=$(dirname "$(compgen -G "$pattern" | sort -V | tail -n 1)"):$PATH
 }
 
+# Microsoft's emulator of Azure Storage, which needs Node.js 22.
+require_azurite() {
+  local version=3.37.0
+  local prefix=$HOME/.cache/goatq-ci/azurite-$version
+  PATH=$prefix/bin:$PATH
+  has azurite-blob && return
+  install_prebuilt "$prefix" nodejs=22 || cannot_run "Azurite is required; put azurite-blob or micromamba on the PATH"
+  npm install --global --prefix "$prefix" --silent --ignore-scripts --no-audit --no-fund "azurite@$version" >&2
+}
+
 # What the gssapi feature needs to build, and a KDC and librdkafka's plugin to test it.
 require_kerberos() {
   PATH=$PATH:/usr/sbin

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Self
 
 import boto3
+from botocore import UNSIGNED
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
@@ -45,6 +46,8 @@ OPTIONS = [
 class Store:
     """A server with one empty bucket, which runs for the length of a `with` block."""
 
+    checks_credentials = True
+
     def __init__(self, folder: Path) -> None:
         self.folder = folder / "store"
         self.process: Process | None = None
@@ -52,13 +55,14 @@ class Store:
         # SeaweedFS names sockets in /tmp after its gRPC ports, so concurrent runs need different ones.
         ports = random.sample(range(10_000, 32_000), 4)
         self.grpc_ports = dict(zip(["master", "volume", "filer", "s3"], ports, strict=True))
+        signature = "s3v4" if self.checks_credentials else UNSIGNED
         self.client = boto3.client(
             "s3",
             endpoint_url=ENDPOINT,
             region_name=VARIABLES["AWS_REGION"],
             aws_access_key_id=VARIABLES["AWS_ACCESS_KEY_ID"],
             aws_secret_access_key=VARIABLES["AWS_SECRET_ACCESS_KEY"],
-            config=Config(signature_version="s3v4", retries={"total_max_attempts": 1}),
+            config=Config(signature_version=signature, retries={"total_max_attempts": 1}),
         )
 
     def __enter__(self) -> Self:
@@ -70,7 +74,10 @@ class Store:
 
     def start(self) -> None:
         command = ["weed", "server", *OPTIONS, *(f"-{part}.port.grpc={port}" for part, port in self.grpc_ports.items())]
-        self.process = Process(command, self.folder / "weed.log", os.environ | VARIABLES, self.folder)
+        if not self.checks_credentials:
+            command.append("-s3.iam=false")
+        credentials = VARIABLES if self.checks_credentials else {}
+        self.process = Process(command, self.folder / "weed.log", os.environ | credentials, self.folder)
         try:
             until("the store accepts writes", self.accepts_writes)
         except BaseException:
