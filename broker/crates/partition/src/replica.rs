@@ -150,6 +150,7 @@ impl Partition {
             "{self:?} commits only records that it has, and that its leader has committed"
         );
         if let Some(start) = log_start {
+            self.tier.leader_start.store(start, Ordering::Release);
             self.log().advance_start_offset(start, follower.high_watermark())?;
         }
         self.publish(high_watermark);
@@ -274,6 +275,9 @@ impl Partition {
             }
             Step::StartOver(offset) => {
                 tracing::info!(partition = ?self, offset, "fully truncating the follower log and restarting from the leader's offset");
+                if let FetchRejection::OutOfRange { log_start } = rejection {
+                    self.tier.leader_start.store(log_start, Ordering::Release);
+                }
                 self.log().truncate_fully_and_start_at(offset)
             }
             Step::Stop(_) | Step::Nothing | Step::Append(_) => return Ok(()),

@@ -31,6 +31,8 @@ pub struct Tier {
     pub has_skip_failed: AtomicBool,
     /// The log start offset of a mirror's source.
     pub source_start: AtomicI64,
+    /// The last log start offset that this follower took from its leader. The metadata may bring it later.
+    pub(crate) leader_start: AtomicI64,
 }
 
 impl From<ObjectError> for PartitionReadError {
@@ -80,7 +82,10 @@ impl Partition {
         let remote = self.tier.remote.read();
         let Some(manifest) = remote.as_ref().map(|remote| &remote.manifest) else { return local_start };
         let start = manifest.start_offset.min(self.high_watermark());
-        if manifest.entries.is_empty() { start.max(local_start) } else { start }
+        // The offsets between the two logs are then deleted, and no gap that a reader may pass.
+        let is_outdated =
+            manifest.end_offset() < local_start && local_start <= self.tier.leader_start.load(Ordering::Acquire);
+        if manifest.entries.is_empty() || is_outdated { start.max(local_start) } else { start }
     }
 
     /// Returns the offset after the last remote record, if there is any.

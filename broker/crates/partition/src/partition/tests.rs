@@ -4,6 +4,7 @@ mod disks;
 mod handover;
 mod producer_memory;
 mod sequence_gaps;
+mod tiered;
 mod transactions;
 
 use std::path::Path;
