@@ -217,8 +217,9 @@ export async function command(node: Node, ...args: string[]) {
     `127.0.0.1:${node.kafkaPort}`,
     ...properties.flatMap((property) => ["-X", property]),
   ]);
-  const [errors, [code]] = await Promise.all([text(child.stderr), once(child, "exit")]);
+  const [output, errors, [code]] = await Promise.all([text(child.stdout), text(child.stderr), once(child, "exit")]);
   assert.equal(code, 0, errors);
+  return output;
 }
 
 export function allow(user: string, operation: string, topic: string, host = "*") {

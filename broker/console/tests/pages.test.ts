@@ -360,6 +360,7 @@ test("the keyboard reaches search, links and dialogs", async () => {
   };
   await tab.go("topics");
   await tab.row("orders").waitFor();
+  await tab.loaded();
   await tab.screenshot("topics");
   await keys("Tab", "Enter");
   await tab.page.locator("dialog [name=name]:focus").waitFor();
