@@ -55,7 +55,9 @@ fn sample_request_queue(starting: &StartupContext, workers: &Workers, worker: us
     workers.spawn_connection(worker, async move {
         let mut reported = 0;
         while !cancel.is_cancelled() {
-            let waiting = activity.turns.waiting_connections().await.cast_signed();
+            // The first count includes idle fetches whose timers fired together with this task's.
+            let first = activity.turns.waiting_connections().await;
+            let waiting = activity.turns.waiting_connections().await.min(first).cast_signed();
             network.request_queue.add(waiting - reported);
             reported = waiting;
             tokio::time::sleep(SAMPLE_INTERVAL).await;
