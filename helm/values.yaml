@@ -323,6 +323,8 @@ metrics:
     labels: {}
     # Where your team reads docs/operate/runbook.md.
     runbookUrl: ""
+    # Adds monitoring/confluent-rules.yaml, which records the series that Confluent's dashboards read.
+    confluentNames: false
     # Names of alerts to leave out, and further rule groups.
     disabled: []
     groups: []

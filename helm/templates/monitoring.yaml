@@ -56,6 +56,11 @@ spec:
   {{- end }}
   {{- if not (has .alert $options.disabled) }}{{ $rules = append $rules . }}{{ end }}
 {{- end }}
+{{- $groups := list (set $group "rules" $rules) }}
+{{- if $options.confluentNames }}
+  {{- $recorded := .Files.Get "monitoring/confluent-rules.yaml" | replace `job=~".*goatq.*"` $targets | fromYaml }}
+  {{- $groups = concat $groups $recorded.groups }}
+{{- end }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
@@ -65,7 +70,7 @@ metadata:
     {{- include "goatq.labels" . | nindent 4 }}
     {{- with $options.labels }}{{ toYaml . | nindent 4 }}{{ end }}
 spec:
-  groups: {{- prepend ($options.groups | default list) (set $group "rules" $rules) | toYaml | nindent 4 }}
+  groups: {{- concat $groups ($options.groups | default list) | toYaml | nindent 4 }}
 {{- end }}
 
 {{- if .Values.metrics.dashboard.enabled }}

@@ -1,4 +1,4 @@
-"""Runs the dashboard's queries and the alert rules in a real Prometheus that scrapes three nodes."""
+"""Runs the dashboard's queries and the shipped rules in a real Prometheus that scrapes three nodes."""
 
 import json
 import os
@@ -22,6 +22,7 @@ from testbed import CHART, VALUES, render, run, wait_until
 # The length of a minute in the alert rules, in seconds.
 MINUTE = 60 if os.environ.get("REAL_TIME") else 1
 ALERTS = CHART / "monitoring/alerts.yaml"
+CONFLUENT_RULES = CHART / "monitoring/confluent-rules.yaml"
 
 
 def get(address, path, **parameters):
@@ -50,6 +51,8 @@ class Cluster:
         self.start_prometheus()
         cleanup.enter_context(nodes)
         client = {"bootstrap.servers": ",".join(self.kafka), "log_level": 2}
+        self.goatq("quota set --default-user producer_byte_rate=9999999 consumer_byte_rate=9999999")
+        self.goatq("quota set --default-client-id request_percentage=1000")
         self.admin = admin = AdminClient(client)
         topics = [NewTopic("orders", 3, 3), NewTopic("single", 1, replica_assignment=[[2]])]
         for created in admin.create_topics(topics).values():
@@ -78,7 +81,7 @@ class Cluster:
             "relabel_configs": json.loads(json.dumps(endpoint["relabelings"]).replace("Label", "_label")),
         }
         intervals = dict.fromkeys(["scrape_interval", "evaluation_interval"], f"{min(MINUTE, 10)}s")
-        config = {"global": intervals, "rule_files": ["alerts.yaml"], "scrape_configs": [job]}
+        config = {"global": intervals, "rule_files": ["alerts.yaml", str(CONFLUENT_RULES)], "scrape_configs": [job]}
         (self.work / "prometheus.yaml").write_text(yaml.safe_dump(config))
         (self.work / "alerts.yaml").write_text(
             re.sub(r"\b(\d+)m\b", lambda m: f"{int(m[1]) * MINUTE}s", ALERTS.read_text())
@@ -145,7 +148,7 @@ def test_sums_over_nodes_count_everything_once(cluster):
         # A topic with one replica accepts writes although min.insync.replicas is 2.
         "kafka_server_replicamanager_underminisrpartitioncount": 0,
     }.items():
-        cluster.expect(f"sum({metric}) == {total}")
+        cluster.expect(f"sum({metric} and on (job) goatq_node_info) == {total}")
 
 
 def test_names_and_labels_of_strimzis_dashboards(cluster):
@@ -162,6 +165,19 @@ def test_names_and_labels_of_strimzis_dashboards(cluster):
         cluster.expect(f"{raft}_{name}{labels} > 0")
     for name in ("request", "response", "incoming_byte", "outgoing_byte"):
         cluster.expect(f"rate({channel}_{name}_total{labels}[1m]) > 0")
+
+
+def test_every_rule_for_confluents_dashboards_records_data(cluster):
+    assert "SUCCESS" in run("promtool", "check", "rules", CONFLUENT_RULES)
+    cluster.goatq("topic consume orders -n 1")
+    [group] = yaml.safe_load(CONFLUENT_RULES.read_text())["groups"]
+    for rule in group["rules"]:
+        job = rule.get("labels", {}).get("job", "goatq")
+        cluster.expect(f'{rule["record"]}{{job="{job}", env="goatq", strimzi_io_cluster=""}}')
+    cluster.expect('avg(kafka_controller_kafkacontroller_activebrokercount{job="kafka-controller"}) == 3')
+    cluster.expect("sum(kafka_coordinator_group_groupmetadatamanager_numgroups) == 1")
+    for request in ("FetchConsumer", "FetchFollower"):
+        cluster.expect(f'kafka_network_requestmetrics_requestspersec{{request="{request}"}} > 0')
 
 
 def test_promtool_objects_only_to_the_documented_names(cluster):
@@ -206,7 +222,7 @@ def test_alerts_fire_for_growing_lag_a_stuck_queue_and_a_dead_broker(cluster):
     cluster.expect_alert("BrokerDown", 'broker="2"')
     cluster.expect_alert("NodeDown", f'instance="{cluster.http[2]}"')
     cluster.expect_alert("OfflinePartitions")
-    cluster.expect("sum(kafka_controller_kafkacontroller_offlinepartitionscount) == 1")
+    cluster.expect('sum(kafka_controller_kafkacontroller_offlinepartitionscount{job="goatq"}) == 1')
     [follower] = cluster.expect('kafka_server_raftmetrics_current_state{state="follower"}')
     follower = cluster.http.index(follower["metric"]["instance"])
     cluster.nodes[follower].kill()

@@ -255,6 +255,15 @@ def test_backups_are_pruned_only_after_a_new_one():
     assert {"name": "backup", "persistentVolumeClaim": {"claimName": "backups"}} in pod["volumes"]
 
 
+def test_recording_rules_select_the_release():
+    objects = render("-f", VALUES / "load-balancers.yaml", "--set", "metrics.prometheusRule.confluentNames=true")
+    _, group = objects["PrometheusRule/goatq"]["spec"]["groups"]
+    [shipped] = yaml.safe_load((CHART / "monitoring/confluent-rules.yaml").read_text())["groups"]
+    assert [rule["record"] for rule in group["rules"]] == [rule["record"] for rule in shipped["rules"]]
+    for rule in group["rules"]:
+        assert rule["expr"].count("{") == rule["expr"].count('{namespace="queues", job="goatq-headless"') > 0
+
+
 def test_alerts_select_the_release_and_link_to_the_runbook():
     sections = re.findall(r"(?m)^## (.*)", (CHART / "../docs/operate/runbook.md").read_text())
     [shipped] = yaml.safe_load((CHART / "monitoring/alerts.yaml").read_text())["groups"]
