@@ -3,6 +3,8 @@
 use std::io::IsTerminal;
 use std::process::{Command, ExitCode, Output, Stdio};
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
 
 use anyhow::Context;
 use clap::{Args, Parser, Subcommand};
@@ -19,7 +21,7 @@ use goatq_sim::simulation::{
 use parking_lot::Mutex;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
-use rustix::process::{Pid, Resource, Rlimit, prlimit};
+use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, prlimit};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer};
@@ -27,6 +29,8 @@ use tracing_subscriber::{EnvFilter, Layer};
 /// CPU time limit per simulation. Most take a second or two, or ten times that in a debug build. A livelocked run is
 /// killed and counts as a failure.
 const CPU_LIMIT_SECONDS: u64 = 300;
+/// The same for a deadlocked run, which takes no CPU time.
+const TIME_LIMIT: Duration = Duration::from_secs(3 * CPU_LIMIT_SECONDS);
 
 /// Run whole nodes in a deterministic simulation.
 #[derive(Parser)]
@@ -333,6 +337,7 @@ fn hunt(defect: Defect, first: u64, within: u64) -> anyhow::Result<bool> {
     Ok(false)
 }
 
+#[expect(clippy::disallowed_methods, reason = "the thread watches a simulation from outside")]
 fn child(seed: u64, mode: Mode, defect: Option<Defect>) -> anyhow::Result<Output> {
     let mut command = Command::new(std::env::current_exe()?);
     command.arg("replay").arg(seed.to_string()).args(mode.flag());
@@ -342,8 +347,16 @@ fn child(seed: u64, mode: Mode, defect: Option<Defect>) -> anyhow::Result<Output
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let process = command.spawn().context("failed to spawn the simulation process")?;
     let limit = Rlimit { current: Some(CPU_LIMIT_SECONDS), maximum: Some(CPU_LIMIT_SECONDS) };
+    let pid = Pid::from_child(&process);
     // Ignore errors: the process may have exited already.
-    let _ = prlimit(Pid::from_raw(i32::try_from(process.id())?), Resource::Cpu, limit);
+    let _ = prlimit(Some(pid), Resource::Cpu, limit);
+    let (_running, ended) = mpsc::channel::<()>();
+    std::thread::spawn(move || {
+        if ended.recv_timeout(TIME_LIMIT) == Err(RecvTimeoutError::Timeout) {
+            eprintln!("seed {seed} has not ended after {TIME_LIMIT:?}");
+            let _ = kill_process(pid, Signal::KILL);
+        }
+    });
     process.wait_with_output().context("failed to wait for the simulation process")
 }
 

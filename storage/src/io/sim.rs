@@ -624,7 +624,7 @@ impl Disk for SimDisk {
     }
 
     fn completes_in_background(&self) -> bool {
-        self.shared.lock().bandwidth.bytes_per_second.is_none()
+        !delays::is_simulation_thread() && self.shared.lock().bandwidth.bytes_per_second.is_none()
     }
 
     fn lock_file(&self, path: &Path) -> io::Result<Box<dyn FileLock>> {

@@ -38,6 +38,11 @@ impl Delays {
     }
 }
 
+/// Returns whether this thread runs a whole simulation, in which nothing happens while it blocks.
+pub(super) fn is_simulation_thread() -> bool {
+    DELAYS.get().is_some()
+}
+
 /// Runs blocking work on this thread: at once, unless a simulation delays it.
 pub async fn run_job<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     let Some(delays) = Delays::current() else { return work() };
