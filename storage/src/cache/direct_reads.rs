@@ -51,7 +51,8 @@ impl DirectReads {
     /// Reads up to [`MAX_READ_BYTES`] bytes, with direct I/O if it is supported and a buffer is free. The result is
     /// short only at the end of the file.
     pub(crate) fn read(self: &Arc<Self>, file: &Arc<dyn DiskFile>, position: u64, len: usize) -> IoFuture<Bytes> {
-        let (file, owner) = (file.clone(), self.clone());
+        let file = file.clone();
+        let owner = self.clone();
         Box::pin(async move {
             let Ok(permit) = owner.permits.clone().try_acquire_owned() else { return file.read(position, len).await };
             let skipped = (position % ALIGNMENT as u64) as usize;

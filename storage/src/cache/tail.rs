@@ -98,7 +98,8 @@ impl TailBudget {
 
     /// Ages the cached batches. Called about once a second. Returns whether a sweep of all tail caches is due.
     pub(crate) fn tick(&self) -> bool {
-        let (before, mut fronts) = (self.floor(true), self.fronts.lock());
+        let before = self.floor(true);
+        let mut fronts = self.fronts.lock();
         fronts.push_back(self.front());
         if fronts.len() > MAX_AGE_TICKS {
             self.expired.store(fronts.pop_front().unwrap_or(0), Ordering::Relaxed);

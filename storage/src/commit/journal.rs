@@ -498,7 +498,8 @@ impl Journal {
             position: u32::try_from(state.position).unwrap_or(u32::MAX),
         };
         let buffer = builder.finish(stamp);
-        let (file, position) = (state.slots[slot].file.clone(), state.position);
+        let file = state.slots[slot].file.clone();
+        let position = state.position;
         state.position += buffer.len() as u64;
         debug_assert!(state.started, "the incarnation is durable before its first frame");
         debug_assert_eq!(state.slots[slot].phase, SlotPhase::Active, "a frame overwrites no data that is still needed");

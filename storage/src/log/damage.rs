@@ -139,7 +139,8 @@ impl Log {
         let structure = self.structure.lock();
         let mut state = self.state.lock();
         self.check_writable(&state)?;
-        let (last, found_end) = (state.writer.segment.clone(), state.end);
+        let last = state.writer.segment.clone();
+        let found_end = state.end;
         if end <= found_end {
             return Ok(());
         }

@@ -84,7 +84,8 @@ impl IndexAudit {
 
     /// Adds the rest of the file.
     fn catch_up(&mut self, expected: Expected, resources: &LogResources) -> Result<(), ReadError> {
-        let (segment, offset) = (self.segment.clone(), self.next_offset);
+        let segment = self.segment.clone();
+        let offset = self.next_offset;
         let failed = |error| to_read_error(&segment, offset, error);
         let mut cursor =
             Cursor::new(segment.log.get()?, segment.base_offset, self.position, segment.size(), FULL_SCAN_WINDOW)
@@ -204,7 +205,8 @@ impl Log {
         if has_passed(audit, &state) {
             return Ok(false);
         }
-        let (segment, mut builder) = (&audit.segment, audit.check.builder.clone());
+        let segment = &audit.segment;
+        let mut builder = audit.check.builder.clone();
         if Arc::ptr_eq(segment, &state.writer.segment) {
             block_on(segment.replace_indexes(&builder))?;
             state.writer.adopt_indexes(builder);
@@ -342,7 +344,8 @@ impl Log {
     }
 
     fn replay_producers(&self, state: &mut State) -> io::Result<()> {
-        let (disk, permit) = (self.resources.disk().as_ref(), &mut LoadPermit::default());
+        let disk = self.resources.disk().as_ref();
+        let permit = &mut LoadPermit::default();
         let (from, producers) =
             replay::load_snapshot(disk, &self.dir, state, state.first_base_offset(), state.end, permit)?;
         // Entries written meanwhile came from the incomplete state.

@@ -138,7 +138,8 @@ impl Epochs {
         let mut epochs = Epochs::default();
         for line in lines {
             let (epoch, offset) = line.trim().split_once(' ')?;
-            let (epoch, offset): (i32, i64) = (epoch.parse().ok()?, offset.trim().parse().ok()?);
+            let epoch: i32 = epoch.parse().ok()?;
+            let offset: i64 = offset.trim().parse().ok()?;
             let follows = epochs.entries.last().is_none_or(|(last, first)| epoch > *last && offset >= *first);
             if epoch < 0 || offset < 0 || !follows {
                 return None;

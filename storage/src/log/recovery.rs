@@ -156,12 +156,14 @@ impl Loader<'_> {
     /// Scans a segment from its last trusted index entry and rebuilds the remaining entries in memory. The index files
     /// keep only the trusted ones.
     pub(super) fn scan(&self, segment: Arc<Segment>, trust: Trust, epochs: &mut Epochs) -> Result<Scanned, OpenError> {
-        let (len, base_offset) = (segment.size(), segment.base_offset);
+        let len = segment.size();
+        let base_offset = segment.base_offset;
         let file = segment.log.get()?;
         // The probes are small and scattered, and each would otherwise trigger kernel read-ahead.
         file.no_read_ahead();
         let (mut writer, index_truncated) = self.resume(segment, trust.below)?;
-        let (start, entries) = (writer.size(), writer.offset_entries());
+        let start = writer.size();
+        let entries = writer.offset_entries();
         let mut checkpointed_entries = entries;
         let window = if trust.below == i64::MAX { HEADER_WINDOW } else { FULL_SCAN_WINDOW };
         let mut cursor = Cursor::new(file, base_offset, start, len, window);
@@ -170,7 +172,8 @@ impl Loader<'_> {
         let epochs_end = if has_epochs { trust.below } else { 0 };
         let mut unconfirmed_from = None;
         loop {
-            let (position, floor) = (cursor.position(), cursor.floor());
+            let position = cursor.position();
+            let floor = cursor.floor();
             let error = match block_on(cursor.next_verified()) {
                 Ok(None) => break,
                 Ok(Some(found)) if (position > start || start == 0) && trust.refutes_gap(&found, floor) => {
@@ -338,7 +341,8 @@ impl Loader<'_> {
 
 /// Adds a batch's leader epoch to `epochs`, which are complete below `known_end`. Returns whether the two agree.
 fn learn_epoch(epochs: &mut Epochs, known_end: i64, cursor: &Cursor, found: &ScannedBatch) -> bool {
-    let (epoch, offset) = (found.header.partition_leader_epoch, found.header.base_offset);
+    let epoch = found.header.partition_leader_epoch;
+    let offset = found.header.base_offset;
     if offset >= known_end && Some(epoch) > epochs.latest() {
         epochs.assign(likely_epoch(epochs, cursor, found), offset);
     }
@@ -541,7 +545,8 @@ fn recover_log_end(
         return Ok((loader.begin_at(point)?, point));
     }
     let segment = last.writer.segment.clone();
-    let (file, size) = (segment.log.get()?, last.writer.size());
+    let file = segment.log.get()?;
+    let size = last.writer.size();
     // Zero padding in the last block can stay, because the next write starts there.
     let longer = !last.writer.padded && file.len()? != size;
     if longer {

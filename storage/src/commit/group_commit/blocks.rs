@@ -59,7 +59,9 @@ impl BlockWrite {
 
     /// Splits the write into pieces of at most `max_bytes`.
     fn pieces(self, max_bytes: usize) -> Vec<BlockWrite> {
-        let (mut pieces, mut chunks, mut len) = (Vec::new(), Vec::new(), 0);
+        let mut pieces = Vec::new();
+        let mut chunks = Vec::new();
+        let mut len = 0;
         let mut position = self.position;
         for mut chunk in self.chunks {
             while len + chunk.len() > max_bytes {

@@ -110,7 +110,8 @@ pub(super) fn recover(
     startup: &Startup<'_>,
     synced: &mut SyncedFiles,
 ) -> io::Result<(Head, Replayed)> {
-    let (threads, max_files) = (startup.threads, limits.files.max(1));
+    let threads = startup.threads;
+    let max_files = limits.files.max(1);
     let restorer = Restorer { disk, dir, threads, max_files, open: BTreeMap::new(), synced, written_bytes: 0 };
     let root = startup.link.as_ref().and_then(|link| link.folder.parent());
     if let Some(found) = external::find(disk, dir, root, startup.clean_shutdown)? {

@@ -55,7 +55,8 @@ impl Log {
         };
         let parts = self.parts(&config, now_ms, high_watermark.min(durable)).ok()?;
         let bytes = |segments: &[SegmentWithEnd]| segments.iter().map(|(segment, _)| segment.size()).sum::<u64>();
-        let (clean, dirty) = (bytes(&parts.clean), bytes(&parts.dirty));
+        let clean = bytes(&parts.clean);
+        let dirty = bytes(&parts.dirty);
         if dirty == 0 {
             return None;
         }
@@ -267,7 +268,8 @@ impl Log {
     ) -> Result<Option<i64>, CleanError> {
         let mut map = OffsetMap::new(map_bytes, seed);
         let mut txns = Transactions::default();
-        let (mut mapped_to, truncated_at) = (parts.first_dirty, parts.truncated_at);
+        let mut mapped_to = parts.first_dirty;
+        let truncated_at = parts.truncated_at;
         for (segment, end) in &parts.dirty {
             let mapped = self.aborted_in(segment.base_offset, *end).and_then(|aborted| {
                 txns.add_aborted(aborted);

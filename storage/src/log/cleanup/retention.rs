@@ -291,7 +291,8 @@ impl Log {
             state.pending_deletions = waiting;
             due
         };
-        let (mut removed, mut outcome) = (0, Ok(()));
+        let mut removed = 0;
+        let mut outcome = Ok(());
         for pending in due {
             match pending.segment.remove() {
                 Ok(files) => removed += files,

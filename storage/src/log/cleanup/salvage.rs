@@ -49,11 +49,13 @@ impl Log {
     }
 
     fn save_in(self: &Arc<Self>, folder: &str, offset: i64, max_files: usize) -> io::Result<Option<PathBuf>> {
-        let (from, end) = (offset.max(self.log_start_offset()), self.log_end_offset());
+        let from = offset.max(self.log_start_offset());
+        let end = self.log_end_offset();
         if from >= end {
             return Ok(None);
         }
-        let (disk, folder) = (self.resources.disk(), self.dir.join(folder));
+        let disk = self.resources.disk();
+        let folder = self.dir.join(folder);
         disk.create_dir_all(&folder)?;
         let path = folder.join(format!("{from:020}-{end}-{}.log", self.latest_epoch().unwrap_or(0)));
         if let Err(error) = self.copy_batches(from, end, &path) {
@@ -93,7 +95,8 @@ impl Log {
     /// # Errors
     /// The folder cannot be listed, or a file cannot be removed.
     pub fn expire_truncated(&self) -> io::Result<()> {
-        let (disk, folder) = (self.resources.disk(), self.dir.join(FOLDER));
+        let disk = self.resources.disk();
+        let folder = self.dir.join(FOLDER);
         if !disk.exists(&folder)? {
             return Ok(());
         }

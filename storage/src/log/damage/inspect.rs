@@ -37,7 +37,8 @@ impl Findings {
         let is_full = self.holes.len() == MAX_HOLES;
         match self.holes.last_mut().filter(|_| is_full) {
             Some(last) => {
-                (last.offsets.end, last.positions.end) = (hole.offsets.end, hole.positions.end);
+                last.offsets.end = hole.offsets.end;
+                last.positions.end = hole.positions.end;
                 // It contains intact batches, which only a complete repair may replace.
                 last.cause = Cause::Unreadable;
             }
@@ -51,7 +52,8 @@ impl Findings {
         self.epochs.assign(header.partition_leader_epoch, header.base_offset);
         if expected.contradicts_epoch(header) {
             self.contradictions += 1;
-            let (offsets, positions) = (floor..header.next_offset(), found.position..found.end());
+            let offsets = floor..header.next_offset();
+            let positions = found.position..found.end();
             self.add(Hole { offsets, positions, cause: Cause::Epoch { crc: header.crc } }, "wrong leader epoch");
         }
     }
@@ -151,7 +153,8 @@ impl Log {
         }
         let mut condition = segment.condition.lock();
         if let Some(reason) = reason.as_ref().filter(|_| !condition.is_damaged) {
-            let (file, offsets) = (segment.log.path(), holes.first().map(|hole| hole.offsets.clone()));
+            let file = segment.log.path();
+            let offsets = holes.first().map(|hole| hole.offsets.clone());
             tracing::error!(file = %file.display(), ?offsets, holes = holes.len(), reason, "found a damaged segment");
             self.resources.damage.lock().found += 1;
         }
@@ -168,7 +171,8 @@ impl Log {
         size: u64,
         expected: &Expected,
     ) -> io::Result<Findings> {
-        let (base, end_offset) = (segment.base_offset, expected.end_offset);
+        let base = segment.base_offset;
+        let end_offset = expected.end_offset;
         let mut findings = Findings::default();
         let file = match file {
             Err(error) if is_lost(&error) => {
@@ -187,7 +191,8 @@ impl Log {
         // Where the previous batch began, if it follows an unexplained gap. Only the next batch confirms its offset.
         let mut unconfirmed = None;
         loop {
-            let (position, floor) = (cursor.position(), cursor.floor());
+            let position = cursor.position();
+            let floor = cursor.floor();
             match block_on(cursor.next_verified()) {
                 Ok(None) => {
                     let surplus = self.check_sealed_end(segment, &cursor).err().map(|error| error.to_string());
@@ -208,7 +213,8 @@ impl Log {
                         None => cursor.rewind(size, end_offset),
                     }
                     let (position, floor) = unconfirmed.take().unwrap_or((position, floor));
-                    let (offsets, positions) = (floor..cursor.floor(), position..cursor.position());
+                    let offsets = floor..cursor.floor();
+                    let positions = position..cursor.position();
                     findings.add(Hole { offsets, positions, cause }, error);
                 }
             }

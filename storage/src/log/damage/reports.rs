@@ -148,7 +148,8 @@ impl Log {
     pub(in crate::log) fn keep_if_returned(&self, segment: &Segment) -> io::Result<()> {
         let end = self.state.lock().end_of(segment);
         let was_missing = self.loss_reports().iter().any(|it| it.kind == LossKind::MissingStart && end <= it.end);
-        let (disk, path) = (self.resources.disk().as_ref(), segment.log.path());
+        let disk = self.resources.disk().as_ref();
+        let path = segment.log.path();
         if !was_missing || !disk.exists(&path)? || !has_records(segment)? {
             return Ok(());
         }

@@ -40,7 +40,9 @@ impl Log {
         let state = self.state.lock();
         let offset = offset.max(state.start);
         let segment = state.segment_at(offset);
-        let (expected, written, truncated_at) = (state.expected(&segment), state.written, state.truncated_at);
+        let expected = state.expected(&segment);
+        let written = state.written;
+        let truncated_at = state.truncated_at;
         let is_at_end = state.closed || offset >= written;
         drop(state);
         let mut verified = Verified { next_offset: offset, bytes: 0, is_intact: true, is_at_end };
@@ -118,7 +120,8 @@ impl Log {
             let state = self.state.lock();
             (state.active_view(segment), state.expected(segment), state.config.clone())
         };
-        let (file, reader) = (segment.log.reopen()?, self.resources.reader(&config));
+        let file = segment.log.reopen()?;
+        let reader = self.resources.reader(&config);
         let view = view.map_or_else(|| block_on(reader.view(segment)), Ok)?;
         let position = block_on(reader.seek(&view, offset, 0))?.position();
         let mut cursor = Cursor::new(file, segment.base_offset, position, view.end, window)

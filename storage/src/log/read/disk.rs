@@ -282,7 +282,8 @@ impl PendingRead {
             direct_read_end: passed,
             io: self.io.as_ref(),
         };
-        let (mut range, mut prepared) = (self.range, None);
+        let mut range = self.range;
+        let mut prepared = None;
         if self.io.is_some() {
             range.max_bytes = range.max_bytes.min(MAX_READ_BYTES);
         }

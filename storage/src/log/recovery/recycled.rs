@@ -26,7 +26,8 @@ const ENTRY_SIZE: usize = 16;
 /// caller can remove the manifest.
 pub(in crate::log) fn recover(disk: &dyn Disk, dir: &Path, base_offset: i64, recovery_point: i64) -> io::Result<()> {
     let path = |kind, suffix| dir.join(FileName { base_offset, kind, suffix }.to_string());
-    let (recycled, live) = (path(FileKind::Log, Suffix::Recycled), path(FileKind::Log, Suffix::None));
+    let recycled = path(FileKind::Log, Suffix::Recycled);
+    let live = path(FileKind::Log, Suffix::None);
     if disk.exists(&live)? {
         // The roll into the recycled file was undone before its first append.
         return disk.remove_file(&recycled);
@@ -45,12 +46,15 @@ pub(in crate::log) fn recover(disk: &dyn Disk, dir: &Path, base_offset: i64, rec
 /// Returns the length of the leading batches that are in both files. Both were synced below the recovery point.
 fn valid_len(manifest: &dyn DiskFile, log: &dyn DiskFile, base_offset: i64, recovery_point: i64) -> io::Result<u64> {
     let mut buffer = vec![0; ENTRY_SIZE << 12];
-    let (mut at, mut end) = (0, 0);
+    let mut at = 0;
+    let mut end = 0;
     loop {
         let read = manifest.read_at(&mut buffer, at)?;
         for entry in buffer[..read].chunks_exact(ENTRY_SIZE) {
             let field = |at: usize| u32::from_be_bytes([entry[at], entry[at + 1], entry[at + 2], entry[at + 3]]);
-            let (position, size, crc) = (u64::from(field(0)), u64::from(field(4)), field(8));
+            let position = u64::from(field(0));
+            let size = u64::from(field(4));
+            let crc = field(8);
             let last_offset = base_offset.saturating_add(i64::from(field(12)));
             if position != end || size == 0 {
                 return Ok(end);

@@ -143,7 +143,8 @@ impl Log {
         let out = SegmentWriter::new(Arc::new(segment), builder, (0, 0), now_ms);
         // No replica serves records below the log start offset.
         let next_offset = base_offset.max(start);
-        let (log, dense) = (self.clone(), !self.config().cleanup_policy.compact);
+        let log = self.clone();
+        let dense = !self.config().cleanup_policy.compact;
         let holes = corrupt.condition.lock().holes.clone();
         let segment_repair = SegmentRepair {
             log,
@@ -215,8 +216,10 @@ impl SegmentRepair {
             let is_first = self.out.size() == 0 && (self.written_end..=self.next_offset).contains(&header.base_offset);
             let fits = (is_first || header.base_offset >= self.next_offset) && header.next_offset() <= self.end;
             if !fits || (self.dense && !is_first && header.base_offset != self.next_offset) {
-                let (from, to) = (header.base_offset, header.next_offset());
-                let (next, end) = (self.next_offset, self.end);
+                let from = header.base_offset;
+                let to = header.next_offset();
+                let next = self.next_offset;
+                let end = self.end;
                 return Err(io::Error::other(format!(
                     "segment repair received a batch with offsets {from}..{to}, expected the next batch of \
                  {next}..{end}"
@@ -263,7 +266,8 @@ impl SegmentRepair {
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        let (health, len) = (self.log.health(), self.buffer.len() as u64);
+        let health = self.log.health();
+        let len = self.buffer.len() as u64;
         self.check_room(len)?;
         self.out.segment.log.get()?.write_at(&[IoSlice::new(&self.buffer)], self.out.size() - len)?;
         health.appended(len);
@@ -288,7 +292,8 @@ impl SegmentRepair {
     /// Returns an error if batches are missing or the files cannot be replaced.
     pub fn finish(mut self, now_ms: i64) -> Result<bool, LogError> {
         if self.next_offset < self.end {
-            let (next, end) = (self.next_offset, self.end);
+            let next = self.next_offset;
+            let end = self.end;
             return Err(LogError::Io(io::Error::other(format!(
                 "segment repair is incomplete: offsets {next}..{end} are missing"
             ))));
@@ -330,7 +335,8 @@ impl SegmentRepair {
     }
 
     fn on_replaced(&self) -> io::Result<()> {
-        let (log, segment) = (&self.log, &self.out.segment);
+        let log = &self.log;
+        let segment = &self.out.segment;
         let _structure = log.structure.lock();
         let mut state = log.state.lock();
         if !state.contains(segment) || state.truncated_at != self.truncated_at {

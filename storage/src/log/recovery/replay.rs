@@ -50,7 +50,8 @@ pub(in crate::log) fn rebuild_producers(
     state: &mut State,
     permit: &mut LoadPermit<'_>,
 ) -> Result<(), OpenError> {
-    let (dir, end) = (loader.dir(), state.end);
+    let dir = loader.dir();
+    let end = state.end;
     let first = state.first_base_offset();
     let checkpointed = match (loader.options.clean, loader.options.recovery_point) {
         (true, _) => end,
@@ -181,7 +182,8 @@ impl SegmentReplay<'_> {
         };
         let mut cursor = cursor.expecting(Expected { end_offset: self.offsets.end, epochs: Vec::new() });
         loop {
-            let (position, floor) = (cursor.position(), cursor.floor());
+            let position = cursor.position();
+            let floor = cursor.floor();
             match self.next(&mut cursor).await {
                 Ok(None) => return Ok(()),
                 Ok(Some((header, _))) if header.base_offset < self.offsets.start || is_filler(&header) => {}

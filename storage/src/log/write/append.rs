@@ -220,7 +220,8 @@ impl Log {
         }
         debug_assert!(state.staging.is_idle(), "batches reach the files in log order");
         let segment = &state.writer.segment;
-        let (file, position) = (segment.log.get()?, state.writer.size());
+        let file = segment.log.get()?;
+        let position = state.writer.size();
         let slices: Vec<IoSlice<'_>> = run.iter().flat_map(Batch::chunks).map(IoSlice::new).collect();
         self.watch_for_pause(|| file.write_at(&slices, position))
             .map_err(|error| self.undo_write(file.as_ref(), position, error))?;

@@ -53,7 +53,8 @@ impl Run {
         let mut found = Vec::new();
         for chunk in &self.chunks {
             let end = at + chunk.len() as u64;
-            let (start, stop) = (from.clamp(at, end) - at, to.clamp(at, end) - at);
+            let start = from.clamp(at, end) - at;
+            let stop = to.clamp(at, end) - at;
             if start < stop
                 && let (Ok(start), Ok(stop)) = (usize::try_from(start), usize::try_from(stop))
             {

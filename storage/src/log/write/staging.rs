@@ -216,7 +216,8 @@ impl Log {
         now_ms: i64,
     ) -> io::Result<()> {
         let segment = state.writer.segment.clone();
-        let (position, from) = (state.writer.size(), state.end);
+        let position = state.writer.size();
+        let from = state.end;
         let len = batches.iter().map(|batch| batch.size() as u64).sum();
         let staging = &mut state.staging;
         staging.last_append_ms = now_ms;
@@ -227,17 +228,16 @@ impl Log {
             debug_assert!(staging.runs.last().is_none_or(|run| run.from < from), "staged runs are in log order");
             let file = segment.log.get()?;
             let charge = StagedBytes::new(self.health().staged().clone());
-            let (chunks, offered, journaled, partly_journaled) = (Vec::new(), false, false, false);
             staging.runs.push(Run {
                 segment,
                 file,
                 position,
                 len: 0,
-                chunks,
+                chunks: Vec::new(),
                 from,
-                offered,
-                journaled,
-                partly_journaled,
+                offered: false,
+                journaled: false,
+                partly_journaled: false,
                 charge,
             });
         }
@@ -269,7 +269,8 @@ impl Log {
         let result = state.staging.runs.iter().try_for_each(|run| run.write(&partial_block(run)));
         result.map_err(|error| self.on_staged_write_error(state, error))?;
         let runs = std::mem::take(&mut state.staging.runs);
-        let (before, end) = (state.durable, state.end);
+        let before = state.durable;
+        let end = state.end;
         self.mark_written(state, &runs, end, DirectMode::Plain)?;
         self.write_done_async.notify_waiters();
         if state.durable > before {

@@ -59,7 +59,8 @@ impl Syncable for Log {
     fn upkeep(&self) -> bool {
         let (trimmed, has_old) = {
             let mut state = self.state.lock();
-            let (end, at_ms) = (state.end, state.staging.last_append_ms);
+            let end = state.end;
+            let at_ms = state.staging.last_append_ms;
             let has_paused = state.staging.has_paused(end);
             let is_quiescent = has_paused && state.staging.is_idle() && !state.closed;
             let trimmed = is_quiescent && trim_and_reserve(&mut state, at_ms).unwrap_or_else(|error| {

@@ -158,7 +158,8 @@ impl Cleaner<'_> {
         txns: &mut Transactions,
     ) -> Result<bool, CleanError> {
         let mut full = false;
-        let (limits, memory_limit) = (self.limits, self.memory_limit);
+        let limits = self.limits;
+        let memory_limit = self.memory_limit;
         for_each_batch(self.log, segment, self.throttle, &mut |batch| {
             let header = *batch.header();
             let discard = is_discardable(txns, &batch);
@@ -292,7 +293,8 @@ impl RetainRules<'_> {
         let discard_records = discard && (!header.is_control() || horizon_passed);
         let starts_epoch = self.epoch_starts.binary_search(&header.base_offset).is_ok();
         let must_retain = self.is_last_of_producer(header) || starts_epoch || header.next_offset() == self.end;
-        let (mut retained, mut tombstones) = (0, false);
+        let mut retained = 0;
+        let mut tombstones = false;
         if !discard_records {
             for record in batch.views(self.limits, self.memory_limit) {
                 // The keys of an unreadable batch are unknown, so retain it unchanged.
@@ -322,7 +324,8 @@ impl RetainRules<'_> {
 
     /// Builds a batch from the retained records, preserving their offsets.
     fn rebuild(&self, batch: &Batch, options: BatchOptions) -> Result<Batch, CleanError> {
-        let (header, mut builder) = (batch.header(), BatchBuilder::new(options));
+        let header = batch.header();
+        let mut builder = BatchBuilder::new(options);
         for record in batch.views(self.limits, self.memory_limit) {
             let Some(record) = readable(header, record)? else { return Ok(batch.clone()) };
             if self.should_retain(&record, header) {
