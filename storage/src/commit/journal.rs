@@ -461,7 +461,10 @@ impl Journal {
         let mut state = self.state.lock();
         let all_to_files = || (vec![Route::Files; offers.len()], None);
         let sizes = || offers.iter().map(|offer| offer.staged.iter().map(StagedWrite::len).sum::<usize>());
-        let (Some(smallest), false) = (sizes().min(), state.closed) else { return all_to_files() };
+        let Some(smallest) = sizes().min() else { return all_to_files() };
+        if state.closed {
+            return all_to_files();
+        }
         if state.in_flight {
             // A round was cancelled, and its frame may still reach the slot at any time.
             state.seal();
@@ -574,7 +577,7 @@ impl Journal {
         state.in_flight = false;
         let first = state.position == buffer.len() as u64;
         let sequence = state.next_sequence - 1;
-        if let (true, Some(slot)) = (first, state.active) {
+        if first && let Some(slot) = state.active {
             state.slots[slot].first_sequence = Some(sequence);
         }
         state.buffer = Some(buffer);

@@ -113,7 +113,11 @@ impl Log {
     /// leader epoch. A damaged base offset or epoch looks the same, so only another replica can confirm them.
     pub fn unconfirmed_from(&self) -> Option<i64> {
         let state = self.state.lock();
-        state.found_end.unconfirmed_from.filter(|_| state.end == state.found_end.offset && state.truncated_at == 0)
+        if state.end == state.found_end.offset && state.truncated_at == 0 {
+            state.found_end.unconfirmed_from
+        } else {
+            None
+        }
     }
 
     /// Returns whether the producer state lacks batches that could not be read.

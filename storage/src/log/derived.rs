@@ -250,7 +250,9 @@ impl Log {
             segment.set_has_txns();
         }
         segment.set_verified_txns(&aborted);
-        if let Some(mut scan) = scan.filter(|_| audit.was_sealed) {
+        if let Some(mut scan) = scan
+            && audit.was_sealed
+        {
             scan.trim(end);
             self.derived.lock().verified = (scan.len() <= MAX_SCAN_ENTRIES).then(|| Box::new(scan));
         }

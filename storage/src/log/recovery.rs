@@ -150,7 +150,7 @@ impl Loader<'_> {
     }
 
     fn synced_end(&self, hints: &OpenHints) -> i64 {
-        hints.high_watermark.filter(|_| self.options.config.durability == Durability::Fsync).unwrap_or(0)
+        if self.options.config.durability == Durability::Fsync { hints.high_watermark.unwrap_or(0) } else { 0 }
     }
 
     /// Scans a segment from its last trusted index entry and rebuilds the remaining entries in memory. The index files

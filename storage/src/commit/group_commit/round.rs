@@ -90,7 +90,9 @@ impl GroupCommit {
         // Readiness must be checked before the logs' data is collected.
         let ready = self.shared.journal.as_ref().filter(|journal| journal.is_ready());
         let mut logs = self.take_dirty_logs();
-        if let (None, Some(journal)) = (ready, &self.shared.journal) {
+        if ready.is_none()
+            && let Some(journal) = &self.shared.journal
+        {
             logs.iter().for_each(|_| journal.missed());
             // Rounds that sync this many files fill the disk's queue, and the metadata log would wait behind them.
             if logs.len() >= LOG_GROUP {

@@ -144,12 +144,20 @@ impl Journal {
             tracing::warn!(dir = %self.log_dir.display(), "{} was lost or altered; writing it again", head::FILE_NAME);
             head.write(&*self.disk, &self.log_dir)?;
         }
-        self.external().filter(|_| self.has_started()).map_or(Ok(()), |link| link.attach(&*self.disk, &self.log_dir))
+        if let Some(link) = self.external()
+            && self.has_started()
+        {
+            link.attach(&*self.disk, &self.log_dir)?;
+        }
+        Ok(())
     }
 
     /// Moves a journal that has not started to `log.journal.dir`.
     fn choose_folder(&self) -> io::Result<()> {
-        let Some(link) = self.link.as_ref().filter(|_| self.external().is_none()) else { return Ok(()) };
+        let Some(link) = &self.link else { return Ok(()) };
+        if self.external().is_some() {
+            return Ok(());
+        }
         if !self.may_link.load(Ordering::Acquire) {
             tracing::warn!(dir = %self.log_dir.display(), "log.journal.dir needs format level 4, so the journal stays in the log directory; run `goatq cluster upgrade`, then restart this node");
             return Ok(());

@@ -149,7 +149,9 @@ fn replay(
     let disk = restorer.disk;
     let mut survey = survey(disk, restorer.dir, dir, limits)?;
     let mut replayed = Replayed::default();
-    if let Some(head) = survey.head.as_ref().filter(|_| !survey.slots.is_empty()) {
+    if let Some(head) = &survey.head
+        && !survey.slots.is_empty()
+    {
         for first in &survey.slots {
             if !replay_slot(dir, head, *first, &mut restorer, &mut replayed)? {
                 survey.corrupt = Some(slot_path(dir, first.slot as usize));
@@ -180,7 +182,10 @@ struct Survey {
 impl Survey {
     /// Invalidates all frames, and returns the new head.
     fn empty(self, disk: &dyn Disk, dir: &Path) -> io::Result<Head> {
-        let Some(mut head) = self.head.filter(|_| self.corrupt.is_none()) else { return remove_files(disk, dir) };
+        if self.corrupt.is_some() {
+            return remove_files(disk, dir);
+        }
+        let Some(mut head) = self.head else { return remove_files(disk, dir) };
         if !self.slots.is_empty() {
             head = Head { incarnation: head.incarnation.saturating_add(1), min_histories: BTreeMap::new() };
             head.write(disk, dir)?;

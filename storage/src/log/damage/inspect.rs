@@ -35,14 +35,14 @@ impl Findings {
     fn add(&mut self, hole: Hole, reason: impl ToString) {
         self.reason.get_or_insert_with(|| reason.to_string());
         let is_full = self.holes.len() == MAX_HOLES;
-        match self.holes.last_mut().filter(|_| is_full) {
-            Some(last) => {
+        match self.holes.last_mut() {
+            Some(last) if is_full => {
                 last.offsets.end = hole.offsets.end;
                 last.positions.end = hole.positions.end;
                 // It contains intact batches, which only a complete repair may replace.
                 last.cause = Cause::Unreadable;
             }
-            None => self.holes.push(hole),
+            _ => self.holes.push(hole),
         }
     }
 
@@ -152,7 +152,9 @@ impl Log {
             segment.log.get_or_create().ok();
         }
         let mut condition = segment.condition.lock();
-        if let Some(reason) = reason.as_ref().filter(|_| !condition.is_damaged) {
+        if let Some(reason) = &reason
+            && !condition.is_damaged
+        {
             let file = segment.log.path();
             let offsets = holes.first().map(|hole| hole.offsets.clone());
             tracing::error!(file = %file.display(), ?offsets, holes = holes.len(), reason, "found a damaged segment");

@@ -116,7 +116,9 @@ impl Loader<'_> {
                 self.disk().sync_dir(parent)?;
             }
         }
-        if let Some(topic_id) = self.options.topic_id.filter(|_| !hints.topic_id) {
+        if let Some(topic_id) = self.options.topic_id
+            && !hints.topic_id
+        {
             files::check_metadata(self.disk(), self.dir(), topic_id)?;
         }
         Ok(names.unwrap_or_default())

@@ -266,8 +266,10 @@ impl Log {
         Self::schedule_startup_sync(state, now_ms)?;
         // Write out staged data if possible, but do not wait for an in-flight write.
         let is_append = summary.bytes > 0;
-        let write_back_bytes =
-            self.mark.journal().filter(|_| is_append).map_or(u64::MAX, |journal| journal.limits().late_bytes);
+        let write_back_bytes = match self.mark.journal() {
+            Some(journal) if is_append => journal.limits().late_bytes,
+            _ => u64::MAX,
+        };
         self.write_or_schedule(state, write_back_bytes).map_err(to_append_error)?;
         let mut base_offset = state.end;
         if relative(base_offset, summary.last_offset).is_none() {
