@@ -25,35 +25,56 @@ use crate::segment::reader::{Range, ReadBatches, Reader, View};
 /// Number of sequential readers per log whose positions are cached.
 const MAX_HINTS: usize = 16;
 
-/// A reader's next position: offset, content ID of the segment file, and byte position.
-type Hint = (i64, u64, u64);
+/// A reader's next position.
+#[derive(Clone, Copy, Debug)]
+struct Hint {
+    offset: i64,
+    /// The content ID of the segment file.
+    content_id: u64,
+    /// The byte position in that file.
+    position: u64,
+}
 
-/// The next positions of sequential readers, and the index of the slot filled last.
+impl Hint {
+    fn is_at(&self, offset: i64, content_id: u64) -> bool {
+        self.offset == offset && self.content_id == content_id
+    }
+}
+
+#[derive(Debug, Default)]
+struct HintSlots {
+    /// The index of the slot filled last.
+    last_filled: usize,
+    slots: [Option<Hint>; MAX_HINTS],
+}
+
+/// The next positions of sequential readers.
 #[derive(Debug, Default)]
 pub(in crate::log) struct Hints {
-    entries: Mutex<(usize, [Option<Hint>; MAX_HINTS])>,
+    entries: Mutex<HintSlots>,
 }
 
 impl Hints {
     fn find(&self, offset: i64, content_id: u64) -> Option<u64> {
         let entries = self.entries.lock();
-        let found = entries.1.iter().flatten().find(|hint| (hint.0, hint.1) == (offset, content_id));
-        found.map(|hint| hint.2)
+        let found = entries.slots.iter().flatten().find(|hint| hint.is_at(offset, content_id));
+        found.map(|hint| hint.position)
     }
 
     /// Returns the positions of the readers of one segment file.
     fn positions(&self, content_id: u64) -> Vec<u64> {
-        self.entries.lock().1.iter().flatten().filter(|hint| hint.1 == content_id).map(|hint| hint.2).collect()
+        let entries = self.entries.lock();
+        entries.slots.iter().flatten().filter(|hint| hint.content_id == content_id).map(|hint| hint.position).collect()
     }
 
     /// Stores the next position of the reader that was at offset `from`, replacing its previous hint.
     fn remember(&self, from: i64, hint: Hint) {
         let mut entries = self.entries.lock();
-        let (oldest, slots) = &mut *entries;
-        let slot = slots.iter().position(|slot| slot.is_some_and(|(offset, id, _)| (offset, id) == (from, hint.1)));
+        let HintSlots { last_filled, slots } = &mut *entries;
+        let slot = slots.iter().position(|slot| slot.is_some_and(|previous| previous.is_at(from, hint.content_id)));
         let slot = slot.unwrap_or_else(|| {
-            *oldest = (*oldest + 1) % MAX_HINTS;
-            *oldest
+            *last_filled = (*last_filled + 1) % MAX_HINTS;
+            *last_filled
         });
         slots[slot] = Some(hint);
     }
@@ -244,7 +265,7 @@ impl PendingRead {
 
     fn remember(&self, next_offset: i64, position: u64) {
         let content_id = self.target.segment.log.content_id();
-        self.log.hints.remember(self.range.offset, (next_offset, content_id, position));
+        self.log.hints.remember(self.range.offset, Hint { offset: next_offset, content_id, position });
     }
 
     async fn find_extent(&self, span: &Span) -> Result<Located, ReadError> {

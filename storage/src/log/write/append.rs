@@ -143,7 +143,8 @@ impl Log {
         for batch in run.iter_mut() {
             if let Some(duplicate) = find_duplicate(&stage, batch, options.origin, state.start) {
                 // The batch may share its buffer with batches that other logs cache.
-                after_unlock.sweep |= self.resources.tails.charge(batch.size() as u64).1;
+                let (_, sweep) = self.resources.tails.charge(batch.size() as u64);
+                after_unlock.sweep |= sweep;
                 return Ok(Some(duplicate));
             }
             assign_offsets(batch, next, options)?;
