@@ -108,11 +108,11 @@ impl FrameBuilder {
         head[16..24].copy_from_slice(&location.segment.to_be_bytes());
         head[24..32].copy_from_slice(&location.position.to_be_bytes());
         self.entries += 1;
-        let mut pieces = [&head, location.name.as_bytes()].into_iter().chain(data.iter().map(|piece| &piece[..]));
-        pieces.all(|piece| {
-            // Checksum and copy each piece while it is in the CPU cache, which a whole frame would exceed.
-            self.crc = crc32c::crc32c_append(self.crc, piece);
-            self.buffer.push(piece)
+        let mut chunks = [&head, location.name.as_bytes()].into_iter().chain(data.iter().map(|chunk| &chunk[..]));
+        chunks.all(|chunk| {
+            // Checksum and copy each chunk while it is in the CPU cache, which a whole frame would exceed.
+            self.crc = crc32c::crc32c_append(self.crc, chunk);
+            self.buffer.push(chunk)
         })
     }
 
