@@ -29,8 +29,8 @@ impl Readers {
         self.deviation = None;
     }
 
-    /// Records an eviction. A known count changes only after batches whose stamps are `min_span` apart, because a client
-    /// may repeat a fetch, and a single batch may go early.
+    /// Records an eviction. A known count changes only after batches whose stamps are `min_span` apart, because a
+    /// client may repeat a fetch, and a single batch may go early.
     pub(super) fn on_eviction(&mut self, reads: u16, stamp: u64, min_span: u64) {
         self.last_reads = reads;
         if reads == self.count || self.count == 0 {

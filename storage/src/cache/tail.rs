@@ -6,9 +6,9 @@
 //! its own log on the next append or read, or by a sweep over all logs. Buffers that arrived together (and may share an
 //! allocation) are therefore evicted together.
 //!
-//! Batches in the [`Arena`] may use the whole budget until their log's [`Readers`] have them. Fresh memory costs CPU time,
-//! so others reuse a small part. Batches outside the arena are in the page cache too, or came during a light load. They
-//! stay in the producers' buffers, and only serve readers near the log end.
+//! Batches in the [`Arena`] may use the whole budget until their log's [`Readers`] have them. Fresh memory costs CPU
+//! time, so others reuse a small part. Batches outside the arena are in the page cache too, or came during a light
+//! load. They stay in the producers' buffers, and only serve readers near the log end.
 
 use std::{
     collections::VecDeque,

@@ -100,8 +100,8 @@ impl IndexAudit {
 }
 
 impl Log {
-    /// Compares the indexes of the segment at `base_offset` with its batches, and rebuilds those that are wrong, missing
-    /// or unreadable. Returns whether it rebuilt any. Blocks.
+    /// Compares the indexes of the segment at `base_offset` with its batches, and rebuilds those that are wrong,
+    /// missing or unreadable. Returns whether it rebuilt any. Blocks.
     ///
     /// # Errors
     /// Returns an error if batches are corrupt or missing, or an index cannot be written.

@@ -4,8 +4,8 @@
 //! own file writes its bytes once, and takes an operation or more.
 //!
 //! 1. While segments are written all the time, often with a queue, the disk shows its bandwidth.
-//! 2. When frames take about half of what large commits leave of that, the disk is short of bandwidth. The small commits
-//!    of busy logs then go to their files.
+//! 2. When frames take about half of what large commits leave of that, the disk is short of bandwidth. The small
+//!    commits of busy logs then go to their files.
 //! 3. They return when they carry less than the journal would: the load has fallen, or the disk is short of operations.
 //!    The next attempt backs off.
 //! 4. A measured bandwidth expires, because disks and their other work change.

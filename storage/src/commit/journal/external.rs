@@ -7,8 +7,9 @@
 //! crc 1a2b3c4d
 //! ```
 //!
-//! The head stays in the log directory, so a full journal disk blocks no change to it. If the link is lost, the next start
-//! finds a head without slots, and reports a possible loss. The folder has a fixed copy of the first head as its identity.
+//! The head stays in the log directory, so a full journal disk blocks no change to it. If the link is lost, the next
+//! start finds a head without slots, and reports a possible loss. The folder has a fixed copy of the first head as its
+//! identity.
 
 use std::{
     io,

@@ -63,7 +63,8 @@ impl Restorer<'_> {
             for (((name, segment), _), restored) in chunk.iter().zip(restored) {
                 let Some((file, written)) = restored? else { continue };
                 self.written_bytes += written;
-                // Sync a file once even if it needed no write: a killed process may have left its data in the page cache.
+                // Sync a file once even if it needed no write: a killed process may have left its data in the page
+                // cache.
                 if written > 0 || !self.synced.get(*name).is_some_and(|synced| synced.contains(segment)) {
                     self.open.insert(((*name).to_owned(), *segment), file);
                 }
@@ -278,8 +279,8 @@ pub(super) fn remove_files(disk: &dyn Disk, dir: &Path) -> io::Result<Head> {
 
 /// Replays the slot that starts with `first`. Returns false if it has lost a frame.
 ///
-/// A crash tears only the last frame, or the frames of a freed slot whose reuse has begun. An invalid frame is therefore
-/// lost if a later one has data that the segments lack.
+/// A crash tears only the last frame, or the frames of a freed slot whose reuse has begun. An invalid frame is
+/// therefore lost if a later one has data that the segments lack.
 fn replay_slot(
     dir: &Path,
     head: &Head,

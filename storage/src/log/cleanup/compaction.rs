@@ -80,8 +80,8 @@ impl Log {
         oldest.map_or(0, |oldest| limit.saturating_sub(oldest).max(0))
     }
 
-    /// Returns whether records from `offset` on may have replaced earlier ones, which a truncation there would not bring
-    /// back. Only the batches tell, because the log may be the copy of a compacted one. The result holds under
+    /// Returns whether records from `offset` on may have replaced earlier ones, which a truncation there would not
+    /// bring back. Only the batches tell, because the log may be the copy of a compacted one. The result holds under
     /// [`Self::hold_compaction`]. Blocks.
     #[doc(hidden)]
     pub fn may_lose_values_at(&self, offset: i64) -> bool {
@@ -163,9 +163,9 @@ impl Log {
         self.compact_within(options, 0, false)
     }
 
-    /// Like [`Self::compact`], for a topic with this `max.message.bytes`. A batch that the cleaner cannot process within
-    /// its [`memory_limit`] makes the log uncleanable. With `keeps_tombstones`, no tombstone or transaction marker
-    /// expires.
+    /// Like [`Self::compact`], for a topic with this `max.message.bytes`. A batch that the cleaner cannot process
+    /// within its [`memory_limit`] makes the log uncleanable. With `keeps_tombstones`, no tombstone or transaction
+    /// marker expires.
     pub fn compact_within(
         &self,
         options: CompactOptions<'_>,

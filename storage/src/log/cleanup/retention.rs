@@ -43,8 +43,8 @@ impl RetentionView {
         self.count_due(committed.min(self.segments.len() - usize::from(has_empty_active)), is_due)
     }
 
-    /// Counts the oldest segments, at most `limit`, that are below the log start or due. `is_due` gets a segment's index
-    /// and the bytes that follow it.
+    /// Counts the oldest segments, at most `limit`, that are below the log start or due. `is_due` gets a segment's
+    /// index and the bytes that follow it.
     fn count_due(
         &self,
         limit: usize,
@@ -146,8 +146,8 @@ impl Log {
         Ok(view.end_of_oldest(view.checked_expired(self, now_ms, limit)?))
     }
 
-    /// Returns the end of the sealed segments that are older than `lag_ms`, or that `lag_bytes` follow. A negative limit
-    /// does not apply. A segment from the future counts too, so that it holds up no later one. Blocks.
+    /// Returns the end of the sealed segments that are older than `lag_ms`, or that `lag_bytes` follow. A negative
+    /// limit does not apply. A segment from the future counts too, so that it holds up no later one. Blocks.
     #[doc(hidden)]
     pub fn lagged_end(&self, lag_ms: i64, lag_bytes: i64, now_ms: i64) -> Result<i64, LogError> {
         let view = self.retention_view()?;

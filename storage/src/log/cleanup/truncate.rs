@@ -106,8 +106,8 @@ impl Log {
         Ok(bytes.saturating_sub(self.truncation_point(&segment, view, offset)?.position))
     }
 
-    /// Removes all records and sets both the log start offset and the log end offset to `offset`. A crash leaves the old
-    /// log or the new one. Blocks.
+    /// Removes all records and sets both the log start offset and the log end offset to `offset`. A crash leaves the
+    /// old log or the new one. Blocks.
     pub fn truncate_fully_and_start_at(&self, offset: i64) -> Result<(), LogError> {
         let _structure = self.structure.lock();
         self.check_writable(&self.state.lock())?;

@@ -1,7 +1,8 @@
 //! Keeps the intact batches that a repair or a recovery cannot place in the log.
 //!
 //! They go to `<base offset>.log.<fingerprint>.aside` in the log's folder, because only a rename within a folder
-//! survives every crash. A step that is repeated after a crash chooses the same name. Only an operator removes the file.
+//! survives every crash. A step that is repeated after a crash chooses the same name. Only an operator removes the
+//! file.
 
 use std::io::{self, IoSlice};
 use std::ops::Range;

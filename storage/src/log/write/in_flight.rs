@@ -180,7 +180,8 @@ impl Log {
         Ok(Some(BlockWrite { file, position, chunks: run.bytes(position, run.end()) }))
     }
 
-    /// Writes the staged data through the page cache, without the log's lock. The caller excludes other writers. Blocks.
+    /// Writes the staged data through the page cache, without the log's lock. The caller excludes other writers.
+    /// Blocks.
     pub(super) fn write_staged_buffered(&self) -> io::Result<()> {
         let _work = self.health().stall().begin_work();
         let mut state = self.state.lock();
