@@ -278,7 +278,8 @@ impl Dispatcher {
             // Clients react to a closed connection by asking for metadata, whatever the request.
             return Err(CloseReason::Shutdown);
         }
-        let (node, connection) = (Arc::clone(&self.node), Arc::clone(connection));
+        let node = Arc::clone(&self.node);
+        let connection = Arc::clone(connection);
         let mut cx = RequestContext { node, connection, api_version, correlation_id, client_id, size };
         if api_key == KafkaApi::Envelope && !self.of_controller {
             let api = PrivateApi::from_version(api_version).ok_or(CloseReason::UnknownApi(api_key.code()))?;
@@ -314,7 +315,8 @@ impl Service for Dispatcher {
     fn identify(&self, connection: &Arc<ConnectionInfo>, frame: &[u8]) -> Option<Peer> {
         let client_id = common::peer::client_id(frame).filter(|_| connection.login.is_done())?;
         connection.holder(client_id);
-        let (node, connection) = (Arc::clone(&self.node), Arc::clone(connection));
+        let node = Arc::clone(&self.node);
+        let connection = Arc::clone(connection);
         let client_id = Some(client_id.into());
         Some(RequestContext { node, connection, api_version: 0, correlation_id: 0, client_id, size: 0 }.peer())
     }

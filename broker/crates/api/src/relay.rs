@@ -126,7 +126,8 @@ impl User {
     }
 
     fn throttle(&self, time: Duration) {
-        let (now, mut muted) = (self.node.clock.monotonic(), self.relay.muted_until.lock());
+        let now = self.node.clock.monotonic();
+        let mut muted = self.relay.muted_until.lock();
         muted.retain(|_, until| now < *until);
         let until = muted.entry(self.channel.clone()).or_default();
         *until = now.saturating_add(time).max(*until);

@@ -96,7 +96,8 @@ impl Certificates {
 
     /// Checks that the listeners would work with these dynamic configs. Blocks.
     pub fn check_update(&self, dynamic: &Dynamic) -> Result<(), TlsError> {
-        let (layers, config) = (Layers { settings: self.config.settings(), dynamic }, self.config.current());
+        let layers = Layers { settings: self.config.settings(), dynamic };
+        let config = self.config.current();
         self.listeners.iter().try_for_each(|tls| {
             let name = &tls.listener.name;
             let serves_nodes = !config.quorum.is_standalone(config.identity.node_id)
@@ -118,8 +119,8 @@ impl Certificates {
 
 impl ListenerTls {
     fn reload(&self, layers: &Layers<'_>) {
-        let (listener, reloaded) =
-            (&self.listener.name, self.context.update(&properties(layers, &self.listener, self.inherits.as_ref())));
+        let listener = &self.listener.name;
+        let reloaded = self.context.update(&properties(layers, &self.listener, self.inherits.as_ref()));
         let previous = std::mem::replace(&mut *self.reload_error.lock(), reloaded.clone().err());
         match reloaded {
             Ok(true) => tracing::info!(listener, subject = self.context.subject(), "reloaded TLS certificates"),
@@ -134,7 +135,8 @@ impl ListenerTls {
     /// Applies Kafka's checks for a dynamic update (KIP-226, KIP-978).
     fn check_update(&self, layers: &Layers<'_>, serves_nodes: bool) -> Result<(), tls::TlsError> {
         let mut properties = properties(layers, &self.listener, self.inherits.as_ref());
-        let (old, new) = (&self.context, ServerTls::new(&properties)?);
+        let old = &self.context;
+        let new = ServerTls::new(&properties)?;
         let require = |key: &'static str, change: String| match properties.get(key) {
             Some(value) if value.trim().eq_ignore_ascii_case("true") => Ok(()),
             _ => Err(tls::TlsError { key, reason: format!("must be true to {change}") }),

@@ -228,7 +228,8 @@ impl Connection {
 
     /// Returns a close reason if a deadline has passed, or if others need the connection's memory.
     fn on_tick(&mut self) -> Option<CloseReason> {
-        let (observed, now) = (self.observe(), self.started.elapsed());
+        let observed = self.observe();
+        let now = self.started.elapsed();
         if self.reader.frames.pending() == 0 {
             self.reader.release();
         }

@@ -141,7 +141,8 @@ impl Frames {
             Ok(Some(size)) => (size + PREFIX_LEN).saturating_sub(buffered).max(1),
             _ => MIN_READ_BYTES,
         };
-        let (spare, required) = (self.buffer.capacity() - buffered, self.required_capacity());
+        let spare = self.buffer.capacity() - buffered;
+        let required = self.required_capacity();
         // Do not grow on every read: a frame that trickles in would be copied each time.
         let is_small = spare < MIN_READ_BYTES || self.buffer.capacity() < required / GROWTH;
         // The last read filled the buffer. Grow it so that the socket's backlog arrives in one read, not a frame at a

@@ -191,7 +191,8 @@ impl ConnectionMemory {
 
     /// Closes the connection if others need the memory of its unfinished request or response.
     pub(super) fn evict(&self, charge: &Charge, delay: Delay, info: &ConnectionInfo) -> Option<CloseReason> {
-        let (pool, holder) = (charge.lease().pool(), charge.lease().holder());
+        let pool = charge.lease().pool();
+        let holder = charge.lease().holder();
         let is_needed = || pool.waiting() > 0 || pool.used() > pool.limit().saturating_add(charge.bytes());
         let is_evicted = self.server.pools.is_some()
             && delay.is_too_long(|| pool.largest().as_ref() == Some(holder))

@@ -93,7 +93,8 @@ impl Outbox {
         let last = self.chunks.iter().position(|(_, charge)| charge.is_some())?;
         if self.shared.is_none() {
             let mut charge = self.chunks[last].1.take()?;
-            let (lease, mut shared) = (charge.lease_mut(), Vec::new());
+            let lease = charge.lease_mut();
+            let mut shared = Vec::new();
             let mut own_bytes = lease.bytes();
             for (index, (chunk, _)) in self.chunks.range(..=last).enumerate() {
                 if let Chunk::Memory(rest) = chunk
@@ -151,7 +152,8 @@ impl Outbox {
     /// Writes the in-memory chunks that precede the first file chunk.
     async fn write_memory(chunks: &VecDeque<(Chunk, Option<Charge>)>, side: &mut WriteSide<'_>) -> io::Result<usize> {
         let mut slices: SmallVec<[IoSlice<'_>; MAX_SLICES]> = SmallVec::new();
-        let (mut file_follows, mut remaining) = (false, MAX_WRITE_BYTES);
+        let mut file_follows = false;
+        let mut remaining = MAX_WRITE_BYTES;
         for (chunk, _) in chunks.iter().take(MAX_SLICES) {
             match chunk {
                 Chunk::Memory(_) if remaining == 0 => break,
@@ -205,7 +207,8 @@ impl Outbox {
     /// piece is not in the page cache.
     fn cached_prefix(&mut self, range: &FileRange) -> Option<usize> {
         let now = Instant::now();
-        let (from, piece) = (range.position(), range.len().min(MAX_SENDFILE_BYTES));
+        let from = range.position();
+        let piece = range.len().min(MAX_SENDFILE_BYTES);
         let recent_check =
             self.cached_prefix.filter(|(_, at)| now.saturating_duration_since(*at) < PAGE_CACHE_CHECK_TTL);
         let known = match recent_check.map_or(0, |(end, _)| end.saturating_sub(from)) {

@@ -54,7 +54,8 @@ impl SaslServer {
         audit: Arc<AuditLog>,
         offload: Offload,
     ) -> Self {
-        let (users, http_slots) = (Arc::new(users), Arc::new(Semaphore::new(MAX_VERIFICATIONS)));
+        let users = Arc::new(users);
+        let http_slots = Arc::new(Semaphore::new(MAX_VERIFICATIONS));
         Self { users, clock, metrics, audit, offload, http_slots, failure_log: Mutex::default() }
     }
 
@@ -89,7 +90,8 @@ impl SaslServer {
         if !matches!((api_key, version), (ApiKey::SaslHandshake, 1) | (ApiKey::SaslAuthenticate, 0..=2)) {
             return None;
         }
-        let (server, connection) = (self.clone(), connection.clone());
+        let server = self.clone();
+        let connection = connection.clone();
         let respond = async move {
             server.admit(&connection, api_key.into())?;
             let invalid = |error: DecodeError| CloseReason::InvalidRequest(error.to_string());
@@ -196,7 +198,8 @@ impl SaslServer {
 
     /// Checks a PLAIN or SCRAM user's password for the HTTP port. Returns the principal.
     pub async fn verify_password(&self, user: &str, password: &str, image: SharedImage) -> Option<String> {
-        let (user, password) = (user.to_owned(), password.to_owned());
+        let user = user.to_owned();
+        let password = password.to_owned();
         self.verify_http(move |users, _| users.has_password(&user, &password, &image).then_some(user)).await
     }
 
@@ -221,7 +224,8 @@ impl SaslServer {
         check: impl FnOnce(&Users, i64) -> T + Send + 'static,
     ) -> T {
         let slot = slots.clone().acquire_owned().await;
-        let (users, now_ms) = (self.users.clone(), self.clock.wall_ms());
+        let users = self.users.clone();
+        let now_ms = self.clock.wall_ms();
         let work = move || {
             let _slot = slot;
             check(&users, now_ms)
@@ -256,7 +260,8 @@ impl SaslServer {
 
     /// Counts and logs a failed authentication, then delays the response.
     async fn on_failure(&self, connection: &ConnectionInfo, exchange: Option<&Exchange>, reason: impl Display) {
-        let (peer, listener) = (connection.peer, &connection.listener);
+        let peer = connection.peer;
+        let listener = &connection.listener;
         let (mechanism, principal) =
             exchange.map_or(("", ""), |exchange| (exchange.mechanism.name(), &exchange.claimed));
         self.metrics.network.listener(listener).failed_logins.add(1);

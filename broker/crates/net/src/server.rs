@@ -167,7 +167,8 @@ impl BoundListeners {
             log: Mutex::new(LogLimiter::default()),
             started: Instant::now(),
         });
-        let (tracker, kill) = (TaskTracker::new(), CancellationToken::new());
+        let tracker = TaskTracker::new();
+        let kill = CancellationToken::new();
         let mut addresses = BTreeMap::new();
         for (name, listener, security) in self.listeners {
             addresses.insert(name.clone(), listener.address());

@@ -293,7 +293,8 @@ where
 /// Reserves memory for the records from the response budget. If only some is available, the response shrinks. If none
 /// becomes available in time, it keeps only the records sent directly from files.
 async fn reserve_memory(budget: &MemoryBudget, sources: &mut [Source]) -> Option<Charge> {
-    let (mut total, mut first) = (0_usize, 0);
+    let mut total = 0_usize;
+    let mut first = 0;
     for memory_bytes in sources.iter().map(Source::memory_bytes) {
         total += memory_bytes;
         if first == 0 {
@@ -417,7 +418,8 @@ impl LocatedPartition {
 
     /// Logs and counts a read failure, and returns the error code for the client.
     fn record_failure(&self, error: &PartitionReadError) -> ErrorCode {
-        let (partition, offset) = (&self.partition, self.start.offset);
+        let partition = &self.partition;
+        let offset = self.start.offset;
         log_limited!(partition.log_limiter, error, ?partition, offset, %error, "failed to load records for Fetch; returning an error for the partition");
         partition.counts().failed_fetch_requests.add(1);
         report_read_error(partition, error)

@@ -34,7 +34,8 @@ struct CurrentSession(Arc<Mutex<Arc<()>>>);
 
 impl<'a> FetchMemory<'a> {
     pub(super) fn new(cx: &'a RequestContext, is_follower: bool) -> Self {
-        let (fetch, holder) = (&cx.node.fetch, cx.holder());
+        let fetch = &cx.node.fetch;
+        let holder = cx.holder();
         let budget = fetch.response_budget(is_follower, &holder);
         Self { cx, holder, is_follower, budget, purgatory: fetch.purgatory_of(is_follower) }
     }

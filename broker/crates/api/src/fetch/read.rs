@@ -179,7 +179,8 @@ impl<'a> FetchOperation<'a> {
     fn remote_progress(&self) -> Option<bool> {
         let remote =
             self.targets.iter().filter(|target| !target.idle && self.params.follower.is_none()).filter_map(|target| {
-                let (partition, read) = (target.partition.as_ref().ok()?, target.read.as_ref().ok()?);
+                let partition = target.partition.as_ref().ok()?;
+                let read = target.read.as_ref().ok()?;
                 (target.start.offset < partition.local_start_offset()).then(|| read.slice.is_some())
             });
         remote.max()
@@ -377,7 +378,8 @@ impl Target {
 
     /// Registers a watch for records beyond the last read. Returns `None` if the partition failed.
     fn watch(&self, memory: &FetchMemory<'_>, isolation: Isolation, watch: &mut Watch) -> Option<Watched> {
-        let (partition, readable_end) = (self.partition.as_ref().ok()?, self.readable_end(isolation)?);
+        let partition = self.partition.as_ref().ok()?;
+        let readable_end = self.readable_end(isolation)?;
         let goal = readable_end.max(self.requested.position.fetch_offset).saturating_add(1);
         Some(watch.register(self.requested.turn, gate(partition, isolation), goal, memory.purgatory))
     }
