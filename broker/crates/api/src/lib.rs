@@ -313,7 +313,10 @@ impl Service for Dispatcher {
     }
 
     fn identify(&self, connection: &Arc<ConnectionInfo>, frame: &[u8]) -> Option<Peer> {
-        let client_id = common::peer::client_id(frame).filter(|_| connection.login.is_done())?;
+        let client_id = common::peer::client_id(frame)?;
+        if !connection.login.is_done() {
+            return None;
+        }
         connection.holder(client_id);
         let node = Arc::clone(&self.node);
         let connection = Arc::clone(connection);

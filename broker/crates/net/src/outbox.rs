@@ -97,10 +97,9 @@ impl Outbox {
             let mut shared = Vec::new();
             let mut own_bytes = lease.bytes();
             for (index, (chunk, _)) in self.chunks.range(..=last).enumerate() {
-                if let Chunk::Memory(rest) = chunk
-                    && let bytes = self.partly_written.as_ref().filter(|_| index == 0).unwrap_or(rest)
-                    && (MIN_SHARED_BYTES..=own_bytes).contains(&bytes.len())
-                {
+                let Chunk::Memory(rest) = chunk else { continue };
+                let bytes = if index == 0 { self.partly_written.as_ref().unwrap_or(rest) } else { rest };
+                if (MIN_SHARED_BYTES..=own_bytes).contains(&bytes.len()) {
                     shared.push(buffers.charge(bytes.clone(), lease.pool(), lease.holder()));
                     own_bytes -= bytes.len();
                 }

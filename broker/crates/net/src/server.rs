@@ -269,9 +269,13 @@ impl Acceptor {
         loop {
             // Subscribe before checking the limits, so that a slot freed in between is not missed.
             let freed = self.state.slot_freed.notified();
-            let accepting = self.state.limits.lock().may_accept(&self.name, self.state.started.elapsed());
-            let policy = self.policy.as_ref().filter(|_| accepting == Accepting::Now);
-            match policy.map_or(accepting, |policy| policy.may_accept()) {
+            let mut accepting = self.state.limits.lock().may_accept(&self.name, self.state.started.elapsed());
+            if accepting == Accepting::Now
+                && let Some(policy) = &self.policy
+            {
+                accepting = policy.may_accept();
+            }
+            match accepting {
                 Accepting::Now if !self.state.shared.memory.may_accept() => tokio::time::sleep(ACCEPT_BACKOFF).await,
                 Accepting::Now => return listener.accept().await,
                 Accepting::WhenOneCloses => freed.await,

@@ -284,8 +284,9 @@ impl<'a> FetchOperation<'a> {
                 || is_throttled.as_ref().is_some_and(|is_throttled| is_throttled(partition));
             let bounds = if skip_records { None } else { Some(planner.next_read(position.max_bytes)) };
             polled.respond_now |= target.preferred_replica.is_some();
-            if let Some(follower) =
-                self.params.follower.filter(|_| position.max_bytes == 0 && position.fetch_offset < 0)
+            if let Some(follower) = self.params.follower
+                && position.max_bytes == 0
+                && position.fetch_offset < 0
             {
                 partition.on_stalled_follower(follower.node, position.current_leader_epoch);
             }
