@@ -59,7 +59,9 @@ pub struct Observation {
 pub struct Deadlines {
     config: DeadlineConfig,
     opened_at: Duration,
-    active: (u64, Duration),
+    /// The request count at the latest tick.
+    requests: u64,
+    active_at: Duration,
     stalled: Option<(u64, Duration)>,
     frame: Option<FrameProgress>,
 }
@@ -76,13 +78,14 @@ struct FrameProgress {
 impl Deadlines {
     /// Starts at `now` (monotonic).
     pub fn new(config: DeadlineConfig, now: Duration) -> Self {
-        Self { config, opened_at: now, active: (0, now), stalled: None, frame: None }
+        Self { config, opened_at: now, requests: 0, active_at: now, stalled: None, frame: None }
     }
 
     /// Returns a close reason if a deadline has passed.
     pub fn on_tick(&mut self, observed: Observation, now: Duration) -> Option<CloseReason> {
-        if observed.requests != self.active.0 || observed.in_flight || observed.unread {
-            self.active = (observed.requests, now);
+        if observed.requests != self.requests || observed.in_flight || observed.unread {
+            self.requests = observed.requests;
+            self.active_at = now;
         }
         self.stalled = match self.stalled {
             _ if !observed.unread => None,
@@ -95,7 +98,7 @@ impl Deadlines {
             Some(last) if observed.frame.saturating_sub(last.bytes) < FRAME_PROGRESS_BYTES => Some(last),
             Some(_) => Some(progress),
             None => {
-                self.active.1 = now;
+                self.active_at = now;
                 Some(progress)
             }
         };
@@ -111,7 +114,7 @@ impl Deadlines {
         if !observed.proved && now.saturating_sub(self.opened_at) >= self.config.login {
             return Some(CloseReason::SlowLogin(self.config.login));
         }
-        (now.saturating_sub(self.active.1) >= self.config.idle).then_some(CloseReason::Idle)
+        (now.saturating_sub(self.active_at) >= self.config.idle).then_some(CloseReason::Idle)
     }
 }
 

@@ -29,8 +29,13 @@ pub struct Handshakes {
     audit: Arc<AuditLog>,
     /// `connection.failed.authentication.delay.ms`.
     failure_delay: Duration,
-    /// Start time and eviction signal, by connection id and therefore by age.
-    pending: Mutex<BTreeMap<u64, (Instant, CancellationToken)>>,
+    /// Ordered by connection id and therefore by age.
+    pending: Mutex<BTreeMap<u64, Pending>>,
+}
+
+struct Pending {
+    started: Instant,
+    evicted: CancellationToken,
 }
 
 /// One handshake. It counts as pending until it is dropped.
@@ -49,16 +54,16 @@ impl Handshakes {
     pub(super) fn backoff(&self) -> Option<Duration> {
         let mut pending = self.pending.lock();
         if pending.len() >= MAX_PENDING
-            && let Some(oldest) = pending.first_entry().filter(|oldest| oldest.get().0.elapsed() >= EVICTION_AGE)
+            && let Some(oldest) = pending.first_entry().filter(|oldest| oldest.get().started.elapsed() >= EVICTION_AGE)
         {
-            oldest.remove().1.cancel();
+            oldest.remove().evicted.cancel();
         }
         (pending.len() >= MAX_PENDING).then_some(FULL_BACKOFF)
     }
 
     pub(super) fn begin(self: &Arc<Self>, id: u64) -> Handshake {
         let evicted = CancellationToken::new();
-        self.pending.lock().insert(id, (Instant::now(), evicted.clone()));
+        self.pending.lock().insert(id, Pending { started: Instant::now(), evicted: evicted.clone() });
         Handshake { listener: Arc::clone(self), id, evicted }
     }
 }
