@@ -36,7 +36,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: ApiVersionsRequest) -> 
     if !request.client_software_name.is_empty() {
         let (name, version) = (&request.client_software_name, &request.client_software_version);
         cx.connection
-            .keepsake
+            .extensions()
             .keep(|| ClientSoftware { name: format!("{name:.255}"), version: format!("{version:.255}") });
     }
     let (image, on_controller) = (cx.node.image(), cx.is_controller_listener());

@@ -66,7 +66,8 @@ pub(super) async fn dispatch(
         });
     }
     let response = ForwardResponse {
-        user_throttle_ms: i64::try_from(connection.rest.take().unwrap_or_default().as_millis()).unwrap_or(i64::MAX),
+        user_throttle_ms: i64::try_from(connection.throttle_time().take().unwrap_or_default().as_millis())
+            .unwrap_or(i64::MAX),
         frame: Bytes::from(chunks.concat()).slice(PREFIX_LEN..),
         ..Default::default()
     };

@@ -177,7 +177,7 @@ impl RequestContext {
     /// Mutes the connection after the response, and returns the time as `throttle_time_ms`.
     fn throttle(&self, key: KafkaApi, throttle_time: Duration) -> i32 {
         if !throttle_time.is_zero() {
-            self.connection.rest.request(throttle_time);
+            self.connection.throttle_time().request(throttle_time);
             self.node.metrics.requests.record_throttle(key, throttle_time);
         }
         i32::try_from(throttle_time.as_millis()).unwrap_or(i32::MAX)

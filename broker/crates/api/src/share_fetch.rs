@@ -74,7 +74,7 @@ async fn process(
         partitions: partitions.collect(),
         forgotten: forgotten.collect(),
     };
-    cx.connection.keepsake.keep(|| SessionGuard { shares: cx.node.shares.clone(), connection: cx.connection.id });
+    cx.connection.extensions().keep(|| SessionGuard { shares: cx.node.shares.clone(), connection: cx.connection.id });
     if cx.node.shares.has_queue(&group) {
         cx.connection.departure().watch();
     }

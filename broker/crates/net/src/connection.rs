@@ -434,7 +434,8 @@ impl Connection {
 
     /// Mutes the connection for the throttle time that a handler has set, if any.
     fn apply_throttle(&mut self) {
-        self.throttled_until = self.info.rest.take().map(|time| Instant::now() + time).max(self.throttled_until);
+        self.throttled_until =
+            self.info.throttle_time().take().map(|time| Instant::now() + time).max(self.throttled_until);
     }
 
     fn respond(&mut self, outcome: Outcome) {

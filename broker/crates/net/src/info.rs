@@ -43,15 +43,25 @@ pub struct ConnectionInfo {
 
 #[doc(hidden)]
 impl ConnectionInfo {
+    /// Returns the values that live until the connection closes.
+    pub fn extensions(&self) -> &DisconnectGuard {
+        &self.keepsake
+    }
+
+    /// Returns the pending throttle time.
+    pub fn throttle_time(&self) -> &ThrottleTime {
+        &self.rest
+    }
+
     /// Lets a waiting request find out that its peer has gone.
     pub fn departure(&self) -> &Departure {
-        &self.keepsake.departure
+        &self.extensions().departure
     }
 
     /// Returns the client of a request with this client id, in whose name the node holds memory.
     #[doc(hidden)]
     pub fn holder(&self, client_id: &str) -> Holder {
-        let mut latest = self.keepsake.peer.latest.lock();
+        let mut latest = self.extensions().peer.latest.lock();
         if !latest.is(self.login.principal(), client_id) {
             *latest = Holder::new(self.login.principal(), client_id);
         }
@@ -60,20 +70,20 @@ impl ConnectionInfo {
 
     /// Counts a request that gets no response. Returns whether it must wait for the disk, to slow its client down.
     pub fn is_due_to_wait(&self, bytes: u64) -> bool {
-        let before = self.keepsake.unacknowledged_bytes.fetch_add(bytes, Ordering::Relaxed);
+        let before = self.extensions().unacknowledged_bytes.fetch_add(bytes, Ordering::Relaxed);
         before % MAX_UNAWAITED_BYTES as u64 + bytes >= MAX_UNAWAITED_BYTES as u64
     }
 
     pub(crate) fn latest_holder(&self) -> Holder {
-        self.keepsake.peer.latest.lock().clone()
+        self.extensions().peer.latest.lock().clone()
     }
 
     pub(crate) fn set_node(&self) {
-        self.keepsake.peer.is_node.store(true, Ordering::Relaxed);
+        self.extensions().peer.is_node.store(true, Ordering::Relaxed);
     }
 
     pub(crate) fn is_node(&self) -> bool {
-        self.keepsake.peer.is_node.load(Ordering::Relaxed)
+        self.extensions().peer.is_node.load(Ordering::Relaxed)
     }
 
     /// The id for a request of an HTTP client. Its `listener` only selects endpoints, and grants nothing.

@@ -10,7 +10,7 @@ pub(crate) fn client(cx: &RequestContext, instance_id: Uuid) -> Client {
     Client {
         instance_id,
         client_id: cx.client_id.as_deref().unwrap_or_default().to_owned(),
-        software: cx.connection.keepsake.get().unwrap_or_default(),
+        software: cx.connection.extensions().get().unwrap_or_default(),
         principal: cx.connection.login.principal().to_owned(),
         peer: cx.connection.peer,
         connection: cx.connection.id,

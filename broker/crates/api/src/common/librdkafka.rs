@@ -33,7 +33,7 @@ fn parse_release(software: &ClientSoftware) -> Option<(u32, u32)> {
 }
 
 fn release(cx: &RequestContext) -> Option<(u32, u32)> {
-    parse_release(&cx.connection.keepsake.get()?)
+    parse_release(&cx.connection.extensions().get()?)
 }
 
 pub(crate) fn is_client(cx: &RequestContext) -> bool {
