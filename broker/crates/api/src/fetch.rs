@@ -67,7 +67,7 @@ pub(super) async fn serve(cx: &RequestContext, request: FetchRequest, syncing: &
         REPLICA_STATE_VERSION.. => (request.replica_state.replica_id, request.replica_state.replica_epoch),
         _ => (request.replica_id, -1),
     };
-    let quota_bytes = || if replica_id < 0 { cx.fetch_allowance() } else { i32::MAX };
+    let quota_bytes = || if replica_id < 0 { cx.fetch_quota_bytes() } else { i32::MAX };
     let is_follower = replica_id >= 0 && cx.may_on_cluster(AclOperation::ClusterAction);
     let memory = FetchMemory::new(cx, is_follower);
     let mut max_wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)).min(MAX_WAIT);

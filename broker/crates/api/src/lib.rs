@@ -184,7 +184,7 @@ impl RequestContext {
     }
 
     /// Bytes that the client's quota allows it to fetch now: 0 while it is throttled, `i32::MAX` without a quota.
-    fn fetch_allowance(&self) -> i32 {
+    fn fetch_quota_bytes(&self) -> i32 {
         if !self.node.quotas.are_set() {
             return i32::MAX;
         }

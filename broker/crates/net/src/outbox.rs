@@ -207,7 +207,7 @@ impl Outbox {
     fn cached_prefix(&mut self, range: &FileRange) -> Option<usize> {
         let now = Instant::now();
         let from = range.position();
-        let piece = range.len().min(MAX_SENDFILE_BYTES);
+        let max_bytes = range.len().min(MAX_SENDFILE_BYTES);
         let recent_check =
             self.cached_prefix.filter(|(_, at)| now.saturating_duration_since(*at) < PAGE_CACHE_CHECK_TTL);
         let known = match recent_check.map_or(0, |(end, _)| end.saturating_sub(from)) {
@@ -221,7 +221,7 @@ impl Outbox {
             }
             known => known,
         };
-        usize::try_from(known.min(piece)).ok()
+        usize::try_from(known.min(max_bytes)).ok()
     }
 
     fn advance(&mut self, mut written: usize) {
