@@ -44,6 +44,32 @@ pub struct ClientAppend {
     pub pace: ValidationMode,
 }
 
+/// Where a leader's batch comes from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum BatchSource {
+    Client,
+    /// A client that sends new records with the sequence numbers of an earlier append.
+    ClientReusingSequence {
+        original: Appended,
+    },
+    Coordinator,
+}
+
+impl BatchSource {
+    fn is_client(self) -> bool {
+        matches!(self, Self::Client | Self::ClientReusingSequence { .. })
+    }
+
+    /// Selects the log's checks. [`Origin`] is released and cannot grow, so a reused sequence gets those of a
+    /// coordinator: the producer's epoch and transaction, but not its sequence.
+    fn log_checks(self) -> Origin {
+        match self {
+            Self::Client => Origin::Client,
+            Self::ClientReusingSequence { .. } | Self::Coordinator => Origin::Coordinator,
+        }
+    }
+}
+
 impl Partition {
     /// Appends the records of a Produce request, the first of produce's two stages. Synchronous. The append may be
     /// acknowledged once [`Self::wait_durable`] (`acks=1`) or [`Self::wait_committed`] (`acks=all`) succeeds. A retry
@@ -112,16 +138,16 @@ impl Partition {
             // Check again under the lock: a transaction marker may have been written in the meantime.
             self.check_transaction(&header, admission)
         };
-        let append = |batch, reuses| match self.queue_config() {
-            Some(queue) => self.append_to_queue(batch, &queue, reuses, now_ms, permit),
-            None => self.append_reusing(batch, Origin::Client, reuses, now_ms, permit),
+        let append = |batch, source| match self.queue_config() {
+            Some(queue) => self.append_to_queue(batch, &queue, source, now_ms, permit),
+            None => self.write_batch(batch, source, now_ms, permit),
         };
-        let mut appended =
-            append(accepted.batch, None).map_err(|error| self.classify_sequence_error(&header, error))?;
+        let mut appended = append(accepted.batch, BatchSource::Client)
+            .map_err(|error| self.classify_sequence_error(&header, error))?;
         if let Some(duplicate) = sequenced.filter(|_| appended.base_offset < end_before.get())
             && self.classify_duplicate(&duplicate, &appended, pace, reserve)? == Duplicate::NewRecords
         {
-            appended = append(duplicate, Some(appended))?;
+            appended = append(duplicate, BatchSource::ClientReusingSequence { original: appended })?;
         }
         let record_count = u64::try_from(header.record_count).unwrap_or(0);
         self.counts.messages_in.add(record_count);
@@ -160,18 +186,7 @@ impl Partition {
         if in_sync < required { Err(AppendError::NotEnoughReplicas { in_sync, wanted: required }) } else { Ok(()) }
     }
 
-    /// Appends a batch. `permit` runs under the leader lock, which excludes other appends.
-    pub(crate) fn append(
-        &self,
-        batch: Batch,
-        origin: Origin,
-        now_ms: i64,
-        permit: impl FnOnce() -> Result<(), AppendError>,
-    ) -> Result<Appended, AppendError> {
-        self.append_reusing(batch, origin, None, now_ms, permit)
-    }
-
-    /// Like [`Self::append`], for a coordinator's batch or marker. As in Kafka, it counts as produced.
+    /// Like [`Self::write_batch`], for a coordinator's batch or marker. As in Kafka, it counts as produced.
     pub(crate) fn append_for_coordinator(
         &self,
         batch: Batch,
@@ -181,18 +196,17 @@ impl Partition {
         let records = u64::try_from(batch.header().record_count).unwrap_or(0);
         let bytes = batch.size() as u64;
         self.counts.produce_requests.add(1);
-        let appended = self.append(batch, Origin::Coordinator, now_ms, permit)?;
+        let appended = self.write_batch(batch, BatchSource::Coordinator, now_ms, permit)?;
         self.counts.messages_in.add(records);
         self.counts.bytes_in.add(bytes);
         Ok(appended)
     }
 
-    /// Like [`Self::append`]. With `reuses`, the batch is stored although it has the sequence numbers of that append.
-    pub(crate) fn append_reusing(
+    /// Writes a validated batch to the log. `permit` runs under the leader lock, which excludes other appends.
+    pub(crate) fn write_batch(
         &self,
         batch: Batch,
-        mut origin: Origin,
-        reuses: Option<Appended>,
+        source: BatchSource,
         now_ms: i64,
         permit: impl FnOnce() -> Result<(), AppendError>,
     ) -> Result<Appended, AppendError> {
@@ -201,24 +215,23 @@ impl Partition {
         let Some(state) = leader.as_ref().filter(|_| !self.is_mirrored()) else { return Err(AppendError::NotLeader) };
         let (epoch, alone) = (state.epoch(), state.is_alone());
         debug_assert_eq!(self.leader(), (self.context.node_id, epoch), "only the current leader appends to {self:?}");
-        if origin == Origin::Client && self.is_handing_over(epoch) {
+        if source.is_client() && self.is_handing_over(epoch) {
             return Err(AppendError::HandsOver { leader_epoch: epoch });
         }
-        if origin == Origin::Client && batch.header().has_producer_id() && self.awaits_producers() {
+        if source.is_client() && batch.header().has_producer_id() && self.awaits_producers() {
             return Err(AppendError::NotLeader);
         }
         permit()?;
-        if origin == Origin::Client {
+        if source.is_client() {
             self.check_first_gap(batch.header(), epoch)?;
         }
-        if let Some(original) = reuses {
+        if let BatchSource::ClientReusingSequence { original } = source {
             // The comparison ran without the lock. If it is out of date, the producer's retry repeats it.
             if original.leader_epoch != epoch || !self.is_last_batch(batch.header(), &original) {
                 return Err(AppendError::NotLeader);
             }
-            // For this origin, the log checks the producer's epoch and transaction, but not its sequence.
-            origin = Origin::Coordinator;
         }
+        let origin = source.log_checks();
         let appended = self.log().append(vec![batch], AppendOptions { leader_epoch: epoch, origin, now_ms })?;
         if !alone {
             self.log_end.advance(self.log().log_end_offset());

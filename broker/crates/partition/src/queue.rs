@@ -22,11 +22,11 @@ use goatq_runtime::resources::{Holder, Resource};
 use goatq_runtime::telemetry::metrics::topics::Count;
 use goatq_runtime::threads::offload::Offload;
 use goatq_storage::error::AppendError as LogAppendError;
-use goatq_storage::log::Origin;
 use goatq_storage::log::ViewError;
 use goatq_storage::transaction::TxnEnd;
 use parking_lot::{Mutex, RwLock};
 
+use crate::append::BatchSource;
 use crate::validate::queue::{check_headers, without};
 use crate::validate::{Refusal, RefusalKind};
 use crate::{AppendError, Appended, Partition, PartitionReadError};
@@ -100,17 +100,17 @@ impl Partition {
         &self,
         batch: Batch,
         config: &TopicQueue,
-        reuses: Option<Appended>,
+        source: BatchSource,
         now_ms: i64,
         permit: impl FnOnce() -> Result<(), AppendError>,
     ) -> Result<Appended, AppendError> {
         // A retry adds nothing, and a refusal would report its stored records as failed.
-        let may_be_retry = || reuses.is_none() && self.is_sequence_used(batch.header());
+        let may_be_retry = || source == BatchSource::Client && self.is_sequence_used(batch.header());
         self.check_room().or_else(|full| if may_be_retry() { Ok(()) } else { Err(full) })?;
         let mut ids = Vec::new();
         check_headers(&batch, &self.config(), config, |delta, id| ids.push((delta, MessageId::new(id))))?;
         if ids.is_empty() {
-            return self.append_reusing(batch, Origin::Client, reuses, now_ms, permit);
+            return self.write_batch(batch, source, now_ms, permit);
         }
         if !self.is_leader() {
             return Err(AppendError::NotLeader);
@@ -134,7 +134,7 @@ impl Partition {
                 continue;
             }
             let permit = || if *epoch == self.leader_epoch() { permit() } else { Err(AppendError::NotLeader) };
-            let appended = self.append_reusing(kept, Origin::Client, reuses, now_ms, permit)?;
+            let appended = self.write_batch(kept, source, now_ms, permit)?;
             // The log answers the retry of an idempotent producer with earlier offsets, and appends nothing.
             if appended.base_offset >= end {
                 for (delta, id) in ids.iter().filter(|(delta, _)| removed.binary_search(delta).is_err()) {
