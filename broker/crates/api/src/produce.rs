@@ -458,7 +458,7 @@ fn append(
     quick_check: Option<QuickCheck<'_>>,
 ) -> Result<Appended, AppendError> {
     let size = records.as_ref().map_or(0, Records::len);
-    let appended = partition.append_metered(records, append_options, time, quick_check, |_| true);
+    let appended = partition.append(records, append_options, time, quick_check, |_| true);
     appended.inspect_err(|error| count_failure(partition.counts(), error, size))
 }
 

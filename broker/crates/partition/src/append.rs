@@ -13,7 +13,7 @@ use goatq_storage::transaction::VerificationGuard;
 
 use crate::replication::leader::Leader;
 use crate::retries::Duplicate;
-use crate::validate::{AppendTime, QuickCheck, ValidationMode, single_batch, validate_with};
+use crate::validate::{AppendTime, QuickCheck, Reserve, ValidationMode, single_batch, validate_with};
 use crate::{AppendError, CommitError, InternalAppendError, Partition};
 
 /// The result of an append.
@@ -73,47 +73,20 @@ impl BatchSource {
 impl Partition {
     /// Appends the records of a Produce request, the first of produce's two stages. Synchronous. The append may be
     /// acknowledged once [`Self::wait_durable`] (`acks=1`) or [`Self::wait_committed`] (`acks=all`) succeeds. A retry
-    /// is compared with the stored batch, which may read the disk.
+    /// is compared with the stored batch, which may read the disk if the validation mode allows it.
+    ///
+    /// `quick_check` is a further check of each record. `reserve` is asked for memory before the batch is rewritten, or
+    /// decoded for a comparison.
     ///
     /// # Errors
     /// See [`AppendError`]. Nothing is appended on error.
-    pub fn append_client(
-        &self,
-        records: Option<Records>,
-        options: ClientAppend,
-        now_ms: i64,
-    ) -> Result<Appended, AppendError> {
-        let header = records.as_ref().and_then(|records| BatchHeader::parse(records.chunks().first()?).ok());
-        let may_be_retry = header.is_some_and(|header| self.is_sequence_used(&header));
-        let pace = if may_be_retry { ValidationMode::Thorough } else { options.pace };
-        self.append_checked(records, ClientAppend { pace, ..options }, now_ms, None)
-    }
-
-    /// Like [`Self::append_client`], with a further check of each record. The validation mode also limits the
-    /// comparison of a retry.
-    ///
-    /// # Errors
-    /// See [`AppendError`]. Nothing is appended on error.
-    #[doc(hidden)]
-    pub fn append_checked(
-        &self,
-        records: Option<Records>,
-        options: ClientAppend,
-        now_ms: i64,
-        quick_check: Option<QuickCheck<'_>>,
-    ) -> Result<Appended, AppendError> {
-        self.append_metered(records, options, AppendTime::at(now_ms), quick_check, |_| true)
-    }
-
-    /// Like [`Self::append_checked`], but asks for memory before it rewrites the batch.
-    #[doc(hidden)]
-    pub fn append_metered(
+    pub fn append(
         &self,
         records: Option<Records>,
         options: ClientAppend,
         time: AppendTime,
         quick_check: Option<QuickCheck<'_>>,
-        reserve: crate::validate::Reserve,
+        reserve: Reserve,
     ) -> Result<Appended, AppendError> {
         let ClientAppend { version, all_in_sync, admission, pace } = options;
         let config = self.config();

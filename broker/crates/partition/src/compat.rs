@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use goatq_protocol::record::BatchHeader;
+use goatq_protocol::wire::Records;
 use goatq_storage::error::LogError;
 use goatq_storage::log::AbortedTxn;
 
@@ -10,7 +12,8 @@ use crate::fetch::FetchState;
 use crate::fetch::planner::Isolation;
 use crate::replication::follower::{FetchPosition, FetchRejection, Follower, ReplicaLog, Step};
 use crate::replication::leader::{Effects, IsrProposal, IsrResponse, Leader};
-use crate::{Partition, PartitionReadError};
+use crate::validate::{AppendTime, QuickCheck, Reserve, ValidationMode};
+use crate::{AppendError, Appended, ClientAppend, Partition, PartitionReadError};
 
 #[doc(hidden)]
 impl FetchState {
@@ -27,6 +30,42 @@ impl FetchState {
 
 #[doc(hidden)]
 impl Partition {
+    #[deprecated(note = "use `append`")]
+    pub fn append_client(
+        &self,
+        records: Option<Records>,
+        options: ClientAppend,
+        now_ms: i64,
+    ) -> Result<Appended, AppendError> {
+        let header = records.as_ref().and_then(|records| BatchHeader::parse(records.chunks().first()?).ok());
+        let may_be_retry = header.is_some_and(|header| self.is_sequence_used(&header));
+        let pace = if may_be_retry { ValidationMode::Thorough } else { options.pace };
+        self.append(records, ClientAppend { pace, ..options }, AppendTime::at(now_ms), None, |_| true)
+    }
+
+    #[deprecated(note = "use `append`")]
+    pub fn append_checked(
+        &self,
+        records: Option<Records>,
+        options: ClientAppend,
+        now_ms: i64,
+        quick_check: Option<QuickCheck<'_>>,
+    ) -> Result<Appended, AppendError> {
+        self.append(records, options, AppendTime::at(now_ms), quick_check, |_| true)
+    }
+
+    #[deprecated(note = "use `append`")]
+    pub fn append_metered(
+        &self,
+        records: Option<Records>,
+        options: ClientAppend,
+        time: AppendTime,
+        quick_check: Option<QuickCheck<'_>>,
+        reserve: Reserve,
+    ) -> Result<Appended, AppendError> {
+        self.append(records, options, time, quick_check, reserve)
+    }
+
     #[deprecated(note = "`read_batches` returns batches together with their aborted transactions")]
     pub async fn aborted_transactions(&self, from: i64, to: i64) -> Result<Vec<AbortedTxn>, PartitionReadError> {
         let mut aborted = self.log().aborted_transactions(from, to).await?;

@@ -78,7 +78,6 @@ pub type QuickCheck<'a> = &'a mut dyn FnMut(&RecordRef<'_>) -> bool;
 pub type Reserve = fn(usize) -> bool;
 
 /// The wall time of an append.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy)]
 pub struct AppendTime {
     /// The time that the broker writes.
@@ -88,7 +87,8 @@ pub struct AppendTime {
 }
 
 impl AppendTime {
-    pub(crate) fn at(now_ms: i64) -> Self {
+    /// Returns the time of an append for which both clocks agree.
+    pub fn at(now_ms: i64) -> Self {
         Self { now_ms, unchecked_ms: now_ms }
     }
 }

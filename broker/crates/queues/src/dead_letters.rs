@@ -19,7 +19,7 @@ use goatq_config::queue::{
 };
 use goatq_controller::image::{ConfigResource, MetadataImage};
 use goatq_partition::fetch::planner::Isolation;
-use goatq_partition::validate::ValidationMode;
+use goatq_partition::validate::{AppendTime, ValidationMode};
 use goatq_partition::{AppendError, ClientAppend, CommitError, Partition, PartitionReadError, PartitionRegistry};
 use goatq_protocol::Uuid;
 use goatq_rpc::queue_messages::JobExit;
@@ -278,8 +278,10 @@ impl DeadLetters {
             pace: ValidationMode::Thorough,
         };
         let (partition, now_ms) = (target.clone(), parts.clock.wall_ms());
-        let appended =
-            parts.offload.run(move || partition.append_client(Some(request.batch.into()), options, now_ms)).await?;
+        let appended = parts
+            .offload
+            .run(move || partition.append(Some(request.batch.into()), options, AppendTime::at(now_ms), None, |_| true))
+            .await?;
         let committed = target.wait_committed(appended.last_offset, appended.leader_epoch);
         Ok(tokio::time::timeout(COMMIT_TIMEOUT, committed).await.map_err(|_| DeadLetterError::Timeout)??)
     }

@@ -106,7 +106,7 @@ async fn append_metered(
     let work = move || {
         // The result is discarded after a failed reservation.
         reserve(bytes).map_err(|_| AppendError::NotLeader)?;
-        target.append_metered(records.clone(), options, time, None, |more| reserve(more).is_ok())
+        target.append(records.clone(), options, time, None, |more| reserve(more).is_ok())
     };
     let appended = memory.run(bytes, work).await.unwrap_or_else(|error| Err(AppendError::Refused(error.into())));
     appended.inspect_err(|error| count_failure(partition.counts(), error, size))

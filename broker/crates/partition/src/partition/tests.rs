@@ -28,7 +28,7 @@ use super::*;
 use crate::fetch::planner::{Isolation, ReadBounds};
 use crate::replication::follower::FetchRejection;
 use crate::replication::log_end::OpenedEnd;
-use crate::validate::ValidationMode;
+use crate::validate::{AppendTime, ValidationMode};
 use crate::{
     AppendError, Appended, ClientAppend, CommitError, InternalAppendError, LastAppend, LeaderRecords,
     PartitionReadError, PartitionRegistry, TopicPartitions,
@@ -138,7 +138,7 @@ impl Fixture {
     }
 
     fn produce(&self, records: Bytes) -> Result<Appended, AppendError> {
-        self.partition.append_client(Some(records.into()), append_options(true), NOW)
+        self.partition.append(Some(records.into()), append_options(true), AppendTime::at(NOW), None, |_| true)
     }
 
     fn read(&self, offset: i64, isolation: Isolation) -> Result<usize, PartitionReadError> {
@@ -148,7 +148,7 @@ impl Fixture {
 }
 
 fn append_options(all_in_sync: bool) -> ClientAppend {
-    ClientAppend { version: 9, all_in_sync, admission: None, pace: ValidationMode::InPassing }
+    ClientAppend { version: 9, all_in_sync, admission: None, pace: ValidationMode::Thorough }
 }
 
 fn batch(values: &[&str]) -> Bytes {
@@ -289,7 +289,10 @@ fn min_insync_is_capped_at_replication_factor() {
     };
     fixture.partition.assign(assignment, Duration::ZERO);
     assert!(matches!(fixture.produce(batch(&["a"])), Err(AppendError::NotEnoughReplicas { in_sync: 1, wanted: 2 })));
-    let only_leader = fixture.partition.append_client(Some(batch(&["a"]).into()), append_options(false), NOW);
+    let only_leader =
+        fixture
+            .partition
+            .append(Some(batch(&["a"]).into()), append_options(false), AppendTime::at(NOW), None, |_| true);
     assert!(only_leader.is_ok());
     assert_eq!(fixture.partition.in_sync_replicas(), 1);
 }
@@ -601,7 +604,10 @@ fn min_insync_is_lowered_only_by_set_config() {
     };
     fixture.partition.assign(alone, Duration::ZERO);
     assert!(fixture.partition.append_internal(batch(&["a"]), None, NOW).is_err(), "too few in-sync replicas to commit");
-    fixture.partition.append_client(Some(batch(&["a"]).into()), append_options(false), NOW).expect("appended");
+    fixture
+        .partition
+        .append(Some(batch(&["a"]).into()), append_options(false), AppendTime::at(NOW), None, |_| true)
+        .expect("appended");
     fixture.sync();
     fixture.partition.raise_min_insync(1);
     assert_eq!(fixture.partition.high_watermark(), 0);

@@ -26,7 +26,7 @@ impl Fixture {
         let mut builder = BatchBuilder::new(options);
         builder.push(NewRecord { timestamp: NOW, value: Some(b"v"), ..NewRecord::default() }).unwrap();
         let how = ClientAppend { admission: Some(admission), ..append_options(true) };
-        self.partition.append_client(Some(builder.build().unwrap().into()), how, NOW)
+        self.partition.append(Some(builder.build().unwrap().into()), how, AppendTime::at(NOW), None, |_| true)
     }
 
     fn open_transaction(&self, epoch: i16, sequence: i32) -> Result<Appended, AppendError> {
