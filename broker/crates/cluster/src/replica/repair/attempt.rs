@@ -11,6 +11,7 @@ use goatq_storage::error::LogError;
 use goatq_storage::log::{Log, LossKind, LossReport, SegmentRepair};
 
 use super::SegmentRepairer;
+use super::headers::HeaderRepairError;
 use super::sources::{Found, GoodCopy, Source, Sources};
 
 #[derive(Debug, thiserror::Error)]
@@ -22,7 +23,7 @@ enum RepairError {
     #[error("cannot read the source replica: {0}")]
     Source(String),
     #[error("the leader's log diverges below the high watermark, and the replica does not truncate there: {0}")]
-    Disputed(String),
+    Disputed(HeaderRepairError),
     #[error(transparent)]
     Log(#[from] LogError),
     #[error(transparent)]

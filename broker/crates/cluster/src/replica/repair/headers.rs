@@ -10,15 +10,35 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::TryFutureExt;
 use goatq_partition::replication::log_end::{Comparison, DivergedStep, Divergence};
-use goatq_partition::{LogEnd, Partition, verified_batches};
+use goatq_partition::{LogEnd, Partition, ReplicaAppendError, verified_batches};
 use goatq_protocol::record::{Batch, BatchHeader};
 use goatq_protocol::wire::Records;
 use goatq_rpc::read_replica::ReadReplicaResponse;
+use goatq_storage::log::ViewError;
 
 use super::SegmentRepairer;
 
 const MAX_READ_BYTES: usize = 1 << 20;
+
+/// Why the last batches could not be compared or replaced.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum HeaderRepairError {
+    #[error("{0}")]
+    ReadLeader(String),
+    #[error(transparent)]
+    ReadLocal(#[from] ViewError),
+    /// The batches are corrupt, or the log refused them.
+    #[error(transparent)]
+    Batches(#[from] ReplicaAppendError),
+    #[error("the leader cannot read those records")]
+    LeaderCannotRead,
+    #[error("cannot compare all records")]
+    IncompleteComparison,
+    #[error("the leader has those records with a later epoch than its own")]
+    EpochAfterLeader,
+}
 
 #[derive(Debug, PartialEq, Eq)]
 enum Replacement {
@@ -37,7 +57,7 @@ impl SegmentRepairer {
         partition: &Arc<Partition>,
         end: LogEnd,
         responses: Vec<(i32, ReadReplicaResponse)>,
-    ) -> Result<(), String> {
+    ) -> Result<(), HeaderRepairError> {
         let [own] = &read_local(partition, &end).await?[..] else { return Ok(()) };
         let mut copies = Vec::new();
         for (_, response) in responses {
@@ -54,7 +74,7 @@ impl SegmentRepairer {
     }
 
     /// Compares records with those of a leader that reports them as diverged.
-    pub(super) async fn settle(&self, partition: &Arc<Partition>, disputed: LogEnd) -> Result<(), String> {
+    pub(super) async fn settle(&self, partition: &Arc<Partition>, disputed: LogEnd) -> Result<(), HeaderRepairError> {
         let committed = partition.high_watermark();
         let is_committed = disputed.offsets.start < committed;
         let (comparison, theirs) = match is_committed {
@@ -82,10 +102,12 @@ impl SegmentRepairer {
         partition: &Partition,
         disputed: &LogEnd,
         committed: i64,
-    ) -> Result<Compared, String> {
-        let mut leader = self.read_replica(disputed.leader, partition, disputed.offsets.start).await?;
+    ) -> Result<Compared, HeaderRepairError> {
+        let read_leader =
+            |offset: i64| self.read_replica(disputed.leader, partition, offset).map_err(HeaderRepairError::ReadLeader);
+        let mut leader = read_leader(disputed.offsets.start).await?;
         if leader.log_start_offset > disputed.offsets.start {
-            leader = self.read_replica(disputed.leader, partition, leader.log_start_offset).await?;
+            leader = read_leader(leader.log_start_offset).await?;
         }
         if leader.log_end_offset < committed {
             return Ok((Comparison::OtherRecords, Vec::new()));
@@ -94,9 +116,9 @@ impl SegmentRepairer {
         ours.retain(|batch| batch.header().base_offset < committed);
         let mut theirs = parse(leader.batches)?;
         while needs_more(&theirs, committed) {
-            let more = parse(self.read_replica(disputed.leader, partition, end_of(&theirs)).await?.batches)?;
+            let more = parse(read_leader(end_of(&theirs)).await?.batches)?;
             if more.is_empty() {
-                return Err("the leader cannot read those records".into());
+                return Err(HeaderRepairError::LeaderCannotRead);
             }
             theirs.extend(more);
         }
@@ -104,13 +126,17 @@ impl SegmentRepairer {
         let cleaned = leader.log_start_offset.max(leader.first_dirty_offset).max(partition.log().first_dirty_offset());
         let comparison = compare(&ours, &theirs, cleaned);
         if comparison != Comparison::OtherRecords && end_of(&ours).min(end_of(&theirs)) < committed {
-            return Err("cannot compare all records".into());
+            return Err(HeaderRepairError::IncompleteComparison);
         }
         Ok((comparison, theirs))
     }
 
     /// Compares as far as both logs have the same records.
-    async fn compare_uncommitted(&self, partition: &Partition, disputed: &LogEnd) -> Result<Compared, String> {
+    async fn compare_uncommitted(
+        &self,
+        partition: &Partition,
+        disputed: &LogEnd,
+    ) -> Result<Compared, HeaderRepairError> {
         let ours = read_local(partition, disputed).await.unwrap_or_default();
         let mut theirs = Vec::new();
         // A leader of an earlier release refuses the request, and a damaged one may be unable to read.
@@ -127,7 +153,7 @@ impl SegmentRepairer {
         let shared = ours.iter().zip(&theirs).take_while(|(own, copy)| has_same_records(own, copy)).count();
         theirs.truncate(shared);
         if theirs.iter().any(|batch| batch.header().partition_leader_epoch > partition.leader_epoch()) {
-            return Err("the leader has those records with a later epoch than its own".into());
+            return Err(HeaderRepairError::EpochAfterLeader);
         }
         let comparison = if theirs.is_empty() { Comparison::OtherRecords } else { compare(&ours, &theirs, 0) };
         Ok((comparison, theirs))
@@ -138,12 +164,12 @@ impl SegmentRepairer {
         partition: &Arc<Partition>,
         end: LogEnd,
         batches: Vec<Batch>,
-    ) -> Result<Replacement, String> {
+    ) -> Result<Replacement, HeaderRepairError> {
         let offset = end.offsets.start;
         let target = partition.clone();
         let now_ms = self.clock.wall_ms();
         let replaced = self.offload.run(move || target.replace_end(&end, batches, now_ms)).await;
-        if !replaced.map_err(|error| error.to_string())? {
+        if !replaced? {
             return Ok(Replacement::Superseded);
         }
         partition.wait_all_durable().await;
@@ -152,13 +178,13 @@ impl SegmentRepairer {
     }
 }
 
-async fn read_local(partition: &Partition, end: &LogEnd) -> Result<Vec<Batch>, String> {
+async fn read_local(partition: &Partition, end: &LogEnd) -> Result<Vec<Batch>, HeaderRepairError> {
     let log = partition.log();
     let mut batches = Vec::new();
     loop {
         let offset = end.offsets.start.max(log.log_start_offset()).max(end_of(&batches));
         let read = async { log.read(offset, MAX_READ_BYTES, i64::MAX, true)?.batches().await };
-        batches.extend(parse(read.await.map_err(|error| error.to_string())?.to_bytes())?);
+        batches.extend(parse(read.await?.to_bytes())?);
         if end_of(&batches) <= offset || !needs_more(&batches, end.offsets.end) {
             return Ok(batches);
         }
@@ -174,8 +200,8 @@ fn needs_more(batches: &[Batch], end: i64) -> bool {
     !batches.is_empty() && end_of(batches) < end && batches.iter().map(Batch::size).sum::<usize>() < MAX_READ_BYTES
 }
 
-fn parse(batches: Bytes) -> Result<Vec<Batch>, String> {
-    verified_batches(Records::from_iter([batches])).map_err(|error| error.to_string())
+fn parse(batches: Bytes) -> Result<Vec<Batch>, ReplicaAppendError> {
+    verified_batches(Records::from_iter([batches]))
 }
 
 fn end_of(batches: &[Batch]) -> i64 {

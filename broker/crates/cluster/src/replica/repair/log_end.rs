@@ -61,6 +61,7 @@ impl SegmentRepairer {
                     let end = partition.end_from(from);
                     let copies = self.read_others(&partition, &assigned, from, silent).await;
                     if let Err(error) = self.confirm_last_batch(&partition, end, copies).await {
+                        let error = error.to_string();
                         tracing::warn!(?partition, error, "cannot compare the last batch with other replicas");
                     }
                 }
