@@ -151,7 +151,8 @@ impl From<ErrorCode> for Failure {
 
 impl From<AppendError> for Failure {
     fn from(error: AppendError) -> Self {
-        let (code, message) = (append_code(&error), error.to_string());
+        let code = append_code(&error);
+        let message = error.to_string();
         let records = match error {
             AppendError::Refused(refusal) => refusal.records,
             _ => Vec::new(),
@@ -320,7 +321,8 @@ impl<'a> AppendStage<'a> {
     }
 
     fn topic(&mut self, position: usize, topic: TopicProduceData) -> TopicProduceResponse {
-        let (found, key) = (find_topic(self.cx, &topic), TopicKey::of(&topic));
+        let found = find_topic(self.cx, &topic);
+        let key = TopicKey::of(&topic);
         let by_id = self.cx.api_version >= TOPIC_ID_VERSION;
         // The topic may exist although this node has no replica of it.
         let image = (by_id && found.is_none()).then(|| self.cx.node.image());
@@ -333,7 +335,8 @@ impl<'a> AppendStage<'a> {
         };
         let mut responses = Vec::with_capacity(topic.partition_data.len());
         for data in topic.partition_data {
-            let (index, batch) = (data.index, SequencedBatch::of(key, &data));
+            let index = data.index;
+            let batch = SequencedBatch::of(key, &data);
             self.is_idempotent &= batch.is_some();
             let response_index = ResponseIndex { topic: position, partition: responses.len() };
             let bytes = data.records.as_ref().map_or(0, Records::len);

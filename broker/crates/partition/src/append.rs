@@ -155,7 +155,8 @@ impl Partition {
     fn check_in_sync(&self) -> Result<(), AppendError> {
         let leader = self.leader.lock();
         let Some(leader) = leader.as_ref() else { return Err(AppendError::NotLeader) };
-        let (in_sync, required) = (leader.in_sync(), leader.needed_in_sync());
+        let in_sync = leader.in_sync();
+        let required = leader.needed_in_sync();
         if in_sync < required { Err(AppendError::NotEnoughReplicas { in_sync, wanted: required }) } else { Ok(()) }
     }
 
@@ -186,7 +187,8 @@ impl Partition {
         self.check_not_stalled()?;
         let leader = self.leader.lock();
         let Some(state) = leader.as_ref().filter(|_| !self.is_mirrored()) else { return Err(AppendError::NotLeader) };
-        let (epoch, alone) = (state.epoch(), state.is_alone());
+        let epoch = state.epoch();
+        let alone = state.is_alone();
         debug_assert_eq!(self.leader(), (self.context.node_id, epoch), "only the current leader appends to {self:?}");
         if source.is_client() && self.is_handing_over(epoch) {
             return Err(AppendError::HandsOver { leader_epoch: epoch });

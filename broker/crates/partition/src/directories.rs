@@ -52,8 +52,15 @@ pub struct Directories {
 impl Directories {
     /// Creates the set. `open` must not be empty; `failed` lists the directories that could not be opened.
     pub fn new(open: Vec<Arc<LogDir>>, failed: Vec<PathBuf>, config: Arc<LiveConfig>) -> Self {
-        let (locations, requested, future_logs) = (Mutex::default(), MoveRequests::default(), Mutex::default());
-        Self { open, failed, config, locations, requested, future_logs, early_purges: AtomicU64::new(0) }
+        Self {
+            open,
+            failed,
+            config,
+            locations: Mutex::default(),
+            requested: MoveRequests::default(),
+            future_logs: Mutex::default(),
+            early_purges: AtomicU64::new(0),
+        }
     }
 
     /// Returns the opened directories, in `log.dirs` order.

@@ -109,8 +109,8 @@ impl FetchState {
                     Pool::unlimited(Resource::FetchSessions),
                 )
             };
-            let (cache, random) =
-                (SessionCache::shard(config, pool, index, count + FOLLOWER_SHARDS), StdRng::from_seed(seed));
+            let cache = SessionCache::shard(config, pool, index, count + FOLLOWER_SHARDS);
+            let random = StdRng::from_seed(seed);
             seed[0] = seed[0].wrapping_add(1);
             TimedMutex::new(Sessions { cache, random }, &SESSIONS_HOLD_TIME)
         };

@@ -52,7 +52,9 @@ impl Hold {
 impl Partition {
     /// Begins or renews the hold of a backup.
     pub fn hold(&self, backup: Uuid, now: Duration) {
-        let (remote, start, until) = (self.remote(), self.log_start_offset(), now + LEASE);
+        let remote = self.remote();
+        let start = self.log_start_offset();
+        let until = now + LEASE;
         let holds = &mut self.holds.lock().holds;
         let renewed = holds.iter().position(|hold| hold.backup == backup).map(|index| holds.remove(index));
         holds.insert(0, Hold { until, ..renewed.unwrap_or(Hold { backup, until, start, remote }) });
@@ -70,7 +72,8 @@ impl Partition {
 
     /// Returns the offset from which the local segments must stay.
     pub fn held_from(&self, now: Duration) -> i64 {
-        let (remote, has_space) = (self.remote(), self.log().health().has_space());
+        let remote = self.remote();
+        let has_space = self.log().health().has_space();
         let holds = &mut self.holds.lock().holds;
         holds.retain(|hold| now < hold.until);
         for hold in holds.iter_mut() {

@@ -168,7 +168,8 @@ impl Partition {
         let effects = event(leader);
         let after = leader.isr();
         let without = |these: &[i32], those: &[i32]| these.iter().any(|id| !those.contains(id));
-        let (shrinks, expands) = (without(&before, after), without(after, &before));
+        let shrinks = without(&before, after);
+        let expands = without(after, &before);
         self.context.counts.isr_shrinks.add(u64::from(shrinks));
         self.context.counts.isr_expands.add(u64::from(expands));
         if shrinks {

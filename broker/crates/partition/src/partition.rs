@@ -357,7 +357,8 @@ impl Partition {
 
     /// Returns the end of the records visible to `read_committed` consumers.
     pub fn last_stable_offset(&self) -> i64 {
-        let (log, high_watermark) = (self.log(), self.high_watermark());
+        let log = self.log();
+        let high_watermark = self.high_watermark();
         let mut stable = self.last_stable.reached();
         if stable < high_watermark {
             // The gate advances after the high watermark, so a producer may get its acknowledgement first.

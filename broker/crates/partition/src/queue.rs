@@ -116,7 +116,8 @@ impl Partition {
             return Err(AppendError::NotLeader);
         }
         let transaction = transaction(batch.header());
-        let (mut kept, mut removed) = (batch.clone(), Vec::new());
+        let mut kept = batch.clone();
+        let mut removed = Vec::new();
         loop {
             let mut state = self.queue.deduplication.lock();
             let Some((epoch, known)) = state.loaded.as_mut().filter(|(epoch, _)| *epoch == self.leader_epoch()) else {

@@ -222,7 +222,8 @@ impl Partition {
     /// batch, which it can only send whole. The deleted records are dropped here too when the follower adopts that
     /// offset. A log that ends at `leader_start` counts as empty: the leader can no longer tell whether it has diverged.
     fn align_log_start(&self, first: Option<&Batch>, leader_start: i64) -> Result<(), LogError> {
-        let (start, end) = (self.log().log_start_offset(), self.log().log_end_offset());
+        let start = self.log().log_start_offset();
+        let end = self.log().log_end_offset();
         let base = first.map(|batch| batch.header().base_offset).filter(|base| (0..end).contains(base));
         match base {
             Some(base) if start == end || leader_start == end => self.log().truncate_fully_and_start_at(base),
@@ -360,7 +361,8 @@ impl Partition {
         offset: i64,
         high_watermark: i64,
     ) -> Result<(), LogError> {
-        let (start, end) = (self.log().log_start_offset(), self.log().log_end_offset());
+        let start = self.log().log_start_offset();
+        let end = self.log().log_end_offset();
         let lost = end.saturating_sub(offset.max(start));
         let bytes = self.log().size();
         // An attempt that failed has already lowered the follower's own high watermark.

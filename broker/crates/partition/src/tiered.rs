@@ -123,7 +123,8 @@ impl Partition {
 
     /// Returns the remote log if a record that only it has may be as new as `timestamp`.
     fn remote_reaching(&self, timestamp: i64) -> Option<(Arc<RemoteLog>, Limits)> {
-        let (local_start, remote) = (self.local_start_offset(), self.remote()?);
+        let local_start = self.local_start_offset();
+        let remote = self.remote()?;
         let mut entries = remote.manifest.entries.iter();
         let reaches = entries.any(|entry| entry.base_offset < local_start && entry.max_timestamp >= timestamp);
         reaches.then(|| (remote, Limits { max_decompressed_bytes: self.config().log.max_decompressed_bytes }))
@@ -174,7 +175,8 @@ impl Partition {
         producer_snapshot: &[u8],
         now: Duration,
     ) -> Result<(), LogError> {
-        let (mut guard, log) = (self.follower.lock(), self.log());
+        let mut guard = self.follower.lock();
+        let log = self.log();
         let Some(mut follower) = guard.clone() else { return Ok(()) };
         let rejection = FetchRejection::OutOfRange { log_start: offset };
         if follower.on_rejection(requested, rejection, &Replica(&log), now) == Step::StartOver(offset) {
@@ -195,7 +197,9 @@ impl Partition {
     pub fn adopt_remote(&self, assignment: &Assignment<'_>) -> Result<(), LogError> {
         let is_elected = assignment.leader == self.context.node_id && assignment.leader_epoch > self.leader_epoch();
         let Some(remote) = self.remote().filter(|_| is_elected) else { return Ok(()) };
-        let (mut follower, log, end) = (self.follower.lock(), self.log(), remote.manifest.end_offset());
+        let mut follower = self.follower.lock();
+        let log = self.log();
+        let end = remote.manifest.end_offset();
         let differs =
             self.local_epoch_at(end - 1).zip(remote.epoch_at(end - 1)).is_some_and(|(own, remote)| own != remote);
         let has_diverged = differs && log.latest_epoch() < Some(assignment.unclean_epoch);

@@ -108,7 +108,9 @@ impl Partition {
         let known = self.log().producer(producer.id);
         match &known {
             Some(known) if known.producer_epoch > producer.epoch => {
-                let (producer_id, got, current) = (producer.id, producer.epoch, known.producer_epoch);
+                let producer_id = producer.id;
+                let got = producer.epoch;
+                let current = known.producer_epoch;
                 return Err(LogAppendError::InvalidProducerEpoch { producer_id, got, current }.into());
             }
             Some(known) if known.producer_epoch == producer.epoch && known.current_txn_start_offset >= 0 => {
@@ -122,7 +124,8 @@ impl Partition {
             // An earlier batch was refused and will be retried. The log checks the sequence of a producer it knows;
             // there the lowest sequence seen may be that of a delayed duplicate.
             expected if known.is_none() && got > expected => {
-                let (producer_id, epoch) = (producer.id, producer.epoch);
+                let producer_id = producer.id;
+                let epoch = producer.epoch;
                 Err(LogAppendError::OutOfOrderSequence { producer_id, epoch, got, expected }.into())
             }
             _ => Ok(()),

@@ -232,7 +232,8 @@ fn inspect(
         ValidationMode::InPassing => topic_limit.min(INLINE_BYTES).min(batch.size() as u64 * INLINE_RATIO),
         ValidationMode::Thorough => topic_limit,
     };
-    let (limits, mut passes) = (Limits { max_decompressed_bytes }, true);
+    let limits = Limits { max_decompressed_bytes };
+    let mut passes = true;
     let scanned = match quick_check {
         None => batch.scan_records(limits, |summary| checks.check(summary)),
         Some(check) => batch.scan_and_lend(limits, |summary, record| {

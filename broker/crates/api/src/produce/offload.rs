@@ -66,7 +66,8 @@ async fn append_offloaded(
     options: ClientAppend,
     time: AppendTime,
 ) -> Result<Appended, AppendError> {
-    let (partition, options) = (Arc::clone(partition), ClientAppend { pace: ValidationMode::Thorough, ..options });
+    let partition = Arc::clone(partition);
+    let options = ClientAppend { pace: ValidationMode::Thorough, ..options };
     let offload = cx.node.offload;
     let pool = cx.node.metrics.resources.pool(Resource::Validation).clone();
     let memory = WorkingMemory { pool, holder: cx.holder(), slots: cx.node.decompression_lock.clone(), offload };

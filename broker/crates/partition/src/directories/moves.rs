@@ -75,8 +75,8 @@ impl Directories {
 
     /// Whether moving a replica of this size to a directory would use up its free space. Blocks.
     pub fn lacks_space(&self, name: &ReplicaName, path: &str, bytes: u64) -> bool {
-        let (path, home) =
-            (normalize_path(Path::new(path)), self.locations.lock().get(name).map(|home| home.dir_index));
+        let path = normalize_path(Path::new(path));
+        let home = self.locations.lock().get(name).map(|home| home.dir_index);
         let to = self.open.iter().position(|dir| normalize_path(dir.path()) == path);
         to.is_some_and(|to| home != Some(to) && !self.open[to].health().has_space_for(bytes))
     }

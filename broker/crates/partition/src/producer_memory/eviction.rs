@@ -35,7 +35,8 @@ fn last_evicted(mut samples: Vec<(Rank, usize)>, idle_limit: usize, limit: usize
     let mut left: usize = samples.iter().map(|(_, bytes)| bytes).sum();
     let recent: usize =
         samples.iter().filter(|(rank, _)| matches!(rank, Rank::Recent { .. })).map(|(_, bytes)| bytes).sum();
-    let (eighth, idle_target) = (limit / 8, idle_limit / 4 * 3);
+    let eighth = limit / 8;
+    let idle_target = idle_limit / 4 * 3;
     let mut last = None;
     for (rank, bytes) in samples {
         let target = match rank {
@@ -58,7 +59,8 @@ fn last_evicted(mut samples: Vec<(Rank, usize)>, idle_limit: usize, limit: usize
 impl ProducerMemory {
     pub(super) fn is_eviction_due(&self) -> bool {
         let Some(last) = self.eviction.try_lock() else { return false };
-        let (used, limit) = (self.pool().used(), self.hard_limit());
+        let used = self.pool().used();
+        let limit = self.hard_limit();
         used > limit.max(last.left_bytes)
             || (used > self.idle_limit() && self.now_secs() >= last.at_secs + INTERVAL_SECS)
     }
@@ -82,19 +84,22 @@ impl ProducerMemory {
 
     fn run_eviction(&self, last_run: &mut LastRun) {
         self.forget_unused();
-        let (used, limit) = (self.pool().used(), self.hard_limit());
+        let used = self.pool().used();
+        let limit = self.hard_limit();
         let largest = self.pool().largest();
         let rank = |entry: ProducerEntry| {
             let producers = self.producers.lock();
             let producer = producers.get(&entry.id)?;
-            let (id, holder) = (entry.id, producer.lease.holder());
+            let id = entry.id;
+            let holder = producer.lease.holder();
             let rank = if self.is_past_retries(producer.active_secs) {
                 let is_of_smaller_client = holder.is_client() && Some(holder) != largest.as_ref();
                 Rank::IdleProducer { is_of_smaller_client, active_secs: producer.active_secs, id }
             } else if self.is_past_retries(entry.active_secs) {
                 Rank::IdleEntry { active_secs: entry.active_secs, id }
             } else {
-                let (has_several_batches, timestamp) = (producer.has_several_batches, producer.timestamp);
+                let has_several_batches = producer.has_several_batches;
+                let timestamp = producer.timestamp;
                 Rank::Recent { has_several_batches, is_local_client: holder.is_client(), timestamp, id }
             };
             Some((rank, producer.lease.bytes() / producer.entries.max(1)))

@@ -73,7 +73,8 @@ impl MessageIds {
         transaction: Option<i64>,
         now_ms: i64,
     ) -> Result<Vec<i64>, OpenTransaction> {
-        let (mut in_batch, mut duplicates) = (BTreeSet::new(), Vec::new());
+        let mut in_batch = BTreeSet::new();
+        let mut duplicates = Vec::new();
         for (delta, id) in batch {
             let first = self.first_copies.get(id).filter(|first| self.is_recent(first, now_ms));
             if let Some(other) = first.and_then(|first| first.transaction).filter(|open| Some(*open) != transaction) {
@@ -88,7 +89,8 @@ impl MessageIds {
 
     /// Checks that there is memory for `count` more ids. They leave an eighth of the pool to the queues' consumers.
     pub(super) fn admit(&self, count: usize) -> Result<(), Exhausted> {
-        let (pool, bytes) = (self.lease.pool(), count * ID_BYTES);
+        let pool = self.lease.pool();
+        let bytes = count * ID_BYTES;
         let has_room = count == 0
             || self.by_offset.len() + count <= RESERVED_IDS
             || bytes + pool.limit() / 8 <= pool.room(self.lease.holder())

@@ -40,16 +40,20 @@ impl Partition {
         now_ms: i64,
         is_stopping: &dyn Fn() -> bool,
     ) -> Result<u64, LogError> {
-        let (log, high_watermark, topic) = (self.log(), self.high_watermark(), self.config());
+        let log = self.log();
+        let high_watermark = self.high_watermark();
+        let topic = self.config();
         let Some(claims) = self.claims().filter(|_| topic.delete && !self.is_tiered()) else { return Ok(0) };
         let expired = |retention_ms| log.expired_end(retention_ms, topic.log.retention_bytes, now_ms, high_watermark);
-        let (end, by_size) = (expired(topic.log.retention_ms)?, expired(-1)?);
+        let end = expired(topic.log.retention_ms)?;
+        let by_size = expired(-1)?;
         let deletable = self.retention_limit(now_ms, is_stopping)?;
         let mut spans = log.segment_spans();
         spans.retain(|(offsets, _)| !offsets.is_empty() && deletable < offsets.end && offsets.end <= end);
         let mut known = std::mem::take(&mut *self.queue.reclaimed.lock());
         known.retain(|base, _| spans.iter().any(|(offsets, _)| offsets.start == *base));
-        let (mut freed, mut previous) = (0, None);
+        let mut freed = 0;
+        let mut previous = None;
         for (offsets, bytes) in spans {
             let jobs = backlogs.count(&offsets);
             let is_due = known.get(&offsets.start).map_or(jobs <= (offsets.end - offsets.start) / 2, |rest| {

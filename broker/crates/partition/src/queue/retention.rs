@@ -80,7 +80,9 @@ impl Partition {
 
     /// Returns the offset below which retention may delete. Blocks, but returns early once `is_stopping`.
     pub fn retention_limit(&self, now_ms: i64, is_stopping: impl Fn() -> bool) -> Result<i64, LogError> {
-        let (log, high_watermark, topic) = (self.log(), self.high_watermark(), self.config());
+        let log = self.log();
+        let high_watermark = self.high_watermark();
+        let topic = self.config();
         if self.queue_config().is_none() || !topic.delete {
             return Ok(high_watermark);
         }

@@ -115,7 +115,9 @@ impl<V: Send + Sync + 'static> Cache<V> {
         (max_held, is_kept): (u64, impl Fn(&Slot<V>, Instant) -> bool),
         load: &impl Fn() -> Load<V>,
     ) -> Option<Content<V>> {
-        let (mut slots, now, bytes) = (self.slots.lock(), Instant::now(), bytes.max(MIN_CHARGE));
+        let mut slots = self.slots.lock();
+        let now = Instant::now();
+        let bytes = bytes.max(MIN_CHARGE);
         if let Some(slot) = slots.get_mut(&id) {
             (slot.held_until, slot.is_read) = (now + self.hold, false);
             return Some(match &slot.content {
@@ -138,7 +140,9 @@ impl<V: Send + Sync + 'static> Cache<V> {
             total -= slot.bytes;
             slots.remove(&oldest);
         }
-        let (shared, hold, load) = (self.slots.clone(), self.hold, load());
+        let shared = self.slots.clone();
+        let hold = self.hold;
+        let load = load();
         let loaded = self.background.next_thread().run(async move {
             let result = load.await.map(Arc::new);
             match result.clone().map(Content::Ready) {

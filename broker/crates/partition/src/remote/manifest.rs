@@ -95,7 +95,9 @@ impl RemoteLog {
 
     /// Reads a segment's footer from the store. See [`RemoteStore::bucket`] for where it may run.
     pub fn open(&self, segment: &RemoteEntry) -> impl Future<Output = Result<SegmentReader>> + Send + use<> {
-        let (store, key, segment) = (self.store.clone(), self.key(segment), *segment);
+        let store = self.store.clone();
+        let key = self.key(segment);
+        let segment = *segment;
         async move { replacement::open(store.bucket()?, key, &segment).await }
     }
 
@@ -107,7 +109,8 @@ impl RemoteLog {
 
     /// Reads the entries of a page from the store.
     pub fn read_page(&self, page: RemoteEntry) -> impl Future<Output = Result<Vec<RemoteEntry>>> + Send + use<> {
-        let (store, key) = (self.store.clone(), self.key(&page));
+        let store = self.store.clone();
+        let key = self.key(&page);
         async move {
             let (own, entries) = store.bucket()?.get_document::<Page>(&key).await?.into_parts(page.id);
             match own == Some(page) {
@@ -197,7 +200,8 @@ pub(super) fn seal(segment: &RemoteEntry) -> Seal {
 
 /// Returns the entry of a page that lists `entries`.
 pub(super) fn summarize(entries: &[RemoteEntry], id: Uuid) -> Option<RemoteEntry> {
-    let (first, last) = (entries.first()?, entries.last()?);
+    let first = entries.first()?;
+    let last = entries.last()?;
     Some(RemoteEntry {
         id,
         level: entries.iter().map(|entry| entry.level).max()?.checked_add(1)?,

@@ -108,7 +108,8 @@ impl Location {
         let all = footer.blocks();
         let blocks =
             store.chunks.blocks_for(segment, footer.span(block, (store.reader_share() / 2).min(MAX_CHUNK_BYTES)));
-        let (first, last) = (&all[blocks.start], &all[blocks.end - 1]);
+        let first = &all[blocks.start];
+        let last = &all[blocks.end - 1];
         Self {
             id: (segment, blocks.start, blocks.end),
             bytes: last.position + u64::from(last.bytes) - first.position,
@@ -120,7 +121,10 @@ impl Location {
     }
 
     fn load(&self, store: &Arc<RemoteStore>) -> Load<Chunk> {
-        let (store, footer, blocks, bytes) = (store.clone(), self.footer.clone(), self.blocks.clone(), self.bytes);
+        let store = store.clone();
+        let footer = self.footer.clone();
+        let blocks = self.blocks.clone();
+        let bytes = self.bytes;
         let footer_id = (self.id.0, 0, 0);
         Box::pin(async move {
             store.fetches.throttle(bytes).await;
@@ -251,7 +255,8 @@ impl RemoteLog {
 
     /// Forgets what fetches have found in a segment that is whole again.
     pub fn clear_damage(&self, entry: &RemoteEntry) {
-        let (damage, offsets) = (&mut self.store.pending.lock().damage, entry.base_offset..entry.end_offset);
+        let damage = &mut self.store.pending.lock().damage;
+        let offsets = entry.base_offset..entry.end_offset;
         if entry.level == 0 && damage.get(&self.partition_id()).is_some_and(|(offset, _)| offsets.contains(offset)) {
             damage.remove(&self.partition_id());
         }
@@ -259,7 +264,8 @@ impl RemoteLog {
 
     /// Returns the aborted transactions with remote records in `from..to`. One that spans segments is repeated.
     pub(crate) async fn aborted_transactions(&self, from: i64, to: i64) -> Result<Vec<AbortedTxn>> {
-        let (mut aborted, mut next) = (Vec::new(), from);
+        let mut aborted = Vec::new();
+        let mut next = from;
         while let Some(segment) = self.find(next, |entry| entry.base_offset < to).await? {
             let footer = self.footer(&segment).await?;
             aborted.extend(aborted_in(&footer, from..to));
@@ -277,7 +283,8 @@ fn aborted_in(footer: &SegmentReader, offsets: Range<i64>) -> Vec<AbortedTxn> {
 
 /// Returns the positions of the batches that a read selects, and the offset that follows them.
 fn select(batches: &Bytes, ReadRange { offset, upper_bound, bounds, .. }: ReadRange) -> (Range<usize>, i64) {
-    let (mut selected, mut end_offset) = (0..0, offset);
+    let mut selected = 0..0;
+    let mut end_offset = offset;
     for batch in split(batches).map_while(std::result::Result::ok) {
         let next_offset = batch.header().next_offset();
         let fits = selected.len() + batch.size() <= bounds.max_bytes || (selected.is_empty() && bounds.min_one_batch);

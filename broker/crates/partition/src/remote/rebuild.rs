@@ -65,7 +65,9 @@ impl RemoteLog {
     async fn candidates(&self, page: RemoteEntry) -> Result<Vec<RemoteEntry>> {
         let layout = if page.level > 1 { self.layout.pages() } else { self.layout.clone() };
         let folder = layout.partition(self.manifest.topic_id, self.manifest.partition_id);
-        let (mut objects, mut candidates, level) = (self.store.bucket()?.list(&folder), Vec::new(), page.level - 1);
+        let mut objects = self.store.bucket()?.list(&folder);
+        let mut candidates = Vec::new();
+        let level = page.level - 1;
         while let Some(object) = objects.try_next().await? {
             let Some(ObjectId { name, .. }) = ObjectId::parse(&self.layout, &object.key) else { continue };
             let child = RemoteEntry { id: name.id, base_offset: name.base_offset, level, ..RemoteEntry::default() };
@@ -141,7 +143,9 @@ fn with_gaps(candidates: &[RemoteEntry], page: RemoteEntry, start: i64) -> Vec<R
         let id = Uuid::from_u128(page.id.to_u128() ^ salt);
         RemoteEntry { id, level, base_offset, end_offset, base_position: 0, end_position: 0, checksum: 0, ..page }
     };
-    let (mut entries, mut next, mut reached) = (Vec::new(), page.base_offset.max(start), i64::MIN);
+    let mut entries = Vec::new();
+    let mut next = page.base_offset.max(start);
+    let mut reached = i64::MIN;
     for (index, entry) in candidates.iter().enumerate() {
         let overlaps = entry.base_offset < reached
             || candidates.get(index + 1).is_some_and(|following| following.base_offset < entry.end_offset);

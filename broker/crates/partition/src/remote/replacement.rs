@@ -24,7 +24,8 @@ fn folder(segment: &Key) -> Result<Key> {
 
 /// Returns the keys of a segment's replacements, oldest first.
 async fn list(bucket: &Bucket, segment: &Key) -> Result<Vec<Key>> {
-    let (mut objects, mut keys) = (bucket.list(&folder(segment)?), Vec::new());
+    let mut objects = bucket.list(&folder(segment)?);
+    let mut keys = Vec::new();
     while let Some(object) = objects.try_next().await? {
         keys.insert(keys.partition_point(|key| *key < object.key), object.key);
         keys.drain(..keys.len().saturating_sub(MAX_REPLACEMENTS));
@@ -84,7 +85,8 @@ impl RemoteLog {
 
     /// Opens a segment itself, or one of its replacements.
     pub async fn open_one(&self, segment: &RemoteEntry, replacement: Option<&Key>) -> Result<SegmentReader> {
-        let (bucket, key) = (self.store.bucket()?, self.key(segment));
+        let bucket = self.store.bucket()?;
+        let key = self.key(segment);
         if let Some(key) = replacement {
             return open_replacement(bucket, key, segment).await;
         }

@@ -14,7 +14,8 @@ use super::{RemoteLog, Result};
 impl RemoteLog {
     /// Returns the first record whose timestamp is at or after `timestamp`.
     pub async fn offset_for_timestamp(&self, timestamp: i64, limits: Limits) -> Result<Option<TimestampOffset>> {
-        let (mut next, mut found) = (self.manifest.start_offset, None);
+        let mut next = self.manifest.start_offset;
+        let mut found = None;
         while found.is_none()
             && let Some(segment) = self.find(next, |entry| entry.max_timestamp >= timestamp).await?
         {
@@ -34,8 +35,10 @@ impl RemoteLog {
     pub async fn max_timestamp_offset(&self, at_least: i64, limits: Limits) -> Result<Option<TimestampOffset>> {
         // An entry's maximum may belong to a deleted record, so it is only an upper bound.
         let rank = |entry: &RemoteEntry| (entry.max_timestamp, Reverse(entry.base_offset));
-        let (mut best, mut found) = ((at_least, Reverse(i64::MAX)), None);
-        let (mut entries, start) = (self.manifest.entries.clone(), self.manifest.start_offset);
+        let mut best = (at_least, Reverse(i64::MAX));
+        let mut found = None;
+        let mut entries = self.manifest.entries.clone();
+        let start = self.manifest.start_offset;
         loop {
             entries.retain(|entry| entry.end_offset > start && rank(entry) > best);
             entries.sort_by_key(rank);
@@ -76,7 +79,8 @@ impl RemoteLog {
         let corrupt = |error: BatchError| ObjectError::corrupt(&self.key(segment), error);
         for batch in split(&batches) {
             let batch = batch.map_err(corrupt)?;
-            let (base_offset, leader_epoch) = (batch.header().base_offset, batch.header().partition_leader_epoch);
+            let base_offset = batch.header().base_offset;
+            let leader_epoch = batch.header().partition_leader_epoch;
             let scanned = batch.scan_records(limits, |record| {
                 let offset = base_offset.saturating_add(record.offset_delta.into());
                 if offset >= self.manifest.start_offset {

@@ -186,7 +186,8 @@ impl Follower {
         log: &impl ReplicaLog,
         now: Duration,
     ) -> Option<(FetchPosition, i64)> {
-        let (position, durable_end) = (self.position(log, now)?, log.durable_end());
+        let position = self.position(log, now)?;
+        let durable_end = log.durable_end();
         (previous.leader_epoch == self.leader_epoch && durable_end >= previous.offset)
             .then_some((position, durable_end))
     }

@@ -62,7 +62,8 @@ impl Read for UntilFault {
 }
 
 fn varint(input: &mut impl Read) -> Option<usize> {
-    let (mut value, mut byte) = (0, [0]);
+    let mut value = 0;
+    let mut byte = [0];
     for shift in (0..usize::BITS).step_by(7) {
         input.read_exact(&mut byte).ok()?;
         value |= usize::from(byte[0] & 0x7f) << shift;

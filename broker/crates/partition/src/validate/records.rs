@@ -65,7 +65,8 @@ impl RecordChecks {
         } else if self.wrong_timestamp_type {
             "Invalid timestamp type in message. Producer should not set timestamp type to LogAppendTime.".to_owned()
         } else {
-            let (earliest, latest) = (self.allowed_times.start(), self.allowed_times.end());
+            let earliest = self.allowed_times.start();
+            let latest = self.allowed_times.end();
             format!(
                 "Timestamp {timestamp} of message with offset {index} is out of range. The timestamp should be within \
                  [{earliest}, {latest}]"

@@ -85,7 +85,8 @@ fn rejection(partition: &Partition, data: &PartitionData) -> Option<FetchRejecti
     match ErrorCode::from_code(data.error_code) {
         Some(ErrorCode::None) if data.diverging_epoch.epoch < 0 => None,
         Some(ErrorCode::None) => {
-            let (epoch, end_offset) = (data.diverging_epoch.epoch, data.diverging_epoch.end_offset);
+            let epoch = data.diverging_epoch.epoch;
+            let end_offset = data.diverging_epoch.end_offset;
             Some(FetchRejection::Diverging { epoch, end_offset })
         }
         Some(ErrorCode::OffsetOutOfRange) => Some(FetchRejection::OutOfRange { log_start: data.log_start_offset }),

@@ -217,7 +217,8 @@ impl<W: Watches> SessionCache<W> {
             return NO_SESSION;
         }
         let Some(lease) = self.lease(&owner.holder, bytes) else { return NO_SESSION };
-        let ((index, count), random) = (self.shard, fresh_id().checked_abs().unwrap_or(1));
+        let (index, count) = self.shard;
+        let random = fresh_id().checked_abs().unwrap_or(1);
         let mut id = (random / count * count).checked_add(index).unwrap_or(index);
         while id == NO_SESSION || self.sessions.contains_key(&id) {
             // The number of iterations is bounded by the number of sessions.
