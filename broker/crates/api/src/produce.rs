@@ -226,7 +226,9 @@ fn start_append(cx: RequestContext, request: ProduceRequest) -> Stage<impl Futur
     let completion = async move {
         let appended_at_once = pending.len();
         pending.extend(append_remaining(&cx, acks, offloaded, time, &mut unverified, &mut responses).await);
-        if let Some(id) = transaction.filter(|_| !unverified.is_empty()) {
+        if let Some(id) = transaction
+            && !unverified.is_empty()
+        {
             pending.extend(transaction::verify_and_append(&cx, &id, acks, unverified, &mut responses).await);
         }
         if blocks_connection {
@@ -361,7 +363,9 @@ impl<'a> AppendStage<'a> {
 
     /// A cached batch keeps its whole request in memory, so the tail cache must count the rest too.
     fn charge_unused_bytes(&self) {
-        if let Some(first) = self.pending.first().filter(|_| self.unused_bytes > UNCOUNTED_BYTES) {
+        if let Some(first) = self.pending.first()
+            && self.unused_bytes > UNCOUNTED_BYTES
+        {
             first.partition.log().resources().charge_shared_buffer(self.unused_bytes);
         }
     }

@@ -117,7 +117,8 @@ impl Partition {
         };
         let mut appended = append(accepted.batch, BatchSource::Client)
             .map_err(|error| self.classify_sequence_error(&header, error))?;
-        if let Some(duplicate) = sequenced.filter(|_| appended.base_offset < end_before.get())
+        if let Some(duplicate) = sequenced
+            && appended.base_offset < end_before.get()
             && self.classify_duplicate(&duplicate, &appended, pace, reserve)? == Duplicate::NewRecords
         {
             appended = append(duplicate, BatchSource::ClientReusingSequence { original: appended })?;
@@ -186,7 +187,10 @@ impl Partition {
     ) -> Result<Appended, AppendError> {
         self.check_not_stalled()?;
         let leader = self.leader.lock();
-        let Some(state) = leader.as_ref().filter(|_| !self.is_mirrored()) else { return Err(AppendError::NotLeader) };
+        let Some(state) = leader.as_ref() else { return Err(AppendError::NotLeader) };
+        if self.is_mirrored() {
+            return Err(AppendError::NotLeader);
+        }
         let epoch = state.epoch();
         let alone = state.is_alone();
         debug_assert_eq!(self.leader(), (self.context.node_id, epoch), "only the current leader appends to {self:?}");

@@ -81,7 +81,10 @@ impl Partition {
                 hold.remote.clone_from(&remote);
             }
         }
-        holds.iter().map(Hold::local_start).min().filter(|_| has_space).unwrap_or(i64::MAX)
+        if !has_space {
+            return i64::MAX;
+        }
+        holds.iter().map(Hold::local_start).min().unwrap_or(i64::MAX)
     }
 
     /// Returns whether the cleaner must wait. A record after a backup's end could replace one that it has yet to copy.
@@ -122,7 +125,9 @@ impl Partition {
         let upper_bound = self.high_watermark();
         let Some(hold) = hold.filter(|hold| (hold.start..upper_bound).contains(&offset)) else { return Ok(None) };
         let local_offset = offset.max(hold.local_start());
-        if let Some(remote) = hold.remote.filter(|_| offset < local_offset) {
+        if let Some(remote) = hold.remote
+            && offset < local_offset
+        {
             let bounds = ReadBounds { max_bytes, min_one_batch: true };
             match Box::pin(remote.read(ReadRange { offset, upper_bound, bounds, wants_aborted: false })).await {
                 Err(ObjectError::NotFound { .. }) => return Ok(None),

@@ -66,7 +66,8 @@ impl PartitionRegistry {
 
     /// Returns a topic's partitions by topic name.
     pub fn topic(&self, name: &str) -> Option<Arc<TopicPartitions>> {
-        self.any_topic(name).filter(|_| !is_hidden(name))
+        let found = self.any_topic(name)?;
+        if is_hidden(name) { None } else { Some(found) }
     }
 
     #[doc(hidden)]
@@ -86,7 +87,8 @@ impl PartitionRegistry {
 
     /// Looks up a local partition by topic name and index.
     pub fn get(&self, topic: &str, index: i32) -> Option<Arc<Partition>> {
-        self.any_by_name(topic, index).filter(|_| !is_hidden(topic))
+        let found = self.any_by_name(topic, index)?;
+        if is_hidden(topic) { None } else { Some(found) }
     }
 
     #[doc(hidden)]

@@ -169,7 +169,10 @@ impl Partition {
     /// Reads batches from the object store, even if the local log covers `offset`. Returns none if it lacks them.
     pub async fn read_stored_copy(&self, offset: i64) -> Result<Bytes, PartitionReadError> {
         let upper_bound = self.remote_end_offset().unwrap_or(0);
-        let Some(remote) = self.remote().filter(|_| offset < upper_bound) else { return Ok(Bytes::new()) };
+        let Some(remote) = self.remote() else { return Ok(Bytes::new()) };
+        if offset >= upper_bound {
+            return Ok(Bytes::new());
+        }
         let bounds = ReadBounds { max_bytes: 1 << 20, min_one_batch: true };
         let read = Box::pin(remote.read(ReadRange { offset, upper_bound, bounds, wants_aborted: false })).await?;
         Ok(read.map_or_else(Bytes::new, |batches| batches.to_bytes()))

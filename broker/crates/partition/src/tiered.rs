@@ -158,7 +158,8 @@ impl Partition {
             return None;
         }
         let skips = self.remote().is_some_and(|remote| remote.enabled && remote.store.skips_uploaded());
-        self.remote_end_offset().filter(|_| skips && self.queue_config().is_none())
+        let end = self.remote_end_offset()?;
+        if skips && self.queue_config().is_none() { Some(end) } else { None }
     }
 
     /// Handles `OFFSET_MOVED_TO_TIERED_STORAGE` from the leader.
@@ -196,7 +197,10 @@ impl Partition {
     /// The disk lacks room. The replica neither leads nor follows, and must not be assigned until a retry succeeds.
     pub fn adopt_remote(&self, assignment: &Assignment<'_>) -> Result<(), LogError> {
         let is_elected = assignment.leader == self.context.node_id && assignment.leader_epoch > self.leader_epoch();
-        let Some(remote) = self.remote().filter(|_| is_elected) else { return Ok(()) };
+        let Some(remote) = self.remote() else { return Ok(()) };
+        if !is_elected {
+            return Ok(());
+        }
         let mut follower = self.follower.lock();
         let log = self.log();
         let end = remote.manifest.end_offset();

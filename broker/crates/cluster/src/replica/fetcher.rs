@@ -287,8 +287,10 @@ impl LeaderFetcher {
     /// Chooses the partitions of a round. A new session and an exceeded throttle concern all of them.
     fn active_partitions(&mut self, followed: &Arc<Followed>) -> ActivePartitions {
         let now = self.parts.clock.monotonic();
-        let needs_all = self.session.is_new() || self.parts.throttles.follower().is_exceeded(now);
-        ActivePartitions::for_round(self.active.take().filter(|_| !needs_all), followed, now)
+        if self.session.is_new() || self.parts.throttles.follower().is_exceeded(now) {
+            self.active = None;
+        }
+        ActivePartitions::for_round(self.active.take(), followed, now)
     }
 
     /// Returns the positions to fetch now and those that are not durable yet. Skips partitions that exceed the

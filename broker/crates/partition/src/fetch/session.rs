@@ -314,9 +314,11 @@ impl<W: Watches> Session<W> {
 
     /// Lends the watch to a request and returns the partitions that are not quiet.
     fn lend_watch(&mut self, isolation: Isolation) -> (W, Vec<SessionPartition>) {
-        let lent = self.watch.take().filter(|_| self.isolation == isolation);
+        if self.isolation != isolation {
+            self.watch = None;
+        }
         self.isolation = isolation;
-        let watch = match lent {
+        let watch = match self.watch.take() {
             Some(mut watch) => {
                 self.wake(watch.take_woken());
                 watch

@@ -42,7 +42,10 @@ impl Partition {
     /// while the log is within that limit.
     pub fn records_within_retention(&self) -> Option<i64> {
         let topic = self.config();
-        let limit = u64::try_from(topic.log.retention_bytes).ok().filter(|_| topic.delete)?;
+        if !topic.delete {
+            return None;
+        }
+        let limit = u64::try_from(topic.log.retention_bytes).ok()?;
         let mut spans = self.log().segment_spans();
         spans.last_mut()?.1 += self.log().staged_bytes();
         if !self.is_tiered() && spans.iter().map(|(_, bytes)| bytes).sum::<u64>() < limit {

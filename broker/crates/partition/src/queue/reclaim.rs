@@ -43,7 +43,10 @@ impl Partition {
         let log = self.log();
         let high_watermark = self.high_watermark();
         let topic = self.config();
-        let Some(claims) = self.claims().filter(|_| topic.delete && !self.is_tiered()) else { return Ok(0) };
+        let Some(claims) = self.claims() else { return Ok(0) };
+        if !topic.delete || self.is_tiered() {
+            return Ok(0);
+        }
         let expired = |retention_ms| log.expired_end(retention_ms, topic.log.retention_bytes, now_ms, high_watermark);
         let end = expired(topic.log.retention_ms)?;
         let by_size = expired(-1)?;

@@ -51,7 +51,7 @@ impl Claims {
         let parsed = QueueHeaders::parse(record.headers(), record.timestamp);
         let window_end =
             parsed.message_id.map(|_| record.timestamp.saturating_add(self.config.deduplication_window_ms));
-        let due_ms = parsed.due_ms(&self.config).filter(|_| !self.ignores_delays);
+        let due_ms = if self.ignores_delays { None } else { parsed.due_ms(&self.config) };
         due_ms.map(|due_ms| due_ms.saturating_add(grace_ms)).max(window_end)
     }
 }

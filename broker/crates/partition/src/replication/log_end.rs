@@ -168,7 +168,8 @@ impl Restore {
         let peers = credible(peers);
         let leader = peers.iter().find(|peer| peer.node == assigned.leader);
         self.leader_end = self.leader_end.or(leader.map(|leader| leader.end));
-        let source = self.source(assigned, own, &peers).filter(|_| self.leader_end.is_none_or(|end| own.end < end));
+        let reached_leader = self.leader_end.is_some_and(|end| own.end >= end);
+        let source = if reached_leader { None } else { self.source(assigned, own, &peers) };
         let facts = RestoreFacts {
             stage: self.stage,
             is_needed: self.is_needed(assigned),
@@ -178,7 +179,7 @@ impl Restore {
             is_exact: !self.opened.is_uncertain && own.former_epoch.is_some(),
         };
         let step = decide(&RESTARTED, &facts);
-        (step, source.filter(|_| step == RestoreStep::Copy))
+        if step == RestoreStep::Copy { (step, source) } else { (step, None) }
     }
 
     /// Chooses among logs that continue the local one. An eligible replica has the committed records. Otherwise the

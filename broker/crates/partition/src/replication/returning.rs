@@ -34,7 +34,7 @@ pub enum MissingRecords {
 /// Returns the loss that the replica must report, or `None` if nothing acknowledged is missing or the loss is expected.
 pub fn missing_records(log: &Opened) -> Option<MissingRecords> {
     let may_lose = log.after_crash && log.page_cache;
-    let committed = log.committed.filter(|_| !may_lose);
+    let committed = if may_lose { None } else { log.committed };
     let checkpointed = log.loss.and_then(|loss| loss.until);
     match committed.max(checkpointed) {
         Some(until) if until > log.end => Some(MissingRecords::Until(until)),

@@ -76,7 +76,10 @@ fn varint(input: &mut impl Read) -> Option<usize> {
 
 fn largest_snappy_block(body: &[u8]) -> usize {
     let size = |mut block: &[u8]| (block.len() * MAX_SNAPPY_RATIO).min(varint(&mut block).unwrap_or(0));
-    let Some(mut blocks) = body.get(16..).filter(|_| body.starts_with(b"\x82SNAPPY\0")) else { return size(body) };
+    let Some(mut blocks) = body.get(16..) else { return size(body) };
+    if !body.starts_with(b"\x82SNAPPY\0") {
+        return size(body);
+    }
     let next = || {
         let length = blocks.try_get_u32().ok()? as usize;
         blocks.split_off(..length)

@@ -25,13 +25,17 @@ pub(crate) fn check_headers(
         let parsed = QueueHeaders::parse(record.headers(), record.timestamp);
         let unknown = queue.strict_headers.then(|| record.headers().find_map(|(name, _)| misspelled(name))).flatten();
         // The headers that a dead letter has copied have no effect.
-        if let Some(unknown) = unknown.filter(|_| last(record.headers(), DLQ_OFFSET).is_none()) {
+        if let Some(unknown) = unknown
+            && last(record.headers(), DLQ_OFFSET).is_none()
+        {
             errors.push((index, unknown));
         } else if let Some(malformed) = parsed.malformed {
             errors.push((index, malformed.to_string()));
         } else if record.timestamp < 0 && (queue.delay_ms > 0 || queue.ttl_ms.is_some()) {
             errors.push((index, "The record has no timestamp, which the topic's delay and expiry need.".to_owned()));
-        } else if let Some(id) = parsed.message_id.filter(|_| queue.deduplication_window_ms > 0) {
+        } else if let Some(id) = parsed.message_id
+            && queue.deduplication_window_ms > 0
+        {
             found(record.offset, id);
         }
         if errors.len() == MAX_RECORD_ERRORS {

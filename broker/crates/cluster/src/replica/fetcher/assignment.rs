@@ -136,11 +136,11 @@ impl ReplicaFetchers {
             Traffic::InSync(fetcher_of(key, self.fetchers))
         };
         let fetcher = (leader, traffic);
-        let new = local.filter(|_| leader >= 0 && leader != node_id).map(|partition| Placement {
-            fetcher,
-            leader_epoch,
-            partition,
-        });
+        let new = if leader >= 0 && leader != node_id {
+            local.map(|partition| Placement { fetcher, leader_epoch, partition })
+        } else {
+            None
+        };
         if self.placed.get(&key) == new.as_ref() {
             return;
         }
