@@ -103,7 +103,13 @@ pub(super) fn record_refusals(cx: &RequestContext, batches: &[NotAppended], resp
 
 /// The refused batches that a connection's producers have not followed with another batch yet.
 #[derive(Debug, Clone)]
-pub(super) struct Refusals(Arc<Mutex<(BTreeMap<SequenceKey, Refusal>, Lease)>>);
+pub(super) struct Refusals(Arc<Mutex<RefusalState>>);
+
+#[derive(Debug)]
+struct RefusalState {
+    refusals: BTreeMap<SequenceKey, Refusal>,
+    lease: Lease,
+}
 
 #[derive(Debug)]
 struct Refusal {
@@ -114,7 +120,7 @@ struct Refusal {
 
 impl Refusals {
     fn new(lease: Lease) -> Self {
-        Self(Arc::new(Mutex::new((BTreeMap::new(), lease))))
+        Self(Arc::new(Mutex::new(RefusalState { refusals: BTreeMap::new(), lease })))
     }
 
     /// Returns the connection's refusals, or `None` if all its batches were appended at once.
@@ -125,7 +131,7 @@ impl Refusals {
     /// Records the error code of a batch that was not appended.
     fn record(&self, batch: SequencedBatch, error_code: i16) {
         let Some(error) = RETRIED.into_iter().find(|error| error.code() == error_code) else { return };
-        let (refusals, lease) = &mut *self.0.lock();
+        let RefusalState { refusals, lease } = &mut *self.0.lock();
         // The client must still be able to connect.
         let has_room = || refusals.len() < MAX_REFUSALS && lease.pool().room(lease.holder()) > lease.pool().limit() / 8;
         if refusals.len() >= RESERVED_REFUSALS && !has_room() && !refusals.contains_key(&batch.key) {
@@ -141,7 +147,7 @@ impl Refusals {
 
     /// Forgets the refusal of the producer's previous batch. Returns its error if `batch` directly follows it.
     pub(super) fn take(&self, batch: SequencedBatch) -> Option<ErrorCode> {
-        let (refusals, lease) = &mut *self.0.lock();
+        let RefusalState { refusals, lease } = &mut *self.0.lock();
         let refusal = refusals.remove(&batch.key)?;
         lease.resize(refusals.len() * REFUSAL_BYTES);
         (refusal.epoch == batch.epoch && refusal.next_sequence == batch.base_sequence).then_some(refusal.error)
@@ -216,10 +222,10 @@ mod tests {
         let refusals = within(1 << 30);
         let from = |producer: usize, sequence| batch_in("t", 0, (producer as i64, 0), sequence).unwrap();
         (0..=MAX_REFUSALS).for_each(|producer| refusals.record(from(producer, 0), NOT_LEADER.code()));
-        assert_eq!(refusals.0.lock().0.len(), MAX_REFUSALS);
+        assert_eq!(refusals.0.lock().refusals.len(), MAX_REFUSALS);
         assert_eq!((refusals.take(from(0, 2)), refusals.take(from(MAX_REFUSALS, 2))), (None, Some(NOT_LEADER)));
         let few = within(1);
         (0..100).for_each(|producer| few.record(from(producer, 0), NOT_LEADER.code()));
-        assert_eq!(few.0.lock().1.bytes(), RESERVED_REFUSALS * REFUSAL_BYTES);
+        assert_eq!(few.0.lock().lease.bytes(), RESERVED_REFUSALS * REFUSAL_BYTES);
     }
 }

@@ -121,9 +121,10 @@ impl ReplicaFetchers {
     /// Updates one partition's placement. `changed` collects the new assignments of the fetchers that this affects.
     fn place(&mut self, key: PartitionId, changed: &mut BTreeMap<FetcherId, Followed>) {
         let node_id = self.parts.config.node_id;
-        let local = self.parts.partitions.any_by_id(key.0, key.1);
+        let (topic_id, index) = key;
+        let local = self.parts.partitions.any_by_id(topic_id, index);
         let (leader, leader_epoch) = local.as_ref().map_or((-1, -1), |partition| partition.leader());
-        let assigned = self.image.topics.any_by_id(&key.0).and_then(|topic| topic.partition(key.1));
+        let assigned = self.image.topics.any_by_id(&topic_id).and_then(|topic| topic.partition(index));
         let assigned = assigned.filter(|assigned| assigned.replicas.contains(&node_id));
         if assigned.map_or((-1, -1), |it| (it.leader, it.leader_epoch)) != (leader, leader_epoch) {
             self.unsettled.insert(key);
@@ -158,11 +159,12 @@ impl ReplicaFetchers {
 
     /// Starts a fetcher on the thread that has the fewest of its kind.
     fn start(&mut self, id: FetcherId, followed: Followed, stop: CancellationToken) {
-        let same_kind = || self.running.iter().filter(|(other, _)| discriminant(&other.1) == discriminant(&id.1));
+        let (leader, traffic) = &id;
+        let same_kind = || self.running.iter().filter(|((_, other), _)| discriminant(other) == discriminant(traffic));
         let load = |worker: &usize| same_kind().filter(|(_, running)| running.worker == *worker).count();
         let worker = (0..self.parts.workers.count()).min_by_key(load).unwrap_or(0);
         let (partitions, assigned) = watch::channel(Arc::new(followed));
-        let fetcher = LeaderFetcher::new(self.parts.clone(), id.0, assigned);
+        let fetcher = LeaderFetcher::new(self.parts.clone(), *leader, assigned);
         self.running.insert(id, Running { partitions, worker, _stop: stop.clone().drop_guard() });
         let task = async move {
             stop.run_until_cancelled(fetcher.run()).await;
