@@ -122,7 +122,7 @@ struct OffloadedAppend {
     partition: Arc<Partition>,
     records: Option<Records>,
     /// [`ValidationMode::Thorough`] if the batch is known to be too large for this thread.
-    pace: ValidationMode,
+    mode: ValidationMode,
 }
 
 /// Why a partition's records were not appended.
@@ -260,12 +260,12 @@ async fn append_remaining(
     responses: &mut [TopicProduceResponse],
 ) -> Vec<PendingAck> {
     let mut pending = Vec::new();
-    for OffloadedAppend { response_index, partition, records, pace } in offloaded {
+    for OffloadedAppend { response_index, partition, records, mode } in offloaded {
         if let Err(failure) = schemas::validate(cx, &partition, records.as_ref()).await {
             record_append_result(responses, response_index, partition, Err(failure));
             continue;
         }
-        let options = ClientAppend { pace, ..acks.append_options(cx) };
+        let options = ClientAppend { pace: mode, ..acks.append_options(cx) };
         match offload::append_later(cx, &partition, records.clone(), options, time).await {
             Err(AppendError::NotInTransaction { producer, sequence }) => {
                 unverified.push(UnverifiedAppend { response_index, partition, records, producer, sequence, time });
@@ -402,7 +402,7 @@ impl<'a> AppendStage<'a> {
                 response_index,
                 partition: Arc::clone(partition),
                 records: data.records,
-                pace: ValidationMode::InPassing,
+                mode: ValidationMode::InPassing,
             });
             return Ok(FirstStage::Deferred(ErrorCode::RequestTimedOut.into()));
         };
@@ -414,7 +414,7 @@ impl<'a> AppendStage<'a> {
                     response_index,
                     partition: Arc::clone(partition),
                     records: data.records,
-                    pace: ValidationMode::Thorough,
+                    mode: ValidationMode::Thorough,
                 });
                 Ok(FirstStage::Deferred(error.into()))
             }

@@ -88,7 +88,7 @@ impl Partition {
         quick_check: Option<QuickCheck<'_>>,
         reserve: Reserve,
     ) -> Result<Appended, AppendError> {
-        let ClientAppend { version, all_in_sync, admission, pace } = options;
+        let ClientAppend { version, all_in_sync, admission: guard, pace: mode } = options;
         let config = self.config();
         let batch = single_batch(records, version)?;
         self.check_not_stalled()?;
@@ -98,9 +98,9 @@ impl Partition {
         if all_in_sync {
             self.check_in_sync()?;
         }
-        self.check_transaction(batch.header(), admission)?;
+        self.check_transaction(batch.header(), guard)?;
         let received_bytes = batch.size() as u64;
-        let accepted = validate_with(batch, &config, pace, time, quick_check, reserve)?;
+        let accepted = validate_with(batch, &config, mode, time, quick_check, reserve)?;
         let now_ms = time.now_ms;
         let header = *accepted.batch.header();
         let bytes = accepted.batch.size() as u64;
@@ -109,7 +109,7 @@ impl Partition {
         let permit = || {
             end_before.set(self.log_end_offset());
             // Check again under the lock: a transaction marker may have been written in the meantime.
-            self.check_transaction(&header, admission)
+            self.check_transaction(&header, guard)
         };
         let append = |batch, source| match self.queue_config() {
             Some(queue) => self.append_to_queue(batch, &queue, source, now_ms, permit),
@@ -119,7 +119,7 @@ impl Partition {
             .map_err(|error| self.classify_sequence_error(&header, error))?;
         if let Some(duplicate) = sequenced
             && appended.base_offset < end_before.get()
-            && self.classify_duplicate(&duplicate, &appended, pace, reserve)? == Duplicate::NewRecords
+            && self.classify_duplicate(&duplicate, &appended, mode, reserve)? == Duplicate::NewRecords
         {
             appended = append(duplicate, BatchSource::ClientReusingSequence { original: appended })?;
         }
@@ -149,7 +149,7 @@ impl Partition {
     /// Frees the verification guards and sequence gaps of producers that no longer retry.
     #[doc(hidden)]
     pub fn expire_producer_notes(&self) {
-        self.admissions.lock().expire(&self.memory);
+        self.verification_guards.lock().expire(&self.memory);
         self.sequence_gaps.lock().expire(&self.memory);
     }
 
@@ -229,7 +229,7 @@ impl Partition {
         })
     }
 
-    /// Appends one batch built by a local coordinator, assigning its offsets and epoch. With an `admission`, the batch
+    /// Appends one batch built by a local coordinator, assigning its offsets and epoch. With a `guard`, the batch
     /// may begin a transaction. Synchronous; the records are committed once [`Self::wait_committed`] succeeds.
     ///
     /// # Errors
@@ -237,10 +237,10 @@ impl Partition {
     pub fn append_internal(
         &self,
         batch: Bytes,
-        admission: Option<VerificationGuard>,
+        guard: Option<VerificationGuard>,
         now_ms: i64,
     ) -> Result<Appended, InternalAppendError> {
-        self.append_internal_within(self.config().max_message_bytes, batch, admission, now_ms)
+        self.append_internal_within(self.config().max_message_bytes, batch, guard, now_ms)
     }
 
     /// Like [`Self::append_internal`], with `limit` in place of the topic's `max.message.bytes`.
@@ -249,7 +249,7 @@ impl Partition {
         &self,
         limit: usize,
         batch: Bytes,
-        admission: Option<VerificationGuard>,
+        guard: Option<VerificationGuard>,
         now_ms: i64,
     ) -> Result<Appended, InternalAppendError> {
         let mut batches = split(&batch);
@@ -264,7 +264,7 @@ impl Partition {
         // Records that cannot be committed would pile up, both in the log and in the coordinator's state.
         self.check_in_sync()?;
         let header = *batch.header();
-        Ok(self.append_for_coordinator(batch, now_ms, || self.check_transaction(&header, admission))?)
+        Ok(self.append_for_coordinator(batch, now_ms, || self.check_transaction(&header, guard))?)
     }
 
     /// Waits until the record at `offset`, which was appended in `leader_epoch`, is committed (high watermark >

@@ -94,7 +94,7 @@ impl Partition {
             }
             let (new, effects) = started.unzip();
             *leader = new;
-            self.admissions.lock().end_all();
+            self.verification_guards.lock().end_all();
             *self.sequence_gaps.lock() = SequenceGaps::default();
             // Release all waiters of the previous epoch.
             self.log_end.restart(self.log().log_end_offset());

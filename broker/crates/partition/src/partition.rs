@@ -119,7 +119,7 @@ pub struct Partition {
     pub(crate) leader_epoch: AtomicI32,
     pub(crate) memory: Arc<ProducerMemory>,
     /// Producers that may begin a transaction here.
-    pub(crate) admissions: Mutex<VerificationGuards>,
+    pub(crate) verification_guards: Mutex<VerificationGuards>,
     pub(crate) sequence_gaps: Mutex<SequenceGaps>,
     pub(crate) queue: queue::QueueState,
     pub(crate) schema_validation: RwLock<Option<SchemaValidation>>,
@@ -185,7 +185,7 @@ impl Partition {
             follower: Mutex::new(None),
             leader: Mutex::new(None),
             memory: ProducerMemory::of(log.resources()).unwrap_or_default(),
-            admissions: Mutex::default(),
+            verification_guards: Mutex::default(),
             sequence_gaps: Mutex::default(),
             queue: queue::QueueState::default(),
             schema_validation: RwLock::default(),

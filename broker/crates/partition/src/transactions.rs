@@ -16,7 +16,7 @@ use crate::{AppendError, Appended, InternalAppendError, Partition};
 /// The verification state of one producer.
 #[derive(Debug)]
 struct VerificationState {
-    admission: VerificationGuard,
+    guard: VerificationGuard,
     /// The lowest first sequence that the producer has attempted.
     sequence: i32,
     /// The time of its last attempt.
@@ -38,7 +38,7 @@ impl VerificationGuards {
         if let Some(known) = self.by_producer.get_mut(&(producer.id, producer.epoch)) {
             known.sequence = known.sequence.min(sequence);
             known.active_secs = memory.now_secs();
-            return known.admission;
+            return known.guard;
         }
         // The oldest guard has most likely been used. Otherwise its producer retries.
         if memory.must_evict_note(self.by_age.len())
@@ -47,20 +47,20 @@ impl VerificationGuards {
             self.by_producer.remove(&oldest);
         }
         self.issued += 1;
-        let admission = VerificationGuard::new(self.issued);
-        let state = VerificationState { admission, sequence, active_secs: memory.now_secs(), _note: memory.note() };
+        let guard = VerificationGuard::new(self.issued);
+        let state = VerificationState { guard, sequence, active_secs: memory.now_secs(), _note: memory.note() };
         self.by_producer.insert((producer.id, producer.epoch), state);
-        self.by_age.insert(admission, (producer.id, producer.epoch));
-        admission
+        self.by_age.insert(guard, (producer.id, producer.epoch));
+        guard
     }
 
     /// Returns the sequence that the producer must start with, or `None` if the guard is invalid.
-    fn first_sequence(&self, producer: ProducerEpoch, admission: VerificationGuard) -> Option<i32> {
+    fn first_sequence(&self, producer: ProducerEpoch, guard: VerificationGuard) -> Option<i32> {
         let known = self.by_producer.get(&(producer.id, producer.epoch))?;
-        (known.admission == admission).then_some(known.sequence)
+        (known.guard == guard).then_some(known.sequence)
     }
 
-    /// Revokes the producer's admissions, except those of a later transaction than the one that `end` closes.
+    /// Revokes the producer's guards, except those of a later transaction than the one that `end` closes.
     ///
     /// EndTxn returns before the markers are written, so the next transaction's first batch often arrives ahead of
     /// them. Under KIP-890 that batch has the same epoch as the markers.
@@ -68,7 +68,7 @@ impl VerificationGuards {
         let ProducerEpoch { id, epoch } = end.producer;
         let last_ended = if end.has_bumped_epoch() { epoch.saturating_sub(1) } else { epoch };
         while let Some((&key, known)) = self.by_producer.range((id, i16::MIN)..=(id, last_ended)).next() {
-            self.by_age.remove(&known.admission);
+            self.by_age.remove(&known.guard);
             self.by_producer.remove(&key);
         }
     }
@@ -89,14 +89,14 @@ impl VerificationGuards {
 impl Partition {
     /// Returns a guard for beginning a transaction at `sequence`. Call this before verifying with the coordinator.
     pub fn admit(&self, producer: ProducerEpoch, sequence: i32) -> VerificationGuard {
-        self.admissions.lock().admit(producer, sequence, &self.memory)
+        self.verification_guards.lock().admit(producer, sequence, &self.memory)
     }
 
     /// Checks that the batch is non-transactional, belongs to an open transaction, or may begin one.
     pub(crate) fn check_transaction(
         &self,
         header: &BatchHeader,
-        admission: Option<VerificationGuard>,
+        guard: Option<VerificationGuard>,
     ) -> Result<(), AppendError> {
         if !header.is_transactional() {
             return Ok(());
@@ -119,7 +119,7 @@ impl Partition {
             _ => {}
         }
         let got = header.base_sequence;
-        let first = admission.and_then(|admission| self.admissions.lock().first_sequence(producer, admission));
+        let first = guard.and_then(|guard| self.verification_guards.lock().first_sequence(producer, guard));
         match first.ok_or(AppendError::NotInTransaction { producer, sequence: got })? {
             // An earlier batch was refused and will be retried. The log checks the sequence of a producer it knows;
             // there the lowest sequence seen may be that of a delayed duplicate.
@@ -158,7 +158,7 @@ impl Partition {
             if is_late {
                 return Err(AppendError::NotInTransaction { producer, sequence: NO_SEQUENCE });
             }
-            self.admissions.lock().end(end);
+            self.verification_guards.lock().end(end);
             Ok(())
         };
         Ok(self.track_marker(end, || self.append_for_coordinator(marker, now_ms, permit))?)
@@ -193,12 +193,12 @@ mod tests {
     fn lowest_attempted_sequence_must_come_first() {
         let memory = ProducerMemory::with_room_for_notes(MAX_GUARDS);
         let mut guards = VerificationGuards::default();
-        let admission = guards.admit(SEVEN, 10, &memory);
-        assert_eq!(guards.admit(SEVEN, 20, &memory), admission);
-        assert_eq!(guards.first_sequence(SEVEN, admission), Some(10));
+        let guard = guards.admit(SEVEN, 10, &memory);
+        assert_eq!(guards.admit(SEVEN, 20, &memory), guard);
+        assert_eq!(guards.first_sequence(SEVEN, guard), Some(10));
         let next = ProducerEpoch { epoch: 4, ..SEVEN };
         let later = guards.admit(next, 20, &memory);
-        assert_eq!((guards.first_sequence(SEVEN, admission), guards.first_sequence(next, later)), (Some(10), Some(20)));
+        assert_eq!((guards.first_sequence(SEVEN, guard), guards.first_sequence(next, later)), (Some(10), Some(20)));
     }
 
     #[test]
@@ -207,7 +207,7 @@ mod tests {
         let mut guards = VerificationGuards::default();
         let producers = (0..=MAX_GUARDS as i64).map(|id| ProducerEpoch { id, epoch: 0 });
         let all: Vec<_> = producers.map(|producer| (producer, guards.admit(producer, 0, &memory))).collect();
-        let valid = all.iter().filter(|(producer, admission)| guards.first_sequence(*producer, *admission).is_some());
+        let valid = all.iter().filter(|(producer, guard)| guards.first_sequence(*producer, *guard).is_some());
         assert_eq!(valid.count(), MAX_GUARDS);
         assert_eq!(guards.first_sequence(all[0].0, all[0].1), None);
         memory.tick(301);

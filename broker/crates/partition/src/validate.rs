@@ -163,14 +163,14 @@ pub fn single_batch(records: Option<Records>, version: i16) -> Result<Batch, Ref
 ///
 /// # Errors
 /// Returns [`Refusal`] if the batch is rejected.
-pub fn validate(batch: Batch, config: &TopicConfig, pace: ValidationMode, now_ms: i64) -> Result<Accepted, Refusal> {
-    validate_with(batch, config, pace, AppendTime::at(now_ms), None, |_| true)
+pub fn validate(batch: Batch, config: &TopicConfig, mode: ValidationMode, now_ms: i64) -> Result<Accepted, Refusal> {
+    validate_with(batch, config, mode, AppendTime::at(now_ms), None, |_| true)
 }
 
 pub(crate) fn validate_with(
     mut batch: Batch,
     config: &TopicConfig,
-    pace: ValidationMode,
+    mode: ValidationMode,
     time: AppendTime,
     quick_check: Option<QuickCheck<'_>>,
     reserve: Reserve,
@@ -193,7 +193,7 @@ pub(crate) fn validate_with(
         batch.set_max_timestamp(batch.header().max_timestamp);
     }
     let checks = RecordChecks::new(config, claims_append_time && config.log_append_time, time);
-    let (records, size) = inspect(&batch, config, pace, checks, quick_check)?;
+    let (records, size) = inspect(&batch, config, mode, checks, quick_check)?;
     let target = target_codec(config, codec);
     let converted = target.is_some() || !records.consecutive;
     if converted {
@@ -203,7 +203,7 @@ pub(crate) fn validate_with(
         let held =
             if batch.header().compression()? == Compression::None { size } else { size.min(max_decompressed_bytes) };
         let bytes = memory::rewrite_bytes(held as usize, codec, level);
-        if (pace == ValidationMode::InPassing && bytes > INLINE_REWRITE_BYTES) || !reserve(bytes) {
+        if (mode == ValidationMode::InPassing && bytes > INLINE_REWRITE_BYTES) || !reserve(bytes) {
             return Err(Refusal::new(RefusalKind::TakesLong, "Rewriting the batch needs more memory."));
         }
         batch = batch.rewrite(codec, level, Limits { max_decompressed_bytes })?;
@@ -221,14 +221,14 @@ pub(crate) fn validate_with(
 fn inspect(
     batch: &Batch,
     config: &TopicConfig,
-    pace: ValidationMode,
+    mode: ValidationMode,
     mut checks: RecordChecks,
     quick_check: Option<QuickCheck<'_>>,
 ) -> Result<(RecordChecks, u64), Refusal> {
     // The cleaner holds a batch in memory, and could not compact a log with a larger one.
     let cleaner_limit = if config.compact { memory_limit(config.max_message_bytes) } else { usize::MAX };
     let topic_limit = config.max_decompressed_message_bytes.min(cleaner_limit) as u64;
-    let max_decompressed_bytes = match pace {
+    let max_decompressed_bytes = match mode {
         ValidationMode::InPassing => topic_limit.min(INLINE_BYTES).min(batch.size() as u64 * INLINE_RATIO),
         ValidationMode::Thorough => topic_limit,
     };

@@ -40,7 +40,7 @@ pub(super) async fn charge(cost: usize) {
     }
 }
 
-/// Appends a batch after the first stage: on this thread if `how.pace` and the batch allow, else on a blocking one.
+/// Appends a batch after the first stage: on this thread if its mode and the batch allow, else on a blocking one.
 pub(super) async fn append_later(
     cx: &RequestContext,
     partition: &Arc<Partition>,

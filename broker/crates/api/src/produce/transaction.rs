@@ -51,12 +51,12 @@ pub(super) async fn verify_and_append(
     // A transaction with an epoch of its own starts at sequence 0.
     let first_sequence = |sequence| if bumps { 0 } else { sequence };
     // Taken before the coordinator request, so that a marker that overtakes its response revokes them.
-    let admissions: Vec<VerificationGuard> =
+    let guards: Vec<VerificationGuard> =
         unverified.iter().map(|entry| entry.partition.admit(producer, first_sequence(entry.sequence))).collect();
     let outcomes =
         add_or_verify_partitions(cx, AddRequest { id: id.clone(), producer, partitions, bumps_epoch: bumps }).await;
     let mut pending = Vec::new();
-    for (index, (entry, admission)) in unverified.into_iter().zip(admissions).enumerate() {
+    for (index, (entry, guard)) in unverified.into_iter().zip(guards).enumerate() {
         let rejection = match &outcomes {
             Ok(outcomes) => outcomes.get(index).copied().flatten(),
             Err(error) => Some(*error),
@@ -65,10 +65,10 @@ pub(super) async fn verify_and_append(
         let appended = match rejection {
             Some(error) => Err(to_failure(error, cx.api_version)),
             None => {
-                let options = ClientAppend { admission: Some(admission), ..acks.append_options(cx) };
+                let options = ClientAppend { admission: Some(guard), ..acks.append_options(cx) };
                 let appended = append_later(cx, &partition, records, options, time).await;
                 appended.map_err(|error| match error {
-                    // A new leader epoch or a repeated marker revoked the admission. The transaction may well be
+                    // A new leader epoch or a repeated marker revoked the guard. The transaction may well be
                     // open, so the producer retries; its later batches must not overtake this one meanwhile.
                     AppendError::NotInTransaction { sequence, .. } => {
                         partition.admit(producer, first_sequence(sequence));

@@ -32,7 +32,7 @@ const FAILURE_TTL: Duration = Duration::from_secs(10);
 /// Delay of a second wake-up, for a fetch that had not begun to wait at the first.
 const REPEAT_WAKE_DELAY: Duration = Duration::from_millis(10);
 /// How long a missing or corrupt object is reported after the last read of it.
-const DAMAGE_TTL: Duration = Duration::from_secs(24 * 3600);
+const CORRUPTION_TTL: Duration = Duration::from_secs(24 * 3600);
 
 type Failure = (Instant, ObjectError);
 
@@ -42,7 +42,7 @@ pub(super) struct PendingReads {
     /// By offset. `None` while the read runs.
     reads: BTreeMap<(PartitionId, i64), Option<Failure>>,
     /// The offset in each partition at which a read last found a missing or corrupt object.
-    damage: BTreeMap<PartitionId, (i64, Failure)>,
+    corruption: BTreeMap<PartitionId, (i64, Failure)>,
     /// The next offset of each recent reader, and the time of its last read. At most [`MAX_PENDING`] are counted.
     readers: BTreeMap<(PartitionId, i64), Instant>,
 }
@@ -50,7 +50,7 @@ pub(super) struct PendingReads {
 impl PendingReads {
     pub(super) fn expire(&mut self) {
         self.reads.retain(|_, failure| failure.as_ref().is_none_or(|(at, _)| at.elapsed() < FAILURE_TTL));
-        self.damage.retain(|_, (_, (at, _))| at.elapsed() < DAMAGE_TTL);
+        self.corruption.retain(|_, (_, (at, _))| at.elapsed() < CORRUPTION_TTL);
         self.readers.retain(|_, at| at.elapsed() < READER_TTL);
     }
 
@@ -62,16 +62,16 @@ impl PendingReads {
     }
 
     fn complete(&mut self, (partition, offset): (PartitionId, i64), error: Option<ObjectError>) {
-        let was_damaged = self.damage.get(&partition).is_some_and(|(damaged, _)| *damaged == offset);
+        let was_corrupt = self.corruption.get(&partition).is_some_and(|(damaged, _)| *damaged == offset);
         let Some(error) = error else {
             self.reads.remove(&(partition, offset));
-            if was_damaged {
-                self.damage.remove(&partition);
+            if was_corrupt {
+                self.corruption.remove(&partition);
             }
             return;
         };
         if is_damage(&error) {
-            self.damage.insert(partition, (offset, (Instant::now(), error.clone())));
+            self.corruption.insert(partition, (offset, (Instant::now(), error.clone())));
         }
         self.reads.insert((partition, offset), Some((Instant::now(), error)));
     }
@@ -249,16 +249,17 @@ impl RemoteLog {
 
     /// Returns the offset and the error of the last fetch that found a missing or corrupt object.
     pub fn damage(&self) -> Option<(i64, ObjectError)> {
-        let (offset, (_, error)) = self.store.pending.lock().damage.get(&self.partition_id())?.clone();
+        let (offset, (_, error)) = self.store.pending.lock().corruption.get(&self.partition_id())?.clone();
         (self.manifest.start_offset..self.manifest.end_offset()).contains(&offset).then_some((offset, error))
     }
 
     /// Forgets what fetches have found in a segment that is whole again.
     pub fn clear_damage(&self, entry: &RemoteEntry) {
-        let damage = &mut self.store.pending.lock().damage;
+        let corruption = &mut self.store.pending.lock().corruption;
         let offsets = entry.base_offset..entry.end_offset;
-        if entry.level == 0 && damage.get(&self.partition_id()).is_some_and(|(offset, _)| offsets.contains(offset)) {
-            damage.remove(&self.partition_id());
+        if entry.level == 0 && corruption.get(&self.partition_id()).is_some_and(|(offset, _)| offsets.contains(offset))
+        {
+            corruption.remove(&self.partition_id());
         }
     }
 

@@ -52,7 +52,7 @@ async fn open_replacement(bucket: &Bucket, key: &Key, segment: &RemoteEntry) -> 
 
 /// Opens a segment or else its first replacement that opens.
 pub(super) async fn open(bucket: &Bucket, key: Key, segment: &RemoteEntry) -> Result<SegmentReader> {
-    let damage = match SegmentReader::open(bucket, key.clone(), seal(segment)).await {
+    let corruption = match SegmentReader::open(bucket, key.clone(), seal(segment)).await {
         Err(error) if is_damage(&error) => error,
         result => return result,
     };
@@ -62,7 +62,7 @@ pub(super) async fn open(bucket: &Bucket, key: Key, segment: &RemoteEntry) -> Re
             result => return result,
         }
     }
-    Err(damage)
+    Err(corruption)
 }
 
 impl RemoteLog {

@@ -66,8 +66,8 @@ impl SegmentRepairer {
         let original = find_original(own.header(), &copies).filter(|it| it.header().base_offset == end.offsets.start);
         let Some(original) = original else { return Ok(()) };
         // Another epoch alone proves no damage: a producer may have sent the batch to two leaders.
-        let is_damage = own.header().base_offset != original.header().base_offset;
-        if self.replace_end(partition, end, vec![original.clone()]).await? == Replacement::Done && is_damage {
+        let is_corrupt = own.header().base_offset != original.header().base_offset;
+        if self.replace_end(partition, end, vec![original.clone()]).await? == Replacement::Done && is_corrupt {
             partition.log().count_repair();
         }
         Ok(())
