@@ -419,17 +419,12 @@ SELECTIONS = {
         *("latency", "librdkafka", "transactions", "tls", "follower", "fail-over", "recovery", "ceilings"),
     },
 }
-# The rows of the README's table by section, and their measures.
+# The README's figures by section: at most eight, wins and losses alike. A section shows its last measured row.
 README = {
-    "java-1": ("MB/s",),
-    "java-4": ("MB/s", "disk bytes per byte"),
-    "java-16": ("MB/s",),
-    "bandwidth": ("MB/s", "disk bytes per byte"),
-    "replay": ("p50 ms", "MB/s read"),
-    "lagging": LAGGING,
-    "openmessaging": ("p99.9 ms", "CPU s/GB", "RSS MiB"),
-    "steady-rf3": ("p99.9 ms", "CPU s/GB"),
-    "write-1000": (*THROUGHPUT, "disk bytes per byte"),
+    "openmessaging": ("p99 ms", "CPU s/GB"),
+    "latency": ("p50 ms",),
+    "replay": ("p50 ms", "p50 ms alone"),
+    "bandwidth": ("MB/s",),
     "burst": ("MB/s",),
     "fail-over": ("s",),
 }

@@ -8,7 +8,7 @@ from results import Cell, Results, RowResult, values
 
 BEGIN = "<!-- perf/report/run writes from here -->"
 END = "<!-- to here -->"
-README_COLUMNS = {"goatQ": "goatQ, `fsync`", "goatQ, page-cache": "goatQ, `page-cache`", "Kafka": "Kafka"}
+README_COLUMNS = ("goatQ", "Kafka")
 
 
 def number(value: float) -> str:
@@ -99,7 +99,7 @@ def summary(results: Results) -> list[str]:
     """Returns the README's paragraphs."""
     measured = {row.section: row for each in TABLES for row in each.rows if row.title in results}
     titles, notes = attribute([measured[section] for section in README if section in measured], results)
-    lines = [["Load", "Measure", *README_COLUMNS.values()]]
+    lines = [["Load", "Measure", *README_COLUMNS]]
     for row, title in titles.items():
         for index, measure in enumerate(README[row.section]):
             lines.append(["" if index else title, measure, *compare(results[row.title]["cells"], measure)])
