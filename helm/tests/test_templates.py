@@ -274,3 +274,25 @@ def test_alerts_select_the_release_and_link_to_the_runbook():
     for rule in group["rules"]:
         assert rule["expr"].count("{") == rule["expr"].count('{namespace="queues", job="goatq-headless"')
         assert rule["annotations"]["runbook_url"].startswith("https://docs.example/runbook#")
+
+
+def test_the_strimzi_example_fits_the_chart() -> None:
+    example = CHART / "../docs/examples/declarative"
+    objects = render("-f", CHART / "values-production.yaml", "-f", example / "values.yaml")
+    env = {}
+    for item in yaml.safe_load_all((example / "operators.yaml").read_text()):
+        kubernetes_validate.validate(item, kubernetes_validate.latest_version(), strict=True)
+        if item["kind"] == "Deployment":
+            [container] = item["spec"]["template"]["spec"]["containers"]
+            env |= {entry["name"]: entry.get("value") or entry["valueFrom"] for entry in container["env"]}
+            service, port = env["STRIMZI_KAFKA_BOOTSTRAP_SERVERS"].split(":")
+            assert int(port) in [entry["port"] for entry in objects[f"Service/{service}"]["spec"]["ports"]]
+    for name in ("STRIMZI_SASL_PASSWORD", "PASSWORD"):
+        reference = env[name]["secretKeyRef"]
+        assert reference["key"] in objects[f"Secret/{reference['name']}"]["data"]
+    for name in ("STRIMZI_TLS_TRUSTED_CERTS_SECRET_NAME", "STRIMZI_CLUSTER_CA_CERT_SECRET_NAME"):
+        assert "ca.crt" in objects[f"Secret/{env[name]}"]["data"]
+    super_users = properties(objects)["super.users"].replace("User:", "").split(";")
+    assert env["STRIMZI_SASL_USERNAME"] in super_users
+    for user in super_users:
+        assert re.fullmatch(env["STRIMZI_IGNORED_USERS_PATTERN"], user), "the user operator would delete it"
