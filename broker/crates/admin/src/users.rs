@@ -130,8 +130,19 @@ impl Admin {
     }
 
     async fn delete_credentials(&self, name: &str, mechanisms: &[ScramMechanism]) -> Result<()> {
+        let deletion =
+            |mechanism: &ScramMechanism| ScramCredentialDeletion { name: name.into(), mechanism: *mechanism as i8 };
+        // The broker may refuse to delete half of a pair. Kafka refuses two changes in a request.
+        if mechanisms.len() > 1 {
+            let deletions = mechanisms.iter().map(deletion).collect();
+            match self.alter_credential(&AlterUserScramCredentialsRequest { deletions, upsertions: Vec::new() }).await {
+                Err(error)
+                    if matches!(error.code, Some(ErrorCode::DuplicateResource | ErrorCode::ResourceNotFound)) => {}
+                result => return result,
+            }
+        }
         for mechanism in mechanisms {
-            let deletions = vec![ScramCredentialDeletion { name: name.into(), mechanism: *mechanism as i8 }];
+            let deletions = vec![deletion(mechanism)];
             match self.alter_credential(&AlterUserScramCredentialsRequest { deletions, upsertions: Vec::new() }).await {
                 Err(error) if error.kind == ErrorKind::NotFound => {}
                 result => result?,

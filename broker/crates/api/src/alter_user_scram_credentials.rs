@@ -1,7 +1,7 @@
 //! AlterUserScramCredentials (key 51, version 0; KIP-554): creates, updates and deletes SCRAM credentials.
 //!
 //! Deleting a user's last credential also revokes its access keys. A change to one half of a
-//! [pair](goatq_auth::pairs) deletes the other.
+//! [pair](goatq_auth::pairs) deletes the other, unless that would lock out the nodes or the caller.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -49,6 +49,11 @@ pub(crate) async fn handle(
         }
     }
     for (user, changes) in &mut users {
+        if let Ok(requested) = changes.as_ref()
+            && let Err(error) = check_other_half(cx, &image, user, requested)
+        {
+            *changes = Err(error);
+        }
         // The keys go first, so that a failure leaves a user who can be deleted again.
         if changes.as_ref().is_ok_and(|changes| deletes_user(&image, user, changes))
             && let Err(error) = access_keys::revoke_all(cx, user).await
@@ -80,6 +85,38 @@ pub(crate) async fn handle(
 
 fn is_named(changes: &[ConfigChange], mechanism: &str) -> bool {
     changes.iter().any(|change| &*change.key == mechanism)
+}
+
+/// Refuses to delete a credential that the request does not name, if the nodes or the caller depend on it.
+fn check_other_half(
+    cx: &RequestContext,
+    image: &MetadataImage,
+    user: &str,
+    changes: &[ConfigChange],
+) -> Result<(), WireError> {
+    let target = resource(user);
+    let is_other_half = |mechanism: &&str| {
+        !is_named(changes, mechanism) && image.configs.value(&target, mechanism).is_some_and(is_paired_credential)
+    };
+    let Some(other) = Hash::ALL.into_iter().map(Hash::mechanism).find(is_other_half) else { return Ok(()) };
+    let config = cx.node.config.current();
+    let mut listeners = config.quorum.listener_names.iter().chain([&config.network.inter_broker_listener]);
+    let is_used_by_nodes = cx.node.mirrors.users.is_inter_node(&target)
+        && listeners.any(|listener| cx.node.config.peer_mechanism(listener).1 == other);
+    let login = &cx.connection.login;
+    let is_used_by_caller = login.principal().strip_prefix("User:") == Some(user) && login.mechanism() == Some(other);
+    let who = if is_used_by_nodes {
+        "the nodes"
+    } else if is_used_by_caller && deletes_user(image, user, changes) {
+        "you"
+    } else {
+        return Ok(());
+    };
+    let message = format!(
+        "The user has one password for both mechanisms, so this would also delete the {other} credential with which \
+         {who} log in. First run `goatq user update NAME --mechanism {other}`."
+    );
+    Err((ErrorCode::PolicyViolation, message.into()))
 }
 
 /// Also logs what has become of a credential that the request did not name.

@@ -149,6 +149,21 @@ fn backups_and_mirrors_leave_out_the_nodes_login() {
 }
 
 #[test]
+fn a_change_to_the_other_mechanism_does_not_lock_the_nodes_out() {
+    let node = &Topology::new("SASL_PLAINTEXT").start_as(1, "SCRAM-SHA-512", ("node", "secret"));
+    let cli = Cli::of(node);
+    cli.shows("user list", "node SCRAM-SHA-512");
+    cli.pipe("user update node --password-file -", "secret");
+    let deletions = vec![ScramCredentialDeletion { name: "node".into(), mechanism: SHA_256 }];
+    let request = AlterUserScramCredentialsRequest { deletions, upsertions: Vec::new() };
+    let message = send_request(node, &request, 0).unwrap().results.remove(0).error_message.unwrap();
+    assert!(message.contains("the nodes log in"), "{message}");
+    assert_eq!(credential_count(node, "node"), 2);
+    cli.ok("user delete node -y");
+    assert_eq!(credential_count(node, "node"), 0);
+}
+
+#[test]
 fn a_restore_gives_the_nodes_login_no_password() {
     let source = Node::start(&SMALL).unwrap();
     let dir = tempfile::tempdir().unwrap();
