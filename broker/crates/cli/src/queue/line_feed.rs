@@ -9,6 +9,8 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
+use regex::Regex;
+
 const SHELLS: [&str; 6] = ["sh", "ash", "bash", "dash", "ksh", "zsh"];
 /// A longer script is not examined.
 const MAX_SCRIPT_BYTES: u64 = 1 << 20;
@@ -101,13 +103,17 @@ fn read_script(path: &Path) -> Option<String> {
 
 /// Whether a script has a `while read` loop at its top level, and neither a pipe nor a redirection feeds it.
 fn loops_over_input(script: &str) -> bool {
-    let script = script.replace("\\\n", " ");
+    // These contain characters that would otherwise look like the end of a command, or like nesting.
+    let words = Regex::new(r#"\bIFS=\$?('[^']*'|"[^"]*"|\\.)|\$\{[^}]*\}|\$\([^)]*\)"#).expect("a valid pattern");
+    let script = words.replace_all(&script.replace("\\\n", " ").replace("||", ";"), "").into_owned();
     let lines = Vec::from_iter(script.lines().filter(|line| line.trim().chars().next().is_some_and(|c| c != '#')));
     let redirects = |command: &str| {
         let may_feed_loop = ["done", "exec", "}", ")"].iter().any(|word| command.trim_start().starts_with(word));
         may_feed_loop && command.contains('<') && !command.contains("/dev/stdin")
     };
-    if lines.iter().flat_map(|line| line.split(';')).any(redirects) {
+    // After a `break`, another command may read the rest of the job.
+    let breaks = |command: &str| command.split_whitespace().any(|word| word == "break");
+    if lines.iter().flat_map(|line| line.split(';')).any(|command| redirects(command) || breaks(command)) {
         return false;
     }
     let indent = |line: &str| line.len() - line.trim_start().len();
@@ -139,6 +145,7 @@ mod tests {
     fn only_a_loop_over_the_lines_of_standard_input_counts() {
         for script in [
             "while read job; do echo $job; done",
+            "d=$(date); cd ${HOME} || exit; while IFS='|' read a b; do :; done",
             "cd /tmp && while IFS=, read -r a b; do echo $a | wc; done >>log",
             "#!/bin/sh\nset -e\n\nwhile read -r job\ndo\n  ssh $job </dev/null\ndone </dev/stdin\n",
         ] {
@@ -146,6 +153,7 @@ mod tests {
         }
         for script in [
             "sha256sum",
+            "while read header; do [ -z $header ] && break; done; cat",
             "# once; while read job\ncat",
             "cat >job; ls | while read name; do :; done",
             "cat >job; ls |\nwhile read name; do :; done",
