@@ -101,6 +101,11 @@ pub trait View {
 
     /// Whether a Protobuf field that is not set appears, with the default `json`.
     fn reads_default(&self, field: &str, json: &str) -> bool;
+
+    /// Whether the Protobuf enums in this field appear as numbers.
+    fn reads_enum_numbers(&self, _field: &str) -> bool {
+        false
+    }
 }
 
 /// A parsed schema. A *payload* is a record's key or value without its [framing]. It includes Protobuf's message

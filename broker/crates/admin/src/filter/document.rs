@@ -1,11 +1,11 @@
 //! Turns a record into the JSON object that an expression sees.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use goatq_schema::View;
 use serde_json::{Map, Value};
 
-use super::paths::WithoutDefaults;
+use super::paths::{WithEnumNumbers, WithoutDefaults};
 use super::syntax::{Expression, blank_strings};
 use super::{Candidate, invalid};
 use crate::Result;
@@ -50,17 +50,52 @@ pub(super) fn address(value: &Value) -> usize {
     std::ptr::from_ref(value).addr()
 }
 
-/// Returns the addresses of the Protobuf defaults in the candidate's document, if the expression must tell them apart.
-pub(super) fn defaults(candidate: &Candidate, expression: &Expression, document: &Value) -> Result<BTreeSet<usize>> {
-    let mut defaults = BTreeSet::new();
-    for (part, encoded) in &candidate.encoded {
-        if expression.paths.tests_presence && expression.reads_json(*part) && encoded.is_protobuf() {
-            let bytes = part.of(candidate.record).unwrap_or_default();
-            let set = content(candidate, *part, bytes, &WithoutDefaults(&expression.paths), false)?;
-            add_surplus(&document[part.to_string()], Some(&set), &mut defaults);
+/// What a document does not show of its Protobuf values, by their addresses.
+#[derive(Default)]
+pub(super) struct Hidden {
+    /// The fields that are not set.
+    pub(super) defaults: BTreeSet<usize>,
+    pub(super) enum_numbers: BTreeMap<usize, Value>,
+    /// A part's whole text with the defaults that a pattern asks for. The key ends with the pattern's index.
+    pub(super) texts: BTreeMap<(usize, usize), String>,
+}
+
+/// Returns only what the expression needs.
+pub(super) fn hidden(candidate: &Candidate, expression: &Expression, document: &Value) -> Result<Hidden> {
+    let paths = &expression.paths;
+    let mut hidden = Hidden::default();
+    for (part, encoded) in candidate.encoded.iter().filter(|(_, encoded)| encoded.is_protobuf()) {
+        let bytes = part.of(candidate.record).unwrap_or_default();
+        if expression.reads_json(*part) && paths.tests_presence {
+            let set = content(candidate, *part, bytes, &WithoutDefaults(paths), false)?;
+            add_surplus(&document[part.to_string()], Some(&set), &mut hidden.defaults);
+        }
+        if expression.reads_json(*part) && paths.may_need_enum_numbers(document) {
+            let numbered = content(candidate, *part, bytes, &WithEnumNumbers(paths), false)?;
+            add_enum_numbers(&document[part.to_string()], &numbered, &mut hidden.enum_numbers);
+        }
+        let Some(printed) = document.get(text_field(*part)) else { continue };
+        for (index, pattern) in expression.patterns.iter().enumerate() {
+            let text = encoded.json(Some(pattern))?;
+            check_length(&text)?;
+            if text.starts_with('{') && printed.as_str() != Some(text.as_str()) {
+                hidden.texts.insert((address(printed), index), text);
+            }
         }
     }
-    Ok(defaults)
+    Ok(hidden)
+}
+
+fn add_enum_numbers(named: &Value, numbered: &Value, numbers: &mut BTreeMap<usize, Value>) {
+    if named.is_string() && numbered.is_number() {
+        numbers.insert(address(named), numbered.clone());
+    }
+    for (name, value) in named.as_object().into_iter().flatten() {
+        add_enum_numbers(value, &numbered[name], numbers);
+    }
+    for (index, value) in named.as_array().into_iter().flatten().enumerate() {
+        add_enum_numbers(value, &numbered[index], numbers);
+    }
 }
 
 /// Adds the address of each value in `all` that `set` lacks.
@@ -96,9 +131,7 @@ fn content(candidate: &Candidate, part: Part, bytes: &[u8], view: &dyn View, as_
     let json = json.as_deref();
     let text = json.or_else(|| str::from_utf8(bytes).ok().filter(|text| !text.starts_with('\0')));
     let text = text.ok_or_else(|| invalid("it is binary, and names no schema of this cluster's registry"))?;
-    if text.len() > MAX_PART_BYTES {
-        return Err(invalid(format!("it has {} bytes; a filter reads up to {MAX_PART_BYTES}", text.len())));
-    }
+    check_length(text)?;
     let trimmed = text.trim_start_matches('\u{feff}').trim_start();
     // A key such as 123 stays text, which a filter can compare both with '123' and with 123.
     if json.is_none() && !trimmed.starts_with(['{', '[', '"']) {
@@ -114,6 +147,13 @@ fn content(candidate: &Candidate, part: Part, bytes: &[u8], view: &dyn View, as_
         Err(error) if is_object || json.is_some() => Err(invalid(format!("invalid JSON: {error}"))),
         Err(_) => Ok(text.into()),
     }
+}
+
+fn check_length(text: &str) -> Result<()> {
+    if text.len() > MAX_PART_BYTES {
+        return Err(invalid(format!("it has {} bytes; a filter reads up to {MAX_PART_BYTES}", text.len())));
+    }
+    Ok(())
 }
 
 fn check_size(json: &str) -> Result<()> {

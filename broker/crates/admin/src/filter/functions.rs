@@ -3,17 +3,18 @@
 
 use std::cell::RefCell;
 use std::cmp::Ordering;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use goatq_schema::View;
 use regex::{Regex, RegexBuilder};
 use regex_syntax::hir::{Hir, HirKind};
 use serde_json::Value;
 use serde_json_path::JsonPath;
 use serde_json_path::functions::{LogicalType, NodesType, ValueType};
 
-use super::document::address;
+use super::document::{Hidden, address};
 use super::invalid;
+use super::text::field_start;
 use crate::Result;
 
 /// Limits a compiled pattern. A class such as `\w` takes about 50 KB for each repetition.
@@ -28,6 +29,25 @@ pub(super) struct Pattern {
     is_whole: bool,
     regex: Regex,
     positions: usize,
+}
+
+impl View for Pattern {
+    fn uses_name(&self, name: &str) -> bool {
+        self.source.contains(name)
+    }
+
+    fn lists_members(&self, _field: &str) -> bool {
+        true
+    }
+
+    /// A pattern for any value of a field, such as `"error":".*"`, must not find the records that lack the field.
+    fn reads_default(&self, field: &str, json: &str) -> bool {
+        let is_wanted = match json {
+            "\"\"" | "[]" | "{}" => self.source.replace('\\', "").contains(json),
+            _ => self.source.contains(json.trim_matches('"')) || self.regex.is_match(json),
+        };
+        is_wanted && (self.regex.is_match(json) || !self.regex.is_match(&field_start(field, json)))
+    }
 }
 
 impl Pattern {
@@ -57,8 +77,7 @@ fn positions(pattern: &Hir) -> usize {
 struct Evaluation {
     patterns: Arc<[Pattern]>,
     steps: usize,
-    /// The addresses of the Protobuf fields that are not set.
-    defaults: BTreeSet<usize>,
+    hidden: Hidden,
 }
 
 thread_local! {
@@ -67,13 +86,8 @@ thread_local! {
 }
 
 /// Returns whether the query selects anything. `patterns` has every pattern in the query.
-pub(super) fn evaluate(
-    query: &JsonPath,
-    patterns: &Arc<[Pattern]>,
-    root: &Value,
-    defaults: BTreeSet<usize>,
-) -> Result<bool> {
-    EVALUATION.set(Some(Evaluation { patterns: patterns.clone(), steps: 0, defaults }));
+pub(super) fn evaluate(query: &JsonPath, patterns: &Arc<[Pattern]>, root: &Value, hidden: Hidden) -> Result<bool> {
+    EVALUATION.set(Some(Evaluation { patterns: patterns.clone(), steps: 0, hidden }));
     let holds = !query.query(root).is_empty();
     if EVALUATION.take().is_some_and(|evaluation| evaluation.steps > MAX_STEPS) {
         return Err(invalid("its text is too long for the filter's patterns; use shorter ones, or search for text"));
@@ -82,12 +96,19 @@ pub(super) fn evaluate(
 }
 
 fn is_match(text: &ValueType, pattern: &ValueType, is_whole: bool) -> Option<bool> {
+    let place = address(text.as_value()?);
     let (text, source) = (text.as_value()?.as_str()?, pattern.as_value()?.as_str()?);
     EVALUATION.with_borrow_mut(|evaluation| {
-        let Evaluation { patterns, steps, .. } = evaluation.as_mut()?;
-        let pattern = patterns.iter().find(|pattern| pattern.is_whole == is_whole && pattern.source == source)?;
-        *steps = steps.saturating_add(pattern.positions.saturating_mul(text.len() + 1));
-        Some(*steps <= MAX_STEPS && pattern.regex.is_match(text))
+        let Evaluation { patterns, steps, hidden } = evaluation.as_mut()?;
+        let index = patterns.iter().position(|pattern| pattern.is_whole == is_whole && pattern.source == source)?;
+        let pattern = &patterns[index];
+        let with_defaults = hidden.texts.get(&(place, index));
+        let length = text.len().max(with_defaults.map_or(0, String::len));
+        *steps = steps.saturating_add(pattern.positions.saturating_mul(length + 1));
+        Some(
+            *steps <= MAX_STEPS
+                && (pattern.regex.is_match(text) || with_defaults.is_some_and(|text| pattern.regex.is_match(text))),
+        )
     })
 }
 
@@ -103,7 +124,8 @@ fn search(text: ValueType, pattern: ValueType) -> LogicalType {
 
 fn without_defaults(nodes: NodesType) -> usize {
     EVALUATION.with_borrow(|evaluation| {
-        let is_default = |node: &Value| evaluation.as_ref().is_some_and(|it| it.defaults.contains(&address(node)));
+        let is_default =
+            |node: &Value| evaluation.as_ref().is_some_and(|it| it.hidden.defaults.contains(&address(node)));
         nodes.into_iter().filter(|node| !is_default(node)).count()
     })
 }
@@ -140,7 +162,7 @@ fn order_numbers(left: &Value, right: &Value) -> Option<Ordering> {
     }
 }
 
-/// Text counts as a number beside a number, and as a boolean beside a boolean.
+/// Text and enums count as numbers beside a number. Text counts as a boolean beside a boolean.
 fn order(left: &ValueType, right: &ValueType) -> Option<Ordering> {
     match (left.as_value()?, right.as_value()?) {
         (Value::String(left), Value::String(right)) => Some(left.cmp(right)),
@@ -148,7 +170,10 @@ fn order(left: &ValueType, right: &ValueType) -> Option<Ordering> {
             (text.parse::<bool>() == Ok(*flag)).then_some(Ordering::Equal)
         }
         (left, right) if left == right => Some(Ordering::Equal),
-        (left, right) => order_numbers(left, right),
+        (left, right) => EVALUATION.with_borrow(|evaluation| {
+            let numbers = &evaluation.as_ref()?.hidden.enum_numbers;
+            order_numbers(numbers.get(&address(left)).unwrap_or(left), numbers.get(&address(right)).unwrap_or(right))
+        }),
     }
 }
 

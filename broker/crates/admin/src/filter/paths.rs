@@ -39,6 +39,8 @@ pub(super) struct Paths {
     pub(super) tests_presence: bool,
     /// The headers that are compared with a number.
     numeric_headers: Vec<String>,
+    /// Whether a comparison has a number as a literal.
+    compares_number: bool,
     fields: Vec<Field>,
     has_read_a_record: AtomicBool,
 }
@@ -91,10 +93,12 @@ impl Paths {
         }
         for Comparison { left, right, .. } in &operands.comparisons {
             for (path, other) in [(left, right), (right, left)] {
+                let is_number = outline[other.clone()].parse::<f64>().is_ok();
+                paths.compares_number |= is_number;
                 if let [(first, _), (name, end)] = names(text, outline, path).as_slice()
                     && first == "headers"
                     && *end == path.end
-                    && outline[other.clone()].parse::<f64>().is_ok()
+                    && is_number
                 {
                     paths.numeric_headers.push(name.clone());
                 }
@@ -109,6 +113,12 @@ impl Paths {
         for field in self.not_found() {
             field.is_found.store(!field.query.query(document).is_empty(), Relaxed);
         }
+    }
+
+    /// Whether the expression may compare an enum's name in this document with a number.
+    pub(super) fn may_need_enum_numbers(&self, document: &Value) -> bool {
+        let is_name = |value: &Value| value.as_str().is_some_and(|text| text.parse::<i128>().is_err());
+        self.compares_number && self.fields.iter().any(|field| field.query.query(document).into_iter().any(is_name))
     }
 
     fn not_found(&self) -> impl Iterator<Item = &Field> {
@@ -144,6 +154,27 @@ impl View for Paths {
 
     fn reads_default(&self, field: &str, _json: &str) -> bool {
         self.reads_any_field || self.uses_name(field)
+    }
+}
+
+/// Shows the enums of the named fields as numbers.
+pub(super) struct WithEnumNumbers<'a>(pub(super) &'a Paths);
+
+impl View for WithEnumNumbers<'_> {
+    fn uses_name(&self, name: &str) -> bool {
+        self.0.uses_name(name)
+    }
+
+    fn lists_members(&self, field: &str) -> bool {
+        self.0.lists_members(field)
+    }
+
+    fn reads_default(&self, field: &str, json: &str) -> bool {
+        self.0.reads_default(field, json)
+    }
+
+    fn reads_enum_numbers(&self, field: &str) -> bool {
+        self.0.uses_name(field)
     }
 }
 

@@ -132,6 +132,9 @@ fn every_protobuf_type() {
             topic.check_literals(kind, values, &["@.value.theField %"]);
         }
     }
+    let by_number = documents(&[r#""OPEN""#, r#""DONE""#]);
+    let topic = Topic::encoded(SchemaType::Protobuf, &template.replace('%', "State"), &by_number);
+    topic.check_literals("State", &["0", "1"], &["@.key.the_field %", "@.value.list[?@ %]", "@.value.dict.k %"]);
 }
 
 #[test]
@@ -207,6 +210,13 @@ fn a_protobuf_default_has_a_value_but_is_not_set() {
     for (expression, position) in [
         ("!@.value.paidCents && @.value.paid_cents == 0 && @.value == '{}'", 0),
         ("@.value.paid_cents && @.value.paidCents < 9", 1),
+        ("@.value.state == 0 && @.value.state == 'OPEN'", 0),
+        ("1 == @.value.state", 1),
+        ("@.value.tip && !@.value[?@ == 1]", 1),
+        ("search(@.value, 'OPEN') && match(@.key, '.*OPEN.*') && !search(@.value, 'state')", 0),
+        ("!search(@.value, '(?i)open')", 1),
+        ("search(@.value, 'paid_cents')", 1),
+        (r#"search(@.value, '"remark":".*"')"#, 1),
         ("count(@..paid_cents) == 1", 1),
         ("length(@.value.parts) == 0 && ! @.value.parts", 0),
         ("@.value.parts[?!@.paid_cents && @.paid_cents == 0]", 1),
@@ -216,6 +226,9 @@ fn a_protobuf_default_has_a_value_but_is_not_set() {
         ("match(@.value.note, '') && @.value.remark == ''", 0),
     ] {
         assert_eq!(topic.search("", expression), [position], "{expression}");
+    }
+    for text in [r#""remark":""#, r#""state":""#, r#""parts":["#] {
+        assert_eq!(topic.search(text, ""), [1], "{text}");
     }
     for (text, position) in [("open", 0), (r#""paid_cents":5"#, 1), ("paidCents", 1), ("note", 1)] {
         assert_eq!(topic.search(text, ""), [position], "{text}");

@@ -33,7 +33,7 @@ static FIRST_NAME: LazyLock<Regex> =
 
 pub(super) struct Expression {
     query: JsonPath,
-    patterns: Arc<[Pattern]>,
+    pub(super) patterns: Arc<[Pattern]>,
     pub(super) paths: Paths,
     /// The fields of the record whose content matters.
     fields: BTreeSet<&'static str>,
@@ -97,8 +97,8 @@ impl Expression {
     pub(super) fn holds_for(&self, candidate: &Candidate) -> Result<bool> {
         let root = Value::Array(vec![document::build(candidate, self)?]);
         self.paths.observe(&root[0]);
-        let defaults = document::defaults(candidate, self, &root[0])?;
-        let holds = functions::evaluate(&self.query, &self.patterns, &root, defaults)?;
+        let hidden = document::hidden(candidate, self, &root[0])?;
+        let holds = functions::evaluate(&self.query, &self.patterns, &root, hidden)?;
         if !holds {
             self.paths.check_headers(candidate.record)?;
         }

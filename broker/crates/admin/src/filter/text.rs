@@ -28,8 +28,14 @@ impl View for Text {
 
     /// A search for `error` must not find every record that lacks the field `error`.
     fn reads_default(&self, field: &str, json: &str) -> bool {
-        self.pattern.is_match(json.as_bytes()) || !self.pattern.is_match(format!("\"{field}\":").as_bytes())
+        self.pattern.is_match(json.as_bytes()) || !self.pattern.is_match(field_start(field, json).as_bytes())
     }
+}
+
+/// Returns the text that a field starts with, whatever its value.
+pub(super) fn field_start(field: &str, json: &str) -> String {
+    let opening = if json.starts_with(['"', '[', '{']) { &json[..1] } else { "" };
+    format!("\"{field}\":{opening}")
 }
 
 impl Text {

@@ -29,7 +29,7 @@ pub(super) fn print(
     bytes: &[u8],
     view: Option<&dyn View>,
 ) -> Result<String, InvalidValue> {
-    let mut json = Json { text: String::new(), traits, view, declared_fields: 0 };
+    let mut json = Json { text: String::new(), traits, view, declared_fields: 0, prints_enum_numbers: false };
     json.message(&decode(message, bytes)?)?;
     Ok(json.text)
 }
@@ -71,6 +71,8 @@ struct Json<'a> {
     traits: &'a Traits,
     view: Option<&'a dyn View>,
     declared_fields: usize,
+    /// Applies to the current field.
+    prints_enum_numbers: bool,
 }
 
 impl Json<'_> {
@@ -98,13 +100,13 @@ impl Json<'_> {
                 continue;
             }
             for name in names(&field, self.view).into_iter().flatten() {
-                self.key(name);
+                self.field_key(name);
                 self.value(value, &field.kind()).map_err(|error| within(field.name(), error))?;
             }
         }
         self.unset_fields(message)?;
         for (field, value) in message.extensions() {
-            self.key(field.json_name());
+            self.field_key(field.json_name());
             self.value(value, &field.kind()).map_err(|error| within(field.json_name(), error))?;
         }
         Ok(())
@@ -129,7 +131,7 @@ impl Json<'_> {
             let Some(default) = defaults::of(self.traits, &field) else { continue };
             for name in names(&field, self.view).into_iter().flatten() {
                 let key_start = self.text.len();
-                self.key(name);
+                self.field_key(name);
                 let value_start = self.text.len();
                 self.value(&default, &field.kind())?;
                 if !view.reads_default(name, &self.text[value_start..]) {
@@ -199,8 +201,8 @@ impl Json<'_> {
             (Value::Bytes(bytes), _) => self.string(&STANDARD.encode(bytes)),
             (Value::EnumNumber(number), Kind::Enum(item)) if item.full_name() != NULL_VALUE => {
                 match item.get_value(*number) {
-                    Some(constant) => self.string(constant.name()),
-                    None => self.plain(number),
+                    Some(constant) if !self.prints_enum_numbers => self.string(constant.name()),
+                    _ => self.plain(number),
                 }
             }
             _ => self.plain(&"null"),
@@ -223,6 +225,11 @@ impl Json<'_> {
 
     fn string(&mut self, text: &str) {
         self.plain(&serde_json::Value::from(text));
+    }
+
+    fn field_key(&mut self, name: &str) {
+        self.prints_enum_numbers = self.view.is_some_and(|view| view.reads_enum_numbers(name));
+        self.key(name);
     }
 
     fn key(&mut self, key: &str) {
