@@ -5,6 +5,7 @@ mod nodes;
 mod passwords;
 mod replication;
 mod reports;
+pub mod retention;
 mod tiering;
 
 use std::fmt::Display;
@@ -14,7 +15,7 @@ use goatq_config::schemas;
 use goatq_controller::balance::LEADER_RACK;
 use goatq_controller::format::Gate;
 use goatq_net::certificates::CERTIFICATE_EXPIRY;
-use goatq_protocol::message::DescribeLogDirsRequest;
+use goatq_protocol::message::{DescribeConfigsRequest, DescribeLogDirsRequest};
 use goatq_rpc::describe_tiering::{self, DescribeTieringRequest};
 use goatq_rpc::mirror::MirrorState;
 use goatq_rpc::scrub::{Operation, ScrubRequest};
@@ -151,6 +152,7 @@ impl Admin {
         findings.extend(integrity::findings(&scrubbers));
         findings.extend(integrity::schedules(&scrubbers));
         findings.extend(integrity::revivals(&scrubbers));
+        findings.extend(self.check_retention(&serving).await);
         findings.extend(passwords::finding(&survey));
         findings.sort_by_key(|finding| finding.severity);
         let notes = integrity::activity(&scrubbers).into_iter().chain(integrity::notes(&scrubbers, &topics));
@@ -266,6 +268,28 @@ impl Admin {
             )
         });
         findings.collect()
+    }
+
+    async fn check_retention(&self, brokers: &[i32]) -> Vec<Finding> {
+        let request = |id: i32| DescribeConfigsRequest {
+            include_synonyms: true,
+            ..describe_request(&[Resource::Broker(id)], &retention::KEYS)
+        };
+        let requests = brokers.iter().map(|id| (*id, request(*id))).collect();
+        let mut findings = Vec::new();
+        for (id, response) in self.query_each_within(requests, 4, PROBE_TIMEOUT).await {
+            // The check of the disks reports a broker whose configs cannot be read.
+            let Ok(response) = response else { continue };
+            for config in response.results.iter().flat_map(|result| &result.configs) {
+                let synonyms = config.synonyms.iter().map(|it| retention::Synonym {
+                    name: &it.name,
+                    value: it.value.as_deref().unwrap_or_default(),
+                    source: it.source,
+                });
+                findings.extend(retention::overridden(id, synonyms));
+            }
+        }
+        findings
     }
 
     async fn check_certificates(&self, brokers: &[i32]) -> Vec<Finding> {

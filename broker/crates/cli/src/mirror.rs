@@ -288,7 +288,7 @@ async fn create(client: &ClientArgs, admin: &Admin, arguments: &CreateArgs) -> a
             section("Topics", &topics),
             section("Access changes", if arguments.dry_run { &survey.access_changes } else { &[] }),
             section("Not copied", &survey.not_copied),
-            section("Defaults of the source that become cluster-wide configs", &adopted),
+            section("Defaults of the source that become cluster-wide configs and override the nodes' files", &adopted),
             section("Settings that differ", &differences),
             section("Settings and plugins without an equivalent", &survey.unsupported),
             section("Warnings", &survey.warnings),

@@ -141,7 +141,7 @@ impl Mirrors {
         requester: &dyn Requester,
         survey: &mut Survey,
     ) -> Result<(), MirrorError> {
-        let plan = self.plan_defaults(pins, command.mirror.id, requester);
+        let plan = self.plan_defaults(pins, command.mirror.id, requester.may_alter_cluster_configs());
         survey.adopted_defaults = plan.adopted;
         if self.find(&command.mirror.name).is_ok() {
             // A running mirror must be able to change its password.

@@ -17,7 +17,7 @@ use goatq_rpc::mirror::MirrorError;
 
 use super::Mirrors;
 use super::create::note;
-use super::safety::{limit, set_command};
+use super::safety::{deletes_records, limit, set_command};
 
 pub(crate) const POLICY: &str = "cleanup.policy";
 
@@ -61,7 +61,7 @@ impl Pin {
         limit(&self.source) > limit(&self.here)
     }
 
-    fn broker_key(&self) -> &'static str {
+    pub(crate) fn broker_key(&self) -> &'static str {
         table::topic_synonyms(&self.key).first().map_or("", |(name, _)| *name)
     }
 
@@ -71,11 +71,13 @@ impl Pin {
         let what = format!(
             "{key} defaults to {source} on the source and {here} here, so only a topic config protects these topics"
         );
-        let remedy = format!(
-            "they lose records if Terraform or Strimzi removes it. Declare it in that tool, or change the default of \
-             all topics with `{}`",
-            set_command(self.broker_key(), source)
-        );
+        let alternative = if deletes_records(self.broker_key(), source, here) {
+            "and keep this cluster's default, because the source's would delete records of other topics".to_owned()
+        } else {
+            format!("or change the default of all topics with `{}`", set_command(self.broker_key(), source))
+        };
+        let remedy =
+            format!("they lose records if Terraform or Strimzi removes it. Declare it in that tool, {alternative}");
         note(&what, at_risk, &remedy)
     }
 }
@@ -90,13 +92,13 @@ pub(crate) struct DefaultsPlan {
 }
 
 impl Mirrors {
-    pub(crate) fn plan_defaults(&self, pins: &[Pin], mirror_id: Uuid, requester: &dyn Requester) -> DefaultsPlan {
+    pub(crate) fn plan_defaults(&self, pins: &[Pin], mirror_id: Uuid, may_adopt: bool) -> DefaultsPlan {
         let mut plan = DefaultsPlan::default();
         for pin in pins {
             if pin.is_higher()
                 && !self.has_chosen_default(&pin.key)
                 && !self.has_other_topics_without(&pin.key, mirror_id)
-                && requester.may_alter_cluster_configs()
+                && may_adopt
             {
                 plan.adopted.insert(pin.broker_key().to_owned(), pin.source.clone());
             } else {
@@ -174,6 +176,7 @@ mod tests {
             let mut pin = Pin::new(key, source, &BTreeMap::from([(key.to_owned(), here.to_owned())]));
             pin.add_topic("t", policy);
             assert_eq!(pin.risk().is_some(), is_risk, "{key}={source} under {policy}");
+            assert_eq!(pin.risk().is_some_and(|risk| risk.contains("config set")), is_risk && key != POLICY);
         }
     }
 }

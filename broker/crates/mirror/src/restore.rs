@@ -130,10 +130,13 @@ impl Mirrors {
             }
         }
         let earlier_id = self.find(&restore.name).map_or(Uuid::ZERO, |mirror| mirror.id);
-        let defaults = self.plan_defaults(&self.restored_pins(restore), earlier_id, requester);
+        let may_adopt = restore.cluster_configs.is_some() && requester.may_alter_cluster_configs();
+        let defaults = self.plan_defaults(&self.restored_pins(restore), earlier_id, may_adopt);
         warnings.extend(defaults.risks);
         for (key, value) in &defaults.adopted {
-            warnings.push(format!("the backup's default {key}={value} becomes a cluster-wide config"));
+            warnings.push(format!(
+                "the backup's default {key}={value} becomes a cluster-wide config, which overrides the nodes' files"
+            ));
         }
         if restore.validate_only {
             return Ok(Begun { warnings, ..Begun::default() });
@@ -176,13 +179,25 @@ impl Mirrors {
                 continue;
             }
             let mut pin = Pin::new(key, value, &own_defaults);
-            for topic in restore.topics.iter().filter(|topic| !topic.configs.contains_key(key)) {
+            let is_settled = self.restores_cluster_config(restore, pin.broker_key(), value);
+            for topic in restore.topics.iter().filter(|topic| !is_settled && !topic.configs.contains_key(key)) {
                 let policy = topic.configs.get(POLICY).or(restore.topic_defaults.get(POLICY));
                 pin.add_topic(&topic.name, policy.map_or("delete", String::as_str));
             }
             pins.push(pin);
         }
         pins
+    }
+
+    /// Returns whether the restore's last step sets a cluster-wide config. It does so only without other topics.
+    fn restores_cluster_config(&self, restore: &BeginRestore, key: &str, value: &str) -> bool {
+        let image = self.applied.image();
+        restore.cluster_configs.as_ref().and_then(|configs| configs.get(key)).is_some_and(|stored| stored == value)
+            && image.configs.value(&ConfigResource::all_brokers(), key).is_none()
+            && image.topics.iter().all(|topic| {
+                InternalTopic::from_name(&topic.name).is_some()
+                    || restore_of(&image, topic.id).is_some_and(|owner| owner.name == *restore.name)
+            })
     }
 
     /// Applies the limits of a later run to the topics that an earlier one created. Their records have aged since.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytestring::ByteString;
+use goatq_config::check::list_items;
 use goatq_config::key::{Key, Kind, Scope, Status};
 use goatq_config::layers::Source;
 use goatq_config::{describe, table};
@@ -33,6 +34,7 @@ enum Weaker {
 }
 
 const FEWER_RECORDS: &str = "topics without a value of their own keep fewer records";
+const MIN_ISR: &str = "First lower the topics' min.insync.replicas to fit, or writes with acks=all can fail";
 const TIMESTAMPS: &str = "topics without a value of their own refuse timestamps that the source accepts";
 
 /// Prefixes of further keys that clients notice. They are compared if the source's operator has set them.
@@ -145,8 +147,46 @@ pub(crate) fn set_command(key: &str, value: &str) -> String {
     }
 }
 
+/// Returns whether the source's value of a broker key would delete records that this cluster's value keeps.
+pub(crate) fn deletes_records(name: &str, source: &str, here: &str) -> bool {
+    match name {
+        "log.cleanup.policy" => list_items(source).any(|item| !here.contains(item)),
+        RETENTION | "log.retention.bytes" | "log.cleaner.delete.retention.ms" | "log.cleaner.min.compaction.lag.ms" => {
+            limit(source) < limit(here)
+        }
+        _ => false,
+    }
+}
+
+/// Says how to get the source's behavior without losing anything that this cluster has.
+fn remedy(key: &Key, source: &str, here: &str) -> String {
+    let name = key.name;
+    if deletes_records(name, source, here) {
+        let topic_key = table::topic_keys().find(|it| table::topic_synonyms(it.name) == units(name));
+        return format!(
+            "the copies get {}={source} as a topic config; declare it for them and for new topics. Keep this \
+             cluster's default, because the source's would delete records of other topics",
+            topic_key.map_or(name, |it| it.name)
+        );
+    }
+    let change = change_to(key, source);
+    let is_lower = limit(source) < limit(here);
+    match name {
+        "super.users" => format!("add the source's {name} that you still need to each node's, and restart the nodes"),
+        "sasl.enabled.mechanisms" => format!(
+            "{change}, keeping the mechanisms in use here. A listener's own listener.name.NAME.{name} overrides it; \
+             the Helm chart sets that from sasl.enabledMechanisms"
+        ),
+        "offsets.retention.minutes" if is_lower => {
+            "keep this cluster's value, because the source's would delete offsets of its idle groups".to_owned()
+        }
+        _ if is_lower && name.ends_with(".replication.factor") => format!("{change}. {MIN_ISR}"),
+        _ => change,
+    }
+}
+
 /// Says how to give a key the source's value.
-fn remedy(key: &Key, value: &str) -> String {
+fn change_to(key: &Key, value: &str) -> String {
     let name = key.name;
     if value == HIDDEN {
         return format!("copy {name} from the source's file to each node's, and restart the nodes");
@@ -185,7 +225,7 @@ fn compare(source: &BrokerValues, here: &BrokerValues) -> Vec<Difference> {
             return None;
         }
         let risk = risk(key.name, &source, &here);
-        let remedy = Some(remedy(key, &source));
+        let remedy = Some(remedy(key, &source, &here));
         Some(Difference { name: key.name.to_owned(), source, here, risk, remedy })
     });
     let (weaker, others): (Vec<_>, Vec<_>) = differences.partition(|difference| difference.risk.is_some());
@@ -217,7 +257,10 @@ pub(crate) fn replicas(source: &SourceMetadata, topics: Vec<(&str, usize)>) -> V
         let (risk, remedy) = if here < there {
             ("the copies survive fewer failures", format!("with at least {there} brokers, {command}"))
         } else {
-            ("Terraform and Strimzi see a changed topic", format!("declare {here} replicas there, or {command}"))
+            (
+                "Terraform and Strimzi see a changed topic",
+                format!("declare {here} replicas there, or {command}. {MIN_ISR}"),
+            )
         };
         Difference {
             name: format!("replication factor of {} topic(s)", names.len()),
@@ -233,6 +276,22 @@ pub(crate) fn replicas(source: &SourceMetadata, topics: Vec<(&str, usize)>) -> V
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_remedy_keeps_what_this_cluster_has() {
+        for (key, source, here, advice) in [
+            (RETENTION, "1", "-1", "the copies get retention.ms=1 "),
+            (RETENTION, "-1", "1", "config set log.retention.ms=-1"),
+            ("log.cleanup.policy", "compact", "delete", "the copies get cleanup.policy=compact "),
+            ("log.cleanup.policy", "compact", "compact,delete", "config set"),
+            ("super.users", HIDDEN, "User:node", "add the source's"),
+            ("default.replication.factor", "1", "3", "min.insync.replicas"),
+            ("sasl.enabled.mechanisms", "PLAIN", "SCRAM-SHA-256", "listener's own"),
+        ] {
+            let text = remedy(table::broker_key(key).unwrap(), source, here);
+            assert!(text.contains(advice), "{text}");
+        }
+    }
 
     #[test]
     fn a_default_is_compared_once_whatever_its_unit() {

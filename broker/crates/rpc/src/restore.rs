@@ -25,6 +25,9 @@ pub struct BeginRestore {
     pub source: String,
     pub topics: Vec<TopicDescription>,
     pub topic_defaults: BTreeMap<String, String>,
+    /// The cluster-wide configs that the restore ends with. `None` if it restores no configs, and so adopts no default.
+    #[serde(default)]
+    pub cluster_configs: Option<BTreeMap<String, String>>,
     pub replication_factor: Option<i16>,
     pub validate_only: bool,
 }

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use goatq_admin::doctor::retention::{self, Synonym};
 use goatq_auth::access_keys::AccessKey;
 use goatq_auth::keyring::KEYS;
 use goatq_auth::owners::Owner;
 use goatq_cluster::metadata::applied::AppliedMetadata;
-use goatq_config::LiveConfig;
+use goatq_config::{LiveConfig, table};
 use goatq_controller::decide::unreadable_annotations;
 use goatq_controller::format::Gate;
 use goatq_controller::image::{ConfigResource, MetadataImage};
@@ -37,6 +38,20 @@ pub(super) fn watch(starting: &StartupContext, applied: &AppliedMetadata) {
         }
     };
     starting.spawn_until_cancelled(checks);
+}
+
+/// Logs a retention in the file that a shorter cluster-wide one overrides. The node's health is not affected.
+pub(super) fn warn_of_overridden_retention(node_id: i32, config: &LiveConfig) {
+    for key in retention::KEYS.into_iter().filter_map(table::broker_key) {
+        let finding = config.with_layers(|layers| {
+            let values = layers.synonyms(key).into_iter();
+            let synonyms = values.map(|it| Synonym { name: it.name, value: it.value, source: it.source as i8 });
+            retention::overridden(node_id, synonyms)
+        });
+        if let Some(finding) = finding {
+            tracing::warn!("{}. {}", finding.summary, finding.remedy);
+        }
+    }
 }
 
 fn problems(config: &LiveConfig, image: &MetadataImage) -> Vec<Problem> {

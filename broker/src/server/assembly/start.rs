@@ -309,6 +309,7 @@ async fn start_broker_lifecycle(
     repairer: Arc<SegmentRepairer>,
     (misplaced, losses): (mpsc::UnboundedReceiver<PlacedReplica>, mpsc::UnboundedReceiver<DetectedLoss>),
 ) -> Result<(), StartError> {
+    super::settings::warn_of_overridden_retention(node.id, &node.config);
     let cancel = &starting.cancel;
     starting.spawn(report_directories(registration.clone(), misplaced, cancel.clone()));
     starting.spawn(report_later_losses(registration.clone(), losses, starting.offload, cancel.clone()));

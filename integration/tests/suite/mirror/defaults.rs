@@ -63,6 +63,35 @@ fn a_default_that_is_chosen_or_in_use_needs_the_operators_decision() {
 }
 
 #[test]
+fn a_restore_adopts_defaults_only_with_the_configs() {
+    let source = start(&[], &["t"]);
+    let folder = tempfile::tempdir().unwrap();
+    succeeds(&source, REMEDY);
+    succeeds(&source, &format!("backup create {}", folder.path().display()));
+    let restore = format!("backup restore {}", folder.path().display());
+    for option in ["--skip configs", "--topics t"] {
+        let node = start(&[], &[]);
+        succeeds(&node, &format!("{restore} {option}"));
+        assert!(!has_adopted(&node) && is_pinned(&node), "{option}");
+    }
+    let chosen = start(&["log.retention.hours=24"], &[]);
+    assert!(!succeeds(&chosen, &restore).contains(REMEDY));
+    assert!(has_adopted(&chosen));
+}
+
+#[test]
+fn the_log_and_the_doctor_name_an_overridden_retention() {
+    let removal = "cluster config delete log.retention.ms";
+    let mut node = start(&[], &[]);
+    succeeds(&node, REMEDY);
+    node.restart_with("log.retention.hours=8760").unwrap();
+    wait_until("the log has the remedy", || Ok(node.log().contains(removal).then_some(()))).unwrap();
+    fails(&node, "cluster doctor", removal);
+    succeeds(&node, removal);
+    assert!(!super::goatq(&node, "cluster doctor").1.contains(removal));
+}
+
+#[test]
 fn the_log_names_a_client_that_is_too_old() {
     let node = start(&[], &[]);
     let mut stream = TcpStream::connect(node.address()).unwrap();

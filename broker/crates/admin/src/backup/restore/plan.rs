@@ -206,6 +206,17 @@ impl<'a> Plan<'a> {
         self.before_point(topic)?.queue_states.get(group)?.get(&topic.name)
     }
 
+    /// Returns the backup's cluster-wide configs, if the restore covers configs.
+    fn cluster_configs(&self) -> Option<BTreeMap<String, String>> {
+        let selection = &self.options.selection;
+        let is_asked = selection.topics.is_empty() || self.options.included.contains(&Part::Configs);
+        if !is_asked || !selection.has(Part::Configs) {
+            return None;
+        }
+        let found = self.manifest.settings.configs.iter().find(|(it, _)| *it == ConfigResource::all_brokers());
+        Some(found.map(|(_, values)| values.clone()).unwrap_or_default())
+    }
+
     /// Returns the request that creates the topics, with the retention that they need at `now_ms`.
     pub(super) fn request(&self, now_ms: i64) -> BeginRestore {
         let mut topics: Vec<_> = self.topics().map(|topic| self.target(topic)).collect();
@@ -222,6 +233,7 @@ impl<'a> Plan<'a> {
             source,
             topics,
             topic_defaults: self.manifest.topic_defaults.clone(),
+            cluster_configs: self.cluster_configs(),
             replication_factor,
             validate_only: self.options.dry_run,
         }
