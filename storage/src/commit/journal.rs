@@ -88,7 +88,7 @@ pub struct JournalLimits {
     /// [`Journal::allow_files`] raises this limit.
     pub files: usize,
     /// The journal is created only after this many commits could have used it, so a mostly idle directory gets none.
-    /// A round with many logs creates it at once.
+    /// A round with several logs creates it at once.
     pub patience: u64,
 }
 
@@ -292,6 +292,8 @@ pub struct Journal {
     invalidations: Mutex<Invalidations>,
     /// Commits that could have used the journal before it existed.
     missed: AtomicU64,
+    /// An earlier process has left the first slot.
+    has_old_slot: bool,
     /// More slots should be created.
     needs_slots: AtomicBool,
     /// The rounds need the slot that is being filled with zeros.
@@ -338,6 +340,7 @@ impl Journal {
         let mut synced = BTreeMap::new();
         let (head, replayed) = replay::recover(&*disk, dir, &limits, &startup, &mut synced)?;
         startup.link.iter().for_each(|link| link.report_leftovers(&*disk));
+        let has_old_slot = startup.link.is_none() && disk.exists(&prepare::slot_path(dir, 0))?;
         let journal = Journal {
             disk,
             log_dir: dir.to_owned(),
@@ -350,6 +353,7 @@ impl Journal {
             state: Mutex::default(),
             invalidations: Mutex::new(Invalidations { head, ..Invalidations::default() }),
             missed: AtomicU64::new(0),
+            has_old_slot,
             needs_slots: AtomicBool::new(false),
             is_slot_awaited: AtomicBool::new(false),
             ready: AtomicUsize::new(0),

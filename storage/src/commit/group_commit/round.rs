@@ -10,7 +10,6 @@ use std::{
 use futures_util::FutureExt;
 use futures_util::future::{join, join_all, join3};
 
-use super::pass::LOG_GROUP;
 use super::{GroupCommit, Slot, SyncBatch, Syncable};
 use crate::commit::journal::{Frame, Journal, Route};
 use crate::io::scheduler::Permit;
@@ -94,10 +93,7 @@ impl GroupCommit {
             && let Some(journal) = &self.shared.journal
         {
             logs.iter().for_each(|_| journal.missed());
-            // Rounds that sync this many files fill the disk's queue, and the metadata log would wait behind them.
-            if logs.len() >= LOG_GROUP {
-                journal.keep_up(&self.shared.health);
-            }
+            journal.start_if_busy(logs.len(), &self.shared.health);
         }
         let sync_only = Vec::from_iter(logs.extract_if(.., |dirty_log| dirty_log.batch.staged.is_empty()));
         let mut staged = logs;

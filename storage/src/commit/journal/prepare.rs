@@ -17,6 +17,9 @@ const ZERO_FILL_STEP_BYTES: usize = 1 << 20;
 /// The journal shrinks to its base size after this many ticks within it.
 pub(super) const SHRINK_TICKS: u32 = 300;
 
+/// A round with this many logs shows that the directory is not idle.
+const BUSY_ROUND_LOGS: usize = 4;
+
 /// How a new slot gets its blocks.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Fill {
@@ -56,6 +59,16 @@ impl Journal {
             self.shrink()?;
         }
         if is_wanted { self.grow(Fill::Zeros, health) } else { Ok(()) }
+    }
+
+    /// Starts the journal for the next round, unless the directory has always been mostly idle. Blocks.
+    ///
+    /// On a busy disk, [`Journal::maintain`] comes too late, because it waits behind checkpoints. Meanwhile the metadata
+    /// log would wait for the syncs of all other logs.
+    pub(crate) fn start_if_busy(&self, logs_in_round: usize, health: &DirHealth) {
+        if logs_in_round >= BUSY_ROUND_LOGS || (logs_in_round > 0 && self.has_old_slot) {
+            self.keep_up(health);
+        }
     }
 
     /// Adds a slot if the next frame may find no room. Blocks for two syncs, or a few more for the first slot.

@@ -47,8 +47,8 @@ fn append_round_robin((_, dir): &(SimDisk, Arc<LogDir>)) -> CommitStats {
 }
 
 #[tokio::test]
-async fn a_round_with_many_logs_starts_the_journal_at_once() {
-    for (partitions, journaled) in [(15, 0), (16, 16)] {
+async fn a_busy_round_or_an_old_slot_starts_the_journal_at_once() {
+    for (partitions, journaled) in [(3, 0), (4, 4)] {
         let journal = JournalLimits { slot_bytes: 512 << 10, ..JournalLimits::default() };
         let (disk, dir) = with_logs(partitions, LogDirConfig { journal, ..config() });
         dir.commit().commit_round().await;
@@ -57,8 +57,15 @@ async fn a_round_with_many_logs_starts_the_journal_at_once() {
         }
         dir.commit().commit_round().await;
         assert_eq!(dir.commit().stats().journaled, journaled);
-        let recovered = LogDir::open(Arc::new(disk.crash_image()), Path::new(DIR), config()).unwrap();
-        assert_eq!(recovered.open_log(request("a", 0), 0).unwrap().log_end_offset(), 2);
+        let recovered =
+            LogDir::open(Arc::new(disk.crash_image()), Path::new(DIR), LogDirConfig { journal, ..config() }).unwrap();
+        let log = recovered.open_log(request("a", 0), 0).unwrap();
+        assert_eq!(log.log_end_offset(), 2);
+        for _ in 0..2 {
+            append(&log, b"x");
+            recovered.commit().commit_round().await;
+        }
+        assert_eq!(recovered.commit().stats().journaled, journaled.min(1));
     }
 }
 
