@@ -141,7 +141,7 @@ class Operator:
         with self.task("stop", broker):
             self.cluster.nodes[broker].stop()
         with self.task("start", broker):
-            self.cluster.nodes[broker].start()
+            self.testbed.start(broker)
             self.watch.wait_fresh()
         self.watch.restarting = None
         with self.task("rejoin", broker):

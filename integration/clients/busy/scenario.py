@@ -64,12 +64,14 @@ def create_topics(testbed: Testbed) -> None:
 def writers(testbed: Testbed, apps: dict[str, App]) -> list[Writer]:
     """The first four offer twice the capacity. Followers cannot hold back Sarama's `acks=1`, so its share must fit."""
     share = 2 * CAPACITY[testbed.limit] / 32
+    # Release 0.5 loses records with acks=0 under overload, so the changelog advises acks=1.
+    least_acks = "1" if testbed.is_upgrade else "0"
     return [
         AppWriter(Offer("java", 6 * share, BULK_BYTES, 40), apps["java"]),
         LibrdkafkaWriter(Offer("librdkafka", 19 * share, BULK_BYTES, 800, is_idempotent=False), testbed),
         AppWriter(Offer("sarama", share, BULK_BYTES, 40, acks="1", is_idempotent=False), apps["sarama"]),
         AppWriter(Offer("franz-go", 6 * share, BULK_BYTES, 200), apps["franz-go"]),
-        LibrdkafkaWriter(Offer("no-acks", 20_000, 10_000, 100, acks="0", is_idempotent=False), testbed),
+        LibrdkafkaWriter(Offer("no-acks", 20_000, 10_000, 100, acks=least_acks, is_idempotent=False), testbed),
         LibrdkafkaWriter(Offer("expiring", 50_000, 10_000, 100), testbed),
         LibrdkafkaWriter(Offer("compacted", 10_000, 2000, 100), testbed),
         LibrdkafkaWriter(Offer("jobs", 10_000, 1000, 200), testbed),
@@ -276,14 +278,15 @@ def test_overload_only_slows_clients_down(
     for client in CLIENTS:
         build(LANGUAGES[client], session_folder)
     with ExitStack() as running:
-        testbed = Testbed(folder, limit, running, is_kafka=pytestconfig.getoption("system") == "kafka")
+        is_kafka = pytestconfig.getoption("system") == "kafka"
+        testbed = Testbed(folder, limit, running, is_kafka=is_kafka, is_upgrade=pytestconfig.getoption("upgrade"))
         until("all brokers are listed", lambda: len(testbed.admin.list_topics(timeout=TIMEOUT_S).brokers) == 3)
         create_topics(testbed)
         scenario = Scenario(testbed, session_folder, running)
         scenario.warm_up()
         with testbed.limited():
             scenario.run_steadily(max(LEAST_STEADY_S, seconds / 2))
-            scenario.restart_nodes(scenario.started + seconds, 3 if seconds > 60 else 1)
+            scenario.restart_nodes(scenario.started + seconds, 3 if seconds > 60 or testbed.is_upgrade else 1)
         with scenario.noting_failure():
             scenario.verify()
         scenario.conclude()

@@ -12,7 +12,7 @@ from confluent_kafka.admin import AdminClient, OffsetSpec
 
 from clients.month.testbed import Confined, memory_cgroup
 from expect import until
-from launcher import REPLICATED, Cluster, KafkaNode, check
+from launcher import REPLICATED, Cluster, KafkaNode, check, goatq_binary
 from launcher.volume import Volume, output
 from tiering import topic as tiering
 from tiering.store import ENDPOINT, Store
@@ -39,6 +39,8 @@ GOATQ = {
     "remote.log.manager.task.interval.ms": 5000,
     **{key: value for key, value in tiering.SETTINGS.items() if key.startswith("remote.log.storage.")},
 }
+# The changelog advises a value of 1 against the overload faults of release 0.5, until the upgrade.
+IN_FLIGHT_LIMIT = "max.in.flight.requests.per.connection"
 
 
 class ConfinedKafka(Confined, KafkaNode):
@@ -50,10 +52,12 @@ class Testbed:
 
     __test__ = False
 
-    def __init__(self, folder: Path, limit: str, running: ExitStack, *, is_kafka: bool) -> None:
+    def __init__(self, folder: Path, limit: str, running: ExitStack, *, is_kafka: bool, is_upgrade: bool) -> None:
+        check(not (is_kafka and is_upgrade), "--upgrade needs --system goatq")
         self.folder = folder
         self.limit = limit
         self.is_kafka = is_kafka
+        self.is_upgrade = is_upgrade
         if is_kafka:
             # Unless Kafka syncs as goatQ does, its page cache hides the disk.
             synced = {"log.flush.interval.messages": 1} if limit == "disks" else {}
@@ -68,9 +72,20 @@ class Testbed:
             self.volumes.append(Volume(node.folder / "data", running))
             node.cgroup = running.enter_context(memory_cgroup())
             node.settings["log.dirs"] = ",".join(map(str, self.log_dirs(broker)))
+            if is_upgrade:
+                node.binary = goatq_binary("GOATQ_OLD")
+                node.settings[IN_FLIGHT_LIMIT] = 1
         running.enter_context(self.cluster)
         self.client = {"bootstrap.servers": self.cluster.bootstrap, "log_level": "0"}
         self.admin = AdminClient({**self.client})
+
+    def start(self, broker: int) -> None:
+        """Starts a stopped node, which upgrades it if it ran the old release."""
+        node = self.cluster.nodes[broker]
+        if self.is_upgrade:
+            node.binary = goatq_binary()
+            node.settings.pop(IN_FLIGHT_LIMIT, None)
+        node.start()
 
     def log_dirs(self, broker: int) -> list[Path]:
         return [self.cluster.nodes[broker].folder / "data" / name for name in ("log", "log-2")]
