@@ -59,6 +59,8 @@ fn the_journal_borrows_descriptors_until_connections_need_them() {
     // Without borrowing, a journal under this limit syncs its files whenever it holds 228.
     const OPEN_FILES: usize = 768;
     const PARTITIONS: i32 = 340;
+    const JOURNALED: &str = "goatq_group_commit_journaled_total";
+    const SYNCED: &str = "goatq_journal_synced_files_total";
     let mut node = Node::start(&[]).unwrap();
     node.kill().unwrap();
     node.restart_with_open_files(OPEN_FILES).unwrap();
@@ -66,10 +68,16 @@ fn the_journal_borrows_descriptors_until_connections_need_them() {
     assert_eq!(create_topic(&node, TOPIC, PARTITIONS, 1).unwrap().0, 0);
     let writer = Writer::start(client::config(&node), TOPIC, PARTITIONS).unwrap();
     let wait_for = |name, count| wait_until(name, || Ok((metric(&node, name) >= count).then_some(()))).unwrap();
-    wait_for("goatq_group_commit_journaled_total", 3 * u64::from(PARTITIONS.unsigned_abs()));
+    let partitions = u64::from(PARTITIONS.unsigned_abs());
+    // The journal may start before the node first lends it descriptors.
+    let synced = wait_until("three commits per partition without a sync", || {
+        let before = metric(&node, SYNCED);
+        wait_for(JOURNALED, metric(&node, JOURNALED) + 3 * partitions);
+        Ok((metric(&node, SYNCED) == before).then_some(before))
+    })
+    .unwrap();
     writer.finish().unwrap();
-    assert_eq!(metric(&node, "goatq_journal_synced_files_total"), 0);
 
     let _connections: Vec<_> = (0..200).map(|_| TcpStream::connect(node.address()).unwrap()).collect();
-    wait_for("goatq_journal_synced_files_total", PARTITIONS.unsigned_abs().into());
+    wait_for(SYNCED, synced + partitions);
 }

@@ -153,7 +153,7 @@ fn a_change_to_the_other_mechanism_does_not_lock_the_nodes_out() {
     let node = &Topology::new("SASL_PLAINTEXT").start_as(1, "SCRAM-SHA-512", ("node", "secret"));
     let cli = Cli::of(node);
     cli.shows("user list", "node SCRAM-SHA-512");
-    cli.pipe("user update node --password-file -", "secret");
+    cli.pipe("user update node -m SCRAM-SHA-256,SCRAM-SHA-512 --password-file -", "secret");
     let deletions = vec![ScramCredentialDeletion { name: "node".into(), mechanism: SHA_256 }];
     let request = AlterUserScramCredentialsRequest { deletions, upsertions: Vec::new() };
     let message = send_request(node, &request, 0).unwrap().results.remove(0).error_message.unwrap();

@@ -217,7 +217,7 @@ fn a_protobuf_default_has_a_value_but_is_not_set() {
         ("!search(@.value, '(?i)open')", 1),
         ("search(@.value, 'paid_cents')", 1),
         (r#"search(@.value, '"remark":".*"')"#, 1),
-        ("count(@..paid_cents) == 1", 1),
+        ("count(@.value..paid_cents) == 1", 1),
         ("length(@.value.parts) == 0 && ! @.value.parts", 0),
         ("@.value.parts[?!@.paid_cents && @.paid_cents == 0]", 1),
         ("@..[?@ == 'OPEN'] && count(@.value[?@ == 'OPEN']) == 1", 0),
