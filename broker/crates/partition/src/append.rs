@@ -80,6 +80,7 @@ impl Partition {
     ///
     /// # Errors
     /// See [`AppendError`]. Nothing is appended on error.
+    #[doc(hidden)]
     pub fn append(
         &self,
         records: Option<Records>,

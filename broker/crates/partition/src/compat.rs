@@ -30,7 +30,6 @@ impl FetchState {
 
 #[doc(hidden)]
 impl Partition {
-    #[deprecated(note = "use `append`")]
     pub fn append_client(
         &self,
         records: Option<Records>,

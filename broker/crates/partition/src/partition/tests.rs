@@ -289,10 +289,7 @@ fn min_insync_is_capped_at_replication_factor() {
     };
     fixture.partition.assign(assignment, Duration::ZERO);
     assert!(matches!(fixture.produce(batch(&["a"])), Err(AppendError::NotEnoughReplicas { in_sync: 1, wanted: 2 })));
-    let only_leader =
-        fixture
-            .partition
-            .append(Some(batch(&["a"]).into()), append_options(false), AppendTime::at(NOW), None, |_| true);
+    let only_leader = fixture.partition.append_client(Some(batch(&["a"]).into()), append_options(false), NOW);
     assert!(only_leader.is_ok());
     assert_eq!(fixture.partition.in_sync_replicas(), 1);
 }
