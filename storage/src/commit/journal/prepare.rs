@@ -46,6 +46,8 @@ impl Journal {
     /// Like [`Journal::prepare`], but respects the disk reserve of `health`.
     pub(crate) fn maintain(&self, health: Option<&DirHealth>) -> io::Result<()> {
         let _resizing = self.resizing.lock();
+        // A round that still needs a slot says so again.
+        self.is_slot_awaited.store(false, Ordering::Relaxed);
         let (is_wanted, quiet_ticks) = {
             let mut state = self.state.lock();
             state.growth_ticks =
@@ -119,7 +121,6 @@ impl Journal {
 
     fn grow(&self, fill: Fill, health: Option<&DirHealth>) -> io::Result<()> {
         let outcome = self.add_slot(fill, health);
-        self.is_slot_awaited.store(false, Ordering::Relaxed);
         let had_failed = std::mem::replace(&mut self.state.lock().cannot_grow, outcome.is_err());
         match outcome {
             Err(error) if error.kind() == io::ErrorKind::Unsupported => {

@@ -2,6 +2,7 @@
 //! crashes.
 
 use super::*;
+use crate::health::{DirHealth, Reserve};
 use crate::io::OpenMode;
 use crate::io::block_on::block_on;
 use crate::io::sim::{Fault, SimDisk};
@@ -186,6 +187,22 @@ fn a_clean_shutdown_by_any_program_empties_the_journal() {
     let clean = Journal::open(Arc::new(crashed.clone()), Path::new(DIR), LIMITS, true, 1).unwrap();
     assert_eq!(clean.1, Replayed::default());
     assert_eq!(open(&crashed).1, Replayed::default());
+}
+
+#[test]
+fn a_wait_during_an_earlier_tick_does_not_skip_the_zeros() {
+    let disk = disk_with_logs(&["a-0"]);
+    let (journal, _) = open(&disk);
+    let health = DirHealth::new(Arc::new(disk.clone()), Path::new(DIR), Reserve::default());
+    let tick = journal.resizing.lock();
+    journal.keep_up(&health);
+    drop(tick);
+    assert!(journal.is_slot_awaited.load(Ordering::Relaxed));
+
+    let before = disk.counters().written_bytes;
+    (0..LIMITS.patience).for_each(|_| journal.missed());
+    journal.prepare().unwrap();
+    assert!(disk.counters().written_bytes - before >= u64::from(LIMITS.slot_bytes));
 }
 
 #[test]
