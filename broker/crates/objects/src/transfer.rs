@@ -110,7 +110,8 @@ fn download(body: HttpResponseBody, limit: Duration) -> HttpResponseBody {
 }
 
 /// `object_store` does not repeat a deletion that may have arrived. That is safe here, where a missing object counts as
-/// deleted.
+/// deleted. It repeats every other POST by itself, except the start of a multipart upload to Google Cloud Storage. At
+/// worst, repeating that leaves an upload without parts.
 fn repeatable(error: HttpError) -> HttpError {
     match error.kind() {
         HttpErrorKind::Interrupted | HttpErrorKind::Timeout => HttpError::new(HttpErrorKind::Request, error),
