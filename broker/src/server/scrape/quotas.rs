@@ -7,6 +7,7 @@ use goatq_auth::quotas::QuotaType;
 use goatq_auth::quotas::entity::EntityName;
 use goatq_auth::quotas::usage::Usage;
 use goatq_runtime::telemetry::metrics::encode::{Metric, shorten_label};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use prometheus_client::encoding::DescriptorEncoder;
 
 use super::{View, count, gauges};
@@ -76,14 +77,8 @@ fn label(name: Option<&EntityName>, spell: fn(&str) -> String) -> String {
 
 /// Spells a user as Kafka's quota metrics do.
 fn percent_encode(user: &str) -> String {
-    let spell = |byte: u8| {
-        if byte.is_ascii_alphanumeric() || b".-_".contains(&byte) {
-            char::from(byte).to_string()
-        } else {
-            format!("%{byte:02X}")
-        }
-    };
-    user.bytes().map(spell).collect()
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'-').remove(b'_');
+    utf8_percent_encode(user, ESCAPED).to_string()
 }
 
 #[cfg(test)]
@@ -91,6 +86,11 @@ mod tests {
     use goatq_auth::quotas::entity::Entity;
 
     use super::*;
+
+    #[test]
+    fn users_are_spelled_as_in_kafka() {
+        assert_eq!(percent_encode("aZ9.-_ *~%+\n\u{e9}"), "aZ9.-_%20%2A%7E%25%2B%0A%C3%A9");
+    }
 
     #[test]
     fn series_are_distinct_and_bounded() {
