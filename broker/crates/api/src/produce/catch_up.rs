@@ -31,11 +31,11 @@ pub(super) fn leave_room_for_followers(cx: &RequestContext, pending: &[PendingAc
     if cx.connection.id == ConnectionInfo::FORWARDED_ID {
         return;
     }
-    let extensions = &cx.connection.keepsake;
+    let extensions = cx.connection.extensions();
     extensions.keep(Turn::default);
     if extensions.get::<Turn>().is_some_and(|turn| turn.ends_with(cx.size)) {
         cx.node.metrics.network.back_pressure.catch_up.add(1);
-        cx.connection.rest.request(pause);
+        cx.connection.throttle_time().request(pause);
     }
 }
 

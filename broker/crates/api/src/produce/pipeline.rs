@@ -92,7 +92,7 @@ pub(super) fn record_refusals(cx: &RequestContext, batches: &[NotAppended], resp
     }
     let pool = cx.node.metrics.resources.pool(Resource::Connections);
     let holder = cx.holder();
-    cx.connection.keepsake.keep(|| Refusals::new(pool.force(&holder, 0)));
+    cx.connection.extensions().keep(|| Refusals::new(pool.force(&holder, 0)));
     let Some(refusals) = Refusals::of(&cx.connection) else { return };
     for &NotAppended { response_index: super::ResponseIndex { topic, partition }, batch } in batches {
         if let Some(response) = responses.get(topic).and_then(|topic| topic.partition_responses.get(partition)) {
@@ -125,7 +125,7 @@ impl Refusals {
 
     /// Returns the connection's refusals, or `None` if all its batches were appended at once.
     pub(super) fn of(connection: &ConnectionInfo) -> Option<Self> {
-        connection.keepsake.get()
+        connection.extensions().get()
     }
 
     /// Records the error code of a batch that was not appended.

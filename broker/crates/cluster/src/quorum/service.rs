@@ -219,7 +219,7 @@ impl Quorum {
             return invalid("malformed Poll request");
         };
         let mailbox = self.shared.mailboxes.open(node, connection.id, &poll);
-        connection.keepsake.keep(|| MailboxGuard { shared: self.shared.clone(), node, connection: connection.id });
+        connection.extensions().keep(|| MailboxGuard { shared: self.shared.clone(), node, connection: connection.id });
         let (quorum, listener) = (self.clone(), connection.listener.clone());
         let response = async move {
             let response = match mailbox.exchange(poll).await {
