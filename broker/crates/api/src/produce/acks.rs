@@ -7,7 +7,8 @@ use goatq_protocol::ErrorCode;
 use goatq_protocol::message::produce::TopicProduceResponse;
 use tokio::time::Instant;
 
-use super::{Acks, ResponseIndex, failed};
+use super::Acks;
+use super::response::{ResponseIndex, failed};
 use crate::RequestContext;
 use crate::common::partition_error::commit_code;
 

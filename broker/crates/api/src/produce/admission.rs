@@ -9,7 +9,7 @@ use goatq_protocol::message::produce::ProduceRequest;
 use goatq_protocol::wire::Records;
 use goatq_storage::health::StagedBytes;
 
-use super::find_topic;
+use super::first_stage::find_topic;
 use crate::RequestContext;
 
 /// The partitions that a request waits for.

@@ -19,7 +19,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinError;
 
 use super::super::RequestContext;
-use super::{append, batch_header, count_failure, needs_offload};
+use super::append::{append, batch_header, count_failure, needs_offload};
 
 /// The [`cost`] after which a request's remaining compressed batches wait. Covers the Java client's default request
 /// size.

@@ -21,7 +21,8 @@ use goatq_protocol::record::add_sequence;
 use goatq_runtime::resources::{Lease, Resource, Shortage};
 use parking_lot::Mutex;
 
-use super::batch_header;
+use super::append::batch_header;
+use super::response::ResponseIndex;
 use crate::RequestContext;
 
 /// Maximum number of refusals that a connection remembers, one per producer and partition.
@@ -81,7 +82,7 @@ impl SequencedBatch {
 /// An idempotent batch that the first stage refused or deferred.
 pub(super) struct NotAppended {
     /// Topic and partition position in the response.
-    pub(super) response_index: super::ResponseIndex,
+    pub(super) response_index: ResponseIndex,
     pub(super) batch: SequencedBatch,
 }
 
@@ -94,7 +95,7 @@ pub(super) fn record_refusals(cx: &RequestContext, batches: &[NotAppended], resp
     let holder = cx.holder();
     cx.connection.extensions().keep(|| Refusals::new(pool.force(&holder, 0)));
     let Some(refusals) = Refusals::of(&cx.connection) else { return };
-    for &NotAppended { response_index: super::ResponseIndex { topic, partition }, batch } in batches {
+    for &NotAppended { response_index: ResponseIndex { topic, partition }, batch } in batches {
         if let Some(response) = responses.get(topic).and_then(|topic| topic.partition_responses.get(partition)) {
             refusals.record(batch, response.error_code);
         }

@@ -8,7 +8,8 @@ use goatq_protocol::ErrorCode;
 use goatq_protocol::wire::Records;
 
 use super::super::RequestContext;
-use super::{Failure, append, count_failure};
+use super::append::{append, count_failure};
+use super::response::Failure;
 
 impl From<ValidationError> for Failure {
     fn from(error: ValidationError) -> Self {

@@ -12,8 +12,10 @@ use goatq_protocol::record::BatchHeader;
 use goatq_storage::transaction::VerificationGuard;
 
 use super::super::RequestContext;
+use super::append::batch_header;
 use super::offload::append_later;
-use super::{Acks, Failure, PendingAck, UnverifiedAppend, batch_header, record_append_result};
+use super::response::Failure;
+use super::{Acks, PendingAck, UnverifiedAppend, record_append_result};
 use crate::common::txn_error::code;
 use crate::common::txn_verification::add_or_verify_partitions;
 
