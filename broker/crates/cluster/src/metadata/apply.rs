@@ -4,6 +4,8 @@
 //! several syncs, so an image is published before its removed logs are deleted, and waits only briefly for new ones.
 
 mod close;
+mod directories;
+mod losses;
 mod open;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +25,7 @@ use goatq_controller::decide::mirrors::reversal::Rewind;
 use goatq_controller::entropy::Entropy;
 use goatq_controller::image::{ConfigResource, MetadataImage, PartitionImage};
 use goatq_controller::topic_name::is_hidden;
-use goatq_partition::directories::{Directories, LogLocation, recovery_thread_count};
+use goatq_partition::directories::{Directories, recovery_thread_count};
 use goatq_partition::remote::{RemoteLog, RemoteStore};
 use goatq_partition::{Assignment, Partition, PartitionContext, PartitionRegistry};
 use goatq_runtime::clock::Clock;
@@ -430,19 +432,6 @@ impl Parts {
             ))
         });
         self.health.set_problems("space for replicas", Vec::from_iter(problem));
-    }
-
-    /// Reports a replica's directory to the controller if the metadata differs.
-    fn report_directory(&self, key: &PartitionKey, assigned: &PartitionImage) {
-        let location = self.directories.locations().get(&(key.topic.clone(), key.index)).copied();
-        let Some(LogLocation { dir_index, newly_created: anew }) = location else { return };
-        let Some(dir) = self.directories.open().get(dir_index) else { return };
-        let (known, directory) = (assigned.directory(self.context.node_id), dir.directory_id());
-        if !dir.health().is_poisoned() && known.is_some_and(|known| known != directory) {
-            let placed = PlacedReplica { topic_id: key.id, partition: key.index, directory, anew };
-            // A controller-only node has no receiver, but no replicas either.
-            self.misplaced.send(placed).ok();
-        }
     }
 }
 
