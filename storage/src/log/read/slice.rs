@@ -1,9 +1,12 @@
 //! A planned read, and the ways to complete it.
 
+mod compat;
+
 use std::time::Duration;
 
 use bytes::Bytes;
 
+pub use self::compat::Located;
 use super::batches::{Batches, by_first_offset};
 use super::check_not_abandoned;
 use super::disk::{Location, PendingRead};
@@ -13,23 +16,6 @@ use crate::io::block_on::block_on;
 use crate::io::scheduler::IoClass;
 use crate::log::FileRange;
 use crate::types::AbortedTxn;
-
-/// The location of a slice's data.
-#[derive(Debug)]
-pub enum Located {
-    /// In memory, as the chunks that [`LogSlice::load`] would return.
-    Memory(Vec<Bytes>),
-    /// In a file range that was already in the page cache. This process has written or verified these bytes.
-    Cached {
-        /// Whole batches.
-        range: FileRange,
-        /// All records of the range are below this offset.
-        end_offset: i64,
-    },
-    /// On disk, or cached only by this lookup. The caller must load the slice, which yields up to
-    /// [`LogSlice::max_len`] bytes.
-    Cold(LogSlice),
-}
 
 /// The result of a read for a connection that can send from a file.
 #[derive(Debug)]
@@ -83,18 +69,6 @@ pub struct LogSlice {
     content: Content,
     is_partial: bool,
     origin: Origin,
-}
-
-impl From<Bytes> for LogSlice {
-    /// Wraps whole batches that were read elsewhere.
-    fn from(bytes: Bytes) -> Self {
-        let mut batches = Batches::new(Vec::new(), 0);
-        if !bytes.is_empty() {
-            batches.chunks.push(bytes);
-        }
-        batches.next_offset = batches.spans().last().map_or(0, |last| last.last.saturating_add(1));
-        batches.into()
-    }
 }
 
 impl From<Batches> for LogSlice {
@@ -213,27 +187,6 @@ impl LogSlice {
 
 /// These return only the bytes, and do not notice a truncation.
 impl LogSlice {
-    /// Locates the data without blocking. Data in the page cache is located without being read.
-    ///
-    /// # Errors
-    /// Returns an error if the log no longer contains the offset, or the data near either end of the range is corrupt.
-    pub async fn locate(self) -> Result<Located, ReadError> {
-        let pending = match self.content {
-            Content::Memory { batches, .. } => return Ok(Located::Memory(batches.chunks)),
-            Content::Disk(pending) => pending,
-        };
-        let log = pending.log.clone();
-        let location = pending.locate(false).await;
-        check_not_abandoned(&log.state.lock())?;
-        Ok(match location? {
-            Location::Cached(range, end_offset) => Located::Cached { range, end_offset },
-            Location::Cold(pending) => {
-                Located::Cold(LogSlice { content: Content::Disk(pending), is_partial: false, ..self })
-            }
-            Location::Nowhere => Located::Memory(Vec::new()),
-        })
-    }
-
     /// Loads the data without blocking, and verifies the CRC of every batch read from disk. Chunk boundaries are
     /// arbitrary. Concatenated, the chunks are a sequence of whole batches, the first of which may start below the
     /// requested offset.
