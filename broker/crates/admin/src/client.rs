@@ -32,7 +32,7 @@ pub(crate) const HEDGE_DELAY: Duration = Duration::from_secs(1);
 const MAX_HEDGES: usize = 3;
 const BACKOFF: ExponentialBackoff = ExponentialBackoff::from_millis(25, 1_000);
 const MAX_IDLE_PER_BROKER: usize = 4;
-pub(crate) const CONNECTION_CLOSED: &str = "the broker closed the connection";
+const CONNECTION_CLOSED: &str = "the broker closed the connection";
 
 /// Opens authenticated connections. It reports a rejected login as [`io::ErrorKind::PermissionDenied`].
 pub trait Connector: Send + Sync {
@@ -285,6 +285,14 @@ fn connection_error(target: Target, error: &io::Error) -> AdminError {
     }
 }
 
+impl AdminError {
+    /// Whether the broker closed the connection instead of responding, to the request or to a [`Connector`]'s probe.
+    /// Only the message tells: a connector reports its probe as text, and [`ErrorKind`] is released and cannot grow.
+    pub(crate) fn is_connection_closed(&self) -> bool {
+        self.message.ends_with(CONNECTION_CLOSED)
+    }
+}
+
 /// The pauses between the attempts of one operation.
 pub(crate) struct Backoff {
     retry_for: Duration,
@@ -314,6 +322,18 @@ mod tests {
     impl Connector for Silent {
         fn connect<'a>(&'a self, _: Option<&'a Broker>) -> BoxFuture<'a, io::Result<Box<dyn Connection>>> {
             Box::pin(std::future::pending())
+        }
+    }
+
+    #[test]
+    fn a_closed_connection_is_told_from_other_failures() {
+        for target in [Target::Any, Target::Broker(1)] {
+            let is_closed = |error: io::Error| connection_error(target, &error).is_connection_closed();
+            assert!(is_closed(io::ErrorKind::UnexpectedEof.into()));
+            assert!(is_closed(io::Error::other("host:9092: the broker closed the connection")));
+            assert!(!is_closed(io::Error::new(io::ErrorKind::UnexpectedEof, "tls handshake eof")));
+            assert!(!is_closed(io::ErrorKind::ConnectionReset.into()));
+            assert!(!is_closed(timed_out()));
         }
     }
 

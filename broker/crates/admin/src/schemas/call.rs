@@ -10,7 +10,6 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::client::CONNECTION_CLOSED;
 use crate::{Admin, AdminError, ErrorKind, Result, Target, check};
 
 /// The registry's error codes for a timeout, a failure to reach its leader, and an unknown leader.
@@ -68,7 +67,7 @@ impl RegistryCall {
     async fn exchange(&self, admin: &Admin) -> Result<SchemaRegistryResponse> {
         for _ in 0..2 {
             match admin.send(Target::Any, &self.0, VERSION).await {
-                Err(error) if error.message.ends_with(CONNECTION_CLOSED) => drop(admin.try_cluster().await?),
+                Err(error) if error.is_connection_closed() => drop(admin.try_cluster().await?),
                 result => return result,
             }
         }
