@@ -155,6 +155,7 @@ fn follow_pointer<'a>(resource: &Place<'a>, fragment: &str) -> Option<Place<'a>>
     exact.or_else(|| follow(fragment.trim_end_matches('/')))
 }
 
+/// Refuses a malformed escape, which the `percent-encoding` crate would keep as text.
 fn percent_decode(text: &str) -> Option<String> {
     let mut chunks = text.split('%');
     let mut bytes = Vec::from(chunks.next()?);
