@@ -417,6 +417,7 @@ SELECTIONS = {
         *("java-1", "java-4", "java-16"),
         *("openmessaging", "steady-rf3", "bandwidth", "replay", "lagging", "burst", "write-1000", "fetch", "cold-10"),
         *("latency", "librdkafka", "transactions", "tls", "follower", "fail-over", "recovery", "ceilings"),
+        "queues",
     },
 }
 # The README's figures by section: at most eight, wins and losses alike. A section shows its last measured row.

@@ -56,7 +56,8 @@ def parse_arguments() -> argparse.Namespace:
     add("sections", nargs="*", metavar="SECTION", help=sections_help)
     add("--goatq", type=executable, help="the goatq binary (default: build it)")
     add("--before", type=executable, help='an earlier goatq binary, for a "before" column; needs --out')
-    add("--perf", type=executable, help="the goatq-perf binary (default: build it); queues needs its peers feature")
+    perf_help = "the goatq-perf binary (default: build it); queues and manual need its peers feature"
+    add("--perf", type=executable, help=perf_help)
     add("--out", type=absolute, default=MANUAL, help="where performance.md and performance/ go")
     add("--dir", type=absolute, default=ROOT / "target", help="a directory on the disk to measure (default: target)")
     add("--rounds", type=int, default=3, help="runs per row and server (default: 3)")
