@@ -142,7 +142,7 @@ impl Segment {
     /// reports each write once, and distrusts its bytes. In the active one, the cause may be an append in progress.
     pub(crate) fn check_foreign_write(&self, file: &dyn DiskFile, is_sealed: bool) -> io::Result<bool> {
         let later = file.modified_ms()?.filter(|time_ms| *time_ms > self.written_ms.load(Ordering::Relaxed));
-        if let Some(time_ms) = later.filter(|_| is_sealed) {
+        if is_sealed && let Some(time_ms) = later {
             self.condition.lock().on_loaded_unchecked(0..self.size());
             self.written_ms.store(time_ms, Ordering::Relaxed);
         }

@@ -139,7 +139,8 @@ impl Producer {
             }
         };
         if got != expected {
-            let (producer_id, epoch) = (header.producer_id, header.producer_epoch);
+            let producer_id = header.producer_id;
+            let epoch = header.producer_epoch;
             return Err(AppendError::OutOfOrderSequence { producer_id, epoch, got, expected });
         }
         Ok(())
@@ -273,7 +274,8 @@ fn end_txn(
     if origin != Origin::Replication {
         producer.check_epoch(header)?;
         if marker.coordinator_epoch < producer.coordinator_epoch {
-            let (got, current) = (marker.coordinator_epoch, producer.coordinator_epoch);
+            let got = marker.coordinator_epoch;
+            let current = producer.coordinator_epoch;
             return Err(AppendError::CoordinatorFenced { producer_id, got, current });
         }
     }

@@ -242,12 +242,15 @@ impl Cursor {
     pub(crate) async fn skip_below(&mut self, offset: i64) -> Result<(), ScanError> {
         let mut skipped = None;
         loop {
-            let (position, floor) = (self.position, self.floor);
+            let position = self.position;
+            let floor = self.floor;
             let Some(found) = self.next().await? else { return Ok(()) };
             if found.header.last_offset() >= offset {
                 self.rewind(position, floor);
-                let Some(skipped) = skipped.filter(|_| found.header.base_offset > offset) else { return Ok(()) };
-                return self.check_crc(&skipped).await;
+                return match skipped {
+                    Some(skipped) if found.header.base_offset > offset => self.check_crc(&skipped).await,
+                    _ => Ok(()),
+                };
             }
             skipped = Some(found);
         }
@@ -343,8 +346,14 @@ impl Cursor {
 
     async fn read(&mut self, at: u64, len: u64) -> io::Result<Bytes> {
         let len = usize::try_from(len.min(self.end.saturating_sub(at))).map_err(io::Error::other)?;
-        let direct = self.direct.as_ref().filter(|_| len <= MAX_READ_BYTES).map(|it| it.read(&self.file, at, len));
-        if let Some(io) = self.io.as_ref().filter(|_| len > HEADER_WINDOW && !self.file.seems_cached(at, len as u64)) {
+        let direct = match &self.direct {
+            Some(direct) if len <= MAX_READ_BYTES => Some(direct.read(&self.file, at, len)),
+            _ => None,
+        };
+        if let Some(io) = &self.io
+            && len > HEADER_WINDOW
+            && !self.file.seems_cached(at, len as u64)
+        {
             self.cold = true;
             return io.read(len, direct.unwrap_or_else(|| self.file.read(at, len))).await;
         }

@@ -57,7 +57,8 @@ impl Reader<'_> {
         let start = first.position;
         let may_start_empty =
             first.header.base_offset < range.offset && first.header.record_count <= first.header.last_offset_delta;
-        let (limit, cold) = (start.saturating_add(range.max_bytes as u64), cursor.is_cold());
+        let limit = start.saturating_add(range.max_bytes as u64);
+        let cold = cursor.is_cold();
         if view.end <= limit && end_offset <= range.upper_bound {
             return Ok(Located::Extent(Extent {
                 start,

@@ -166,8 +166,16 @@ impl SegmentWriter {
     pub(crate) fn new(segment: Arc<Segment>, builder: IndexBuilder, written: (u64, u64), created_ms: i64) -> Self {
         let (offsets_written, times_written) = written;
         let size = segment.size();
-        let (first_timestamp, padded) = (None, false);
-        SegmentWriter { segment, created_ms, first_timestamp, padded, builder, size, offsets_written, times_written }
+        SegmentWriter {
+            segment,
+            created_ms,
+            first_timestamp: None,
+            padded: false,
+            builder,
+            size,
+            offsets_written,
+            times_written,
+        }
     }
 
     /// See [`IndexBuilder::end_times`].
@@ -278,7 +286,8 @@ impl SegmentWriter {
 
     /// Returns the buffered entries that point to batches in the file.
     pub(crate) fn readable(&self) -> (&[OffsetEntry], &[TimeEntry]) {
-        let ((offsets, times), (offset_count, time_count)) = (self.pending(), self.written_entries());
+        let (offsets, times) = self.pending();
+        let (offset_count, time_count) = self.written_entries();
         (&offsets[..offset_count], &times[..time_count])
     }
 
@@ -297,7 +306,8 @@ impl SegmentWriter {
     /// Seals the segment by completing its indexes.
     pub(crate) fn seal(&mut self) -> io::Result<()> {
         self.builder.add_time();
-        let (offsets, times) = (self.builder.offsets.len(), self.builder.times.len());
+        let offsets = self.builder.offsets.len();
+        let times = self.builder.times.len();
         write_entries(&self.segment.offset_index, &mut self.offsets_written, &mut self.builder.offsets, offsets)?;
         write_entries(&self.segment.time_index, &mut self.times_written, &mut self.builder.times, times)?;
         let (max_timestamp, max_timestamp_offset) = self.max_timestamp();

@@ -72,7 +72,8 @@ impl IsrUpdater {
     }
 
     async fn propose(&self, mut proposed: UnboundedReceiver<PartitionProposal>) {
-        let (mut batch, log_limiter) = (Vec::new(), SharedLogLimiter::default());
+        let mut batch = Vec::new();
+        let log_limiter = SharedLogLimiter::default();
         while proposed.recv_many(&mut batch, MAX_PROPOSALS).await > 0 {
             keep_newest(&mut batch);
             let drain = goatq_partition::drain(self.reassigned_away(&batch)).await;

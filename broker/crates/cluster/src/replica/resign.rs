@@ -36,14 +36,19 @@ pub struct Resigner {
 impl Resigner {
     /// Never returns.
     pub async fn run(self) {
-        let (mut backoff, log_limiter) = (ExponentialBackoff::BACKGROUND_REQUEST, SharedLogLimiter::default());
+        let mut backoff = ExponentialBackoff::BACKGROUND_REQUEST;
+        let log_limiter = SharedLogLimiter::default();
         loop {
             // The first delay is also how often the directories are checked.
             sleep(backoff.next_delay()).await;
             self.release_producers();
             let image = self.controller.image();
             let proposals = self.proposals(&image);
-            let Some(broker) = image.brokers.get(self.node_id).filter(|_| !proposals.is_empty()) else {
+            if proposals.is_empty() {
+                backoff.reset();
+                continue;
+            }
+            let Some(broker) = image.brokers.get(self.node_id) else {
                 backoff.reset();
                 continue;
             };
@@ -55,7 +60,8 @@ impl Resigner {
                 "a log directory is full or stalled; handing its leaderships to in-sync replicas"
             );
             let requests = proposals.chunks(MAX_PARTITIONS_PER_REQUEST).map(|chunk| {
-                let (broker_id, broker_epoch) = (self.node_id, broker.epoch);
+                let broker_id = self.node_id;
+                let broker_epoch = broker.epoch;
                 self.controller.submit(AlterPartition { broker_id, broker_epoch, partitions: chunk.to_vec() })
             });
             // The next image shows which proposals took effect.

@@ -100,7 +100,8 @@ impl Partition {
         is_stopping: impl Fn() -> bool,
     ) -> Result<i64, LogError> {
         let Some(claims) = self.claims() else { return Ok(end) };
-        let (before, inputs) = (*self.queue.retention.lock(), (claims, self.leader_epoch()));
+        let before = *self.queue.retention.lock();
+        let inputs = (claims, self.leader_epoch());
         let from = self.log().log_start_offset().max(if before.inputs == inputs { before.next } else { 0 });
         let claim = |record: RecordView| {
             let until_ms = claims.kept_until_ms(&record, by_size)?;

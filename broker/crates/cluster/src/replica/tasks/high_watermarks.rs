@@ -14,7 +14,9 @@ pub(super) async fn run(parts: TaskParts, dir: Arc<LogDir>) {
         .every(interval, interval, || {
             let current = Some(fingerprint(&parts.partitions));
             let has_changed = std::mem::replace(&mut last, current) != current;
-            let (partitions, dir, offload) = (parts.partitions.clone(), dir.clone(), parts.offload);
+            let partitions = parts.partitions.clone();
+            let dir = dir.clone();
+            let offload = parts.offload;
             async move {
                 if has_changed {
                     // The table is locked while its file is written and synced.
