@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use goatq_cli::cluster::status::problems;
 use goatq_cli::connect::ClientArgs;
+use goatq_rpc::describe_activity::NodeHealth;
+use goatq_runtime::telemetry::health::Problem;
 use goatq_storage::io::sim::SimDisk;
 use tokio::time::timeout;
 
@@ -30,5 +32,26 @@ async fn status_and_health_report_a_full_disk_until_space_is_freed() {
             assert!(problems.iter().all(|text| text.contains("disk full") && text.contains("/data")), "{problems:?}");
         }
     }
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_node_reports_no_quorum_problem_that_has_ended() {
+    let settings = [("node.id", "1"), ("log.dirs", "/data"), ("listeners", "PLAINTEXT://127.0.0.1:0")];
+    let node = started(&settings, Arc::new(SimDisk::new(1))).await;
+    let admin = ClientArgs::local(node.addresses()["PLAINTEXT"].port()).connect().await.unwrap();
+    admin.survey().await.unwrap();
+    // A timer also clears the stored problem, so try until a request gets ahead of it.
+    let ahead_of_the_timer = async {
+        loop {
+            node.health().set_problems("quorum", vec![Problem::degraded("no metadata quorum")]);
+            let report: NodeHealth = admin.activity(1).await.unwrap();
+            if node.health().problems_by_check().contains_key("quorum") {
+                break report;
+            }
+        }
+    };
+    let report = timeout(Duration::from_secs(60), ahead_of_the_timer).await.unwrap();
+    assert_eq!(report.checks.get("quorum"), None);
     node.shutdown().await;
 }
