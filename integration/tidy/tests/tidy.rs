@@ -137,6 +137,10 @@ const LAYERS: &[(&str, &str)] = &[
     ),
 ];
 
+/// How many lines may have each discouraged form. Lower a limit after rewriting some, and never raise it.
+const MAX_TUPLE_LETS: usize = 1_421;
+const MAX_CONDITION_FILTERS: usize = 284;
+
 const THIS_FILE: &str = "integration/tidy/tests/tidy.rs";
 
 fn root() -> PathBuf {
@@ -334,6 +338,37 @@ fn names_are_not_vague() {
 #[test]
 fn no_unfinished_work_markers() {
     assert_no_problems(matching_lines(|_, line| UNFINISHED.iter().any(|word| line.contains(word))), "unfinished work:");
+}
+
+fn assert_no_rise(limit: usize, is_discouraged: fn(&str) -> bool, remedy: &str) {
+    let count = matching_lines(|_, line| is_discouraged(line)).len();
+    assert!(count <= limit, "{count} lines have this form, and the limit is {limit}. In the lines you added, {remedy}");
+}
+
+/// Returns whether the line is a whole `let (a, b) = (x, y);`.
+fn binds_a_tuple_of_values(line: &str) -> bool {
+    let Some((pattern, values)) = line.trim().split_once(" = (") else { return false };
+    let mut nesting = 1;
+    let end = values.find(|character: char| {
+        nesting += i32::from(character == '(') - i32::from(character == ')');
+        nesting == 0
+    });
+    pattern.starts_with("let (") && end.is_some_and(|end| &values[end..] == ");")
+}
+
+#[test]
+fn lets_that_bind_a_tuple_of_values_do_not_increase() {
+    assert!(binds_a_tuple_of_values("    let (a, mut b) = (0, Vec::new());"));
+    for line in ["let (a, b) = f();", "let (a, b) = (0..2).map(f).unzip();", "let (Ok(a), 0) = (x, y) else {"] {
+        assert!(!binds_a_tuple_of_values(line), "{line}");
+    }
+    assert_no_rise(MAX_TUPLE_LETS, binds_a_tuple_of_values, "replace `let (a, b) = (x, y)` with one `let` per value");
+}
+
+#[test]
+fn filters_that_ignore_their_value_do_not_increase() {
+    let remedy = "replace `.filter(|_| condition)` with an `if` or an early return";
+    assert_no_rise(MAX_CONDITION_FILTERS, |line| line.contains(".filter(|_|"), remedy);
 }
 
 /// Borrowing a watch channel blocks its writer, and borrowing again while a writer waits deadlocks.
