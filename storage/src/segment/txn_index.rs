@@ -153,7 +153,8 @@ fn collect(mut entries: impl Iterator<Item = AbortedTxn>, offsets: &Range<i64>, 
 
 /// Returns a position shortly before the first entry whose marker is at or after `from`.
 async fn seek(file: &dyn DiskFile, from: i64) -> io::Result<u64> {
-    let (mut low, mut high) = (0, file.len()? / ENTRY);
+    let mut low = 0;
+    let mut high = file.len()? / ENTRY;
     // Most readers are at the log's end.
     let mut probe = high.saturating_sub(BLOCK_ENTRIES);
     while high - low > BLOCK_ENTRIES {

@@ -66,7 +66,9 @@ pub(crate) fn bisect_valid_prefix<E: Entry>(
         true => Ok(in_block(&short, number)),
         false => entry_at::<E>(file, number),
     };
-    let (mut low, mut high, mut last) = (0, entries, None);
+    let mut low = 0;
+    let mut high = entries;
+    let mut last = None;
     while low < high {
         let middle = low + (high - low) / 2;
         match entry(middle)?.filter(|entry| entry.may_be_first() && is_valid(entry)) {
@@ -104,7 +106,8 @@ impl SparseIndex<'_> {
     /// Returns the last entry for which `below` holds, with its number. The predicate must hold for exactly a prefix of
     /// the index.
     pub(crate) async fn last_where<E: Entry>(&self, below: impl Fn(&E) -> bool) -> io::Result<Option<(u64, E)>> {
-        let (mut low, mut high) = (0, self.entries);
+        let mut low = 0;
+        let mut high = self.entries;
         let mut found = None;
         let mut last_block: Option<(u64, Bytes)> = None;
         while low < high {
