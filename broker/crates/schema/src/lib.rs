@@ -102,8 +102,13 @@ pub trait View {
     /// Whether a Protobuf field that is not set appears, with the default `json`.
     fn reads_default(&self, field: &str, json: &str) -> bool;
 
-    /// Whether the Protobuf enums in this field appear as numbers.
-    fn reads_enum_numbers(&self, _field: &str) -> bool {
+    /// Whether every Protobuf field appears under its `.proto` name alone.
+    fn reads_proto_names(&self) -> bool {
+        false
+    }
+
+    /// Whether enums appear as numbers. An Avro symbol's number is its position, from 0.
+    fn reads_enum_numbers(&self) -> bool {
         false
     }
 }

@@ -7,6 +7,7 @@ use serde_json::{Map, Value};
 
 use super::paths::{WithEnumNumbers, WithoutDefaults};
 use super::syntax::{Expression, blank_strings};
+use super::text::WithProtoNames;
 use super::{Candidate, invalid};
 use crate::Result;
 use crate::schemas::codec::Part;
@@ -50,36 +51,41 @@ pub(super) fn address(value: &Value) -> usize {
     std::ptr::from_ref(value).addr()
 }
 
-/// What a document does not show of its Protobuf values, by their addresses.
+/// What a document does not show of its Protobuf and Avro values, by their addresses.
 #[derive(Default)]
 pub(super) struct Hidden {
     /// The fields that are not set.
     pub(super) defaults: BTreeSet<usize>,
     pub(super) enum_numbers: BTreeMap<usize, Value>,
-    /// A part's whole text with the defaults that a pattern asks for. The key ends with the pattern's index.
-    pub(super) texts: BTreeMap<(usize, usize), String>,
+    /// A part's whole text with its defaults, under each kind of name. The key ends with the pattern's index.
+    pub(super) texts: BTreeMap<(usize, usize), Vec<String>>,
 }
 
 /// Returns only what the expression needs.
 pub(super) fn hidden(candidate: &Candidate, expression: &Expression, document: &Value) -> Result<Hidden> {
     let paths = &expression.paths;
     let mut hidden = Hidden::default();
-    for (part, encoded) in candidate.encoded.iter().filter(|(_, encoded)| encoded.is_protobuf()) {
+    for (part, encoded) in candidate.encoded.iter().filter(|(_, encoded)| encoded.has_enum_numbers()) {
         let bytes = part.of(candidate.record).unwrap_or_default();
-        if expression.reads_json(*part) && paths.tests_presence {
-            let set = content(candidate, *part, bytes, &WithoutDefaults(paths), false)?;
-            add_surplus(&document[part.to_string()], Some(&set), &mut hidden.defaults);
-        }
         if expression.reads_json(*part) && paths.may_need_enum_numbers(document) {
             let numbered = content(candidate, *part, bytes, &WithEnumNumbers(paths), false)?;
             add_enum_numbers(&document[part.to_string()], &numbered, &mut hidden.enum_numbers);
         }
+        if !encoded.is_protobuf() {
+            continue;
+        }
+        if expression.reads_json(*part) && paths.tests_presence {
+            let set = content(candidate, *part, bytes, &WithoutDefaults(paths), false)?;
+            add_surplus(&document[part.to_string()], Some(&set), &mut hidden.defaults);
+        }
         let Some(printed) = document.get(text_field(*part)) else { continue };
         for (index, pattern) in expression.patterns.iter().enumerate() {
-            let text = encoded.json(Some(pattern))?;
-            check_length(&text)?;
-            if text.starts_with('{') && printed.as_str() != Some(text.as_str()) {
-                hidden.texts.insert((address(printed), index), text);
+            let texts = hidden.texts.entry((address(printed), index)).or_default();
+            for text in [encoded.json(Some(pattern))?, encoded.json(Some(&WithProtoNames(pattern)))?] {
+                check_length(&text)?;
+                if text.starts_with('{') && printed.as_str() != Some(text.as_str()) && !texts.contains(&text) {
+                    texts.push(text);
+                }
             }
         }
     }

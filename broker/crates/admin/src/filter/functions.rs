@@ -22,6 +22,9 @@ const MAX_PATTERN_BYTES: usize = 4 << 20;
 const MAX_CACHE_BYTES: usize = 1 << 20;
 /// The work that patterns may do on one record. At worst, a pattern takes a step per byte and position.
 const MAX_STEPS: usize = 32 << 20;
+/// Stands for any content of a field. Printed JSON never has this character, so only a wildcard matches it.
+const FILLER: &str = "\u{1}";
+const FILLER_LENGTH: usize = 64;
 
 pub(super) struct Pattern {
     source: String,
@@ -40,13 +43,14 @@ impl View for Pattern {
         true
     }
 
-    /// A pattern for any value of a field, such as `"error":".*"`, must not find the records that lack the field.
+    /// Reads every default, unless the pattern only asks whether the field is there, as `error` and `"error":".*"` do.
     fn reads_default(&self, field: &str, json: &str) -> bool {
-        let is_wanted = match json {
-            "\"\"" | "[]" | "{}" => self.source.replace('\\', "").contains(json),
-            _ => self.source.contains(json.trim_matches('"')) || self.regex.is_match(json),
-        };
-        is_wanted && (self.regex.is_match(json) || !self.regex.is_match(&field_start(field, json)))
+        let mut any_value = field_start(field, json);
+        if matches!(json, "\"\"" | "[]" | "{}") {
+            any_value += &FILLER.repeat(FILLER_LENGTH);
+            any_value += &json[1..];
+        }
+        self.regex.is_match(json) || !self.regex.is_match(&any_value)
     }
 }
 
@@ -102,12 +106,12 @@ fn is_match(text: &ValueType, pattern: &ValueType, is_whole: bool) -> Option<boo
         let Evaluation { patterns, steps, hidden } = evaluation.as_mut()?;
         let index = patterns.iter().position(|pattern| pattern.is_whole == is_whole && pattern.source == source)?;
         let pattern = &patterns[index];
-        let with_defaults = hidden.texts.get(&(place, index));
-        let length = text.len().max(with_defaults.map_or(0, String::len));
+        let with_defaults = hidden.texts.get(&(place, index)).map(Vec::as_slice).unwrap_or_default();
+        let length = with_defaults.iter().map(String::len).fold(text.len(), usize::max);
         *steps = steps.saturating_add(pattern.positions.saturating_mul(length + 1));
         Some(
             *steps <= MAX_STEPS
-                && (pattern.regex.is_match(text) || with_defaults.is_some_and(|text| pattern.regex.is_match(text))),
+                && (pattern.regex.is_match(text) || with_defaults.iter().any(|text| pattern.regex.is_match(text))),
         )
     })
 }
@@ -162,18 +166,33 @@ fn order_numbers(left: &Value, right: &Value) -> Option<Ordering> {
     }
 }
 
+/// Orders an enum and a number, which may be text. Two enums have no such order.
+fn order_enum(left: &Value, right: &Value) -> Option<Ordering> {
+    EVALUATION.with_borrow(|evaluation| {
+        let numbers = &evaluation.as_ref()?.hidden.enum_numbers;
+        let is_number = |value: &Value| value.is_number() || integer(value).is_some();
+        match (numbers.get(&address(left)), numbers.get(&address(right))) {
+            (Some(number), None) if is_number(right) => order_numbers(number, right),
+            (None, Some(number)) if is_number(left) => order_numbers(left, number),
+            _ => None,
+        }
+    })
+}
+
 /// Text and enums count as numbers beside a number. Text counts as a boolean beside a boolean.
 fn order(left: &ValueType, right: &ValueType) -> Option<Ordering> {
-    match (left.as_value()?, right.as_value()?) {
+    let left = left.as_value()?;
+    let right = right.as_value()?;
+    if let Some(order) = order_enum(left, right) {
+        return Some(order);
+    }
+    match (left, right) {
         (Value::String(left), Value::String(right)) => Some(left.cmp(right)),
         (Value::String(text), Value::Bool(flag)) | (Value::Bool(flag), Value::String(text)) => {
             (text.parse::<bool>() == Ok(*flag)).then_some(Ordering::Equal)
         }
         (left, right) if left == right => Some(Ordering::Equal),
-        (left, right) => EVALUATION.with_borrow(|evaluation| {
-            let numbers = &evaluation.as_ref()?.hidden.enum_numbers;
-            order_numbers(numbers.get(&address(left)).unwrap_or(left), numbers.get(&address(right)).unwrap_or(right))
-        }),
+        (left, right) => order_numbers(left, right),
     }
 }
 

@@ -39,7 +39,7 @@ pub(super) struct Paths {
     pub(super) tests_presence: bool,
     /// The headers that are compared with a number.
     numeric_headers: Vec<String>,
-    /// Whether a comparison has a number as a literal.
+    /// Whether a comparison may have a number on one side and an enum on the other.
     compares_number: bool,
     fields: Vec<Field>,
     has_read_a_record: AtomicBool,
@@ -72,6 +72,11 @@ fn segments(text: &str, outline: &str, all: &[Span], path: &Span) -> String {
     joined
 }
 
+/// Only a literal is known to be no number.
+fn may_be_number(operand: &str) -> bool {
+    !["null", "true", "false"].contains(&operand) && unquote(operand).is_none_or(|text| text.parse::<i128>().is_ok())
+}
+
 impl Paths {
     pub(super) fn new(text: &str, outline: &str, operands: &Operands) -> Result<Self, String> {
         let tests_presence = !operands.tests.is_empty() || !operands.counted.is_empty();
@@ -92,9 +97,9 @@ impl Paths {
             }
         }
         for Comparison { left, right, .. } in &operands.comparisons {
+            paths.compares_number |= may_be_number(&text[left.clone()]) && may_be_number(&text[right.clone()]);
             for (path, other) in [(left, right), (right, left)] {
                 let is_number = outline[other.clone()].parse::<f64>().is_ok();
-                paths.compares_number |= is_number;
                 if let [(first, _), (name, end)] = names(text, outline, path).as_slice()
                     && first == "headers"
                     && *end == path.end
@@ -157,7 +162,7 @@ impl View for Paths {
     }
 }
 
-/// Shows the enums of the named fields as numbers.
+/// Shows enums as numbers.
 pub(super) struct WithEnumNumbers<'a>(pub(super) &'a Paths);
 
 impl View for WithEnumNumbers<'_> {
@@ -173,8 +178,8 @@ impl View for WithEnumNumbers<'_> {
         self.0.reads_default(field, json)
     }
 
-    fn reads_enum_numbers(&self, field: &str) -> bool {
-        self.0.uses_name(field)
+    fn reads_enum_numbers(&self) -> bool {
+        true
     }
 }
 

@@ -212,7 +212,7 @@ fn a_protobuf_default_has_a_value_but_is_not_set() {
         ("@.value.paid_cents && @.value.paidCents < 9", 1),
         ("@.value.state == 0 && @.value.state == 'OPEN'", 0),
         ("1 == @.value.state", 1),
-        ("@.value.tip && !@.value[?@ == 1]", 1),
+        ("@.value.tip && @.value[?@ == 1]", 1),
         ("search(@.value, 'OPEN') && match(@.key, '.*OPEN.*') && !search(@.value, 'state')", 0),
         ("!search(@.value, '(?i)open')", 1),
         ("search(@.value, 'paid_cents')", 1),
@@ -256,4 +256,66 @@ fn an_avro_union_is_found_with_and_without_its_branch() {
     assert_eq!(topic.search("", "@.value.event.id == 1"), [0, 1]);
     assert_eq!(topic.search("", "@.value.event[?@.id == 1]"), [0, 1]);
     assert_eq!(topic.search("", "@.value.event.Sent.id == 1"), [1]);
+}
+
+#[test]
+fn an_enum_compares_with_a_number_wherever_it_is() {
+    let protobuf = r#"syntax = "proto3"; enum State { OPEN = 0; DONE = 1; }
+        message M { State st = 1; repeated State list = 2; map<string, State> dict = 3; }"#;
+    let symbols = r#"{"type": "enum", "name": "State", "symbols": ["OPEN", "DONE"]}"#;
+    let avro = r#"{"type": "record", "name": "M", "fields": [{"name": "st", "type": %},
+        {"name": "list", "type": {"type": "array", "items": ["null", "State"]}},
+        {"name": "dict", "type": {"type": "map", "values": "State"}}]}"#;
+    let avro = avro.replace('%', symbols);
+    let names = [r#""OPEN""#, r#""DONE""#];
+    let values = names.map(|name| r#"{"st": %, "list": [%], "dict": {"k": %}}"#.replace('%', name));
+    for (kind, schema) in [(SchemaType::Protobuf, protobuf), (SchemaType::Avro, avro.as_str())] {
+        let topic = Topic::encoded(kind, schema, &values);
+        let places = ["@.key.st %", "@.value.list[?@ %]", "@.value.dict.k %", "@.value.*[?@ %]"];
+        topic.check_literals(schema, &["0", "1"], &places);
+        topic.check_literals(schema, &["'0'", "'1'"], &places);
+        for (expression, position) in
+            [("@.value[?@==0]", 0), ("@.value[?@==1]", 1), ("@.value..[?@ == 1]", 1), ("@.value.st == @.partition", 0)]
+        {
+            assert_eq!(topic.search("", expression), [position], "{kind}: {expression}");
+        }
+    }
+    Topic::encoded(SchemaType::Avro, symbols, &names).check_literals(symbols, &["0", "1"], &["@.key %", "@.value %"]);
+}
+
+/// The reference is the same search in plain JSON that has every field.
+#[test]
+fn a_search_finds_a_default_however_it_describes_it() {
+    let schema = r#"syntax = "proto3"; enum State { NEW = 0; DONE = 1; }
+        message M { State st = 1; int32 id = 2; int32 paid_cents = 3; bool ok = 4; string note = 5;
+            repeated int32 list = 6; }"#;
+    let values = [
+        r#"{"st":"NEW","id":7,"paid_cents":0,"ok":false,"note":"","list":[]}"#,
+        r#"{"st":"DONE","id":8,"paid_cents":5,"ok":true,"note":"x","list":[1]}"#,
+    ];
+    let topic = Topic::encoded(SchemaType::Protobuf, schema, &values);
+    let reference = Topic::plain(&values);
+    for pattern in [
+        r#""st":"N.W""#,
+        r#""st":"[^D]"#,
+        r#"(?i)"ST":"new","id":7"#,
+        r#"paid.cents":[^5]"#,
+        r#""ok":f"#,
+        r#""note":"{2}"#,
+        r#""note":".?""#,
+        r#""list":.]"#,
+        "N.W.*fal",
+    ] {
+        for expression in [format!("search(@.value, '{pattern}')"), format!("match(@.key, '.*{pattern}.*')")] {
+            let expected = reference.search("", &expression);
+            assert!(expected.contains(&0), "{expression}");
+            assert_eq!(topic.search("", &expression), expected, "{expression}");
+        }
+    }
+    for text in [r#""st":"NEW","id":7"#, r#"d_cents":0,"ok":f"#, values[0]] {
+        assert_eq!(topic.search(text, ""), [0], "{text}");
+    }
+    for pattern in ["n.te", r#""note":".+""#, r#""ok":"#, "paid.cents"] {
+        assert_eq!(topic.search("", &format!("search(@.value, '{pattern}')")), [1], "{pattern}");
+    }
 }

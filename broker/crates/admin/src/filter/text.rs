@@ -19,7 +19,7 @@ pub(super) struct Text {
 
 impl View for Text {
     fn uses_name(&self, name: &str) -> bool {
-        self.lowercase.contains('_') || self.lowercase.contains(name) || self.pattern.is_match(name.as_bytes())
+        self.lowercase.contains(name) || self.pattern.is_match(name.as_bytes())
     }
 
     fn lists_members(&self, _field: &str) -> bool {
@@ -29,6 +29,27 @@ impl View for Text {
     /// A search for `error` must not find every record that lacks the field `error`.
     fn reads_default(&self, field: &str, json: &str) -> bool {
         self.pattern.is_match(json.as_bytes()) || !self.pattern.is_match(field_start(field, json).as_bytes())
+    }
+}
+
+/// Shows every Protobuf field under its `.proto` name.
+pub(super) struct WithProtoNames<'a>(pub(super) &'a dyn View);
+
+impl View for WithProtoNames<'_> {
+    fn uses_name(&self, name: &str) -> bool {
+        self.0.uses_name(name)
+    }
+
+    fn lists_members(&self, field: &str) -> bool {
+        self.0.lists_members(field)
+    }
+
+    fn reads_default(&self, field: &str, json: &str) -> bool {
+        self.0.reads_default(field, json)
+    }
+
+    fn reads_proto_names(&self) -> bool {
+        true
     }
 }
 
@@ -67,8 +88,15 @@ impl Text {
 
     /// Reads the JSON as it is printed, and then with Protobuf's defaults and `.proto` names.
     fn is_in_json(&self, encoded: &Encoded) -> Result<bool> {
-        Ok(self.is_in_field(encoded.json(None)?.as_bytes())
-            || (encoded.is_protobuf() && self.is_in_field(encoded.json(Some(self))?.as_bytes())))
+        if self.is_in_field(encoded.json(None)?.as_bytes()) {
+            return Ok(true);
+        }
+        if !encoded.is_protobuf() {
+            return Ok(false);
+        }
+        Ok(self.is_in_field(encoded.json(Some(self))?.as_bytes())
+            || (self.lowercase.contains('_')
+                && self.is_in_field(encoded.json(Some(&WithProtoNames(self)))?.as_bytes())))
     }
 
     fn is_in_field(&self, field: &[u8]) -> bool {

@@ -115,6 +115,10 @@ impl Encoded<'_> {
         self.schema.as_ref().is_ok_and(|schema| schema.kind() == SchemaType::Protobuf)
     }
 
+    pub(crate) fn has_enum_numbers(&self) -> bool {
+        self.schema.as_ref().is_ok_and(|schema| schema.kind() != SchemaType::Json)
+    }
+
     pub(crate) fn lacks_registry(&self) -> bool {
         self.schema.as_ref().is_err_and(is_off)
     }

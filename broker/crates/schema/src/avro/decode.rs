@@ -42,6 +42,10 @@ impl Decoder<'_> {
             Shape::Record(record) => self.record(record, Fault::deeper(depth)?),
             Shape::Array(item) => self.blocks(*item, false, Fault::deeper(depth)?),
             Shape::Map(value) => self.blocks(*value, true, Fault::deeper(depth)?),
+            Shape::Enum(_) if self.view.is_some_and(|view| view.reads_enum_numbers()) => {
+                self.json += &self.input.long()?.to_string();
+                Ok(())
+            }
             _ => {
                 self.json += &scalar(&types[id], &mut self.input)?.to_string();
                 Ok(())

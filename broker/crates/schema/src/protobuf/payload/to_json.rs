@@ -29,7 +29,7 @@ pub(super) fn print(
     bytes: &[u8],
     view: Option<&dyn View>,
 ) -> Result<String, InvalidValue> {
-    let mut json = Json { text: String::new(), traits, view, declared_fields: 0, prints_enum_numbers: false };
+    let mut json = Json { text: String::new(), traits, view, declared_fields: 0 };
     json.message(&decode(message, bytes)?)?;
     Ok(json.text)
 }
@@ -71,8 +71,6 @@ struct Json<'a> {
     traits: &'a Traits,
     view: Option<&'a dyn View>,
     declared_fields: usize,
-    /// Applies to the current field.
-    prints_enum_numbers: bool,
 }
 
 impl Json<'_> {
@@ -95,19 +93,26 @@ impl Json<'_> {
     }
 
     fn fields(&mut self, message: &DynamicMessage) -> Done {
-        for (field, value) in message.fields() {
-            if self.is_omitted(&field, value) {
-                continue;
-            }
-            for name in names(&field, self.view).into_iter().flatten() {
-                self.field_key(name);
-                self.value(value, &field.kind()).map_err(|error| within(field.name(), error))?;
+        if let Some(view) = self.view {
+            self.fields_with_defaults(message, view)?;
+        } else {
+            for (field, value) in message.fields() {
+                if !self.is_omitted(&field, value) {
+                    self.field(&field, value)?;
+                }
             }
         }
-        self.unset_fields(message)?;
         for (field, value) in message.extensions() {
-            self.field_key(field.json_name());
+            self.key(field.json_name());
             self.value(value, &field.kind()).map_err(|error| within(field.json_name(), error))?;
+        }
+        Ok(())
+    }
+
+    fn field(&mut self, field: &FieldDescriptor, value: &Value) -> Done {
+        for name in names(field, self.view).into_iter().flatten() {
+            self.key(name);
+            self.value(value, &field.kind()).map_err(|error| within(field.name(), error))?;
         }
         Ok(())
     }
@@ -116,9 +121,8 @@ impl Json<'_> {
         is_zero(value, &field.kind()) && self.traits.omits_zero(field.parent_message().full_name(), field.number())
     }
 
-    /// Prints the defaults that the view reads.
-    fn unset_fields(&mut self, message: &DynamicMessage) -> Done {
-        let Some(view) = self.view else { return Ok(()) };
+    /// Prints each default that the view reads where the field would be if it were set.
+    fn fields_with_defaults(&mut self, message: &DynamicMessage, view: &dyn View) -> Done {
         let descriptor = message.descriptor();
         self.declared_fields += descriptor.fields().len();
         if self.declared_fields > MAX_DECLARED_FIELDS {
@@ -126,12 +130,13 @@ impl Json<'_> {
         }
         for field in descriptor.fields() {
             if message.has_field(&field) && !self.is_omitted(&field, &message.get_field(&field)) {
+                self.field(&field, &message.get_field(&field))?;
                 continue;
             }
             let Some(default) = defaults::of(self.traits, &field) else { continue };
             for name in names(&field, self.view).into_iter().flatten() {
                 let key_start = self.text.len();
-                self.field_key(name);
+                self.key(name);
                 let value_start = self.text.len();
                 self.value(&default, &field.kind())?;
                 if !view.reads_default(name, &self.text[value_start..]) {
@@ -200,8 +205,9 @@ impl Json<'_> {
             (Value::String(text), _) => self.string(text),
             (Value::Bytes(bytes), _) => self.string(&STANDARD.encode(bytes)),
             (Value::EnumNumber(number), Kind::Enum(item)) if item.full_name() != NULL_VALUE => {
+                let as_number = self.view.is_some_and(|view| view.reads_enum_numbers());
                 match item.get_value(*number) {
-                    Some(constant) if !self.prints_enum_numbers => self.string(constant.name()),
+                    Some(constant) if !as_number => self.string(constant.name()),
                     _ => self.plain(number),
                 }
             }
@@ -227,11 +233,6 @@ impl Json<'_> {
         self.plain(&serde_json::Value::from(text));
     }
 
-    fn field_key(&mut self, name: &str) {
-        self.prints_enum_numbers = self.view.is_some_and(|view| view.reads_enum_numbers(name));
-        self.key(name);
-    }
-
     fn key(&mut self, key: &str) {
         self.separate();
         self.string(key);
@@ -248,7 +249,9 @@ impl Json<'_> {
 /// Returns the field's JSON name, its `.proto` name or both, as the view uses them. No field takes another's JSON name.
 fn names<'a>(field: &'a FieldDescriptor, view: Option<&dyn View>) -> [Option<&'a str>; 2] {
     let is_used = |name: &str| view.is_some_and(|view| view.uses_name(name));
-    if is_used(field.name()) && field.parent_message().get_field_by_json_name(field.name()).is_none() {
+    if view.is_some_and(|view| view.reads_proto_names()) {
+        [Some(field.name()), None]
+    } else if is_used(field.name()) && field.parent_message().get_field_by_json_name(field.name()).is_none() {
         [Some(field.name()), is_used(field.json_name()).then_some(field.json_name())]
     } else {
         [None, Some(field.json_name())]
