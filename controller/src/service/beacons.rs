@@ -139,6 +139,19 @@ impl Controller {
         })
     }
 
+    /// Returns whether requests to all these nodes fail at once. A node that is only silent may respond again soon.
+    #[doc(hidden)]
+    pub fn have_stopped(&self, ids: Vec<i32>) -> BoxFuture<'_, bool> {
+        Box::pin(async move { !join_all(ids.into_iter().map(|id| self.has_stopped(id))).await.contains(&false) })
+    }
+
+    async fn has_stopped(&self, id: i32) -> bool {
+        let Ok(id) = u64::try_from(id) else { return false };
+        let Some(node) = self.running.members.get(id) else { return false };
+        let timeout = self.running.election_timeout;
+        tokio::time::timeout(timeout / 2, self.responds(id, &node, timeout)).await == Ok(false)
+    }
+
     async fn voter_responds(&self, id: u64) -> bool {
         if id == *self.running.raft.node_id() {
             return true;

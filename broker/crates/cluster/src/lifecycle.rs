@@ -355,14 +355,18 @@ pub async fn controlled_shutdown(registration: &Registration, election_timeout: 
 
 /// Returns once a handover has no use: the quorum is gone, and no other broker could take over if it came back.
 pub async fn left_alone(controller: &Controller, node: i32) {
-    let has_successor = || controller.image().brokers.iter().any(|broker| broker.id != node && broker.may_lead());
+    let successors = || -> Vec<i32> {
+        let image = controller.image();
+        image.brokers.iter().filter(|broker| broker.id != node && broker.may_lead()).map(|broker| broker.id).collect()
+    };
     controller.majority_unreachable().await;
-    if has_successor() {
+    if !successors().is_empty() {
         tracing::info!(
             "waiting for the metadata quorum to hand over this node's leaderships; most voters do not respond"
         );
     }
-    while has_successor() {
+    // The metadata does not show which brokers have stopped since the quorum was lost.
+    while !controller.have_stopped(successors()).await {
         controller.majority_unreachable().await;
     }
 }

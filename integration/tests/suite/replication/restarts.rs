@@ -74,6 +74,16 @@ fn a_node_without_a_quorum_waits_for_it_unless_it_is_the_last() {
 }
 
 #[test]
+fn the_last_node_does_not_wait_for_a_broker_that_stopped_without_a_quorum() {
+    let mut cluster = cluster(&[]);
+    assert!(cluster.node(1).terminate().unwrap().success());
+    await_isr_size(&cluster.nodes, 2);
+    cluster.node(2).signal(Signal::KILL).unwrap();
+    assert!(cluster.node(3).terminate().unwrap().success());
+    assert!(cluster.node(3).log().contains("stopping without a handover"));
+}
+
+#[test]
 fn a_node_that_waits_for_the_quorum_stops_cleanly() {
     let mut cluster = Cluster::start(3).unwrap();
     await_readyz(cluster.node(1), "200 OK");
