@@ -151,6 +151,17 @@ mod tests {
     }
 
     #[test]
+    fn a_snapshot_keeps_that_a_user_had_a_pair() {
+        let user = crate::image::ConfigResource { kind: ConfigKind::ScramUser, name: "ada".to_owned() };
+        let mut image = after_deletions();
+        assert!(!replayed(records(&image)).unwrap().configs.had_pair(&user));
+        image.configs.set(&user, "k", Some("salt=Z29hdFFwYWly"));
+        image.configs.set(&user, "k", None);
+        let loaded = replayed(records(&image)).unwrap();
+        assert!(loaded.configs.had_pair(&user) && loaded.configs.is_empty());
+    }
+
+    #[test]
     fn a_level_2_snapshot_keeps_the_removal_history() {
         let mut image = after_deletions();
         replay(&mut image, &FormatLevelRecord { level: 2 }.into()).unwrap();

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Command, Context, Decision, InvalidConfig, MAX_CONFIGS_PER_REQUEST, MIN_INSYNC_REPLICAS};
 use crate::{
-    image::{ConfigKind, ConfigResource},
+    image::{ConfigKind, ConfigResource, is_paired_credential},
     record::{ConfigRecord, MetadataRecord, PartitionChangeRecord},
 };
 
@@ -166,7 +166,8 @@ impl ConfigCommand for IncrementalAlterConfigs {
             check_unique(changes.iter().map(|change| &change.key))?;
             let mut after = cx.image.config(resource).cloned().unwrap_or_default();
             if resource.kind == ConfigKind::ScramUser && !changes.is_empty() {
-                after.retain(|_, stored| !is_paired_credential(stored));
+                let is_named = |key: &str| changes.iter().any(|change| *change.key == *key);
+                after.retain(|key, stored| is_named(key) || !is_paired_credential(stored));
             }
             for change in changes {
                 apply(cx, resource, change, &mut after)?;
@@ -182,12 +183,11 @@ impl ConfigCommand for IncrementalAlterConfigs {
     }
 }
 
-/// Whether a stored SCRAM credential is one of two that goatQ has derived from one password. Any change to the user
-/// deletes both, because the other would keep the old password valid.
+/// Returns a change that names a SCRAM credential and leaves it as the controller finds it. Setting the value again
+/// could undo a concurrent change.
 #[doc(hidden)]
-pub fn is_paired_credential(stored: &str) -> bool {
-    // The salt starts with "goatQpair", in Base64.
-    stored.starts_with("salt=Z29hdFFwYWly")
+pub fn keep_credential(mechanism: &str) -> ConfigChange {
+    ConfigChange { key: mechanism.into(), operation: ConfigOperation::Append, value: None }
 }
 
 /// Decides each resource independently. `after` computes the new config of a valid resource.
@@ -315,6 +315,7 @@ fn apply(
             after.insert(key.to_string(), require_value(key, change.value.as_ref())?.to_owned());
             return Ok(());
         }
+        ConfigOperation::Append if resource.kind == ConfigKind::ScramUser && change.value.is_none() => return Ok(()),
         ConfigOperation::Append => "APPEND",
         ConfigOperation::Subtract => "SUBTRACT",
     };

@@ -9,6 +9,8 @@ use crate::record::DelegationTokenRecord;
 
 /// Names of deleted SCRAM users that an image keeps.
 const MAX_DELETED_USERS: usize = 10_000;
+/// No user has this key. A snapshot removes it to record that the user had a pair.
+const PAIR_KEY: &str = "pair";
 
 /// The type of a config resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -112,12 +114,20 @@ impl fmt::Display for ConfigResource {
     }
 }
 
+/// Whether a stored SCRAM credential is one of two that goatQ has derived from one password. Any change to the user
+/// deletes a half that it does not name, because that half would keep the old password valid.
+#[doc(hidden)]
+pub fn is_paired_credential(stored: &str) -> bool {
+    // The salt starts with "goatQpair", in Base64.
+    stored.starts_with("salt=Z29hdFFwYWly")
+}
+
 /// All dynamic configs by resource. Resources without overrides have no entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ConfigsImage {
     by_resource: OrderedMap<ConfigResource, Arc<BTreeMap<String, String>>>,
-    /// SCRAM users that have had a credential deleted.
-    deleted_users: OrderedMap<ConfigResource, ()>,
+    /// SCRAM users that have had a credential deleted, and whether one such credential was half of a pair.
+    deleted_users: OrderedMap<ConfigResource, bool>,
     /// Delegation tokens by id, kept with the other credentials.
     pub(crate) tokens: OrderedMap<String, Arc<DelegationTokenRecord>>,
     /// Stored in config records, like the rest.
@@ -172,8 +182,15 @@ impl ConfigsImage {
         self.deleted_users.len() >= MAX_DELETED_USERS || self.deleted_users.contains_key(&user)
     }
 
-    pub(crate) fn deleted_users(&self) -> impl Iterator<Item = &ConfigResource> + '_ {
-        self.deleted_users.keys()
+    /// Whether half of a pair of this user was ever deleted.
+    #[doc(hidden)]
+    pub fn had_pair(&self, user: &ConfigResource) -> bool {
+        self.deleted_users.get(user) == Some(&true)
+    }
+
+    /// Returns each deleted user with the key that a snapshot removes to record it.
+    pub(crate) fn deleted_users(&self) -> impl Iterator<Item = (&ConfigResource, &'static str)> + '_ {
+        self.deleted_users.iter().map(|(user, had_pair)| (user, if *had_pair { PAIR_KEY } else { "" }))
     }
 
     pub(crate) fn map(&self) -> &OrderedMap<ConfigResource, Arc<BTreeMap<String, String>>> {
@@ -183,7 +200,8 @@ impl ConfigsImage {
     /// Sets a value, or removes it if `value` is `None`.
     pub(crate) fn set(&mut self, resource: &ConfigResource, key: &str, value: Option<&str>) {
         if resource.kind == ConfigKind::ScramUser && value.is_none() && self.deleted_users.len() < MAX_DELETED_USERS {
-            self.deleted_users.insert(resource.clone(), ());
+            let is_pair = key == PAIR_KEY || self.value(resource, key).is_some_and(is_paired_credential);
+            self.deleted_users.insert(resource.clone(), is_pair || self.had_pair(resource));
         }
         match (self.by_resource.get_mut(resource), value) {
             (Some(values), Some(value)) => {

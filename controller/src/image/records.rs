@@ -26,7 +26,7 @@ pub fn records(image: &MetadataImage) -> impl Iterator<Item = MetadataRecord> + 
     });
     let acls = image.acls.iter().map(|acl| acl_record(acl, false));
     // Removing a key that is not set is valid at every format level: a release that keeps no deleted users ignores it.
-    let deleted_users = image.configs.deleted_users().map(|user| config_record(user, "", None).into());
+    let deleted_users = image.configs.deleted_users().map(|(user, key)| config_record(user, key, None).into());
     let removals = image.topics.removals().iter().map(|removal| removal_record(removal).into());
     let state =
         cluster.into_iter().chain(features).chain(counters).chain(brokers).chain(topics).chain(configs).chain(acls);

@@ -132,7 +132,7 @@ impl Admin {
     async fn delete_credentials(&self, name: &str, mechanisms: &[ScramMechanism]) -> Result<()> {
         let deletion =
             |mechanism: &ScramMechanism| ScramCredentialDeletion { name: name.into(), mechanism: *mechanism as i8 };
-        // The broker may refuse to delete half of a pair. Kafka refuses two changes in a request.
+        // One request cannot stop halfway, but Kafka refuses two changes in a request.
         if mechanisms.len() > 1 {
             let deletions = mechanisms.iter().map(deletion).collect();
             match self.alter_credential(&AlterUserScramCredentialsRequest { deletions, upsertions: Vec::new() }).await {

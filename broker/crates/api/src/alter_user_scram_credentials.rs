@@ -1,7 +1,7 @@
 //! AlterUserScramCredentials (key 51, version 0; KIP-554): creates, updates and deletes SCRAM credentials.
 //!
 //! Deleting a user's last credential also revokes its access keys. A change to one half of a
-//! [pair](goatq_auth::pairs) deletes the other, unless that would lock out the nodes or the caller.
+//! [pair](goatq_auth::pairs) deletes the other, unless the nodes or the caller log in with it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,8 +9,8 @@ use bytestring::ByteString;
 use goatq_auth::pairs::{Risk, risk};
 use goatq_auth::scram::{Credential, Hash, ITERATIONS};
 use goatq_auth::users::{credential, resource, store_credential};
-use goatq_controller::decide::configs::{ConfigChange, ConfigOperation, IncrementalAlterConfigs, is_paired_credential};
-use goatq_controller::image::{AclOperation, MetadataImage};
+use goatq_controller::decide::configs::{ConfigChange, ConfigOperation, IncrementalAlterConfigs, keep_credential};
+use goatq_controller::image::{AclOperation, MetadataImage, is_paired_credential};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, AlteredScramUser, ScramCredentialDeletion,
@@ -49,10 +49,10 @@ pub(crate) async fn handle(
         }
     }
     for (user, changes) in &mut users {
-        if let Ok(requested) = changes.as_ref()
-            && let Err(error) = check_other_half(cx, &image, user, requested)
+        if let Ok(requested) = changes
+            && let Some(mechanism) = other_half_in_use(cx, &image, user, requested)
         {
-            *changes = Err(error);
+            requested.push(keep_credential(mechanism));
         }
         // The keys go first, so that a failure leaves a user who can be deleted again.
         if changes.as_ref().is_ok_and(|changes| deletes_user(&image, user, changes))
@@ -87,46 +87,37 @@ fn is_named(changes: &[ConfigChange], mechanism: &str) -> bool {
     changes.iter().any(|change| &*change.key == mechanism)
 }
 
-/// Refuses to delete a credential that the request does not name, if the nodes or the caller depend on it.
-fn check_other_half(
+/// Returns the half of a pair that the request does not name, if the nodes or the caller log in with it.
+fn other_half_in_use(
     cx: &RequestContext,
     image: &MetadataImage,
     user: &str,
     changes: &[ConfigChange],
-) -> Result<(), WireError> {
+) -> Option<&'static str> {
     let target = resource(user);
     let is_other_half = |mechanism: &&str| {
         !is_named(changes, mechanism) && image.configs.value(&target, mechanism).is_some_and(is_paired_credential)
     };
-    let Some(other) = Hash::ALL.into_iter().map(Hash::mechanism).find(is_other_half) else { return Ok(()) };
+    let other = Hash::ALL.into_iter().map(Hash::mechanism).find(is_other_half)?;
     let config = cx.node.config.current();
     let mut listeners = config.quorum.listener_names.iter().chain([&config.network.inter_broker_listener]);
     let is_used_by_nodes = cx.node.mirrors.users.is_inter_node(&target)
         && listeners.any(|listener| cx.node.config.peer_mechanism(listener).1 == other);
     let login = &cx.connection.login;
     let is_used_by_caller = login.principal().strip_prefix("User:") == Some(user) && login.mechanism() == Some(other);
-    let who = if is_used_by_nodes {
-        "the nodes"
-    } else if is_used_by_caller && deletes_user(image, user, changes) {
-        "you"
-    } else {
-        return Ok(());
-    };
-    let message = format!(
-        "The user has one password for both mechanisms, so this would also delete the {other} credential with which \
-         {who} log in. First run `goatq user update NAME --mechanism {other}`."
-    );
-    Err((ErrorCode::PolicyViolation, message.into()))
+    (is_used_by_nodes || is_used_by_caller).then_some(other)
 }
 
 /// Also logs what has become of a credential that the request did not name.
 fn log_changes(cx: &RequestContext, before: &MetadataImage, user: &str, changes: &[ConfigChange]) {
-    for change in changes {
+    let mut changes = changes.to_vec();
+    changes.retain(|change| matches!(change.operation, ConfigOperation::Set | ConfigOperation::Delete));
+    for change in &changes {
         cx.log_change("altered SCRAM credential", user, format_args!("{:?} {}", change.operation, change.key));
     }
     let after = cx.node.image();
     let target = resource(user);
-    for mechanism in Hash::ALL.into_iter().map(Hash::mechanism).filter(|mechanism| !is_named(changes, mechanism)) {
+    for mechanism in Hash::ALL.into_iter().map(Hash::mechanism).filter(|mechanism| !is_named(&changes, mechanism)) {
         let Some(stored) = before.configs.value(&target, mechanism) else { continue };
         if is_paired_credential(stored) && after.configs.value(&target, mechanism).is_none() {
             cx.log_change("altered SCRAM credential", user, format_args!("Delete {mechanism}"));
@@ -162,7 +153,8 @@ fn hash(user: &str, mechanism: i8) -> Result<Hash, WireError> {
 
 fn delete(image: &MetadataImage, old: &ScramCredentialDeletion) -> Change {
     let hash = hash(&old.name, old.mechanism)?;
-    if credential(image, hash, &old.name).is_none() {
+    // A script that changes both halves of a pair in turn does not know that its first step deleted the second half.
+    if credential(image, hash, &old.name).is_none() && !image.configs.had_pair(&resource(&old.name)) {
         return reject(ErrorCode::ResourceNotFound, "The user has no such credential.");
     }
     Ok(ConfigChange { key: hash.mechanism().into(), operation: ConfigOperation::Delete, value: None })

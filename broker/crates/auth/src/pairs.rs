@@ -42,7 +42,7 @@ fn risk_of_salts(salts: &[Vec<u8>], had_deletion: bool) -> Option<Risk> {
     let is_legacy = |salt: &Vec<u8>| LEGACY_SALT_BYTES.contains(&salt.len());
     match salts {
         [first, second] if first == second => None,
-        // The controller of an older release has changed half of a pair.
+        // Half of a pair was in use, or the controller of an older release has changed the other half.
         _ if salts.iter().any(|salt| salt.starts_with(MARKER)) => Some(Risk::Leftover),
         [first, second] if is_legacy(first) && first.len() == second.len() => Some(Risk::Unpaired),
         [first, second] if is_legacy(first) || is_legacy(second) => Some(Risk::Leftover),
@@ -53,7 +53,7 @@ fn risk_of_salts(salts: &[Vec<u8>], had_deletion: bool) -> Option<Risk> {
 
 #[cfg(test)]
 mod tests {
-    use goatq_controller::decide::configs::is_paired_credential;
+    use goatq_controller::image::is_paired_credential;
 
     use super::*;
     use crate::scram::Credential;

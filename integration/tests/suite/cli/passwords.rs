@@ -94,6 +94,20 @@ fn credentials_from_kafkas_api_are_independent() {
 }
 
 #[test]
+fn a_script_changes_both_halves_of_a_pair_in_turn() {
+    let node = &Node::start(&SMALL).unwrap();
+    for user in ["deleted", "narrowed"] {
+        Cli::of(node).pipe(&format!("user create {user} --password-file -"), "meadow");
+    }
+    delete(node, "deleted", SHA_256);
+    delete(node, "deleted", SHA_512);
+    assert_eq!(credential_count(node, "deleted"), 0);
+    set(node, "narrowed", SHA_512, JAVA_SALT_BYTES);
+    delete(node, "narrowed", SHA_256);
+    assert_eq!(credential_count(node, "narrowed"), 1);
+}
+
+#[test]
 fn http_refuses_a_mechanism_that_is_off() {
     let only_512 = "listener.name.sasl_ssl.sasl.enabled.mechanisms=SCRAM-SHA-512";
     let for_http = "listener.name.http.sasl.enabled.mechanisms=SCRAM-SHA-256";
@@ -154,11 +168,9 @@ fn a_change_to_the_other_mechanism_does_not_lock_the_nodes_out() {
     let cli = Cli::of(node);
     cli.shows("user list", "node SCRAM-SHA-512");
     cli.pipe("user update node -m SCRAM-SHA-256,SCRAM-SHA-512 --password-file -", "secret");
-    let deletions = vec![ScramCredentialDeletion { name: "node".into(), mechanism: SHA_256 }];
-    let request = AlterUserScramCredentialsRequest { deletions, upsertions: Vec::new() };
-    let message = send_request(node, &request, 0).unwrap().results.remove(0).error_message.unwrap();
-    assert!(message.contains("the nodes log in"), "{message}");
-    assert_eq!(credential_count(node, "node"), 2);
+    delete(node, "node", SHA_256);
+    cli.shows("user list", "node SCRAM-SHA-512");
+    cli.shows("cluster doctor", "other SCRAM mechanism: node Run");
     cli.ok("user delete node -y");
     assert_eq!(credential_count(node, "node"), 0);
 }

@@ -10,6 +10,7 @@ use goatq_controller::replay::replay;
 use goatq_integration::node::{Node, free_port};
 use goatq_integration::peer::Peer;
 use goatq_protocol::ErrorCode;
+use goatq_protocol::message::alter_user_scram_credentials::ScramCredentialDeletion;
 use goatq_protocol::message::create_delegation_token::TokenPrincipal;
 use goatq_protocol::message::*;
 use goatq_security::sasl::ClientCredentials;
@@ -63,6 +64,25 @@ fn wait_until(mut condition: impl FnMut() -> bool) {
         assert!(started.elapsed() < Duration::from_secs(60), "timed out");
         std::thread::sleep(Duration::from_millis(10));
     }
+}
+
+#[test]
+fn a_user_can_log_in_between_the_changes_to_its_own_pair() {
+    let address = SocketAddr::from(([127, 0, 0, 1], free_port().unwrap()));
+    let login = "username=root password=secret";
+    let jaas = format!("sasl.jaas.config=ScramLoginModule required {login};");
+    let settings = ["sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512", &jaas];
+    let _node = Node::start_with_listener(Some(&format!("SASL_PLAINTEXT://{address}")), &settings).unwrap();
+    wait_until(|| scram(&mut Peer::connect(address).unwrap(), login).is_ok());
+    // SCRAM-SHA-256 first, while the logins use SCRAM-SHA-512.
+    for mechanism in [1, 2] {
+        let mut peer = Peer::connect(address).unwrap();
+        assert_eq!(scram(&mut peer, login), Ok(0));
+        let deletions = vec![ScramCredentialDeletion { name: "root".into(), mechanism }];
+        let request = AlterUserScramCredentialsRequest { deletions, upsertions: Vec::new() };
+        assert_eq!(peer.request(&request, 0).unwrap().unwrap().results[0].error_code, 0);
+    }
+    assert_eq!(scram(&mut Peer::connect(address).unwrap(), login), REFUSED);
 }
 
 #[test]
