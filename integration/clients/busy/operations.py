@@ -24,7 +24,7 @@ class Partition(NamedTuple):
 class Watch(Load):
     """Compares each broker's metadata with its own earlier metadata, because one broker may lag behind another."""
 
-    def __init__(self, app: App, brokers: list[int]) -> None:
+    def __init__(self, app: App, brokers: list[int], old_brokers: set[int]) -> None:
         super().__init__("metadata client")
         self.app = app
         self.views: dict[int, dict[str, Partition]] = {broker: {} for broker in brokers}
@@ -33,6 +33,9 @@ class Watch(Load):
         # The one broker that may leave an ISR.
         self.restarting: int | None = None
         self.dropped: set[str] = set()
+        # Release 0.5 drops healthy followers under overload, as a leader and as a follower.
+        self.old_brokers = old_brokers
+        self.dropped_by_old: set[str] = set()
 
     def work(self) -> None:
         while not self.stopping.wait(0.5):
@@ -45,11 +48,13 @@ class Watch(Load):
         asked_at = time.monotonic()
         rows = map(json.loads, filter(None, self.app.ask("replicas", str(broker))))
         view = {name: Partition(leader, set(replicas), set(isr or [])) for name, leader, replicas, isr in rows}
-        dropped = set()
+        dropped: set[str] = set()
         for name, now in view.items():
             before = self.views[broker].get(name, now)
             self.elections[broker][name.split(":")[0]] += now.leader not in (before.leader, -1)
-            dropped |= {f"{name} on {node}" for node in (before.isr & now.replicas) - now.isr - {self.restarting}}
+            for node in (before.isr & now.replicas) - now.isr - {self.restarting}:
+                exits = self.dropped_by_old if {before.leader, node} & self.old_brokers else dropped
+                exits.add(f"{name} on {node}")
         if dropped - self.dropped:
             report(f"left the ISR: {', '.join(sorted(dropped - self.dropped)):.200}")
         self.dropped |= dropped
@@ -144,6 +149,7 @@ class Operator:
             self.testbed.start(broker)
             self.watch.wait_fresh()
         self.watch.restarting = None
+        self.watch.old_brokers.discard(broker)
         with self.task("rejoin", broker):
             if not self.failures:
                 try:

@@ -87,7 +87,9 @@ class Scenario:
         servers = testbed.cluster.bootstrap
         apps = {client: start(client, testbed.folder) for client in CLIENTS}
         self.testbed = testbed
-        self.watch = Watch(start("franz-go", testbed.folder / "watch"), list(testbed.cluster.nodes))
+        brokers = list(testbed.cluster.nodes)
+        old_brokers = set(brokers) if testbed.is_upgrade else set()
+        self.watch = Watch(start("franz-go", testbed.folder / "watch"), brokers, old_brokers)
         self.creator = Creator(testbed)
         self.writers = {writer.offer.topic: writer for writer in writers(testbed, apps)}
         self.operator = Operator(testbed, self.watch, list(self.writers.values()))
@@ -161,6 +163,9 @@ class Scenario:
         self.stop([self.creator])
         self.steady_ends = {topic: self.testbed.offsets(topic) for topic in self.writers}
         errors = self.produce_errors() - errors
+        if self.testbed.is_upgrade:
+            report(f"Produce errors of the old release, before any upgrade: {dict(errors)}")
+            errors.clear()
         errors.update(self.committer.failed)
         errors.update(each.error for writer in self.writers.values() for each in writer.failed)
         if errors:
@@ -257,6 +262,8 @@ class Scenario:
             f"Took {rate / MB:.1f} of {2 * CAPACITY[limit] / MB:.0f} MB/s, with the {limit} {self.utilization:.0%} busy"
         )
         print(f"Replicas that left the ISR of a running broker: {len(self.watch.dropped)}")
+        if self.testbed.is_upgrade:
+            print(f"The same with the old release as leader or follower: {len(self.watch.dropped_by_old)}")
         print("Longest:", ", ".join(f"{task} {seconds:.1f} s" for task, seconds in self.operator.longest_s.items()))
         header = ["client", "steady per s", "steady pause", "longest pause", *COLUMNS]
         for name, *cells in [header, *map(self.judge, self.loads)]:
