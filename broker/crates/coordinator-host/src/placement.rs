@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use goatq_config::internal_topic::InternalTopic;
 use goatq_controller::image::{MetadataImage, TopicImage};
 use goatq_coordinator::runtime::Runtime;
@@ -14,7 +15,10 @@ use goatq_protocol::Uuid;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use super::group::GroupCoordinator;
 use super::partition_log::PartitionLog;
+use super::share::ShareCoordinator;
+use super::txn::TxnCoordinator;
 
 /// Retry interval for a partition that this node leads according to the metadata but has not opened yet.
 const RETRY_BACKOFF: Duration = Duration::from_millis(20);
@@ -141,6 +145,25 @@ pub async fn follow<C: Coordinator>(
     cancel: CancellationToken,
 ) {
     LeadershipWatcher { coordinator, partitions, topic: None }.run(images, cancel).await;
+}
+
+/// Returns a [`follow`] task for each of a node's coordinators.
+///
+/// The shards' drivers compile in the crate that instantiates [`follow`]. They handle every offset commit and
+/// transaction, so they belong in this crate, which is optimized for speed.
+pub fn follow_all(
+    groups: Arc<GroupCoordinator>,
+    txns: Arc<TxnCoordinator>,
+    share_states: Arc<ShareCoordinator>,
+    partitions: &Arc<PartitionRegistry>,
+    images: &watch::Receiver<Arc<MetadataImage>>,
+    cancel: &CancellationToken,
+) -> [BoxFuture<'static, ()>; 3] {
+    [
+        Box::pin(follow(groups, partitions.clone(), images.clone(), cancel.clone())),
+        Box::pin(follow(txns, partitions.clone(), images.clone(), cancel.clone())),
+        Box::pin(follow(share_states, partitions.clone(), images.clone(), cancel.clone())),
+    ]
 }
 
 struct LeadershipWatcher<C> {

@@ -101,9 +101,10 @@ pub(super) fn start(
     let setup = QueueSetup { groups: groups.clone(), auto_create, lock: Default::default() };
     let shares = shares(starting, &share_states, applied, (dead_letters, setup));
     let cancel = &starting.cancel;
-    starting.spawn(placement::follow(groups.clone(), partitions.clone(), applied.watch(), cancel.clone()));
-    starting.spawn(placement::follow(txns.clone(), partitions.clone(), applied.watch(), cancel.clone()));
-    starting.spawn(placement::follow(share_states.clone(), partitions.clone(), applied.watch(), cancel.clone()));
+    let images = applied.watch();
+    for task in placement::follow_all(groups.clone(), txns.clone(), share_states.clone(), partitions, &images, cancel) {
+        starting.spawn(task);
+    }
     starting.spawn(shares.clone().keep_queues_loaded(partitions.clone(), starting.health.clone()));
     let growing = internal_topics::run(controller.clone(), starting.config.clone());
     starting.spawn_until_cancelled(growing);
