@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, FutureExt};
 use openraft::async_runtime::watch::WatchReceiver;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::time::Instant;
@@ -157,8 +157,9 @@ macro_rules! calls {
             const NAME: &'static str = stringify!($command);
             type Answer = <$command as Command>::Response;
 
-            async fn answer(self, controller: &Controller) -> Result<Self::Answer, SubmitError> {
-                controller.submit_once_formed(self).await
+            fn answer(self, controller: &Controller) -> impl Future<Output = Result<Self::Answer, SubmitError>> + Send {
+                // Boxed, so that it compiles here and not in each crate that submits the command.
+                controller.submit_once_formed(self).boxed()
             }
         })*
 
@@ -226,10 +227,9 @@ impl Controller {
 
     /// Handles a call locally or forwards it to the leader.
     pub(crate) async fn call<C: LeaderRequest>(&self, call: C) -> Result<C::Answer, SubmitError> {
-        let (mut body, mut backoff) = (None, BACKOFF);
+        let mut body = None;
+        let mut backoff = BACKOFF;
         let deadline = Instant::now() + self.running.request_timeout;
-        // One lost heartbeat must not cost the session, and a broker that gets no metadata must show that it runs.
-        let heartbeat_limit = (C::NAME == BrokerHeartbeat::NAME).then_some(self.running.election_timeout * 2);
         loop {
             let not_leader = match call.clone().answer(self).await {
                 Err(SubmitError::NotLeader { leader }) => SubmitError::NotLeader { leader },
@@ -242,15 +242,33 @@ impl Controller {
                 Some(body) => Bytes::clone(body),
                 None => body.insert(serde_json::to_vec(&call).map(Bytes::from).map_err(json_error)?).clone(),
             };
+            if let Some(response) = self.forward_or_back_off(C::NAME, body, deadline, &mut backoff, not_leader).await? {
+                return serde_json::from_slice(&response).map_err(json_error);
+            }
+        }
+    }
+
+    /// Forwards an encoded call once. Returns the response, or `None` after a backoff if the call may be tried again.
+    /// Fails with `not_leader` if no time is left for that.
+    fn forward_or_back_off<'a>(
+        &'a self,
+        name: &'static str,
+        body: Bytes,
+        deadline: Instant,
+        backoff: &'a mut ExponentialBackoff,
+        not_leader: SubmitError,
+    ) -> BoxFuture<'a, Result<Option<Bytes>, SubmitError>> {
+        Box::pin(async move {
+            // One lost heartbeat must not cost the session, and a broker that gets no metadata must show that it runs.
+            let heartbeat_limit = (name == BrokerHeartbeat::NAME).then_some(self.running.election_timeout * 2);
             let timeout =
                 deadline.saturating_duration_since(Instant::now()).min(heartbeat_limit.unwrap_or(ATTEMPT_TIMEOUT));
-            let call = LeaderCall { name: C::NAME.into(), body, deadline: timeout, relayed: false };
+            let call = LeaderCall { name: name.into(), body, deadline: timeout, relayed: false };
             match self.forward(call).await {
                 SendOutcome::Response(CallResponse { result: Ok(body), applied }) => {
-                    let response = serde_json::from_slice(&body).map_err(json_error)?;
                     self.wait_applied(applied, heartbeat_limit.map_or(deadline, |limit| Instant::now() + limit / 2))
                         .await;
-                    return Ok(response);
+                    return Ok(Some(body));
                 }
                 SendOutcome::Response(CallResponse { result: Err(SubmitError::NotLeader { .. }), .. })
                 | SendOutcome::NotSent => {}
@@ -265,7 +283,8 @@ impl Controller {
                 return Err(not_leader);
             }
             self.back_off(delay).await?;
-        }
+            Ok(None)
+        })
     }
 
     /// Handles another node's call, or forwards it to the leader at most once.
