@@ -39,7 +39,7 @@ async fn respond(cx: &RequestContext, body: Bytes) -> Result<MirrorResponse, Mir
     let mirrors = &cx.node.mirrors;
     Ok(match call {
         MirrorCall::Create(command) => {
-            let mut survey = Box::pin(mirrors.create(command.clone(), cx.connection.actor().principal, cx)).await?;
+            let mut survey = mirrors.create_boxed(command.clone(), cx.connection.actor().principal, cx).await?;
             add_differences(&mut survey, &super::describe_configs::own_values(cx));
             if !command.validate_only {
                 cx.log_change("created mirror", &command.mirror.name, format_args!("source={}", command.mirror.source));
@@ -50,14 +50,14 @@ async fn respond(cx: &RequestContext, body: Bytes) -> Result<MirrorResponse, Mir
         MirrorCall::Reverse(command) => MirrorResponse::new(&reverse(cx, command).await),
         MirrorCall::Promoted { name } => MirrorResponse::new(&mirrors.describe_promoted(&name)),
         MirrorCall::ResetOffsets { mirror_id, applied_index, ends } => {
-            MirrorResponse::new(&Box::pin(mirrors.reset_own_offsets(mirror_id, applied_index, &ends)).await)
+            MirrorResponse::new(&mirrors.reset_own_offsets(mirror_id, applied_index, &ends).await)
         }
         MirrorCall::Status { name } => {
             name.as_deref().map(|name| mirrors.find(name)).transpose()?;
             MirrorResponse::new(&Ok(mirrors.status(name.as_deref()).await))
         }
         MirrorCall::Promote(options) => {
-            let promotion = Box::pin(mirrors.promote(&options)).await?;
+            let promotion = mirrors.promote(&options).await?;
             if promotion.promoted {
                 cx.log_change(
                     "promoted mirror",
@@ -75,16 +75,16 @@ async fn respond(cx: &RequestContext, body: Bytes) -> Result<MirrorResponse, Mir
         MirrorCall::Remove(options) => MirrorResponse::new(&remove(cx, &options).await),
         MirrorCall::Export { kinds, known } => MirrorResponse::new(&export(cx, &kinds, &known)),
         MirrorCall::AcceptGaps { name, topics } => {
-            let accepted = Box::pin(mirrors.accept_gaps(&name, topics.as_deref())).await?;
+            let accepted = mirrors.accept_gaps(&name, topics.as_deref()).await?;
             accepted.iter().for_each(|gap| cx.log_change("accepted gap", &name, gap));
             MirrorResponse::new(&Ok(accepted))
         }
-        MirrorCall::Readers { topics } => MirrorResponse::new(&Box::pin(mirrors.own_readers(&topics)).await),
+        MirrorCall::Readers { topics } => MirrorResponse::new(&mirrors.own_readers(&topics).await),
         MirrorCall::Report { mirror_id, applied_index } => {
             MirrorResponse::new(&mirrors.wait_applied(applied_index).await.map(|()| mirrors.report(mirror_id)))
         }
         MirrorCall::CopyOffsets { mirror_id, applied_index, ends } => {
-            MirrorResponse::new(&Box::pin(mirrors.copy_final_offsets(mirror_id, applied_index, ends)).await)
+            MirrorResponse::new(&mirrors.copy_final_offsets(mirror_id, applied_index, ends).await)
         }
     })
 }
@@ -140,7 +140,7 @@ async fn remove(cx: &RequestContext, options: &Remove) -> Result<Removal, Mirror
     if options.topics && !cx.node.config.current().topics.delete_enable {
         return Err(MirrorError::invalid("Topics cannot be deleted while delete.topic.enable is false."));
     }
-    let (removal, changes) = Box::pin(cx.node.mirrors.remove(options)).await?;
+    let (removal, changes) = cx.node.mirrors.remove(options).await?;
     if !options.dry_run {
         cx.log_change("deleted mirror", &options.name, format_args!("delete_topics={}", options.topics));
         changes.iter().for_each(|change| cx.log_change(change.action, &change.resource, &change.details));

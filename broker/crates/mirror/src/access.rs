@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use bytestring::ByteString;
+use futures_util::future::BoxFuture;
 use goatq_controller::decide::mirrors::{MirrorChange, MirrorChangeError, copied_acls, promoted_topics};
 use goatq_controller::format::Gate;
 use goatq_controller::image::{Acl, MetadataImage};
@@ -107,62 +108,71 @@ impl Mirrors {
     }
 
     /// Deletes a mirror, and what it copied for anything but its promoted topics. Also returns the changes to audit.
-    pub async fn remove(&self, options: &Remove) -> Result<(Removal, Vec<AccessChange>), MirrorError> {
-        let (mirror, image) = (self.find(&options.name)?, self.applied.image());
-        let read_only = image.topics.mirrors().read_only_topics_of(mirror.id).map(|topic| topic.name.clone());
-        let mut removal = Removal { topics: read_only.collect(), ..Removal::default() };
-        let is_reversed = reverse::is_reversed(&mirror);
-        if is_reversed && !removal.topics.is_empty() {
-            return Err(MirrorError::invalid(
-                "A reversed mirror holds this cluster's original topics. Promote it first, with --force if necessary.",
-            ));
-        }
-        if !options.topics && !removal.topics.is_empty() {
-            return Err(MirrorChangeError::HasTopics(removal.topics.len()).into());
-        }
-        let registry = schemas::needed_copy(&image, &mirror);
-        removal.topics.retain(|name| registry.is_none_or(|topic| topic.name != *name));
-        let (mut kept, mut removed, mut settings) = (Vec::from_iter(copied_acls(&image, mirror.id)), vec![], vec![]);
-        let mut keys = Vec::new();
-        if !options.keep_access && !mirror.promoted && !is_reversed {
-            let promoted = image.topics.mirrors().topics_of(mirror.id).filter(|topic| topic.promoted);
-            let promoted = promoted.map(|topic| &topic.name).chain(registry.map(|topic| &topic.name));
-            let topics = Sides { promoted: promoted.cloned().collect(), ..Sides::default() };
-            let groups = Sides { promoted: self.groups_of(&topics.promoted).await?, ..Sides::default() };
-            let boundary = Boundary::new(topics, groups, image.acls.iter());
-            let plan = boundary.plan(&BTreeSet::new(), &kept.into_iter().collect(), |acl| image.acls.contains(acl));
-            (kept, removed) = (plan.not_removed, plan.removed);
-            let plan = self.plan_settings(&image, mirror.id, &boundary, &standby::Wanted::nothing());
-            (settings, keys) = (plan.changes, plan.keys);
-        }
-        let mut changes: Vec<_> = acls::deletions(&image, mirror.id, &removed).collect();
-        changes.extend(settings.iter().filter_map(standby::describe));
-        changes.extend(keys.iter().filter_map(access_keys::describe));
-        removal.changes = changes.iter().map(ToString::to_string).collect();
-        let settings_kept = standby::kept(&image, mirror.id, &settings);
-        removal.kept = shortened(kept.iter().map(|acl| format!("ACL {acl}")).chain(settings_kept).collect());
-        removal.kept.extend(registry.map(|it| format!("topic {}, because other topics may need its schemas", it.name)));
-        if options.dry_run {
-            return Ok((removal, Vec::new()));
-        }
-        for key in keys {
-            self.change_key(key).await?;
-        }
-        if let Some(topic) = registry {
-            let topics = vec![(topic.id, vec![0; topic.partitions.len()])];
-            self.change(mirror.id, MirrorChange::Promote { topics, whole: false }).await?;
-        }
-        let topics = options.topics;
-        if image.features.allows(Gate::Annotations) {
-            let refusals = self.change(mirror.id, MirrorChange::Discard { topics, kept, settings }).await?;
-            if let Some(refusal) = refusals.first() {
-                return Err(MirrorError::invalid(format!("Cannot delete {refusal} Use --keep-access.")));
+    pub fn remove<'a>(
+        &'a self,
+        options: &'a Remove,
+    ) -> BoxFuture<'a, Result<(Removal, Vec<AccessChange>), MirrorError>> {
+        Box::pin(async move {
+            let (mirror, image) = (self.find(&options.name)?, self.applied.image());
+            let read_only = image.topics.mirrors().read_only_topics_of(mirror.id).map(|topic| topic.name.clone());
+            let mut removal = Removal { topics: read_only.collect(), ..Removal::default() };
+            let is_reversed = reverse::is_reversed(&mirror);
+            if is_reversed && !removal.topics.is_empty() {
+                return Err(MirrorError::invalid(
+                    "A reversed mirror holds this cluster's original topics. Promote it first, with --force if \
+                     necessary.",
+                ));
             }
-        } else {
-            // The active controller may be too old to do both in one step.
-            self.change_acls(mirror.id, removed.into_iter().map(|acl| (acl, false)).collect()).await?;
-            self.change(mirror.id, MirrorChange::Delete { topics }).await?;
-        }
-        Ok((removal, changes))
+            if !options.topics && !removal.topics.is_empty() {
+                return Err(MirrorChangeError::HasTopics(removal.topics.len()).into());
+            }
+            let registry = schemas::needed_copy(&image, &mirror);
+            removal.topics.retain(|name| registry.is_none_or(|topic| topic.name != *name));
+            let (mut kept, mut removed, mut settings) =
+                (Vec::from_iter(copied_acls(&image, mirror.id)), vec![], vec![]);
+            let mut keys = Vec::new();
+            if !options.keep_access && !mirror.promoted && !is_reversed {
+                let promoted = image.topics.mirrors().topics_of(mirror.id).filter(|topic| topic.promoted);
+                let promoted = promoted.map(|topic| &topic.name).chain(registry.map(|topic| &topic.name));
+                let topics = Sides { promoted: promoted.cloned().collect(), ..Sides::default() };
+                let groups = Sides { promoted: self.groups_of(&topics.promoted).await?, ..Sides::default() };
+                let boundary = Boundary::new(topics, groups, image.acls.iter());
+                let plan = boundary.plan(&BTreeSet::new(), &kept.into_iter().collect(), |acl| image.acls.contains(acl));
+                (kept, removed) = (plan.not_removed, plan.removed);
+                let plan = self.plan_settings(&image, mirror.id, &boundary, &standby::Wanted::nothing());
+                (settings, keys) = (plan.changes, plan.keys);
+            }
+            let mut changes: Vec<_> = acls::deletions(&image, mirror.id, &removed).collect();
+            changes.extend(settings.iter().filter_map(standby::describe));
+            changes.extend(keys.iter().filter_map(access_keys::describe));
+            removal.changes = changes.iter().map(ToString::to_string).collect();
+            let settings_kept = standby::kept(&image, mirror.id, &settings);
+            removal.kept = shortened(kept.iter().map(|acl| format!("ACL {acl}")).chain(settings_kept).collect());
+            removal
+                .kept
+                .extend(registry.map(|it| format!("topic {}, because other topics may need its schemas", it.name)));
+            if options.dry_run {
+                return Ok((removal, Vec::new()));
+            }
+            for key in keys {
+                self.change_key(key).await?;
+            }
+            if let Some(topic) = registry {
+                let topics = vec![(topic.id, vec![0; topic.partitions.len()])];
+                self.change(mirror.id, MirrorChange::Promote { topics, whole: false }).await?;
+            }
+            let topics = options.topics;
+            if image.features.allows(Gate::Annotations) {
+                let refusals = self.change(mirror.id, MirrorChange::Discard { topics, kept, settings }).await?;
+                if let Some(refusal) = refusals.first() {
+                    return Err(MirrorError::invalid(format!("Cannot delete {refusal} Use --keep-access.")));
+                }
+            } else {
+                // The active controller may be too old to do both in one step.
+                self.change_acls(mirror.id, removed.into_iter().map(|acl| (acl, false)).collect()).await?;
+                self.change(mirror.id, MirrorChange::Delete { topics }).await?;
+            }
+            Ok((removal, changes))
+        })
     }
 }

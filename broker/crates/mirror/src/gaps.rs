@@ -11,6 +11,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use futures_util::future::BoxFuture;
 use goatq_controller::decide::mirrors::{GapChange, Gaps, MirrorChange};
 use goatq_controller::format::Gate;
 use goatq_controller::image::MetadataImage;
@@ -157,19 +158,25 @@ impl Mirrors {
     }
 
     /// Accepts the current gaps of a mirror's topics, or of those that match a pattern. Returns a line per partition.
-    pub async fn accept_gaps(&self, name: &str, topics: Option<&str>) -> Result<Vec<String>, MirrorError> {
-        if !can_record(&self.applied.image()) {
-            return Err(MirrorError::invalid(
-                "Accepting gaps needs format level 3. Run `goatq cluster upgrade`, or promote with --accept-gaps.",
-            ));
-        }
-        let (link, only) = (self.link(self.find(name)?.id)?, topics.map(pattern).transpose()?);
-        let reports = self.gather(link.mirror.id).await.partitions;
-        let accepted = reports.iter().filter(|report| {
-            !report.status.gaps.is_empty() && only.as_ref().is_none_or(|only| only.matches(&report.status.topic))
-        });
-        let accepted: Vec<_> = accepted.collect();
-        self.remove_gaps(&link, &accepted).await?;
-        Ok(accepted.into_iter().map(missing).collect())
+    pub fn accept_gaps<'a>(
+        &'a self,
+        name: &'a str,
+        topics: Option<&'a str>,
+    ) -> BoxFuture<'a, Result<Vec<String>, MirrorError>> {
+        Box::pin(async move {
+            if !can_record(&self.applied.image()) {
+                return Err(MirrorError::invalid(
+                    "Accepting gaps needs format level 3. Run `goatq cluster upgrade`, or promote with --accept-gaps.",
+                ));
+            }
+            let (link, only) = (self.link(self.find(name)?.id)?, topics.map(pattern).transpose()?);
+            let reports = self.gather(link.mirror.id).await.partitions;
+            let accepted = reports.iter().filter(|report| {
+                !report.status.gaps.is_empty() && only.as_ref().is_none_or(|only| only.matches(&report.status.topic))
+            });
+            let accepted: Vec<_> = accepted.collect();
+            self.remove_gaps(&link, &accepted).await?;
+            Ok(accepted.into_iter().map(missing).collect())
+        })
     }
 }

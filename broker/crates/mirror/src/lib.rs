@@ -31,6 +31,7 @@ mod access;
 mod access_keys;
 mod acls;
 mod boundary;
+mod boxed;
 mod create;
 mod cursor;
 mod defaults;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytestring::ByteString;
+use futures_util::future::BoxFuture;
 use goatq_config::internal_topic::InternalTopic;
 use goatq_config::queue::GroupQueue;
 use goatq_coordinator::group::error::GroupError;
@@ -72,16 +73,18 @@ pub(crate) fn offset_to_commit(
 
 impl Mirrors {
     /// Copies the offsets of the topics in `ends` for a promotion.
-    pub async fn copy_final_offsets(
+    pub fn copy_final_offsets(
         &self,
         mirror_id: Uuid,
         applied_index: i64,
         ends: EndOffsets,
-    ) -> Result<CopiedOffsets, MirrorError> {
-        self.wait_applied(applied_index).await?;
-        let link = self.link(mirror_id)?;
-        let source = link.refresh().await?;
-        self.copy_offsets(&link, &source, Some(ends)).await
+    ) -> BoxFuture<'_, Result<CopiedOffsets, MirrorError>> {
+        Box::pin(async move {
+            self.wait_applied(applied_index).await?;
+            let link = self.link(mirror_id)?;
+            let source = link.refresh().await?;
+            self.copy_offsets(&link, &source, Some(ends)).await
+        })
     }
 
     /// Copies offsets. With `final_ends`, covers only those topics and fails on offsets in open transactions.

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{join_all, try_join_all};
+use futures_util::future::{BoxFuture, join_all, try_join_all};
 use goatq_config::schemas::TOPIC as SCHEMAS;
 use goatq_controller::decide::mirrors::MirrorChange;
 use goatq_controller::decide::mirrors::reversal::Circumstances;
@@ -75,62 +75,64 @@ struct Attempt<'a> {
 
 impl Mirrors {
     /// Promotes topics if nothing prevents it now.
-    pub async fn promote(&self, options: &Promote) -> Result<Promotion, MirrorError> {
-        let mirror = self.find(&options.name)?;
-        if is_restore(&mirror) {
-            return Err(MirrorError::invalid(unfinished(&mirror)));
-        }
-        let only = options.topics.as_deref().map(pattern).transpose()?;
-        if let Some(only) = &only
-            && !self.applied.image().topics.mirrors().topics_of(mirror.id).any(|topic| only.matches(&topic.name))
-        {
-            return Err(MirrorError::new(
-                ErrorCode::UnknownTopicOrPartition,
-                "No topic of the mirror matches --topics.",
-            ));
-        }
-        if mirror.promoted {
-            return Ok(Promotion { promoted: true, ..Promotion::default() });
-        }
-        let link = self.link(mirror.id)?;
-        let mut attempt = Attempt {
-            mirrors: self,
-            link: &link,
-            only: only.as_ref(),
-            partitions: Vec::new(),
-            warnings: Vec::new(),
-            gaps: Vec::new(),
-            deleted: BTreeSet::new(),
-        };
-        if options.force {
-            attempt.accept_as_is().await;
-        } else {
-            let checked = timeout(PEER_WAIT, Box::pin(attempt.check(options.accept_gaps))).await;
-            let timed_out = || vec!["the checks timed out: the source or a broker responds too slowly".to_owned()];
-            if let Err(Blockers(blockers)) = checked.unwrap_or_else(|_| Err(Blockers(timed_out()))) {
-                return Ok(Promotion { blockers: shortened(blockers), gaps: attempt.gaps, ..Promotion::default() });
+    pub fn promote<'a>(&'a self, options: &'a Promote) -> BoxFuture<'a, Result<Promotion, MirrorError>> {
+        Box::pin(async move {
+            let mirror = self.find(&options.name)?;
+            if is_restore(&mirror) {
+                return Err(MirrorError::invalid(unfinished(&mirror)));
             }
-        }
-        let promoted = attempt.partitions.iter().map(|report| &*report.status.topic).collect();
-        attempt.warnings.extend(queues::stranded(&self.applied.image(), mirror.id, &promoted));
-        let topics = attempt.source_epochs();
-        let count = topics.len();
-        if !options.dry_run {
-            self.change(mirror.id, attempt.promotion(topics, options.force)).await?;
-            if timeout(CONFIRM_TIMEOUT, Box::pin(attempt.confirm(options.force))).await.is_err() {
-                attempt
-                    .warnings
-                    .push("a leader or the source did not confirm the end offsets after the promotion".to_owned());
+            let only = options.topics.as_deref().map(pattern).transpose()?;
+            if let Some(only) = &only
+                && !self.applied.image().topics.mirrors().topics_of(mirror.id).any(|topic| only.matches(&topic.name))
+            {
+                return Err(MirrorError::new(
+                    ErrorCode::UnknownTopicOrPartition,
+                    "No topic of the mirror matches --topics.",
+                ));
             }
-        }
-        Ok(Promotion {
-            promoted: !options.dry_run,
-            topics: count,
-            partitions: attempt.partitions.len(),
-            aborted_transactions: attempt.open_producers().len(),
-            blockers: Vec::new(),
-            warnings: shortened([&attempt.gaps[..], &attempt.warnings].concat()),
-            gaps: attempt.gaps,
+            if mirror.promoted {
+                return Ok(Promotion { promoted: true, ..Promotion::default() });
+            }
+            let link = self.link(mirror.id)?;
+            let mut attempt = Attempt {
+                mirrors: self,
+                link: &link,
+                only: only.as_ref(),
+                partitions: Vec::new(),
+                warnings: Vec::new(),
+                gaps: Vec::new(),
+                deleted: BTreeSet::new(),
+            };
+            if options.force {
+                attempt.accept_as_is().await;
+            } else {
+                let checked = timeout(PEER_WAIT, Box::pin(attempt.check(options.accept_gaps))).await;
+                let timed_out = || vec!["the checks timed out: the source or a broker responds too slowly".to_owned()];
+                if let Err(Blockers(blockers)) = checked.unwrap_or_else(|_| Err(Blockers(timed_out()))) {
+                    return Ok(Promotion { blockers: shortened(blockers), gaps: attempt.gaps, ..Promotion::default() });
+                }
+            }
+            let promoted = attempt.partitions.iter().map(|report| &*report.status.topic).collect();
+            attempt.warnings.extend(queues::stranded(&self.applied.image(), mirror.id, &promoted));
+            let topics = attempt.source_epochs();
+            let count = topics.len();
+            if !options.dry_run {
+                self.change(mirror.id, attempt.promotion(topics, options.force)).await?;
+                if timeout(CONFIRM_TIMEOUT, Box::pin(attempt.confirm(options.force))).await.is_err() {
+                    attempt
+                        .warnings
+                        .push("a leader or the source did not confirm the end offsets after the promotion".to_owned());
+                }
+            }
+            Ok(Promotion {
+                promoted: !options.dry_run,
+                topics: count,
+                partitions: attempt.partitions.len(),
+                aborted_transactions: attempt.open_producers().len(),
+                blockers: Vec::new(),
+                warnings: shortened([&attempt.gaps[..], &attempt.warnings].concat()),
+                gaps: attempt.gaps,
+            })
         })
     }
 }

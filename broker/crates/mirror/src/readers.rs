@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytestring::ByteString;
-use futures_util::future::try_join_all;
+use futures_util::future::{BoxFuture, try_join_all};
 use goatq_config::internal_topic::InternalTopic;
 use goatq_coordinator::group::request::{FetchRequest, ListFilter};
 use goatq_protocol::record::NO_LEADER_EPOCH;
@@ -49,21 +49,23 @@ impl Mirrors {
     }
 
     /// Covers the groups that this broker coordinates.
-    pub async fn own_readers(&self, topics: &BTreeSet<ByteString>) -> Result<Readers, MirrorError> {
-        let mut readers = Readers { shards: self.group_shards(), ..Readers::default() };
-        let groups = self.groups.list(ListFilter::default()).await.map_err(MirrorError::unavailable)?;
-        for group in groups.into_iter().filter(|group| group.kind != "share").map(|listed| listed.group) {
-            let request = FetchRequest { group: group.clone(), topics: None, require_stable: false, member: None };
-            let fetched = self.groups.fetch(request).await.map_err(MirrorError::unavailable)?;
-            for topic in fetched.into_iter().filter(|topic| topics.contains(&topic.topic)) {
-                let offsets = topic.offsets.iter().map(|committed| {
-                    let is_copied = committed.leader_epoch == NO_LEADER_EPOCH;
-                    (committed.partition, if is_copied { committed.offset } else { -1 })
-                });
-                readers.groups.entry(group.clone()).or_default().entry(topic.topic).or_default().extend(offsets);
+    pub fn own_readers<'a>(&'a self, topics: &'a BTreeSet<ByteString>) -> BoxFuture<'a, Result<Readers, MirrorError>> {
+        Box::pin(async move {
+            let mut readers = Readers { shards: self.group_shards(), ..Readers::default() };
+            let groups = self.groups.list(ListFilter::default()).await.map_err(MirrorError::unavailable)?;
+            for group in groups.into_iter().filter(|group| group.kind != "share").map(|listed| listed.group) {
+                let request = FetchRequest { group: group.clone(), topics: None, require_stable: false, member: None };
+                let fetched = self.groups.fetch(request).await.map_err(MirrorError::unavailable)?;
+                for topic in fetched.into_iter().filter(|topic| topics.contains(&topic.topic)) {
+                    let offsets = topic.offsets.iter().map(|committed| {
+                        let is_copied = committed.leader_epoch == NO_LEADER_EPOCH;
+                        (committed.partition, if is_copied { committed.offset } else { -1 })
+                    });
+                    readers.groups.entry(group.clone()).or_default().entry(topic.topic).or_default().extend(offsets);
+                }
             }
-        }
-        readers.shards = &readers.shards & &self.group_shards();
-        Ok(readers)
+            readers.shards = &readers.shards & &self.group_shards();
+            Ok(readers)
+        })
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use goatq_controller::image::MetadataImage;
 use goatq_controller::record::{MirrorRecord, MirrorTopicRecord};
 use goatq_partition::Partition;
@@ -92,12 +92,14 @@ fn describe(
 
 impl Mirrors {
     /// Returns the status of all mirrors in name order, or of the named one.
-    pub async fn status(&self, name: Option<&str>) -> Vec<MirrorStatus> {
-        let image = self.applied.image();
-        let mut mirrors: Vec<_> =
-            image.topics.mirrors().iter().filter(|mirror| name.is_none_or(|name| mirror.name == name)).collect();
-        mirrors.sort_by_key(|mirror| &mirror.name);
-        join_all(mirrors.into_iter().map(|mirror| self.status_of(mirror))).await
+    pub fn status<'a>(&'a self, name: Option<&'a str>) -> BoxFuture<'a, Vec<MirrorStatus>> {
+        Box::pin(async move {
+            let image = self.applied.image();
+            let mut mirrors: Vec<_> =
+                image.topics.mirrors().iter().filter(|mirror| name.is_none_or(|name| mirror.name == name)).collect();
+            mirrors.sort_by_key(|mirror| &mirror.name);
+            join_all(mirrors.into_iter().map(|mirror| self.status_of(mirror))).await
+        })
     }
 
     async fn status_of(&self, mirror: &MirrorRecord) -> MirrorStatus {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
 use bytestring::ByteString;
-use futures_util::future::try_join_all;
+use futures_util::future::{BoxFuture, try_join_all};
 use goatq_controller::decide::mirrors::{MirrorChange, SettingChange};
 use goatq_controller::image::{ConfigKind, ConfigResource};
 use goatq_coordinator::group::error::GroupError;
@@ -52,53 +52,55 @@ impl Mirrors {
     }
 
     /// Responds to [`MirrorCall::ResetOffsets`].
-    pub async fn reset_own_offsets(
-        &self,
+    pub fn reset_own_offsets<'a>(
+        &'a self,
         mirror_id: Uuid,
         applied_index: i64,
-        ends: &EndOffsets,
-    ) -> Result<CopiedOffsets, MirrorError> {
-        self.wait_applied(applied_index).await?;
-        let mirror = self.applied.image().topics.mirrors().iter().find(|mirror| mirror.id == mirror_id).cloned();
-        let mirror = mirror.filter(|mirror| super::unfinished(mirror).is_some());
-        let link = Link::new(self, mirror.ok_or_else(|| MirrorError::invalid("The reversal has ended."))?)?;
-        self.abort_left_transactions(&link).await?;
-        let source = link.refresh().await?;
-        let mut problems = Vec::new();
-        let listed = list_groups(&link, &source, &mut problems).await;
-        problems.pop().map_or(Ok(()), |problem| Err(MirrorError::unavailable(problem)))?;
-        let coordinators: BTreeMap<_, _> =
-            listed.into_iter().map(|(address, group)| (group.group_id, address)).collect();
-        let failure = |group: &str, error: &dyn Display| {
-            MirrorError::unavailable(format!(
-                "cannot replace the offsets of group {group:.200} ({error}); stop its consumers in this cluster"
-            ))
-        };
-        let readers = self.own_readers(&ends.keys().cloned().collect()).await?;
-        for (group, local) in readers.groups {
-            let wanted = match coordinators.get(&group) {
-                Some(address) => read_source(&link, address, &group).await?,
-                None => Vec::new(),
+        ends: &'a EndOffsets,
+    ) -> BoxFuture<'a, Result<CopiedOffsets, MirrorError>> {
+        Box::pin(async move {
+            self.wait_applied(applied_index).await?;
+            let mirror = self.applied.image().topics.mirrors().iter().find(|mirror| mirror.id == mirror_id).cloned();
+            let mirror = mirror.filter(|mirror| super::unfinished(mirror).is_some());
+            let link = Link::new(self, mirror.ok_or_else(|| MirrorError::invalid("The reversal has ended."))?)?;
+            self.abort_left_transactions(&link).await?;
+            let source = link.refresh().await?;
+            let mut problems = Vec::new();
+            let listed = list_groups(&link, &source, &mut problems).await;
+            problems.pop().map_or(Ok(()), |problem| Err(MirrorError::unavailable(problem)))?;
+            let coordinators: BTreeMap<_, _> =
+                listed.into_iter().map(|(address, group)| (group.group_id, address)).collect();
+            let failure = |group: &str, error: &dyn Display| {
+                MirrorError::unavailable(format!(
+                    "cannot replace the offsets of group {group:.200} ({error}); stop its consumers in this cluster"
+                ))
             };
-            let reset = match link.groups.matches(&group) {
-                true => self.reset_group(&group, local, &wanted, ends).await,
-                false => self.rewind_group(&group, ends).await,
-            };
-            reset.map_err(|error| failure(&group, &error))?;
-        }
-        let queues = queues::copied(&self.applied.image(), mirror_id);
-        let groups = self.groups.list(ListFilter::default()).await.map_err(MirrorError::unavailable)?;
-        for group in groups.into_iter().filter(|listed| listed.kind == "share").map(|listed| listed.group) {
-            let reset = match queues.contains(&*group) && !coordinators.contains_key(&group) {
-                true => {
-                    self.unregister_queue(mirror_id, &group).await?;
-                    self.shares.delete_group(&group).await
-                }
-                false => self.shares.rewind_group(&group, ends).await,
-            };
-            reset.map_err(|error| failure(&group, &error))?;
-        }
-        Ok(CopiedOffsets { shards: &readers.shards & &self.group_shards(), ..CopiedOffsets::default() })
+            let readers = self.own_readers(&ends.keys().cloned().collect()).await?;
+            for (group, local) in readers.groups {
+                let wanted = match coordinators.get(&group) {
+                    Some(address) => read_source(&link, address, &group).await?,
+                    None => Vec::new(),
+                };
+                let reset = match link.groups.matches(&group) {
+                    true => self.reset_group(&group, local, &wanted, ends).await,
+                    false => self.rewind_group(&group, ends).await,
+                };
+                reset.map_err(|error| failure(&group, &error))?;
+            }
+            let queues = queues::copied(&self.applied.image(), mirror_id);
+            let groups = self.groups.list(ListFilter::default()).await.map_err(MirrorError::unavailable)?;
+            for group in groups.into_iter().filter(|listed| listed.kind == "share").map(|listed| listed.group) {
+                let reset = match queues.contains(&*group) && !coordinators.contains_key(&group) {
+                    true => {
+                        self.unregister_queue(mirror_id, &group).await?;
+                        self.shares.delete_group(&group).await
+                    }
+                    false => self.shares.rewind_group(&group, ends).await,
+                };
+                reset.map_err(|error| failure(&group, &error))?;
+            }
+            Ok(CopiedOffsets { shards: &readers.shards & &self.group_shards(), ..CopiedOffsets::default() })
+        })
     }
 
     /// Removes a queue's configs, which would otherwise make its coordinator create the group again.
