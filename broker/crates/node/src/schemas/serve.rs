@@ -1,5 +1,6 @@
 //! Serves a call of the registry's API on any broker.
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -58,16 +59,18 @@ impl Call {
 }
 
 impl Schemas {
-    pub async fn call(self: &Arc<Self>, call: &Call) -> Response {
-        let response = match call.parse() {
-            Ok(request) => timeout(CALL_TIMEOUT, self.route(call, &request)).await.unwrap_or_else(|_| {
-                Response::error(TIMED_OUT, "The request timed out. If it was a change, it may still take effect")
-            }),
-            Err(response) => response,
-        };
-        let result = usize::from(response.status >= 400) + usize::from(response.status >= 500);
-        self.counters.requests[result].fetch_add(1, Ordering::Relaxed);
-        response
+    pub fn call<'a>(self: &'a Arc<Self>, call: &'a Call) -> Pin<Box<dyn Future<Output = Response> + Send + 'a>> {
+        Box::pin(async move {
+            let response = match call.parse() {
+                Ok(request) => timeout(CALL_TIMEOUT, self.route(call, &request)).await.unwrap_or_else(|_| {
+                    Response::error(TIMED_OUT, "The request timed out. If it was a change, it may still take effect")
+                }),
+                Err(response) => response,
+            };
+            let result = usize::from(response.status >= 400) + usize::from(response.status >= 500);
+            self.counters.requests[result].fetch_add(1, Ordering::Relaxed);
+            response
+        })
     }
 
     async fn route(self: &Arc<Self>, call: &Call, request: &Request) -> Response {

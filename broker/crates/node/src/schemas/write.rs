@@ -3,7 +3,7 @@
 //! A change is appended only at the offset of the state that it was decided on. That state therefore has every id that
 //! the log can ever commit before it, and no id gets two schemas.
 
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,47 +31,53 @@ pub(super) const COMPACT_REMEDY: &str = "Run `goatq topic alter _schemas -c clea
 
 impl Schemas {
     /// Decides a change, and responds once its records are committed.
-    pub async fn write(self: &Arc<Self>, leadership: Leadership, call: &Call) -> Result<Response, WriteError> {
-        let request = match call.parse() {
-            Ok(request) => request,
-            Err(response) => return Ok(response),
-        };
-        let mut turn_length = TURN;
-        loop {
-            let mut turn = self.turn.lock().await;
-            let partition = self.led_partition(leadership)?;
-            if !partition.is_mirrored() {
-                committed(&partition, partition.log_end_offset(), leadership).await?;
-            }
-            let snapshot = self.current().await?;
-            let mut deciding = pin!(self.evaluate(snapshot.clone(), &call.caller, &request));
-            let outcome = if let Ok(outcome) = timeout(turn_length, &mut deciding).await {
-                outcome
-            } else {
-                drop(turn);
-                turn_length = REPEATED_TURN;
-                let outcome = deciding.await;
-                turn = self.turn.lock().await;
-                outcome
+    pub fn write<'a>(
+        self: &'a Arc<Self>,
+        leadership: Leadership,
+        call: &'a Call,
+    ) -> Pin<Box<dyn Future<Output = Result<Response, WriteError>> + Send + 'a>> {
+        Box::pin(async move {
+            let request = match call.parse() {
+                Ok(request) => request,
+                Err(response) => return Ok(response),
             };
-            if outcome.records.is_empty() {
-                return Ok(outcome.response);
-            }
-            if let Some(refusal) = self.refusal(&partition, &snapshot).await {
-                return Ok(refusal);
-            }
-            let is_same_log = snapshot.history.is_some_and(|history| history.topic_id == leadership.topic_id);
-            if is_same_log && self.led_partition(leadership)?.log_end_offset() == snapshot.next_offset {
-                if self.skip_ids(&partition, &snapshot)? {
-                    continue;
+            let mut turn_length = TURN;
+            loop {
+                let mut turn = self.turn.lock().await;
+                let partition = self.led_partition(leadership)?;
+                if !partition.is_mirrored() {
+                    committed(&partition, partition.log_end_offset(), leadership).await?;
                 }
-                let response = self.append(&partition, leadership, snapshot.next_offset, call, outcome).await;
+                let snapshot = self.current().await?;
+                let mut deciding = pin!(self.evaluate(snapshot.clone(), &call.caller, &request));
+                let outcome = if let Ok(outcome) = timeout(turn_length, &mut deciding).await {
+                    outcome
+                } else {
+                    drop(turn);
+                    turn_length = REPEATED_TURN;
+                    let outcome = deciding.await;
+                    turn = self.turn.lock().await;
+                    outcome
+                };
+                if outcome.records.is_empty() {
+                    return Ok(outcome.response);
+                }
+                if let Some(refusal) = self.refusal(&partition, &snapshot).await {
+                    return Ok(refusal);
+                }
+                let is_same_log = snapshot.history.is_some_and(|history| history.topic_id == leadership.topic_id);
+                if is_same_log && self.led_partition(leadership)?.log_end_offset() == snapshot.next_offset {
+                    if self.skip_ids(&partition, &snapshot)? {
+                        continue;
+                    }
+                    let response = self.append(&partition, leadership, snapshot.next_offset, call, outcome).await;
+                    drop(turn);
+                    return response;
+                }
                 drop(turn);
-                return response;
+                tokio::time::sleep(Duration::from_millis(1)).await;
             }
-            drop(turn);
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
+        })
     }
 
     /// Returns why this registry must not write the topic.
